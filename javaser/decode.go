@@ -9,34 +9,36 @@ import (
 	"io"
 )
 
-// A Decoder reads one stream. It is for one goroutine.
+// A Decoder reads values from a Java object stream. It is not safe for concurrent use.
 type Decoder struct {
 	source
 	limits       Limits
 	handles      handleTable
 	depth        int
-	spent        int // of Limits.Memory, by the value that is being read
+	spent        int // bytes of Limits.Memory charged to the current top-level value
 	headerRead   bool
-	thrown       *Exception // cut the value that is being read
-	forgottenErr error      // the value that is being read refers to what is forgotten
+	thrown       *Exception // the exception that aborted the current value, if any
+	forgottenErr error      // set if the current value refers to a forgotten handle
 	cache        classCache
 }
 
-// NewDecoder reads from r, and may read ahead.
+// NewDecoder returns a Decoder that reads from r. It may read beyond the last value returned; see
+// Decoder.Rest.
 func NewDecoder(r io.Reader, l Limits) *Decoder {
 	return &Decoder{source: source{r: r}, limits: l.orDefaults()}
 }
 
-// NewBytesDecoder reads a stream that is there as a whole.
+// NewBytesDecoder returns a Decoder that reads the stream in b.
 func NewBytesDecoder(b []byte, l Limits) *Decoder {
 	return &Decoder{source: source{buf: b}, limits: l.orDefaults()}
 }
 
-// Decode reads a stream of exactly one value.
+// Decode decodes b, which must be a stream with exactly one value.
 func Decode(b []byte, l Limits) (Value, error) { return NewBytesDecoder(nil, l).Whole(b) }
 
-// Whole reads another stream, of exactly one value. It is Decode for a caller that reads many:
-// classes that were met before are known again.
+// Whole discards the Decoder's current stream and decodes b, which must be a stream with exactly
+// one value. For many similar streams it is cheaper than Decode, because the Decoder reuses the
+// class descriptions that it has already seen.
 func (d *Decoder) Whole(b []byte) (Value, error) {
 	d.source = source{buf: b}
 	d.handles.reset()
@@ -51,10 +53,12 @@ func (d *Decoder) Whole(b []byte) (Value, error) {
 	return v, nil
 }
 
-// Next returns the next value: an object of any kind, nil, a Block, a Reset or
-// an *Exception. At the end between two values it returns io.EOF; everything
-// else is an error for good, io.ErrUnexpectedEOF if the stream just ends, but for
-// ErrForgotten: the value is lost, and the stream goes on behind it.
+// Next returns the next top-level value: an object of any kind, nil, a Block, a Reset or an
+// *Exception.
+//
+// It returns io.EOF if the stream ends between two values, and an error that wraps
+// io.ErrUnexpectedEOF if it ends inside a value. After ErrForgotten only the current value is lost,
+// and Next can be called again. All other errors are permanent.
 func (d *Decoder) Next() (Value, error) {
 	if d.err == nil {
 		d.header()
@@ -64,9 +68,11 @@ func (d *Decoder) Next() (Value, error) {
 		return nil, io.EOF
 	}
 	v := d.content(d.byte(), true)
+	// If the writer failed in the middle of the value, return its exception instead.
 	if d.thrown != nil && d.err == errWriterAborted {
 		v, d.thrown, d.err = d.thrown, nil, nil
 	}
+	// Keep the value's handles for later references, evicting older ones if necessary.
 	if d.err == nil && !d.handles.finishValue(d.spent, d.limits.Retained) {
 		d.fail(fmt.Errorf("%w: %d bytes are referred to again and again and can't be forgotten, at most %d are allowed; the writer never resets its stream",
 			ErrLimit, d.handles.pinnedCost, d.limits.Retained))
@@ -77,10 +83,10 @@ func (d *Decoder) Next() (Value, error) {
 	return v, nil
 }
 
-// Rest returns what was read ahead of the values so far.
+// Rest returns the bytes that the Decoder has buffered but not yet decoded.
 func (d *Decoder) Rest() []byte { return d.buf[d.at:] }
 
-// Offset returns how many bytes the values so far took.
+// Offset returns the number of bytes decoded so far.
 func (d *Decoder) Offset() int64 { return d.offset() }
 
 func (d *Decoder) header() {
@@ -93,7 +99,7 @@ func (d *Decoder) header() {
 	}
 }
 
-// atEnd reports whether nothing follows.
+// atEnd reports whether the stream ends cleanly at the current position.
 func (d *Decoder) atEnd() bool {
 	if d.err != nil || d.fill(1) {
 		return false
@@ -107,7 +113,8 @@ func (d *Decoder) atEnd() bool {
 	return false
 }
 
-// charge takes n bytes of memory off the budget before they are allocated.
+// charge counts n bytes against Limits.Memory, and must be called before they are allocated. It
+// returns false if the limit is exceeded or decoding has already failed.
 func (d *Decoder) charge(n int) bool {
 	if n < 0 || n > d.limits.Memory-d.spent {
 		d.fail(fmt.Errorf("%w: one value needs more than %d bytes of memory", ErrLimit, d.limits.Memory))
@@ -117,7 +124,8 @@ func (d *Decoder) charge(n int) bool {
 	return d.err == nil
 }
 
-// enter goes one level deeper.
+// enter increments the nesting depth, and returns false if it exceeds Limits.Depth or decoding has
+// already failed.
 func (d *Decoder) enter() bool {
 	if d.depth >= d.limits.Depth {
 		d.fail(fmt.Errorf("%w: values nest deeper than %d", ErrLimit, d.limits.Depth))
@@ -126,7 +134,8 @@ func (d *Decoder) enter() bool {
 	return d.err == nil
 }
 
-// content reads what starts with tag. Only at the top may it be a reset.
+// content reads the value that starts with tag. top is true for a top-level value, the only place
+// where a reset is allowed.
 func (d *Decoder) content(tag byte, top bool) Value {
 	if d.err != nil || !d.enter() {
 		return nil
@@ -169,11 +178,13 @@ func (d *Decoder) content(tag byte, top bool) Value {
 	return nil
 }
 
-// errWriterAborted ends the reading of a value whose writer failed in the middle of it.
+// errWriterAborted unwinds the decoding of a value whose writer failed partway. Next replaces it
+// with the Exception.
 var errWriterAborted = errors.New("the writer failed")
 
-// exception reads what stopped the writer, wherever in a value that was. What
-// was read of the value is dropped, as nothing can refer to it any more.
+// exception reads the exception that stopped the writer, which can appear anywhere inside a value.
+// The partly read value is dropped. Nothing can refer to it afterwards, because an exception resets
+// the handles.
 func (d *Decoder) exception() Value {
 	if d.thrown != nil {
 		d.failf("an exception within an exception")
@@ -188,13 +199,15 @@ func (d *Decoder) exception() Value {
 	return nil
 }
 
-// handle gives v the next number.
+// handle assigns the next handle to v.
 func (d *Decoder) handle(v Value) {
 	if d.charge(costNode) {
 		d.handles.add(v)
 	}
 }
 
+// reference reads a handle and returns the value that it refers to. For a forgotten handle it
+// returns nil and sets d.forgottenErr, so that the rest of the value can still be consumed.
 func (d *Decoder) reference() Value {
 	n := d.int32()
 	if d.err != nil {
@@ -217,7 +230,7 @@ func (d *Decoder) newString(tag byte) *String {
 	return s
 }
 
-// utf reads a text with its length.
+// utf reads a length-prefixed string. The length has 64 bits if long is true, and otherwise 16.
 func (d *Decoder) utf(long bool) string {
 	if long {
 		return d.utfOf(d.int64())
@@ -232,13 +245,14 @@ func (d *Decoder) utfOf(n int64) string {
 	if !d.charge(int(n)) {
 		return ""
 	}
-	if n <= minRead { // the usual: no copy beside the string's own
+	if n <= minRead { // the common case: convert straight from the read buffer
 		b := d.take(int(n))
 		if plainASCII(b) {
 			return string(b)
 		}
 		return d.text(b)
 	}
+	// A long string is copied before it is converted, so charge for it twice.
 	b := d.bytes(int(n))
 	if d.err != nil || !d.charge(int(n)) {
 		return ""
@@ -263,8 +277,8 @@ func plainASCII(b []byte) bool {
 	return true
 }
 
-// stringValue reads a string or a reference to one, as field types and enum
-// constants are.
+// stringValue reads a string, or a reference to a string, as used for field types and enum
+// constants. what describes the string in error messages.
 func (d *Decoder) stringValue(what string) *String {
 	switch tag := d.byte(); {
 	case d.err != nil:

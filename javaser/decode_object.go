@@ -4,7 +4,7 @@ package javaser
 
 import "fmt"
 
-// classDesc reads the description of a class, nil for none.
+// classDesc reads a class description or a reference to one. It returns nil for null or on error.
 func (d *Decoder) classDesc() *Class {
 	switch tag := d.byte(); {
 	case d.err != nil:
@@ -28,6 +28,7 @@ func (d *Decoder) classDesc() *Class {
 	return nil
 }
 
+// newClass reads a class description whose tag has already been consumed.
 func (d *Decoder) newClass(tag byte) *Class {
 	c := &Class{incomplete: true}
 	at := d.handles.n
@@ -60,6 +61,7 @@ func (d *Decoder) newClass(tag byte) *Class {
 		d.failf("class %.64q is both serializable and externalizable", c.Name)
 	}
 	c.incomplete = false
+	// If an equal class has been decoded before, share it, and point the handle at it.
 	if met := d.cache.internClass(c); met != c && d.err == nil {
 		d.handles.set(at, met)
 		return met
@@ -95,7 +97,7 @@ func (d *Decoder) fields(c *Class) {
 			f.Sig = d.signature()
 		case primitiveSize(f.Type) == 0:
 			d.failf("field %.64q of class %.64q has type %02x", f.Name, c.Name, f.Type)
-		case references: // java.io.ObjectStreamClass.computeFieldOffsets refuses it as well
+		case references: // java.io.ObjectStreamClass.computeFieldOffsets rejects this order too
 			d.failf("field %.64q of class %.64q: a primitive behind a reference", f.Name, c.Name)
 		}
 		list = append(list, f)
@@ -104,7 +106,8 @@ func (d *Decoder) fields(c *Class) {
 	d.cache.fields = list
 }
 
-// custom reads what a writeObject method wrote, up to its end.
+// custom reads the data of a writeObject, writeExternal or annotateClass method, up to its end
+// marker.
 func (d *Decoder) custom() (list []Value) {
 	for d.err == nil {
 		tag := d.byte()
@@ -131,6 +134,7 @@ func (d *Decoder) object() Value {
 		d.failf("an enum %.64q that is written as an object", c.Name)
 		return nil
 	}
+	// Assign the handle before reading the fields, which may refer back to the object.
 	o := &Object{Class: c}
 	d.handle(o)
 	if !d.charge((c.depth + 1) * costPart) {
@@ -144,6 +148,7 @@ func (d *Decoder) object() Value {
 		o.Parts = []Part{{Class: c, Custom: d.custom()}}
 		return o
 	}
+	// The stream has one part per class in the hierarchy, starting with the topmost superclass.
 	o.Parts = make([]Part, c.depth+1)
 	for i, k := c.depth, c; k != nil; i, k = i-1, k.Super {
 		o.Parts[i].Class = k
@@ -176,7 +181,7 @@ func (d *Decoder) part(p *Part) {
 	}
 }
 
-// nested reads a field or an element, where a block can't be.
+// nested reads an object field or array element. Block data is not allowed in these positions.
 func (d *Decoder) nested() Value {
 	tag := d.byte()
 	if tag == tcBlockData || tag == tcBlockDataLong {
@@ -197,6 +202,7 @@ func (d *Decoder) array() Value {
 	}
 	a := &Array{Class: c}
 	d.handle(a)
+	// Charge for the declared length before reading any elements.
 	n := d.int32()
 	w := primitiveSize(c.elem())
 	cost := costGrown
@@ -211,6 +217,7 @@ func (d *Decoder) array() Value {
 		a.Prim = d.bytes(n * w)
 		return a
 	}
+	// The length is untrusted, so let the slice grow as the elements arrive.
 	a.Refs = make([]Value, 0, min(n, 1024))
 	for i := 0; i < n && d.err == nil; i++ {
 		a.Refs = append(a.Refs, d.nested())

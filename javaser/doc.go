@@ -1,14 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package javaser turns Java object streams into trees of plain values and
-// back. It has never heard of JCS, and of Java's classes it knows the names of
-// a few: nothing that a stream names is ever instantiated, looked up or run.
+// Package javaser decodes Java object serialization streams into trees of Go values, and encodes
+// such trees. It is independent of JCS. It recognizes a few JDK classes by name, but never
+// instantiates, loads or runs a class that a stream mentions.
+//
+// To read the package, start with:
+//
+//   - value.go: the node types of a decoded tree
+//   - decode.go: the Decoder
+//   - encode.go: the Encoder
+//   - plain.go and jdk.go: conversion between JDK types and ordinary Go values
+//   - handles.go: how back references are resolved in bounded memory
 //
 // # The stream
 //
-// This is the protocol of the Java Object Serialization Specification, chapter
-// 6, version 5 of the stream and 2 of its blocks, which is what every Java
-// since 1.2 writes. Numbers are big-endian.
+// The format is defined in chapter 6 of the Java Object Serialization Specification. This package
+// supports stream version 5 with protocol version 2, which every Java since 1.2 writes. Numbers are
+// big-endian.
 //
 //	stream    = AC ED 00 05 { content }
 //	content   = object | block
@@ -20,7 +28,7 @@
 //	          | 75 desc [H] int32 n, n × element                              array
 //	          | 76 desc [H]                                                   class object
 //	          | 7E desc [H] string                                            enum constant
-//	          | 7B object                                                     exception: the writer failed; cuts what it stands in
+//	          | 7B object                                                     exception: the writer failed; aborts the enclosing value
 //	          | 79                                                            reset; only between top-level contents
 //	block     = 77 uint8 n, n bytes | 7A int32 n, n bytes
 //	desc      = 70 | 71 int32 handle of a desc
@@ -31,15 +39,16 @@
 //	          | { content } 78                                                for flags 04 and 08 (Externalizable), once
 //	utf       = uint16 n, n bytes of modified UTF-8
 //
-// At each [H] the thing gets the next handle, from 7E0000 on; a reset and both
-// ends of an exception begin anew. "string" is one of 74, 7C or a reference to
-// such. A class description is complete before it can be referred to as one.
+// At each [H] the item being read is assigned the next handle, starting at 7E0000. A reference uses
+// this handle to refer back to the item. Numbering restarts at a reset, and both before and after
+// an exception. "string" means tag 74 or 7C, or a reference to a string. A class description must
+// be complete before it can be used as a desc.
 //
-// What the bytes leave open, the writer has decided as Java's does: the same
-// tree gives the same bytes. That holds for all captures of real nodes in
-// internal/cluster/jcs/testdata. What Java never writes is normalized: a long string or block
-// that fits a short one, another spelling of a character, a boolean other than
-// 0 and 1, and an object that an exception cut, of which nothing remains.
+// Where the format allows a choice, the Encoder chooses as Java does, so decoding and encoding a
+// stream gives the same bytes. This holds for all captures of real nodes in
+// internal/cluster/jcs/testdata. Input that Java never writes is normalized: a short string or
+// block in the long form, a non-standard encoding of a character, or a boolean other than 0 and 1.
+// A value that was aborted by an exception is dropped.
 //
 // # An example
 //
@@ -54,7 +63,7 @@
 //	49 00 04 73 69 7a 65                       int "size"
 //	78 70                                      no annotation, no superclass
 //	00 00 00 03                                handle 7e0001: the list; size = 3
-//	77 04 00 00 00 03                          of writeObject: a block of 4 bytes, the capacity
+//	77 04 00 00 00 03                          written by writeObject: a block of 4 bytes, the capacity
 //	74 00 03 63 61 74                          "cat", handle 7e0002
 //	73                                         object
 //	72 00 11 6a 61 76 61 2e 6c 61 6e 67 2e     class "java.lang.Integer"
@@ -73,16 +82,19 @@
 //
 // # Limits
 //
-// Depth, memory per value, memory kept for later references (Limits), 64 superclasses and
-// 4,096 fields per class are checked before anything is allocated; what a length declares is
-// allocated as it arrives. A class that writes itself without blocks (protocol version 1) can
-// be read only by itself and is refused. So is what no Java writes, such as a primitive field
-// behind a reference, or a class that is its own superclass.
+// The Decoder checks its limits before it allocates. Limits sets the nesting depth, the memory per
+// value, and the memory kept for later references. In addition, a class may have at most 64
+// superclasses and 4,096 fields. Memory for a declared length is allocated as the data arrives.
 //
-// Classes by name can be refused as well (Limits.Deny). Of a stream that is
-// never reset the oldest values are forgotten, their short texts last; a value
-// that refers to one of them is lost (ErrForgotten), and the stream goes on.
+// An Externalizable class that is written without block data (protocol version 1) is rejected,
+// because only the class itself can find the end of its data. Input that Java never writes is also
+// rejected, such as a primitive field after a reference field, or a class that is its own
+// superclass. Limits.Deny rejects classes by name.
 //
-// Sharing is kept, so a tree may be exponentially larger than its graph: a caller that walks
-// one counts its steps, as Plain, Hash and Tree do.
+// If a stream is never reset, the Decoder forgets its oldest values, and their short strings last.
+// A later value that refers to a forgotten one is skipped with ErrForgotten, and decoding can
+// continue.
+//
+// Shared objects stay shared, so walking a decoded value as a tree can take exponential time. Code
+// that walks untrusted values must limit its steps, as Plain, Hash and Tree do.
 package javaser

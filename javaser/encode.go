@@ -7,34 +7,33 @@ import (
 	"fmt"
 )
 
-// An Encoder writes one stream: the header, then each value given to Encode.
-// The same pointer given, or met, twice is written as a reference. Of class
-// descriptions and of the types of fields, of which Java has each only once,
-// so is what is equal. It is for one goroutine.
+// An Encoder writes a Java object stream: the header, followed by each value passed to Encode. A
+// pointer that occurs a second time is written as a back reference. Class descriptions and field
+// types are also written as references if they equal an earlier one, because a JVM has only one
+// instance of each. An Encoder is not safe for concurrent use.
 type Encoder struct {
 	buf     []byte
 	handles map[Value]uint32
 	next    uint32
-	classes map[string]*Class  // by name: the one that was written
-	types   map[string]*String // likewise
+	classes map[string]*Class  // the first class written under each name
+	types   map[string]*String // the first string written for each field type
 	depth   int
 }
 
-// NewEncoder returns an encoder that has written the header.
+// NewEncoder returns an Encoder whose buffer holds the stream header.
 func NewEncoder() *Encoder {
 	return &Encoder{buf: []byte(header), handles: map[Value]uint32{}, next: firstHandle,
 		classes: map[string]*Class{}, types: map[string]*String{}}
 }
 
-// Encode returns the stream of one value.
+// Encode returns a complete stream that contains the single value v.
 func Encode(v Value) ([]byte, error) {
 	e := NewEncoder()
 	err := e.Encode(v)
 	return e.buf, err
 }
 
-// Restart makes an encoder of a new stream that uses b's memory; the header
-// is written behind what b holds.
+// Restart begins a new stream. The header and all further output are appended to b.
 func (e *Encoder) Restart(b []byte) {
 	e.resetHandles()
 	e.depth = 0
@@ -60,8 +59,7 @@ func (e *Encoder) Encode(v Value) error {
 	return e.value(v)
 }
 
-// Take returns what was written since the last call; it is valid until the
-// next call of Encode.
+// Take returns the bytes written since the last call. They are valid until the next call of Encode.
 func (e *Encoder) Take() []byte {
 	b := e.buf
 	e.buf = e.buf[:0]
@@ -75,8 +73,8 @@ func (e *Encoder) resetHandles() {
 	e.next = firstHandle
 }
 
-// writeBackRef writes a reference if v was written before; else it is given the next
-// handle when assign is called.
+// writeBackRef writes a reference to v and returns true if v already has a handle. Otherwise the
+// caller must write v and call assign.
 func (e *Encoder) writeBackRef(v Value) bool {
 	h, ok := e.handles[v]
 	if ok {
@@ -93,7 +91,7 @@ func (e *Encoder) assign(v Value) {
 
 func (e *Encoder) value(v Value) error {
 	if e.depth++; e.depth > maxDepth {
-		e.depth = 0 // the stream is of no use any more
+		e.depth = 0 // the stream is unusable anyway
 		return fmt.Errorf("%w: it nests deeper than %d", ErrValue, maxDepth)
 	}
 	err := e.node(v)
@@ -146,6 +144,7 @@ func (e *Encoder) string(s *String) error {
 	if e.writeBackRef(s) {
 		return nil
 	}
+	// The encoded length is not known in advance, so start with the short form.
 	at := len(e.buf)
 	e.buf = append(e.buf, tcString, 0, 0)
 	var err error
@@ -158,6 +157,7 @@ func (e *Encoder) string(s *String) error {
 		binary.BigEndian.PutUint16(e.buf[at+1:], uint16(n))
 		return nil
 	}
+	// The string needs the long form. Move the text to make space for a 64-bit length.
 	e.buf = append(e.buf, 0, 0, 0, 0, 0, 0)
 	copy(e.buf[at+9:], e.buf[at+3:])
 	e.buf[at] = tcLongString
@@ -165,7 +165,7 @@ func (e *Encoder) string(s *String) error {
 	return nil
 }
 
-// utf writes a text that can't be long: a name.
+// utf writes a class or field name, which must fit a 16-bit length.
 func (e *Encoder) utf(s string) (err error) {
 	at := len(e.buf)
 	e.buf = append(e.buf, 0, 0)
@@ -208,6 +208,7 @@ func (e *Encoder) class(c *Class) error {
 	if c = e.canonicalClass(c); e.writeBackRef(c) {
 		return nil
 	}
+	// Assign the handle at the point where Java's reader does: see [H] in the package comment.
 	var err error
 	if c.Proxy != nil {
 		e.buf = append(e.buf, tcProxyClassDesc)
@@ -251,8 +252,8 @@ func (e *Encoder) field(f *Field) error {
 	return e.string(sig)
 }
 
-// canonicalClass returns the description that was written before of an equal class, if
-// there is one.
+// canonicalClass returns an equal class description that has already been written, or c if there is
+// none.
 func (e *Encoder) canonicalClass(c *Class) *Class {
 	if _, known := e.handles[c]; known {
 		return c
@@ -265,8 +266,8 @@ func (e *Encoder) canonicalClass(c *Class) *Class {
 	return c
 }
 
-// equal reports whether two descriptions say the same. Annotations are not
-// compared: only one without is.
+// equal reports whether two class descriptions, including their superclasses, are equivalent.
+// Distinct descriptions of proxies, or with annotations, never count as equal.
 func (c *Class) equal(d *Class) bool {
 	for ; c != d; c, d = c.Super, d.Super {
 		if c == nil || d == nil || c.Name != d.Name || c.UID != d.UID || c.Flags != d.Flags || len(c.Fields) != len(d.Fields) ||
@@ -301,7 +302,7 @@ func (e *Encoder) object(o *Object) error {
 }
 
 func (e *Encoder) part(o *Object, p *Part) error {
-	if o.Class != nil && o.Class.Flags&Externalizable != 0 { // readers ignore this flag of a superclass
+	if o.Class != nil && o.Class.Flags&Externalizable != 0 { // readers check this flag only on the object's own class
 		return e.custom(p.Custom)
 	}
 	if prim, refs := p.Class.sizes(); prim != len(p.Prim) || refs != len(p.Refs) {

@@ -9,45 +9,50 @@ import (
 
 const (
 	firstHandle = 0x7e0000 // java.io.ObjectStreamConstants.baseWireHandle
-	blockSize   = 1024     // handles that are forgotten together
+	blockSize   = 1024     // handles per block of a handleTable
 )
 
-// handleTable are what a reader must be able to find again: every class, object,
-// array, enum constant and string since the last reset, by number.
+// A handleTable resolves back references. It maps handle numbers to the classes, objects, arrays,
+// enum constants and strings read since the last reset.
 //
-// A stream that is never reset would make them grow without end. So they are
-// kept by the top-level value that brought them. When all together cost more
-// than the limit, the oldest lose first all but their classes and short texts,
-// then all texts but those as short as keys are, which go last. What
-// something referred to later stays: a text or a class by itself, anything else
-// with its whole value. In practice classes, region names and keys that the
-// application holds are pinned early, and what was cached goes.
+// In a stream that is never reset, the table would grow without bound. So handles are grouped by
+// the top-level value that introduced them. When the total cost exceeds Limits.Retained, the table
+// evicts in three stages, each oldest first:
+//
+//  1. Drop everything except classes and strings of up to maxText bytes.
+//  2. Drop strings longer than maxKey bytes, which are unlikely to be cache keys.
+//  3. Drop the remaining short strings and classes.
+//
+// An entry that a later top-level value refers to is pinned, and is never evicted. A string or
+// class is pinned alone. Anything else is pinned with its whole top-level value. In practice,
+// classes, region names and keys that the application reuses are pinned early, and cached values
+// are evicted.
 type handleTable struct {
-	blocks []*[blockSize]Value // nil: all of it is forgotten
-	n      int                 // handles given out
-	spare  *[blockSize]Value   // an empty block
+	blocks []*[blockSize]Value // a block is nil once all its handles are forgotten
+	n      int                 // number of handles assigned
+	spare  *[blockSize]Value   // an empty block for reuse, or nil
 
-	values       []handleSpan  // what is kept, oldest first
-	shortStrings map[int]Value // what is left of values that are gone: what may be a key
-	shortOrder   []int         // the numbers of keys, oldest first; some may be pinned since
-	pins         map[int]Value // what stays
-	keptCost     int           // the cost of values and keys
-	pinnedCost   int           // that of what stays
-	start        int           // first handle of the value that is being read
+	values       []handleSpan  // the top-level values still in blocks, oldest first
+	shortStrings map[int]Value // short strings and classes that have survived stage 2, by handle
+	shortOrder   []int         // handles of shortStrings, oldest first; some may have been pinned since
+	pins         map[int]Value // entries that are never evicted, by handle
+	keptCost     int           // estimated bytes held by values and shortStrings
+	pinnedCost   int           // estimated bytes held by pins
+	start        int           // first handle of the top-level value being read
 }
 
-// A handleSpan is the handles of one top-level value.
+// A handleSpan is the range of handles that one top-level value introduced.
 type handleSpan struct {
 	first, end int
 	cost       int
-	stripped   bool // only texts and classes are left
+	stripped   bool // only strings and classes are left (eviction stage 1)
 }
 
 const (
-	costPin        = 80      // in the tables of keys and pins
-	costHandleSlot = 16      // in a block, taken or not
-	maxText        = 1 << 10 // of a text that outlives the rest of its value
-	maxKey         = 64      // of one that outlives these
+	costPin        = 80      // bytes per entry of the shortStrings and pins maps
+	costHandleSlot = 16      // bytes per slot of a block, whether in use or not
+	maxText        = 1 << 10 // longest string, in bytes, that survives eviction stage 1
+	maxKey         = 64      // longest string, in bytes, that survives eviction stage 2
 )
 
 func (h *handleTable) add(v Value) {
@@ -62,11 +67,12 @@ func (h *handleTable) add(v Value) {
 	h.n++
 }
 
-// set gives a handle that is given out already its value.
+// set replaces the value of a handle that has already been assigned.
 func (h *handleTable) set(i int, v Value) { h.blocks[i/blockSize][i%blockSize] = v }
 
-// get finds a value; known is false for a number not given out. What is
-// forgotten is nil.
+// get returns the value of handle i, or nil if it has been forgotten. known is false if the handle
+// was never assigned. A handle from an earlier top-level value is pinned, because it is likely to
+// be used again.
 func (h *handleTable) get(i int) (v Value, known bool) {
 	if i < 0 || i >= h.n {
 		return nil, false
@@ -89,7 +95,8 @@ func (h *handleTable) get(i int) (v Value, known bool) {
 	return v, true
 }
 
-// pin keeps v, and what it consists of.
+// pin protects v, the value of handle i, from eviction. Unless v is a string or class, it pins the
+// whole top-level value, because v may refer to other parts of it.
 func (h *handleTable) pin(i int, v Value) {
 	if h.pins == nil {
 		h.pins = map[int]Value{}
@@ -113,7 +120,8 @@ func (h *handleTable) pin(i int, v Value) {
 	h.pinnedCost += s.cost + costPin*(s.end-s.first)
 }
 
-// standaloneCost reports what a value costs that stands for itself.
+// standaloneCost returns the memory cost of a string or class, which can be kept without the rest
+// of its top-level value. ok is false for other values.
 func standaloneCost(v Value) (cost int, ok bool) {
 	switch v := v.(type) {
 	case *String:
@@ -124,8 +132,8 @@ func standaloneCost(v Value) (cost int, ok bool) {
 	return 0, false
 }
 
-// finishValue ends a top-level value that cost so much, and makes room. It returns
-// false if there is none to be had.
+// finishValue records the end of a top-level value that uses cost bytes, and evicts older entries
+// if the table exceeds limit. It returns false if the pinned entries alone exceed limit.
 func (h *handleTable) finishValue(cost, limit int) bool {
 	if h.n > h.start {
 		cost += costHandleSlot * (h.n - h.start)
@@ -136,6 +144,8 @@ func (h *handleTable) finishValue(cost, limit int) bool {
 	if h.keptCost+h.pinnedCost <= limit {
 		return true
 	}
+	// Evict down to three quarters of the limit, so that eviction does not run for every value. The
+	// three stages follow, as described at handleTable.
 	enough := max(0, limit/4*3-h.pinnedCost)
 	for i := 0; i < len(h.values)-1 && h.keptCost > enough; i++ {
 		if s := &h.values[i]; !s.stripped {
@@ -152,7 +162,7 @@ func (h *handleTable) finishValue(cost, limit int) bool {
 	return h.pinnedCost <= limit
 }
 
-// strip leaves the texts and classes of a span.
+// strip forgets everything in a span except its classes and its strings of up to maxText bytes.
 func (h *handleTable) strip(s *handleSpan) {
 	s.stripped, s.cost = true, costHandleSlot*(s.end-s.first)
 	for i := s.first; i < s.end; i++ {
@@ -165,8 +175,8 @@ func (h *handleTable) strip(s *handleSpan) {
 	}
 }
 
-// evictOldest leaves of the oldest values what may be keys, and classes, until no
-// more than enough is kept.
+// evictOldest removes the oldest top-level values until keptCost is at most enough, but never the
+// newest value. Their classes and strings of up to maxKey bytes move to shortStrings.
 func (h *handleTable) evictOldest(enough int) {
 	gone := 0
 	for ; gone < len(h.values)-1 && h.keptCost > enough; gone++ {
@@ -190,7 +200,7 @@ func (h *handleTable) evictOldest(enough int) {
 	h.values = slices.Delete(h.values, 0, gone)
 }
 
-// dropShortString takes a number out of the keys, if it is one.
+// dropShortString removes handle i from shortStrings, if it is there.
 func (h *handleTable) dropShortString(i int) {
 	if v, ok := h.shortStrings[i]; ok {
 		cost, _ := standaloneCost(v)
@@ -199,7 +209,7 @@ func (h *handleTable) dropShortString(i int) {
 	}
 }
 
-// forget lets go of a span, and of blocks of which nothing is kept.
+// forget clears the handles of a span, and frees the blocks that become empty.
 func (h *handleTable) forget(s handleSpan) {
 	for i := s.first; i < s.end; i++ {
 		if b := h.blocks[i/blockSize]; b != nil {
@@ -213,7 +223,7 @@ func (h *handleTable) forget(s handleSpan) {
 	}
 }
 
-// reset forgets everything but the memory of the first block.
+// reset forgets all handles. It keeps the first block for reuse.
 func (h *handleTable) reset() {
 	var first *[blockSize]Value
 	if len(h.blocks) > 0 && h.blocks[0] != nil {

@@ -8,18 +8,19 @@ import (
 	"time"
 )
 
-// HashString is String.hashCode.
+// HashString returns what Java's String.hashCode returns for s.
 func HashString(s string) (h int32) {
 	utf16Units(s, func(u uint16) { h = 31*h + int32(u) })
 	return h
 }
 
-// Hash is hashCode as Java computes it for what Plain knows; of two equal
-// values it is the same on every JVM. size is the length of the stream that v
-// came in. ok is false for what has no such hash (arrays, enums and classes that
-// only Java knows), and for what takes much longer to hash than its stream to
-// read: a set that holds a set twice, which holds a set twice, …, or a text of a
-// megabyte that stands in a list a million times.
+// Hash returns Java's hashCode for a value of a JDK class that Plain supports. Equal values of
+// these classes have the same hash on every JVM. size is the length of the stream that v was
+// decoded from.
+//
+// ok is false if v has no such portable hash, as for arrays, enums and application classes. It is
+// also false if hashing would take far longer than reading the stream, for example for a list that
+// refers to the same large string a million times.
 func Hash(v Value, size int) (h int32, ok bool) {
 	budget := workBudget(size)
 	return hash(v, 0, &budget)
@@ -44,7 +45,7 @@ func hash(v Value, depth int, budget *int) (h int32, ok bool) {
 		kind, list, ok := items(v)
 		switch v.Class.Name {
 		case "java.util.ArrayDeque", "java.util.IdentityHashMap", "java.util.Collections$UnmodifiableCollection", "java.util.Collections$SynchronizedCollection", "java.util.Collections$CheckedCollection":
-			return 0, false // these have the hash of their identity, or of that of what they hold
+			return 0, false // these classes use the identity hash, which differs between JVMs
 		}
 		if !ok {
 			return 0, false
@@ -54,6 +55,8 @@ func hash(v Value, depth int, budget *int) (h int32, ok bool) {
 	return 0, false
 }
 
+// hashItems combines the hashes of a collection's items as java.util.List, Set and Map specify. For
+// a map, list alternates keys and values.
 func hashItems(kind string, list []Value, depth int, budget *int) (h int32, ok bool) {
 	if kind == "list" {
 		h = 1
@@ -99,7 +102,7 @@ func hashScalar(o *Object, p any) (int32, bool) {
 		return foldLong(uint64(p)), true
 	case float32:
 		if p != p {
-			return 0x7fc00000, true // Float.floatToIntBits knows one NaN
+			return 0x7fc00000, true // Float.floatToIntBits maps every NaN to this value
 		}
 		return int32(math.Float32bits(p)), true
 	case float64:
@@ -119,5 +122,5 @@ func hashScalar(o *Object, p any) (int32, bool) {
 	return 0, false
 }
 
-// foldLong is Long.hashCode.
+// foldLong computes Java's Long.hashCode.
 func foldLong(v uint64) int32 { return int32(v ^ v>>32) }

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// The classes of the JDK that Of writes, as every Java since 5 knows them.
+// ObjectSig and StringSig are the field types for Object and String. The other variables describe
+// the JDK classes that this package can write.
 var (
 	ObjectSig = &String{"Ljava/lang/Object;"}
 	StringSig = &String{"Ljava/lang/String;"}
@@ -48,9 +49,13 @@ func boxClass(name string, uid int64, t byte, super *Class) *Class {
 	return c
 }
 
-// Of makes a Java value of a Go one: those that Plain returns, and int (Integer,
-// or Long if it does not fit), uint8 … uint32 (the next larger Java type),
-// map[string]any (HashMap, in the order of its keys). The error wraps ErrValue.
+// Of converts a Go value to a Java value. It accepts the types that Plain returns, and also:
+//
+//   - int, which becomes an Integer, or a Long if it is too large
+//   - uint8, uint16 and uint32, which become the next larger signed Java type
+//   - map[string]any, which becomes a HashMap written in key order
+//
+// An error wraps ErrValue.
 func Of(v any) (Value, error) { return of(v, 0) }
 
 func of(v any, depth int) (Value, error) {
@@ -123,8 +128,8 @@ func boxed(v any) (Value, error) {
 	return nil, fmt.Errorf("%w: %T has no Java type here", ErrValue, v)
 }
 
-// instance makes an object of a class with primitives only, whose superclass
-// has no fields.
+// instance builds an object of a class that has only primitive fields, and whose superclass, if
+// any, has no fields.
 func instance(c *Class, prim []byte) *Object {
 	o := &Object{Class: c}
 	if c.Super != nil {
@@ -138,16 +143,16 @@ func customObject(c *Class, data ...Value) *Object {
 	return &Object{Class: c, Parts: []Part{{Class: c, Custom: data}}}
 }
 
-// Duration makes a java.time.Duration.
+// Duration returns d as a java.time.Duration.
 func Duration(d time.Duration) *Object {
 	s := d / time.Second
 	if d%time.Second < 0 {
-		s-- // nanoseconds are never negative
+		s-- // Java's nanosecond part is never negative
 	}
 	return javaTime(1, int64(s), int32(d-s*time.Second))
 }
 
-// Instant makes a java.time.Instant.
+// Instant returns t as a java.time.Instant.
 func Instant(t time.Time) *Object { return javaTime(2, t.Unix(), int32(t.Nanosecond())) }
 
 func javaTime(kind byte, s int64, nanos int32) *Object {
@@ -175,16 +180,16 @@ func listOf(list []any, depth int) (Value, error) {
 	return List(vs), nil
 }
 
-// List makes a java.util.ArrayList.
+// List returns a java.util.ArrayList with the elements vs.
 func List(vs []Value) *Object {
 	size := binary.BigEndian.AppendUint32(nil, uint32(len(vs)))
 	return &Object{Class: listClass, Parts: []Part{{Class: listClass, Prim: size, Custom: append([]Value{Block(size)}, vs...)}}}
 }
 
-// loadFactor is that of all hashed collections of the JDK.
+// loadFactor is the default load factor of the JDK's hash tables.
 const loadFactor = 0.75
 
-// buckets is the size that the JDK's tables have for n elements.
+// buckets returns the number of buckets that a JDK hash table has for n elements.
 func buckets(n int) uint32 {
 	b := uint32(16)
 	for float64(n) > loadFactor*float64(b) {
@@ -201,7 +206,7 @@ func setOf(s Set, depth int) (Value, error) {
 	return HashSet(vs), nil
 }
 
-// HashSet makes a java.util.HashSet.
+// HashSet returns a java.util.HashSet with the members vs.
 func HashSet(vs []Value) *Object {
 	b := binary.BigEndian.AppendUint32(nil, buckets(len(vs)))
 	b = binary.BigEndian.AppendUint32(b, math.Float32bits(loadFactor))
@@ -221,7 +226,7 @@ func mapOf(m Map, depth int) (Value, error) {
 	return HashMap(vs), nil
 }
 
-// HashMap makes a java.util.HashMap of key, value, key, value, ….
+// HashMap returns a java.util.HashMap. vs alternates keys and values.
 func HashMap(vs []Value) *Object {
 	n := buckets(len(vs) / 2)
 	prim := binary.BigEndian.AppendUint32(nil, math.Float32bits(loadFactor))

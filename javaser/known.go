@@ -4,23 +4,25 @@ package javaser
 
 import "slices"
 
-// classCache are classes, and the texts in them, that a decoder met before: each
-// frame of JCS 3 describes the same six classes anew, and a Class is never
-// changed, so one serves for all.
+// A classCache interns the class descriptions, field types and names that a Decoder has seen. Every
+// JCS 3 frame describes the same six classes again. A Class is immutable, so all frames can share
+// one copy.
 type classCache struct {
 	classes map[string]*Class
 	types   map[string]*String
 	names   map[string]string
-	fields  []Field // memory for those that are being read
+	fields  []Field // scratch buffer for the fields being read
 }
 
-// Limits of what is remembered. Beyond them, nothing new is.
+// Limits that keep a stream from growing the classCache without bound. Entries beyond them are not
+// cached.
 const (
 	maxKnown     = 1024
 	maxKnownName = 256 // bytes
 )
 
-// internClass returns the class that was met before and says the same as c, or c.
+// internClass returns the cached class that equals c. If there is none, it caches c if the limits
+// allow, and returns c.
 func (k *classCache) internClass(c *Class) *Class {
 	if c.Proxy != nil || len(c.Annotation) > 0 || len(c.Name) > maxKnownName {
 		return c
@@ -37,8 +39,8 @@ func (k *classCache) internClass(c *Class) *Class {
 	return c
 }
 
-// internFields returns the fields of the class of that name if they are these, or a
-// copy.
+// internFields returns the field list of the cached class with this name if it equals fields, and
+// otherwise a copy of fields.
 func (k *classCache) internFields(class string, fields []Field) []Field {
 	if met := k.classes[class]; met != nil && slices.Equal(met.Fields, fields) {
 		return met.Fields
@@ -61,12 +63,12 @@ func (d *Decoder) name() string {
 		if d.cache.names == nil {
 			d.cache.names = map[string]string{}
 		}
-		d.cache.names[string(b)] = s // as it is on the wire
+		d.cache.names[string(b)] = s // keyed by the modified UTF-8 bytes
 	}
 	return s
 }
 
-// signature reads the type of a field: a string, or a reference to one.
+// signature reads and interns the type of a reference field.
 func (d *Decoder) signature() *String {
 	at := d.handles.n
 	s := d.stringValue("a field's type")
@@ -74,7 +76,7 @@ func (d *Decoder) signature() *String {
 		return s
 	}
 	if met := d.cache.types[s.S]; met != nil {
-		if d.handles.n > at { // it was no reference
+		if d.handles.n > at { // the string got a new handle, so point it at the cached copy
 			d.handles.set(at, met)
 		}
 		return met

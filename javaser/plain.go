@@ -9,34 +9,35 @@ import (
 	"time"
 )
 
-// A Set is what a java.util.Set holds, in the order of the stream.
+// A Set holds the members of a java.util.Set, in stream order.
 type Set []any
 
-// A Map is what a java.util.Map holds, in the order of the stream.
+// A Map holds the entries of a java.util.Map, in stream order.
 type Map []Entry
 
 // An Entry is one key of a Map with its value.
 type Entry struct{ Key, Value any }
 
-// workBudget is how many values Plain and Hash visit, and bytes they hash, of what
-// came in size bytes: several times what such a stream can spell out. A list
-// that holds another one twice, which holds another one twice, … is short on
-// the wire and endless as a tree.
+// workBudget returns how many values Plain and Hash may visit, plus bytes Hash may hash, for a
+// stream of size bytes. It is several times what a stream without back references needs. The limit
+// is necessary because a short stream can expand exponentially, for example with nested lists that
+// each contain the next list twice.
 func workBudget(size int) int { return 4*size + 1<<10 }
 
-// Plain returns what a value means in Go: nil, string, bool, int8 … int64,
-// float32, float64, Char, time.Time (Date, Instant), time.Duration, []byte,
-// []any (lists, Object[]), Set or Map, as far as classes of the JDK are
-// concerned. size is the length of the stream that v came in. ok is false for
-// every other class, wherever it stands, and for what is far larger spelled out
-// than its stream.
+// Plain converts a value made of JDK classes to an ordinary Go value: nil, string, bool, int8 to
+// int64, float32, float64, Char, time.Time (from Date and Instant), time.Duration, []byte, []any
+// (from lists and object arrays), Set or Map. size is the length of the stream that v was decoded
+// from.
+//
+// ok is false if v contains any other class, or if expanding its shared references would make it
+// far larger than its stream.
 func Plain(v Value, size int) (p any, ok bool) {
 	budget := workBudget(size)
 	return plain(v, 0, &budget)
 }
 
-// Scalar is Plain for what stands for itself: a box, a date or a time. It costs
-// the same whatever v is.
+// Scalar converts a boxed primitive, Date, Instant or Duration to the corresponding Go value. ok is
+// false for anything else. It never descends into collections, so it is cheap for any v.
 func Scalar(v Value) (p any, ok bool) {
 	if o, is := v.(*Object); is {
 		return scalar(o)
@@ -44,7 +45,7 @@ func Scalar(v Value) (p any, ok bool) {
 	return nil, false
 }
 
-// Elements returns what a list or a set of the JDK holds, not what that means.
+// Elements returns the elements of a JDK list or set, without converting them.
 func Elements(v Value) (list []Value, ok bool) {
 	o, is := v.(*Object)
 	if !is {
@@ -54,7 +55,7 @@ func Elements(v Value) (list []Value, ok bool) {
 	return list, ok && kind != "map"
 }
 
-// Pairs returns what a map of the JDK holds, as key, value, key, value, ….
+// Pairs returns the contents of a JDK map as alternating keys and values, without converting them.
 func Pairs(v Value) (flat []Value, ok bool) {
 	o, is := v.(*Object)
 	if !is {
@@ -125,10 +126,10 @@ func plainMap(list []Value, depth int, budget *int) (Map, bool) {
 	return out, true
 }
 
-// maxSeconds is what a time.Duration holds.
+// maxSeconds is the bound below which a number of seconds fits in a time.Duration.
 const maxSeconds = int64(math.MaxInt64/time.Second) - 1
 
-// scalar reads boxes, dates and times.
+// scalar converts a boxed primitive, Date, Instant or Duration to a Go value.
 func scalar(o *Object) (any, bool) {
 	switch o.Class.Name {
 	case "java.lang.Integer", "java.lang.Long", "java.lang.Short", "java.lang.Byte", "java.lang.Character",
@@ -143,6 +144,8 @@ func scalar(o *Object) (any, bool) {
 			return time.UnixMilli(int64(binary.BigEndian.Uint64(b))).UTC(), true
 		}
 	case "java.time.Ser":
+		// The java.time classes share one serialized form: a type byte (1 for Duration, 2 for
+		// Instant), 8 bytes of seconds and 4 bytes of nanoseconds.
 		b := o.block("java.time.Ser")
 		if len(b) != 13 {
 			return nil, false
@@ -158,7 +161,7 @@ func scalar(o *Object) (any, bool) {
 	return nil, false
 }
 
-// part returns what the class of that name holds of the object.
+// part returns the part of o that the named class declares, or nil.
 func (o *Object) part(class string) *Part {
 	for i := range o.Parts {
 		if o.Parts[i].Class.Name == class {
@@ -168,7 +171,7 @@ func (o *Object) part(class string) *Part {
 	return nil
 }
 
-// block returns the bytes with which the custom data of a class begins.
+// block returns the block at the start of the named class's custom data, or nil.
 func (o *Object) block(class string) []byte {
 	if p := o.part(class); p != nil && len(p.Custom) > 0 {
 		b, _ := p.Custom[0].(Block)
@@ -177,8 +180,9 @@ func (o *Object) block(class string) []byte {
 	return nil
 }
 
-// custom returns the objects in a class's custom data that follow its first
-// block, and the int32 at an offset of that block.
+// custom finds the first block in the named class's custom data. It returns the int32 at offset at
+// of that block, and the values after the block. JDK collections write their size and elements this
+// way.
 func (o *Object) custom(class string, at int) (n int, list []Value) {
 	p := o.part(class)
 	if p == nil {
@@ -195,12 +199,12 @@ func (o *Object) custom(class string, at int) (n int, list []Value) {
 	return 0, nil
 }
 
-// maxWraps is how many wrappers of Collections are looked through, one in the other: a stream can
-// have one wrap itself.
+// maxWraps limits how many nested collection wrappers, such as Collections.unmodifiableList, are
+// unwrapped. A stream can make a wrapper contain itself.
 const maxWraps = 16
 
-// items returns the elements of the JDK's collections; of a map key, value,
-// key, value, ….
+// items returns the contents of a JDK collection. kind is "list", "set" or "map". For a map, list
+// alternates keys and values.
 func items(o *Object) (kind string, list []Value, ok bool) { return unwrap(o, maxWraps) }
 
 func unwrap(o *Object, wraps int) (kind string, list []Value, ok bool) {
@@ -218,7 +222,8 @@ func unwrap(o *Object, wraps int) (kind string, list []Value, ok bool) {
 	return "", nil, false
 }
 
-// wrappedCollection returns the collection that another consists of; keys: of a map whose keys alone count.
+// wrappedCollection returns the collection that backs o, or nil if o is not a wrapper. keys is true
+// if o is a set view of the returned map's keys.
 func wrappedCollection(o *Object) (in *Object, keys bool) {
 	for _, w := range []struct {
 		class, field string
@@ -230,7 +235,7 @@ func wrappedCollection(o *Object) (in *Object, keys bool) {
 		{"java.util.Collections$SetFromMap", "m", true}, {"java.util.concurrent.ConcurrentHashMap$KeySetView", "map", true},
 		{"java.util.concurrent.ConcurrentSkipListSet", "m", true}, {"java.util.concurrent.CopyOnWriteArraySet", "al", false},
 	} {
-		if o.part(w.class) != nil { // of which there are several, such as UnmodifiableRandomAccessList
+		if o.part(w.class) != nil { // also matches subclasses, such as UnmodifiableRandomAccessList
 			v, _ := o.Field(w.field)
 			in, _ = v.(*Object)
 			return in, w.keys
@@ -246,8 +251,10 @@ func everySecond(list []Value) (out []Value) {
 	return out
 }
 
-// collectionItems is items of a collection that is no wrapper.
+// collectionItems returns the kind and contents of a JDK collection that is not a wrapper.
 func collectionItems(o *Object) (kind string, list []Value, ok bool) {
+	// Each class has its own layout. n is the declared number of entries, and each is the number of
+	// values per entry.
 	n, each := 0, 1
 	switch name := o.Class.Name; name {
 	case "java.util.ArrayList":
@@ -286,26 +293,29 @@ func collectionItems(o *Object) (kind string, list []Value, ok bool) {
 	case "java.util.concurrent.ConcurrentHashMap":
 		kind, each = "map", 2
 		if p := o.part(name); p != nil && len(p.Custom) >= 2 {
-			list, n = p.Custom, len(p.Custom)/2-1 // null, null ends it
+			list, n = p.Custom, len(p.Custom)/2-1 // terminated by two nulls
 		}
 	case "java.util.concurrent.ConcurrentSkipListMap":
 		kind, each = "map", 2
 		if p := o.part(name); p != nil && len(p.Custom)%2 == 1 {
-			list, n = p.Custom, len(p.Custom)/2 // null ends it
+			list, n = p.Custom, len(p.Custom)/2 // terminated by one null
 		}
 	default:
 		return specialCollectionItems(o)
 	}
+	// Check the declared size against the values that are actually present.
 	if n < 0 || n > len(list)/each || n*each != len(list) && kind != "map" {
 		return "", nil, false
 	}
 	return kind, list[:n*each], true
 }
 
-// maxCopies bounds what a list spells out that holds one thing many times.
+// maxCopies bounds the length of a Collections.nCopies list, which takes only a few bytes in the
+// stream however long it is.
 const maxCopies = 1 << 16
 
-// specialCollectionItems reads the collections that consist of one field.
+// specialCollectionItems returns the kind and contents of the JDK's special-purpose collections:
+// empty and singleton collections, nCopies, Arrays.asList, List.of, Set.of and Map.of.
 func specialCollectionItems(o *Object) (kind string, list []Value, ok bool) {
 	switch o.Class.Name {
 	case "java.util.Collections$CopiesList":

@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	maxTree   = 1 << 20         // bytes that Tree prints
-	treeBytes = 32              // of an array of bytes, a block or a list of primitives
-	treeText  = 4 << 10         // of one string
-	maxTime   = 253402300800000 // ms of the year 10000, beyond which dates are numbers
+	maxTree   = 1 << 20         // bytes of output after which Tree truncates
+	treeBytes = 32              // elements shown of a primitive array or block
+	treeText  = 4 << 10         // bytes shown of one string
+	maxTime   = 253402300800000 // the year 10000 in Unix milliseconds; later dates are shown as numbers
 )
 
-// Tree prints a value for people: one line for each node, children indented,
-// the JDK's numbers, dates and collections as what they mean. An object that
-// is met twice is printed once and has a number. What would be longer than
-// 1 MiB is cut, and says so.
+// Tree formats a value in a human-readable form, with one line per node and indented children. The
+// JDK's numbers, dates and collections are shown by their contents, not their internal fields. An
+// object that occurs more than once is printed once with a number, such as #1, and later by that
+// number alone. Output beyond 1 MiB is truncated, with a note.
 func Tree(v Value) string {
 	p := treePrinter{visits: map[Value]int{}, number: map[Value]int{}}
 	p.count(v, 0)
@@ -32,13 +32,13 @@ func Tree(v Value) string {
 
 type treePrinter struct {
 	b      strings.Builder
-	visits map[Value]int // how often
-	number map[Value]int // of what is met more than once, from 1
+	visits map[Value]int // how often each object or array occurs
+	number map[Value]int // labels of the values that occur more than once, from 1
 }
 
 func (p *treePrinter) full() bool { return p.b.Len() > maxTree }
 
-// count finds what is met more than once.
+// count records in p.visits how often each object and array occurs in v.
 func (p *treePrinter) count(v Value, depth int) {
 	switch v := v.(type) {
 	case *Object:
@@ -64,7 +64,7 @@ func (p *treePrinter) countAll(list []Value, depth int) {
 	}
 }
 
-// value prints a node from where the line stands, to the end of its last line.
+// value prints v and its children, starting on the current line and ending with a newline.
 func (p *treePrinter) value(v Value, depth int) {
 	if p.full() {
 		return
@@ -89,8 +89,8 @@ func (p *treePrinter) value(v Value, depth int) {
 	}
 }
 
-// printBackRef prints the number of what is printed already, and gives one to what
-// will be met again.
+// printBackRef prints the label of v and returns true if v has been printed before. Otherwise it
+// assigns a label if v occurs again later.
 func (p *treePrinter) printBackRef(v Value) bool {
 	if n := p.number[v]; n > 0 {
 		fmt.Fprintf(&p.b, "#%d\n", n)
@@ -102,7 +102,7 @@ func (p *treePrinter) printBackRef(v Value) bool {
 	return false
 }
 
-// leaf prints what has no children.
+// leaf formats a value that has no children.
 func leaf(v Value) string {
 	switch v := v.(type) {
 	case nil:
@@ -155,7 +155,8 @@ func className(c *Class) string {
 	return printable(c.Name)
 }
 
-// printable keeps a name from doing harm on a terminal.
+// printable quotes s if it contains characters, such as control characters, that are unsafe to
+// print on a terminal.
 func printable(s string) string {
 	q := strconv.Quote(s)
 	if len(q) == len(s)+2 {
@@ -171,7 +172,7 @@ func hexBytes(b []byte) string {
 	return fmt.Sprintf("[%d] % x", len(b), b)
 }
 
-// mark is the number of an object that is met again.
+// mark returns the label to print after v, such as " #1", or "" if v occurs only once.
 func (p *treePrinter) mark(v Value) string {
 	if n := p.number[v]; n > 0 {
 		return " #" + strconv.Itoa(n)
@@ -268,8 +269,8 @@ func (p *treePrinter) array(a *Array, depth int) {
 	}
 }
 
-// arrayName spells "[[Ljava.lang.String;" as Java's source does, without the
-// innermost brackets, which get the length.
+// arrayName formats an array class as in Java source, but without one pair of brackets, which the
+// caller adds with the length. For example, "[[Ljava.lang.String;" becomes "java.lang.String[]".
 func arrayName(c *Class) string {
 	name := strings.TrimLeft(c.Name, "[")
 	if t, ok := strings.CutPrefix(name, "L"); ok {

@@ -8,20 +8,23 @@ import (
 	"io"
 )
 
-// A source is the bytes of a stream, from a reader or at once. Its first error sticks: from
-// then on it yields zeroes, and loops look at err.
+// A source supplies the bytes of a stream, from an io.Reader or a byte slice. It keeps its first
+// error. Reads that fail return zero values, so callers need to check err only in loops and at the
+// end.
 type source struct {
-	r      io.Reader // nil: buf is all there is
+	r      io.Reader // nil if buf holds the whole stream
 	buf    []byte
 	at     int
-	before int64 // bytes that left buf
+	before int64 // bytes already consumed and discarded from buf
 	err    error
 }
 
-// minRead is the least that a source over a reader can have looked ahead.
+// minRead is the largest number of contiguous bytes that callers may request from a source with a
+// reader.
 const minRead = 16 << 10
 
-// fill makes n bytes available, n being at most minRead with a reader.
+// fill makes n bytes available in buf, and reports whether it succeeded. With a reader, n must not
+// exceed minRead.
 func (s *source) fill(n int) bool {
 	for len(s.buf)-s.at < n {
 		if s.err != nil {
@@ -31,6 +34,7 @@ func (s *source) fill(n int) bool {
 			s.fail(io.ErrUnexpectedEOF)
 			return false
 		}
+		// Move the unread bytes to the front of the buffer to make space.
 		if cap(s.buf)-s.at < n || s.at == len(s.buf) {
 			s.before += int64(s.at)
 			if cap(s.buf) < 2*minRead {
@@ -62,10 +66,11 @@ func (s *source) failf(format string, args ...any) {
 	s.fail(fmt.Errorf("%w: "+format, append([]any{ErrFormat}, args...)...))
 }
 
-// offset is how many bytes have been taken.
+// offset returns the number of bytes consumed so far.
 func (s *source) offset() int64 { return s.before + int64(s.at) }
 
-// take returns the next n bytes, n at most minRead; they stay valid until the next call.
+// take consumes and returns the next n bytes, which are valid until the next read. With a reader, n
+// must not exceed minRead.
 func (s *source) take(n int) []byte {
 	if !s.fill(n) {
 		return nil
@@ -75,8 +80,8 @@ func (s *source) take(n int) []byte {
 	return b
 }
 
-// bytes returns a copy of the next n bytes. What is declared is allocated in
-// pieces as it arrives.
+// bytes returns a copy of the next n bytes. It allocates as the data arrives, so that a false
+// length cannot force a large allocation.
 func (s *source) bytes(n int) []byte {
 	if s.r == nil && n > len(s.buf)-s.at {
 		s.fail(io.ErrUnexpectedEOF)

@@ -7,18 +7,20 @@ import (
 	"unicode/utf8"
 )
 
-// Modified UTF-8 (java.io.DataInput): NUL is C0 80, and what is beyond the
-// basic plane is two surrogates of three bytes each.
+// Java streams encode strings in modified UTF-8 (see java.io.DataInput). It differs from UTF-8 in
+// two ways: NUL is C0 80, and a character outside the Basic Multilingual Plane is two surrogates of
+// three bytes each.
 
 const (
 	surrogateMin, lowMin, surrogateMax = 0xd800, 0xdc00, 0xdfff
 	firstSupplementary                 = 0x10000
 )
 
-// fromModified appends modified UTF-8 to dst as UTF-8. A pair of surrogates
-// becomes its character; a single one stays.
+// fromModified converts the modified UTF-8 in b to UTF-8, and appends it to dst. A surrogate pair
+// becomes one character. An unpaired surrogate is kept as three bytes.
 func fromModified(dst, b []byte) ([]byte, error) {
-	high := rune(0) // a high surrogate, already in dst, that waits for its partner
+	// a high surrogate just appended to dst, which the next unit may complete
+	high := rune(0)
 	for i := 0; i < len(b); {
 		r, n, err := modifiedUnit(b[i:])
 		if err != nil {
@@ -40,7 +42,7 @@ func fromModified(dst, b []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// modifiedUnit reads one UTF-16 unit.
+// modifiedUnit decodes one UTF-16 code unit from the modified UTF-8 in b.
 func modifiedUnit(b []byte) (unit rune, n int, err error) {
 	c := b[0]
 	switch {
@@ -54,7 +56,8 @@ func modifiedUnit(b []byte) (unit rune, n int, err error) {
 	return 0, 0, fmt.Errorf("%w: a string with byte %02x that modified UTF-8 does not have there", ErrFormat, c)
 }
 
-// appendUnit appends a UTF-16 unit as UTF-8, a surrogate as its three bytes.
+// appendUnit appends a UTF-16 code unit as UTF-8. A surrogate is encoded in three bytes, although
+// UTF-8 forbids this.
 func appendUnit(dst []byte, r rune) []byte {
 	if r >= surrogateMin && r <= surrogateMax {
 		return append(dst, 0xe0|byte(r>>12), 0x80|byte(r>>6&0x3f), 0x80|byte(r&0x3f))
@@ -62,7 +65,7 @@ func appendUnit(dst []byte, r rune) []byte {
 	return utf8.AppendRune(dst, r)
 }
 
-// nextRune reads one character of a String: UTF-8, or a single surrogate.
+// nextRune decodes the first character of s, which may be valid UTF-8 or an unpaired surrogate.
 func nextRune(s string) (r rune, n int, ok bool) {
 	if s[0] < utf8.RuneSelf {
 		return rune(s[0]), 1, true
@@ -114,7 +117,7 @@ func appendModified(dst []byte, s string) ([]byte, error) {
 	return dst, nil
 }
 
-// utf16Units calls f with each UTF-16 unit of s; what is not UTF-8 counts as U+FFFD.
+// utf16Units calls f with each UTF-16 code unit of s. An invalid byte counts as U+FFFD.
 func utf16Units(s string, f func(unit uint16)) {
 	for len(s) > 0 {
 		r, n, ok := nextRune(s)

@@ -7,81 +7,86 @@ import (
 	"math"
 )
 
-// A Value is one node of a decoded stream:
+// A Value is one node of a decoded stream. It has one of these types:
 //
 //	nil                    null
 //	bool int8 int16 int32 int64 float32 float64 Char
-//	                       primitives: only what Field, Elem and Plain return
+//	                       primitives; returned only by Field, Elem and Plain
 //	*String *Object *Array *Enum *Class *ClassRef
-//	Block                  bytes that a writeObject method wrote, in Part.Custom, Class.Annotation or between objects
-//	Reset, *Exception      only at the top of a stream
+//	Block                  raw bytes; in Part.Custom, in Class.Annotation or between objects
+//	Reset, *Exception      only at the top level of a stream
 //
-// Two references to one Java object are one pointer, so that sharing, and
-// cycles, survive. A Value is not changed once it is decoded or encoded.
+// References to the same Java object decode to the same pointer, which preserves sharing and
+// cycles. A Value must not be modified once it has been decoded or encoded.
 type Value any
 
-// A String is a Java string in UTF-8. A surrogate without its partner, which
-// Java allows, stands as the three bytes that UTF-8 forbids (WTF-8).
+// A String is a Java string, held as UTF-8. Java allows unpaired surrogates, and each is held as
+// the three-byte sequence that UTF-8 forbids (WTF-8).
 type String struct{ S string }
 
-// A Char is a UTF-16 unit.
+// A Char is a Java char: one UTF-16 code unit.
 type Char uint16
 
-// A Block is a piece of a writeObject method's own bytes, as long as Java cut it.
+// A Block holds raw bytes written by a method such as writeObject. Block boundaries are kept as
+// Java wrote them.
 type Block []byte
 
-// A Reset forgets all handles.
+// A Reset marks a stream reset, after which earlier values can no longer be referred to.
 type Reset struct{}
 
-// An Exception is what stopped the writer, and stands for the value that it was
-// about to write.
+// An Exception holds the exception that stopped the writer. It takes the place of the value that
+// was being written.
 type Exception struct{ Thrown Value }
 
 // Flags of a Class (java.io.ObjectStreamConstants, SC_*).
 const (
-	WriteMethod    = 0x01 // has custom data behind its fields
+	WriteMethod    = 0x01 // custom data follows the fields
 	Serializable   = 0x02
 	Externalizable = 0x04 // has no fields, only custom data
-	BlockData      = 0x08 // that custom data is in blocks (protocol version 2)
+	BlockData      = 0x08 // the custom data is in blocks (protocol version 2)
 	IsEnum         = 0x10
 )
 
-// A Class describes a class as the writer knew it.
+// A Class is the description of a Java class, as written in the stream.
 type Class struct {
 	Name       string
 	UID        int64
 	Flags      byte
-	Fields     []Field  // primitives first, both sorted by name
-	Annotation []Value  // of annotateClass; empty in all but RMI's streams
-	Super      *Class   // nearest serializable one
-	Proxy      []string // not nil: a dynamic proxy of these interfaces, and nothing of the above but Annotation and Super
+	Fields     []Field // primitives first, then references, each sorted by name
+	Annotation []Value // written by annotateClass; usually empty except in RMI streams
+	Super      *Class  // the nearest serializable superclass
+	// Proxy, if not nil, lists the interfaces of a dynamic proxy class. Of the other fields, only
+	// Annotation and Super are then set.
+	Proxy []string
 
-	depth      int  // superclasses, bounded by maxSupers
-	incomplete bool // still being read
+	depth      int  // number of superclasses, at most maxSupers
+	incomplete bool // the description is still being decoded
 }
 
 // A Field is one field of a Class.
 type Field struct {
 	Type byte // B C D F I J S Z, L or [
 	Name string
-	Sig  *String // of L and [: the type as the class file spells it
+	Sig  *String // for L and [: the JVM type signature, such as "Ljava/lang/String;"
 }
 
-// An Object is an instance, described by its classes from the topmost down.
+// An Object is an instance of a class. Parts holds its data for each class in the hierarchy,
+// starting with the topmost superclass.
 type Object struct {
 	Class *Class
 	Parts []Part
 }
 
-// A Part is what one class of the hierarchy holds of an Object.
+// A Part holds the data that one class in the hierarchy contributes to an Object.
 type Part struct {
 	Class  *Class
 	Prim   []byte  // the primitive fields as they are on the wire
-	Refs   []Value // the other fields
-	Custom []Value // Blocks and objects of writeObject or writeExternal
+	Refs   []Value // the reference fields
+	Custom []Value // Blocks and objects written by writeObject or writeExternal
 }
 
-// An Array is an array of primitives, as they are on the wire, or of objects.
+// An Array is a Java array. Primitive elements are held in Prim, in their wire encoding, and object
+// elements in Refs.
 type Array struct {
 	Class *Class // its name is "[B", "[Ljava.lang.String;", …
 	Prim  []byte
@@ -97,7 +102,8 @@ type Enum struct {
 // A ClassRef is a java.lang.Class object.
 type ClassRef struct{ Class *Class }
 
-// primitiveSize is the size of a primitive on the wire, 0 for references.
+// primitiveSize returns the encoded size in bytes of the primitive type t, or 0 if t is not a
+// primitive type.
 func primitiveSize(t byte) int {
 	switch t {
 	case 'B', 'Z':
@@ -112,7 +118,8 @@ func primitiveSize(t byte) int {
 	return 0
 }
 
-// sizes returns the bytes of the primitive fields and the number of the others.
+// sizes returns the total size in bytes of the primitive fields, and the number of reference
+// fields.
 func (c *Class) sizes() (prim, refs int) {
 	for i := range c.Fields {
 		if w := primitiveSize(c.Fields[i].Type); w > 0 {
@@ -124,7 +131,7 @@ func (c *Class) sizes() (prim, refs int) {
 	return prim, refs
 }
 
-// elem returns the type of an array class's elements; 0 if it is none.
+// elem returns the type code of an array class's elements, or 0 if c is not an array class.
 func (c *Class) elem() byte {
 	if len(c.Name) < 2 || c.Name[0] != '[' {
 		return 0
@@ -132,7 +139,7 @@ func (c *Class) elem() byte {
 	return c.Name[1]
 }
 
-// primitive reads one from the wire's bytes.
+// primitive decodes a primitive of type t from the start of b.
 func primitive(t byte, b []byte) Value {
 	switch t {
 	case 'B':
@@ -153,7 +160,7 @@ func primitive(t byte, b []byte) Value {
 	return math.Float64frombits(binary.BigEndian.Uint64(b))
 }
 
-// Field returns a field by name; ok is false if the class has none.
+// Field returns the value of the named field. ok is false if the part has no such field.
 func (p *Part) Field(name string) (v Value, ok bool) {
 	prim, refs := 0, 0
 	for i := range p.Class.Fields {
@@ -177,7 +184,8 @@ func (p *Part) Field(name string) (v Value, ok bool) {
 	return nil, false
 }
 
-// Field returns a field by name, the nearest to the object's own class.
+// Field returns the value of the named field. If several classes in the hierarchy declare it, the
+// most derived class wins.
 func (o *Object) Field(name string) (v Value, ok bool) {
 	for i := len(o.Parts) - 1; i >= 0; i-- {
 		if v, ok := o.Parts[i].Field(name); ok {
@@ -195,7 +203,7 @@ func (a *Array) Len() int {
 	return len(a.Refs)
 }
 
-// Elem returns an element.
+// Elem returns element i of the array.
 func (a *Array) Elem(i int) Value {
 	t := a.Class.elem()
 	if w := primitiveSize(t); w > 0 {
