@@ -30,7 +30,7 @@ type limits struct {
 	now        int64 // ms
 }
 
-func (l *limits) exceededBy(c *contents) bool {
+func (l *limits) exceededBy(c *storeStats) bool {
 	return (l.elements >= 0 && c.live > l.elements) || (l.bytes > 0 && c.liveBytes > l.bytes)
 }
 
@@ -47,31 +47,31 @@ func limitsOf(c *Config) limits {
 	return l
 }
 
-// A batch is what one transaction writes.
-type batch struct {
-	notes  map[string]*note
-	floors floors // range tombstones, older than the notes
-	over   floors // range tombstones that need not be kept any more
-	forgot uint64 // see store.forgot
-	seq    uint64 // of the last note in it
+// A writeBatch is what one transaction writes.
+type writeBatch struct {
+	notes         map[string]*queuedChange
+	floors        floors // range tombstones, older than the notes
+	droppedFloors floors // range tombstones that need not be kept any more
+	forgot        uint64 // see store.forgot
+	seq           uint64 // of the last note in it
 }
 
-func (b *batch) size() int { return len(b.notes) + len(b.floors) + len(b.over) }
+func (b *writeBatch) size() int { return len(b.notes) + len(b.floors) + len(b.droppedFloors) }
 
-func (b *batch) forget(s cache.Stamp) { b.forgot = max(b.forgot, s.Time) }
+func (b *writeBatch) forget(s cache.Stamp) { b.forgot = max(b.forgot, s.Time) }
 
-// change is the result of a transaction, for the counters and for the set of known keys.
-type change struct {
+// txResult is the result of a transaction, for the counters and for the set of known keys.
+type txResult struct {
 	written, removed, evicted uint64
 	keys                      map[string]bool // whether they exist now
 }
 
-// writer is a transaction in progress.
-type writer struct {
-	*store // a copy, so that a failed transaction changes nothing
-	ch     change
-	order  *bbolt.Bucket
-	els    *bbolt.Bucket
+// txWriter is a transaction in progress.
+type txWriter struct {
+	*boltStore // a copy, so that a failed transaction changes nothing
+	ch         txResult
+	order      *bbolt.Bucket
+	els        *bbolt.Bucket
 
 	protection Protection
 	visible    bool // the file shows the transaction, even if its last sync has failed
@@ -79,19 +79,19 @@ type writer struct {
 
 // apply writes a batch. all are the other range tombstones in force, with byStamp only. After an
 // error it returns the changes that the file shows nevertheless, which are usually none.
-func (s *store) apply(b *batch, all floors, byStamp bool, l limits) (change, error) {
-	w := &writer{protection: l.protection}
-	err := s.change(w, func(tx *bbolt.Tx) error {
+func (s *boltStore) apply(b *writeBatch, all floors, byStamp bool, l limits) (txResult, error) {
+	w := &txWriter{protection: l.protection}
+	err := s.runTx(w, func(tx *bbolt.Tx) error {
 		keys := slices.Sorted(maps.Keys(b.notes)) // sorted, so that each page is written once
-		w.fill(b, keys)
+		w.tuneFillPercent(b, keys)
 		if err := w.sweep(tx.Bucket(bucketFloors), b.floors, byStamp); err != nil {
 			return err
 		}
-		if err := w.forgetFloors(tx.Bucket(bucketFloors), b.over); err != nil {
+		if err := w.forgetFloors(tx.Bucket(bucketFloors), b.droppedFloors); err != nil {
 			return err
 		}
 		for _, key := range keys {
-			if err := w.note(b.notes[key], all, byStamp); err != nil {
+			if err := w.applyChange(b.notes[key], all, byStamp); err != nil {
 				return err
 			}
 		}
@@ -99,20 +99,20 @@ func (s *store) apply(b *batch, all floors, byStamp bool, l limits) (change, err
 		return w.evict(l)
 	})
 	if !w.visible {
-		return change{}, err
+		return txResult{}, err
 	}
 	return w.ch, err
 }
 
-// change runs a transaction with w on a copy of the store, which replaces the original once the
+// runTx runs a transaction with w on a copy of the store, which replaces the original once the
 // transaction is visible. That can be so despite an error: if only the sync of bbolt's meta page
 // fails, the page cache has that page, and the next transaction builds on it.
-func (s *store) change(w *writer, do func(tx *bbolt.Tx) error) error {
+func (s *boltStore) runTx(w *txWriter, do func(tx *bbolt.Tx) error) error {
 	var id int
 	err := s.update(func(tx *bbolt.Tx) error {
 		id = tx.ID()
 		c := *s
-		w.store, w.ch = &c, change{keys: map[string]bool{}}
+		w.boltStore, w.ch = &c, txResult{keys: map[string]bool{}}
 		w.els, w.order = tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
 		if err := do(tx); err != nil {
 			return err
@@ -125,18 +125,18 @@ func (s *store) change(w *writer, do func(tx *bbolt.Tx) error) error {
 		}
 		return meta.Put(metaSum, w.total.encode())
 	})
-	w.visible = err == nil || (!harmed(err) && s.isLatest(id))
+	w.visible = err == nil || (!isCorrupt(err) && s.isLatest(id))
 	if w.visible {
-		s.contents = w.contents
+		s.storeStats = w.storeStats
 	}
-	if err != nil && !harmed(err) {
+	if err != nil && !isCorrupt(err) {
 		s.discardUnusedEnd()
 	}
 	return err
 }
 
 // isLatest reports whether readers see the transaction with an id.
-func (s *store) isLatest(id int) (latest bool) {
+func (s *boltStore) isLatest(id int) (latest bool) {
 	s.view(func(tx *bbolt.Tx) error { // a file that cannot be read shows no transaction
 		latest = tx.ID() == id
 		return nil
@@ -148,13 +148,13 @@ func (s *store) isLatest(id int) (latest bool) {
 // bbolt leaves half of each free.
 const dense = 0.9
 
-// fill makes pages dense in a tree that a batch only extends at its end: that of the elements
+// tuneFillPercent makes pages dense in a tree that a batch only extends at its end: that of the elements
 // when a node writes its memory in the order of keys, that of the order when it evicts the
 // oldest.
 //
 // It must precede the deletions of its transaction: bbolt's Cursor.Last does not return if a
 // bucket has several leaves and all of them are empty.
-func (w *writer) fill(b *batch, keys []string) {
+func (w *txWriter) tuneFillPercent(b *writeBatch, keys []string) {
 	if len(keys) == 0 {
 		return
 	}
@@ -166,7 +166,7 @@ func (w *writer) fill(b *batch, keys []string) {
 		if n.kind != put {
 			continue
 		}
-		if at := place(&n.e); first == nil || bytes.Compare(at, first) < 0 {
+		if at := orderKey(&n.e); first == nil || bytes.Compare(at, first) < 0 {
 			first = at
 		}
 	}
@@ -175,8 +175,8 @@ func (w *writer) fill(b *batch, keys []string) {
 	}
 }
 
-// old returns the record of a key.
-func (w *writer) old(key string) (e cache.Element, record []byte, sum uint64, err error) {
+// lookup returns the record of a key.
+func (w *txWriter) lookup(key string) (e cache.Element, record []byte, sum uint64, err error) {
 	if record = w.els.Get([]byte(key)); record == nil {
 		return e, nil, 0, nil
 	}
@@ -184,10 +184,10 @@ func (w *writer) old(key string) (e cache.Element, record []byte, sum uint64, er
 	return e, record, sum, err
 }
 
-// note merges a note with the record of its key.
-func (w *writer) note(n *note, all floors, byStamp bool) error {
+// applyChange merges a note with the record of its key.
+func (w *txWriter) applyChange(n *queuedChange, all floors, byStamp bool) error {
 	e := &n.e
-	old, record, sum, err := w.old(e.Key)
+	old, record, sum, err := w.lookup(e.Key)
 	if err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (w *writer) note(n *note, all floors, byStamp bool) error {
 		if there {
 			err = w.delete(&old, record, sum)
 		}
-		return errors.Join(err, w.leave(e, all))
+		return errors.Join(err, w.leaveTombstone(e, all))
 	case there && old.State == cache.Live && e.Stamp == old.Stamp && e.State == cache.Live && (e.LaterLife(&old) || e.Accessed > old.Accessed && !e.Attr.Eternal && e.Attr.MaxIdle > 0):
 	case there && remerged(e, &old):
 	case !newer: // the record is newer: nothing is written
@@ -223,11 +223,11 @@ func (w *writer) note(n *note, all floors, byStamp bool) error {
 	return w.put(e)
 }
 
-// leave replaces an element that a range tombstone covers by a tombstone with the element's
+// leaveTombstone replaces an element that a range tombstone covers by a tombstone with the element's
 // stamp, so that no older version comes back, which may lack the tag, for example. The
 // tombstone keeps the tags, as in memory, because a removal by tag applies to them.
-func (w *writer) leave(e *cache.Element, fs floors) error {
-	if fs.all(e) {
+func (w *txWriter) leaveTombstone(e *cache.Element, fs floors) error {
+	if fs.coveredByRemoveAll(e) {
 		return nil
 	}
 	t := cache.Element{Key: e.Key, Stamp: e.Stamp, State: cache.Tombstone}
@@ -237,7 +237,7 @@ func (w *writer) leave(e *cache.Element, fs floors) error {
 	return w.put(&t)
 }
 
-func (w *writer) put(e *cache.Element) error {
+func (w *txWriter) put(e *cache.Element) error {
 	record, key := encode(e), []byte(e.Key)
 	_, sum, err := decode(e.Key, record, e.Attr)
 	if err != nil {
@@ -247,15 +247,15 @@ func (w *writer) put(e *cache.Element) error {
 	w.count(e, 1, len(record)+len(key))
 	w.ch.keys[e.Key] = true
 	if !w.protection.Covers(e.Attr) {
-		w.oldestUnprotected = min(w.oldestUnprotected, string(place(e)))
+		w.oldestUnprotected = min(w.oldestUnprotected, string(orderKey(e)))
 	}
 	if err := w.els.Put(key, record); err != nil {
 		return err
 	}
-	return w.order.Put(place(e), key)
+	return w.order.Put(orderKey(e), key)
 }
 
-func (w *writer) delete(e *cache.Element, record []byte, sum uint64) error {
+func (w *txWriter) delete(e *cache.Element, record []byte, sum uint64) error {
 	key := []byte(e.Key)
 	w.total.drop(len(record), len(key), sum)
 	w.count(e, -1, len(record)+len(key))
@@ -263,16 +263,16 @@ func (w *writer) delete(e *cache.Element, record []byte, sum uint64) error {
 	if err := w.els.Delete(key); err != nil {
 		return err
 	}
-	return w.order.Delete(place(e))
+	return w.order.Delete(orderKey(e))
 }
 
 // evict deletes the oldest elements and the oldest tombstones until the store is within its
 // limits.
-func (w *writer) evict(l limits) error {
+func (w *txWriter) evict(l limits) error {
 	if l.restart {
 		w.oldestUnprotected = ""
 	}
-	for w.live > 0 && l.exceededBy(&w.contents) {
+	for w.live > 0 && l.exceededBy(&w.storeStats) {
 		dropped, err := w.dropOne(l)
 		if err != nil {
 			return err
@@ -292,7 +292,7 @@ func (w *writer) evict(l limits) error {
 	return nil
 }
 
-func (w *writer) dropOne(l limits) (dropped bool, err error) {
+func (w *txWriter) dropOne(l limits) (dropped bool, err error) {
 	if l.protection != ProtectNone {
 		return w.dropUnprotected(l)
 	}
@@ -301,7 +301,7 @@ func (w *writer) dropOne(l limits) (dropped bool, err error) {
 }
 
 // dropOldest deletes the oldest element or the oldest tombstone, and returns its stamp.
-func (w *writer) dropOldest(live bool) (cache.Stamp, error) {
+func (w *txWriter) dropOldest(live bool) (cache.Stamp, error) {
 	from := w.oldestOf(live)
 	c := w.order.Cursor()
 	for at, key := c.Seek([]byte(*from)); at != nil; at, key = c.Next() {
@@ -313,7 +313,7 @@ func (w *writer) dropOldest(live bool) (cache.Stamp, error) {
 			continue
 		}
 		*from = string(at)
-		e, record, sum, err := w.old(string(key))
+		e, record, sum, err := w.lookup(string(key))
 		if err != nil {
 			return cache.Stamp{}, err
 		}
@@ -323,7 +323,7 @@ func (w *writer) dropOldest(live bool) (cache.Stamp, error) {
 }
 
 // sweep deletes what range tombstones cover. With byStamp it stores the range tombstones too.
-func (w *writer) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
+func (w *txWriter) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
 	tagged := false
 	for k, s := range fs {
 		if byStamp {
@@ -335,7 +335,7 @@ func (w *writer) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
 			tagged = true
 			continue
 		}
-		if err := w.sweepRange(k.within(), floors{k: s}, byStamp); err != nil {
+		if err := w.sweepRange(k.keyPrefix(), floors{k: s}, byStamp); err != nil {
 			return err
 		}
 	}
@@ -345,7 +345,7 @@ func (w *writer) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
 	return nil
 }
 
-func (w *writer) sweepRange(prefix string, fs floors, byStamp bool) error {
+func (w *txWriter) sweepRange(prefix string, fs floors, byStamp bool) error {
 	var gone []string // a bucket must not change while a cursor is in use
 	c := w.els.Cursor()
 	for k, v := c.Seek([]byte(prefix)); k != nil && bytes.HasPrefix(k, []byte(prefix)); k, v = c.Next() {
@@ -353,19 +353,19 @@ func (w *writer) sweepRange(prefix string, fs floors, byStamp bool) error {
 		if err != nil {
 			return err
 		}
-		if fs.covers(&e, byStamp) && (e.State == cache.Live || fs.all(&e)) {
+		if fs.covers(&e, byStamp) && (e.State == cache.Live || fs.coveredByRemoveAll(&e)) {
 			gone = append(gone, e.Key)
 		}
 	}
 	for _, key := range gone {
-		e, record, sum, err := w.old(key)
+		e, record, sum, err := w.lookup(key)
 		if err != nil {
 			return err
 		}
 		w.ch.removed++
 		err = w.delete(&e, record, sum)
 		if err == nil && byStamp {
-			err = w.leave(&e, fs)
+			err = w.leaveTombstone(&e, fs)
 		}
 		if err != nil {
 			return err
@@ -374,15 +374,15 @@ func (w *writer) sweepRange(prefix string, fs floors, byStamp bool) error {
 	return nil
 }
 
-// all reports whether the removal of everything covers the element: it then needs no
+// coveredByRemoveAll reports whether the removal of everything covers the element: it then needs no
 // tombstone.
-func (f floors) all(e *cache.Element) bool {
+func (f floors) coveredByRemoveAll(e *cache.Element) bool {
 	s, ok := f[floor{op: cache.RemoveAll}]
 	return ok && e.Stamp.Compare(s) <= 0
 }
 
 // keepFloor merges a range tombstone into the stored ones.
-func (w *writer) keepFloor(kept *bbolt.Bucket, k floor, s cache.Stamp) error {
+func (w *txWriter) keepFloor(kept *bbolt.Bucket, k floor, s cache.Stamp) error {
 	e := cache.Element{Key: cache.FloorKey(k.op, k.name), Stamp: s, State: cache.Floor}
 	key := []byte(e.Key)
 	if record := kept.Get(key); record != nil {
@@ -402,7 +402,7 @@ func (w *writer) keepFloor(kept *bbolt.Bucket, k floor, s cache.Stamp) error {
 }
 
 // forgetFloors deletes range tombstones unless they have been renewed since the decision.
-func (w *writer) forgetFloors(kept *bbolt.Bucket, over floors) error {
+func (w *txWriter) forgetFloors(kept *bbolt.Bucket, over floors) error {
 	for k, s := range over {
 		key := cache.FloorKey(k.op, k.name)
 		record := kept.Get([]byte(key))

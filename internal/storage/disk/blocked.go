@@ -13,13 +13,13 @@ import (
 
 // block follows a batch that could not be written. It stays in Disk.writing, where readers find it. If only the
 // last sync has failed, the file shows the batch already. ch then has its changes, which the retry will not report again.
-func (d *Disk) block(s *store, ch change, cause error) {
+func (d *Disk) block(s *boltStore, ch txResult, cause error) {
 	d.mu.Lock()
 	if d.store == s {
 		d.noteChangeLocked(ch)
 	}
-	before := d.why
-	d.blocked, d.why, d.fault = true, cause.Error(), faultOf(cause)
+	before := d.downReason
+	d.blocked, d.downReason, d.fault = true, cause.Error(), faultOf(cause)
 	d.count.failures++
 	d.settleLocked(d.done) // Flush gives up, and the writer does not count as stalled
 	d.mu.Unlock()
@@ -54,15 +54,15 @@ func (d *Disk) rewrite(cause error) {
 	d.count.failures++
 	d.mu.Unlock()
 	os.MkdirAll(d.c.Dir, 0o700) // pack reports the consequence
-	d.pack(context.Background())
-	d.marking.Lock()
-	defer d.marking.Unlock()
-	d.markOrForget()
+	d.compact(context.Background())
+	d.stateMu.Lock()
+	defer d.stateMu.Unlock()
+	d.writeOrRemoveState()
 }
 
-// markOrForget needs marking. Without a state file the next start takes the previous run for one that was not alone.
-func (d *Disk) markOrForget() {
-	if err := d.mark(d.alone); err != nil {
+// writeOrRemoveState needs marking. Without a state file the next start takes the previous run for one that was not alone.
+func (d *Disk) writeOrRemoveState() {
+	if err := d.writeState(d.alone); err != nil {
 		d.c.Log.Warn("disk: state not written", "region", d.c.Region, "error", err)
 		os.Remove(filepath.Join(d.c.Dir, stateFile))
 	}

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bornAt returns when a file was created, which no copy preserves; zero if the file system
+// creationTime returns when a file was created, which no copy preserves; zero if the file system
 // does not record it.
-func bornAt(f *os.File) time.Time {
+func creationTime(f *os.File) time.Time {
 	var st unix.Statx_t
 	if err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st); err != nil || st.Mask&unix.STATX_BTIME == 0 {
 		return time.Time{}

@@ -9,4 +9,4 @@ import (
 	"time"
 )
 
-func bornAt(*os.File) time.Time { return time.Time{} }
+func creationTime(*os.File) time.Time { return time.Time{} }

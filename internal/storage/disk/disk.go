@@ -60,43 +60,43 @@ type Disk struct {
 	files sync.RWMutex // held shared to read the store, exclusively to replace it
 	mu    sync.Mutex   // guards the fields below
 
-	store    *store // nil: there is none at present, see why
-	why      string
-	fault    fault               // the last one, also when the disk works again
-	restarts uint64              // see Anew
-	known    map[uint64]struct{} // hashes of the keys in the store
-	floors   floors              // ByStamp: all stored range tombstones
-	queue    *batch
-	queued   int64  // bytes in the queue
-	room     int    // elements that may be queued
-	writing  *batch // by Run, nil if none
-	blocked  bool   // that batch has failed, and is tried again; see why
-	wiping   bool   // everything in the store and in writing is void
-	seq      uint64 // of the last note
-	done     uint64 // up to which everything is synced to disk
-	settled  chan struct{}
-	progress progress
-	fullness fullness
-	count    counters
-	seen     held            // of the store, after the last batch
-	removals int             // since the last compaction
-	changed  map[string]bool // by key, since compaction began; nil: none is running
-	cleared  int             // how often the store was emptied
+	store      *boltStore // nil: there is none at present, see why
+	downReason string
+	fault      fault               // the last one, also when the disk works again
+	restarts   uint64              // see Anew
+	known      map[uint64]struct{} // hashes of the keys in the store
+	floors     floors              // ByStamp: all stored range tombstones
+	queue      *writeBatch
+	queued     int64       // bytes in the queue
+	queueLimit int         // elements that may be queued
+	writing    *writeBatch // by Run, nil if none
+	blocked    bool        // that batch has failed, and is tried again; see why
+	wiping     bool        // everything in the store and in writing is void
+	seq        uint64      // of the last note
+	done       uint64      // up to which everything is synced to disk
+	settled    chan struct{}
+	progress   writerProgress
+	fullness   fullness
+	count      counters
+	seen       storeCounts     // of the store, after the last batch
+	removals   int             // since the last compaction
+	changed    map[string]bool // by key, since compaction began; nil: none is running
+	cleared    int             // how often the store was emptied
 
-	marking sync.Mutex // held exclusively to change alone and the file that records it; taken before files
-	alone   bool
-	until   int64 // of the previous run's state; 0: not known
-	last    state
-	life    string // the name of this run
-	before  string // the name of the previous run, until the file has this one's
+	stateMu   sync.Mutex // held exclusively to change alone and the file that records it; taken before files
+	alone     bool
+	until     int64 // of the previous run's state; 0: not known
+	last      runState
+	runID     string // the name of this run
+	prevRunID string // the name of the previous run, until the file has this one's
 }
 
 type counters struct {
-	hits, misses, expired, written, removed, evicted, lost, wiped, harmed, packed, failures, unproven uint64
+	hits, misses, expired, written, removed, evicted, lost, wiped, corrupt, compactions, failures, unproven uint64
 }
 
-// held are the counts of a store.
-type held struct {
+// storeCounts are the counts of a store.
+type storeCounts struct {
 	live, dead int
 	bytes      uint64
 }
@@ -117,10 +117,10 @@ func Open(c Config) *Disk {
 	if c.Log == nil {
 		c.Log = slog.Default()
 	}
-	d := &Disk{c: c, limits: limitsOf(&c), wake: make(chan struct{}, 1), recheck: make(chan chan struct{}), queue: newBatch(), room: c.MaxQueued, floors: floors{}, settled: make(chan struct{})}
+	d := &Disk{c: c, limits: limitsOf(&c), wake: make(chan struct{}, 1), recheck: make(chan chan struct{}), queue: newBatch(), queueLimit: c.MaxQueued, floors: floors{}, settled: make(chan struct{})}
 	d.alone = true // until a peer is linked
-	d.last, d.life = readState(c.Dir, c.Region), rand.Text()
-	if !d.ahead(d.last.Until) {
+	d.last, d.runID = readState(c.Dir, c.Region), rand.Text()
+	if !d.isAheadOfClock(d.last.Until) {
 		d.until = d.last.Until
 	}
 	err := os.MkdirAll(c.Dir, 0o700)
@@ -128,7 +128,7 @@ func Open(c Config) *Disk {
 		untrusted := c.Trust == TrustAlone && !d.last.Alone
 		err = d.open(c.Clear || c.Trust == TrustNone, untrusted)
 	}
-	d.last = state{Life: d.life}
+	d.last = runState{Life: d.runID}
 	if err != nil {
 		d.fail(err)
 	}
@@ -154,9 +154,9 @@ func (d *Disk) open(wipe, aside bool) error {
 		wipe = true // the new file lacks the removals that the corrupt one had
 	}
 	if err == nil {
-		os.Remove(d.file(packSuffix)) // of a process that was killed during compaction
+		os.Remove(d.file(compactSuffix)) // of a process that was killed during compaction
 	}
-	if err == nil && !wipe && s.live+s.dead > 0 && (d.last.copied || !d.last.has(s.life)) {
+	if err == nil && !wipe && s.live+s.dead > 0 && (d.last.copied || !d.last.matchesRun(s.runID)) {
 		d.c.Log.Warn("disk: the files are a copy, such as a backup, and lack later changes",
 			"region", d.c.Region, "file", d.file(""), "from", time.UnixMilli(d.last.Until).UTC())
 		d.until = 0
@@ -169,28 +169,28 @@ func (d *Disk) open(wipe, aside bool) error {
 	case wipe:
 		o, err = s.clear(cache.StampAt(d.c.Now().UnixMilli(), 0).Time)
 	default:
-		err = d.rebase(s, o)
+		err = d.backdate(s, o)
 	}
 	if err != nil {
 		return err
 	}
-	d.marking.Lock()
-	defer d.marking.Unlock()
-	d.before = s.life
-	err = d.mark(d.alone)
+	d.stateMu.Lock()
+	defer d.stateMu.Unlock()
+	d.prevRunID = s.runID
+	err = d.writeState(d.alone)
 	if err == nil {
-		err = s.name(d.life)
+		err = s.setRunID(d.runID)
 	}
 	if err != nil {
 		s.close()
 		return err
 	}
-	d.before = ""
+	d.prevRunID = ""
 	d.files.Lock()
 	d.mu.Lock()
-	d.store, d.why, d.known, d.blocked = s, "", o.known, false
+	d.store, d.downReason, d.known, d.blocked = s, "", o.known, false
 	d.queue, d.queued, d.writing, d.wiping, d.removals = newBatch(), 0, nil, false, 0
-	d.seen = held{s.live, s.dead, s.total.bytes}
+	d.seen = storeCounts{s.live, s.dead, s.total.bytes}
 	d.floors = floors{}
 	if d.c.ByStamp {
 		d.floors = o.floors
@@ -203,7 +203,7 @@ func (d *Disk) open(wipe, aside bool) error {
 
 // setAside keeps the contents of a previous run, which are not trusted, under another name,
 // and begins an empty file.
-func (d *Disk) setAside(s *store) (*store, *opened, error) {
+func (d *Disk) setAside(s *boltStore) (*boltStore, *storeIndex, error) {
 	d.count.unproven++
 	d.c.Log.Warn("disk: previous contents not used, as peers may have removed elements since",
 		"region", d.c.Region, "file", d.file(unproven), "elements", s.live)
@@ -221,7 +221,7 @@ func (d *Disk) setAside(s *store) (*store, *opened, error) {
 // quarantine renames the corrupt file, replacing an older quarantined one.
 func (d *Disk) quarantine(cause error) {
 	d.mu.Lock()
-	d.count.harmed++
+	d.count.corrupt++
 	d.fault = faultOf(cause)
 	d.mu.Unlock()
 	err := os.Rename(d.file(""), d.file(badSuffix))
@@ -237,8 +237,8 @@ func (d *Disk) quarantine(cause error) {
 func (d *Disk) fail(cause error) {
 	d.files.Lock()
 	d.mu.Lock()
-	s, before := d.store, d.why
-	d.store, d.why, d.known, d.blocked = nil, cause.Error(), nil, false
+	s, before := d.store, d.downReason
+	d.store, d.downReason, d.known, d.blocked = nil, cause.Error(), nil, false
 	if d.writing != nil {
 		d.count.lost += uint64(len(d.writing.notes))
 	}
@@ -303,12 +303,12 @@ func (d *Disk) Look(key string) (e cache.Element, state cache.KnownState) {
 	}
 	if known && !void && (n == nil || n.kind != remove || d.c.ByStamp) {
 		// The queued element may be older than the stored one, and will then be refused.
-		if there, ok := d.read(key); ok && (n == nil || n.older(there.Stamp)) {
+		if there, ok := d.read(key); ok && (n == nil || n.olderThan(there.Stamp)) {
 			e, found, live, stored = there, true, there.State == cache.Live, true
 		}
 	}
 	now := d.c.Now().UnixMilli()
-	over := live && d.over(&e, now)
+	over := live && d.isExpired(&e, now)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	removed := stored && (removing.covers(&e, d.c.ByStamp) || queue.floors.covers(&e, d.c.ByStamp))
@@ -335,26 +335,26 @@ func (d *Disk) read(key string) (e cache.Element, found bool) {
 	e, record, err := s.record(key)
 	d.files.RUnlock()
 	if err != nil {
-		d.replace(s, err)
+		d.dropCorruptStore(s, err)
 		return cache.Element{}, false
 	}
 	return e, record != nil
 }
 
-func (d *Disk) currentStore() *store {
+func (d *Disk) currentStore() *boltStore {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.store
 }
 
-// replace closes a corrupt store, unless that has been done. Run then begins another.
-func (d *Disk) replace(s *store, cause error) {
+// dropCorruptStore closes a corrupt store, unless that has been done. Run then begins another.
+func (d *Disk) dropCorruptStore(s *boltStore, cause error) {
 	d.files.Lock()
 	d.mu.Lock()
 	mine := d.store == s
 	if mine {
 		d.noteLoss()
-		d.store, d.why, d.known, d.wiping = nil, cause.Error(), nil, true
+		d.store, d.downReason, d.known, d.wiping = nil, cause.Error(), nil, true
 		d.blocked = false
 	}
 	d.mu.Unlock()
@@ -366,10 +366,10 @@ func (d *Disk) replace(s *store, cause error) {
 	sleep.Wake(d.wake) // Run opens another
 }
 
-// over reports whether an element or all its fields have expired, or a tombstone is older than the retention.
-func (d *Disk) over(e *cache.Element, now int64) bool {
+// isExpired reports whether an element or all its fields have expired, or a tombstone is older than the retention.
+func (d *Disk) isExpired(e *cache.Element, now int64) bool {
 	if e.State != cache.Live {
-		return d.c.ByStamp && d.forgotten(e.Stamp, now)
+		return d.c.ByStamp && d.pastRetention(e.Stamp, now)
 	}
 	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) || collection.Over(&e.Value, now)
 }
@@ -381,9 +381,9 @@ func (d *Disk) coveredLocked(e *cache.Element) bool {
 		d.writing != nil && d.writing.floors.covers(e, d.c.ByStamp)
 }
 
-// mark writes the state file; marking must be held.
-func (d *Disk) mark(alone bool) error {
-	return state{Region: d.c.Region, Alone: alone, Until: d.c.Now().UnixMilli(), Life: d.life, Before: d.before}.write(d.c.Dir, d.c.unsynced)
+// writeState writes the state file; marking must be held.
+func (d *Disk) writeState(alone bool) error {
+	return runState{Region: d.c.Region, Alone: alone, Until: d.c.Now().UnixMilli(), Life: d.runID, Before: d.prevRunID}.write(d.c.Dir, d.c.unsynced)
 }
 
 // Wipe empties the disk.
@@ -398,8 +398,8 @@ func (d *Disk) Wipe() {
 // Alone reports whether any peer is linked. It must be called before a link is used; the state
 // is synced to disk when it returns.
 func (d *Disk) Alone(alone bool) {
-	d.marking.Lock()
-	defer d.marking.Unlock()
+	d.stateMu.Lock()
+	defer d.stateMu.Unlock()
 	if d.alone == alone {
 		return
 	}
@@ -408,10 +408,10 @@ func (d *Disk) Alone(alone bool) {
 		return
 	}
 	if d.protection() != ProtectNone {
-		d.markOrForget()
+		d.writeOrRemoveState()
 		return
 	}
-	if err := d.mark(alone); err != nil {
-		d.giveUp(err)
+	if err := d.writeState(alone); err != nil {
+		d.discardStore(err)
 	}
 }

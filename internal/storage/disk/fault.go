@@ -13,8 +13,8 @@ import (
 // not find it.
 var errGone = errors.New("its file was deleted or replaced while it was open")
 
-// inPlace returns an error if the path does not lead to the open file.
-func (s *store) inPlace() error {
+// checkPath returns an error if the path does not lead to the open file.
+func (s *boltStore) checkPath() error {
 	mine, err := s.file.Stat()
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ type fault struct {
 func faultOf(err error) fault {
 	f := fault{"other", err.Error()}
 	switch {
-	case errors.Is(err, errHeld):
+	case errors.Is(err, errLocked):
 		f.cause = "locked"
 	case errors.Is(err, errGone):
 		f.cause = "deleted"
@@ -48,7 +48,7 @@ func faultOf(err error) fault {
 		f.cause = "permission"
 	case errors.Is(err, syscall.EIO):
 		f.cause = "io"
-	case harmed(err):
+	case isCorrupt(err):
 		f.cause = "corrupt"
 	}
 	return f

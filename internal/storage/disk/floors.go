@@ -68,8 +68,8 @@ func (f floors) covers(e *cache.Element, byStamp bool) bool {
 	return false
 }
 
-// within returns the common prefix of the keys that a range tombstone can cover.
-func (k floor) within() string {
+// keyPrefix returns the common prefix of the keys that a range tombstone can cover.
+func (k floor) keyPrefix() string {
 	switch k.op {
 	case cache.Remove:
 		return k.name

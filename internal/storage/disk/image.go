@@ -43,11 +43,11 @@ func (d *Disk) Snapshot() *Snapshot {
 	return m
 }
 
-func (b *batch) clone() *batch {
+func (b *writeBatch) clone() *writeBatch {
 	if b == nil {
 		return nil
 	}
-	return &batch{notes: maps.Clone(b.notes), floors: maps.Clone(b.floors)}
+	return &writeBatch{notes: maps.Clone(b.notes), floors: maps.Clone(b.floors)}
 }
 
 // Detach ends the image's use of the store. It needs as much space beside that as the live records have.
@@ -69,7 +69,7 @@ func (m *Snapshot) copyRecords() error {
 	out := bufio.NewWriter(m.file)
 	err := m.tx.Bucket(bucketElements).ForEach(func(key, record []byte) error {
 		e, _, err := decode(string(key), record, nil)
-		if err != nil || !m.prevails(&e) {
+		if err != nil || !m.isVisible(&e) {
 			return err
 		}
 		var head [8]byte
@@ -86,11 +86,11 @@ func (m *Snapshot) copyRecords() error {
 	return out.Flush()
 }
 
-// prevails reports whether Look would have returned a stored element as live, lifetimes aside.
-func (m *Snapshot) prevails(e *cache.Element) bool {
+// isVisible reports whether Look would have returned a stored element as live, lifetimes aside.
+func (m *Snapshot) isVisible(e *cache.Element) bool {
 	if n, _ := m.state.queuedLocked(e.Key); n != nil {
 		deleted := n.kind == remove && !m.state.c.ByStamp
-		if deleted || !n.older(e.Stamp) {
+		if deleted || !n.olderThan(e.Stamp) {
 			return false
 		}
 		m.stored[e.Key] = true
@@ -102,7 +102,7 @@ func (m *Snapshot) prevails(e *cache.Element) bool {
 func (m *Snapshot) Each(now int64, yield func(*cache.Element) bool) error {
 	for key := range m.queuedKeys() {
 		n, _ := m.state.queuedLocked(key)
-		if n == nil || n.kind != put || m.stored[key] || m.state.over(&n.e, now) {
+		if n == nil || n.kind != put || m.stored[key] || m.state.isExpired(&n.e, now) {
 			continue
 		}
 		e := n.e
@@ -122,13 +122,13 @@ func (m *Snapshot) Each(now int64, yield func(*cache.Element) bool) error {
 		if err != nil {
 			return err
 		}
-		if !m.state.over(&e, now) && !yield(&e) {
+		if !m.state.isExpired(&e, now) && !yield(&e) {
 			return nil
 		}
 	}
 }
 
-func (m *Snapshot) queuedKeys() map[string]*note {
+func (m *Snapshot) queuedKeys() map[string]*queuedChange {
 	all := maps.Clone(m.state.queue.notes)
 	if m.state.writing != nil {
 		maps.Copy(all, m.state.writing.notes)

@@ -43,7 +43,7 @@ func (d *Disk) Since(from int64, n int) (keys []Dated, next int64) {
 	}
 	d.files.RUnlock()
 	if err != nil {
-		d.replace(s, err)
+		d.dropCorruptStore(s, err)
 		return nil, math.MaxInt64
 	}
 	slices.SortFunc(keys, func(a, b Dated) int { return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Key, b.Key)) })
@@ -58,7 +58,7 @@ func (d *Disk) Since(from int64, n int) (keys []Dated, next int64) {
 	return keys[:end], next
 }
 
-func appendSince(keys []Dated, b *batch, from int64) []Dated {
+func appendSince(keys []Dated, b *writeBatch, from int64) []Dated {
 	for key, n := range b.notes {
 		if at := n.e.Stamp.UnixMilli(); n.kind == put && at >= from {
 			keys = append(keys, Dated{at, key})
@@ -69,7 +69,7 @@ func appendSince(keys []Dated, b *batch, from int64) []Dated {
 
 // since appends the n oldest keys from a time on, and the others with the same millisecond as
 // the last one. There may be more from next on.
-func (s *store) since(keys []Dated, from int64, n int) (_ []Dated, next int64, err error) {
+func (s *boltStore) since(keys []Dated, from int64, n int) (_ []Dated, next int64, err error) {
 	next = math.MaxInt64
 	err = s.view(func(tx *bbolt.Tx) error {
 		c := tx.Bucket(bucketOrder).Cursor()
@@ -98,7 +98,7 @@ func (s *store) since(keys []Dated, from int64, n int) (_ []Dated, next int64, e
 func (d *Disk) Each(prefixes []string, yield func(e *cache.Element) bool) {
 	seen := map[string]bool{}
 	d.mu.Lock()
-	for _, b := range []*batch{d.queue, d.writing} {
+	for _, b := range []*writeBatch{d.queue, d.writing} {
 		if b == nil {
 			continue
 		}
@@ -118,7 +118,7 @@ func (d *Disk) Each(prefixes []string, yield func(e *cache.Element) bool) {
 	for _, p := range prefixes {
 		for at, more := "", true; more; more = at != "" {
 			var part []cache.Element
-			part, at = d.part(p, at)
+			part, at = d.readChunk(p, at)
 			for i := range part {
 				if !seen[part[i].Key] && !yield(&part[i]) {
 					return
@@ -128,8 +128,8 @@ func (d *Disk) Each(prefixes []string, yield func(e *cache.Element) bool) {
 	}
 }
 
-// part reads live elements after a key, and returns the key after which to continue.
-func (d *Disk) part(prefix, after string) (found []cache.Element, last string) {
+// readChunk reads live elements after a key, and returns the key after which to continue.
+func (d *Disk) readChunk(prefix, after string) (found []cache.Element, last string) {
 	d.files.RLock()
 	s, err := d.currentStore(), error(nil)
 	if s != nil {
@@ -140,7 +140,7 @@ func (d *Disk) part(prefix, after string) (found []cache.Element, last string) {
 	}
 	d.files.RUnlock()
 	if err != nil {
-		d.replace(s, err)
+		d.dropCorruptStore(s, err)
 		return nil, ""
 	}
 	now := d.c.Now().UnixMilli()
@@ -151,7 +151,7 @@ func (d *Disk) part(prefix, after string) (found []cache.Element, last string) {
 			again = append(again, e.Key)
 			return true
 		}
-		return d.wiping || e.State != cache.Live || d.coveredLocked(&e) || d.over(&e, now)
+		return d.wiping || e.State != cache.Live || d.coveredLocked(&e) || d.isExpired(&e, now)
 	})
 	d.mu.Unlock()
 	for _, key := range again {

@@ -14,41 +14,41 @@ import (
 )
 
 const (
-	packSuffix = ".new"
-	packMin    = 16 << 20 // bytes: smaller files are not compacted
-	packChunk  = 2_000    // records copied before the queue is written again
-	maxChanged = 1 << 18  // keys changed during a compaction; beyond that it is abandoned
+	compactSuffix   = ".new"
+	minCompactBytes = 16 << 20 // bytes: smaller files are not compacted
+	compactChunk    = 2_000    // records copied before the queue is written again
+	maxChanged      = 1 << 18  // keys changed during a compaction; beyond that it is abandoned
 )
 
 var errBusy = errors.New("too many changes during compaction")
 
-// free returns the fraction of the file that is unused.
-func (d *Disk) free() float64 {
+// freeFraction returns the fraction of the file that is unused.
+func (d *Disk) freeFraction() float64 {
 	s := d.currentStore()
 	if s == nil {
 		return 0
 	}
 	size := s.size()
-	if size < packMin {
+	if size < minCompactBytes {
 		return 0
 	}
 	st := s.db.Stats()
 	return float64((st.FreePageN+st.PendingPageN)*s.db.Info().PageSize) / float64(size)
 }
 
-func (d *Disk) maybePack(ctx context.Context) {
+func (d *Disk) maybeCompact(ctx context.Context) {
 	d.mu.Lock()
 	due := d.c.PackAtRemovals > 0 && d.removals >= d.c.PackAtRemovals
 	d.mu.Unlock()
-	if due || d.free() >= 0.5 {
-		d.pack(ctx)
+	if due || d.freeFraction() >= 0.5 {
+		d.compact(ctx)
 	}
 }
 
-// pack compacts the file: it copies live records into a new one, which then replaces it.
+// compact compacts the file: it copies live records into a new one, which then replaces it.
 // Meanwhile reads use the old file, and so do writes, between two parts of the copy; what they
 // change is copied again at the end.
-func (d *Disk) pack(ctx context.Context) {
+func (d *Disk) compact(ctx context.Context) {
 	s := d.currentStore()
 	if s == nil {
 		return
@@ -57,24 +57,24 @@ func (d *Disk) pack(ctx context.Context) {
 	d.changed, d.removals = map[string]bool{}, 0
 	cleared := d.cleared
 	d.mu.Unlock()
-	err := d.packInto(ctx, s, d.file(packSuffix), cleared)
+	err := d.compactInto(ctx, s, d.file(compactSuffix), cleared)
 	d.mu.Lock()
 	d.changed = nil
 	if err == nil {
-		d.count.packed++
+		d.count.compactions++
 	}
 	d.mu.Unlock()
 	switch {
 	case err == nil || errors.Is(err, errBusy) || ctx.Err() != nil:
 	case errors.Is(err, ErrHarmed):
-		d.replace(s, err)
+		d.dropCorruptStore(s, err)
 	default:
 		d.c.Log.Warn("disk: compaction failed", "region", d.c.Region, "file", s.path, "error", err)
 	}
-	os.Remove(d.file(packSuffix))
+	os.Remove(d.file(compactSuffix))
 }
 
-func (d *Disk) packInto(ctx context.Context, s *store, path string, cleared int) error {
+func (d *Disk) compactInto(ctx context.Context, s *boltStore, path string, cleared int) error {
 	if err := ignoreMissing(os.Remove(path)); err != nil {
 		return err
 	}
@@ -117,12 +117,12 @@ func (d *Disk) packInto(ctx context.Context, s *store, path string, cleared int)
 	return d.swap(s, path)
 }
 
-func copyPart(s *store, to *bbolt.DB, after string) (last string, err error) {
+func copyPart(s *boltStore, to *bbolt.DB, after string) (last string, err error) {
 	err = to.Update(func(tx *bbolt.Tx) (err error) {
 		els, order := tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
 		els.FillPercent = dense // in the order of keys
-		last, err = s.each("", after, packChunk, func(e *cache.Element, record []byte, _ uint64) error {
-			return errors.Join(els.Put([]byte(e.Key), record), order.Put(place(e), []byte(e.Key)))
+		last, err = s.each("", after, compactChunk, func(e *cache.Element, record []byte, _ uint64) error {
+			return errors.Join(els.Put([]byte(e.Key), record), order.Put(orderKey(e), []byte(e.Key)))
 		})
 		return err
 	})
@@ -130,20 +130,20 @@ func copyPart(s *store, to *bbolt.DB, after string) (last string, err error) {
 }
 
 // copyRest copies what was changed meanwhile, the range tombstones and the sum.
-func (d *Disk) copyRest(s *store, to *bbolt.DB) error {
+func (d *Disk) copyRest(s *boltStore, to *bbolt.DB) error {
 	return to.Update(func(tx *bbolt.Tx) error {
 		els, order := tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
 		for key := range d.changed { // only this goroutine changes it
 			k := []byte(key)
 			if b := els.Get(k); b != nil {
 				e, _, err := decode(key, b, nil)
-				if err = errors.Join(err, els.Delete(k), order.Delete(place(&e))); err != nil {
+				if err = errors.Join(err, els.Delete(k), order.Delete(orderKey(&e))); err != nil {
 					return err
 				}
 			}
 			e, record, err := s.record(key)
 			if err == nil && record != nil {
-				err = errors.Join(els.Put(k, record), order.Put(place(&e), k))
+				err = errors.Join(els.Put(k, record), order.Put(orderKey(&e), k))
 			}
 			if err != nil {
 				return err
@@ -160,7 +160,7 @@ func (d *Disk) copyRest(s *store, to *bbolt.DB) error {
 }
 
 // swap replaces the store's file by a compacted one.
-func (d *Disk) swap(s *store, path string) error {
+func (d *Disk) swap(s *boltStore, path string) error {
 	d.files.Lock()
 	if d.currentStore() != s {
 		d.files.Unlock()
@@ -180,7 +180,7 @@ func (d *Disk) swap(s *store, path string) error {
 	})
 	d.files.Unlock()
 	if oerr != nil {
-		d.giveUp(oerr)
+		d.discardStore(oerr)
 	}
 	return errors.Join(err, oerr)
 }

@@ -23,7 +23,7 @@ func TestPack(t *testing.T) {
 	c := config(t)
 	c.PackAtRemovals, c.unsynced, c.ByStamp = 500, true, true
 	d, stop := start(t, c)
-	const keys = 3 * packChunk
+	const keys = 3 * compactChunk
 	for i := range keys {
 		d.Note(putOf(fmt.Sprint("k", i), fmt.Sprint(i, "-0"), 1))
 		if i%1000 == 999 {
@@ -102,14 +102,14 @@ func TestGetsWhilePacked(t *testing.T) {
 	c := config(t)
 	c.unsynced = true
 	d := Open(c)
-	for i := range 3 * packChunk {
+	for i := range 3 * compactChunk {
 		d.Note(putOf(fmt.Sprint("k", i), "v", 1))
-		if i%packChunk == packChunk-1 {
+		if i%compactChunk == compactChunk-1 {
 			d.write()
 		}
 	}
 	parts := 0
-	d.pack(between{t.Context(), func() {
+	d.compact(between{t.Context(), func() {
 		parts++
 		answered := make(chan struct{})
 		go func() {
@@ -144,14 +144,14 @@ func TestWipedWhilePacked(t *testing.T) {
 	c := config(t)
 	c.unsynced = true
 	d := Open(c)
-	for i := range 3 * packChunk {
+	for i := range 3 * compactChunk {
 		d.Note(putOf(fmt.Sprint("k", i), "old", 1))
-		if i%packChunk == packChunk-1 {
+		if i%compactChunk == compactChunk-1 {
 			d.write()
 		}
 	}
 	parts := 0
-	d.pack(between{t.Context(), func() {
+	d.compact(between{t.Context(), func() {
 		if parts++; parts == 1 {
 			d.Wipe()
 			d.Note(putOf("new", "v", 2))
@@ -164,7 +164,7 @@ func TestWipedWhilePacked(t *testing.T) {
 	if got := listed(); len(got) != 1 || got[0] != "new" {
 		t.Errorf("%d keys are listed", len(got))
 	}
-	d.pack(t.Context())
+	d.compact(t.Context())
 	if st := d.Status(); st.Packed != 1 || st.Elements != 1 || st.Harmed > 0 {
 		t.Errorf("%+v", st)
 	}
@@ -192,14 +192,14 @@ func TestPackAtEnd(t *testing.T) {
 			d.Note(removeOf(cache.Remove, fmt.Sprint("k", i), 2))
 		}
 		d.Close()
-		if err := os.WriteFile(d.file(packSuffix), []byte("half of one"), 0o600); err != nil {
+		if err := os.WriteFile(d.file(compactSuffix), []byte("half of one"), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		d = Open(c)
 		if st := d.Status(); st.Elements != 4 || st.Harmed > 0 || (st.FileBytes < 24<<20) != packs {
 			t.Errorf("packs %t: %+v", packs, st)
 		}
-		if _, err := os.Stat(d.file(packSuffix)); !os.IsNotExist(err) {
+		if _, err := os.Stat(d.file(compactSuffix)); !os.IsNotExist(err) {
 			t.Errorf("what is left of packing is there: %v", err)
 		}
 		d.Close()
@@ -222,11 +222,11 @@ func TestParts(t *testing.T) {
 	d.Note(putOf("k99", "v", 2)) // in the queue
 	d.Note(putOf("l", "v", 2))
 	d.Note(removeOf(cache.Remove, "k07", 2))
-	if part, at := d.part("", ""); len(part) > partBytes>>20+1 || at == "" {
+	if part, at := d.readChunk("", ""); len(part) > partBytes>>20+1 || at == "" {
 		t.Errorf("%d MB at once", len(part))
 	}
 	parts := 0
-	d.pack(between{t.Context(), func() { parts++ }})
+	d.compact(between{t.Context(), func() { parts++ }})
 	if st := d.Status(); parts < 3 || st.Packed != 1 {
 		t.Errorf("packed in %d parts: %+v", parts, st)
 	}

@@ -15,8 +15,8 @@ const (
 	renameTime = 2 * time.Second
 )
 
-// progress is what Tick has seen of the writer.
-type progress struct {
+// writerProgress is what Tick has seen of the writer.
+type writerProgress struct {
 	waited time.Duration // by queued changes, since the last batch was finished
 	logged bool          // the current stall is in the log
 }

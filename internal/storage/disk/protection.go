@@ -61,7 +61,7 @@ func (d *Disk) Full() bool {
 		f.due = true
 		sleep.Wake(d.wake)
 	}
-	return d.store == nil || f.full || d.queued > 2*maxQueued || len(d.queue.notes) > d.room+maxMore
+	return d.store == nil || f.full || d.queued > 2*maxQueued || len(d.queue.notes) > d.queueLimit+maxExtraQueued
 }
 
 // nextLimitsLocked returns those for the next batch.
@@ -76,10 +76,10 @@ func (d *Disk) nextLimitsLocked() limits {
 }
 
 // dropUnprotected deletes the oldest element that may be dropped, and reports whether there was one.
-func (w *writer) dropUnprotected(l limits) (dropped bool, err error) {
+func (w *txWriter) dropUnprotected(l limits) (dropped bool, err error) {
 	c := w.order.Cursor()
 	for at, key := c.Seek([]byte(w.oldestUnprotected)); at != nil; at, key = c.Next() {
-		e, record, sum, err := w.old(string(key))
+		e, record, sum, err := w.lookup(string(key))
 		if err != nil {
 			return false, err
 		}
@@ -92,6 +92,6 @@ func (w *writer) dropUnprotected(l limits) (dropped bool, err error) {
 		w.oldestUnprotected = string(at)
 		return true, w.delete(&e, record, sum)
 	}
-	w.oldestUnprotected = noPlace
+	w.oldestUnprotected = maxOrderKey
 	return false, nil
 }

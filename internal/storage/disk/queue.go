@@ -14,27 +14,27 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A kind says what a note does.
-type kind uint8
+// A changeKind says what a note does.
+type changeKind uint8
 
 const (
-	put       kind = iota // store this version
-	remove                // the element was removed
-	supersede             // versions older than the stamp are void: memory has the newer one
-	forget                // the same, including the version with the stamp: it has expired, or was dropped on this node only
+	put       changeKind = iota // store this version
+	remove                      // the element was removed
+	supersede                   // versions older than the stamp are void: memory has the newer one
+	forget                      // the same, including the version with the stamp: it has expired, or was dropped on this node only
 )
 
-// A note is the newest unwritten change of a key.
-type note struct {
+// A queuedChange is the newest unwritten change of a key.
+type queuedChange struct {
 	e    cache.Element
-	kind kind
-	// lapsed marks a forget for a stored record that has expired. Memory may hold the same version
+	kind changeKind
+	// expired marks a forget for a stored record that has expired. Memory may hold the same version
 	// with a later lifetime, so any other note takes its place.
-	lapsed bool
+	expired bool
 }
 
-// maxMore is how many removals the queue accepts beyond its limit.
-const maxMore = 1 << 16
+// maxExtraQueued is how many removals the queue accepts beyond its limit.
+const maxExtraQueued = 1 << 16
 
 // maxQueued limits the bytes of keys and values in the queue.
 const maxQueued = 64 << 20
@@ -59,14 +59,14 @@ func (d *Disk) Note(c cache.Change) {
 	if k, ok := floorOf(&c); ok {
 		d.noteFloorLocked(k, &c.Element)
 	} else {
-		d.noteLocked(&note{e: c.Element, kind: kindOf(&c)})
+		d.noteLocked(&queuedChange{e: c.Element, kind: kindOf(&c)})
 	}
 	sleep.Wake(d.wake)
 }
 
 // kindOf translates the conventions of package region: a removal in state Forgotten applies to
 // this node only, and a put in that state has a value that must not go to disk.
-func kindOf(c *cache.Change) kind {
+func kindOf(c *cache.Change) changeKind {
 	switch {
 	case c.Op == cache.Put && c.Element.State == cache.Live:
 		return put
@@ -78,7 +78,7 @@ func kindOf(c *cache.Change) kind {
 	return remove
 }
 
-func (d *Disk) noteLocked(n *note) {
+func (d *Disk) noteLocked(n *queuedChange) {
 	if !storable(n.e.Key) { // so no version is on disk either that could come back
 		if n.kind == put {
 			d.count.lost++
@@ -86,7 +86,7 @@ func (d *Disk) noteLocked(n *note) {
 		return
 	}
 	old := d.queue.notes[n.e.Key]
-	if old == nil && (n.kind == supersede || n.kind == forget || n.kind == remove && !d.c.ByStamp) && !d.maybeLocked(n.e.Key) {
+	if old == nil && (n.kind == supersede || n.kind == forget || n.kind == remove && !d.c.ByStamp) && !d.mayBeStoredLocked(n.e.Key) {
 		return
 	}
 	if old != nil {
@@ -99,16 +99,16 @@ func (d *Disk) noteLocked(n *note) {
 		d.queued -= weight(old)
 	}
 	protection := d.protection()
-	noRoom := (old == nil && len(d.queue.notes) >= d.room) || d.queued+weight(n) > maxQueued
+	noRoom := (old == nil && len(d.queue.notes) >= d.queueLimit) || d.queued+weight(n) > maxQueued
 	if n.kind == put && noRoom && !protection.Covers(n.e.Attr) {
 		d.count.lost++
-		n = &note{e: cache.Element{Key: n.e.Key, Stamp: n.e.Stamp, State: cache.Forgotten}, kind: supersede}
-		if old == nil && !d.maybeLocked(n.e.Key) {
+		n = &queuedChange{e: cache.Element{Key: n.e.Key, Stamp: n.e.Stamp, State: cache.Forgotten}, kind: supersede}
+		if old == nil && !d.mayBeStoredLocked(n.e.Key) {
 			return
 		}
 	}
-	if old == nil && len(d.queue.notes) >= d.room+maxMore && protection == ProtectNone {
-		if n.kind == remove && !d.maybeLocked(n.e.Key) { // only its tombstone is lost
+	if old == nil && len(d.queue.notes) >= d.queueLimit+maxExtraQueued && protection == ProtectNone {
+		if n.kind == remove && !d.mayBeStoredLocked(n.e.Key) { // only its tombstone is lost
 			d.queue.forget(n.e.Stamp)
 		} else {
 			d.wipeLocked()
@@ -132,25 +132,25 @@ const (
 func (d *Disk) Last() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.room = max(d.c.MaxQueued, 2*lastElements)
-	return d.room / 2
+	d.queueLimit = max(d.c.MaxQueued, 2*lastElements)
+	return d.queueLimit / 2
 }
 
 // Crowded reports whether half of the room for queued elements is taken.
 func (d *Disk) Crowded() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.queue.size() >= d.room/2 || d.queued >= LastBytes
+	return d.queue.size() >= d.queueLimit/2 || d.queued >= LastBytes
 }
 
 // storable reports whether the store accepts a key. A single invalid one would make the whole
 // batch fail.
 func storable(key string) bool { return key != "" && len(key) <= bbolt.MaxKeySize }
 
-func weight(n *note) int64 { return int64(len(n.e.Key) + n.e.Value.Size()) }
+func weight(n *queuedChange) int64 { return int64(len(n.e.Key) + n.e.Value.Size()) }
 
-// maybeLocked reports whether a version of the key may be on disk, or is being written.
-func (d *Disk) maybeLocked(key string) bool {
+// mayBeStoredLocked reports whether a version of the key may be on disk, or is being written.
+func (d *Disk) mayBeStoredLocked(key string) bool {
 	if d.writing != nil && d.writing.notes[key] != nil {
 		return true
 	}
@@ -159,12 +159,12 @@ func (d *Disk) maybeLocked(key string) bool {
 }
 
 // merge combines two notes of a key, of which the second came later.
-func merge(old, n *note, byStamp bool) *note {
+func merge(old, n *queuedChange, byStamp bool) *queuedChange {
 	c := n.e.Stamp.Compare(old.e.Stamp)
 	switch {
-	case n.lapsed && c <= 0:
+	case n.expired && c <= 0:
 		return old
-	case old.lapsed && n.kind == put && c == 0:
+	case old.expired && n.kind == put && c == 0:
 		return n
 	case n.kind == remove && !byStamp:
 		return n
@@ -191,7 +191,7 @@ func (d *Disk) noteFloorLocked(k floor, e *cache.Element) {
 			if one.covers(&n.e, false) { // the version on disk may have other tags
 				d.queued -= weight(n)
 				delete(d.queue.notes, key)
-				d.noteLocked(&note{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove})
+				d.noteLocked(&queuedChange{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove})
 			}
 		}
 	}
@@ -213,7 +213,7 @@ func (d *Disk) boundFloorsLocked() {
 	}
 	oldest := slices.SortedFunc(maps.Keys(d.floors), func(a, b floor) int { return d.floors[a].Compare(d.floors[b]) })
 	for _, k := range oldest[:maxFloors/8] {
-		d.queue.over[k] = d.floors[k]
+		d.queue.droppedFloors[k] = d.floors[k]
 		d.queue.forget(d.floors[k])
 		delete(d.floors, k)
 	}
@@ -233,25 +233,27 @@ func (d *Disk) wipeLocked() {
 	d.queue.forgot = forgot
 }
 
-func newBatch() *batch { return &batch{notes: map[string]*note{}, floors: floors{}, over: floors{}} }
+func newBatch() *writeBatch {
+	return &writeBatch{notes: map[string]*queuedChange{}, floors: floors{}, droppedFloors: floors{}}
+}
 
 // queuedLocked returns the unwritten note of a key, nil if there is none. void reports that
 // the contents of the store do not count. An element covered by a range tombstone is returned
 // as removed.
-func (d *Disk) queuedLocked(key string) (n *note, void bool) {
+func (d *Disk) queuedLocked(key string) (n *queuedChange, void bool) {
 	n = d.queue.notes[key]
 	fs := floors(nil)
 	if n == nil && d.writing != nil && !d.wiping {
 		n, fs = d.writing.notes[key], d.queue.floors
 	}
 	if n != nil && n.kind == put && (fs.covers(&n.e, d.c.ByStamp) || d.c.ByStamp && d.floors.covers(&n.e, true)) {
-		n = &note{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove}
+		n = &queuedChange{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove}
 	}
 	return n, d.wiping
 }
 
-// older reports whether a version on disk is newer than the note.
-func (n *note) older(s cache.Stamp) bool {
+// olderThan reports whether a version on disk is newer than the note.
+func (n *queuedChange) olderThan(s cache.Stamp) bool {
 	c := n.e.Stamp.Compare(s)
 	return c < 0 || c == 0 && n.kind == supersede
 }

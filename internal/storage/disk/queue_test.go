@@ -64,7 +64,7 @@ func TestTooManyRemovals(t *testing.T) {
 			d.Note(putOf(fmt.Sprint("k", i), "v", i))
 		}
 		d.write()
-		for i := range maxMore + 20 { // of keys that do not exist
+		for i := range maxExtraQueued + 20 { // of keys that do not exist
 			d.Note(removeOf(cache.Remove, fmt.Sprint("r", i), 20+i))
 		}
 		holds(t, d, "k1", "v")
@@ -74,7 +74,7 @@ func TestTooManyRemovals(t *testing.T) {
 			t.Errorf("by stamp %v: removals of what is not there have emptied the disk: %+v", byStamp, st)
 		}
 		op := func(i int) (cache.Op, string) { return cache.Remove, fmt.Sprint("r", i, ":") }
-		for i := range maxMore + 20 {
+		for i := range maxExtraQueued + 20 {
 			o, key := op(i)
 			d.Note(removeOf(o, key, 100+i))
 		}
@@ -181,7 +181,7 @@ func TestTrust(t *testing.T) {
 			a.Note(putOf("k", "mine", 5))
 			flush(t, a)
 			other := Open(c)
-			other.retry()
+			other.reopen()
 			other.Close()
 			a.Note(putOf("k2", "mine", 6))
 			flush(t, a)

@@ -14,16 +14,18 @@ import (
 // by default (MaxClockSkew).
 const maxAhead = 500 * time.Millisecond
 
-func (d *Disk) ahead(ms int64) bool { return ms > d.c.Now().UnixMilli()+maxAhead.Milliseconds() }
+func (d *Disk) isAheadOfClock(ms int64) bool {
+	return ms > d.c.Now().UnixMilli()+maxAhead.Milliseconds()
+}
 
-// rebase dates back records whose stamps are ahead of the clock, which is now behind that of
+// backdate dates back records whose stamps are ahead of the clock, which is now behind that of
 // the previous run, or was ahead then. Otherwise no removal or write of this run would win
 // against them until the clock has caught up; and if the node advanced its own stamps beyond
 // them, peers would refuse them. The newest record gets the current time, the others keep
 // their distance from it, so that their order and their remaining lifetimes stay the same.
-func (d *Disk) rebase(s *store, o *opened) error {
+func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 	latest := cache.Stamp{Time: s.latest}.UnixMilli()
-	if !d.ahead(latest) {
+	if !d.isAheadOfClock(latest) {
 		return nil
 	}
 	now := d.c.Now().UnixMilli()
@@ -53,13 +55,13 @@ func (d *Disk) rebase(s *store, o *opened) error {
 		if len(keys) == 0 {
 			continue
 		}
-		w := &writer{}
-		if err := s.change(w, func(*bbolt.Tx) error { return w.redate(keys, shift, now) }); err != nil {
+		w := &txWriter{}
+		if err := s.runTx(w, func(*bbolt.Tx) error { return w.redate(keys, shift, now) }); err != nil {
 			return err
 		}
 	}
-	w := &writer{}
-	err := s.change(w, func(tx *bbolt.Tx) error {
+	w := &txWriter{}
+	err := s.runTx(w, func(tx *bbolt.Tx) error {
 		kept := tx.Bucket(bucketFloors)
 		for k, stamp := range o.floors {
 			old := stamp
@@ -81,9 +83,9 @@ func (d *Disk) rebase(s *store, o *opened) error {
 	return err
 }
 
-func (w *writer) redate(keys []string, shift func(*cache.Stamp) bool, now int64) error {
+func (w *txWriter) redate(keys []string, shift func(*cache.Stamp) bool, now int64) error {
 	for _, key := range keys {
-		e, record, sum, err := w.old(key)
+		e, record, sum, err := w.lookup(key)
 		if err == nil {
 			err = w.delete(&e, record, sum)
 		}

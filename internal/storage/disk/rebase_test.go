@@ -51,7 +51,7 @@ func TestClockBehindLastLife(t *testing.T) {
 				end -= behind
 				d = Open(c)
 				l := d.Restore(-1, func(e cache.Element) {
-					if d.ahead(e.Stamp.UnixMilli()) || d.ahead(e.Accessed) {
+					if d.isAheadOfClock(e.Stamp.UnixMilli()) || d.isAheadOfClock(e.Accessed) {
 						t.Errorf("%q is ahead of the clock: %v", e.Key, e.Stamp)
 					}
 				})
@@ -223,5 +223,5 @@ func knowsBirths(t *testing.T) bool {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	return !bornAt(f).IsZero()
+	return !creationTime(f).IsZero()
 }

@@ -66,8 +66,8 @@ func decode(key string, b []byte, attr *cache.Attributes) (e cache.Element, sum 
 	return e, sum, nil
 }
 
-// place is the key of a record in the order by age.
-func place(e *cache.Element) []byte {
+// orderKey is the key of a record in the order by age.
+func orderKey(e *cache.Element) []byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 24), e.Stamp.Time)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Stamp.Node))
 	return binary.BigEndian.AppendUint64(b, xxh3.HashString(e.Key))

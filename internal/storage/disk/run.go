@@ -19,9 +19,9 @@ import (
 const (
 	retryEvery  = 5 * time.Second  // while there is no store
 	expireEvery = 30 * time.Second // a part of the store is searched for expired elements
-	// gather is how long a small batch waits for more changes, as each batch is synced to
+	// batchDelay is how long a small batch waits for more changes, as each batch is synced to
 	// disk.
-	gather = 5 * time.Millisecond
+	batchDelay = 5 * time.Millisecond
 )
 
 // Run writes queued changes until ctx ends; then it writes the rest and closes the files. It
@@ -34,13 +34,13 @@ func (d *Disk) Run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
-			d.end()
+			d.shutdown()
 			return nil
 		case <-d.wake:
-			sleep.For(ctx, gather)
+			sleep.For(ctx, batchDelay)
 			if !d.isBlocked() { // else check tries it
 				d.write()
-				d.maybePack(ctx)
+				d.maybeCompact(ctx)
 			}
 		case <-retry.C:
 			d.check()
@@ -57,11 +57,11 @@ func (d *Disk) Run(ctx context.Context) error {
 func (d *Disk) write() {
 	s := d.currentStore()
 	if s == nil {
-		d.retry()
+		d.reopen()
 		return
 	}
 	protects := d.protection() != ProtectNone
-	if err := s.inPlace(); err != nil && !protects { // a new file is begun a little later: whatever deletes files may still be running
+	if err := s.checkPath(); err != nil && !protects { // a new file is begun a little later: whatever deletes files may still be running
 		d.fail(err)
 		return
 	}
@@ -81,27 +81,27 @@ func (d *Disk) write() {
 			b.floors = all
 		}
 	}
-	if b.size() == 0 && b.forgot <= s.forgot && !(l.restart && l.exceededBy(&s.contents)) {
-		d.wrote(s, b, change{})
+	if b.size() == 0 && b.forgot <= s.forgot && !(l.restart && l.exceededBy(&s.storeStats)) {
+		d.finishBatch(s, b, txResult{})
 		return
 	}
 	ch, err := s.apply(b, all, d.c.ByStamp, l)
 	switch {
 	case err == nil:
-		d.wrote(s, b, ch)
-	case harmed(err):
-		d.replace(s, err)
-		d.retry()
+		d.finishBatch(s, b, ch)
+	case isCorrupt(err):
+		d.dropCorruptStore(s, err)
+		d.reopen()
 	case protects:
 		d.block(s, ch, err)
 	default:
-		d.giveUp(err)
+		d.discardStore(err)
 	}
 }
 
-// giveUp deletes a store that cannot be written: it lacks later removals, so the next start
+// discardStore deletes a store that cannot be written: it lacks later removals, so the next start
 // must not find it.
-func (d *Disk) giveUp(err error) {
+func (d *Disk) discardStore(err error) {
 	rerr := ignoreMissing(os.Remove(d.file(""))) // while its lock is held
 	d.fail(err)
 	if rerr != nil { // some systems do not delete open files
@@ -115,21 +115,21 @@ func (d *Disk) giveUp(err error) {
 	}
 }
 
-func (d *Disk) wrote(s *store, b *batch, ch change) {
+func (d *Disk) finishBatch(s *boltStore, b *writeBatch, ch txResult) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.store != s { // it was closed meanwhile
 		return
 	}
 	d.noteChangeLocked(ch)
-	d.seen = held{s.live, s.dead, s.total.bytes}
-	d.fullness.full = d.fullness.protection != ProtectNone && d.limits.exceededBy(&s.contents)
-	d.writing, d.blocked, d.why = nil, false, ""
+	d.seen = storeCounts{s.live, s.dead, s.total.bytes}
+	d.fullness.full = d.fullness.protection != ProtectNone && d.limits.exceededBy(&s.storeStats)
+	d.writing, d.blocked, d.downReason = nil, false, ""
 	d.settleLocked(b.seq)
 }
 
 // noteChangeLocked updates the index of keys and the counters after the file has changed.
-func (d *Disk) noteChangeLocked(ch change) {
+func (d *Disk) noteChangeLocked(ch txResult) {
 	for key, there := range ch.keys {
 		if there {
 			d.known[xxh3.HashString(key)] = struct{}{}
@@ -148,7 +148,7 @@ func (d *Disk) noteChangeLocked(ch change) {
 
 // wipe empties the store, or returns nil if it cannot. There are no readers meanwhile, as all
 // of it is void.
-func (d *Disk) wipe(s *store, forgot uint64) *store {
+func (d *Disk) wipe(s *boltStore, forgot uint64) *boltStore {
 	_, err := s.clear(forgot)
 	switch {
 	case err == nil:
@@ -158,11 +158,11 @@ func (d *Disk) wipe(s *store, forgot uint64) *store {
 		d.cleared++ // what was copied of it so far is void
 		d.mu.Unlock()
 		return s
-	case harmed(err):
-		d.replace(s, err)
-		d.retry()
+	case isCorrupt(err):
+		d.dropCorruptStore(s, err)
+		d.reopen()
 	default:
-		d.giveUp(err)
+		d.discardStore(err)
 	}
 	return nil
 }
@@ -185,7 +185,7 @@ func (d *Disk) Repair(ctx context.Context) {
 // there is none.
 func (d *Disk) check() {
 	if s := d.currentStore(); s != nil {
-		switch err := s.inPlace(); {
+		switch err := s.checkPath(); {
 		case err == nil:
 		case d.protection() != ProtectNone:
 			d.rewrite(err)
@@ -194,12 +194,12 @@ func (d *Disk) check() {
 		}
 	}
 	d.unblock()
-	d.retry()
+	d.reopen()
 }
 
-// retry opens the files again if none are open. They start empty, as they lack later removals.
+// reopen opens the files again if none are open. They start empty, as they lack later removals.
 // A file that has replaced this one is kept under another name.
-func (d *Disk) retry() {
+func (d *Disk) reopen() {
 	if d.currentStore() != nil || d.abandoned.Load() {
 		return
 	}
@@ -239,31 +239,31 @@ func (d *Disk) Flush(ctx context.Context) error {
 		d.mu.Lock()
 	}
 	if d.store == nil || d.blocked {
-		return errors.Join(errDown, errors.New(d.why))
+		return errors.Join(errDown, errors.New(d.downReason))
 	}
 	return nil
 }
 
-// end writes the rest of the queue, compacts the file if configured, and closes it.
-func (d *Disk) end() {
+// shutdown writes the rest of the queue, compacts the file if configured, and closes it.
+func (d *Disk) shutdown() {
 	if d.currentStore() != nil {
 		d.unblock()
 		d.write()
-		if d.c.PackAtEnd && d.free() >= 0.25 {
-			d.pack(context.Background())
+		if d.c.PackAtEnd && d.freeFraction() >= 0.25 {
+			d.compact(context.Background())
 		}
 	}
-	d.marking.Lock()
+	d.stateMu.Lock()
 	if d.currentStore() != nil {
-		if err := d.mark(d.alone); err != nil {
+		if err := d.writeState(d.alone); err != nil {
 			d.c.Log.Warn("disk: state not written", "region", d.c.Region, "error", err)
 		}
 	}
-	d.marking.Unlock()
+	d.stateMu.Unlock()
 	d.files.Lock()
 	d.mu.Lock()
 	s := d.store
-	d.store, d.why = nil, "the node has ended"
+	d.store, d.downReason = nil, "the node has ended"
 	d.settleLocked(d.seq)
 	d.mu.Unlock()
 	d.files.Unlock()
@@ -273,10 +273,10 @@ func (d *Disk) end() {
 }
 
 // Close closes a Disk whose Run was not called.
-func (d *Disk) Close() { d.end() }
+func (d *Disk) Close() { d.shutdown() }
 
-// maxLooked is how many records one call of expire reads.
-const maxLooked = 20_000
+// maxExpireScan is how many records one call of expire reads.
+const maxExpireScan = 20_000
 
 // expire searches a part of the store for expired elements, and for tombstones that need not
 // be kept any more, and returns where to continue.
@@ -287,20 +287,20 @@ func (d *Disk) expire(from string) string {
 	}
 	now := d.c.Now().UnixMilli()
 	var gone []cache.Element
-	next, err := s.each("", from, maxLooked, func(e *cache.Element, _ []byte, _ uint64) error { d.collect(&gone, e, now); return nil })
+	next, err := s.each("", from, maxExpireScan, func(e *cache.Element, _ []byte, _ uint64) error { d.collect(&gone, e, now); return nil })
 	if err != nil {
-		d.replace(s, err)
+		d.dropCorruptStore(s, err)
 		return ""
 	}
 	d.mu.Lock()
 	for i := range gone {
 		d.seq++
-		d.noteLocked(&note{e: cache.Element{Key: gone[i].Key, Stamp: gone[i].Stamp, State: cache.Forgotten}, kind: forget, lapsed: true})
+		d.noteLocked(&queuedChange{e: cache.Element{Key: gone[i].Key, Stamp: gone[i].Stamp, State: cache.Forgotten}, kind: forget, expired: true})
 	}
 	for k, s := range d.floors {
-		if d.forgotten(s, now) {
+		if d.pastRetention(s, now) {
 			delete(d.floors, k)
-			d.queue.over[k] = s
+			d.queue.droppedFloors[k] = s
 		}
 	}
 	d.count.expired += uint64(len(gone))
@@ -310,13 +310,13 @@ func (d *Disk) expire(from string) string {
 }
 
 func (d *Disk) collect(gone *[]cache.Element, e *cache.Element, now int64) {
-	if e.State == cache.Live && d.over(e, now) || e.State == cache.Tombstone && d.forgotten(e.Stamp, now) {
+	if e.State == cache.Live && d.isExpired(e, now) || e.State == cache.Tombstone && d.pastRetention(e.Stamp, now) {
 		*gone = append(*gone, cache.Element{Key: e.Key, Stamp: e.Stamp}) // without the value: there may be many
 	}
 }
 
-// forgotten reports whether a tombstone is older than the retention, allowing for differences between clocks.
-func (d *Disk) forgotten(s cache.Stamp, now int64) bool {
+// pastRetention reports whether a tombstone is older than the retention, allowing for differences between clocks.
+func (d *Disk) pastRetention(s cache.Stamp, now int64) bool {
 	return now-s.UnixMilli() > (d.c.Retention + d.c.Retention/50).Milliseconds()
 }
 

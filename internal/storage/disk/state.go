@@ -29,8 +29,8 @@ const (
 	TrustNone
 )
 
-// state is what the directory records about the previous run.
-type state struct {
+// runState is what the directory records about the previous run.
+type runState struct {
 	Format int    `json:"format"`
 	Region string `json:"region"`
 	// Alone: no peer was linked. The value on disk is false before a link is used.
@@ -50,8 +50,10 @@ type state struct {
 	copied bool // it was created later than that, so it is a copy
 }
 
-// has reports whether elements.db, which has the given name of a run, belongs to this state.
-func (s *state) has(life string) bool { return s.Life == "" || life == s.Life || life == s.Before }
+// matchesRun reports whether elements.db, which has the given name of a run, belongs to this state.
+func (s *runState) matchesRun(life string) bool {
+	return s.Life == "" || life == s.Life || life == s.Before
+}
 
 const (
 	format    = 1
@@ -61,29 +63,29 @@ const (
 
 // readState returns the last state; if it is missing or invalid, the previous run counts as
 // unknown and not alone.
-func readState(dir, region string) state {
+func readState(dir, region string) runState {
 	f, err := os.Open(filepath.Join(dir, stateFile))
 	if err != nil {
-		return state{}
+		return runState{}
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxState))
-	var s state
+	var s runState
 	if err != nil || json.Unmarshal(b, &s) != nil || s.Format != format || s.Region != region {
-		return state{}
+		return runState{}
 	}
 	if i, err := f.Stat(); err == nil && s.Written != 0 {
-		latest := time.UnixMilli(s.Written).Add(coarse)
-		s.copied = i.ModTime().After(latest) || bornAt(f).After(latest)
+		latest := time.UnixMilli(s.Written).Add(timeGranularity)
+		s.copied = i.ModTime().After(latest) || creationTime(f).After(latest)
 	}
 	return s
 }
 
-// coarse is the lowest precision of times in file systems.
-const coarse = 2 * time.Second
+// timeGranularity is the lowest precision of times in file systems.
+const timeGranularity = 2 * time.Second
 
 // write replaces the file; it is synced to disk when it returns.
-func (s state) write(dir string, unsynced bool) error {
+func (s runState) write(dir string, unsynced bool) error {
 	f, err := os.CreateTemp(dir, stateFile+".*")
 	if err != nil {
 		return err

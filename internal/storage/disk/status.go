@@ -15,9 +15,9 @@ func (d *Disk) Status() cache.DiskStatus {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	c := &d.count
-	st := cache.DiskStatus{Path: d.c.Dir, Works: d.store != nil && !d.blocked, Why: d.why, Fault: d.fault.text, Cause: d.fault.cause, MaxElements: d.c.MaxElements, MaxBytes: d.c.MaxBytes,
+	st := cache.DiskStatus{Path: d.c.Dir, Works: d.store != nil && !d.blocked, Why: d.downReason, Fault: d.fault.text, Cause: d.fault.cause, MaxElements: d.c.MaxElements, MaxBytes: d.c.MaxBytes,
 		Queued: d.queue.size(), Hits: c.hits, Misses: c.misses, Expired: c.expired, Written: c.written, Removed: c.removed, Evicted: c.evicted,
-		Lost: c.lost, Wiped: c.wiped, Harmed: c.harmed, Packed: c.packed, Failures: c.failures, Unproven: c.unproven}
+		Lost: c.lost, Wiped: c.wiped, Harmed: c.corrupt, Packed: c.compactions, Failures: c.failures, Unproven: c.unproven}
 	if why := d.stalledLocked(); why != "" {
 		st.Works, st.Why = false, why
 	}
@@ -70,14 +70,14 @@ func (d *Disk) Restore(n int, visit func(e cache.Element)) (l Life) {
 	}
 	missed, err := s.newest(n, func(e *cache.Element) {
 		d.mu.Lock()
-		skip := d.over(e, now) || d.coveredLocked(e)
+		skip := d.isExpired(e, now) || d.coveredLocked(e)
 		d.mu.Unlock()
 		if !skip {
 			visit(*e)
 		}
 	})
 	if err != nil {
-		d.replace(s, err)
+		d.dropCorruptStore(s, err)
 	}
 	l.Forgot = max(l.Forgot, missed)
 	return l

@@ -32,26 +32,26 @@ var (
 	metaLife       = []byte("life")
 )
 
-// errHeld is about a file that another process has locked.
-var errHeld = errors.New("another process has the file open: each service needs its own DiskPath or name")
+// errLocked is about a file that another process has locked.
+var errLocked = errors.New("another process has the file open: each service needs its own DiskPath or name")
 
 // lockTimeout is how long to wait for another process to release the file.
 const lockTimeout = 200 * time.Millisecond
 
-// store is an open file. Only the goroutine of Disk.Run changes it; any may read.
-type store struct {
+// boltStore is an open file. Only the goroutine of Disk.Run changes it; any may read.
+type boltStore struct {
 	db   *bbolt.DB
 	file *os.File // that of db
 	path string
 
 	unsynced bool
-	life     string // the name of the last run that had it open
+	runID    string // the name of the last run that had it open
 
-	contents
+	storeStats
 }
 
-// contents are the sums over the records of a file.
-type contents struct {
+// storeStats are the sums over the records of a file.
+type storeStats struct {
 	total     totals // of e and f
 	live      int    // elements in e other than tombstones
 	liveBytes int64  // of their keys and records
@@ -69,29 +69,29 @@ type contents struct {
 	oldestUnprotected string
 }
 
-// noPlace is after every place in the order by age.
-const noPlace = "\xff"
+// maxOrderKey is after every place in the order by age.
+const maxOrderKey = "\xff"
 
-func noContents() contents { return contents{oldestLive: noPlace, oldestDead: noPlace} }
+func noContents() storeStats { return storeStats{oldestLive: maxOrderKey, oldestDead: maxOrderKey} }
 
-func (c *contents) oldestOf(live bool) *string {
+func (c *storeStats) oldestOf(live bool) *string {
 	if live {
 		return &c.oldestLive
 	}
 	return &c.oldestDead
 }
 
-// opened is the result of reading a whole file.
-type opened struct {
+// storeIndex is the result of reading a whole file.
+type storeIndex struct {
 	known  map[uint64]struct{} // hashes of the keys in e
 	floors floors
 }
 
 // openStore opens or creates a file, and reads all of it. An error that wraps ErrHarmed is
 // about its contents, every other about access to it.
-func openStore(path string, unsynced bool) (*store, *opened, error) {
-	s := &store{path: path, unsynced: unsynced, contents: noContents()}
-	var o *opened
+func openStore(path string, unsynced bool) (*boltStore, *storeIndex, error) {
+	s := &boltStore{path: path, unsynced: unsynced, storeStats: noContents()}
+	var o *storeIndex
 	i, missing := os.Stat(path)
 	if missing == nil && i.Size() == 0 {
 		return nil, nil, fmt.Errorf("%w: %s is empty", ErrHarmed, path)
@@ -99,7 +99,7 @@ func openStore(path string, unsynced bool) (*store, *opened, error) {
 	err := guard(func() (err error) {
 		s.db, err = bbolt.Open(path, 0o600, s.options())
 		if errors.Is(err, berrors.ErrTimeout) {
-			err = errHeld
+			err = errLocked
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", path, err)
@@ -118,10 +118,10 @@ func openStore(path string, unsynced bool) (*store, *opened, error) {
 	} else { // the lock lasts as long as the memory mapping: no further attempt could succeed
 		s.close()
 	}
-	if errors.Is(missing, fs.ErrNotExist) && !harmed(err) && !errors.Is(err, errHeld) {
+	if errors.Is(missing, fs.ErrNotExist) && !isCorrupt(err) && !errors.Is(err, errLocked) {
 		os.Remove(path) // the sync of its first pages may have failed, and the next attempt must not build on them
 	}
-	if harmed(err) && !errors.Is(err, ErrHarmed) {
+	if isCorrupt(err) && !errors.Is(err, ErrHarmed) {
 		err = fmt.Errorf("%w: %w", ErrHarmed, err)
 	}
 	return nil, nil, err
@@ -131,7 +131,7 @@ func openStore(path string, unsynced bool) (*store, *opened, error) {
 // transaction whose sync has failed may have left pages of it in the page cache, and some kernels
 // do not store such pages even if they are written again (see package vfs). Truncation also drops
 // pages that are mapped. Where a mapped file cannot be truncated, nothing happens.
-func (s *store) discardUnusedEnd() {
+func (s *boltStore) discardUnusedEnd() {
 	s.view(func(tx *bbolt.Tx) error {
 		info, err := s.file.Stat()
 		if err != nil || info.Size() <= tx.Size() {
@@ -144,7 +144,7 @@ func (s *store) discardUnusedEnd() {
 	})
 }
 
-func (s *store) options() *bbolt.Options {
+func (s *boltStore) options() *bbolt.Options {
 	return &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType, NoSync: s.unsynced, NoGrowSync: s.unsynced,
 		OpenFile: func(name string, flag int, mode os.FileMode) (f *os.File, err error) {
 			f, err = os.OpenFile(name, flag, mode)
@@ -155,7 +155,7 @@ func (s *store) options() *bbolt.Options {
 
 // clear empties the store. Removals up to forgot, and those that it had, then count as
 // forgotten.
-func (s *store) clear(forgot uint64) (*opened, error) {
+func (s *boltStore) clear(forgot uint64) (*storeIndex, error) {
 	forgot = max(forgot, s.forgot)
 	err := s.update(func(tx *bbolt.Tx) error {
 		if at, _ := tx.Bucket(bucketOrder).Cursor().Last(); len(at) > 8 {
@@ -170,20 +170,20 @@ func (s *store) clear(forgot uint64) (*opened, error) {
 			return err
 		}
 		meta := tx.Bucket(bucketMeta)
-		return errors.Join(meta.Put(metaForgot, binary.BigEndian.AppendUint64(nil, forgot)), meta.Put(metaLife, []byte(s.life)))
+		return errors.Join(meta.Put(metaForgot, binary.BigEndian.AppendUint64(nil, forgot)), meta.Put(metaLife, []byte(s.runID)))
 	})
 	if err == nil {
-		s.contents = noContents()
+		s.storeStats = noContents()
 		s.forgot = forgot
 	}
-	return &opened{known: map[uint64]struct{}{}, floors: floors{}}, err
+	return &storeIndex{known: map[uint64]struct{}{}, floors: floors{}}, err
 }
 
-// name records which run has the file open, as the state does.
-func (s *store) name(life string) error {
+// setRunID records which run has the file open, as the state does.
+func (s *boltStore) setRunID(life string) error {
 	err := s.update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta).Put(metaLife, []byte(life)) })
 	if err == nil {
-		s.life = life
+		s.runID = life
 	}
 	return err
 }
@@ -197,14 +197,14 @@ func buckets(tx *bbolt.Tx) error {
 	return nil
 }
 
-// harmed reports whether an error is about the contents of a file, that is, not about access
+// isCorrupt reports whether an error is about the contents of a file, that is, not about access
 // to it. "File too large" and a negative offset are caused by a corrupt list of free pages.
-func harmed(err error) bool {
+func isCorrupt(err error) bool {
 	errno := syscall.Errno(0)
 	switch {
 	case errors.Is(err, ErrHarmed), errors.Is(err, syscall.EFBIG):
 		return true
-	case errors.Is(err, errHeld), errors.Is(err, berrors.ErrTimeout), errors.Is(err, fs.ErrClosed):
+	case errors.Is(err, errLocked), errors.Is(err, berrors.ErrTimeout), errors.Is(err, fs.ErrClosed):
 		return false
 	}
 	return !errors.As(err, &errno)
@@ -223,34 +223,34 @@ func guard(f func() error) (err error) {
 }
 
 // view reads in a transaction, under guard.
-func (s *store) view(f func(*bbolt.Tx) error) error {
+func (s *boltStore) view(f func(*bbolt.Tx) error) error {
 	return guard(func() error { return s.db.View(f) })
 }
 
 // update writes in a transaction, under guard.
-func (s *store) update(f func(*bbolt.Tx) error) error {
+func (s *boltStore) update(f func(*bbolt.Tx) error) error {
 	return guard(func() error { return s.db.Update(f) })
 }
 
-func (s *store) close() { guard(s.db.Close) }
+func (s *boltStore) close() { guard(s.db.Close) }
 
 // abandon closes a file after bbolt may have panicked: its locks may be held for ever. The
 // memory mapping stays, so that no reader faults.
-func (s *store) abandon() {
+func (s *boltStore) abandon() {
 	if s.file != nil {
 		s.file.Close()
 	}
 }
 
-// probed: every probed-th record is also looked up by its key when all are read. The branch
+// probeInterval: every probed-th record is also looked up by its key when all are read. The branch
 // pages that lead to records have no checksum; if one is corrupt, all records of a page, some
 // 20 of 100 bytes, cannot be found.
-const probed = 8
+const probeInterval = 8
 
 // readAll compares every record with its checksum, and the sums over all records with the
 // stored ones.
-func (s *store) readAll() (*opened, error) {
-	o := &opened{known: map[uint64]struct{}{}, floors: floors{}}
+func (s *boltStore) readAll() (*storeIndex, error) {
+	o := &storeIndex{known: map[uint64]struct{}{}, floors: floors{}}
 	var attr *cache.Attributes
 	err := s.db.View(func(tx *bbolt.Tx) error {
 		visit := func(k, v []byte) error {
@@ -272,7 +272,7 @@ func (s *store) readAll() (*opened, error) {
 		}
 		elements, n := tx.Bucket(bucketElements), 0
 		if err := elements.ForEach(func(k, v []byte) error {
-			if n++; n%probed == 0 && !bytes.Equal(elements.Get(k), v) {
+			if n++; n%probeInterval == 0 && !bytes.Equal(elements.Get(k), v) {
 				return fmt.Errorf("%w: %.64q cannot be looked up", ErrHarmed, k)
 			}
 			return visit(k, v)
@@ -289,7 +289,7 @@ func (s *store) readAll() (*opened, error) {
 		if b := tx.Bucket(bucketMeta).Get(metaForgot); len(b) == 8 {
 			s.forgot = binary.BigEndian.Uint64(b)
 		}
-		s.life = string(tx.Bucket(bucketMeta).Get(metaLife))
+		s.runID = string(tx.Bucket(bucketMeta).Get(metaLife))
 		said := tx.Bucket(bucketMeta).Get(metaSum)
 		if said == nil && s.total == (totals{}) {
 			return nil
@@ -303,9 +303,9 @@ func (s *store) readAll() (*opened, error) {
 }
 
 // count adds a record to the sums, or removes it if by is -1.
-func (s *store) count(e *cache.Element, by, bytes int) {
+func (s *boltStore) count(e *cache.Element, by, bytes int) {
 	live := e.State == cache.Live
-	if oldest, at := s.oldestOf(live), string(place(e)); by > 0 && at < *oldest {
+	if oldest, at := s.oldestOf(live), string(orderKey(e)); by > 0 && at < *oldest {
 		*oldest = at
 	}
 	if !live {
@@ -320,7 +320,7 @@ func (s *store) count(e *cache.Element, by, bytes int) {
 }
 
 // record returns a copy of the record of a key, nil if there is none.
-func (s *store) record(key string) (e cache.Element, record []byte, err error) {
+func (s *boltStore) record(key string) (e cache.Element, record []byte, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		if record = bytes.Clone(tx.Bucket(bucketElements).Get([]byte(key))); record == nil {
 			return nil
@@ -332,7 +332,7 @@ func (s *store) record(key string) (e cache.Element, record []byte, err error) {
 }
 
 // size returns the size of the file.
-func (s *store) size() int64 {
+func (s *boltStore) size() int64 {
 	i, err := os.Stat(s.path)
 	if err != nil {
 		return 0
@@ -347,7 +347,7 @@ const partBytes = 4 << 20
 // each passes up to n records, of about partBytes, of elements whose keys begin with a prefix
 // and come after a given one, and returns the last key, "" if there are no more. The bytes are
 // valid during the call only.
-func (s *store) each(prefix, after string, n int, visit func(e *cache.Element, record []byte, sum uint64) error) (last string, err error) {
+func (s *boltStore) each(prefix, after string, n int, visit func(e *cache.Element, record []byte, sum uint64) error) (last string, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		c, left := tx.Bucket(bucketElements).Cursor(), partBytes
 		k, v := c.Seek([]byte(max(prefix, after)))
@@ -381,7 +381,7 @@ func (s *store) each(prefix, after string, n int, visit func(e *cache.Element, r
 // newest passes the n newest elements and, if there are fewer, the newest tombstones; the
 // oldest of all first. missed is the time of the newest tombstone that was omitted, 0 if there
 // is none.
-func (s *store) newest(n int, visit func(e *cache.Element)) (missed uint64, err error) {
+func (s *boltStore) newest(n int, visit func(e *cache.Element)) (missed uint64, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		c, els := tx.Bucket(bucketOrder).Cursor(), tx.Bucket(bucketElements)
 		isLive := func(key []byte) bool {
@@ -396,7 +396,7 @@ func (s *store) newest(n int, visit func(e *cache.Element)) (missed uint64, err 
 		if left[true] < s.live || short {
 			for _, live := range []bool{true, false} {
 				if left[live] == 0 {
-					from[live] = []byte(noPlace)
+					from[live] = []byte(maxOrderKey)
 				}
 			}
 			for at, key := c.Last(); at != nil && (left[true] > 0 || left[false] > 0 || short && missed == 0); at, key = c.Prev() {

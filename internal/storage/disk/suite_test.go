@@ -40,7 +40,7 @@ type model struct {
 	floors  floors
 }
 
-func (m *model) note(n *note) {
+func (m *model) note(n *queuedChange) {
 	old, there := m.keys[n.e.Key]
 	c := n.e.Stamp.Compare(old.Stamp)
 	switch {
@@ -107,12 +107,12 @@ func TestMergeAtReopening(t *testing.T) {
 					e.Attr = &a
 				}
 				d.Note(cache.Change{Op: cache.Put, Region: "r", Element: e})
-				m.note(&note{e: e, kind: put})
+				m.note(&queuedChange{e: e, kind: put})
 			case 3:
 				ch := removeOf(cache.Remove, key, ms)
 				ch.Element.Stamp = unique(ch.Element.Stamp)
 				d.Note(ch)
-				m.note(&note{e: ch.Element, kind: remove})
+				m.note(&queuedChange{e: ch.Element, kind: remove})
 			case 4:
 				k := rapid.SampledFrom([]floor{{cache.Remove, "p:"}, {cache.Remove, "p:q:"}, {cache.RemoveGroup, "g"}, {cache.RemoveTag, "t"}, {cache.RemoveAll, ""}}).Draw(rt, "floor")
 				ch := removeOf(k.op, k.name, ms)
@@ -120,7 +120,7 @@ func TestMergeAtReopening(t *testing.T) {
 				d.Note(ch)
 				m.floor(k, ch.Element.Stamp)
 			case 5:
-				k := rapid.SampledFrom([]kind{supersede, forget}).Draw(rt, "kind")
+				k := rapid.SampledFrom([]changeKind{supersede, forget}).Draw(rt, "kind")
 				void[key] = now
 				e := cache.Element{Key: key, Stamp: unique(at(now)), State: cache.Forgotten}
 				op := cache.Put
@@ -128,7 +128,7 @@ func TestMergeAtReopening(t *testing.T) {
 					op = cache.Remove
 				}
 				d.Note(cache.Change{Op: op, Region: "r", Element: e})
-				m.note(&note{e: e, kind: k})
+				m.note(&queuedChange{e: e, kind: k})
 			case 6:
 				flush(t, d)
 			case 7:

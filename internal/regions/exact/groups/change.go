@@ -28,10 +28,10 @@ import (
 //
 // The same rules make a single node with a wrong mode refuse its own clients, and no others.
 type modeChange struct {
-	inForce     atomic.Bool // the group's contents are the region's; it never becomes false again
+	active      atomic.Bool // the group's contents are the region's; it never becomes false again
 	TempReplica atomic.Pointer[TempReplica]
 	failure     atomic.Pointer[string] // why the last import failed
-	leaving     atomic.Bool            // the contents were exported
+	exporting   atomic.Bool            // the contents were exported
 
 	mu sync.Mutex // held to create or drop the carrier
 }
@@ -55,10 +55,10 @@ const (
 
 func (x *Region) ModeRefusal() string {
 	c := &x.Change
-	if c.leaving.Load() {
+	if c.exporting.Load() {
 		return "its contents are being handed over to nodes with Mode=replicate"
 	}
-	if c.inForce.Load() || x.state.InUse() {
+	if c.active.Load() || x.state.InUse() {
 		return ""
 	}
 	h, failure := x.Endpoint.Mesh.Holders(x.name), c.failure.Load()
@@ -86,7 +86,7 @@ func (x *Region) checkMode() {
 // InForce names the exact regions of the endpoint whose groups are in force.
 func (s *Set) InForce(e *endpoints.Endpoint) (names []string) {
 	for _, x := range s.List {
-		if x.Endpoint == e && x.Change.inForce.Load() {
+		if x.Endpoint == e && x.Change.active.Load() {
 			names = append(names, x.name)
 		}
 	}
@@ -97,7 +97,7 @@ func (s *Set) InForce(e *endpoints.Endpoint) (names []string) {
 // another mode do not count.
 func (x *Region) Carry() *TempReplica {
 	c := &x.Change
-	if tempReplica := c.TempReplica.Load(); tempReplica != nil || c.inForce.Load() {
+	if tempReplica := c.TempReplica.Load(); tempReplica != nil || c.active.Load() {
 		return tempReplica
 	}
 	if x.witness {
@@ -108,7 +108,7 @@ func (x *Region) Carry() *TempReplica {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.TempReplica.Load() == nil && !c.inForce.Load() {
+	if c.TempReplica.Load() == nil && !c.active.Load() {
 		c.TempReplica.Store(x.newTempReplica())
 		x.Endpoint.Mesh.RegionsChanged()
 	}
@@ -118,25 +118,25 @@ func (x *Region) Carry() *TempReplica {
 // newTempReplica has no limits: it must not evict what a node with a larger limit serves. If the
 // contents do not fit the exact region, the import says so.
 func (x *Region) newTempReplica() *TempReplica {
-	c, _ := x.n.CCF.Region(x.name)
+	c, _ := x.process.CCF.Region(x.name)
 	c.Mode = ccf.ModeReplicate
 	c.MaxObjects, c.MaxBytes = -1, 0
 	c.Acks = int(cache.LinkedAcks)
 	c.UseShrinker, c.Persist = false, false
 	tempReplica, err := x.set.OpenTempReplica(&c)
 	if err != nil { // the name is checked, and there is no disk or server
-		x.n.Log.Error("the contents of a region cannot be kept while its mode is changed", "region", x.name, "error", err)
+		x.process.Log.Error("the contents of a region cannot be kept while its mode is changed", "region", x.name, "error", err)
 		return nil
 	}
 	return tempReplica
 }
 
-// bringIntoForce returns when the group is in force, which without other modes is when it first
+// activateWhenReady returns when the group is in force, which without other modes is when it first
 // has a majority, or when ctx ends.
-func (x *Region) bringIntoForce(ctx context.Context) {
+func (x *Region) activateWhenReady(ctx context.Context) {
 	tick := time.NewTicker(changePoll)
 	defer tick.Stop()
-	var quiet quietTime
+	var quiet quietTimer
 	for {
 		select {
 		case <-ctx.Done():
@@ -150,41 +150,41 @@ func (x *Region) bringIntoForce(ctx context.Context) {
 		x.checkMode()
 		st, tempReplica := x.Group.Status(), x.Change.TempReplica.Load()
 		if st.Problem == "" && x.ModeRefusal() == "" {
-			x.putInForce()
+			x.activate()
 			return
 		}
 		if tempReplica == nil {
 			continue
 		}
-		leads := st.Problem == "" && st.Leader == x.n.Host+"/"+x.n.Service
-		if !quiet.over(tempReplica, leads && x.carriesAll(h, tempReplica)) {
+		leads := st.Problem == "" && st.Leader == x.process.Host+"/"+x.process.Service
+		if !quiet.elapsed(tempReplica, leads && x.tempReplicaComplete(h, tempReplica)) {
 			continue
 		}
 		err := x.importFrom(ctx, tempReplica)
 		if err != nil && ctx.Err() == nil {
 			x.Change.failure.Store(new(err.Error()))
-			x.n.Log.Error("the contents of a region cannot be moved into its exact group; they are kept, and clients are refused",
+			x.process.Log.Error("the contents of a region cannot be moved into its exact group; they are kept, and clients are refused",
 				"region", x.name, "error", err)
 			quiet.since = time.Now().Add(importRetry)
 		}
 	}
 }
 
-// carriesAll reports whether a carrier has the final contents of the other mode.
-func (x *Region) carriesAll(h mesh.Holders, tempReplica *TempReplica) bool {
-	if len(h.Inexact) > 0 || x.n.Stopping.Load() {
+// tempReplicaComplete reports whether a carrier has the final contents of the other mode.
+func (x *Region) tempReplicaComplete(h mesh.Holders, tempReplica *TempReplica) bool {
+	if len(h.Inexact) > 0 || x.process.Stopping.Load() {
 		return false
 	}
 	return x.Endpoint.Mesh.Supervisor().Unready(tempReplica.Replica) == "" && x.Endpoint.Mesh.Dialer().Unlinked(false) == ""
 }
 
-// A quietTime measures for how long a carrier has been ready for its import, and unchanged.
-type quietTime struct {
+// A quietTimer measures for how long a carrier has been ready for its import, and unchanged.
+type quietTimer struct {
 	since time.Time
 	sum   string
 }
 
-func (q *quietTime) over(tempReplica *TempReplica, ready bool) bool {
+func (q *quietTimer) elapsed(tempReplica *TempReplica, ready bool) bool {
 	sum := tempReplica.Replica.Digest().Root().String()
 	if !ready || sum != q.sum {
 		q.since, q.sum = time.Now(), sum
@@ -192,19 +192,19 @@ func (q *quietTime) over(tempReplica *TempReplica, ready bool) bool {
 	return time.Since(q.since) >= importQuiet
 }
 
-// putInForce drops the carrier, and notifies the peers.
-func (x *Region) putInForce() {
+// activate drops the carrier, and notifies the peers.
+func (x *Region) activate() {
 	c := &x.Change
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.leaving.Load() {
+	if c.exporting.Load() {
 		return
 	}
-	c.inForce.Store(true)
+	c.active.Store(true)
 	tempReplica := c.TempReplica.Swap(nil)
 	if tempReplica != nil {
-		tempReplica.Region.DropAll(x.n.Now()) // links keep a pointer to it
-		x.n.Log.Info("region is served with Mode=exact", "region", x.name, "elements", x.Len())
+		tempReplica.Region.DropAll(x.process.Now()) // links keep a pointer to it
+		x.process.Log.Info("region is served with Mode=exact", "region", x.name, "elements", x.Len())
 	}
 	x.Endpoint.Mesh.RegionsChanged()
 }
@@ -213,7 +213,7 @@ func (x *Region) putInForce() {
 // or a rolling restart would go on to the next host.
 func (x *Region) tempReplicaUnready() string {
 	tempReplica := x.Change.TempReplica.Load()
-	if tempReplica == nil || x.Change.leaving.Load() {
+	if tempReplica == nil || x.Change.exporting.Load() {
 		return ""
 	}
 	return x.Endpoint.Mesh.Supervisor().Unready(tempReplica.Replica)

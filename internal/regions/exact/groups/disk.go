@@ -16,13 +16,13 @@ func (s *Set) exactDir() string { return filepath.Join(s.Process.DataDir(), "exa
 // dir is where an exact region with Persist has its files.
 func (x *Region) dir() string { return filepath.Join(x.set.exactDir(), local.FileName(x.name)) }
 
-// places is that of consensus.Disk. A cloned machine has the host name and the path of its original,
+// diskPlaces is that of consensus.Disk. A cloned machine has the host name and the path of its original,
 // but two machines that reach the same peers do not have one address.
-func (x *Region) places() (places []string) {
+func (x *Region) diskPlaces() (places []string) {
 	dir, _ := filepath.Abs(x.dir())
 	for _, l := range *x.links.Load() {
 		address, _, _ := net.SplitHostPort(l.LocalAddr().String())
-		places = append(places, x.n.Host+" "+address+" "+dir)
+		places = append(places, x.process.Host+" "+address+" "+dir)
 	}
 	slices.Sort(places)
 	return slices.Compact(places)

@@ -94,7 +94,7 @@ func (s *Set) Run(ctx context.Context) {
 	for _, x := range s.List {
 		all.Go(func() { x.Group.Run(ctx) })
 		if !x.witness {
-			all.Go(func() { x.bringIntoForce(ctx) })
+			all.Go(func() { x.activateWhenReady(ctx) })
 		}
 	}
 	all.Wait()
@@ -104,7 +104,7 @@ func (s *Set) Run(ctx context.Context) {
 func (s *Set) Close() {
 	for _, x := range s.List {
 		x.Group.Close()
-		if x.persists && x.Change.leaving.Load() {
+		if x.persists && x.Change.exporting.Load() {
 			s.setExactAside(x.dir())
 		}
 	}

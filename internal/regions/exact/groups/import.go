@@ -29,7 +29,7 @@ func (x *Region) WhyImporting() string {
 }
 
 func (x *Region) MaxBytes() int64 {
-	settings, _ := x.n.CCF.Region(x.name)
+	settings, _ := x.process.CCF.Region(x.name)
 	return cmp.Or(settings.MaxBytes, ccf.MaxExactBytes)
 }
 

@@ -29,9 +29,9 @@ func (x *Region) importFrom(ctx context.Context, tempReplica *TempReplica) error
 	defer cancel(nil)
 	err := x.state.Import(ctx, func(yield func(cache.Element) bool) {
 		for _, key := range keys {
-			now := x.n.Now()
+			now := x.process.Now()
 			e, ok := tempReplica.Region.Peek(now, key)
-			if ok && !yield(renewed(e, now, x.state.Local().Now())) {
+			if ok && !yield(convertForTransfer(e, now, x.state.Local().Now())) {
 				return
 			}
 		}
@@ -50,7 +50,7 @@ func (x *Region) importFrom(ctx context.Context, tempReplica *TempReplica) error
 func (s *Set) exportExact() error {
 	var errs []error
 	for _, x := range s.List {
-		if !x.Change.inForce.Load() {
+		if !x.Change.active.Load() {
 			continue
 		}
 		if h := x.Endpoint.Mesh.Holders(x.name); h.Replica && !h.Copy {
@@ -63,11 +63,11 @@ func (s *Set) exportExact() error {
 func (x *Region) export() error {
 	x.Change.mu.Lock()
 	defer x.Change.mu.Unlock()
-	x.Change.leaving.Store(true)
+	x.Change.exporting.Store(true)
 	x.checkMode()
 	// A read through the log follows the commands that are under way. Without a majority it fails,
 	// and then so do they.
-	x.state.Do(x.n.Life, &cache.Command{Op: cache.Touch, Key: "export"})
+	x.state.Do(x.process.Life, &cache.Command{Op: cache.Touch, Key: "export"})
 	tempReplica := x.newTempReplica()
 	if tempReplica == nil {
 		return fmt.Errorf("%w: exact region %s", cache.ErrNotReplicated, x.name)
@@ -77,20 +77,20 @@ func (x *Region) export() error {
 	keys, _ := tx.Scan(0, tx.Len())
 	for _, key := range keys {
 		if e, ok := tx.Get(key); ok {
-			failed = cmp.Or(failed, tempReplica.putAnew(x.n.Now(), renewed(e, tx.Now(), x.n.Now())))
+			failed = cmp.Or(failed, tempReplica.putAsNewWrite(x.process.Now(), convertForTransfer(e, tx.Now(), x.process.Now())))
 		}
 	}
 	x.Change.TempReplica.Store(tempReplica)
 	x.Endpoint.Mesh.RegionsChanged()
-	x.n.Log.Info("handing an exact region over to nodes with Mode=replicate", "region", x.name, "elements", tempReplica.Region.Len())
+	x.process.Log.Info("handing an exact region over to nodes with Mode=replicate", "region", x.name, "elements", tempReplica.Region.Len())
 	if failed != nil {
 		return fmt.Errorf("%w: exact region %s: %w", cache.ErrNotReplicated, x.name, failed)
 	}
 	return nil
 }
 
-// putAnew stores an element of another region as a write of this node.
-func (m *TempReplica) putAnew(now int64, e cache.Element) error {
+// putAsNewWrite stores an element of another region as a write of this node.
+func (m *TempReplica) putAsNewWrite(now int64, e cache.Element) error {
 	if e.Value.Form == cache.FormCollection {
 		whole, err := collection.Of(e.Value, e.Stamp)
 		if err != nil {
@@ -105,9 +105,9 @@ func (m *TempReplica) putAnew(now int64, e cache.Element) error {
 	return nil
 }
 
-// renewed returns an element for a put into a region with another clock: with the lifetime that is
+// convertForTransfer returns an element for a put into a region with another clock: with the lifetime that is
 // left at now, and without the versions of its fields. there is the time on that clock, 0 if it has none yet.
-func renewed(e cache.Element, now, there int64) cache.Element {
+func convertForTransfer(e cache.Element, now, there int64) cache.Element {
 	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasTTLs() && there != 0 {
 		e.Value = c.Postponed(there - now).Value()
 	}

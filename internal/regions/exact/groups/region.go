@@ -34,7 +34,7 @@ import (
 type Region struct {
 	// These fields do not change after Open.
 	set       *Set
-	n         *local.Process
+	process   *local.Process
 	Endpoint  *endpoints.Endpoint // carries the group's messages
 	name      string
 	attr      *cache.Attributes
@@ -52,7 +52,7 @@ type Region struct {
 	links    atomic.Pointer[[]mesh.ExactLink] // as of the last call of peers; never nil
 	leaving  atomic.Bool                      // the node is stopping, and leaves the group
 	held     atomic.Bool                      // by an import
-	refusing atomic.Bool                      // clients are refused until whyRefusing returns ""
+	refusing atomic.Bool                      // clients are refused until refusalReason returns ""
 }
 
 func (s *Set) Open(c *ccf.Region, candidates []*endpoints.Endpoint) (*Region, error) {
@@ -63,7 +63,7 @@ func (s *Set) Open(c *ccf.Region, candidates []*endpoints.Endpoint) (*Region, er
 	if err := region.CheckName(c.Name); err != nil {
 		return nil, err
 	}
-	x := &Region{set: s, n: s.Process, Endpoint: candidates[i], name: c.Name, attr: &c.Attr, automatic: c.Founders == 0, witness: c.Witness,
+	x := &Region{set: s, process: s.Process, Endpoint: candidates[i], name: c.Name, attr: &c.Attr, automatic: c.Founders == 0, witness: c.Witness,
 		persists: c.Persist}
 	x.links.Store(new([]mesh.ExactLink))
 	group, err := x.groupConfig(c.Founders)
@@ -71,7 +71,7 @@ func (s *Set) Open(c *ccf.Region, candidates []*endpoints.Endpoint) (*Region, er
 		return nil, err
 	}
 	if c.Persist {
-		group.Disk = &consensus.Disk{FS: s.Process.FS, Dir: x.dir(), Places: x.places}
+		group.Disk = &consensus.Disk{FS: s.Process.FS, Dir: x.dir(), Places: x.diskPlaces}
 		group.Expect = nil // a sync lasts longer than a poll
 	}
 	x.state = exact.New(exact.Config{
@@ -101,7 +101,7 @@ func (s *Set) Open(c *ccf.Region, candidates []*endpoints.Endpoint) (*Region, er
 
 // groupConfig also opens the node's roster, if this is its first exact region.
 func (x *Region) groupConfig(founders int) (consensus.Config, error) {
-	n := x.n
+	n := x.process
 	c := consensus.Config{
 		Addr:       consensus.AddrOf(n.Clock.Node),
 		Host:       n.Host,
@@ -135,12 +135,12 @@ func (x *Region) Attributes() *cache.Attributes { return x.attr }
 func (x *Region) Exact() *exact.Region          { return x.state }
 
 func (x *Region) Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
-	if await && !x.n.Closed.Load() {
+	if await && !x.process.Closed.Load() {
 		if err := x.set.AwaitLoaded(ctx, x); err != nil {
 			return cache.Reply{}, err
 		}
 	}
-	if x.n.Closed.Load() {
+	if x.process.Closed.Load() {
 		return cache.Reply{}, cache.ErrClosed
 	}
 	if await && store.Stores(c.Op) {
@@ -214,7 +214,7 @@ func (x *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uin
 // concurrent, no key has to be held, and nothing is left to send or to wait for.
 
 func (x *Region) PutText(key, value string) bool          { return false }
-func (x *Region) Writable() bool                          { return !x.n.Closed.Load() }
+func (x *Region) Writable() bool                          { return !x.process.Closed.Load() }
 func (x *Region) SetMerger(merge.Merger)                  {}
 func (x *Region) CheckWrite(c cache.Command) error        { return x.Validate(c) }
 func (x *Region) CheckAtomic() error                      { return nil }
@@ -231,7 +231,7 @@ func (x *Region) Validate(c cache.Command) error {
 	if err := region.Check(x.name, c); err != nil {
 		return err
 	}
-	if x.n.Closed.Load() {
+	if x.process.Closed.Load() {
 		return cache.ErrClosed
 	}
 	return nil
@@ -268,13 +268,13 @@ func (x *Region) Loaded(int64) bool {
 }
 
 func (x *Region) LoadedNow() bool {
-	if x.refusing.Load() && x.whyRefusing() == "" {
+	if x.refusing.Load() && x.refusalReason() == "" {
 		x.refusing.Store(false)
 	}
 	return x.Loaded(0)
 }
 
-func (x *Region) whyRefusing() string {
+func (x *Region) refusalReason() string {
 	if why := x.ModeRefusal(); why != "" {
 		return why
 	}
@@ -286,7 +286,7 @@ func (x *Region) LoadSignal() <-chan struct{} { return nil }
 func (x *Region) WhyLoading() string {
 	why := x.Unready()
 	if why == "" && x.refusing.Load() {
-		return x.whyRefusing()
+		return x.refusalReason()
 	}
 	return why
 }
@@ -330,7 +330,7 @@ func (x *Region) memberListWarning(members int) string {
 
 func (x *Region) Memory() (data, tombstones int64) { return x.state.Memory(), 0 }
 func (x *Region) Expiring() int                    { return x.state.Expiring() }
-func (x *Region) CheckMemory() error               { return x.n.Limiter.Check(true) }
+func (x *Region) CheckMemory() error               { return x.process.Limiter.Check(true) }
 
 func (x *Region) Outdated() string { return x.state.Outdated() }
 
@@ -355,7 +355,7 @@ func (x *Region) DescribeReplica(*cache.RegionStatus) {}
 func (x *Region) Fronted()                            {}
 
 func (x *Region) Load(context.Context, string, cached.Source) (cache.Element, error) {
-	if x.n.Closed.Load() {
+	if x.process.Closed.Load() {
 		return cache.Element{}, cache.ErrClosed
 	}
 	return cache.Element{}, x.unsupported("GetOrLoad")

@@ -22,32 +22,32 @@ const (
 	kindLog      = "log"
 	kindSnapshot = "snap"
 
-	unfinished = "~"
-	damaged    = ".damaged"
-	setAside   = ".old"
+	suffixUnfinished = "~"
+	suffixDamaged    = ".damaged"
+	suffixSetAside   = ".old"
 )
 
-// A name is that of a file of this package.
-type name struct {
+// A fileName is that of a file of this package.
+type fileName struct {
 	number       uint64
 	kind, suffix string
 }
 
-func (n name) String() string { return fmt.Sprintf("%d.%s%s", n.number, n.kind, n.suffix) }
+func (n fileName) String() string { return fmt.Sprintf("%d.%s%s", n.number, n.kind, n.suffix) }
 
-func (n name) with(suffix string) name { return name{n.number, n.kind, suffix} }
+func (n fileName) with(suffix string) fileName { return fileName{n.number, n.kind, suffix} }
 
-func parseName(text string) (name, bool) {
+func parseName(text string) (fileName, bool) {
 	digits, _, _ := strings.Cut(text, ".")
 	number, err := strconv.ParseUint(digits, 10, 63)
 	for _, kind := range []string{kindLog, kindSnapshot} {
-		for _, suffix := range []string{"", unfinished, damaged, setAside} {
-			if n := (name{number, kind, suffix}); err == nil && n.String() == text {
+		for _, suffix := range []string{"", suffixUnfinished, suffixDamaged, suffixSetAside} {
+			if n := (fileName{number, kind, suffix}); err == nil && n.String() == text {
 				return n, true
 			}
 		}
 	}
-	return name{}, false
+	return fileName{}, false
 }
 
 // A directory is shared by the writer of the log and that of a snapshot.
@@ -56,48 +56,48 @@ type directory struct {
 	dir string
 
 	mu    sync.Mutex
-	sizes map[name]int64 // of the files that make the state, without spare zeros
+	sizes map[fileName]int64 // of the files that make the state, without spare zeros
 }
 
-func (d *directory) path(n name) string { return filepath.Join(d.dir, n.String()) }
+func (d *directory) path(n fileName) string { return filepath.Join(d.dir, n.String()) }
 
 // list returns the files in the order of their numbers.
-func (d *directory) list() (names []name, err error) {
+func (d *directory) list() (names []fileName, err error) {
 	texts, err := d.fs.ReadDir(d.dir)
 	for _, text := range texts {
 		if n, ok := parseName(text); ok {
 			names = append(names, n)
 		}
 	}
-	slices.SortStableFunc(names, func(a, b name) int { return cmp.Compare(a.number, b.number) })
+	slices.SortStableFunc(names, func(a, b fileName) int { return cmp.Compare(a.number, b.number) })
 	return names, err
 }
 
-func (d *directory) create(n name) (*recordWriter, error) {
-	file, err := d.fs.OpenFile(d.path(n.with(unfinished)), os.O_RDWR|os.O_CREATE|os.O_TRUNC)
+func (d *directory) create(n fileName) (*recordWriter, error) {
+	file, err := d.fs.OpenFile(d.path(n.with(suffixUnfinished)), os.O_RDWR|os.O_CREATE|os.O_TRUNC)
 	if err != nil {
 		return nil, err
 	}
 	return newRecordWriter(file), nil
 }
 
-// finish gives a file its name.
-func (d *directory) finish(n name) error {
-	if err := d.fs.Rename(d.path(n.with(unfinished)), d.path(n)); err != nil {
+// publish gives a file its name.
+func (d *directory) publish(n fileName) error {
+	if err := d.fs.Rename(d.path(n.with(suffixUnfinished)), d.path(n)); err != nil {
 		return err
 	}
 	return d.fs.SyncDir(d.dir)
 }
 
-// retire removes the files before a number, or with keep sets them aside. One that stays is
+// removeBefore removes the files before a number, or with keep sets them aside. One that stays is
 // ignored, and tried again the next time.
-func (d *directory) retire(before uint64, keep bool) {
+func (d *directory) removeBefore(before uint64, keep bool) {
 	names, _ := d.list()
 	for _, n := range names {
 		switch {
-		case n.number >= before, n.suffix == damaged, n.suffix == setAside:
+		case n.number >= before, n.suffix == suffixDamaged, n.suffix == suffixSetAside:
 		case keep && n.suffix == "":
-			d.fs.Rename(d.path(n), d.path(n.with(setAside)))
+			d.fs.Rename(d.path(n), d.path(n.with(suffixSetAside)))
 		default:
 			d.fs.Remove(d.path(n))
 		}
@@ -111,8 +111,8 @@ func (d *directory) retire(before uint64, keep bool) {
 	}
 }
 
-// mark gives the files that make the state a suffix, and returns how many there were.
-func (d *directory) mark(suffix string) (marked int, err error) {
+// addSuffix gives the files that make the state a suffix, and returns how many there were.
+func (d *directory) addSuffix(suffix string) (marked int, err error) {
 	names, err := d.list()
 	if err != nil {
 		return 0, err
@@ -132,7 +132,7 @@ func (d *directory) mark(suffix string) (marked int, err error) {
 	return marked, d.fs.SyncDir(d.dir)
 }
 
-func (d *directory) setSize(n name, size int64) {
+func (d *directory) setSize(n fileName, size int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sizes[n] = size
@@ -154,7 +154,7 @@ func (d *directory) Size() (snapshot, logs int64) {
 
 // SetAside keeps the state in a directory from being opened again, and reports whether there was one.
 func SetAside(fsys vfs.FS, dir string) (found bool, err error) {
-	marked, err := (&directory{fs: fsys, dir: dir}).mark(setAside)
+	marked, err := (&directory{fs: fsys, dir: dir}).addSuffix(suffixSetAside)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}

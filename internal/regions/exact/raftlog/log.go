@@ -13,13 +13,13 @@ import (
 type Log struct {
 	directory
 	progress atomic.Uint64
-	highest  uint64 // no file has a larger number
-	tail     *tail  // nil until there is a state
-	record   []byte // a buffer
+	highest  uint64   // no file has a larger number
+	tail     *tailLog // nil until there is a state
+	record   []byte   // a buffer
 }
 
-// A tail is the last log.
-type tail struct {
+// A tailLog is the last log.
+type tailLog struct {
 	*recordWriter // without a file once it is closed
 	number        uint64
 	salt          [saltBytes]byte
@@ -37,7 +37,7 @@ func (l *Log) Progress() uint64 { return l.progress.Load() }
 func (l *Log) Write(updates []Update) (n int, c *Compaction, err error) {
 	for i, u := range slices.Backward(updates) {
 		if u.Base != nil && u.Base.Replaces {
-			return counted(i+1, nil, l.replace(u))
+			return writeResult(i+1, nil, l.replace(u))
 		}
 	}
 	if l.tail == nil {
@@ -45,18 +45,18 @@ func (l *Log) Write(updates []Update) (n int, c *Compaction, err error) {
 	}
 	if base := updates[0].Base; base != nil {
 		err = l.continueLog(updates[:1])
-		return counted(1, &Compaction{&l.directory, l.tail.number, base}, err)
+		return writeResult(1, &Compaction{&l.directory, l.tail.number, base}, err)
 	}
 	if i := slices.IndexFunc(updates, func(u Update) bool { return u.Base != nil }); i > 0 {
 		updates = updates[:i]
 	}
 	if l.tail.file == nil {
-		return counted(len(updates), nil, l.continueLog(updates))
+		return writeResult(len(updates), nil, l.continueLog(updates))
 	}
-	return counted(len(updates), nil, l.append(l.tail, updates))
+	return writeResult(len(updates), nil, l.append(l.tail, updates))
 }
 
-func counted(n int, c *Compaction, err error) (int, *Compaction, error) {
+func writeResult(n int, c *Compaction, err error) (int, *Compaction, error) {
 	if err != nil {
 		return 0, nil, err
 	}
@@ -64,7 +64,7 @@ func counted(n int, c *Compaction, err error) (int, *Compaction, error) {
 }
 
 // append writes one record.
-func (l *Log) append(t *tail, updates []Update) error {
+func (l *Log) append(t *tailLog, updates []Update) error {
 	record := appendNumbers(append(l.record[:0], t.salt[:]...), t.records+1)
 	for i := range updates {
 		record = updates[i].append(record)
@@ -83,12 +83,12 @@ func (l *Log) append(t *tail, updates []Update) error {
 	}
 	t.records++
 	l.progress.Add(1)
-	l.setSize(name{t.number, kindLog, ""}, t.offset)
+	l.setSize(fileName{t.number, kindLog, ""}, t.offset)
 	return nil
 }
 
 // close gives the spare zeros back. Nothing depends on its success.
-func (t *tail) close() {
+func (t *tailLog) close() {
 	if t != nil && t.file != nil {
 		t.file.Truncate(t.offset)
 		t.file.Close()
@@ -97,27 +97,27 @@ func (t *tail) close() {
 }
 
 func (l *Log) continueLog(updates []Update) error {
-	return l.begin(l.tail.number+1, l.tail.records, updates)
+	return l.startLog(l.tail.number+1, l.tail.records, updates)
 }
 
-// begin starts a log. It continues the one before it, unless that has no records that count.
-func (l *Log) begin(number, continues uint64, updates []Update) error {
+// startLog starts a log. It continues the one before it, unless that has no records that count.
+func (l *Log) startLog(number, continues uint64, updates []Update) error {
 	l.tail.close()
-	n := name{number, kindLog, ""}
+	n := fileName{number, kindLog, ""}
 	w, err := l.create(n)
 	if err != nil {
 		return err
 	}
-	t := &tail{recordWriter: w, number: number}
+	t := &tailLog{recordWriter: w, number: number}
 	rand.Read(t.salt[:])
 	t.add(append(appendNumbers(appendHeader(logMagic, number), continues), t.salt[:]...))
 	if err := l.append(t, updates); err != nil {
-		l.fs.Remove(l.path(n.with(unfinished)))
+		l.fs.Remove(l.path(n.with(suffixUnfinished)))
 		return err
 	}
 	t.close() // Windows renames no open file
 	l.highest = max(l.highest, number)
-	err = l.finish(n)
+	err = l.publish(n)
 	if err == nil {
 		err = l.reopen(t, n)
 	}
@@ -129,22 +129,22 @@ func (l *Log) begin(number, continues uint64, updates []Update) error {
 
 // replace makes an update the whole state.
 func (l *Log) replace(u Update) error {
-	snapshot := name{l.highest + 1, kindSnapshot, ""}
+	snapshot := fileName{l.highest + 1, kindSnapshot, ""}
 	size, err := l.writeSnapshot(snapshot, u.Base, func() bool { return l.progress.Add(1) > 0 })
 	if err == nil {
 		err = l.fs.SyncDir(l.dir)
 	}
 	if err == nil {
-		err = l.begin(snapshot.number, 0, []Update{u})
+		err = l.startLog(snapshot.number, 0, []Update{u})
 	}
 	if err == nil {
-		err = l.finish(snapshot)
+		err = l.publish(snapshot)
 	}
 	if err != nil {
 		return err
 	}
 	l.setSize(snapshot, size)
-	l.retire(snapshot.number, u.Base.SetsAside)
+	l.removeBefore(snapshot.number, u.Base.SetsAside)
 	return nil
 }
 

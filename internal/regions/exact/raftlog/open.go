@@ -17,56 +17,56 @@ import (
 // if there is none. add takes the pieces of the snapshot, and must not keep them. Damage is no
 // error, and is found again by each Open until an update has replaced the state.
 func Open(fsys vfs.FS, dir string, add func(piece []byte) error) (*Log, *State, error) {
-	l := &Log{directory: directory{fs: fsys, dir: dir, sizes: map[name]int64{}}}
+	l := &Log{directory: directory{fs: fsys, dir: dir, sizes: map[fileName]int64{}}}
 	if err := fsys.MkdirAll(dir); err != nil {
 		return nil, nil, err
 	}
-	names, err := l.current()
+	names, err := l.currentFiles()
 	if err != nil || len(names) == 0 {
 		return l, nil, err
 	}
 	s := &State{}
 	err = l.load(s, names, add)
-	if i := slices.IndexFunc(names, func(n name) bool { return n.suffix == damaged }); err == nil && i >= 0 {
-		err = &damage{l.path(names[i]), "it was set aside earlier"}
+	if i := slices.IndexFunc(names, func(n fileName) bool { return n.suffix == suffixDamaged }); err == nil && i >= 0 {
+		err = &damageError{l.path(names[i]), "it was set aside earlier"}
 	}
 	if err == nil {
-		l.retire(names[0].number, false)
+		l.removeBefore(names[0].number, false)
 		return l, s, fsys.SyncDir(dir) // a process that was killed may have left names that are not durable
 	}
 	l.Close()
-	if _, found := errors.AsType[*damage](err); !found {
+	if _, found := errors.AsType[*damageError](err); !found {
 		return nil, nil, err
 	}
 	l.tail = nil
 	clear(l.sizes)
-	s.Damage = fmt.Errorf("%w; the files in %s are kept with the suffix %s", err, dir, damaged)
-	_, err = l.mark(damaged)
+	s.Damage = fmt.Errorf("%w; the files in %s are kept with the suffix %s", err, dir, suffixDamaged)
+	_, err = l.addSuffix(suffixDamaged)
 	return l, s, err
 }
 
-// current returns the files from the newest snapshot on, and removes those that are unfinished.
-func (l *Log) current() ([]name, error) {
+// currentFiles returns the files from the newest snapshot on, and removes those that are unfinished.
+func (l *Log) currentFiles() ([]fileName, error) {
 	names, err := l.list()
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
 	l.highest = names[len(names)-1].number
-	var current []name
+	var current []fileName
 	for _, n := range names {
-		if n.suffix == unfinished && n.kind == kindSnapshot && l.replaces(n.number) {
+		if n.suffix == suffixUnfinished && n.kind == kindSnapshot && l.isReplacementLog(n.number) {
 			n = n.with("")
-			if err := l.finish(n); err != nil {
+			if err := l.publish(n); err != nil {
 				return nil, err
 			}
 		}
 		switch {
-		case n.suffix == unfinished:
+		case n.suffix == suffixUnfinished:
 			l.fs.Remove(l.path(n))
-		case n.suffix == setAside:
+		case n.suffix == suffixSetAside:
 			current = nil // damaged files before it were replaced
 		case n.kind == kindSnapshot:
-			current = slices.DeleteFunc(current, func(o name) bool { return o.number < n.number })
+			current = slices.DeleteFunc(current, func(o fileName) bool { return o.number < n.number })
 			current = slices.Insert(current, 0, n)
 		default:
 			current = append(current, n)
@@ -75,14 +75,14 @@ func (l *Log) current() ([]name, error) {
 	return current, nil
 }
 
-// replaces reports whether there is a log of a number that continues no other.
-func (l *Log) replaces(number uint64) bool {
-	continues, err := l.continued(name{number, kindLog, ""})
+// isReplacementLog reports whether there is a log of a number that continues no other.
+func (l *Log) isReplacementLog(number uint64) bool {
+	continues, err := l.continuedRecords(fileName{number, kindLog, ""})
 	return err == nil && continues == 0
 }
 
-// continued returns how many records of the log before another one count.
-func (l *Log) continued(next name) (uint64, error) {
+// continuedRecords returns how many records of the log before another one count.
+func (l *Log) continuedRecords(next fileName) (uint64, error) {
 	r, err := l.read(next, os.O_RDONLY)
 	if err != nil {
 		return 0, err
@@ -95,7 +95,7 @@ func (l *Log) continued(next name) (uint64, error) {
 	return header.Uvarint64(), nil
 }
 
-func (d *directory) read(n name, flag int) (*recordReader, error) {
+func (d *directory) read(n fileName, flag int) (*recordReader, error) {
 	file, err := d.fs.OpenFile(d.path(n), flag)
 	if err != nil {
 		return nil, err
@@ -108,32 +108,32 @@ func (d *directory) read(n name, flag int) (*recordReader, error) {
 }
 
 // load reads a snapshot and its logs.
-func (l *Log) load(s *State, names []name, add func([]byte) error) (err error) {
+func (l *Log) load(s *State, names []fileName, add func([]byte) error) (err error) {
 	snapshot, logs := names[0], names[1:]
 	if snapshot.kind != kindSnapshot {
-		return &damage{l.path(snapshot), "its snapshot is missing"}
+		return &damageError{l.path(snapshot), "its snapshot is missing"}
 	}
 	s.Position, err = l.readSnapshot(snapshot, add)
 	if err != nil {
 		return err
 	}
 	for i := range max(len(logs), 1) {
-		due := name{snapshot.number + uint64(i), kindLog, ""}
+		due := fileName{snapshot.number + uint64(i), kindLog, ""}
 		if i == len(logs) || logs[i].with("") != due {
-			return &damage{l.path(due), "it is missing"}
+			return &damageError{l.path(due), "it is missing"}
 		}
 		if err := l.readLog(s, logs[i], logs[i+1:]); err != nil {
 			return err
 		}
 	}
 	if s.LastIndex() < max(s.Commit, s.Snapshot.GetIndex()) {
-		return &damage{l.path(logs[len(logs)-1]), "it ends before a committed entry"}
+		return &damageError{l.path(logs[len(logs)-1]), "it ends before a committed entry"}
 	}
 	return nil
 }
 
 // readLog replays a log. The last one becomes the tail.
-func (l *Log) readLog(s *State, n name, later []name) error {
+func (l *Log) readLog(s *State, n fileName, later []fileName) error {
 	r, err := l.read(n, os.O_RDONLY)
 	if err != nil {
 		return err
@@ -143,7 +143,7 @@ func (l *Log) readLog(s *State, n name, later []name) error {
 	if err != nil {
 		return err
 	}
-	t := &tail{recordWriter: newRecordWriter(nil), number: n.number}
+	t := &tailLog{recordWriter: newRecordWriter(nil), number: n.number}
 	t.skip(record)
 	header.Uvarint64()
 	copy(t.salt[:], header.Rest)
@@ -151,7 +151,7 @@ func (l *Log) readLog(s *State, n name, later []name) error {
 	var counts uint64 // 0: all
 	var unreadable error
 	if len(later) > 0 {
-		counts, unreadable = l.continued(later[0])
+		counts, unreadable = l.continuedRecords(later[0])
 	}
 	for counts == 0 || t.records < counts {
 		record, ok := r.next()
@@ -172,23 +172,23 @@ func (l *Log) readLog(s *State, n name, later []name) error {
 	case r.failure != nil, t.records < max(counts, 1):
 		return r.damaged("record %d is missing, or fails its checksum", t.records+1)
 	case len(later) == 0:
-		return l.resume(t, n, r)
+		return l.resumeTail(t, n, r)
 	case counts == 0:
-		return &damage{l.path(later[0]), "its snapshot is missing"}
+		return &damageError{l.path(later[0]), "its snapshot is missing"}
 	}
 	return nil
 }
 
-// resume makes the last log ready for more records, unless it is damaged.
-func (l *Log) resume(t *tail, n name, r *recordReader) error {
+// resumeTail makes the last log ready for more records, unless it is damaged.
+func (l *Log) resumeTail(t *tailLog, n fileName, r *recordReader) error {
 	rest := make([]byte, max(r.size-t.offset, 0))
 	if read, err := r.file.ReadAt(rest, t.offset); read < len(rest) {
 		return err
 	}
-	if t.goesOnIn(rest) {
+	if t.hasLaterRecord(rest) {
 		return r.damaged("record %d, at byte %d, fails its checksum", t.records+1, t.offset)
 	}
-	if n.suffix == damaged {
+	if n.suffix == suffixDamaged {
 		return nil
 	}
 	if err := l.reopen(t, n); err != nil {
@@ -206,7 +206,7 @@ func (l *Log) resume(t *tail, n name, r *recordReader) error {
 	return t.file.Sync()
 }
 
-func (l *Log) reopen(t *tail, n name) error {
+func (l *Log) reopen(t *tailLog, n fileName) error {
 	file, err := l.fs.OpenFile(l.path(n), os.O_RDWR)
 	if err == nil {
 		t.file, t.size = file, t.offset
@@ -214,8 +214,8 @@ func (l *Log) reopen(t *tail, n name) error {
 	return err
 }
 
-// goesOnIn reports whether bytes have the beginning of a record after the one that is due.
-func (t *tail) goesOnIn(rest []byte) bool {
+// hasLaterRecord reports whether bytes have the beginning of a record after the one that is due.
+func (t *tailLog) hasLaterRecord(rest []byte) bool {
 	for {
 		_, after, found := bytes.Cut(rest, t.salt[:])
 		if !found {

@@ -33,10 +33,10 @@ const (
 // ErrVersion means that a later release has written a file.
 var ErrVersion = errors.New("unknown format")
 
-// A damage is a file whose content is wrong, as opposed to one that cannot be read now.
-type damage struct{ file, what string }
+// A damageError is a file whose content is wrong, as opposed to one that cannot be read now.
+type damageError struct{ file, what string }
 
-func (d *damage) Error() string { return d.file + " is damaged: " + d.what }
+func (d *damageError) Error() string { return d.file + " is damaged: " + d.what }
 
 // A recordWriter frames records, and writes them to a file on demand.
 type recordWriter struct {
@@ -138,7 +138,7 @@ func (r *recordReader) damaged(format string, args ...any) error {
 	if r.failure != nil {
 		return r.failure
 	}
-	return &damage{r.name, fmt.Sprintf(format, args...)}
+	return &damageError{r.name, fmt.Sprintf(format, args...)}
 }
 
 func appendHeader(magic string, number uint64) []byte {

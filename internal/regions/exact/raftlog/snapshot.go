@@ -32,21 +32,21 @@ type Compaction struct {
 
 // Run writes the snapshot and removes the files before it. The Log may be written meanwhile.
 func (c *Compaction) Run(ctx context.Context) error {
-	n := name{c.number, kindSnapshot, ""}
+	n := fileName{c.number, kindSnapshot, ""}
 	size, err := c.d.writeSnapshot(n, c.base, func() bool { return ctx.Err() == nil })
 	if err == nil {
-		err = c.d.finish(n)
+		err = c.d.publish(n)
 	}
 	if err != nil {
 		return err
 	}
 	c.d.setSize(n, size)
-	c.d.retire(c.number, false)
+	c.d.removeBefore(c.number, false)
 	return nil
 }
 
 // writeSnapshot leaves the file synced and unfinished. goOn is called for each piece.
-func (d *directory) writeSnapshot(n name, base *Base, goOn func() bool) (size int64, err error) {
+func (d *directory) writeSnapshot(n fileName, base *Base, keepGoing func() bool) (size int64, err error) {
 	if base.spent {
 		return 0, errors.New("a snapshot cannot be written twice")
 	}
@@ -60,19 +60,19 @@ func (d *directory) writeSnapshot(n name, base *Base, goOn func() bool) (size in
 		return 0, err
 	}
 	w.add(appendBytes(appendNumbers(appendHeader(snapshotMagic, n.number), base.PriorIndex, base.PriorTerm), meta))
-	err = errors.Join(writePieces(w, base.Source, goOn), w.file.Close())
+	err = errors.Join(writePieces(w, base.Source, keepGoing), w.file.Close())
 	if err != nil {
-		d.fs.Remove(d.path(n.with(unfinished)))
+		d.fs.Remove(d.path(n.with(suffixUnfinished)))
 	}
 	return w.offset, err
 }
 
-func writePieces(w *recordWriter, source func([]byte) ([]byte, bool), goOn func() bool) error {
+func writePieces(w *recordWriter, source func([]byte) ([]byte, bool), keepGoing func() bool) error {
 	var record []byte
 	var pieces uint64
 	var synced int64
 	for more := source != nil; more; pieces++ {
-		if !goOn() {
+		if !keepGoing() {
 			return context.Canceled
 		}
 		record, more = source(appendNumbers(record[:0], recordPiece, pieces))
@@ -96,7 +96,7 @@ func writePieces(w *recordWriter, source func([]byte) ([]byte, bool), goOn func(
 }
 
 // readSnapshot passes the pieces to add.
-func (d *directory) readSnapshot(n name, add func(piece []byte) error) (Position, error) {
+func (d *directory) readSnapshot(n fileName, add func(piece []byte) error) (Position, error) {
 	r, err := d.read(n, os.O_RDONLY)
 	if err != nil {
 		return Position{}, err
