@@ -7,16 +7,18 @@ import (
 	"math"
 )
 
-// Arguments and results of library functions. Lua converts between strings and numbers in every
-// argument.
+// This file holds the helpers with which library functions read their arguments and return results.
+// As in Lua, strings and numbers are converted to each other where an argument requires it.
 
-// maxResults limits the arguments and results of unpack and string.byte together, as in Redis.
+// maxResults limits the number of arguments plus results in a call of unpack or string.byte, as in
+// Redis.
 const maxResults = 8000
 
-// argCount is the number of arguments, and of the values pushed since.
+// argCount returns the number of arguments of the running library function, plus any values that it
+// has pushed.
 func (l *state) argCount() int { return l.top - l.base }
 
-// arg returns an argument, counted from 1, or nil.
+// arg returns argument i, counting from 1, or Lua's nil if there is no such argument.
 func (l *state) arg(i int) value {
 	if i > l.argCount() {
 		return value{}
@@ -89,7 +91,7 @@ func checkNumber(l *state, i int) float64 {
 	return n
 }
 
-// checkInt returns an argument that is an int in C.
+// checkInt returns argument i, truncated to a 32-bit C int.
 func checkInt(l *state, i int) int { return int(int32(truncateToInt64(checkNumber(l, i)))) }
 
 func optInt(l *state, i, otherwise int) int {
@@ -99,8 +101,9 @@ func optInt(l *state, i, otherwise int) int {
 	return checkInt(l, i)
 }
 
-// optPosition returns an argument that is a position in a string of a size, counted from its end
-// if it is negative. The result is between 0 and size+1.
+// optPosition returns argument i as a 1-based position in a string of length size, with otherwise
+// as the default. A negative position counts from the end. The result is clamped to the range from
+// 0 to size+1.
 func optPosition(l *state, i, otherwise, size int) int {
 	position := int64(otherwise)
 	if !l.arg(i).isNil() {
@@ -112,7 +115,8 @@ func optPosition(l *state, i, otherwise, size int) int {
 	return int(min(max(position, 0), int64(size)+1))
 }
 
-// truncateToInt64 truncates a number. Out of range it gives what amd64 does, on every processor.
+// truncateToInt64 converts n to an integer, rounding toward zero. If n is out of range, it returns
+// math.MinInt64 on every processor, which matches amd64.
 func truncateToInt64(n float64) int64 {
 	if n >= -1<<63 && n < 1<<63 {
 		return int64(n)
@@ -120,7 +124,7 @@ func truncateToInt64(n float64) int64 {
 	return math.MinInt64
 }
 
-// result returns one value from a library function.
+// result pushes v as the only result of a library function, and returns the result count 1.
 func result(l *state, v value) int {
 	l.push(v)
 	return 1

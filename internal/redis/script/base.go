@@ -10,8 +10,8 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// baseFuncs are the functions of the base library that scripts have. The others read files, load
-// packages, access other functions' variables, or print.
+// baseFuncs holds the functions of Lua's base library that scripts may use. The omitted functions
+// read files, load packages, access other functions' variables, or print.
 var baseFuncs = map[string]nativeFunc{
 	"assert":         assert,
 	"collectgarbage": func(l *state) int { return intResult(l, 0) },
@@ -69,7 +69,8 @@ func setMetatable(l *state) int {
 	return result(l, t.value())
 }
 
-// iterate returns what a for loop over the first argument needs.
+// iterate implements pairs and ipairs. It returns the three values that a generic for loop needs:
+// the iterator function, the table, and the initial control value.
 func iterate(l *state, iterator, start value) int {
 	t := checkTable(l, 1)
 	l.push(iterator)
@@ -152,7 +153,7 @@ func toString(l *state) int {
 	return result(l, str(describe(v)))
 }
 
-// describe is tostring without metamethods.
+// describe converts v to a string as tostring does, but ignores __tostring.
 func describe(v value) string {
 	if s, ok := textOf(v); ok {
 		return s
@@ -169,7 +170,8 @@ func describe(v value) string {
 	return fmt.Sprintf("%s: %p", v.kind(), v.ref)
 }
 
-// load compiles a text within a script, with the same limits. A function gives the text in pieces.
+// load implements load and loadstring. It compiles source text under the same limits as a script.
+// The argument is either the text, or a function that returns the text in pieces.
 func load(l *state) int {
 	var text []byte
 	if read := l.arg(1); read.function() != nil {
@@ -184,7 +186,7 @@ func load(l *state) int {
 		text = borrow.Bytes(checkString(l, 1))
 	}
 	s, err := Compile(text)
-	l.accountString(heapCheckBytes) // compiling is worth a check of the limits
+	l.accountString(heapCheckBytes) // compiling is expensive, so force a check of the limits
 	if err != nil {
 		l.push(value{})
 		l.push(str(strings.TrimPrefix(err.Error(), "ERR ")))

@@ -8,9 +8,10 @@ import (
 	"math/bits"
 )
 
+// checkUint32 returns argument i, rounded to an integer and reduced modulo 2^32.
 func checkUint32(l *state, i int) uint32 {
 	f := math.RoundToEven(checkNumber(l, i))
-	if math.Abs(f) >= 1<<63 { // below that, the conversion takes the remainder
+	if math.Abs(f) >= 1<<63 { // for smaller numbers, the integer conversion below does the reduction
 		f = math.Mod(f, 1<<32)
 	}
 	return uint32(int64(f))
@@ -35,7 +36,8 @@ func shifted(f func(a uint32, by int) uint32) nativeFunc {
 	return func(l *state) int { return int32Result(l, f(checkUint32(l, 1), int(checkUint32(l, 2)&31))) }
 }
 
-// bitFuncs are those of LuaJIT's BitOp: numbers are taken modulo 2^32, results are signed.
+// bitFuncs is the bit library, which follows LuaJIT's BitOp: arguments are reduced modulo 2^32, and
+// results are signed.
 var bitFuncs = map[string]nativeFunc{
 	"tobit":   func(l *state) int { return int32Result(l, checkUint32(l, 1)) },
 	"bnot":    func(l *state) int { return int32Result(l, ^checkUint32(l, 1)) },

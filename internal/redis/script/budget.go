@@ -10,31 +10,33 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 )
 
-// Limits of the source text. Parsing and compiling cannot be interrupted, and these bound their cost.
+// Limits on the source text. Parsing and compiling cannot be interrupted, so these limits bound
+// their cost.
 const (
 	maxTokens    = 250_000
 	maxLevels    = 1000 // nested blocks and expressions
 	maxFunctions = 2000
-	maxUpvalues  = 255 // of one function
+	maxUpvalues  = 255 // per function
 	maxLocals    = 200 // in scope in one function, as in Redis
 
-	// uncheckedText is the size in bytes up to which a text is too short to be costly to parse.
+	// uncheckedText is the size in bytes up to which checkTokens skips a source, because it is too
+	// short to be expensive to parse.
 	uncheckedText = 4096
 )
 
-// Estimates of the memory of compiled code.
+// Estimated bytes of compiled code per syntax node and per upvalue.
 const (
 	nodeBytes    = 64
 	upvalueBytes = 32
 )
 
-// failCompile ends the compilation with an error.
+// failCompile aborts the compilation with an error. It panics, and compiler.compile recovers.
 func failCompile(line int, format string, args ...any) {
 	panic(failure(fmt.Sprintf("%s:%d: %s", chunkName, line, fmt.Sprintf(format, args...))))
 }
 
-// checkTokens refuses a text that has too many tokens, or is nested too deeply: the parser's
-// stack takes 300 bytes for each open construct.
+// checkTokens rejects a source that has too many tokens or is nested too deeply. It runs before the
+// parser, whose stack takes 300 bytes for each open construct.
 func checkTokens(code string) {
 	if len(code) <= uncheckedText {
 		return
@@ -57,8 +59,8 @@ func checkTokens(code string) {
 	}
 }
 
-// A nesting counts the constructs that are open at a token: brackets, blocks, and operators that
-// may still lack their right operand.
+// A nesting tracks how many constructs are open at the current token: brackets, blocks, and
+// operators that may still be waiting for their right operand.
 type nesting struct {
 	depth int
 	marks []int // for each open bracket or block, the depth just inside it
@@ -78,14 +80,18 @@ func (n *nesting) add(token int) {
 			n.depth = inside - 1
 			n.marks = n.marks[:len(n.marks)-1]
 		}
+	// Unary and right-associative operators stay open until their operand ends.
 	case '-', '#', '^', parse.TNot, parse.T2Comma:
 		n.depth++
+	// These tokens end an operand, which closes the operators opened since the innermost bracket or
+	// block.
 	case ',', ';', '=', parse.TAnd, parse.TOr, parse.TThen, parse.TLocal, parse.TWhile:
 		n.depth = inside
 	}
 }
 
-// enter accounts for a node of the tree, until leave is called.
+// enter counts a syntax node toward the nesting limit and the size estimate. The caller must call
+// leave when it has compiled the node.
 func (c *compiler) enter(node ast.PositionHolder) {
 	c.level++
 	c.bytes += nodeBytes

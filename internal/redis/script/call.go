@@ -7,53 +7,61 @@ import (
 	"slices"
 )
 
-// Limits of calls.
+// Limits on function calls.
 const (
 	maxCalls     = 20_000  // nested calls, as in Redis
 	maxProtected = 200     // nested protected calls, as in Redis
-	maxStack     = 1 << 19 // values
+	maxStack     = 1 << 19 // values on the Lua stack
 
-	// maxNesting limits the levels of syntax around all calls in progress. Each takes up to 500 bytes of Go's
-	// stack, whose overflow at 1 GB, or 250 MB on a 32-bit system, would end the process.
+	// maxNesting limits the total depth of the blocks and expressions that enclose all calls in
+	// progress. Each level takes up to 500 bytes of Go's stack. That stack overflows at 1 GB, or
+	// 250 MB on a 32-bit system, which would crash the process.
 	maxNesting = 250_000 * (bits.UintSize / 32)
 )
 
-// A prototype is a compiled function. Runs share it, and do not change it.
+// A prototype is a compiled Lua function. It is immutable, and shared by all runs of the script.
 type prototype struct {
 	body       statement
 	parameters int
-	slots      int // for its locals, of which the parameters are the first
+	slots      int // the number of stack slots for locals; the parameters come first
 	variadic   bool
-	needsArg   bool // it reads its extra arguments from the table arg, the local after the parameters
-	upvalues   []location
+	// the function reads its extra arguments from the table arg, an implicit local after the
+	// parameters
+	needsArg bool
+	upvalues []location
 }
 
-// A location is where a function has a variable.
+// A location says where a function finds a variable: in a stack slot or in an upvalue.
 type location struct {
-	local bool // index is a slot, and otherwise that of an upvalue
+	// if true, index is a stack slot relative to the function's base; otherwise it is an upvalue
+	// index
+	local bool
 	index int
 }
 
-// An activation is what the code of the running function addresses.
+// An activation holds what the running function needs to find its variables.
 type activation struct {
+	// base is the stack slot of the function's first local.
 	base    int
-	varargs int // how many values before base are its extra arguments
+	varargs int // the number of extra arguments, which are stored just below base
 	closure *function
 }
 
-// A frame is a call in progress, as far as errors report it.
+// A frame records a call in progress, for the positions in error messages.
 type frame struct {
-	caller    *site // nil for a library function
+	caller    *site // the call site; nil if the caller is not Lua code
 	tailCalls int
 }
 
-// An upvalue is a local that a closure has captured. It stays on the stack until its block ends.
+// An upvalue is a local variable that a closure has captured. The variable stays on the stack until
+// its block ends, and then moves to the field closed.
 type upvalue struct {
-	slot   int // -1 after that
+	slot   int // the variable's stack slot, or -1 once it has moved to closed
 	closed value
 }
 
-// upvalueRef returns an upvalue of the running function. The pointer is valid until the stack grows.
+// upvalueRef returns a pointer to an upvalue of the running function. The pointer is valid only
+// until the stack grows.
 func (l *state) upvalueRef(index int) *value {
 	u := l.closure.upvalues[index]
 	if u.slot < 0 {
@@ -76,6 +84,8 @@ func (l *state) newClosure(p *prototype) value {
 	return f.value()
 }
 
+// capture returns the open upvalue for a stack slot, creating it if necessary, so that all closures
+// share one variable.
 func (l *state) capture(slot int) *upvalue {
 	if slot >= len(l.open) {
 		l.open = slices.Grow(l.open, slot+1-len(l.open))[:slot+1]
@@ -87,7 +97,8 @@ func (l *state) capture(slot int) *upvalue {
 	return l.open[slot]
 }
 
-// closeUpvalues moves the captured variables from a slot on off the stack.
+// closeUpvalues moves the captured variables in slot from and above off the stack, into their
+// upvalues.
 func (l *state) closeUpvalues(from int) {
 	for slot := from; slot < len(l.open); slot++ {
 		if u := l.open[slot]; u != nil {
@@ -98,12 +109,14 @@ func (l *state) closeUpvalues(from int) {
 	l.open = l.open[:min(from, len(l.open))]
 }
 
-// call calls a value with the arguments from a slot on, and replaces them by the results.
+// call calls callee with the values from slot from to the top of the stack as its arguments, and
+// replaces these values with the results. at is the call site, and may be nil.
 func (l *state) call(at *site, callee value, from int) {
 	f := callee.function()
 	if f == nil {
 		f = l.callHandler(at, callee, from)
 	}
+	// Lua calls recurse on Go's stack, so check the depth and the memory before going deeper.
 	outer, nesting := l.activation, l.nesting
 	if at != nil {
 		l.nesting += at.level
@@ -127,7 +140,8 @@ func (l *state) call(at *site, callee value, from int) {
 	l.activation, l.nesting = outer, nesting
 }
 
-// callHandler returns the metamethod __call of a value, which it makes the first argument.
+// callHandler returns the __call metamethod of a value that is not a function, and inserts the
+// value as the first argument. It raises an error if there is no such metamethod.
 func (l *state) callHandler(at *site, callee value, from int) *function {
 	f := l.metamethod(callee, "__call").function()
 	if f == nil {
@@ -139,7 +153,8 @@ func (l *state) callHandler(at *site, callee value, from int) *function {
 	return f
 }
 
-// execute runs a Lua function, and those that replace it by tail calls.
+// execute runs a Lua function whose arguments start at slot from. It runs tail calls in a loop, so
+// that they do not grow the stack.
 func (l *state) execute(f *function, from int) {
 	for {
 		l.step()
@@ -150,6 +165,7 @@ func (l *state) execute(f *function, from int) {
 		} else {
 			l.setTop(from + p.parameters)
 		}
+		// Reserve the slots for the locals. The body pushes its results above these slots.
 		results := l.base + p.slots
 		if results > len(l.stack) {
 			l.growStack(results)
@@ -160,12 +176,16 @@ func (l *state) execute(f *function, from int) {
 		if ending != tailCalls {
 			return
 		}
+		// For a tail call, the body has left the arguments on the stack, with the next function on
+		// top.
 		f = l.popFirst(l.top - 1).function()
 		l.frames[len(l.frames)-1].tailCalls++
 	}
 }
 
-// separateVarargs begins the locals after the arguments, with a copy of the named ones.
+// separateVarargs sets up the stack for a variadic function. It moves base above all arguments, so
+// that the extra arguments lie just below base, and copies the named parameters to the first
+// locals.
 func (l *state) separateVarargs(p *prototype) {
 	from, extra := l.base, l.base+p.parameters
 	l.setTop(max(l.top, extra))

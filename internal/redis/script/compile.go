@@ -12,7 +12,7 @@ import (
 	"github.com/yuin/gopher-lua/parse"
 )
 
-// Compile compiles a script. The error is a Redis error.
+// Compile compiles a script. The text of an error is a complete Redis error reply.
 func Compile(text []byte) (*Script, error) {
 	if len(text) > MaxText {
 		return nil, fmt.Errorf("ERR a script may have at most %d KiB", MaxText>>10)
@@ -34,7 +34,7 @@ func Compile(text []byte) (*Script, error) {
 // compile parses and compiles a chunk.
 func (c *compiler) compile(code string) (proto *prototype, err error) {
 	defer func() {
-		if r := recover(); r != nil { // from refuse
+		if r := recover(); r != nil { // raised by failCompile
 			err = fmt.Errorf("%v", r)
 		}
 	}()
@@ -47,9 +47,9 @@ func (c *compiler) compile(code string) (proto *prototype, err error) {
 	return c.prototype(0, &ast.ParList{HasVargs: true}, chunk), nil
 }
 
-// Flags are those of a script's first line.
+// Flags holds the flags declared in a script's shebang line, such as "#!lua flags=no-writes".
 type Flags struct {
-	Declared bool // there is such a line
+	Declared bool // the script has a shebang line
 	ReadOnly bool
 	AllowOOM bool
 }
@@ -60,7 +60,8 @@ func FlagsOf(text string) Flags {
 	return flags
 }
 
-// parseShebang removes a first line that begins with #!lua, and reads its flags.
+// parseShebang parses and removes the script's first line if that begins with "#!". Only the engine
+// lua is accepted.
 func parseShebang(text string) (code string, declared Flags, err error) {
 	if !strings.HasPrefix(text, "#!") {
 		return text, declared, nil
@@ -84,7 +85,7 @@ func parseShebang(text string) (code string, declared Flags, err error) {
 				declared.ReadOnly = true
 			case "allow-oom":
 				declared.AllowOOM = true
-			case "", "allow-stale", "no-cluster", "allow-cross-slot-keys": // they concern replicas and Redis Cluster
+			case "", "allow-stale", "no-cluster", "allow-cross-slot-keys": // these flags only concern Redis replicas and Redis Cluster
 			default:
 				if isFlags {
 					return "", declared, fmt.Errorf("ERR Unexpected flag in script shebang: %s", flag)
@@ -93,12 +94,14 @@ func parseShebang(text string) (code string, declared Flags, err error) {
 		}
 	}
 	declared.Declared = true
+	// Keep the line break, so that errors report the original line numbers.
 	return "\n" + rest, declared, nil
 }
 
 var parseErrorPosition = regexp.MustCompile(`^user_script(?: line:(\d+)\([^)]*\) near '([^']*)':)?[: ]*`)
 
-// formatParseError formats an error of the parser, beginning with the line number as Redis does.
+// formatParseError formats an error of the parser as Redis does, starting with the chunk name and
+// line number.
 func formatParseError(err error) string {
 	text := strings.Join(strings.Fields(err.Error()), " ")
 	m := parseErrorPosition.FindStringSubmatch(text)

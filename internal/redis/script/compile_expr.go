@@ -9,7 +9,7 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// An expression is compiled code with one value. It leaves the top of the stack where it was.
+// An expression is compiled code that produces one value. It leaves the top of the stack unchanged.
 type expression func(l *state) value
 
 func constant(v value) expression { return func(*state) value { return v } }
@@ -68,10 +68,12 @@ func (c *compiler) expression(e ast.Expr) expression {
 	panic(fmt.Sprintf("an expression of an unknown kind: %T", e))
 }
 
-// An operand is an expression after which others are evaluated for the same operation. Lua reads a local
-// only at the operation, so that in n + f() it has the value that f has given it.
+// An operand is an expression that is evaluated before other operands of the same operation. Lua
+// reads a local variable only when the operation runs, so in n + f(), n has the value that f has
+// assigned to it. To match that, call evaluate in source order, and current just before the
+// operation.
 type operand struct {
-	other expression // nil for a local
+	other expression // the compiled expression; nil if the operand is the local in slot
 	slot  int
 }
 
@@ -83,7 +85,7 @@ func (c *compiler) operand(e ast.Expr) operand {
 	return operand{other: compiled}
 }
 
-// evaluate returns the argument for current.
+// evaluate evaluates an operand that is not a local. Pass its result to current.
 func (o operand) evaluate(l *state) value {
 	if o.other == nil {
 		return value{}
@@ -91,6 +93,8 @@ func (o operand) evaluate(l *state) value {
 	return o.other(l)
 }
 
+// current returns the operand's value at the time of the operation: the local's present value, or
+// else evaluated.
 func (o operand) current(l *state, evaluated value) value {
 	if o.other == nil {
 		return l.stack[l.base+o.slot]
@@ -111,7 +115,7 @@ func (c *compiler) variable(e *ast.IdentExpr) expression {
 	return func(l *state) value { return *l.upvalueRef(where.index) }
 }
 
-// A fieldName is a constant key, which is hashed once.
+// A fieldName is a constant table key, whose hash is computed at compile time.
 type fieldName struct {
 	at   *site
 	name string
@@ -200,7 +204,8 @@ func (c *compiler) negation(e *ast.UnaryMinusOpExpr) expression {
 	}
 }
 
-// concatenation makes one operation of a .. b .. c, which is parsed as a .. (b .. c).
+// concatenation compiles a chain such as a .. b .. c, which is parsed as a .. (b .. c), into a
+// single operation.
 func (c *compiler) concatenation(e *ast.StringConcatOpExpr) expression {
 	operands := []ast.Expr{e.Lhs, e.Rhs}
 	for {
@@ -227,10 +232,11 @@ func (c *compiler) expressions(all []ast.Expr) []expression {
 	return compiled
 }
 
-// A expressionList is a sequence of expressions, of which the last may have any number of values.
+// An expressionList is a compiled list of expressions. The last expression may produce any number
+// of values.
 type expressionList struct {
 	single []expression
-	rest   func(l *state) // pushes those; may be nil
+	rest   func(l *state) // pushes the values of a final call or "..."; nil if there is none
 }
 
 func (c *compiler) list(all []ast.Expr) *expressionList {
@@ -260,7 +266,7 @@ func isMultiple(e ast.Expr) bool {
 	return false
 }
 
-// multiple compiles such an expression to code that pushes its values.
+// multiple compiles a call or "..." into code that pushes all of its values.
 func (c *compiler) multiple(e ast.Expr) func(l *state) {
 	c.enter(e)
 	defer c.leave()
@@ -292,11 +298,11 @@ func pushVarargs(l *state) {
 	}
 }
 
-// A compiledCall is a compiled function call.
+// A compiledCall is a compiled function call or method call.
 type compiledCall struct {
 	at     *site
-	callee expression // or the receiver of the method
-	method *fieldName // may be nil
+	callee expression // the function, or the receiver in a method call
+	method *fieldName // nil unless this is a method call
 	args   expressionList
 }
 
@@ -310,7 +316,7 @@ func (c *compiler) call(e *ast.FuncCallExpr) *compiledCall {
 	return &compiledCall{at: at, callee: c.expression(e.Receiver), method: method, args: *c.list(e.Args)}
 }
 
-// prepare pushes the arguments, and returns what is to be called.
+// prepare evaluates the callee, pushes the arguments, and returns the value to call.
 func (c *compiledCall) prepare(l *state) value {
 	callee := c.callee(l)
 	if c.method != nil {
@@ -321,21 +327,21 @@ func (c *compiledCall) prepare(l *state) value {
 	return callee
 }
 
-// push pushes all results.
+// push makes the call, and leaves all its results on the stack.
 func (c *compiledCall) push(l *state) {
 	from := l.top
 	l.call(c.at, c.prepare(l), from)
 }
 
-// first returns the first result.
+// first makes the call, and returns its first result.
 func (c *compiledCall) first(l *state) value {
 	from := l.top
 	l.call(c.at, c.prepare(l), from)
 	return l.popFirst(from)
 }
 
-// tail is the statement that returns the results. A library function does not replace its caller, whose
-// line its errors have.
+// tail runs the statement "return f(...)". A Lua function is invoked as a tail call. A library
+// function is called normally, so that its errors report the caller's line.
 func (c *compiledCall) tail(l *state) flow {
 	from := l.top
 	callee := c.prepare(l)
@@ -351,20 +357,22 @@ func (c *compiledCall) tail(l *state) flow {
 	return tailCalls
 }
 
-// A constructor is a compiled {…}.
+// A constructor is a compiled table constructor, {…}.
 type constructor struct {
 	fields         []constructorField
-	rest           func(l *state) // as in a list
-	items, entries int            // the sizes of the new table
+	rest           func(l *state) // pushes the values of a final call or "..."; nil if there is none
+	items, entries int            // the initial sizes of the array part and the hash part
 }
 
 type constructorField struct {
-	at    *site // nil for an item, which has no key
+	at    *site // nil for a positional item, which has no key
 	key   operand
 	value expression
 }
 
-// itemsPerStore is how many items Lua collects before it stores them, over any entries with their keys.
+// itemsPerStore is how many positional items Lua 5.1 collects before it stores them in the table.
+// The batch size is observable, because the items overwrite any explicit entries with the same
+// keys.
 const itemsPerStore = 50
 
 func (c *compiler) constructor(e *ast.TableExpr) expression {
@@ -385,8 +393,8 @@ func (c *compiler) constructor(e *ast.TableExpr) expression {
 	return k.build
 }
 
-// reservedSlots is the size of the array part that Lua makes for the items of a constructor:
-// their number, rounded up to four significant bits.
+// reservedSlots returns the size of the array part that Lua 5.1 allocates for a constructor: the
+// number of items, rounded up to four significant bits.
 func reservedSlots(items int) int {
 	unit := 1 << max(bits.Len(uint(items))-4, 0)
 	return (items + unit - 1) / unit * unit
@@ -395,6 +403,8 @@ func reservedSlots(items int) int {
 func (k *constructor) build(l *state) value {
 	l.account(slotSize * (k.items + 2*k.entries))
 	t, from, stored := l.newTable(k.items, k.entries), l.top, 0
+	// Store keyed fields immediately. Collect positional items on the stack, and store them in
+	// batches.
 	for _, f := range k.fields {
 		if f.at != nil {
 			key, v := f.key.evaluate(l), f.value(l)

@@ -9,12 +9,14 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// A compiler turns a syntax tree into Go closures, in one pass. This file resolves names;
-// compile_stmt.go and compile_expr.go make the closures.
+// A compiler turns a syntax tree into Go closures in one pass. This file resolves variable names;
+// compile_stmt.go and compile_expr.go build the closures.
 type compiler struct {
+	// maskedGoto replaces the word "goto" in the source; see mask.
 	maskedGoto string
 
-	// The position in the tree.
+	// The compiler's current position: the enclosing function, the locals in scope by name, and the
+	// nesting depth.
 	function *functionScope
 	visible  map[string]*local
 	level    int
@@ -24,14 +26,14 @@ type compiler struct {
 	bytes     int // estimated memory of the result
 }
 
-// A functionScope is a function that is being compiled.
+// A functionScope holds the state of a function that is being compiled.
 type functionScope struct {
 	outer       *functionScope
 	proto       *prototype
-	level       int      // at which it begins
-	locals      []*local // those in scope, by slot
+	level       int      // the compiler's nesting depth at the start of the function
+	locals      []*local // the locals currently in scope, indexed by slot
 	upvalues    map[*local]int
-	loops       int // around the current statement
+	loops       int // the number of loops around the current statement
 	usesVarargs bool
 }
 
@@ -48,13 +50,13 @@ func newCompiler(sum string) *compiler {
 	return &compiler{maskedGoto: "goto" + sum[:20], visible: map[string]*local{}}
 }
 
-// mask hides the word goto from the parser, which has that keyword of Lua 5.2. The replacement
-// contains the script's own hash, so the script cannot contain it.
+// mask hides the word "goto" from the parser, which treats it as a keyword as in Lua 5.2. The
+// replacement contains the script's own hash, so it cannot already occur in the script.
 func (c *compiler) mask(code string) string { return strings.ReplaceAll(code, "goto", c.maskedGoto) }
 
 func (c *compiler) unmask(s string) string { return strings.ReplaceAll(s, c.maskedGoto, "goto") }
 
-// nextSlot is that of the next local.
+// nextSlot returns the slot that the next declared local will get.
 func (c *compiler) nextSlot() int { return len(c.function.locals) }
 
 func (c *compiler) declare(line int, names ...string) {
@@ -70,7 +72,9 @@ func (c *compiler) declare(line int, names ...string) {
 	f.proto.slots = max(f.proto.slots, len(f.locals))
 }
 
-// endScope ends the locals from a slot on, which body uses. Each execution of the result has its own.
+// endScope takes the locals in slot first and above out of scope. If a closure captures any of
+// these locals, endScope wraps body to close the upvalues, so that each execution of body gets
+// fresh variables.
 func (c *compiler) endScope(first int, body statement) statement {
 	f, captured := c.function, false
 	for _, v := range slices.Backward(f.locals[first:]) {
@@ -88,7 +92,8 @@ func (c *compiler) endScope(first int, body statement) statement {
 	}
 }
 
-// locate returns where a function has a variable. Each function between it and the owner passes it on.
+// locate returns where function f finds the variable v. If v belongs to an outer function, it
+// becomes an upvalue of f and of every function in between.
 func (c *compiler) locate(line int, f *functionScope, v *local) location {
 	v.used = true
 	if v.owner == f {
@@ -108,7 +113,7 @@ func (c *compiler) locate(line int, f *functionScope, v *local) location {
 	return location{index: index}
 }
 
-// slotOf returns the slot of an expression that is a local of the current function, or else -1.
+// slotOf returns the slot of e if e is a local of the current function, and -1 otherwise.
 func (c *compiler) slotOf(e ast.Expr) int {
 	if name, ok := e.(*ast.IdentExpr); ok {
 		if v := c.visible[name.Value]; v != nil && v.owner == c.function {
@@ -118,12 +123,14 @@ func (c *compiler) slotOf(e ast.Expr) int {
 	return -1
 }
 
-// prototype compiles a function, or the chunk.
+// prototype compiles a function, or the script's main chunk.
 func (c *compiler) prototype(line int, parameters *ast.ParList, body []ast.Stmt) *prototype {
 	p := &prototype{parameters: len(parameters.Names), variadic: parameters.HasVargs}
 	f := &functionScope{outer: c.function, proto: p, level: c.level, upvalues: map[*local]int{}}
 	c.function = f
 	c.declare(line, parameters.Names...)
+	// In Lua 5.1, a variadic function has an implicit local arg. It holds the extra arguments only
+	// if the function does not use "...".
 	hasArg := p.variadic && f.outer != nil
 	if hasArg {
 		c.declare(line, "arg")

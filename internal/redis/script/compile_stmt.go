@@ -8,22 +8,25 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// A statement is compiled code. It begins with nothing on the stack after the function's locals.
+// A statement is a compiled Lua statement. When it starts, the stack holds nothing above the
+// function's locals.
 //
-// Any expression may move the stack, so a value is computed before the slot for it is addressed.
+// Evaluating any expression may reallocate the stack, so a statement must compute a value before it
+// indexes the stack to store that value.
 type statement func(l *state) flow
 
-// A flow is how a statement ends.
+// A flow says where control goes after a statement.
 type flow uint8
 
 const (
 	proceeds flow = iota
 	breaks
 	returns   // the results have been pushed
-	tailCalls // the arguments have been pushed, and then the Lua function
+	tailCalls // the arguments have been pushed, followed by the Lua function to call
 )
 
-// afterLoop is how a loop ends whose body has not proceeded.
+// afterLoop returns the flow of a loop whose body has ended with f. A break ends only the loop,
+// while a return propagates.
 func (f flow) afterLoop() flow {
 	if f == breaks {
 		return proceeds
@@ -93,13 +96,15 @@ func (c *compiler) statement(s ast.Stmt) statement {
 		}
 		return func(*state) flow { return breaks }
 	}
-	failCompile(s.Line(), "unexpected symbol near ':'") // a label of Lua 5.2
+	failCompile(s.Line(), "unexpected symbol near ':'") // only a Lua 5.2 label reaches this point
 	return nil
 }
 
 func (c *compiler) declaration(s *ast.LocalAssignStmt) statement {
 	first, count := c.nextSlot(), len(s.Names)
-	if s.LastLine() != 0 { // the parser sets it only for "local function f", in which f is already in scope
+	// The parser sets LastLine only for "local function f". In that form, f is in scope within its
+	// own body.
+	if s.LastLine() != 0 {
 		c.declare(s.Line(), s.Names...)
 		return setLocal(first, c.expression(s.Exprs[0]))
 	}
@@ -118,7 +123,8 @@ func (c *compiler) declaration(s *ast.LocalAssignStmt) statement {
 	}
 }
 
-// popLocals moves the values from a slot on to count locals.
+// popLocals pops the values in slot from and above, and assigns them to count locals starting at
+// local first. Missing values become nil.
 func (l *state) popLocals(from, first, count int) {
 	l.setTop(from + count)
 	l.moveDown(l.base+first, from)
@@ -162,8 +168,9 @@ func (c *compiler) assignment(target ast.Expr, source expression) statement {
 	}
 }
 
-// multipleAssignment pushes the tables and keys of the targets, and then the values. As in Lua, those are
-// stored from right to left.
+// multipleAssignment compiles an assignment with several targets or values. The code pushes the
+// tables and keys of the targets, followed by the values. As in Lua, it then assigns the values
+// from right to left.
 func (c *compiler) multipleAssignment(s *ast.AssignStmt) statement {
 	if len(s.Lhs) > maxLocals {
 		failCompile(s.Line(), "too many local variables")
@@ -176,6 +183,8 @@ func (c *compiler) multipleAssignment(s *ast.AssignStmt) statement {
 		}
 	}
 	values, size := c.list(slices.Concat(places, s.Rhs)), len(places)+len(s.Lhs)
+	// Compile one store per target. Each store reads its operands at fixed depths below the top of
+	// the stack.
 	stores, placeDepth := make([]statement, len(s.Lhs)), size
 	for i, target := range s.Lhs {
 		source := pushed(len(s.Lhs) - i)
@@ -204,7 +213,7 @@ func (c *compiler) multipleAssignment(s *ast.AssignStmt) statement {
 	}
 }
 
-// pushed reads the value at a depth below the top of the stack.
+// pushed returns an expression that reads the value depth slots below the top of the stack.
 func pushed(depth int) expression {
 	return func(l *state) value { return l.stack[l.top-depth] }
 }
@@ -219,8 +228,9 @@ func (c *compiler) definition(s *ast.FuncDefStmt) statement {
 	return c.assignment(target, c.expression(s.Func))
 }
 
-// branch makes one statement of a chain of elseif, which is parsed as nested ifs. A recursive call in a
-// late arm would otherwise take a frame of Go's stack for each arm before it.
+// branch compiles an if statement. The parser represents elseif as nested ifs, which branch
+// flattens into one loop. Otherwise a recursive call in a late arm would use one Go stack frame for
+// each earlier arm.
 func (c *compiler) branch(s *ast.IfStmt) statement {
 	type arm struct {
 		condition expression
@@ -250,7 +260,7 @@ func (c *compiler) branch(s *ast.IfStmt) statement {
 	}
 }
 
-// soleBranch returns the if statement of a block that has nothing else, or nil.
+// soleBranch returns the block's only statement if that is an if statement, and nil otherwise.
 func soleBranch(block []ast.Stmt) *ast.IfStmt {
 	if len(block) != 1 {
 		return nil
@@ -259,7 +269,7 @@ func soleBranch(block []ast.Stmt) *ast.IfStmt {
 	return s
 }
 
-// loopBody compiles statements in which break is allowed. The caller ends their scope.
+// loopBody compiles statements in which break is allowed. The caller must call endScope.
 func (c *compiler) loopBody(all []ast.Stmt) statement {
 	c.function.loops++
 	body := c.statements(all)
@@ -284,7 +294,8 @@ func loop(condition expression, body statement) statement {
 	}
 }
 
-// repeat makes the condition a part of the body, whose locals it can read.
+// repeat compiles a repeat-until loop. The condition is compiled as part of the body, because it
+// can read the body's locals.
 func (c *compiler) repeat(s *ast.RepeatStmt) statement {
 	first := c.nextSlot()
 	body := c.loopBody(s.Stmts)
@@ -309,7 +320,8 @@ func (c *compiler) numericFor(s *ast.NumberForStmt) statement {
 	return func(l *state) flow {
 		from, to, by := initial(l), final(l), increment(l)
 		i, limit, step := l.loopBound(at, from, "initial value"), l.loopBound(at, to, "limit"), l.loopBound(at, by, "step")
-		i -= step // Lua begins one step earlier, which can round
+		// like Lua, subtract the step and add it again, which can change the rounding
+		i -= step
 		for i += step; (step > 0 && i <= limit) || (step <= 0 && i >= limit); i += step {
 			l.step()
 			l.stack[l.base+slot] = number(i)
@@ -335,6 +347,8 @@ func (c *compiler) genericFor(s *ast.GenericForStmt) statement {
 	c.declare(s.Line(), s.Names...)
 	body := c.endScope(first, c.loopBody(s.Stmts))
 	return func(l *state) flow {
+		// The expression list gives the iterator function, its state, and the initial control
+		// value.
 		from := l.top
 		values.push(l)
 		l.setTop(from + 3)

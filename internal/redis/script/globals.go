@@ -9,15 +9,17 @@ import (
 	"sync"
 )
 
-// An environment has the globals and libraries of one state. A script may change them, and the state is
-// then not used again.
+// An environment holds the globals and libraries of one state. A script may modify them, in which
+// case the state is not reused.
 type environment struct {
 	globals    *table
 	stringMeta *table
-	builtin    []*table // these two, and all tables that they lead to but KEYS and ARGV
+	// globals, stringMeta, and all tables reachable from them except KEYS and ARGV
+	builtin []*table
 }
 
-// libraries has the tables that each environment copies. That of the name _G has the base functions.
+// libraries returns the library tables, which each environment copies. The table named _G holds the
+// base functions.
 var libraries = sync.OnceValue(func() *table {
 	return library(nil, map[string]value{
 		"_G":       library(baseFuncs, map[string]value{"_VERSION": str("Lua 5.1"), "next": nextFunc}),
@@ -33,7 +35,8 @@ var libraries = sync.OnceValue(func() *table {
 	}).table()
 })
 
-// library makes a table whose order is the same on every node.
+// library builds a library table. It inserts the names in sorted order, so that iteration gives the
+// same result on every node.
 func library(funcs map[string]nativeFunc, values map[string]value) value {
 	t := new(table).init(0, len(funcs)+len(values))
 	for _, name := range slices.Sorted(maps.Keys(funcs)) {
@@ -49,14 +52,15 @@ func newEnvironment() (e environment) {
 	for name, original := range libraries().all {
 		t, from := e.addTable(), original.table()
 		t.entries.head, t.index, t.hashSize = slices.Clone(from.entries.head), slices.Clone(from.index), from.hashSize
-		if name.s == "_G" { // it sorts first
+		if name.s == "_G" { // _G sorts first, so globals is set before it is used below
 			e.globals = t
 		}
 		e.globals.set(name, t.value())
 	}
-	e.globals.setField("server", e.globals.field("redis")) // as Valkey names it
+	e.globals.setField("server", e.globals.field("redis")) // Valkey's name for the redis library
 
-	e.globals.meta = e.addTable() // as in Redis, a script that forgets local gets an error
+	// As in Redis, using an undefined global is an error, which catches a forgotten "local".
+	e.globals.meta = e.addTable()
 	e.globals.meta.setField("__index", native(readUnknownGlobal))
 	e.globals.meta.setField("__newindex", native(writeUnknownGlobal))
 

@@ -11,10 +11,11 @@ import (
 	"unicode/utf8"
 )
 
-// cjson. The standard library's package would replace bytes that are not UTF-8, which occur in
-// values that scripts pack.
+// This file implements the cjson library. Go's encoding/json is not used, because it replaces bytes
+// that are not valid UTF-8, and scripts encode values that contain such bytes.
 
-// jsonNull represents null: a nil would remove the entry from its table.
+// jsonNull represents JSON's null. Lua's nil cannot be used, because storing nil removes the entry
+// from a table.
 var jsonNull = value{ref: &object{kind: userdataKind}}
 
 // maxJSON is how deep arrays and objects may be nested, as in cjson.
@@ -38,8 +39,8 @@ var jsonFuncs = map[string]nativeFunc{
 	},
 }
 
-// arrayShape reports whether all keys of a table are numbers from 1 on, with the largest one and
-// how many there are.
+// arrayShape returns the largest integer key of a table (most) and its number of keys (n). ok
+// reports whether all keys are positive integers.
 func arrayShape(t *table) (most, n int, ok bool) {
 	ok = true
 	for k := range t.all {
@@ -53,7 +54,7 @@ func arrayShape(t *table) (most, n int, ok bool) {
 	return most, n, ok
 }
 
-// scalarBytes is room for an encoded number with the punctuation around it.
+// scalarBytes is enough buffer space for an encoded number and the punctuation around it.
 const scalarBytes = 32
 
 func encodeJSON(l *state, b []byte, v value, depth int) ([]byte, error) {
@@ -84,6 +85,8 @@ func encodeTable(l *state, b []byte, t *table, depth int) (_ []byte, err error) 
 	if depth >= maxJSON {
 		return nil, failure(fmt.Sprintf("Cannot serialise, excessive nesting (%d)", depth+1))
 	}
+	// As in cjson, a non-empty table with only positive integer keys is an array, and any other
+	// table is an object.
 	most, n, ok := arrayShape(t)
 	if !ok || n == 0 {
 		return encodeObject(l, b, t, depth)
@@ -119,7 +122,8 @@ func encodeObject(l *state, b []byte, t *table, depth int) (_ []byte, err error)
 	return append(b, '}'), nil
 }
 
-// quoteJSON works in pieces, since escaping makes a string up to six times as long.
+// quoteJSON appends s as a JSON string. It grows the buffer piece by piece, because escaping can
+// make a string up to six times as long.
 func quoteJSON(l *state, b []byte, s string) []byte {
 	const piece, longestEscape = 1024, 6
 	b = append(l.grow(b, len(s)+2), '"')
@@ -160,7 +164,7 @@ func decodeJSON(l *state, s string) (value, error) {
 	return v, err
 }
 
-// A jsonDecoder reads JSON.
+// A jsonDecoder parses JSON into Lua values.
 type jsonDecoder struct {
 	l  *state
 	s  string
@@ -181,7 +185,7 @@ func (d *jsonDecoder) skipSpace() {
 	}
 }
 
-// take consumes a text if it comes next.
+// take skips white space, and then consumes s if s comes next. It reports whether s was consumed.
 func (d *jsonDecoder) take(s string) bool {
 	d.skipSpace()
 	if d.at == len(d.s) || d.s[d.at] != s[0] || !strings.HasPrefix(d.s[d.at:], s) {
@@ -213,8 +217,8 @@ func (d *jsonDecoder) value(depth int) (value, error) {
 	return d.number()
 }
 
-// number accepts more than JSON has, as cjson does: hexadecimal numbers, and Infinity and NaN,
-// which Python's json module writes.
+// number parses a number. Like cjson, it accepts more than JSON allows: hexadecimal numbers, and
+// Infinity and NaN, which Python's json module writes.
 func (d *jsonDecoder) number() (value, error) {
 	token := d.s[d.at:]
 	if end := strings.IndexFunc(token, endsNumber); end >= 0 {
@@ -281,19 +285,21 @@ func (d *jsonDecoder) object(depth int) (value, error) {
 	}
 }
 
-// text reads a string after its opening quote.
+// text parses a string whose opening quote has been consumed.
 func (d *jsonDecoder) text() (string, error) {
 	from := d.at
+	// Fast path: a string without escapes is a substring of the input.
 	for ; d.at < len(d.s) && d.s[d.at] != '\\'; d.at++ {
 		if d.s[d.at] == '"' {
 			d.at++
-			if d.l.meter.heavy { // a substring would retain all of the input
+			if d.l.meter.heavy { // copy, because a substring would keep the whole input in memory
 				d.l.account(d.at - from)
 				return strings.Clone(d.s[from : d.at-1]), nil
 			}
 			return d.s[from : d.at-1], nil
 		}
 	}
+	// Slow path: decode the escapes into a new buffer.
 	b := []byte(d.s[from:d.at])
 	for d.at < len(d.s) {
 		c := d.s[d.at]
@@ -332,7 +338,7 @@ func (d *jsonDecoder) text() (string, error) {
 	return "", d.syntaxError("string end")
 }
 
-// codeUnit reads four hexadecimal digits.
+// codeUnit parses the four hexadecimal digits of a \u escape.
 func (d *jsonDecoder) codeUnit() (rune, bool) {
 	if d.at+4 > len(d.s) {
 		return 0, false

@@ -66,14 +66,16 @@ func extreme(beats func(a, b float64) bool) nativeFunc {
 	}
 }
 
-// power rounds once for a whole exponent, as C's pow does. Go's rounds at each multiplication,
-// which shows in the last digits of 1.1^10.
+// power returns x to the power y. For an integer exponent it rounds only once, as C's pow does.
+// Go's math.Pow rounds after each multiplication, which changes the last digits of results such as
+// 1.1^10.
 func power(x, y float64) float64 {
 	rough := math.Pow(x, y)
-	inRange := math.Abs(rough) > 1e-280 && math.Abs(rough) < 1e280 // no part of a product overflows or vanishes
+	inRange := math.Abs(rough) > 1e-280 && math.Abs(rough) < 1e280 // in this range, no partial product overflows or underflows
 	if !inRange || y != math.Trunc(y) || math.Abs(y) > 1<<30 {
 		return rough
 	}
+	// Use exponentiation by squaring, in extended precision.
 	product, square := extended{high: 1}, extended{high: x}
 	for n := int(math.Abs(y)); n > 0; n >>= 1 {
 		if n&1 == 1 {
@@ -84,12 +86,14 @@ func power(x, y float64) float64 {
 	if y >= 0 {
 		return product.high
 	}
+	// For a negative exponent, take the reciprocal and refine it with one Newton step.
 	inverse := 1 / product.high
 	residual := math.FMA(-inverse, product.low, math.FMA(-inverse, product.high, 1))
 	return math.FMA(inverse, residual, inverse)
 }
 
-// An extended number has twice the precision of a float64: high is the rounded value, low the rest.
+// An extended is a double-double number, with twice the precision of a float64: high is the rounded
+// value, and low is the remainder.
 type extended struct{ high, low float64 }
 
 func (a extended) times(b extended) extended {
@@ -100,7 +104,8 @@ func (a extended) times(b extended) extended {
 	return extended{high, rest - (high - product)}
 }
 
-// log10 is exact for powers of ten, as in C: scripts count digits with it.
+// log10 returns the decimal logarithm of x. As in C, it is exact for powers of ten, which matters
+// because scripts use it to count digits.
 func log10(x float64) float64 {
 	y := math.Log10(x)
 	if whole := math.Round(y); math.Abs(whole) <= 308 && math.Pow10(int(whole)) == x {
@@ -131,8 +136,8 @@ func ldexp(l *state) int {
 	return result(l, number(math.Ldexp(checkNumber(l, 1), checkInt(l, 2))))
 }
 
-// A rand48 is the state of POSIX's lrand48, which Redis uses: a seed gives the same numbers
-// as there.
+// A rand48 is the state of POSIX's lrand48 generator. Redis uses the same generator, so a seed
+// gives the same numbers as in Redis.
 type rand48 uint64
 
 func (g *rand48) seed(l *state) int {

@@ -10,23 +10,27 @@ import (
 	"time"
 )
 
-// A Heap decides how much memory the scripts of a process with a memory limit may take.
+// A Heap decides how much memory scripts may use in a process that has a memory limit.
 type Heap interface {
-	// Reserve returns why the process may not grow by so many bytes. It may wait for the collector.
+	// Reserve returns an error if the process may not grow by the given number of bytes. It may
+	// wait for the garbage collector.
 	Reserve(bytes int) error
 }
 
-// maxMemory is by how much a script without any limit may take the process past the size at which the next collection
-// starts. What it allocates between two checks adds to that.
+// maxMemory applies if the process has no memory limit. It is how far a script may grow the heap
+// beyond the size at which the next garbage collection starts. Allocations between two checks can
+// exceed it.
 var maxMemory uint64 = 384 << 20
 
 const (
-	heldFactor      = 4 // the host's figure is an estimate, and garbage grows with the heap
+	// multiplies the bytes that Host.Poll reports, since that figure is an estimate and garbage
+	// grows with the heap
+	heldFactor      = 4
 	largeAllocation = 1 << 20
 )
 
-// readMemory returns the size of the heap, and the size at which it is collected. Both include the stacks, since Lua's
-// calls recurse in Go.
+// readMemory returns the current heap size, and the size at which the next garbage collection
+// starts. Both include goroutine stacks, because Lua calls recurse on Go's stack.
 func readMemory() (used, goal uint64) {
 	samples := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/gc/heap/goal:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(samples)
@@ -41,22 +45,28 @@ func softLimit() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-// becomeHeavy sets the size of the heap up to which the run goes on unchecked.
+// becomeHeavy marks the run as heavy, which means that it has used enough time or memory for the
+// heap to be measured. It stops recycling objects, and sets the heap size up to which the run may
+// continue without further checks.
 func (l *state) becomeHeavy(used, goal uint64) {
 	l.tables.stop()
 	l.functions.stop()
 	l.captured.stop()
 	l.meter.heavy, l.meter.heapLimit = true, max(used, goal)+maxMemory
 	switch limit := softLimit(); {
-	case l.run.Heap != nil: // a small script must not fail for the memory that others have taken
+	// The Heap decides, but only after the process has grown by largeAllocation. A small script
+	// must not fail because others have used up the memory.
+	case l.run.Heap != nil:
 		l.meter.heapLimit = used + largeAllocation
-	case limit < math.MaxInt64: // as for an exact region: the runtime's limit is all that is known of the system's
+	// There is no Heap, as in an exact region. The runtime's soft limit is then the only indication
+	// of how much memory the system has.
+	case limit < math.MaxInt64:
 		const excessPart, roomPercent = 64, 80
 		l.meter.heapLimit = max(max(used, goal)+limit/excessPart, limit/100*roomPercent)
 	}
 }
 
-// checkHeap ends the run if the heap is too large, or would be with some more bytes.
+// checkHeap aborts the run if the heap is too large, or would be after allocating more bytes.
 func (l *state) checkHeap(more uint64) {
 	m := &l.meter
 	used, goal := readMemory()
@@ -70,7 +80,9 @@ func (l *state) checkHeap(more uint64) {
 			l.abort(ErrMemory)
 		}
 	case used+more > most:
-		const sparePart = 32 // with less, the run would do little but collect
+		// Collect garbage before giving up. Continue only if that leaves 1/32 of the limit free,
+		// because otherwise the run would spend most of its time collecting.
+		const sparePart = 32
 		l.collect()
 		used, _ = readMemory()
 		if used+more > most-most/sparePart {
@@ -79,7 +91,8 @@ func (l *state) checkHeap(more uint64) {
 	}
 }
 
-// collect waits for a collection. That takes seconds in a large heap, so the run can be ended meanwhile.
+// collect runs a garbage collection and waits for it. That can take seconds for a large heap, so
+// the run can still be cancelled or time out while it waits.
 func (l *state) collect() {
 	done := make(chan struct{})
 	go func() {
@@ -96,28 +109,31 @@ func (l *state) collect() {
 	}
 }
 
-// checkAlloc precedes an allocation that may be too large to be noticed only afterwards.
+// checkAlloc checks the memory limit before an allocation of the given size, if the allocation is
+// too large to leave to the next periodic check.
 func (l *state) checkAlloc(bytes int) {
 	if bytes >= largeAllocation {
 		l.checkHeap(uint64(bytes))
 	}
 }
 
-// checkTableGrowth precedes a write to a table, which may resize it.
+// checkTableGrowth checks the memory limit before key is stored in a large table, because the write
+// may resize the table.
 func (l *state) checkTableGrowth(t *table, key value) {
 	if t.hashSize > longHead {
 		l.checkAlloc(t.growth(key))
 	}
 }
 
-// checkStackGrowth precedes calls deeper than any before. Go moves a full stack to a larger one.
+// checkStackGrowth checks the memory limit when calls nest deeper than at any earlier check. Go
+// grows a full stack by copying it to a larger allocation.
 func (l *state) checkStackGrowth(depth int) {
 	const levelBytes, between = 256, 1024
 	l.meter.deepest = depth + between
 	l.checkAlloc(depth * levelBytes)
 }
 
-// grow makes room for n more bytes of a string that is being built.
+// grow returns b with capacity for n more bytes, after checking the memory limit.
 func (l *state) grow(b []byte, n int) []byte {
 	if n <= cap(b)-len(b) {
 		return b
@@ -126,7 +142,8 @@ func (l *state) grow(b []byte, n int) []byte {
 	return slices.Grow(b, n)
 }
 
-// appendText extends a string that is being built, up to MaxString.
+// appendText appends s to a string that is being built. It raises an error if the result would
+// exceed MaxString.
 func (l *state) appendText(b []byte, s string) []byte {
 	if len(b)+len(s) > MaxString {
 		l.failTooLarge(l.caller(1))

@@ -9,12 +9,12 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A failure is an error with the text that Redis and its libraries use.
+// A failure is an error whose text is worded as in Redis or its Lua libraries.
 type failure string
 
 func (f failure) Error() string { return string(f) }
 
-// Reasons why a script was ended.
+// Reasons for aborting a script.
 var (
 	ErrTime   = errors.New("it ran for too long")
 	ErrMemory = error(wire.LimitError("OOM there is not enough memory for the script: " + wire.Remedy))
@@ -25,43 +25,48 @@ var (
 
 const (
 	stepsBetween   = 16               // steps between two readings of the clock
-	longText       = 256              // bytes of a string from which comparing or hashing it is a step
-	heapCheckBytes = 4 << 20          // bytes made between two measurements of the heap
-	lightBytes     = 256 << 10        // bytes made, after which a run is heavy
-	lightTime      = time.Millisecond // or time taken
-	slowAfter      = 10 * time.Millisecond
-	heapEvery      = 5 * time.Millisecond
+	longText       = 256              // the string length from which a comparison or hash counts as a step
+	heapCheckBytes = 4 << 20          // bytes allocated between two measurements of the heap
+	lightBytes     = 256 << 10        // a run becomes heavy after allocating this many bytes
+	lightTime      = time.Millisecond // a run also becomes heavy after running for this long
+	// After slowAfter, the run starts to call Host.Poll. heapEvery is the interval between
+	// measurements of the heap.
+	slowAfter = 10 * time.Millisecond
+	heapEvery = 5 * time.Millisecond
 )
 
-// A meter ends a run that takes too much time or memory. Calls, iterations and all operations whose cost
-// the source does not bound count steps, in the goroutine of the script.
+// A meter aborts a run that takes too much time or memory. Calls, loop iterations, and all
+// operations whose cost is not bounded by the source size count steps. The limits are checked every
+// few steps, in the script's own goroutine.
 type meter struct {
-	abortErr error // the run has been ended
+	abortErr error // why the run was aborted; nil if it was not
 
 	begun     time.Time
-	timeLimit time.Duration // 0: no limit
+	timeLimit time.Duration // the time limit; 0 means no limit
 	held      uint64        // the last result of Host.Poll
-	steps     int           // since the clock was read
-	bytes     int           // made since the heap was measured
+	steps     int           // steps since the clock was last read
+	bytes     int           // bytes allocated since the heap was last measured
 
-	// Measuring the heap takes longer than most scripts, so it begins when a run becomes heavy.
-	heavy     bool
-	heapLimit uint64        // see becomeHeavy
-	deepest   int           // see checkStackGrowth
-	heapDue   time.Duration // the time into the run after which the heap is measured again
+	// heavy is set once the run has used enough time or memory for the heap to be measured. A
+	// measurement takes longer than most scripts do, so light runs skip it.
+	heavy bool
+	// the heap size up to which the run needs no further checks; see becomeHeavy
+	heapLimit uint64
+	deepest   int           // the call depth above which checkStackGrowth is called again
+	heapDue   time.Duration // the elapsed run time at which the heap is next measured
 }
 
 func (m *meter) start(most time.Duration) {
 	m.begun, m.timeLimit, m.heapDue = time.Now(), most, lightTime
 }
 
-// abort raises an error that the script cannot catch.
+// abort stops the run with an error that the script cannot catch.
 func (l *state) abort(why error) {
 	l.meter.abortErr = why
 	l.throw(value{})
 }
 
-// step counts a part of the work.
+// step counts one unit of work, and checks the limits every stepsBetween steps.
 func (l *state) step() {
 	l.meter.steps++
 	if l.meter.steps >= stepsBetween {
@@ -81,7 +86,7 @@ func (l *state) checkCancelled() {
 	}
 }
 
-// checkLimits ends the run if one is exceeded.
+// checkLimits aborts the run if it has been cancelled, or has exceeded its time or memory limit.
 func (l *state) checkLimits() {
 	m := &l.meter
 	m.steps = 0
@@ -94,10 +99,11 @@ func (l *state) checkLimits() {
 	l.checkHeap(0)
 }
 
-// checkTime ends a run that is cancelled or out of time.
+// checkTime aborts the run if it has been cancelled or has exceeded its time limit. It returns the
+// elapsed time.
 func (l *state) checkTime() (took time.Duration) {
 	l.checkCancelled()
-	took = time.Since(l.meter.begun) // reads one clock, where time.Now reads two
+	took = time.Since(l.meter.begun) // time.Since reads one clock, whereas time.Now reads two
 	if l.meter.timeLimit > 0 && took > l.meter.timeLimit {
 		l.abort(ErrTime)
 	}
@@ -110,7 +116,8 @@ func (l *state) poll(took time.Duration) {
 	}
 }
 
-// account counts a step that allocates n bytes.
+// account counts a step that allocates n bytes. After enough bytes, it forces a measurement of the
+// heap.
 func (l *state) account(n int) {
 	m := &l.meter
 	m.bytes += n
@@ -120,7 +127,8 @@ func (l *state) account(n int) {
 	l.step()
 }
 
-// accountString is called by functions that have made a string, or are about to, of n bytes.
+// accountString records that a library function has built, or is about to build, a string of n
+// bytes. It raises an error if n exceeds MaxString, and checks the memory limit.
 func (l *state) accountString(n int) {
 	if n > MaxString || n < 0 {
 		l.failTooLarge(l.caller(1))
@@ -134,7 +142,7 @@ func (l *state) failTooLarge(at *site) {
 	l.failAt(at, "%v", errTooLarge)
 }
 
-// raiseError raises an error, and records it if it is that of a limit.
+// raiseError raises err as a Lua error. If err is errTooLarge, it is also recorded for Run.Refusal.
 func raiseError(l *state, err error) {
 	if err == errTooLarge {
 		l.failTooLarge(l.caller(1))
@@ -142,7 +150,7 @@ func raiseError(l *state, err error) {
 	l.fail("%v", err)
 }
 
-// clock is os.clock: the seconds since the run began.
+// clock implements os.clock, and returns the seconds since the run began.
 func clock(l *state) int {
 	l.push(number(time.Since(l.meter.begun).Seconds()))
 	return 1

@@ -13,9 +13,9 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Numbers and strings are converted to each other as C does, whose rules Lua follows.
+// This file converts between numbers and strings by the rules of the C library, which Lua follows.
 
-// luaDigits is how many significant digits Lua gives a number as a string.
+// luaDigits is the number of significant digits with which Lua converts a number to a string.
 const luaDigits = 14
 
 // appendNumber formats a number as C's %g does.
@@ -41,8 +41,9 @@ func (l *state) numberString(n float64) value {
 	return l.newString(appendNumber(make([]byte, 0, 32), n))
 }
 
-// commandWord converts a number for a command. Unlike Lua's own conversion it loses no digit, and an integer has
-// neither an exponent nor the sign of a negative zero, so that commands take it as one.
+// commandWord converts a number to a command argument. Unlike Lua's own conversion, it loses no
+// digits. An integer is written without an exponent, and negative zero as 0, so that commands can
+// parse them as integers.
 func (l *state) commandWord(n float64) value {
 	b := make([]byte, 0, 32)
 	switch {
@@ -62,7 +63,7 @@ func textOf(v value) (string, bool) {
 	return v.s, v.isString()
 }
 
-// asNumber converts a number, or a string that is one.
+// asNumber returns the numeric value of a number, or of a string that contains a number.
 func asNumber(v value) (float64, bool) {
 	if v.isString() {
 		return numberOf(v.s)
@@ -70,7 +71,7 @@ func asNumber(v value) (float64, bool) {
 	return v.n, v.isNumber()
 }
 
-// parseDigits reads a text of nothing but digits, few enough to be exact.
+// parseDigits parses a string of 1 to 15 decimal digits, which a float64 holds exactly.
 func parseDigits(s string) (n int64, ok bool) {
 	if s == "" || len(s) > 15 {
 		return 0, false
@@ -86,7 +87,7 @@ func parseDigits(s string) (n int64, ok bool) {
 
 const spaces = " \t\n\v\f\r"
 
-// numberOf reads a number as C's strtod does.
+// numberOf parses a number as C's strtod does.
 func numberOf(s string) (float64, bool) {
 	if n, ok := parseDigits(s); ok {
 		return float64(n), true
@@ -97,7 +98,7 @@ func numberOf(s string) (float64, bool) {
 		case digits[0] == '0' && digits[1]|0x20 == 'x' && !strings.ContainsAny(digits, "pP"):
 			s += "p0" // Go requires the exponent
 		case strings.EqualFold(digits, "nan"):
-			s = digits // Go refuses the sign
+			s = digits // Go rejects a sign before NaN
 		}
 	}
 	f, err := strconv.ParseFloat(s, 64)
@@ -122,8 +123,8 @@ func toNumber(l *state) int {
 	return result(l, number(n))
 }
 
-// unsignedOf reads a number as C's strtoul does: a negative one wraps around, and a large one
-// is the largest.
+// unsignedOf parses a number as C's strtoul does: a negative number wraps around, and a number that
+// is too large gives the maximum value.
 func unsignedOf(s string, base int) (float64, bool) {
 	s, negative := strings.CutPrefix(strings.Trim(s, spaces), "-")
 	if !negative {
@@ -139,10 +140,11 @@ func unsignedOf(s string, base int) (float64, bool) {
 	return float64(n), err == nil || errors.Is(err, strconv.ErrRange)
 }
 
-// conversion matches the beginning of a conversion in a format, up to its letter.
+// conversion matches a format specifier up to, but not including, its conversion letter. Its groups
+// are the flags, the width and the precision.
 var conversion = regexp.MustCompile(`^%([-+ #0]*)([0-9]{0,2})(?:\.([0-9]{0,2}))?`)
 
-// stringFormat is string.format.
+// stringFormat implements string.format.
 func stringFormat(l *state) int {
 	f, arg := checkString(l, 1), 1
 	var b strings.Builder
@@ -165,8 +167,8 @@ func stringFormat(l *state) int {
 	return 1
 }
 
-// formatArgument formats an argument; m has the flags, the width and the precision of the
-// conversion.
+// formatArgument formats argument arg for one specifier of string.format. m holds the submatches of
+// the conversion pattern: the whole specifier, the flags, the width and the precision.
 func formatArgument(l *state, arg int, letter byte, m []string) string {
 	precise := strings.Contains(m[0], ".")
 	var s string
@@ -180,11 +182,13 @@ func formatArgument(l *state, arg int, letter byte, m []string) string {
 	case 'e', 'E', 'f', 'g', 'G':
 		n := checkNumber(l, arg)
 		if !math.IsInf(n, 0) && n == n {
+			// C's %g defaults to six digits, whereas Go's uses as many as needed.
 			if letter|0x20 == 'g' && !precise {
 				m[0] += ".6"
 			}
 			return fmt.Sprintf(m[0]+string(letter), n)
 		}
+		// Go spells infinity and NaN differently from C, so format them here.
 		s = numberText(n)
 		if n > 0 && strings.Contains(m[1], "+") {
 			s = "+" + s
@@ -206,6 +210,7 @@ func formatArgument(l *state, arg int, letter byte, m []string) string {
 	default:
 		l.fail("invalid option '%%%c' to 'format'", letter)
 	}
+	// Pad by bytes, as C does. Go's fmt would count runes.
 	width, _ := strconv.Atoi(m[2])
 	room := strings.Repeat(" ", max(width-len(s), 0))
 	if strings.Contains(m[1], "-") {
@@ -214,8 +219,8 @@ func formatArgument(l *state, arg int, letter byte, m []string) string {
 	return room + s
 }
 
-// formatUnsigned formats a number by a conversion of Go, without the signs and the prefix of zero that C
-// leaves out.
+// formatUnsigned formats n as an unsigned integer with a Go format specifier. Like C, it prints no
+// sign, and no base prefix for zero.
 func formatUnsigned(conversion string, n float64) string {
 	u := uint64(truncateToInt64(n))
 	if n >= 1<<63 && n < 1<<64 {

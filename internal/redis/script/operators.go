@@ -7,12 +7,13 @@ import (
 	"slices"
 )
 
-// The operators, with their conversions and metamethods. Each that can take long counts a step.
+// This file implements Lua's operators, with their conversions and metamethods. Each operation that
+// can take long counts a step.
 
-// maxHandlers limits a chain of tables in __index or __newindex, as in Lua.
+// maxHandlers limits the length of a chain of __index or __newindex tables, as in Lua.
 const maxHandlers = 100
 
-// metatable returns that of a value, or nil.
+// metatable returns the metatable of v, or nil.
 func (l *state) metatable(v value) *table {
 	if t := v.table(); t != nil {
 		return t.meta
@@ -30,7 +31,8 @@ func (l *state) metamethod(v value, event string) value {
 	return value{}
 }
 
-// eitherMetamethod returns that of the first operand that has it, or nil.
+// eitherMetamethod returns a's metamethod for event, or b's if a has none. The result is nil if
+// neither has one.
 func (l *state) eitherMetamethod(a, b value, event string) value {
 	if f := l.metamethod(a, event); !f.isNil() {
 		return f
@@ -38,7 +40,8 @@ func (l *state) eitherMetamethod(a, b value, event string) value {
 	return l.metamethod(b, event)
 }
 
-// commonMetamethod returns the one that both operands have, or nil.
+// commonMetamethod returns the metamethod for event if a and b have the same type and the same
+// metamethod, and nil otherwise.
 func (l *state) commonMetamethod(a, b value, event string) value {
 	if f := l.metamethod(a, event); a.kind() == b.kind() && f == l.metamethod(b, event) {
 		return f
@@ -46,7 +49,7 @@ func (l *state) commonMetamethod(a, b value, event string) value {
 	return value{}
 }
 
-// index is container[key].
+// index evaluates container[key], following __index.
 func (l *state) index(at *site, container, key value) value {
 	for depth := range maxHandlers {
 		l.stepIfLong(key)
@@ -64,7 +67,7 @@ func (l *state) index(at *site, container, key value) value {
 			container = handler
 			l.step()
 		case t == nil:
-			l.failOperand(at, depth, "index", container) // only the first has a label
+			l.failOperand(at, depth, "index", container) // only the container at depth 0 has a name for the error message
 		default:
 			return value{}
 		}
@@ -73,7 +76,7 @@ func (l *state) index(at *site, container, key value) value {
 	return value{}
 }
 
-// store is container[key] = v.
+// store performs container[key] = v, following __newindex.
 func (l *state) store(at *site, container, key, v value) {
 	for depth := range maxHandlers {
 		l.step()
@@ -106,7 +109,7 @@ func (l *state) checkKey(at *site, key value) {
 	}
 }
 
-// negation stands for the unary minus among the characters of the binary operators.
+// negation is the operator character for unary minus, since '-' means subtraction.
 const negation = '~'
 
 var arithmeticEvents = map[byte]string{
@@ -132,7 +135,8 @@ func calculate(operator byte, a, b float64) float64 {
 	return power(a, b)
 }
 
-// arithmetic is calculate for operands of any kind.
+// arithmetic applies an operator to operands of any type. It converts numeric strings, and
+// otherwise calls the metamethod.
 func (l *state) arithmetic(at *site, operator byte, left, right value) value {
 	l.step()
 	a, leftIsNumber := asNumber(left)
@@ -198,7 +202,7 @@ func (l *state) lessHandler(at *site, a, b value) value {
 	return f
 }
 
-// length is the operator #. Lua 5.1 has no __len for tables.
+// length implements the # operator. Lua 5.1 ignores __len for tables.
 func (l *state) length(at *site, v value) int {
 	if t := v.table(); t != nil {
 		return t.length()
@@ -209,9 +213,11 @@ func (l *state) length(at *site, v value) int {
 	return len(v.s)
 }
 
-// concat pops the values from a slot on, and joins them from right to left.
+// concat pops the values in slot from and above, and concatenates them from right to left.
 func (l *state) concat(at *site, from int) value {
 	for l.top > from+1 {
+		// Join all strings and numbers at the top in one step. If there are fewer than two, apply
+		// __concat to the top two values.
 		first := l.top
 		for first > from && l.stack[first-1].isText() {
 			first--

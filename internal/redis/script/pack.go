@@ -10,7 +10,8 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// packFuncs are those of cmsgpack: MessagePack, as far as Lua has values for its types.
+// packFuncs is the cmsgpack library. It supports the MessagePack types that Lua values can
+// represent.
 var packFuncs = map[string]nativeFunc{
 	"pack": func(l *state) int {
 		b := l.scratch
@@ -27,8 +28,9 @@ var packFuncs = map[string]nativeFunc{
 	"unpack_limit": func(l *state) int { return unpack(l, checkInt(l, 2), optInt(l, 3, 0), true) },
 }
 
-// unpack pushes up to a number of values that are unpacked from an offset on; with place they
-// are preceded by the offset after them, or -1 at the end.
+// unpack decodes up to most values from the first argument, starting at offset from, and pushes
+// them. If place is set, the first result is the offset after the decoded values, or -1 at the end
+// of the input.
 func unpack(l *state, most, from int, place bool) int {
 	s := checkString(l, 1)
 	if most < 0 || from < 0 || from > len(s) {
@@ -52,10 +54,13 @@ func unpack(l *state, most, from int, place bool) int {
 	return l.top - first
 }
 
-// maxPack is how deep values may be nested: deeper tables are packed as nil, as
-// cmsgpack does.
+// maxPack limits the nesting depth of packed tables. As in cmsgpack, deeper tables are packed as
+// nil.
 const maxPack = 16
 
+// appendPackHeader appends the header of a string, array or map of length n. A length up to most is
+// stored in the type byte fix. wide holds the type bytes for 8-, 16- and 32-bit lengths, with 0 for
+// an 8-bit form that does not exist.
 func appendPackHeader(b []byte, fix byte, most int, wide [3]byte, n int) []byte {
 	switch {
 	case n <= most:
@@ -149,12 +154,12 @@ type unpacker struct {
 	b string
 }
 
-// packWidths has, by first byte, the size of the number or length that follows.
+// packWidths maps a MessagePack type byte to the size of the number or length that follows it.
 var packWidths = [256]int{0xc4: 1, 0xc5: 2, 0xc6: 4, 0xca: 4, 0xcb: 8, 0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8, 0xd0: 1, 0xd1: 2, 0xd2: 4, 0xd3: 8, 0xd9: 1, 0xda: 2, 0xdb: 4, 0xdc: 2, 0xdd: 4, 0xde: 2, 0xdf: 4}
 
 var errPack = failure("Missing bytes in input.")
 
-// number reads n bytes as a number.
+// number reads a big-endian unsigned integer of n bytes.
 func (u *unpacker) number(n int) (v uint64, ok bool) {
 	if len(u.b) < n {
 		return 0, false
@@ -176,6 +181,7 @@ func (u *unpacker) value(depth int) (value, error) {
 	}
 	c := u.b[0]
 	u.b = u.b[1:]
+	// These types hold their value or length in the type byte itself.
 	switch {
 	case c < 0x80:
 		return number(c), nil
@@ -192,6 +198,7 @@ func (u *unpacker) value(depth int) (value, error) {
 	case c == 0xc2, c == 0xc3:
 		return boolean(c == 0xc3), nil
 	}
+	// All other types are followed by a number, which is the value or a length.
 	width := packWidths[c]
 	if width == 0 {
 		return value{}, failure("Bad data format in input.")
@@ -219,7 +226,7 @@ func (u *unpacker) text(n uint64) (value, error) {
 	if n > uint64(len(u.b)) {
 		return value{}, errPack
 	}
-	s := u.l.newString(borrow.Bytes(u.b[:n])) // a substring would retain all of the input
+	s := u.l.newString(borrow.Bytes(u.b[:n])) // copy, because a substring would keep the whole input in memory
 	u.b = u.b[n:]
 	return s, nil
 }
@@ -232,7 +239,7 @@ func (u *unpacker) table(n uint64, pairs bool, depth int) (value, error) {
 			return value{}, err
 		}
 		if !pairs {
-			t.setItem(int(i)+1, v) // a nil keeps its place
+			t.setItem(int(i)+1, v) // a nil element still takes up its index
 			continue
 		}
 		one, err := u.value(depth + 1)
@@ -248,8 +255,9 @@ func (u *unpacker) table(n uint64, pairs bool, depth int) (value, error) {
 	return t.value(), nil
 }
 
-// structFuncs are those of struct (Roberto Ierusalimschy): b h i l T and their unsigned forms,
-// f d s x and c, sizes after i I c, and < > = for the byte order. Nothing is aligned.
+// structFuncs is Roberto Ierusalimschy's struct library. Formats may use the integers b, h, i and
+// l, their unsigned upper-case forms, and T; the types f, d, s, x and c; a size after i, I and c;
+// and <, > or = for the byte order. Alignment is not supported.
 var structFuncs = map[string]nativeFunc{"pack": structPack, "unpack": structUnpack,
 	"size": func(l *state) int {
 		n := 0
@@ -263,13 +271,16 @@ var structFuncs = map[string]nativeFunc{"pack": structPack, "unpack": structUnpa
 		return 1
 	}}
 
-// A structField is one letter of a format.
+// A structField is one field of a struct format string.
 type structField struct {
-	kind  byte
-	size  int // in bytes; for c, 0 means that the number before has the size
+	kind byte
+	// in bytes; "c0" has size 0, and means the whole string when packing, or the previous value as
+	// the length when unpacking
+	size  int
 	order binary.ByteOrder
 }
 
+// eachStructField parses a struct format string, and calls do for each field.
 func eachStructField(l *state, format string, do func(f structField)) {
 	f := structField{order: binary.LittleEndian}
 	for i := 0; i < len(format); {
@@ -323,7 +334,7 @@ func eachStructField(l *state, format string, do func(f structField)) {
 	}
 }
 
-// put appends the lower bytes of a number.
+// put appends the low f.size bytes of n in the field's byte order.
 func (f *structField) put(b []byte, n uint64) []byte {
 	for i := range f.size {
 		if f.order == binary.BigEndian {
@@ -383,6 +394,8 @@ func structUnpack(l *state) int {
 	at := max(optInt(l, 3, 1)-1, 0)
 	first := l.top
 	eachStructField(l, checkString(l, 1), func(f structField) {
+		// Determine the size of a variable-length field. "c0" consumes the previously unpacked
+		// value as its length, and "s" ends at a zero byte.
 		if f.kind == 'c' && f.size == 0 {
 			var size value
 			if l.top > first {
@@ -416,6 +429,7 @@ func structUnpack(l *state) int {
 			l.push(number(math.Float64frombits(f.get(b))))
 		default:
 			n := f.get(b)
+			// Lower-case letters are signed integers, which need sign extension.
 			if shift := 64 - 8*f.size; f.kind >= 'a' {
 				l.push(number(int64(n<<shift) >> shift))
 			} else {

@@ -4,11 +4,12 @@ package script
 
 import "slices"
 
-// A paged is a list that grows by pages once it is long. A slice would need more than twice its size
-// while it is copied, in one allocation that the meter sees only afterwards.
+// A paged is a list that grows by fixed-size pages once it is long. A plain slice would need more
+// than twice its size while it is being copied, in a single allocation that the meter would notice
+// only afterwards.
 type paged[T any] struct {
 	head []T
-	tail *pages[T] // what follows head, or nil
+	tail *pages[T] // the items after head; nil if there are none
 }
 
 type pages[T any] struct {
@@ -18,7 +19,7 @@ type pages[T any] struct {
 
 const (
 	pageSize = 1024
-	longHead = 4 * pageSize // the length from which head is not copied again
+	longHead = 4 * pageSize // the length at which head stops growing, and new items go to pages
 )
 
 func (p *paged[T]) len() int {
@@ -36,7 +37,7 @@ func (p *paged[T]) at(i int) *T {
 	return &p.tail.all[after/pageSize][after%pageSize]
 }
 
-// reserve prepares for a length.
+// reserve preallocates capacity for n items, up to longHead.
 func (p *paged[T]) reserve(n int) {
 	n = min(n, longHead)
 	if n > cap(p.head) {
@@ -72,7 +73,7 @@ func (p *paged[T]) truncate(n int) {
 	t.all = slices.Delete(t.all, last+1, len(t.all))
 }
 
-// adjacent returns as many of the items in [from, to) as follow each other in memory.
+// adjacent returns the longest prefix of the items in [from, to) that is contiguous in memory.
 func (p *paged[T]) adjacent(from, to int) []T {
 	if from < len(p.head) {
 		return p.head[from:min(to, len(p.head))]
@@ -82,7 +83,7 @@ func (p *paged[T]) adjacent(from, to int) []T {
 	return rest[:min(to-from, len(rest))]
 }
 
-// shiftUp moves the items in [from, to) to the next higher positions.
+// shiftUp moves each item in [from, to) up by one position.
 func (p *paged[T]) shiftUp(from, to int) {
 	carried := *p.at(from)
 	for from < to {
@@ -94,7 +95,7 @@ func (p *paged[T]) shiftUp(from, to int) {
 	}
 }
 
-// shiftDown moves the items in [from, to) to the next lower positions.
+// shiftDown moves each item in [from, to) down by one position.
 func (p *paged[T]) shiftDown(from, to int) {
 	for from < to {
 		part := p.adjacent(from, to)

@@ -9,10 +9,11 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// The functions of the string library that take patterns. A pattern such as a*a*a*b can take
-// hours on a text of some kilobytes, so they count their steps.
+// This file implements the string functions that take Lua patterns. A pattern such as a*a*a*b can
+// take hours on a text of a few kilobytes, so matching counts steps and can be aborted.
 
-// Captures that are not substrings.
+// Special values of capture.size: a capture whose closing parenthesis has not been reached, and a
+// position capture, "()".
 const (
 	unfinished = -1
 	position   = -2
@@ -20,7 +21,7 @@ const (
 
 const maxCaptures = 32
 
-// A matcher compares a text with a pattern of Lua 5.1.
+// A matcher matches a text s against a Lua 5.1 pattern p by backtracking.
 type matcher struct {
 	l        *state
 	s, p     string
@@ -30,7 +31,8 @@ type matcher struct {
 
 type capture struct{ from, size int }
 
-// match returns the end of the match of the pattern from p on with the text from s on, or -1.
+// match matches the pattern from offset p against the text at offset s. It returns the offset at
+// which the match ends, or -1.
 func (m *matcher) match(s, p int) int {
 	if m.depth++; m.depth > maxLevels {
 		m.l.fail("pattern too complex")
@@ -40,9 +42,12 @@ func (m *matcher) match(s, p int) int {
 	return end
 }
 
+// matchItems does the work of match. It loops over simple items, and recurses where it may have to
+// backtrack.
 func (m *matcher) matchItems(s, p int) int {
 	for p < len(m.p) {
 		m.l.step()
+		// Handle captures, the end anchor, and %b, %f and back references.
 		switch next := m.at(p + 1); {
 		case m.p[p] == '(' && next == ')':
 			return m.startCapture(s, p+2, position)
@@ -61,6 +66,7 @@ func (m *matcher) matchItems(s, p int) int {
 			}
 			continue
 		}
+		// Anything else matches a single character, and may be followed by a quantifier.
 		end := m.itemEnd(p)
 		fits := s < len(m.s) && m.matchesByte(m.s[s], p, end)
 		switch m.at(end) {
@@ -90,7 +96,7 @@ func (m *matcher) matchItems(s, p int) int {
 	return s
 }
 
-// at returns a byte of the pattern, or zero after its end.
+// at returns the pattern byte at offset p, or 0 beyond the end of the pattern.
 func (m *matcher) at(p int) byte {
 	if p < len(m.p) {
 		return m.p[p]
@@ -126,7 +132,8 @@ func (m *matcher) endCapture(s, p int) int {
 	return -1
 }
 
-// special matches %b, %f and %1, and returns the positions after them.
+// special matches %b, %f, or a back reference such as %1. It returns the text and pattern offsets
+// after the item; the text offset is -1 if the item does not match.
 func (m *matcher) special(s, p int, kind byte) (int, int) {
 	switch kind {
 	case 'b':
@@ -135,6 +142,8 @@ func (m *matcher) special(s, p int, kind byte) (int, int) {
 		}
 		return m.balanced(s, m.p[p+2], m.p[p+3]), p + 4
 	case 'f':
+		// A frontier matches where the previous character is outside the set, and the next
+		// character is inside it.
 		p += 2
 		if m.at(p) != '[' {
 			m.l.fail("%s", "missing '[' after '%f' in pattern")
@@ -212,7 +221,7 @@ func (m *matcher) shortest(s, p, end int) int {
 	}
 }
 
-// itemEnd returns where the item that begins at p ends.
+// itemEnd returns the pattern offset after the single-character item that starts at p.
 func (m *matcher) itemEnd(p int) int {
 	c := m.p[p]
 	p++
@@ -239,7 +248,7 @@ func (m *matcher) itemEnd(p int) int {
 	return p
 }
 
-// matchesByte reports whether a byte matches a single-character item.
+// matchesByte reports whether c matches the single-character item at the pattern offsets [p, end).
 func (m *matcher) matchesByte(c byte, p, end int) bool {
 	switch m.p[p] {
 	case '.':
@@ -275,7 +284,8 @@ func inSet(c byte, set string) bool {
 	return !in
 }
 
-// inClass reports whether a byte is in a class such as %a; a capital letter is the complement.
+// inClass reports whether c is in a character class such as %a. An upper-case class letter means
+// the complement.
 func inClass(c, class byte) bool {
 	letter := c|0x20 >= 'a' && c|0x20 <= 'z'
 	digit := c >= '0' && c <= '9'
@@ -304,14 +314,15 @@ func inClass(c, class byte) bool {
 	default:
 		return class == c
 	}
-	if class < 'A' || class > 'z' || class > 'Z' && class < 'a' { // not a letter: %( is not %\b
+	// A character that is not a letter is not a class, and matches only itself.
+	if class < 'A' || class > 'z' || class > 'Z' && class < 'a' {
 		return class == c
 	}
 	return in == (class >= 'a')
 }
 
-// capture returns a capture of the pattern, or the whole match from s to e if the pattern has
-// none.
+// capture returns capture i. If the pattern has no captures, capture 0 is the whole match, from s
+// to e.
 func (m *matcher) capture(i, s, e int) value {
 	if i >= len(m.captures) {
 		if i > 0 {
@@ -340,7 +351,7 @@ func (m *matcher) push(s, e int, whole bool) int {
 	return n
 }
 
-// next finds the first match from s on.
+// next returns the offsets of the first match at or after s, or -1 and -1 if there is none.
 func (m *matcher) next(s int) (from, to int) {
 	p := 0
 	if strings.HasPrefix(m.p, "^") {
@@ -358,9 +369,12 @@ func (m *matcher) next(s int) (from, to int) {
 	return -1, -1
 }
 
+// find implements string.find if places is set, and string.match otherwise.
 func find(l *state, places bool) int {
 	m := matcher{l: l, s: checkString(l, 1), p: checkString(l, 2)}
 	from := min(max(optPosition(l, 3, 1, len(m.s))-1, 0), len(m.s))
+	// Use a plain substring search if the caller asks for one, or if the pattern has no special
+	// characters.
 	if places && (l.arg(4).isTrue() || !strings.ContainsAny(m.p, "^$*+?.([%-")) {
 		i := strings.Index(m.s[from:], m.p)
 		if i < 0 {
@@ -419,7 +433,7 @@ func gsub(l *state) int {
 	if strings.HasPrefix(m.p, "^") {
 		p = 1
 	}
-	var b []byte // not l.scratch, which a callback may use
+	var b []byte // l.scratch cannot be used, because a replacement function may use it
 	n := 0
 	for s := 0; n < left; {
 		m.captures = m.captures[:0]
@@ -430,6 +444,8 @@ func gsub(l *state) int {
 			b = m.replace(b, with, s, e)
 			l.accountString(len(b) - from)
 		}
+		// Continue after a non-empty match. Otherwise copy one byte, so that the loop makes
+		// progress.
 		if e > s {
 			s = e
 		} else if s < len(m.s) {
@@ -439,6 +455,8 @@ func gsub(l *state) int {
 			m.s = m.s[:0]
 			break
 		}
+		// Stop if the pattern is anchored, or at the limit. m.s keeps the rest of the text, which
+		// is appended below.
 		if p == 1 || n >= left {
 			m.s = m.s[s:]
 			break
@@ -451,7 +469,8 @@ func gsub(l *state) int {
 	return 2
 }
 
-// replace appends the replacement of a match.
+// replace appends the replacement for the match from s to e. with is the third argument of gsub: a
+// string, table or function.
 func (m *matcher) replace(b []byte, with value, s, e int) []byte {
 	var v value
 	switch with.kind() {
@@ -464,7 +483,8 @@ func (m *matcher) replace(b []byte, with value, s, e int) []byte {
 			}
 			switch i++; {
 			case i == len(with):
-				b = append(b, 0) // as in C, where a zero ends a string
+				// Lua's C implementation reads the string's terminating zero after a trailing %
+				b = append(b, 0)
 			case with[i] == '0':
 				b = m.l.appendText(b, m.s[s:e])
 			case with[i] >= '1' && with[i] <= '9':
@@ -484,6 +504,7 @@ func (m *matcher) replace(b []byte, with value, s, e int) []byte {
 		m.l.call(nil, with, first)
 		v = m.l.popFirst(first)
 	}
+	// A result of false or nil keeps the matched text.
 	if !v.isTrue() {
 		return m.l.appendText(b, m.s[s:e])
 	}

@@ -4,14 +4,15 @@ package script
 
 import "fmt"
 
-// A site is a place in the source at which an operation can fail or call.
+// A site is a position in the source at which an operation can fail or make a call.
 type site struct {
 	line     int
-	level    int // of the syntax around it, within its function
+	level    int // the depth of the enclosing blocks and expressions within the function
 	operands []label
 }
 
-// A label names an operand in errors, as in "local 'job'". It is empty for one without a name.
+// A label describes an operand in error messages, as in "local 'job'". It is empty if the operand
+// has no name.
 type label struct{ kind, name string }
 
 func (s *site) label(operand int) label {
@@ -21,7 +22,8 @@ func (s *site) label(operand int) label {
 	return s.operands[operand]
 }
 
-// prefix is the beginning of an error's text. The site may be nil.
+// prefix returns the position that starts an error message, such as "user_script:3: ". It returns
+// "" for a nil site.
 func (s *site) prefix() string {
 	if s == nil {
 		return ""
@@ -29,10 +31,10 @@ func (s *site) prefix() string {
 	return fmt.Sprintf("%s:%d: ", chunkName, s.line)
 }
 
-// A luaError is raised by panic.
+// A luaError is a Lua error in flight. It is raised with panic, and recovered by protect.
 type luaError struct {
 	value value
-	line  int // of the innermost Lua function; 0 if unknown
+	line  int // the line in the innermost Lua function; 0 if unknown
 }
 
 func (l *state) newError(at *site, v value) *luaError {
@@ -45,10 +47,11 @@ func (l *state) newError(at *site, v value) *luaError {
 	return &luaError{v, at.line}
 }
 
-// throw raises a value from a library function.
+// throw raises v as a Lua error from a library function.
 func (l *state) throw(v value) { panic(l.newError(nil, v)) }
 
-// fail raises an error from a library function, with the position of its call.
+// fail raises a formatted error from a library function, prefixed with the position of the
+// function's call.
 func (l *state) fail(format string, args ...any) { l.failAt(l.caller(1), format, args...) }
 
 func (l *state) failAt(at *site, format string, args ...any) {
@@ -62,8 +65,8 @@ func (l *state) failOperand(at *site, operand int, action string, v value) {
 	l.failAt(at, "attempt to %s a %s value", action, v.kind())
 }
 
-// caller returns the position of the function so many levels above the running one. It is nil for a
-// library function, and for one that a tail call has replaced.
+// caller returns the current position in the function that is level calls above the running
+// function. It returns nil if that function is a library function, or was replaced by a tail call.
 func (l *state) caller(level int) *site {
 	for i := len(l.frames) - 1; i >= 0 && level > 0; i-- {
 		level -= 1 + l.frames[i].tailCalls
@@ -74,7 +77,8 @@ func (l *state) caller(level int) *site {
 	return nil
 }
 
-// protect is call, but returns an error and then leaves no results.
+// protect calls callee with the arguments in slot from and above, and recovers any error. After an
+// error it restores the call state, and leaves no results on the stack.
 func (l *state) protect(callee value, from int) (failed *luaError) {
 	outer, frames, nesting := l.activation, len(l.frames), l.nesting
 	defer func() {
@@ -83,7 +87,8 @@ func (l *state) protect(callee value, from int) (failed *luaError) {
 			return
 		case *luaError:
 			failed = r
-		default: // a fault in a library function or a command must not end the process
+		// a Go panic in a library function or a command must not crash the process
+		default:
 			failed = l.newError(nil, str(l.caller(1).prefix()+fmt.Sprint(r)))
 		}
 		l.closeUpvalues(from)
@@ -93,7 +98,7 @@ func (l *state) protect(callee value, from int) (failed *luaError) {
 	return nil
 }
 
-// raiseValue is the function error.
+// raiseValue implements Lua's error function.
 func raiseValue(l *state) int {
 	v, level := l.arg(1), optInt(l, 2, 1)
 	if text, ok := textOf(v); ok && level > 0 {
@@ -104,8 +109,8 @@ func raiseValue(l *state) int {
 	return 0
 }
 
-// callProtected calls the first argument with the others. It replaces them by true and the results, or
-// returns the error.
+// callProtected calls the first argument with the remaining arguments. On success, it replaces all
+// arguments with true and the results. Otherwise it returns the error.
 func callProtected(l *state) *luaError {
 	if l.protected == maxProtected {
 		return &luaError{value: str("C stack overflow")}
@@ -113,14 +118,15 @@ func callProtected(l *state) *luaError {
 	l.protected++
 	failed := l.protect(l.arg(1), l.base+1)
 	l.protected--
-	if l.meter.abortErr != nil { // a script cannot catch its own end
+	if l.meter.abortErr != nil { // a script must not be able to catch its own abort
 		l.abort(l.meter.abortErr)
 	}
 	l.stack[l.base] = boolean(true)
 	return failed
 }
 
-// pcall returns the text of a Redis error, which is a table, as Redis does.
+// pcall implements Lua's pcall. As in Redis, an error table of the form {err=…} is returned as its
+// text.
 func pcall(l *state) int {
 	checkAny(l, 1)
 	failed := callProtected(l)

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// redisConstants are those of the table redis.
+// redisConstants holds the constants of the redis library.
 var redisConstants = map[string]value{
 	"LOG_DEBUG":   number(0),
 	"LOG_VERBOSE": number(1),
@@ -30,14 +30,14 @@ var redisConstants = map[string]value{
 	"REDIS_VERSION_NUM": number(redisVersionNumber),
 }
 
-// The version of Redis that a node claims to be, and the same with a byte for each part.
+// The Redis version that Lateral reports, as a string and as a number with one byte per component.
 const (
 	RedisVersion       = "7.4.0"
 	redisVersionNumber = 0x07_04_00
 )
 
-// redisFuncs are the functions of the table redis. set_repl does nothing, as scripts do not
-// control replication here.
+// redisFuncs holds the functions of the redis library. set_repl does nothing, because scripts do
+// not control replication in Lateral.
 var redisFuncs = map[string]nativeFunc{
 	"call":    func(l *state) int { return l.run.call(l, true) },
 	"pcall":   func(l *state) int { return l.run.call(l, false) },
@@ -65,7 +65,8 @@ var redisFuncs = map[string]nativeFunc{
 	"debug":              func(l *state) int { return 0 },
 }
 
-// maxLogged is the length at which redis.log cuts its text. Its arguments may be one long string many times.
+// maxLogged is the length at which redis.log truncates its message. Without it, a script could log
+// the same long string many times in one call.
 const maxLogged = 4 << 10
 
 func (r *Run) log(l *state) int {
@@ -97,15 +98,17 @@ func (r *Run) checkCommand(l *state) int {
 	return result(l, boolean(allowed))
 }
 
-// raise ends the current function of the script with a Redis error.
+// raise raises a Redis error, which is a table of the form {err=text}.
 func raise(l *state, text string) { l.throw(taggedTable(l, "err", str(text))) }
 
-// call carries out a command. Its error ends the script, or is returned by pcall.
+// call implements redis.call if fails is set, and redis.pcall otherwise. redis.call raises a
+// command's error, while redis.pcall returns the error as a table.
 func (r *Run) call(l *state, fails bool) int {
 	n := l.argCount()
 	if n == 0 {
 		return refuseCall(l, fails, "ERR Please specify at least one argument for this redis lib call")
 	}
+	// Convert the arguments to strings in place, and limit their total size.
 	size := 0
 	words := l.stack[l.base:l.top]
 	for i, v := range words {
@@ -131,7 +134,8 @@ func (r *Run) call(l *state, fails bool) int {
 	return 1
 }
 
-// refuseCall raises an error for redis.call, and returns it for redis.pcall.
+// refuseCall reports invalid arguments: it raises the error for redis.call, and returns the error
+// as a table for redis.pcall.
 func refuseCall(l *state, fails bool, text string) int {
 	if fails {
 		raise(l, text)
@@ -139,30 +143,32 @@ func refuseCall(l *state, fails bool, text string) int {
 	return result(l, taggedTable(l, "err", str(text)))
 }
 
-// callHost lets the host carry out a command, whose words are strings.
+// callHost has the host run a command, and converts the reply to a Lua value. All words must be
+// strings.
 func (r *Run) callHost(l *state, words []value) (value, error) {
 	args := slices.Grow(l.command, len(words))
 	for _, word := range words {
 		if word.s == "" {
-			args = append(args, []byte{}) // nil stands for an absent argument in commands
+			args = append(args, []byte{}) // not nil, which commands treat as a missing argument
 		} else {
 			args = append(args, borrow.Bytes(word.s))
 		}
 	}
 	answer := r.host.Call(args)
 	l.command = emptied(args, keptStack)
-	l.checkCancelled() // possibly by the host
+	l.checkCancelled() // the host may have cancelled the run during the call
 	l.account(len(answer))
 	v, _, err := parseReply(l, answer, 0)
 	return v, err
 }
 
-// maxDepth limits the nesting of replies and of what scripts return.
+// maxDepth limits the nesting depth of command replies, and of a script's result.
 const maxDepth = 64
 
 func invalidReply(b []byte) error { return fmt.Errorf("invalid reply: %.40q", b) }
 
-// parseReply converts a reply to a Lua value, and returns the bytes after it.
+// parseReply converts the RESP reply at the start of b to a Lua value, and returns the remaining
+// bytes.
 func parseReply(l *state, b []byte, depth int) (v value, rest []byte, err error) {
 	end := bytes.IndexByte(b, '\r')
 	if end < 1 || end+2 > len(b) || depth > maxDepth {
@@ -186,6 +192,7 @@ func parseReply(l *state, b []byte, depth int) (v value, rest []byte, err error)
 		return value{}, nil, invalidReply(b)
 	case kind == ':':
 		return number(n), rest, nil
+	// As in Redis, a RESP2 null becomes false.
 	case n < 0:
 		return boolean(false), rest, nil
 	case kind == '$':
@@ -201,6 +208,7 @@ func parseReply(l *state, b []byte, depth int) (v value, rest []byte, err error)
 	case kind != '*' || n > int64(len(rest)):
 		return value{}, nil, invalidReply(b)
 	}
+	// The only type left is an array.
 	t := l.newTable(int(n), 0)
 	for range n {
 		var one value
@@ -213,15 +221,17 @@ func parseReply(l *state, b []byte, depth int) (v value, rest []byte, err error)
 	return t.value(), rest, nil
 }
 
-// writeResult writes what a script has returned. It is called like a library function, so that it can be
-// ended: a small result may contain one table very often.
+// writeResult writes a script's return value as the reply. It runs as a library function so that
+// the meter can abort it: a result that is small in memory may refer to the same table very many
+// times.
 var writeResult = native(func(l *state) int {
 	r := l.run
 	r.write(l.arg(1), 0, len(r.out.B))
 	return 0
 })
 
-// checkResult ends the run if its result has too many bytes, or would have with a further string.
+// checkResult aborts the run if the reply is too large. bytes is the size written so far, and next
+// is the string about to be written.
 func (r *Run) checkResult(bytes int, next string) {
 	if bytes > MaxString {
 		r.state.abort(errResult)
@@ -235,7 +245,8 @@ func (r *Run) checkResult(bytes int, next string) {
 	}
 }
 
-// write ends the run if a value is too deep, or the result too long. That begins at the position from of the output.
+// write writes v as a RESP reply. It aborts the run if v is nested too deeply, or if the reply
+// becomes too large. from is the offset in the output at which the reply starts.
 func (r *Run) write(v value, depth, from int) {
 	w := r.out
 	if depth > maxDepth {
@@ -261,5 +272,6 @@ func (r *Run) write(v value, depth, from int) {
 	}
 }
 
-// maxArguments bounds the bytes of a command that a script calls: its longest string, and a key.
+// maxArguments limits the total bytes of a command that a script calls. It leaves space for the
+// longest possible string plus a key.
 const maxArguments = MaxString + 1<<20

@@ -8,9 +8,11 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A type of RESP3 that Lua lacks is a table with one entry, named after it: {double = 1.5}.
+// A RESP3 type that Lua does not have is represented as a table with one entry, named after the
+// type: {double = 1.5}.
 
-// setResp is redis.setresp, which chooses the protocol of the replies to a script's commands.
+// setResp implements redis.setresp, which selects the protocol version of the replies to the
+// script's commands.
 func (r *Run) setResp(l *state) int {
 	version := checkNumber(l, 1)
 	if version != 2 && version != 3 {
@@ -23,13 +25,14 @@ func (r *Run) setResp(l *state) int {
 // RESP3 reports whether the script has asked for replies in RESP3.
 func (r *Run) RESP3() bool { return r.resp3 }
 
+// taggedTable returns the table {name = v}.
 func taggedTable(l *state, name string, v value) value {
 	t := l.newTable(0, 1)
 	t.setField(name, v)
 	return t.value()
 }
 
-// keyedReply converts the n entries of a map or a set.
+// keyedReply converts the n entries of a RESP3 map or set to {map = {…}} or {set = {…}}.
 func keyedReply(l *state, name string, n int64, b []byte, depth int) (_ value, rest []byte, err error) {
 	t := l.newTable(0, int(min(n, 1024)))
 	for range n {
@@ -51,7 +54,8 @@ func keyedReply(l *state, name string, n int64, b []byte, depth int) (_ value, r
 
 var withoutLineBreaks = strings.NewReplacer("\r", " ", "\n", " ")
 
-// writeScalar writes an error, a status, a double or a big number, if the table is one.
+// writeScalar writes t if it represents an error, a status, a double or a big number, and reports
+// whether it did.
 func writeScalar(w *wire.Writer, t *table) bool {
 	switch failed, status, double, big := t.field("err"), t.field("ok"), t.field("double"), t.field("big_number"); {
 	case failed.isString():
@@ -70,7 +74,8 @@ func writeScalar(w *wire.Writer, t *table) bool {
 	return true
 }
 
-// writeAggregate writes a map, a set or an array, whose items are at a depth.
+// writeAggregate writes t as a map, a set or an array. depth is the nesting depth of its items, and
+// end is the offset at which the whole reply starts.
 func (r *Run) writeAggregate(t *table, depth, end int) {
 	r.state.step()
 	if entries := t.field("map").table(); entries != nil {
@@ -90,6 +95,7 @@ func (r *Run) writeAggregate(t *table, depth, end int) {
 		}
 		return
 	}
+	// As in Redis, an array ends at the first nil.
 	n := 0
 	for !t.item(n + 1).isNil() {
 		n++

@@ -16,11 +16,11 @@ import (
 
 // Limits of a script.
 const (
-	MaxText   = 1 << 20  // bytes of a script
-	MaxString = 64 << 20 // bytes of a string that a script makes
+	MaxText   = 1 << 20  // bytes of a script's source
+	MaxString = 64 << 20 // bytes of a string that a script builds
 )
 
-// chunkName is how Redis names a script in errors.
+// chunkName is the name that Redis gives a script in error messages.
 const chunkName = "user_script"
 
 // slotSize is the size in bytes of one slot in a table's array part.
@@ -28,48 +28,51 @@ const slotSize = 32
 
 // A Script is a compiled script.
 type Script struct {
-	Sum   string // its name for EVALSHA
-	Bytes int    // estimated memory
+	Sum   string // the SHA-1 of the source, as used by EVALSHA
+	Bytes int    // the estimated memory of the compiled script
 	Flags
 	proto *prototype
 }
 
-// Sum is the name of a script for EVALSHA.
+// Sum returns the SHA-1 of a script's source in hexadecimal, which identifies the script in
+// EVALSHA.
 func Sum(text []byte) string {
 	h := sha1.Sum(text)
 	return hex.EncodeToString(h[:])
 }
 
-// A Host carries out the commands of a script, in the goroutine that runs it.
+// A Host runs the commands that a script calls. Its methods are called in the script's goroutine.
 type Host interface {
-	// Call carries out a command and returns its answer (see Run.RESP3), which is valid
-	// until the next call. It must neither keep the slice args, nor change the bytes.
+	// Call runs a command and returns its encoded reply, in the protocol version that Run.RESP3
+	// reports. The reply is valid until the next call. Call must not keep args or modify its bytes.
 	Call(args [][]byte) []byte
-	// Allows reports whether the ACL rules of the client allow a command, if that is valid.
+	// Allows reports whether the client's ACL rules allow a command. valid is false if the command
+	// is unknown or has the wrong number of arguments.
 	Allows(args [][]byte) (allowed, valid bool)
 	Log(level int, text string)
-	// Poll is called every few milliseconds once the script is slow. It returns how many bytes the host holds for
-	// the script, which have a limit of their own.
+	// Poll is called every few milliseconds once the script has become slow. It returns how many
+	// bytes the host holds for the script; the host limits that memory separately.
 	Poll(took time.Duration) (held int)
 }
 
-// A Run is one execution of a script. Prepare does all that can be done in advance, so that
-// only Do has to be atomic with other commands.
+// A Run is one execution of a script. Prepare does all the work that can be done in advance, so
+// that only Do has to be atomic with respect to other commands.
 type Run struct {
-	Heap Heap // may be set after Prepare
+	Heap Heap // limits the run's memory; may be set after Prepare
 
 	s      *Script
 	host   Host
 	state  *state       // nil after Do
-	out    *wire.Writer // of Do
-	resp3  bool         // see RESP3
+	out    *wire.Writer // the writer that was passed to Do
+	resp3  bool         // the script has selected RESP3 with redis.setresp
 	random rand48
 
-	refusal   error                 // a limit that has raised an error, which the script may have caught
-	cancelled atomic.Pointer[error] // why Cancel was called
+	refusal   error                 // the limit that raised an error, even if the script caught the error
+	cancelled atomic.Pointer[error] // the reason passed to Cancel
 }
 
-// Prepare makes a state for one run of a script. The Run is new, or has been done and can be cancelled no longer.
+// Prepare sets up r for one run of a script. A Run may be reused after Do has returned, provided
+// that Cancel can no longer be called for the earlier run.
 func (r *Run) Prepare(s *Script, host Host, keys, argv [][]byte) *Run {
 	l := states.Get().(*state)
 	*r = Run{s: s, host: host, state: l, random: rand48(rand.Uint64())}
@@ -79,14 +82,16 @@ func (r *Run) Prepare(s *Script, host Host, keys, argv [][]byte) *Run {
 	return r
 }
 
-// Cancel ends the script soon. It may be called concurrently.
+// Cancel makes the script abort soon with the given error. It may be called concurrently.
 func (r *Run) Cancel(why error) { r.cancelled.Store(&why) }
 
-// Do runs the script for most time at most, or with 0 to its end, and writes what it returns. It is called once.
+// Do runs the script, and writes its result or error to w. most is the time limit; 0 means no
+// limit. Call Do once per Prepare.
 func (r *Run) Do(w *wire.Writer, most time.Duration) {
 	l := r.state
 	l.meter.start(most)
 	thrown := l.protect(l.newClosure(r.s.proto), 0)
+	// Writing the result can exceed a limit too. In that case, drop the partial reply.
 	if thrown == nil {
 		from := len(w.B)
 		r.out = w
@@ -95,11 +100,12 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 			w.B = w.B[:from]
 		}
 	}
+	// An abort takes precedence over an ordinary Lua error, and is recorded for Refusal.
 	switch limit, overLimit := l.meter.abortErr.(wire.LimitError); {
 	case l.meter.abortErr == errResult:
 		r.refusal = errResult
 		w.Error("ERR " + errResult.Error())
-	case overLimit: // clients go by its code
+	case overLimit: // keep the error code, which clients act on
 		r.refusal = limit
 		w.Error(string(limit))
 	case l.meter.abortErr != nil:
@@ -112,13 +118,14 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 	l.release()
 }
 
-// Refusal returns what has ended the run or failed a part of it, and would not have in Redis; or nil.
+// Refusal returns the error that aborted the run or failed a part of it, if Redis would not have
+// had that error. Otherwise it returns nil.
 func (r *Run) Refusal() error { return r.refusal }
 
-// errorReply returns the reply for a script that ended with an error.
+// errorReply returns the error reply for a script that ended with an uncaught Lua error.
 func (r *Run) errorReply(thrown *luaError) string {
 	text := "ERR " + describe(thrown.value)
-	if t := thrown.value.table(); t != nil { // of redis.call, or error{err=…}
+	if t := thrown.value.table(); t != nil { // raised by redis.call, or by error{err=…}
 		text, _ = textOf(t.field("err"))
 	}
 	if text == "" {

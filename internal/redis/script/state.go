@@ -10,33 +10,35 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// A state is the memory in which scripts run, one at a time.
+// A state holds the interpreter's memory. It runs one script at a time, and is pooled between runs.
 type state struct {
 	run *Run
 	environment
 	meter meter
 
-	// The running function has its locals from base on, and intermediate values after them, up to top.
+	// The running function's locals start at stack[base]. Intermediate values follow the locals, up
+	// to top.
 	stack []value
 	top   int
 	activation
 	frames    []frame
-	nesting   int        // the sum of the levels of the calls in progress
-	protected int        // protected calls in progress
-	open      []*upvalue // by slot of the stack: the variables that closures have captured, or nil
+	nesting   int // the sum of site.level over the calls in progress; see maxNesting
+	protected int // protected calls in progress
+	// the open upvalues, indexed by stack slot; nil for a slot that is not captured
+	open []*upvalue
 
 	tables    recycler[table]
 	functions recycler[function]
 	captured  recycler[upvalue]
-	texts     strings.Builder // see newString
-	scratch   []byte          // for one operation that calls no function
-	command   [][]byte        // the arguments of redis.call
+	texts     strings.Builder // the current block for short strings; see newString
+	scratch   []byte          // a buffer for a single operation, which must not call any Lua function
+	command   [][]byte        // a reusable slice for the arguments of redis.call
 }
 
-// What a state keeps for the next run.
+// Limits on what a pooled state keeps for the next run.
 const (
-	keptObjects = 128 // tables, functions and upvalues, each
-	keptSlots   = 32  // of each part of a table, and of a function's upvalues
+	keptObjects = 128 // per kind: tables, functions and upvalues
+	keptSlots   = 32  // the capacity of each part of a table, and of a function's upvalue list
 	keptStack   = 1024
 	keptScratch = 16 << 10
 )
@@ -45,7 +47,8 @@ var states = sync.Pool{New: func() any { return newState() }}
 
 func newState() *state { return &state{environment: newEnvironment()} }
 
-// release ends a run. The state is reused unless it has grown, or its libraries were changed.
+// release returns the state to the pool after a run. It drops the state instead if the run was
+// heavy, grew the stack too far, or modified the globals or libraries.
 func (l *state) release() {
 	if l.meter.heavy || len(l.stack) > keptStack || cap(l.frames) > keptStack || l.environment.changed() {
 		return
@@ -65,7 +68,8 @@ func (l *state) release() {
 	states.Put(l)
 }
 
-// emptied returns a slice for reuse, or nil if its capacity is above a limit.
+// emptied clears s and returns it with length 0 for reuse. It returns nil if the capacity of s
+// exceeds limit.
 func emptied[T any](s []T, limit int) []T {
 	if cap(s) > limit {
 		return nil
@@ -74,7 +78,8 @@ func emptied[T any](s []T, limit int) []T {
 	return s[:0]
 }
 
-// A recycler gives a run the objects of earlier runs. That is safe since no value outlasts its run.
+// A recycler lets a run reuse the objects of earlier runs. That is safe because no Lua value
+// outlives its run.
 type recycler[T any] struct {
 	objects []*T
 	used    int
@@ -99,18 +104,21 @@ func (r *recycler[T]) reclaim() []*T {
 	return used
 }
 
-// stop leaves the objects to the garbage collector, since one that the script has dropped may refer to much.
+// stop ends recycling, and leaves all objects to the garbage collector. Otherwise an object that
+// the script has dropped could keep a lot of memory alive.
 func (r *recycler[T]) stop() { *r = recycler[T]{stopped: true} }
 
 func (l *state) newTable(items, entries int) *table { return l.tables.get().init(items, entries) }
 
-// Short strings share blocks, which are never overwritten.
+// Strings of up to shortText bytes are allocated from shared blocks of textBlock bytes, which are
+// never overwritten.
 const (
 	textBlock = 4 << 10
 	shortText = 256
 )
 
-// newString copies bytes. A heavy run shares no blocks, since each string that it keeps could retain one.
+// newString returns a Lua string with a copy of b. A heavy run does not use shared blocks, because
+// each string that it keeps could keep a whole block alive.
 func (l *state) newString(b []byte) value {
 	if len(b) > shortText || l.meter.heavy {
 		return str(string(b))
@@ -124,7 +132,8 @@ func (l *state) newString(b []byte) value {
 	return str(l.texts.String()[from:])
 }
 
-// substringValue returns a part of a string. A heavy run copies a short one, which would retain the whole.
+// substringValue returns a Lua string for s, which is part of a larger string. A heavy run copies a
+// short s, so that s does not keep the larger string alive.
 func (l *state) substringValue(s string) value {
 	if l.meter.heavy && len(s) <= shortText {
 		return str(strings.Clone(s))
@@ -132,10 +141,11 @@ func (l *state) substringValue(s string) value {
 	return str(s)
 }
 
-// scratchString returns what has been appended to l.scratch.
+// scratchString returns a Lua string for b, which was built by appending to l.scratch.
 func (l *state) scratchString(b []byte) value {
 	if cap(b) > keptScratch {
-		return str(borrow.String(b)) // it has outgrown l.scratch, so nothing else refers to it
+		// b has outgrown l.scratch, so nothing else refers to it and no copy is needed
+		return str(borrow.String(b))
 	}
 	l.scratch = b[:0]
 	return l.newString(b)
@@ -149,7 +159,8 @@ func (l *state) push(v value) {
 	l.top++
 }
 
-// growStack lengthens the stack in small steps, since release clears all of it.
+// growStack extends the stack to at least size slots. It extends the length in small steps, because
+// release has to clear that whole length.
 func (l *state) growStack(size int) {
 	if size > maxStack {
 		l.fail("stack overflow")
@@ -161,7 +172,7 @@ func (l *state) growStack(size int) {
 	l.stack = slices.Grow(l.stack, size-len(l.stack))[:size]
 }
 
-// setTop drops values, or adds nils.
+// setTop sets the top of the stack, by dropping values or pushing nils.
 func (l *state) setTop(top int) {
 	for l.top < top {
 		l.push(value{})
@@ -169,16 +180,18 @@ func (l *state) setTop(top int) {
 	l.top = top
 }
 
-// moveDown moves the values from a slot on to a lower one, and drops those between.
+// moveDown moves the values in slot from and above down to slot to, and drops the values that were
+// in between.
 func (l *state) moveDown(to, from int) {
-	for ; from < l.top; from++ { // there are too few for copy to be faster
+	for ; from < l.top; from++ { // there are usually too few values for copy to be faster
 		l.stack[to] = l.stack[from]
 		to++
 	}
 	l.top = to
 }
 
-// popFirst drops the values from a slot on, and returns the first of them, or nil.
+// popFirst pops the values in slot from and above, and returns the first of them, or nil if there
+// are none.
 func (l *state) popFirst(from int) value {
 	if l.top == from {
 		return value{}

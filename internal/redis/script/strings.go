@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// stringFuncs work on bytes, as in the C locale.
+// stringFuncs is the string library. Its functions work on bytes, as in the C locale.
 var stringFuncs = map[string]nativeFunc{
 	"find":    func(l *state) int { return find(l, true) },
 	"match":   func(l *state) int { return find(l, false) },
@@ -25,7 +25,8 @@ var stringFuncs = map[string]nativeFunc{
 	"lower":   transformed(func(b []byte) { flipCase(b, 'A', 'Z') }),
 }
 
-// substring returns the bytes between two positions of optPosition.
+// substring returns the part of s between two inclusive, 1-based positions, as returned by
+// optPosition.
 func substring(s string, from, to int) string {
 	from, to = max(from, 1), min(to, len(s))
 	if from > to {
@@ -71,12 +72,12 @@ func stringRep(l *state) int {
 	if len(s) == 0 || n <= 0 {
 		return result(l, str(""))
 	}
-	n = min(n, MaxString/len(s)+1) // the product does not overflow
+	n = min(n, MaxString/len(s)+1) // cap n so that the product below cannot overflow
 	l.accountString(n * len(s))
 	return result(l, str(strings.Repeat(s, n)))
 }
 
-// transformed makes a function that changes a copy of its argument.
+// transformed returns a library function that applies change to a copy of its string argument.
 func transformed(change func([]byte)) nativeFunc {
 	return func(l *state) int {
 		s := checkString(l, 1)

@@ -8,17 +8,24 @@ import (
 	"slices"
 )
 
-// A table has an array part for the keys from 1 to arraySize, and a hash part in the order of insertion,
-// so that pairs and the encoders give the same order on every host.
+// A table is a Lua table. Its array part holds the keys from 1 to arraySize. Its hash part keeps
+// the other keys in insertion order, so that pairs and the encoders give the same order on every
+// host.
 //
-// The parts are sized by the rules of Lua 5.1, since the length of a table with holes depends on them.
+// The parts are sized by the rules of Lua 5.1, because the length of a table with holes depends on
+// these sizes.
 type table struct {
 	object
 	meta *table
 
-	array   paged[value] // at most arraySize; the slots after it are nil
-	entries paged[entry] // at most hashSize; a removed one keeps its key, from which a traversal may continue
-	index   []int32      // positions in entries plus 1, by hash with linear probing; empty up to linearEntries
+	// the array part; it may be shorter than arraySize, and the missing slots are nil
+	array paged[value]
+	// the hash part, with at most hashSize entries; a removed entry keeps its key, so that a
+	// traversal can continue from it
+	entries paged[entry]
+	// a hash index with linear probing, which holds positions in entries plus 1; empty if hashSize
+	// is at most linearEntries
+	index []int32
 
 	arraySize int32
 	hashSize  int32 // 0 or a power of two
@@ -29,7 +36,7 @@ type entry struct{ key, value value }
 // linearEntries is the size of a hash part up to which comparing all keys is faster than hashing one.
 const linearEntries = 8
 
-// arrayBits bounds the keys of an array part, as in Lua.
+// arrayBits limits the array part to 2^arrayBits slots, as in Lua.
 const arrayBits = 26
 
 var hashSeed = maphash.MakeSeed()
@@ -44,7 +51,8 @@ func hashOf(key value) uint64 {
 	return maphash.Comparable(hashSeed, key.ref)
 }
 
-// arrayKey returns a key that an array part could hold, or else 0.
+// arrayKey returns key as an int if it is an integer that an array part could hold, and 0
+// otherwise.
 func arrayKey(key value) int {
 	if key.n >= 1 && key.n <= 1<<arrayBits && key.n == float64(int(key.n)) {
 		return int(key.n)
@@ -52,7 +60,7 @@ func arrayKey(key value) int {
 	return 0
 }
 
-// init prepares an empty table for so many items and other entries.
+// init prepares an empty table, with the given sizes for its array part and its hash part.
 func (t *table) init(items, entries int) *table {
 	t.object = object{kind: tableKind, table: t}
 	t.arraySize = int32(items)
@@ -76,7 +84,8 @@ func (t *table) find(key value) int {
 	return -1
 }
 
-// probe is find for a table with an index.
+// probe looks key up in the hash index, which must not be empty. It returns the key's position in
+// entries, or -1.
 func (t *table) probe(key value, hash uint64) int {
 	for mask := uint64(len(t.index) - 1); ; hash++ {
 		i := int(t.index[hash&mask]) - 1
@@ -93,7 +102,7 @@ func (t *table) valueAt(position int) value {
 	return t.entries.at(position).value
 }
 
-// get is t[key] without metamethods, as are item, field and hashedField.
+// get returns t[key], ignoring metamethods. item, field and hashedField also ignore metamethods.
 func (t *table) get(key value) value {
 	if i := arrayKey(key); i > 0 {
 		return t.item(i)
@@ -134,7 +143,7 @@ func (t *table) setItem(i int, v value) {
 	}
 }
 
-// set is t[key] = v without metamethods. The key is neither nil nor NaN.
+// set performs t[key] = v, ignoring metamethods. The key must not be nil or NaN.
 func (t *table) set(key, v value) {
 	if i := arrayKey(key); i > 0 {
 		t.setItem(i, v)
@@ -169,15 +178,19 @@ func (t *table) addToIndex(position int) {
 	t.index[hash&mask] = int32(position + 1)
 }
 
-// rehash resizes a table whose hash part is full, for one more key.
+// rehash resizes both parts of a table whose hash part is full, so that key can be added.
 func (t *table) rehash(key value) {
 	t.dropRemoved()
 	spare := 0
-	if t.entries.len() < int(t.hashSize) { // keys come and go: the spare entries spread the cost of the next resizing
+	// Removed entries were dropped, so keys are being added and removed. Leave spare entries, to
+	// amortize the cost of the next rehash.
+	if t.entries.len() < int(t.hashSize) {
 		spare = t.entries.len()/2 + t.array.len()/64
 	}
 	size := t.bestArraySize(key)
-	if visited := -int(t.cursor); visited > size && !t.hasSlot(visited) { // see dropRemoved
+	// Do not shrink the array part below an emptied slot at which a traversal has stopped, so that
+	// the traversal can continue; see dropRemoved.
+	if visited := -int(t.cursor); visited > size && !t.hasSlot(visited) {
 		size = max(size, int(t.arraySize))
 	}
 	t.sizeArray(size)
@@ -187,7 +200,7 @@ func (t *table) rehash(key value) {
 	t.sizeHash(t.entries.len() + spare)
 }
 
-// growth estimates the bytes that setting a key allocates at once.
+// growth estimates how many bytes setting key would allocate at once, by forcing a rehash.
 func (t *table) growth(key value) int {
 	if t.entries.len() < int(t.hashSize) || t.inArray(key) || t.find(key) >= 0 {
 		return 0
@@ -197,8 +210,9 @@ func (t *table) growth(key value) int {
 	return indexBytes*t.entries.len() + slotSize*moved
 }
 
-// dropRemoved spares the entry that a traversal has reached, so that a loop can replace its key by another.
-// Lua 5.1 leaves that undefined, and allows it or not by the hashes of the keys.
+// dropRemoved compacts the hash part by dropping removed entries. It keeps the entry at which a
+// traversal has stopped, so that a loop can replace the current key with another key. Lua 5.1
+// leaves that undefined; whether it works there depends on the hashes of the keys.
 func (t *table) dropRemoved() {
 	kept, visited := 0, int(t.cursor)-1
 	t.cursor = min(t.cursor, 0)
@@ -220,9 +234,10 @@ func (t *table) inArray(key value) bool {
 	return i > 0 && i <= int(t.arraySize)
 }
 
-// bestArraySize returns the largest power of two of which the keys, with a new one, use more than half; or 0.
+// bestArraySize returns the largest power of two for which more than half of the array slots would
+// be in use, counting the key added. It returns 0 if there is no such size.
 func (t *table) bestArraySize(added value) (size int) {
-	var byPower [arrayBits + 1]int32 // keys, by the smallest array that holds them
+	var byPower [arrayBits + 1]int32 // byPower[p] counts the keys that first fit in an array of size 2^p
 	total := 0
 	count := func(key int) {
 		if key > 0 {
@@ -241,6 +256,7 @@ func (t *table) bestArraySize(added value) (size int) {
 			count(arrayKey(e.key))
 		}
 	}
+	// Try each size for which the keys could still fill more than half of the slots.
 	used := 0
 	for power := 0; 1<<power < 2*total; power++ {
 		used += int(byPower[power])
@@ -251,12 +267,14 @@ func (t *table) bestArraySize(added value) (size int) {
 	return size
 }
 
-// sizeArray moves values between the parts. The index is invalid until sizeHash is called.
+// sizeArray resizes the array part, and moves values between the two parts as needed. The hash
+// index is invalid until sizeHash is called.
 func (t *table) sizeArray(size int) {
 	if size == int(t.arraySize) {
 		return
 	}
 	t.arraySize = int32(size)
+	// Move the entries that fit the new size into the array part.
 	for i := range t.entries.len() {
 		e := t.entries.at(i)
 		if key := arrayKey(e.key); key > 0 && key <= size {
@@ -268,6 +286,7 @@ func (t *table) sizeArray(size int) {
 	if size >= t.array.len() {
 		return
 	}
+	// The array part shrinks, so move its remaining values into the hash part.
 	for i := size; i < t.array.len(); i++ {
 		if v := *t.array.at(i); !v.isNil() {
 			t.entries.add(entry{number(i + 1), v})
@@ -277,6 +296,7 @@ func (t *table) sizeArray(size int) {
 	t.array.head = slices.Clone(t.array.head)
 }
 
+// sizeHash sizes the hash part for the given number of entries, and rebuilds the hash index.
 func (t *table) sizeHash(entries int) {
 	t.hashSize, t.index = 0, t.index[:0]
 	if entries > 0 {
@@ -293,7 +313,8 @@ func (t *table) sizeHash(entries int) {
 	}
 }
 
-// setItems stores the values that follow so many items of a constructor. All go into the array part.
+// setItems stores a batch of a constructor's positional items, at the indexes that follow before.
+// It grows the array part to hold all of them.
 func (t *table) setItems(before int, items []value) {
 	if last := before + len(items); last > int(t.arraySize) {
 		t.array.reserve(last)
@@ -305,7 +326,8 @@ func (t *table) setItems(before int, items []value) {
 	}
 }
 
-// length is #t: an index before a nil.
+// length implements #t. It returns a border: an index n such that t[n+1] is nil, and t[n] is not
+// nil unless n is 0.
 func (t *table) length() int {
 	present, absent := 0, int(t.arraySize)
 	if t.arraySize == 0 || t.hasSlot(int(t.arraySize)) {
@@ -323,7 +345,8 @@ func (t *table) length() int {
 
 func (t *table) hasSlot(i int) bool { return i <= t.array.len() && !t.array.at(i-1).isNil() }
 
-// lengthInHash searches after the array part, in steps that double.
+// lengthInHash finds a border beyond the array part. It doubles the index until it finds a nil, and
+// then does a binary search.
 func (t *table) lengthInHash() int {
 	const farthest = 1 << 30
 	present, absent := int(t.arraySize), int(t.arraySize)+1
@@ -341,7 +364,8 @@ func (t *table) lengthInHash() int {
 	return present
 }
 
-// next returns the entry after a key, or the first after nil. At the end its key is nil.
+// next returns the entry that follows key, or the first entry if key is nil. At the end of the
+// table, the entry's key is nil. validKey is false if key is not in the table.
 func (t *table) next(key value) (_ entry, validKey bool) {
 	slot, position := arrayKey(key), 0
 	if !key.isNil() && !t.inArray(key) {
@@ -366,7 +390,8 @@ func (t *table) next(key value) (_ entry, validKey bool) {
 	return entry{}, true
 }
 
-// all iterates in the order of next, over a table that does not change meanwhile.
+// all iterates over the table in the same order as next. The table must not change during the
+// iteration.
 func (t *table) all(yield func(key, v value) bool) {
 	for i := range t.array.len() {
 		if v := *t.array.at(i); !v.isNil() && !yield(number(i+1), v) {

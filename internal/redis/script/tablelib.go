@@ -44,7 +44,8 @@ func tableInsert(l *state) int {
 	}
 	position := checkInt(l, 2)
 	for i := n; i >= position; i-- {
-		if position >= 1 && i < t.array.len() { // the rest moves within the array
+		// the remaining items are all in the array part, so shift them in one step
+		if position >= 1 && i < t.array.len() {
 			t.array.shiftUp(position-1, i)
 			break
 		}
@@ -114,12 +115,12 @@ func tableSort(l *state) int {
 	return 0
 }
 
-// A sorter is a quicksort with the median of three as its pivot. It compares the same items as
-// Lua 5.1 does, because that decides the order of equal ones.
+// A sorter implements table.sort, as a quicksort with a median-of-three pivot. It makes the same
+// comparisons as Lua 5.1, because these determine the order of equal items.
 type sorter struct {
 	l     *state
 	t     *table
-	order value // nil: the operator <
+	order value // the comparison function; nil means the < operator
 }
 
 func (s *sorter) less(a, b value) bool {
@@ -136,7 +137,7 @@ func (s *sorter) swap(i, j int) {
 	s.t.setItem(j, a)
 }
 
-// arrange puts two items in order, and reports whether they were swapped.
+// arrange swaps the items at i and j if they are out of order, and reports whether it did.
 func (s *sorter) arrange(i, j int) bool {
 	if !s.less(s.t.item(j), s.t.item(i)) {
 		return false
@@ -147,6 +148,8 @@ func (s *sorter) arrange(i, j int) bool {
 
 func (s *sorter) sort(first, last int) {
 	for first < last {
+		// Sort the first, middle and last items, which makes the middle item the median of the
+		// three.
 		s.arrange(first, last)
 		if last-first == 1 {
 			return
@@ -160,7 +163,7 @@ func (s *sorter) sort(first, last int) {
 			return
 		}
 		split := s.partition(first, middle, last)
-		if split-first < last-split { // recursion for the smaller part bounds the depth
+		if split-first < last-split { // recurse into the smaller part, which bounds the recursion depth
 			s.sort(first, split-1)
 			first = split + 1
 		} else {
@@ -170,7 +173,7 @@ func (s *sorter) sort(first, last int) {
 	}
 }
 
-// partition moves the item in the middle to its final place, which it returns.
+// partition partitions the items around the pivot at middle, and returns the pivot's final index.
 func (s *sorter) partition(first, middle, last int) int {
 	pivot := s.t.item(middle)
 	s.swap(middle, last-1)

@@ -2,21 +2,26 @@
 
 package script
 
-// A value is a Lua value. Strings and numbers are held in place, because an interface would allocate
-// for each. The fields that a kind does not use are zero, so == is Lua's raw equality, and the zero
-// value is nil.
+// A value is a Lua value. Strings and numbers are stored inline, because an interface would
+// allocate for each of them. The fields that a kind does not use are zero, so == is Lua's raw
+// equality, and the zero value is nil.
 type value struct {
 	ref *object
 	n   float64
 	s   string
 }
 
-// An object is the identity of a table or function, or else one of the tags below. Two fields of table
-// are here, where they take no space.
+// An object gives a table or function its identity. Booleans, numbers and strings point to one of
+// the shared tag objects below. changed and cursor belong to tables, but are stored here because
+// they fit in the padding.
 type object struct {
-	kind     kind
-	changed  bool  // of a table: set by every write but those to existing slots of its array; see environment
-	cursor   int32 // of a table: what next has last returned, as a negated key of the array or a position in entries plus 1
+	kind kind
+	// changed is set by every write to a table, except to an existing slot of its array part; see
+	// environment.
+	changed bool
+	// cursor is the position that table.next last returned: the negated key for the array part, or
+	// the position in entries plus 1 for the hash part.
+	cursor   int32
 	table    *table
 	function *function
 }
@@ -63,7 +68,7 @@ func (v value) isNil() bool    { return v.ref == nil }
 func (v value) isNumber() bool { return v.ref == &numberTag }
 func (v value) isString() bool { return v.ref == &stringTag }
 
-// isText reports whether a value converts to a string.
+// isText reports whether v is a string or a number, which Lua converts to a string where needed.
 func (v value) isText() bool { return v.isString() || v.isNumber() }
 
 // isTrue reports whether a value is neither nil nor false.
@@ -76,7 +81,7 @@ func (v value) kind() kind {
 	return v.ref.kind
 }
 
-// table returns nil for a value of another kind.
+// table returns the table that v refers to, or nil if v is not a table.
 func (v value) table() *table {
 	if v.ref == nil {
 		return nil
@@ -84,7 +89,7 @@ func (v value) table() *table {
 	return v.ref.table
 }
 
-// function returns nil for a value of another kind.
+// function returns the function that v refers to, or nil if v is not a function.
 func (v value) function() *function {
 	if v.ref == nil {
 		return nil
@@ -92,7 +97,7 @@ func (v value) function() *function {
 	return v.ref.function
 }
 
-// A function has either native or proto.
+// A function is either a library function (native is set) or a Lua closure (proto is set).
 type function struct {
 	object
 	native   nativeFunc
@@ -103,7 +108,7 @@ type function struct {
 // A nativeFunc is a library function. It returns how many values at the top of the stack are its results.
 type nativeFunc func(l *state) int
 
-// native makes a function that never changes, so that states can share it.
+// native wraps a library function in a value. The value is immutable, so states can share it.
 func native(run nativeFunc) value {
 	f := &function{native: run}
 	f.object = object{kind: functionKind, function: f}
