@@ -27,7 +27,7 @@
 //
 //   - The compiler turns each node of the syntax tree into a Go closure, and resolves locals to
 //     stack slots (compile_*.go). A Lua call is a Go call (call.go), and a Lua error is a panic
-//     (protect.go).
+//     (errors.go).
 //   - A value stores a string or number inline (value.go). A table has an array part, and a hash
 //     part that keeps insertion order (table.go).
 //   - A run takes a state from a pool. The state holds the stack, the libraries, and recycled
@@ -53,7 +53,7 @@
 // # Limits
 //
 // Scripts come from clients, so their memory is limited and they can be stopped. Compilation cannot
-// be interrupted, so limits on the source bound its cost (budget.go). Each run has a meter that
+// be interrupted, so limits on the source bound its cost (compile_limits.go). Each run has a meter that
 // enforces the other limits (meter.go):
 //
 //   - Work is counted in steps. A call, a loop iteration and an operation on a long string are one
