@@ -19,7 +19,7 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 	if m.cached.Strict != nil && removes(op) && want != cache.NoAcks {
 		return m.cached.Strict.Settle(ctx)
 	}
-	if b := m.hosted.Backing(); b != nil && want != cache.NoAcks && store.Writes(op) {
+	if b := m.localDB.Backing(); b != nil && want != cache.NoAcks && store.Writes(op) {
 		b.Await(ctx, began)
 	}
 	if m.cached.Through() && want != cache.NoAcks && store.Writes(op) {
@@ -51,7 +51,7 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 // ackedByReplicas reports whether the copies of the order decide on so many acknowledgements. Only the mesh counts the
 // peers that share the region outside it.
 func (m *memoryEngine) ackedByReplicas(want int) bool {
-	return m.replicator != nil && (want <= m.replicator.Replicas() || !m.merges())
+	return m.replicator != nil && (want <= m.replicator.Replicas() || !m.hasMergingPeer())
 }
 
 // leastReplicas is what remains to be asked of a write that every current copy has.
@@ -77,7 +77,7 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 // Awaits reports whether writes are to be acknowledged by peers or a remote tier, or, in
 // a strict region, waited for until nothing serves what they replaced.
 func (m *memoryEngine) Awaits() bool {
-	return m.cached.Strict != nil || m.cached.Through() || m.cached.Session || m.hosted.Backing() != nil
+	return m.cached.Strict != nil || m.cached.Through() || m.cached.Session || m.localDB.Backing() != nil
 }
 
 func (m *memoryEngine) AwaitSince(ctx context.Context, began int64) error {

@@ -24,11 +24,11 @@ type Channels struct {
 	n   *Node
 	bus *bus.Bus
 
-	mu      sync.RWMutex // guards what follows
-	hearers []*func(channel, message string)
-	answer  func(question string) string
-	asked   uint64
-	waiting map[uint64]chan peerAnswer // by number of the question
+	mu             sync.RWMutex // guards what follows
+	subscribers    []*func(channel, message string)
+	answer         func(question string) string
+	lastQuestionID uint64
+	waiting        map[uint64]chan peerAnswer // by number of the question
 }
 
 type peerAnswer struct {
@@ -41,9 +41,9 @@ type peerAnswer struct {
 // knows for which answers to wait. Both begin with the node that asks and the
 // number of its question.
 const (
-	channelAsk    = "\x00lateral:ask"
-	channelAnswer = "\x00lateral:answer"
-	askHead       = 16
+	channelAsk         = "\x00lateral:ask"
+	channelAnswer      = "\x00lateral:answer"
+	questionHeaderSize = 16
 )
 
 func (c *Channels) open(n *Node) {
@@ -65,11 +65,11 @@ func (n *Node) Channels() *Channels { return &n.channels }
 // on this node.
 func (c *Channels) Publish(channel, message string) int {
 	told := map[cache.NodeID]*mesh.Link{}
-	c.publishToRest(channel, message, told)
+	c.publishToRemaining(channel, message, told)
 	return len(told)
 }
 
-func (c *Channels) publishToRest(channel, message string, told map[cache.NodeID]*mesh.Link) {
+func (c *Channels) publishToRemaining(channel, message string, told map[cache.NodeID]*mesh.Link) {
 	for _, e := range c.n.endpoints {
 		e.mesh.Publish(channel, message, told)
 	}
@@ -80,13 +80,13 @@ func (c *Channels) publishToRest(channel, message string, told map[cache.NodeID]
 func (c *Channels) Hear(f func(channel, message string)) (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.hearers = append(slices.Clone(c.hearers), &f)
-	c.bus.SetSubscribers(bus.Topic{Kind: bus.Everything}, len(c.hearers))
+	c.subscribers = append(slices.Clone(c.subscribers), &f)
+	c.bus.SetSubscribers(bus.Topic{Kind: bus.Everything}, len(c.subscribers))
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.hearers = slices.DeleteFunc(slices.Clone(c.hearers), func(h *func(string, string)) bool { return h == &f })
-		c.bus.SetSubscribers(bus.Topic{Kind: bus.Everything}, len(c.hearers))
+		c.subscribers = slices.DeleteFunc(slices.Clone(c.subscribers), func(h *func(string, string)) bool { return h == &f })
+		c.bus.SetSubscribers(bus.Topic{Kind: bus.Everything}, len(c.subscribers))
 	}
 }
 
@@ -108,8 +108,8 @@ func (c *Channels) Ask(ctx context.Context, question string) (answers []string) 
 func (c *Channels) askAll(ctx context.Context, question string) (answers []string, silent int) {
 	in := make(chan peerAnswer, 256)
 	c.mu.Lock()
-	c.asked++
-	id := c.asked
+	c.lastQuestionID++
+	id := c.lastQuestionID
 	if c.waiting == nil {
 		c.waiting = map[uint64]chan peerAnswer{}
 	}
@@ -121,16 +121,16 @@ func (c *Channels) askAll(ctx context.Context, question string) (answers []strin
 		delete(c.waiting, id)
 	}()
 	head := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(c.n.local.Clock.Node)), id)
-	return c.collect(ctx, string(head)+question, in)
+	return c.collectAnswers(ctx, string(head)+question, in)
 }
 
-// collect sends a question, and waits for each node as long as its link lasts. A node that links again at once
+// collectAnswers sends a question, and waits for each node as long as its link lasts. A node that links again at once
 // is asked again. Any other is left out, as it would be from a question a moment later.
-func (c *Channels) collect(ctx context.Context, question string, in <-chan peerAnswer) (answers []string, silent int) {
+func (c *Channels) collectAnswers(ctx context.Context, question string, in <-chan peerAnswer) (answers []string, silent int) {
 	told := map[cache.NodeID]*mesh.Link{}
 	answered := map[cache.NodeID]bool{}
-	maxWait := relinkTime
-	c.publishToRest(channelAsk, question, told)
+	maxWait := maxRelinkWait
+	c.publishToRemaining(channelAsk, question, told)
 	for {
 		awaited := slices.DeleteFunc(slices.Sorted(maps.Keys(told)), func(node cache.NodeID) bool { return answered[node] })
 		if len(awaited) == 0 {
@@ -148,16 +148,16 @@ func (c *Channels) collect(ctx context.Context, question string, in <-chan peerA
 			}
 			maxWait -= awaitRelink(ctx, told[awaited[0]], maxWait)
 			delete(told, awaited[0])
-			c.publishToRest(channelAsk, question, told)
+			c.publishToRemaining(channelAsk, question, told)
 		case <-ctx.Done():
 			return answers, len(awaited)
 		}
 	}
 }
 
-// relinkTime bridges the moment without a link when a connection is reset or replaced. A question waits that long in
+// maxRelinkWait bridges the moment without a link when a connection is reset or replaced. A question waits that long in
 // all, however many hosts have failed.
-const relinkTime = time.Second
+const maxRelinkWait = time.Second
 
 func awaitRelink(ctx context.Context, ended *mesh.Link, maxWait time.Duration) (waited time.Duration) {
 	began := time.Now()
@@ -175,23 +175,23 @@ func (c *Channels) deliver(from cache.NodeID, channel, message string) {
 	case channel != channelAsk && channel != channelAnswer:
 		c.bus.CompatDeliver(channel, message)
 		c.deliverToProgram(channel, message)
-	case len(message) < askHead:
-	case channel == channelAsk && strings.HasPrefix(message[askHead:], importQuestion):
+	case len(message) < questionHeaderSize:
+	case channel == channelAsk && strings.HasPrefix(message[questionHeaderSize:], importQuestion):
 		go func() { // the answer waits for clients, and they may wait for this link
-			c.Publish(channelAnswer, message[:askHead]+c.n.holds.Answer(message[askHead+len(importQuestion):]))
+			c.Publish(channelAnswer, message[:questionHeaderSize]+c.n.holds.Answer(message[questionHeaderSize+len(importQuestion):]))
 		}()
 	case channel == channelAsk:
 		text := ""
 		if answer != nil {
-			text = answer(message[askHead:])
+			text = answer(message[questionHeaderSize:])
 		}
-		c.Publish(channelAnswer, message[:askHead]+text)
+		c.Publish(channelAnswer, message[:questionHeaderSize]+text)
 	case strings.HasPrefix(message, string(binary.BigEndian.AppendUint64(nil, uint64(c.n.local.Clock.Node)))):
 		c.mu.RLock()
-		in := c.waiting[binary.BigEndian.Uint64([]byte(message[8:askHead]))]
+		in := c.waiting[binary.BigEndian.Uint64([]byte(message[8:questionHeaderSize]))]
 		c.mu.RUnlock()
 		select {
-		case in <- peerAnswer{from, message[askHead:]}:
+		case in <- peerAnswer{from, message[questionHeaderSize:]}:
 		default: // the asker has given up
 		}
 	}
@@ -199,7 +199,7 @@ func (c *Channels) deliver(from cache.NodeID, channel, message string) {
 
 func (c *Channels) deliverToProgram(channel, message string) {
 	c.mu.RLock()
-	hearers := c.hearers
+	hearers := c.subscribers
 	c.mu.RUnlock()
 	for _, h := range hearers {
 		(*h)(channel, message)

@@ -29,8 +29,8 @@ import (
 // the same table. It tells the tiers of the engine's changes, and takes what that has no notion of: the changes of peers
 // that merge, values that stay on this node, and the flat hashes and versioned removals of the Go API.
 
-// completeTable is region.Settings.Mirror.
-func (m *memoryEngine) completeTable(name string, c *store.Config) {
+// configureTable is region.Settings.Mirror.
+func (m *memoryEngine) configureTable(name string, c *store.Config) {
 	if m.replicator == nil {
 		return
 	}
@@ -38,7 +38,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 		c.Seed = xxh3.HashString("lateral keys " + e.Net.Cluster() + " " + name)
 	}
 	if m.isLight() {
-		m.hosted.CompleteLightTable(name, c)
+		m.localDB.CompleteLightTable(name, c)
 		return
 	}
 	if !c.HasCopies {
@@ -47,7 +47,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 	ofRegionAdapter := c.Hooks
 	c.Hooks.LogTime, c.Hooks.Chosen = m.replicator.Ticks.LogTime, nil
 	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
-		if m.merges() && m.hosted.Backing() == nil {
+		if m.hasMergingPeer() && m.localDB.Backing() == nil {
 			ofRegionAdapter.Expire(now, key, hash, fields)
 		} else {
 			m.db.Expire(now, key, hash, fields)
@@ -64,7 +64,7 @@ func (m *memoryEngine) completeTable(name string, c *store.Config) {
 
 // openDatabase follows region.New. files may be nil.
 func (m *memoryEngine) openDatabase(files *persist.Journal) {
-	c := db.Config{Dataset: m.Region.Dataset(), Reader: region.RegionAdapter{Region: m.Region}, Tiered: m.hosted.HasTiers(), Flushing: m.beginFlush}
+	c := db.Config{Dataset: m.Region.Dataset(), Reader: region.RegionAdapter{Region: m.Region}, Tiered: m.localDB.HasTiers(), Flushing: m.beginFlush}
 	if files != nil {
 		c.Files = files
 	}
@@ -78,18 +78,18 @@ func (m *memoryEngine) openDatabase(files *persist.Journal) {
 	m.db = db.New(c)
 }
 
-// merges reports whether an ordered region has a Java peer, or one with another mode. These take no effects, and write
+// hasMergingPeer reports whether an ordered region has a Java peer, or one with another mode. These take no effects, and write
 // outside the log, so the mirror takes all writes meanwhile.
-func (m *memoryEngine) merges() bool { return m.merger.Load() != nil }
+func (m *memoryEngine) hasMergingPeer() bool { return m.mergingPeer.Load() != nil }
 
-// chooseEngine decides which engine takes the writes of an ordered region. It is called when the region is opened, and
+// updateMergingPeer decides which engine takes the writes of an ordered region. It is called when the region is opened, and
 // when its peers may have changed.
-func (m *memoryEngine) chooseEngine() {
+func (m *memoryEngine) updateMergingPeer() {
 	if m.replicator == nil {
 		return
 	}
-	m.choosing.Lock()
-	defer m.choosing.Unlock()
+	m.mergingPeerMu.Lock()
+	defer m.mergingPeerMu.Unlock()
 	e := m.endpoints[0]
 	peer := e.mesh.Merger(m.Region.Name())
 	if e.Java != nil {
@@ -99,20 +99,20 @@ func (m *memoryEngine) chooseEngine() {
 		peer = "the peers of " + m.endpoints[1].name
 	}
 	if peer == "" {
-		m.merger.Store(nil)
+		m.mergingPeer.Store(nil)
 	} else {
-		m.merger.Store(new(peer))
+		m.mergingPeer.Store(new(peer))
 	}
 }
 
-func (n *Node) chooseEngines() {
-	for _, m := range n.regions.memories() {
-		m.chooseEngine()
+func (n *Node) updateMergingPeers() {
+	for _, m := range n.regions.memoryEngines() {
+		m.updateMergingPeer()
 	}
 }
 
-func (n *Node) anyMerges() bool {
-	return slices.ContainsFunc(n.regions.memories(), (*memoryEngine).merges)
+func (n *Node) anyMergingPeer() bool {
+	return slices.ContainsFunc(n.regions.memoryEngines(), (*memoryEngine).hasMergingPeer)
 }
 
 // isForDatabase reports whether the engine takes a command, in place of the mirror.
@@ -127,11 +127,11 @@ func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
 	case m.replicator != nil && c.Attr != nil && !c.Attr.Lateral:
 		return false
 	}
-	return !m.merges() || (m.db.Complete() && m.exceedsPeers(c))
+	return !m.hasMergingPeer() || (m.db.Complete() && m.tooLargeForPeers(c))
 }
 
-// exceedsPeers reports whether a write is of a key that no peer which merges can hold. It stays writable beside these.
-func (m *memoryEngine) exceedsPeers(c *cache.Command) bool {
+// tooLargeForPeers reports whether a write is of a key that no peer which merges can hold. It stays writable beside these.
+func (m *memoryEngine) tooLargeForPeers(c *cache.Command) bool {
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return edit.ResultSize()+edit.Freed() > cache.MaxValue
 	}
@@ -172,25 +172,25 @@ func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 	switch {
 	case !errors.Is(err, cache.ErrTooLarge) || store.Check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
 		return err
-	case m.hosted.HasTiers():
+	case m.localDB.HasTiers():
 		return fmt.Errorf("%w; a key has at most 64 MiB with a disk or remote tier", err)
-	case m.merges():
+	case m.hasMergingPeer():
 		return fmt.Errorf("%w; that limit holds while a host has an earlier release or another mode", err)
 	}
 	return err
 }
 
-// follow applies a change from the primary's log.
-func (m *memoryEngine) follow(now int64, c *replica.Change) error {
+// applyFromLog applies a change from the primary's log.
+func (m *memoryEngine) applyFromLog(now int64, c *replica.Change) error {
 	if err := m.checkDiskLoss(); err != nil {
 		return err
 	}
 	e := &c.Element
 	if changelog.IsMark(&c.Change) {
-		return m.hosted.FollowPosition(e.Value.Bytes)
+		return m.localDB.FollowPosition(e.Value.Bytes)
 	}
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
-	ofRegionAdapter := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.merges()
+	ofRegionAdapter := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.hasMergingPeer()
 	if !ofRegionAdapter || isNotice || changelog.IsEffect(&c.Change) {
 		return m.db.Follow(now, &c.Change, c.Head, c.Caller)
 	}
@@ -205,29 +205,29 @@ func (m *memoryEngine) follow(now int64, c *replica.Change) error {
 // admitsDelta is region.Settings.Admits.
 func (m *memoryEngine) admitsDelta(c *cache.Command, found bool) bool {
 	isDelta := c.Origin == cache.FromLateral && store.IsCollection(&c.Value)
-	return !isDelta || !m.follows() || m.db.AdmitsDelta(m.n.local.Now(), c, found)
+	return !isDelta || !m.isReplica() || m.db.AdmitsDelta(m.n.local.Now(), c, found)
 }
 
-// follows reports whether only the primary's log may change the keys.
-func (m *memoryEngine) follows() bool {
+// isReplica reports whether only the primary's log may change the keys.
+func (m *memoryEngine) isReplica() bool {
 	return m.replicator != nil && localdb.EvictionOrder{Set: &m.n.dbs}.Role() == store.Replica
 }
 
 // shrink removes what has expired.
 func (m *memoryEngine) shrink(now int64) {
-	if m.replicator == nil || m.merges() {
+	if m.replicator == nil || m.hasMergingPeer() {
 		m.Region.Shrink(now)
 		return
 	}
 	m.Region.ExpireDue(now)
-	if !m.follows() {
+	if !m.isReplica() {
 		m.Region.Dataset().DropParts()
 	}
 }
 
-// isolate calls a read of a key, or with "" of any keys. If that may have seen a part of a transaction, it calls it again
+// readIsolated calls a read of a key, or with "" of any keys. If that may have seen a part of a transaction, it calls it again
 // under the gate. The caller must not be that transaction.
-func (m *memoryEngine) isolate(key string, read func()) {
+func (m *memoryEngine) readIsolated(key string, read func()) {
 	mark := m.tx.Mark()
 	read()
 	if !m.tx.TouchedAny(mark) || (key != "" && !m.tx.Touched(mark, key)) {
@@ -252,7 +252,7 @@ func (l databaseLog) Append(c *cache.Change, record string) {
 	if c.Op == cache.Put {
 		l.m.n.dbs.Coverage.Raise(c.Element.Stamp)
 	}
-	if l.m.merges() && !changelog.IsEffect(c) {
+	if l.m.hasMergingPeer() && !changelog.IsEffect(c) {
 		l.mesh.Append(c)
 	}
 }

@@ -13,16 +13,16 @@ import (
 	"lateral/internal/regions/jcs/link"
 )
 
-// justHeard is for how long a member's word counts that it listens at an address.
+// announcementValidity is for how long a member's word counts that it listens at an address.
 // It is less than a JVM takes from its start to its listener, so that no Java node
 // has the address by then.
-const justHeard = 300 * time.Millisecond
+const announcementValidity = 300 * time.Millisecond
 
 // MayDial returns nil if the mesh may send its own first bytes to an address, which
 // would end the listener of a Java node. An address of the configuration or of DNS
 // may be a Java node's, and that of a member may have become one's.
 func (e *endpoint) MayDial(ctx context.Context, addr string) error {
-	if time.Since(e.Net.Discoverer.HeardAt(addr)) < justHeard {
+	if time.Since(e.Net.Discoverer.HeardAt(addr)) < announcementValidity {
 		return nil
 	}
 	if e.Java != nil && slices.Contains(e.c.TcpServers, addr) {
@@ -32,7 +32,7 @@ func (e *endpoint) MayDial(ctx context.Context, addr string) error {
 	}
 	err := e.prober.Probe(ctx, addr)
 	if errors.Is(err, link.ErrUnspoken) && !e.expectsJava() {
-		return errMute
+		return errNoResponse
 	}
 	return err
 }
@@ -41,8 +41,8 @@ func (e *endpoint) expectsJava() bool {
 	return e.Java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
 }
 
-// errMute stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.
-var errMute = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
+// errNoResponse stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.
+var errNoResponse = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
 
 // JavaNode reports whether a member has turned out to be a Java node.
 func (e *endpoint) JavaNode(addrs []string) bool {

@@ -13,9 +13,9 @@ import (
 	"lateral/internal/regions/repair"
 )
 
-// bound returns the replicas of this endpoint: its regions, and the carriers of its exact ones.
-func (e *endpoint) bound() (list []*memoryEngine) {
-	for _, m := range e.n.regions.memories() {
+// boundEngines returns the replicas of this endpoint: its regions, and the carriers of its exact ones.
+func (e *endpoint) boundEngines() (list []*memoryEngine) {
+	for _, m := range e.n.regions.memoryEngines() {
 		if slices.Contains(m.endpoints, e) {
 			list = append(list, m)
 		}
@@ -25,7 +25,7 @@ func (e *endpoint) bound() (list []*memoryEngine) {
 
 // regions is bound, for the mesh.
 func (e *endpoint) regions() (out []mesh.Region) {
-	for _, m := range e.bound() {
+	for _, m := range e.boundEngines() {
 		out = append(out, m)
 	}
 	return out
@@ -72,9 +72,9 @@ func (e *endpoint) mayCreate(name string) bool {
 	return !e.mesh.Holders(name).Exact
 }
 
-// offered creates an on-demand region or a carrier that a peer has, so that a starting node is not ready
+// createOffered creates an on-demand region or a carrier that a peer has, so that a starting node is not ready
 // before it holds the region's elements.
-func (e *endpoint) offered(name string) (created bool) {
+func (e *endpoint) createOffered(name string) (created bool) {
 	if e.n.onDemand(name) {
 		return e.replica(name) != nil
 	}
@@ -82,13 +82,13 @@ func (e *endpoint) offered(name string) (created bool) {
 	return r != nil && r.group != nil && r.replica(e) != nil
 }
 
-// directory lets the mesh ask discovery in its own words.
-type directory struct {
+// meshDirectory lets the mesh ask discovery in its own words.
+type meshDirectory struct {
 	*discovery.Discoverer
 	e *endpoint
 }
 
-func (d directory) Peers() []mesh.Peer {
+func (d meshDirectory) Peers() []mesh.Peer {
 	members := d.Members()
 	out := make([]mesh.Peer, 0, len(members))
 	for _, m := range members {
@@ -100,7 +100,7 @@ func (d directory) Peers() []mesh.Peer {
 	return out
 }
 
-func (d directory) Peer(id cache.NodeID) (mesh.Peer, bool) {
+func (d meshDirectory) Peer(id cache.NodeID) (mesh.Peer, bool) {
 	m, ok := d.Member(id)
 	return peerOf(m), ok
 }
@@ -110,21 +110,21 @@ func peerOf(m discovery.Member) mesh.Peer {
 		Addrs: m.Addrs, Receive: m.Receive, Heard: m.Heard, Source: m.Source, Stale: m.Stale, Listed: m.Static, Self: m.Self}
 }
 
-func (d directory) Learn(p mesh.Peer) {
+func (d meshDirectory) Learn(p mesh.Peer) {
 	d.Discoverer.Learn(discovery.Member{ID: p.ID, Node: p.Node, Host: p.Host, Service: p.Service, Endpoint: p.Endpoint,
 		PID: p.PID, Addrs: p.Addrs, Source: p.Source, Heard: p.Heard, Receive: p.Receive})
 }
 
 // Rename has the endpoint be another member, to Java nodes too.
-func (d directory) Rename(id cache.NodeID) {
+func (d meshDirectory) Rename(id cache.NodeID) {
 	if d.e.Java != nil {
 		d.e.Java.Requester.Store(int64(id))
 	}
 	d.Discoverer.Rename(id)
 }
 
-func (d directory) Bind(addr string, id cache.NodeID)     { d.Discoverer.Bind(addr, id) }
-func (d directory) Unreachable(addr string, reason error) { d.Refresh() }
+func (d meshDirectory) Bind(addr string, id cache.NodeID)     { d.Discoverer.Bind(addr, id) }
+func (d meshDirectory) Unreachable(addr string, reason error) { d.Refresh() }
 
 // unidentified is mesh.Config.Unidentified. The inviting host counts until the first link even if it refuses
 // connections: it may be restarting, while hosts that this node cannot know of go on with the data.
@@ -140,8 +140,8 @@ func (e *endpoint) unidentified() string {
 	return e.Java.Links.Unidentified()
 }
 
-// keys is mesh.Config.Keys.
-func (e *endpoint) keys() (sum int64) {
+// keyCount is mesh.Config.Keys.
+func (e *endpoint) keyCount() (sum int64) {
 	if e.c.Witness || e.c.Light {
 		return -1
 	}

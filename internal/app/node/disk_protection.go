@@ -30,7 +30,7 @@ func (m *memoryEngine) diskProtection() disk.Protection { return disk.Protection
 func (m *memoryEngine) reconcileProtection() {
 	protection := disk.ProtectAll
 	switch policy := m.Region.Table().ChosenRule().Policy; {
-	case len(m.cached.Disks) == 0, !m.protectsKeys(m.Region.Name()), m.hosted.Backing() != nil, policy.Takes(false):
+	case len(m.cached.Disks) == 0, !m.protectsKeys(m.Region.Name()), m.localDB.Backing() != nil, policy.Takes(false):
 		protection = disk.ProtectNone
 	case policy.Takes(true):
 		protection = disk.ProtectPermanent
@@ -40,7 +40,7 @@ func (m *memoryEngine) reconcileProtection() {
 
 // isPinned is store.Hooks.Pinned. A follower cannot refuse a write, and asks the primary for what it has lost.
 func (m *memoryEngine) isPinned(key string, attr *cache.Attributes) bool {
-	if !m.diskProtection().Covers(attr) || m.follows() {
+	if !m.diskProtection().Covers(attr) || m.isReplica() {
 		return false
 	}
 	return !slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.Takes(key) })
@@ -50,18 +50,18 @@ var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySiz
 
 // checkDisks paces a write that needs memory, or refuses it.
 func (m *memoryEngine) checkDisks() error {
-	if m.diskProtection() == disk.ProtectNone || m.follows() {
+	if m.diskProtection() == disk.ProtectNone || m.isReplica() {
 		return nil
 	}
 	m.cached.AwaitDisks(diskTimeout)
-	if m.fillsDisk() {
+	if m.isDiskFull() {
 		m.n.local.Limiter.Refusals.Add(1)
 		return errDiskFull
 	}
 	return nil
 }
 
-func (m *memoryEngine) fillsDisk() bool {
+func (m *memoryEngine) isDiskFull() bool {
 	return m.diskProtection() != disk.ProtectNone && slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.Full() })
 }
 

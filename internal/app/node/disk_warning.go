@@ -16,21 +16,21 @@ import (
 type diskWarning struct {
 	text  string
 	cause cache.Cause
-	about *asideDir // nil if it lasts as long as the process
+	dir   *asideDir // nil if it lasts as long as the process
 }
 
 func unrestored(text string) diskWarning {
 	return diskWarning{text: text, cause: cache.Cause{Code: health.Unrestored}}
 }
 
-// while returns a warning that ends when the operator has removed a directory.
-func (w diskWarning) while(dir *asideDir) diskWarning {
-	w.about = dir
+// untilRemoved returns a warning that ends when the operator has removed a directory.
+func (w diskWarning) untilRemoved(dir *asideDir) diskWarning {
+	w.dir = dir
 	return w
 }
 
 func (w diskWarning) addTo(st *cache.PersistenceStatus) {
-	if w.about != nil && w.about.isRemoved() {
+	if w.dir != nil && w.dir.isRemoved() {
 		return
 	}
 	if st.Causes == nil {

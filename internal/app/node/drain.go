@@ -14,8 +14,8 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A leftover is a replicated region that no peer has taken over.
-type leftover struct {
+// A undrainedRegion is a replicated region that no peer has taken over.
+type undrainedRegion struct {
 	replica  *memoryEngine
 	endpoint string
 	elements int
@@ -31,7 +31,7 @@ func (n *Node) AwaitSuccessors(ctx context.Context) {
 	defer context.AfterFunc(n.local.Life, cancel)()
 	var all sync.WaitGroup
 	for _, e := range n.endpoints {
-		all.Go(func() { e.mesh.Supervisor().AwaitSuccessors(ctx, e.shares(), e.c.DrainTimeout) })
+		all.Go(func() { e.mesh.Supervisor().AwaitSuccessors(ctx, e.handoverShares(), e.c.DrainTimeout) })
 	}
 	if e := n.orderedEndpoint(); e != nil {
 		e.replicator.Views.AwaitSuccessor(ctx, e.c.DrainTimeout)
@@ -42,8 +42,8 @@ func (n *Node) AwaitSuccessors(ctx context.Context) {
 // drain hands the replicated regions over before the node leaves; new writes of sessions are
 // refused by now. It waits while a successor makes progress, and for DrainTimeout without any. It
 // returns what has not been handed over.
-func (n *Node) drain() []leftover {
-	out := make([][]leftover, len(n.endpoints))
+func (n *Node) drain() []undrainedRegion {
+	out := make([][]undrainedRegion, len(n.endpoints))
 	var all sync.WaitGroup
 	for i, e := range n.endpoints {
 		all.Go(func() { out[i] = e.handOver() })
@@ -56,9 +56,9 @@ func (n *Node) drain() []leftover {
 	return left
 }
 
-// lost returns an error of what a successor has not taken over and is not on disk either; the
+// handoverError returns an error of what a successor has not taken over and is not on disk either; the
 // disks have ended. What ends with the last node is only logged.
-func (n *Node) lost(left []leftover) error {
+func (n *Node) handoverError(left []undrainedRegion) error {
 	var errs []error
 	for _, l := range left {
 		nouns := textfmt.NounsFor(l.Region)
@@ -78,12 +78,12 @@ func (n *Node) lost(left []leftover) error {
 	return errors.Join(errs...)
 }
 
-// shares are the endpoint's replicated regions that are not empty.
-func (e *endpoint) shares() (out []mesh.Share) {
+// handoverShares are the endpoint's replicated regions that are not empty.
+func (e *endpoint) handoverShares() (out []mesh.Share) {
 	if e.c.ListenOnly {
 		return nil
 	}
-	for _, m := range e.bound() {
+	for _, m := range e.boundEngines() {
 		if m.cached.Digest != nil && !m.Empty() {
 			out = append(out, mesh.Share{Region: m.Region.Name(), Want: m.handoverAcks()})
 		}
@@ -91,13 +91,13 @@ func (e *endpoint) shares() (out []mesh.Share) {
 	return out
 }
 
-func (e *endpoint) handOver() (left []leftover) {
-	shares := e.shares()
-	replicas := e.bound() // after shares, so that it has a region that was created meanwhile
+func (e *endpoint) handOver() (left []undrainedRegion) {
+	shares := e.handoverShares()
+	replicas := e.boundEngines() // after shares, so that it has a region that was created meanwhile
 	for _, s := range e.mesh.Supervisor().Handover(e.n.local.Life, shares, e.c.DrainTimeout) {
 		i := slices.IndexFunc(replicas, func(m *memoryEngine) bool { return m.Region.Name() == s.Region })
 		if i >= 0 {
-			left = append(left, leftover{replicas[i], e.name, replicas[i].Region.Len(), s})
+			left = append(left, undrainedRegion{replicas[i], e.name, replicas[i].Region.Len(), s})
 		}
 	}
 	return left

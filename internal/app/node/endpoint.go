@@ -73,7 +73,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	self := discovery.Self{ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
 		PID: n.local.PID, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.Net.Listener != nil && !e.isLightPeer()}
 	if javanodes.Spoken(e.c) {
-		e.Java = javanodes.Open(&e.Net, javanodes.Regions{All: e.javaRegions, Find: e.javaRegion, Changed: n.chooseEngines}, a, id, port)
+		e.Java = javanodes.Open(&e.Net, javanodes.Regions{All: e.javaRegions, Find: e.javaRegion, Changed: n.updateMergingPeers}, a, id, port)
 	}
 	if e.Java == nil && e.c.ListenOnly {
 		e.Net.CloseSockets()
@@ -95,7 +95,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	}
 	e.Net.Discoverer = discovery.New(dc)
 	e.Net.Discoverer.Suggest(e.hosts.Required())
-	e.Net.Doubt = &mesh.OutageTracker{Directory: directory{e.Net.Discoverer, e}, Settle: e.c.HeartbeatInterval}
+	e.Net.Doubt = &mesh.OutageTracker{Directory: meshDirectory{e.Net.Discoverer, e}, Settle: e.c.HeartbeatInterval}
 	e.log = changelog.New(n.local.Clock.Node, int(e.c.LogBytes))
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
@@ -107,7 +107,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.hosts.Replicator = e.replicator
 		e.gossip = shared.NewGossip(e.mesh, n.shared)
 		e.mesh.On.LinkReleased.Add(e.hosts.ForgetRemoved)
-		e.mesh.On.SharesChanged.Add(n.chooseEngines)
+		e.mesh.On.SharesChanged.Add(n.updateMergingPeers)
 		e.serveRequests()
 		e.replicator.Executor.Handle(replication.Revocations, e.n.dbs.ServeRevocation)
 	}
@@ -147,7 +147,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	n, c := e.n, e.c
 	mc := mesh.Config{Message: n.channels.deliver, ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
 		PID: n.local.PID, Advertise: e.Net.Advertise(), Receive: c.Receive, Siblings: n.siblings(e.name), Listener: e.Net.Listener, Dial: e.Net.Dial,
-		Log: e.log, Directory: e.Net.Doubt, Regions: e.regions, Region: e.region, Offered: e.offered,
+		Log: e.log, Directory: e.Net.Doubt, Regions: e.regions, Region: e.region, Offered: e.createOffered,
 		Started: n.local.Started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut,
 		Clock: &n.local.Clock, MaxSkew: c.MaxClockSkew, Now: n.local.Wall, HeardClock: n.receiveClock, Logger: n.local.Log.With("endpoint", e.name)}
 	if e.Java != nil {
@@ -166,8 +166,8 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Shared = &n.local.Time
 	}
 	mc.Rejected, mc.Refused, mc.MemoryChanged = e.Net.Reject, e.RefusedAt, n.local.Limiter.Wake
-	mc.Refuse, mc.Linking, mc.Question = e.Net.Auth.RefuseLink, e.linking, link.Question
-	mc.Keys, mc.Rotates = e.keys, e.Net.Rotates()
+	mc.Refuse, mc.Linking, mc.Question = e.Net.Auth.RefuseLink, e.beforeLink, link.Question
+	mc.Keys, mc.Rotates = e.keyCount, e.Net.Rotates()
 	mc.Settings = e.Settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Persists = n.persistence.store != nil

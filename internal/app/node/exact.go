@@ -13,7 +13,7 @@ import (
 )
 
 func (n *Node) connectExact() {
-	n.exact = groups.Set{Process: &n.local, WhySeparated: n.whySeparated, CommonAhead: n.commonAhead, OpenTempReplica: n.openTempReplica,
+	n.exact = groups.Set{Process: &n.local, WhySeparated: n.whyPartitioned, CommonAhead: n.commonAhead, OpenTempReplica: n.openTempReplica,
 		AwaitLoaded: func(ctx context.Context, x *groups.Region) error { return n.awaitLoaded(ctx, x, nil) }}
 }
 

@@ -40,12 +40,12 @@ func (n *Node) keepFlushed() retention.Flushed {
 // describeFlush precedes the removal of all keys.
 func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
 	f = flushed.Flush{Region: m.Region.Name(), Database: m.n.dbs.DatabaseOf(m.Region.Name()), Replicated: m.Mode().Replicated(),
-		Keys: keys, Bytes: bytes, Tiered: m.hosted.HasTiers()}
+		Keys: keys, Bytes: bytes, Tiered: m.localDB.HasTiers()}
 	return f, m.n.flushes != nil && m.persists && f.Database != splitbrain.NoDatabase
 }
 
-// A flush has emptied a replicated region.
-type flush struct {
+// A flushEvent has emptied a replicated region.
+type flushEvent struct {
 	keys   int
 	writer cache.NodeID
 }
@@ -54,7 +54,7 @@ type flush struct {
 func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp)) {
 	note := func(recorded cache.Stamp) {
 		if m.cached.Digest != nil && keys > 0 && !recorded.IsZero() {
-			m.flush.Store(&flush{keys, recorded.Node})
+			m.lastFlush.Store(&flushEvent{keys, recorded.Node})
 		}
 	}
 	f, kept := m.describeFlush(keys, bytes)

@@ -20,8 +20,8 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// recording is the node's history, once it was asked for.
-type recording struct {
+// historyRecorder is the node's history, once it was asked for.
+type historyRecorder struct {
 	monitor atomic.Pointer[history.Monitor]
 	mu      sync.Mutex // orders the start and the wait for the end
 	running sync.WaitGroup
@@ -33,39 +33,39 @@ func (n *Node) History() *history.Monitor {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.monitor.Load() == nil {
-		m := history.New(n.local.Host+"/"+n.local.Service, n.version, monitored{n})
+		m := history.New(n.local.Host+"/"+n.local.Service, n.version, historySource{n})
 		r.monitor.Store(m)
 		r.running.Go(func() { m.Run(n.local.Life) })
 	}
 	return r.monitor.Load()
 }
 
-func (r *recording) wait() {
+func (r *historyRecorder) wait() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.running.Wait()
 }
 
 // answer answers a peer. An empty answer means that nothing is recorded.
-func (r *recording) answer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
+func (r *historyRecorder) answer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
 	if m := r.monitor.Load(); m != nil {
 		return m.AnswerPeer(ctx, asker, request)
 	}
 	return nil, nil
 }
 
-// monitored is a node as a history.Source.
-type monitored struct{ n *Node }
+// historySource is a node as a history.Source.
+type historySource struct{ n *Node }
 
-func (m monitored) Status() cache.Status { return m.n.Status() }
+func (m historySource) Status() cache.Status { return m.n.Status() }
 
-func (m monitored) Verify(ctx context.Context, region string, repair bool) (cache.Verification, error) {
+func (m historySource) Verify(ctx context.Context, region string, repair bool) (cache.Verification, error) {
 	return m.n.Verify(ctx, region, repair)
 }
 
-func (m monitored) Now() time.Time { return m.n.local.Wall() }
+func (m historySource) Now() time.Time { return m.n.local.Wall() }
 
-func (m monitored) Endpoints() (out []history.Endpoint) {
+func (m historySource) Endpoints() (out []history.Endpoint) {
 	for _, e := range m.n.endpoints {
 		if e.c.ListenOnly {
 			continue
@@ -87,10 +87,10 @@ func (m monitored) Endpoints() (out []history.Endpoint) {
 
 // hasOnlyDatabases reports whether no region of the endpoint depends on the progress of members.
 func (e *endpoint) hasOnlyDatabases() bool {
-	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.bound(), func(m *memoryEngine) bool { return m.replicator == nil })
+	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.boundEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
-func (m monitored) Describe(l *history.Load) {
+func (m historySource) Describe(l *history.Load) {
 	st := m.n.Status()
 	l.PID = st.PID
 	l.Limit, l.DataLimit = st.Memory.Limit, st.Memory.DataLimit
@@ -105,17 +105,17 @@ func (m monitored) Describe(l *history.Load) {
 	}
 }
 
-func (m monitored) Regions() (out []history.Region) {
+func (m historySource) Regions() (out []history.Region) {
 	for _, r := range m.n.regions.all() {
-		out = append(out, monitoredRegion{r})
+		out = append(out, historyRegion{r})
 	}
 	return out
 }
 
-// monitoredRegion is a region as a history.Region.
-type monitoredRegion struct{ *Region }
+// historyRegion is a region as a history.Region.
+type historyRegion struct{ *Region }
 
-func (r monitoredRegion) Footprints(yield func(history.Footprint) bool) {
+func (r historyRegion) Footprints(yield func(history.Footprint) bool) {
 	for f := range r.Region.Footprints {
 		if !yield(history.Footprint(f)) {
 			return

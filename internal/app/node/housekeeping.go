@@ -12,9 +12,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// stoodStill is the time between two passes of housekeeping after which the
+// stallThreshold is the time between two passes of housekeeping after which the
 // process is taken for one that was stopped.
-const stoodStill = 2 * time.Second
+const stallThreshold = 2 * time.Second
 
 // housekeep runs the periodic work of all regions.
 func (rs *regions) housekeep(ctx context.Context) error {
@@ -27,7 +27,7 @@ func (rs *regions) housekeep(ctx context.Context) error {
 		case <-tick.C:
 		}
 		now := rs.n.local.Now()
-		if now-last < stoodStill.Milliseconds() {
+		if now-last < stallThreshold.Milliseconds() {
 			rs.n.local.Awake.Store(now)
 		}
 		last = now
@@ -44,11 +44,11 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 		return
 	}
 	if timed, _ := m.Region.Table().FieldStats(); timed > 0 || m.reportsExpiry() {
-		sleep.Wake(m.n.regions.watched)
+		sleep.Wake(m.n.regions.expiryWake)
 	}
 	m.cached.DropLost()
 	m.cached.Warn()
-	m.chooseEngine() // Java nodes leave without an event
+	m.updateMergingPeer() // Java nodes leave without an event
 	m.Region.Settle(now.UnixMilli())
 	m.cached.Compare()
 	m.cached.WatchDisks()
@@ -69,7 +69,7 @@ func (m *memoryEngine) reportsExpiry() bool {
 
 // logFlush leaves a trace on every node. In an ordered region the writer is the primary, whichever node had the client.
 func (m *memoryEngine) logFlush() {
-	flush := m.flush.Swap(nil)
+	flush := m.lastFlush.Swap(nil)
 	if flush == nil {
 		return
 	}
@@ -105,15 +105,15 @@ func (rs *regions) expire(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-rs.watched:
+		case <-rs.expiryWake:
 		}
 		for watched := true; watched && ctx.Err() == nil; {
 			watched = false
-			for _, m := range rs.memories() { // this costs by what is due, so a longer pause would save nothing
+			for _, m := range rs.memoryEngines() { // this costs by what is due, so a longer pause would save nothing
 				watched = m.Region.Table().ExpireFields(rs.n.local.Now(), -1) || watched
 			}
 			began := time.Now()
-			for _, m := range rs.memories() {
+			for _, m := range rs.memoryEngines() {
 				if m.reportsExpiry() { // otherwise reads and shrink are soon enough
 					m.Region.Table().ExpireDue(rs.n.local.Now())
 					watched = true

@@ -15,7 +15,7 @@ func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, c
 	if err := m.n.awaitLoaded(ctx, m, m.replicator); err != nil {
 		return nil, "", err
 	}
-	if b := m.hosted.Backed.Load(); b != nil && b.Stage != backing.Copying {
+	if b := m.localDB.Backed.Load(); b != nil && b.Stage != backing.Copying {
 		snapshot, err := b.NewSnapshot(ctx, m.newTierSpool())
 		if err != nil {
 			return nil, "", err
@@ -32,7 +32,7 @@ func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, c
 		caveat = "is invalidated; keys that only other nodes hold are left out"
 	}
 	snapshot := m.cached.NewSnapshot()
-	snapshot.Check = m.hosted.CheckWhole
+	snapshot.Check = m.localDB.CheckWhole
 	return snapshot, caveat, nil
 }
 

@@ -16,11 +16,11 @@ import (
 	"lateral/internal/transfer/bulk/ingest"
 )
 
-func (m *memoryEngine) SetHeld(held bool) { m.held.Store(held) }
+func (m *memoryEngine) SetHeld(held bool) { m.heldByImport.Store(held) }
 
 func (m *memoryEngine) WhyImporting() string {
 	switch {
-	case m.held.Load():
+	case m.heldByImport.Load():
 		return bulk.WhyHeld
 	case m.Region.Table().Marked():
 		return bulk.WhyMarked
@@ -61,12 +61,12 @@ func (m *memoryEngine) SettleImport(ctx context.Context) (version uint64, err er
 // awaitQueues waits while the queue of a tier is long, since it drops what it cannot hold.
 func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	const shortQueue, pause = 256, 2 * time.Millisecond
-	if !m.hosted.HasTiers() {
+	if !m.localDB.HasTiers() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, ingest.Settle)
 	defer cancel()
-	if t := m.hosted.Backing(); t != nil {
+	if t := m.localDB.Backing(); t != nil {
 		t.Await(ctx, 0) // after a failure the next write is refused
 	}
 	for ctx.Err() == nil {
@@ -87,7 +87,7 @@ func (n *Node) openHolds() {
 	ask := func(ctx context.Context, question string) ([]string, int) {
 		return n.channels.askAll(ctx, importQuestion+question)
 	}
-	n.holds = bulk.NewHolds(bulk.Config{Ask: ask, Hold: n.holdRegions, Report: n.reportRoom})
+	n.holds = bulk.NewHolds(bulk.Config{Ask: ask, Hold: n.holdRegions, Report: n.reportCapacity})
 }
 
 // importedRegions returns the named regions that an import changes here.
@@ -133,7 +133,7 @@ func loadedFor(ctx context.Context, e engine) bool {
 	return bulk.IsExempt(ctx) && e.WhyImporting() != "" && e.WhyLoading() == ""
 }
 
-func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
+func (n *Node) reportCapacity(names []string, remote bool) bulk.Report {
 	l := &n.local.Limiter
 	l.Budget.Reconcile()
 	report := bulk.Report{Name: n.local.Host + "/" + n.local.Service, Regions: map[string]bulk.Usage{}}
@@ -148,7 +148,7 @@ func (n *Node) reportRoom(names []string, remote bool) bulk.Report {
 		report.Used.Memory += size.Memory
 		report.Used.Evictable += size.Evictable
 		settings, _ := n.local.CCF.Region(r.Name())
-		getsNoValues := settings.Witness || (r.ordering() != nil && r.ordering().IsLight()) || (remote && r.Mode().Invalidated())
+		getsNoValues := settings.Witness || (r.replicator() != nil && r.replicator().IsLight()) || (remote && r.Mode().Invalidated())
 		if slices.Contains(imported, r) && !getsNoValues {
 			report.Regions[r.Name()] = ingest.UsageOf(r, size)
 		}
@@ -165,13 +165,13 @@ func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err er
 	receipts := make(chan commands.Receipt, 1)
 	commands.Batch{}.Start(x.replicator, x.n.importer.WriteAsPrimary, func(r commands.Receipt) { receipts <- r })
 	receipt := <-receipts
-	if b := x.hosted.Backing(); b != nil && receipt.Err == nil {
+	if b := x.localDB.Backing(); b != nil && receipt.Err == nil {
 		return receipt.Time, b.AskSync(ctx)
 	}
 	return receipt.Time, receipt.Err
 }
 
 func (n *Node) prepareBatch(region string) (paces, ok bool) {
-	m := n.orderedEndpoint().copyForRequest(region)
+	m := n.orderedEndpoint().engineForRequest(region)
 	return m != nil && (m.replicator == nil || m.Region.Asks()), m != nil
 }

@@ -61,7 +61,7 @@ func (n *Node) JavaRemovals(region, pattern string) ([]cache.JavaRemoval, error)
 }
 
 func (e *endpoint) javaRegions() (out []link.Region) {
-	for _, m := range e.bound() {
+	for _, m := range e.boundEngines() {
 		out = append(out, javaRegion{m, m})
 	}
 	return out
@@ -75,7 +75,7 @@ func (e *endpoint) javaRegion(name string) (link.Region, bool) {
 	if m.replicator != nil && !m.forJava.Load() {
 		e.n.local.Log.Warn("a Java node uses a Redis database; declare the region in the cache.ccf, or a node in TcpServers may miss changes after a restart", "region", name)
 		m.forJava.Store(true)
-		m.chooseEngine()
+		m.updateMergingPeer()
 	}
 	return javaRegion{m, m}, true
 }

@@ -41,4 +41,4 @@ func (n *Node) hub() cache.NodeID {
 }
 
 // mayGrant is replication.Host.MayGrant. Peers that merge write beside the log, and so without a recall.
-func (e *endpoint) mayGrant() bool { return !e.n.anyMerges() }
+func (e *endpoint) mayGrant() bool { return !e.n.anyMergingPeer() }

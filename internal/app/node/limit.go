@@ -31,12 +31,12 @@ func (m *memoryEngine) CheckMemory() error {
 	if err := m.checkDisks(); err != nil {
 		return err
 	}
-	fits := m.Region.Table().Admit() && !m.fillsTier()
+	fits := m.Region.Table().Admit() && !m.isTierFull()
 	if !fits && (m.replicator == nil || !m.replicator.Reads.Relays()) { // the copy of a host that relays may be outdated
 		m.n.local.Limiter.Refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}
-	if b := m.hosted.Backed.Load(); b != nil && b.Stage == backing.On && !m.n.local.Limiter.Budget.OverCeiling(false) {
+	if b := m.localDB.Backed.Load(); b != nil && b.Stage == backing.On && !m.n.local.Limiter.Budget.OverCeiling(false) {
 		m.n.local.Limiter.Budget.Admit() // what it cannot evict yet, it can when Valkey has it
 		return nil
 	}
@@ -46,17 +46,17 @@ func (m *memoryEngine) CheckMemory() error {
 	return m.n.local.Limiter.Check(m.cached.Digest != nil)
 }
 
-// fillsTier reports whether the keys of the backing tier exceed the database's own limit.
-func (m *memoryEngine) fillsTier() bool {
-	b := m.hosted.Backing()
+// isTierFull reports whether the keys of the backing tier exceed the database's own limit.
+func (m *memoryEngine) isTierFull() bool {
+	b := m.localDB.Backing()
 	return b != nil && b.Full()
 }
 
 var errOnlyPermanent = fmt.Errorf("%w of keys without a TTL (MaxObjects, MaxBytes)", cache.ErrFull)
 
-// checkRoom returns why a put is refused. A listener has called CheckMemory itself, if its command
+// checkCapacity returns why a put is refused. A listener has called CheckMemory itself, if its command
 // needs memory. Its clients expect an error rather than a key that is evicted at once.
-func (m *memoryEngine) checkRoom(c *cache.Command, ofApplication bool) error {
+func (m *memoryEngine) checkCapacity(c *cache.Command, ofApplication bool) error {
 	if ofApplication {
 		return m.CheckMemory()
 	}
@@ -153,7 +153,7 @@ func (n *Node) exchangeReports() store.Pressure {
 			}
 		}
 	}
-	for _, m := range n.regions.memories() {
+	for _, m := range n.regions.memoryEngines() {
 		m.Region.Table().ReconcileOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Region.Name()+"\n"))
 	}
 	refusals := l.Refusals.Load()
@@ -172,7 +172,7 @@ const maxOverflowed = 8 << 10
 
 // overflowed is mesh.Memory.Overflowed.
 func (n *Node) overflowed() (names string) {
-	for _, m := range n.regions.memories() {
+	for _, m := range n.regions.memoryEngines() {
 		if m.cached.Digest != nil && m.Region.Table().Overflowed() && len(names) < maxOverflowed {
 			names += m.Region.Name() + "\n"
 		}
@@ -188,8 +188,8 @@ func stopsWrites(peer mesh.Memory, limit int64) bool {
 	return pressure >= store.Overfull || (pressure == store.Refusing && smaller)
 }
 
-// refusalMemory bridges the moments in which a garbage collection has made room for some writes.
-const refusalMemory = 10 * time.Second
+// recentRefusalWindow bridges the moments in which a garbage collection has made room for some writes.
+const recentRefusalWindow = 10 * time.Second
 
 // Memory returns the memory limit and what counts against it.
 func (n *Node) Memory() cache.MemoryStatus {
@@ -201,7 +201,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	}
 	st := cache.MemoryStatus{
 		Limit: limit, DataLimit: n.local.Limiter.DataLimit(limit), LogLimit: l.LogLimit(limit), ClientLimit: limits.ClientLimit(limit),
-		Policy: n.policy(), Regions: []cache.RegionMemory{}, Refusals: l.Refusals.Load(), Overhead: l.Overhead.Load(),
+		Policy: n.evictionPolicy(), Regions: []cache.RegionMemory{}, Refusals: l.Refusals.Load(), Overhead: l.Overhead.Load(),
 		Full: highest >= store.Full, Refusing: pressure >= store.Refusing, Backed: n.isAllBacked(),
 	}
 	if peer := l.FullPeer.Load(); peer != nil && !st.Refusing {
@@ -210,7 +210,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	if !l.Budget.AdmitCopy() && !st.Refusing {
 		st.Full, st.Refusing, st.Peer = true, true, l.Smallest.Load().Host
 	}
-	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.Now()-l.RefusedAt.Load() < refusalMemory.Milliseconds()
+	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.Now()-l.RefusedAt.Load() < recentRefusalWindow.Milliseconds()
 	st.Evictions, st.SessionEvictions = l.Budget.Evictions()
 	for _, r := range n.regions.all() {
 		used := cache.RegionMemory{Region: r.Name()}
@@ -231,15 +231,15 @@ func (n *Node) Memory() cache.MemoryStatus {
 	return st
 }
 
-// policy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
-func (n *Node) policy() string {
+// evictionPolicy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
+func (n *Node) evictionPolicy() string {
 	if n.isLight() {
 		return localdb.LightRule(eviction.Rule{}).Policy.String()
 	}
 	if chosen := n.Eviction()[eviction.PolicyName].Value; chosen != "" {
 		return chosen
 	}
-	for _, m := range n.regions.memories() {
+	for _, m := range n.regions.memoryEngines() {
 		if m.cached.Fronted.Load() && m.Region.Table().Overflowed() {
 			return "allkeys-lru"
 		}
@@ -249,8 +249,8 @@ func (n *Node) policy() string {
 
 // applyEviction gives regions their rules. Those that Redis clients do not use keep the default.
 func (n *Node) applyEviction(regions ...*memoryEngine) {
-	n.rules.Lock()
-	defer n.rules.Unlock()
+	n.evictionMu.Lock()
+	defer n.evictionMu.Unlock()
 	settings := eviction.Settings{}
 	for name, s := range n.Eviction() {
 		settings[name] = s.Value
@@ -263,7 +263,7 @@ func (n *Node) applyEviction(regions ...*memoryEngine) {
 			m.Region.Table().SetRule(settings.Rule(databases...))
 		}
 		m.reconcileProtection()
-		if b := m.hosted.Backing(); b != nil {
+		if b := m.localDB.Backing(); b != nil {
 			b.RuleChanged()
 		}
 	}
@@ -288,7 +288,7 @@ func (n *Node) sendUses(ctx context.Context) {
 			return
 		case <-n.local.Limiter.Budget.Reported():
 		}
-		for _, m := range n.regions.memories() {
+		for _, m := range n.regions.memoryEngines() {
 			uses = m.Region.Table().TakeUses(uses[:0])
 			if len(uses) == 0 {
 				continue
@@ -301,18 +301,18 @@ func (n *Node) sendUses(ctx context.Context) {
 	}
 }
 
-func (n *Node) applyRules() { n.applyEviction(n.regions.memories()...) }
+func (n *Node) applyRules() { n.applyEviction(n.regions.memoryEngines()...) }
 
 // sharesMemoryWith reports whether the memory of a peer may concern this node's writes. It does not if they
 // share only ordered regions, of which the peer is no current copy.
 func (e *endpoint) sharesMemoryWith(peer string) bool {
 	regions := &e.n.regions
-	hasExact := len(regions.all()) > len(regions.memories())
-	merges := slices.ContainsFunc(regions.memories(), func(m *memoryEngine) bool { return m.replicator == nil && m.cached.Digest != nil })
-	return hasExact || merges || e.countsAsCopy(peer)
+	hasExact := len(regions.all()) > len(regions.memoryEngines())
+	merges := slices.ContainsFunc(regions.memoryEngines(), func(m *memoryEngine) bool { return m.replicator == nil && m.cached.Digest != nil })
+	return hasExact || merges || e.countsAsReplica(peer)
 }
 
-func (e *endpoint) countsAsCopy(peer string) bool {
+func (e *endpoint) countsAsReplica(peer string) bool {
 	if e.replicator == nil || !e.replicator.HasViews() {
 		return true
 	}
@@ -326,9 +326,9 @@ func (e *endpoint) countsAsCopy(peer string) bool {
 
 // isAllBacked is cache.MemoryStatus.Backed.
 func (n *Node) isAllBacked() bool {
-	memories := n.regions.memories()
+	memories := n.regions.memoryEngines()
 	return len(memories) > 0 && !slices.ContainsFunc(memories, func(m *memoryEngine) bool {
-		b := m.hosted.Backed.Load()
+		b := m.localDB.Backed.Load()
 		return b == nil || b.Stage != backing.On
 	})
 }

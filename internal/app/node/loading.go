@@ -21,9 +21,9 @@ import (
 // LoadTimeout bounds how long a command waits for its region to be loaded.
 const LoadTimeout = 4 * time.Second
 
-// vacancyTimeout takes its place on a host that has lost its lease, or reads its files. It outlasts the default of TakeoverAfter, so
+// failoverTimeout takes its place on a host that has lost its lease, or reads its files. It outlasts the default of TakeoverAfter, so
 // that clients see a failover as a delay.
-const vacancyTimeout = 35 * time.Second
+const failoverTimeout = 35 * time.Second
 
 // loadPoll is how often a waiting command checks for what no gate announces.
 const loadPoll = 10 * time.Millisecond
@@ -68,7 +68,7 @@ func (n *Node) isWitnessed(e engine) bool {
 
 func loadTimeout(o *replication.Replicator) time.Duration {
 	if o != nil && (o.Reads.Interrupted() || o.Loading()) {
-		return vacancyTimeout
+		return failoverTimeout
 	}
 	return LoadTimeout
 }
@@ -84,13 +84,13 @@ func loadingError(e engine) error {
 	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.WhyLoading(), e.WhyImporting(), "it is catching up"))
 }
 
-// whySeparated says why a node that has just started may be cut off from its cluster, or returns
+// whyPartitioned says why a node that has just started may be cut off from its cluster, or returns
 // "". Such a node has nothing to wait for, but its empty memory is not the cluster's data.
-func (n *Node) whySeparated() string {
+func (n *Node) whyPartitioned() string {
 	if time.Since(n.local.Started) >= endpoints.Nameless {
 		return ""
 	}
-	return strings.Join(n.separated(), "; ")
+	return strings.Join(n.partitionReasons(), "; ")
 }
 
 func (m *memoryEngine) Loaded(now int64) bool { return now < m.loadedUntil() }
@@ -104,7 +104,7 @@ func (m *memoryEngine) LoadedNow() bool {
 }
 
 func (m *memoryEngine) loadedUntil() int64 {
-	if m.starting.Load() || m.held.Load() || m.Region.Table().Marked() || (m.replicator != nil && !m.replicator.Reads.Current()) {
+	if m.starting.Load() || m.heldByImport.Load() || m.Region.Table().Marked() || (m.replicator != nil && !m.replicator.Reads.Current()) {
 		return 0
 	}
 	until := int64(mesh.Always)
@@ -128,7 +128,7 @@ func (m *memoryEngine) whyStarting() string {
 	if linkedOnce {
 		return ""
 	}
-	return m.n.whySeparated()
+	return m.n.whyPartitioned()
 }
 
 // LoadSignal returns a channel that is closed when the first closed gate may have opened.

@@ -78,38 +78,40 @@ func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	return gone
 }
 
-// linking is called after the handshake and before the link is used. From now on the disk
+// beforeLink is called after the handshake and before the link is used. From now on the disk
 // files cannot be trusted after a crash, because the peer may remove elements while this node
 // is down. The peer may also have purged tombstones that are newer than this node's last life:
 // then what was restored cannot be told from what was removed. A peer that was linked before
 // has kept the tombstones that this node lacks.
-func (e *endpoint) linking(forgot map[string]mesh.Forgotten, meeting mesh.Meeting) {
+func (e *endpoint) beforeLink(forgot map[string]mesh.Forgotten, meeting mesh.Meeting) {
 	e.Net.Linkings.Add(1)
 	e.n.local.Linkings.Add(1)
 	e.Net.Rejections.Linked()
-	for _, m := range e.bound() {
-		m.cached.Linking(forgot[m.Region.Name()], meeting, m.released())
+	for _, m := range e.boundEngines() {
+		m.cached.Linking(forgot[m.Region.Name()], meeting, m.followsViewLog())
 	}
 }
 
 // rejoined is called when this node is about to join as a new member, since others
 // took it for dead.
 func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
-	for _, m := range e.bound() {
+	for _, m := range e.boundEngines() {
 		if m.cached.Digest != nil && !was.All {
 			m.cached.Absence.Store(&cached.Absence{Absence: was, Ended: time.Now()})
 		}
 	}
-	directory{e.Net.Discoverer, e}.Rename(id)
+	meshDirectory{e.Net.Discoverer, e}.Rename(id)
 }
 
-// released reports whether the region follows the log of a view, and so must not change its copy by itself.
-func (m *memoryEngine) released() bool { return m.replicator != nil && m.endpoints[0].mesh.Released(m) }
+// followsViewLog reports whether the region follows the log of a view, and so must not change its copy by itself.
+func (m *memoryEngine) followsViewLog() bool {
+	return m.replicator != nil && m.endpoints[0].mesh.Released(m)
+}
 
 // ListsAllMembers reports whether the list of hosts covers all that the endpoint keeps in files.
 func (e *endpoint) ListsAllMembers() bool {
 	merges := func(m *memoryEngine) bool { return m.persists && m.replicator == nil }
-	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.bound(), merges)
+	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.boundEngines(), merges)
 }
 
 // storedMembers returns the peers with files that may have to be merged with this node's.
@@ -123,7 +125,7 @@ func (e *endpoint) storedMembers() []repair.StoredMember {
 // ForgetHost leaves the member to an operator if there are regions of other modes, because its process may still serve them.
 func (e *endpoint) ForgetHost(name string) {
 	unordered := func(m *memoryEngine) bool { return m.replicator == nil }
-	if len(e.exactNames()) == 0 && !slices.ContainsFunc(e.bound(), unordered) {
+	if len(e.exactNames()) == 0 && !slices.ContainsFunc(e.boundEngines(), unordered) {
 		e.mesh.Forget(name)
 	}
 }

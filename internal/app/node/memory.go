@@ -32,9 +32,9 @@ type memoryEngine struct {
 	tableView
 	cacheView
 
-	cached cached.Region
-	hosted localdb.Database
-	Region *region.Region
+	cached  cached.Region
+	localDB localdb.Database
+	Region  *region.Region
 
 	// These fields do not change after openMemory.
 	n            *Node
@@ -46,17 +46,17 @@ type memoryEngine struct {
 	db           *db.DB                  // nil for a cache region; see database.go
 	tx           *db.Tx                  // nil unless transactions write to db in place
 
-	merger   atomic.Pointer[string] // see merges; the name of such a peer, or nil
-	choosing sync.Mutex             // held to set merger
-	forJava  atomic.Bool            // listed Java nodes are sent it. A Redis database is not, unless the ccf or one of them has named it
+	mergingPeer   atomic.Pointer[string] // see merges; the name of such a peer, or nil
+	mergingPeerMu sync.Mutex             // held to set merger
+	forJava       atomic.Bool            // listed Java nodes are sent it. A Redis database is not, unless the ccf or one of them has named it
 
 	protection atomic.Uint32 // a disk.Protection
 	diskLoss   diskLoss
 
-	starting   atomic.Bool           // clients are refused until whyStarting returns ""
-	held       atomic.Bool           // by an import
-	nextShrink atomic.Int64          // ms of Node.Now
-	flush      atomic.Pointer[flush] // the last one, until it is logged
+	starting     atomic.Bool                // clients are refused until whyStarting returns ""
+	heldByImport atomic.Bool                // by an import
+	nextShrink   atomic.Int64               // ms of Node.Now
+	lastFlush    atomic.Pointer[flushEvent] // the last one, until it is logged
 
 	// Only housekeep uses these fields.
 	expiryDue bool // the files may have had expired keys, which wait for the time of the log
@@ -78,14 +78,14 @@ func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool)
 			return rep, err
 		}
 	}
-	if err := m.refuses(&c); err != nil {
+	if err := m.checkState(&c); err != nil {
 		return rep, err
 	}
 	if c.Stamp.IsZero() || c.Op == cache.Expire {
 		c.Key = m.Region.StoredKey(c.Key)
 	}
 	if store.Stores(c.Op) && !c.Checked {
-		if err := m.checkRoom(&c, await); err != nil {
+		if err := m.checkCapacity(&c, await); err != nil {
 			return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 		}
 	}
@@ -134,9 +134,9 @@ func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool)
 	return cache.Reply{Found: found, Element: e}, err
 }
 
-// refuses returns the error of a command that the region's state does not allow. A write during
+// checkState returns the error of a command that the region's state does not allow. A write during
 // the handover of sessions is refused so that the client repeats it on another node.
-func (m *memoryEngine) refuses(c *cache.Command) error {
+func (m *memoryEngine) checkState(c *cache.Command) error {
 	switch {
 	case m.n.local.Closed.Load():
 		return cache.ErrClosed
@@ -148,7 +148,7 @@ func (m *memoryEngine) refuses(c *cache.Command) error {
 	case c.Origin == cache.Application && m.handingOver() && !c.Checked:
 		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(m.Region.Name()))
 	}
-	if b := m.hosted.Backing(); b != nil && c.Origin == cache.Application && !c.Checked {
+	if b := m.localDB.Backing(); b != nil && c.Origin == cache.Application && !c.Checked {
 		return b.CheckWrite(c)
 	}
 	return nil
@@ -160,14 +160,14 @@ func (m *memoryEngine) Validate(c cache.Command) error {
 	if err := m.Check(c); err != nil {
 		return err
 	}
-	return m.refuses(&c)
+	return m.checkState(&c)
 }
 
 func (m *memoryEngine) CheckWrite(c cache.Command) error {
 	if err := m.Validate(c); err != nil || !store.Stores(c.Op) {
 		return err
 	}
-	if err := m.checkRoom(&c, false); err != nil {
+	if err := m.checkCapacity(&c, false); err != nil {
 		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 	}
 	return nil
@@ -197,7 +197,7 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	if value == "" || len(key)+len(value) > maxPutText {
 		return false
 	}
-	if (m.db == nil && !m.Region.InPlace()) || !m.direct() {
+	if (m.db == nil && !m.Region.InPlace()) || !m.allowsDirectReads() {
 		return false
 	}
 	if m.cached.Acks != cache.NoAcks || !m.LoadedNow() { // the caller would have to wait
@@ -218,11 +218,13 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	return admitted
 }
 
-// direct reports whether memory may be read whatever the state of leases and links.
-func (m *memoryEngine) direct() bool { return m.cached.Strict == nil && m.cached.Outage == nil }
+// allowsDirectReads reports whether memory may be read whatever the state of leases and links.
+func (m *memoryEngine) allowsDirectReads() bool {
+	return m.cached.Strict == nil && m.cached.Outage == nil
+}
 
 // Timeless is false with an outage, because the decision to bypass memory needs the time.
-func (m *memoryEngine) Timeless() bool { return m.Region.Timeless() && m.direct() }
+func (m *memoryEngine) Timeless() bool { return m.Region.Timeless() && m.allowsDirectReads() }
 
 // Mode is that of the region, to which an ordered one is a replicated one.
 func (m *memoryEngine) Mode() coherence.Mode {
@@ -277,7 +279,7 @@ func (m *memoryEngine) Empty() bool {
 
 // summary is equal on equal replicas. A database keeps no digest unless a peer merges, and is compared by its content.
 func (m *memoryEngine) summary() converge.Sum {
-	if m.replicator == nil || m.merges() {
+	if m.replicator == nil || m.hasMergingPeer() {
 		return m.Digest().Root()
 	}
 	return converge.Sum{m.Region.Table().Fingerprint()}

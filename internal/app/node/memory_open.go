@@ -76,7 +76,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	s.Budget, s.Session = n.local.Limiter.Budget, m.cached.Session
 	files := m.openJournal(c, mode)
 	if files != nil {
-		s.Journal, m.hosted.Files = files, files
+		s.Journal, m.localDB.Files = files, files
 	}
 	s.Flushing = m.beginFlush
 	m.cached.AskMembers(&s, cache.Acks(c.Acks))
@@ -84,12 +84,12 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	if m.replicator != nil {
 		s.Stable, s.Direct = m.orderedStable, nil
 	}
-	m.bind(c, &s, mode)
+	m.bindAuxiliaries(c, &s, mode)
 	if m.replicator != nil || len(s.Auxiliaries) == 0 {
-		s.RegionAdapter, s.Admits = func(table *store.Config) { m.completeTable(c.Name, table) }, m.admitsDelta
+		s.RegionAdapter, s.Admits = func(table *store.Config) { m.configureTable(c.Name, table) }, m.admitsDelta
 	}
-	m.hosted.RegionAdapter, m.hosted.Set, m.hosted.Replicator = m, &n.dbs, m.replicator
-	m.hosted.HasDisks, m.hosted.HasRemotes = len(m.cached.Disks) > 0, len(m.cached.Tiers) > 0
+	m.localDB.RegionAdapter, m.localDB.Set, m.localDB.Replicator = m, &n.dbs, m.replicator
+	m.localDB.HasDisks, m.localDB.HasRemotes = len(m.cached.Disks) > 0, len(m.cached.Tiers) > 0
 	s.Pinned = m.pinnedHook()
 	m.Region, err = region.New(s, &n.local.Clock, digest)
 	if err != nil {
@@ -101,12 +101,12 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	m.cached.Region, m.regionView, m.tableView, m.cacheView = m.Region, m.Region, m.Region.Table(), &m.cached
 	declared := c.Where != ccf.Pos{} && c.Where != n.local.CCF.Default.Where
 	m.forJava.Store(declared || !strings.HasPrefix(c.Name, ccf.DatabasePrefix))
-	m.chooseEngine()
+	m.updateMergingPeer()
 	if s.RegionAdapter != nil {
 		m.openDatabase(files)
 	}
-	m.hosted.Keys, m.hosted.DB = m.Region.Dataset(), m.db
-	n.tier.Give(&m.hosted)
+	m.localDB.Keys, m.localDB.DB = m.Region.Dataset(), m.db
+	n.tier.Give(&m.localDB)
 	n.applyEviction(m) // before a disk drops anything
 	if err := m.cached.Restore(); err != nil {
 		return nil, err
@@ -146,8 +146,8 @@ func (m *memoryEngine) chooseEndpoints(c *ccf.Region) coherence.Mode {
 	return region.ModeOf(&c.Attr, gates)
 }
 
-// bind decides what a region writes to, and asks on a miss, in the order of the ccf.
-func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mode) {
+// bindAuxiliaries decides what a region writes to, and asks on a miss, in the order of the ccf.
+func (m *memoryEngine) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode coherence.Mode) {
 	n := m.n
 	for _, name := range c.Auxiliaries {
 		to := region.Binding{Name: name}
@@ -162,7 +162,7 @@ func (m *memoryEngine) bind(c *ccf.Region, s *region.Settings, mode coherence.Mo
 			to.Filters = region.Filters{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
 		case server != nil && server.Config.Backing && m.replicator != nil && m.cached.UseRemote:
 			if name != n.tier.OfFile.Auxiliary {
-				m.hosted.OwnBacking = name
+				m.localDB.OwnBacking = name
 			}
 			continue // the cluster's tier binds itself
 		case server != nil:

@@ -23,7 +23,7 @@ import (
 )
 
 func (e *endpoint) orderedRegions() []*memoryEngine {
-	return slices.DeleteFunc(slices.Clone(e.n.regions.memories()), func(m *memoryEngine) bool { return m.replicator == nil })
+	return slices.DeleteFunc(slices.Clone(e.n.regions.memoryEngines()), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
 // orderedRegion returns a region of the log, or nil if this node gives it another mode. Any current copy may
@@ -67,7 +67,7 @@ func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
 	for i := range changes {
 		c, e := &changes[i], &changes[i].Element
 		m.n.dbs.NoteOrdered(e)
-		if err := m.follow(now, c); err != nil {
+		if err := m.applyFromLog(now, c); err != nil {
 			return err
 		}
 		if c.Op == cache.Put {
@@ -80,8 +80,8 @@ func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
 // HoldsOnlyTheLog reports whether the memory of a region is a function of the log. It is not if keys move to tiers,
 // or if nodes without the order write.
 func (m *memoryEngine) HoldsOnlyTheLog() bool {
-	otherWriters := m.endpoints[0].Java != nil || m.merges()
-	return !m.hosted.HasTiers() && !otherWriters
+	otherWriters := m.endpoints[0].Java != nil || m.hasMergingPeer()
+	return !m.localDB.HasTiers() && !otherWriters
 }
 
 func (m *memoryEngine) DropKeys() {
@@ -105,7 +105,7 @@ func (m *memoryEngine) BindBacking(name string, tier *backing.Database, evicts b
 
 func (e *endpoint) Databases() (list []*localdb.Database) {
 	for _, m := range e.orderedRegions() {
-		list = append(list, &m.hosted)
+		list = append(list, &m.localDB)
 	}
 	return list
 }
@@ -119,11 +119,11 @@ func databaseIn(m *memoryEngine) *localdb.Database {
 	if m == nil || m.replicator == nil {
 		return nil
 	}
-	return &m.hosted
+	return &m.localDB
 }
 
 func (e *endpoint) FullSyncDone() {
-	if e.n.anyMerges() {
+	if e.n.anyMergingPeer() {
 		e.Repairer.Compare()
 	}
 }
@@ -136,8 +136,8 @@ func (m *memoryEngine) AddOrdered(coverage *converge.Coverage) (whole bool) {
 // MayKeepFetched reports whether memory may keep what a remote tier has answered. The log does not say so, and that
 // would make the copies differ in the stages in which they have to be equal.
 func (m *memoryEngine) MayKeepFetched() bool {
-	b := m.hosted.Backed.Load()
-	return !m.follows() && (b == nil || b.Stage == backing.On)
+	b := m.localDB.Backed.Load()
+	return !m.isReplica() && (b == nil || b.Stage == backing.On)
 }
 
 // removalsKeptFor is how long a copy keeps tombstones that Valkey has. They answer for a queue that is often empty.
@@ -145,8 +145,8 @@ const removalsKeptFor = time.Minute
 
 // orderedStable is region.Settings.Stable for an ordered region.
 func (m *memoryEngine) orderedStable() uint64 {
-	stable := m.endpoints[0].orderedStable(m.merges())
-	if m.hosted.Backing() == nil {
+	stable := m.endpoints[0].orderedStable(m.hasMergingPeer())
+	if m.localDB.Backing() == nil {
 		return stable
 	}
 	kept := cache.StampAt(removalsKeptFor.Milliseconds(), 0).Time

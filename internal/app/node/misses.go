@@ -86,10 +86,10 @@ func (m *memoryEngine) Invalidate(ctx context.Context, removal cache.Command) er
 
 // NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
 func (m *memoryEngine) NeedsPrimary() bool {
-	if m.replicator == nil || !m.hosted.HasTiers() || !m.replicator.Follows() {
+	if m.replicator == nil || !m.localDB.HasTiers() || !m.replicator.Follows() {
 		return false
 	}
-	return len(m.cached.Tiers) > 0 || m.hosted.Backing() != nil || m.db.DroppedPartial() || slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool {
+	return len(m.cached.Tiers) > 0 || m.localDB.Backing() != nil || m.db.DroppedPartial() || slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool {
 		st := d.Status()
 		return !st.Works || st.Lost+st.Evicted+st.Harmed+st.Failures > 0
 	})

@@ -72,13 +72,13 @@ type Node struct {
 	overriddenLogins atomic.Pointer[[]cache.Override] // see ReportSettings
 	endpoints        []*endpoint
 	tier             tieradmin.Cluster
-	recording        recording
+	recording        historyRecorder
 	tx               db.Tx // of the ordered regions
 
 	dbs         localdb.Set
 	exact       groups.Set
 	registry    membership.Registry
-	rules       sync.Mutex // held while the rules of eviction are derived and set
+	evictionMu  sync.Mutex // held while the rules of eviction are derived and set
 	rewinding   sync.Mutex // held by rewind
 	eviction    evictionflags.Eviction
 	persistence persistence
@@ -112,7 +112,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	n.registry.Founding.Open(ctx)
 	n.openHolds()
 	n.local.Awake.Store(n.local.Now())
-	n.regions.watched = make(chan struct{}, 1)
+	n.regions.expiryWake = make(chan struct{}, 1)
 	if n.local.Log == nil {
 		n.local.Log = slog.Default()
 	}
@@ -245,7 +245,7 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { return n.regions.expire(ctx) })
 	g.Go(func() error { n.watchMemory(ctx); return nil })
 	g.Go(func() error { n.spreadSplitBrains(ctx); return nil })
-	g.Go(func() error { n.keepShared(ctx); return nil })
+	g.Go(func() error { n.runSharedSettings(ctx); return nil })
 	g.Go(func() error { n.eviction.PublishFlags(ctx, n.Replicator()); return nil })
 	g.Go(func() error { n.tier.Follow(ctx); return nil })
 	g.Go(func() error { n.tier.Steer(ctx); return nil })
@@ -266,7 +266,7 @@ func (n *Node) start(ctx context.Context) {
 
 // Close leaves the cluster. See package lateral.
 func (n *Node) Close() error {
-	var left []leftover
+	var left []undrainedRegion
 	var leaveErr error
 	n.local.AwaitFiles() // its error is that of the node
 	if !n.local.Stopping.Swap(true) {
@@ -276,7 +276,7 @@ func (n *Node) Close() error {
 		n.stop()
 	}
 	<-n.local.Done
-	return errors.Join(n.err, leaveErr, n.lost(left))
+	return errors.Join(n.err, leaveErr, n.handoverError(left))
 }
 
 // Done is closed when the node has ended, by Close, by the context of Open or

@@ -49,7 +49,7 @@ func (n *Node) openReplicator() error {
 		Name: n.local.Host + "/" + n.local.Service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: &n.dbs, Records: e.replicationLog,
 		Spare: n.local.Limiter.Spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
-		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.awaitedByFounder, Room: n.dbs.Room, LacksRoom: n.local.Limiter.LacksRoom,
+		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.whyNotFounding, Room: n.dbs.Room, LacksRoom: n.local.Limiter.LacksRoom,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
 	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkRoom
@@ -129,9 +129,9 @@ func (e *endpoint) orderedStable(merges bool) uint64 {
 	return e.replicator.Ticks.Settled()
 }
 
-// awaitedByFounder is replication.Host.Awaits. Files without a view do not say which host has written last, so all
+// whyNotFounding is replication.Host.Awaits. Files without a view do not say which host has written last, so all
 // that they record have to be compared.
-func (e *endpoint) awaitedByFounder() string {
+func (e *endpoint) whyNotFounding() string {
 	if refusal := e.mesh.MemberList().Refusal(); refusal != "" {
 		return refusal
 	}

@@ -70,7 +70,7 @@ func (x orderedEngine) Execute(ctx context.Context, c cache.Command, await bool)
 		return cache.Reply{}, err
 	}
 	began := m.n.local.Now()
-	rep, err := m.hosted.Write(ctx, requestCopy{m}, &c)
+	rep, err := m.localDB.Write(ctx, requestTarget{m}, &c)
 	if err != nil {
 		return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 	}
@@ -91,7 +91,7 @@ func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
 	if !store.Stores(c.Op) {
 		return nil
 	}
-	if err := x.checkRoom(c, true); err != nil {
+	if err := x.checkCapacity(c, true); err != nil {
 		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(x.Region.Name()), err)
 	}
 	return nil
@@ -117,8 +117,8 @@ func (x orderedEngine) Invalidate(ctx context.Context, removal cache.Command) er
 
 func (x orderedEngine) CheckAtomic() error { return nil }
 
-// freePoll is how often a caller that waits for a lock looks at this node's copy.
-const freePoll = 5 * time.Millisecond
+// lockPollInterval is how often a caller that waits for a lock looks at this node's copy.
+const lockPollInterval = 5 * time.Millisecond
 
 // Changes polls whether the key is free, which costs the writes of other keys nothing.
 func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func(), err error) {
@@ -126,7 +126,7 @@ func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func()
 	ctx, stop := context.WithCancel(x.n.local.Life)
 	go func() {
 		for ctx.Err() == nil {
-			sleep.For(ctx, freePoll)
+			sleep.For(ctx, lockPollInterval)
 			if _, held := x.Region.Peek(x.n.local.Now(), key); held {
 				continue
 			}
@@ -150,7 +150,7 @@ func (x orderedEngine) Unwritable() string {
 
 // replicationStatus is nil until the node has an ordered region.
 func (n *Node) replicationStatus() *cache.OrderStatus {
-	if !slices.ContainsFunc(n.regions.memories(), func(m *memoryEngine) bool { return m.replicator != nil }) {
+	if !slices.ContainsFunc(n.regions.memoryEngines(), func(m *memoryEngine) bool { return m.replicator != nil }) {
 		return nil
 	}
 	e := n.orderedEndpoint()
@@ -209,7 +209,7 @@ func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool
 	if c.Op != cache.Get && c.Op != cache.Touch {
 		key = ""
 	}
-	x.isolate(key, func() { rep, err = x.memoryEngine.Execute(ctx, c, false) })
+	x.readIsolated(key, func() { rep, err = x.memoryEngine.Execute(ctx, c, false) })
 	return rep, err
 }
 

@@ -73,7 +73,7 @@ func (m *memoryEngine) SetFilesAside(end time.Time) {
 	dir := p.store.Supersede()
 	warning := fmt.Sprintf("this host has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
 		"its old files are kept in %s, and can be removed", end.UTC().Format(time.DateOnly), dir)
-	first := p.outdated.CompareAndSwap(nil, new(unrestored(warning).while(&asideDir{fs: m.n.local.FS, path: dir})))
+	first := p.outdated.CompareAndSwap(nil, new(unrestored(warning).untilRemoved(&asideDir{fs: m.n.local.FS, path: dir})))
 	if first {
 		m.n.local.Log.Warn(warning)
 	}
@@ -82,17 +82,17 @@ func (m *memoryEngine) SetFilesAside(end time.Time) {
 // CompactFiles implements repair.PersistentRegion.
 func (m *memoryEngine) CompactFiles() { m.n.persistence.store.Compact() }
 
-func (n *Node) persistent() []*memoryEngine {
-	return slices.DeleteFunc(slices.Clone(n.regions.memories()), func(m *memoryEngine) bool { return !m.persists })
+func (n *Node) persistentEngines() []*memoryEngine {
+	return slices.DeleteFunc(slices.Clone(n.regions.memoryEngines()), func(m *memoryEngine) bool { return !m.persists })
 }
 
 // keepsTombstones reports whether any other node may hold what a region has removed.
 func (m *memoryEngine) keepsTombstones() bool {
-	return m.hosted.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.Repairer.Members()) > 0 })
+	return m.localDB.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.Repairer.Members()) > 0 })
 }
 
 func (n *Node) persistBytes() (sum int64) {
-	for _, m := range n.persistent() {
+	for _, m := range n.persistentEngines() {
 		sum += m.Region.Dataset().Bytes(m.keepsTombstones())
 	}
 	return sum
@@ -123,11 +123,11 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 	}
 	pass := n.dbs.Copies.Begin()
 	defer pass.Close()
-	for _, m := range n.persistent() {
+	for _, m := range n.persistentEngines() {
 		if err := s.Region(n.storedName(m.Region.Name(), m.replicator != nil)); err != nil {
 			return err
 		}
-		if err := m.hosted.Export(to, m.keepsTombstones()); err != nil {
+		if err := m.localDB.Export(to, m.keepsTombstones()); err != nil {
 			return err
 		}
 	}
@@ -199,7 +199,7 @@ func (n *Node) closePersistence() error {
 	if store == nil || n.local.Startup.Err != nil {
 		return nil
 	}
-	for _, m := range n.persistent() {
+	for _, m := range n.persistentEngines() {
 		m.Region.SendAllHeld()
 		if m.cached.Digest == nil && !m.cached.Attr.Eternal && m.cached.Attr.MaxIdle > 0 {
 			store.Compact() // the log of a local region has no accesses
@@ -208,7 +208,7 @@ func (n *Node) closePersistence() error {
 	if err := store.Close(); err != nil {
 		return fmt.Errorf("%w: %w", cache.ErrNotPersisted, err)
 	}
-	for _, m := range n.persistent() {
+	for _, m := range n.persistentEngines() {
 		m.cached.Kept.Store(true)
 	}
 	if o := n.Replicator(); o != nil {
@@ -232,7 +232,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	for _, w := range p.warnings {
 		w.addTo(st)
 	}
-	for _, m := range n.persistent() {
+	for _, m := range n.persistentEngines() {
 		st.Regions = append(st.Regions, m.Region.Name())
 	}
 	if warning := p.outdated.Load(); warning != nil {

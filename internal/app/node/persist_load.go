@@ -28,14 +28,14 @@ import (
 // without a battery, by which all data would get dates that make it expire once the clock is set.
 const maxFilesAhead = 26 * time.Hour
 
-// A restoring region is a persist.Target.
-type restoring struct {
+// A restoreTarget region is a persist.Target.
+type restoreTarget struct {
 	m   *memoryEngine
 	now int64
 }
 
-func (r restoring) Restore(kind byte, c *cache.Change) error {
-	if err := r.m.hosted.RestoreBacking(kind, c); err != nil {
+func (r restoreTarget) Restore(kind byte, c *cache.Change) error {
+	if err := r.m.localDB.RestoreBacking(kind, c); err != nil {
 		return err
 	}
 	if r.m.replicator != nil {
@@ -48,13 +48,13 @@ func (r restoring) Restore(kind byte, c *cache.Change) error {
 	}
 	return r.m.Region.Dataset().Restore(r.now, kind, c, journal.Files)
 }
-func (r restoring) Salvage(kind byte, c *cache.Change) error {
-	if err := r.m.hosted.RestoreBacking(kind, c); err != nil {
+func (r restoreTarget) Salvage(kind byte, c *cache.Change) error {
+	if err := r.m.localDB.RestoreBacking(kind, c); err != nil {
 		return err
 	}
 	return r.m.Region.Dataset().Restore(r.now, kind, c, journal.Damaged)
 }
-func (r restoring) EndBlock(stable uint64) { r.m.Region.LimitRestore(stable) }
+func (r restoreTarget) EndBlock(stable uint64) { r.m.Region.LimitRestore(stable) }
 
 // loadFiles restores the regions, which have been opened and serve no client yet, and begins to write.
 func (n *Node) loadFiles() error {
@@ -65,7 +65,7 @@ func (n *Node) loadFiles() error {
 	began := time.Now()
 	loaded, err := p.store.Load(func(name string) persist.Target {
 		if m := n.openPersistent(name); m != nil {
-			return restoring{m, n.local.Now()}
+			return restoreTarget{m, n.local.Now()}
 		}
 		return nil
 	})
@@ -93,13 +93,13 @@ func (n *Node) loadFiles() error {
 		return nil
 	}
 	for _, e := range n.endpoints {
-		e.Repairer.Restore(e.stored(&loaded))
+		e.Repairer.Restore(e.storedRepairState(&loaded))
 	}
 	n.startFiles(loaded.Holes)
 	n.dbs.RestoresCopy.Store(p.mark != "")
 	defer n.dbs.RestoresCopy.Store(false)
 	keys := 0
-	for _, m := range n.persistent() {
+	for _, m := range n.persistentEngines() {
 		m.Region.EndRestore(n.local.Now())
 		m.expiryDue = m.replicator != nil
 		keys += m.Region.Len()
@@ -119,14 +119,14 @@ func (n *Node) loadFiles() error {
 const loggedPrefix = flushed.LoggedPrefix
 
 func (n *Node) storedName(region string, ordered bool) string {
-	if settings, _ := n.local.CCF.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.keeps(region)) {
+	if settings, _ := n.local.CCF.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.persistsRegion(region)) {
 		return loggedPrefix + region
 	}
 	return region
 }
 
-// keeps reports whether the configuration has a region kept in files.
-func (n *Node) keeps(region string) bool {
+// persistsRegion reports whether the configuration has a region kept in files.
+func (n *Node) persistsRegion(region string) bool {
 	settings, declared := n.local.CCF.Region(region)
 	unservedDatabase := !declared && strings.HasPrefix(region, ccf.DatabasePrefix)
 	return settings.Persist && !unservedDatabase
@@ -137,7 +137,7 @@ func (n *Node) openPersistent(name string) *memoryEngine {
 	name, logged := strings.CutPrefix(name, loggedPrefix)
 	if e := n.orderedEndpoint(); logged && e != nil {
 		e.orderedRegion(name)
-	} else if !n.keeps(name) {
+	} else if !n.persistsRegion(name) {
 		return nil
 	}
 	if _, err := n.regions.get(name); err != nil {
@@ -154,11 +154,11 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	aside := &asideDir{fs: n.local.FS, path: loaded.AsideDir}
 	if len(loaded.Damage) > 0 {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
-			loaded.AsideDir, strings.Join(loaded.Damage, "; "))).while(aside))
+			loaded.AsideDir, strings.Join(loaded.Damage, "; "))).untilRemoved(aside))
 	}
 	if len(loaded.Unused) > 0 {
 		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("the data of %s is not restored, because this host does not keep it; its files are kept in %s",
-			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)).while(aside))
+			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)).untilRemoved(aside))
 	}
 	if _, real := n.local.FS.(vfs.OS); real && sysinfo.InMemory(n.local.DataDir()) {
 		text := n.local.DataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
@@ -169,8 +169,8 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	}
 }
 
-// stored returns what the notes say of the endpoint.
-func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
+// storedRepairState returns what the notes say of the endpoint.
+func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 	s := repair.Stored{Node: loaded.Owner, End: loaded.End, Clean: loaded.Clean, Coverages: map[string]converge.Coverage{}}
 	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // it is empty if the endpoint is new
 	for i, member := range s.Members {
@@ -184,7 +184,7 @@ func (e *endpoint) stored(loaded *persist.Loaded) repair.Stored {
 			e.n.openPersistent(region)
 		}
 	}
-	for _, m := range e.n.persistent() {
+	for _, m := range e.n.persistentEngines() {
 		if m.cached.Digest == nil || !slices.Contains(m.endpoints, e) {
 			continue
 		}
@@ -224,8 +224,8 @@ func (n *Node) setFilesAside() {
 
 // startFiles begins to write the files that have been read.
 func (n *Node) startFiles(holes bool) {
-	for _, m := range n.persistent() {
-		if b := m.hosted.Backing(); b != nil && holes {
+	for _, m := range n.persistentEngines() {
+		if b := m.localDB.Backing(); b != nil && holes {
 			b.NoteDamage()
 		}
 	}

@@ -30,14 +30,14 @@ func (n *Node) readinessStatus() (st cache.Status) {
 	if !health.BriefStatusSuffices() {
 		st = n.Status()
 		st.Stopping = false // the program that stops the node knows that
-		st.Regions = slices.DeleteFunc(st.Regions, func(r cache.RegionStatus) bool { return !r.Ready && n.loadsAside(r.Region) })
+		st.Regions = slices.DeleteFunc(st.Regions, func(r cache.RegionStatus) bool { return !r.Ready && n.loadsInBackground(r.Region) })
 		return st
 	}
-	for _, why := range n.separated() {
+	for _, why := range n.partitionReasons() {
 		st.Endpoints = append(st.Endpoints, cache.EndpointStatus{Apart: why})
 	}
 	for _, r := range n.regions.all() {
-		if n.loadsAside(r.Name()) {
+		if n.loadsInBackground(r.Name()) {
 			continue
 		}
 		if why := r.Unready(); why != "" {
@@ -47,9 +47,11 @@ func (n *Node) readinessStatus() (st cache.Status) {
 	return st
 }
 
-// loadsAside reports whether the node stays ready while a region loads. A client's first SELECT must
+// loadsInBackground reports whether the node stays ready while a region loads. A client's first SELECT must
 // not take the node out of a load balancer.
-func (n *Node) loadsAside(region string) bool { return n.regions.wasReady.Load() && n.onDemand(region) }
+func (n *Node) loadsInBackground(region string) bool {
+	return n.regions.wasReady.Load() && n.onDemand(region)
+}
 
 // WaitReady returns when the node is ready, or when ctx ends. See package lateral.
 func (n *Node) WaitReady(ctx context.Context) error {
@@ -70,8 +72,8 @@ func (n *Node) WaitReady(ctx context.Context) error {
 	}
 }
 
-// separated are the reasons of endpoints for which the node is not ready.
-func (n *Node) separated() (why []string) {
+// partitionReasons are the reasons of endpoints for which the node is not ready.
+func (n *Node) partitionReasons() (why []string) {
 	for _, e := range n.endpoints {
 		if w, served := e.Net.Apart(); w != "" && !served {
 			why = append(why, w)

@@ -66,7 +66,7 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 // Lookup is the rest of a get after Read, given its last two results.
 func (r *Region) Lookup(ctx context.Context, now func() int64, key string, result store.Lookup,
 	checked bool) (e cache.Element, found bool, err error) {
-	if !checked && r.ordering() != nil {
+	if !checked && r.replicator() != nil {
 		return r.lookupOrdered(ctx, key)
 	}
 	if !checked {
@@ -93,7 +93,7 @@ func (r *Region) Lookup(ctx context.Context, now func() int64, key string, resul
 // that has written the key in place.
 func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
 	if r.hits != nil {
-		r.hits.isolate(key, func() { e, found = r.hits.cached.Get(now, key) })
+		r.hits.readIsolated(key, func() { e, found = r.hits.cached.Get(now, key) })
 	}
 	return e, found
 }
@@ -101,8 +101,8 @@ func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
 // ScanCommitted is ScanAll for a caller outside the gate. It returns when all that it has seen may be shown.
 func (r *Region) ScanCommitted(ctx context.Context, from uint64, n int) (keys []string, next uint64) {
 	scan := func() { keys, next = r.ScanAll(r.n.local.Now(), from, n) }
-	if o := r.ordering(); o != nil {
-		r.hits.isolate("", scan)
+	if o := r.replicator(); o != nil {
+		r.hits.readIsolated("", scan)
 		o.AwaitRead(ctx, o.Reads.UncommittedAny()) // the caller goes on in any case
 	} else {
 		scan()
@@ -153,7 +153,7 @@ func (r *Region) DoLoaded(ctx context.Context, c *cache.Command) (cache.Reply, e
 // AwaitLoaded returns nil once the region may answer clients. It fails with cache.ErrLoading
 // and the reason after LoadTimeout, or when ctx ends.
 func (r *Region) AwaitLoaded(ctx context.Context) error {
-	return r.n.awaitLoaded(ctx, r.engine, r.ordering())
+	return r.n.awaitLoaded(ctx, r.engine, r.replicator())
 }
 
 // Change runs fn, which changes a key at its source and returns the key's version there
@@ -215,13 +215,13 @@ func OfNode(n interface{ node() *Node }) *Node { return n.node() }
 
 // BackingView returns false unless the region is ordered.
 func (r *Region) BackingView() (localdb.BackingView, bool) {
-	return localdb.BackingView{Of: databaseIn(r.hits)}, r.ordering() != nil
+	return localdb.BackingView{Of: databaseIn(r.hits)}, r.replicator() != nil
 }
 
 // DirectMemory returns memory that the caller may read while the region is loaded, and write while it is also
 // Writable. It is nil if every access needs the engine's checks.
 func (r *Region) DirectMemory() *region.Region {
-	if r.hits == nil || !r.hits.direct() {
+	if r.hits == nil || !r.hits.allowsDirectReads() {
 		return nil
 	}
 	return r.hits.Region
@@ -229,14 +229,14 @@ func (r *Region) DirectMemory() *region.Region {
 
 // Database returns the engine that takes the writes to DirectMemory at present, or nil if the region does.
 func (r *Region) Database() *db.DB {
-	if r.hits == nil || r.hits.merges() {
+	if r.hits == nil || r.hits.hasMergingPeer() {
 		return nil
 	}
 	return r.hits.db
 }
 
-// ordering returns the order of an ordered region, and else nil.
-func (r *Region) ordering() *replication.Replicator {
+// replicator returns the order of an ordered region, and else nil.
+func (r *Region) replicator() *replication.Replicator {
 	if r.hits == nil {
 		return nil
 	}

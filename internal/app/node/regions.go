@@ -29,7 +29,7 @@ type regions struct {
 
 	wasReady atomic.Bool // Ready has returned nil
 
-	watched chan struct{} // has room for one: see expire
+	expiryWake chan struct{} // has room for one: see expire
 }
 
 // A regionTable is immutable, and its lists are sorted by name.
@@ -44,8 +44,8 @@ const maxRegions = 4096
 
 // The caller must not change the lists.
 
-func (rs *regions) all() []*Region            { return rs.table.Load().all }
-func (rs *regions) memories() []*memoryEngine { return rs.table.Load().memories }
+func (rs *regions) all() []*Region                 { return rs.table.Load().all }
+func (rs *regions) memoryEngines() []*memoryEngine { return rs.table.Load().memories }
 
 // lookup returns a region, or nil if it has not been created.
 func (rs *regions) lookup(name string) *Region { return rs.table.Load().byName[name] }
@@ -174,7 +174,7 @@ func (n *Node) WatchRegion(name string, room int) (*store.Watcher, error) {
 }
 
 func (rs *regions) caches() (list []*cached.Region) {
-	for _, m := range rs.memories() {
+	for _, m := range rs.memoryEngines() {
 		list = append(list, &m.cached)
 	}
 	return list
@@ -190,7 +190,7 @@ func (n *Node) copySource(name string) *journal.Dataset {
 
 // memoryNamed returns nil if no memory engine has the name.
 func (n *Node) memoryNamed(name string) *memoryEngine {
-	for _, m := range n.regions.memories() {
+	for _, m := range n.regions.memoryEngines() {
 		if m.Region.Name() == name {
 			return m
 		}

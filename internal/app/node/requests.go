@@ -15,8 +15,8 @@ import (
 // serveRequests lets this node run the commands and imports of others while it is the primary.
 func (e *endpoint) serveRequests() {
 	find := func(name string) commands.Region {
-		if m := e.copyForRequest(name); m != nil {
-			return requestCopy{m}
+		if m := e.engineForRequest(name); m != nil {
+			return requestTarget{m}
 		}
 		return nil
 	}
@@ -26,9 +26,9 @@ func (e *endpoint) serveRequests() {
 	e.replicator.Executor.Handle(replication.Settings, func(r *replication.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
 }
 
-// copyForRequest returns this node's copy of a region that another has as ordered, or nil. During a change of
+// engineForRequest returns this node's copy of a region that another has as ordered, or nil. During a change of
 // modes it may be a replicated one.
-func (e *endpoint) copyForRequest(name string) *memoryEngine {
+func (e *endpoint) engineForRequest(name string) *memoryEngine {
 	if m := e.orderedRegion(name); m != nil {
 		return m
 	}
@@ -42,20 +42,20 @@ func (e *endpoint) copyForRequest(name string) *memoryEngine {
 // CreateOrdered makes a region that another node has as ordered, unless this one has it.
 func (n *Node) CreateOrdered(name string) { n.orderedEndpoint().orderedRegion(name) }
 
-// A requestCopy is a commands.Region.
-type requestCopy struct{ m *memoryEngine }
+// A requestTarget is a commands.Region.
+type requestTarget struct{ m *memoryEngine }
 
-func (r requestCopy) Name() string                 { return r.m.Region.Name() }
-func (r requestCopy) LoadedNow() bool              { return r.m.LoadedNow() }
-func (r requestCopy) Generation(key string) uint64 { return r.m.Region.Generation(key) }
+func (r requestTarget) Name() string                 { return r.m.Region.Name() }
+func (r requestTarget) LoadedNow() bool              { return r.m.LoadedNow() }
+func (r requestTarget) Generation(key string) uint64 { return r.m.Region.Generation(key) }
 
-func (r requestCopy) Prepare(request *replication.Request, c *cache.Command) (postponed bool, err error) {
-	return r.m.hosted.Prepare(request, c)
+func (r requestTarget) Prepare(request *replication.Request, c *cache.Command) (postponed bool, err error) {
+	return r.m.localDB.Prepare(request, c)
 }
 
-func (r requestCopy) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
+func (r requestTarget) DoHere(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	if c.Op == cache.Get {
-		if err := r.m.hosted.CheckPinned(c.Key); err != nil {
+		if err := r.m.localDB.CheckPinned(c.Key); err != nil {
 			return cache.Reply{}, err
 		}
 	}
@@ -67,24 +67,24 @@ func (r requestCopy) DoHere(ctx context.Context, c cache.Command) (cache.Reply, 
 	return r.m.Execute(ctx, c, false)
 }
 
-func (r requestCopy) Read(ctx context.Context, c cache.Command) (cache.Reply, error) {
+func (r requestTarget) Read(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return r.m.n.regions.lookup(r.m.Region.Name()).Do(ctx, &c)
 }
 
-func (r requestCopy) Awaits() bool { return r.m.replicator == nil || r.m.cached.Through() }
+func (r requestTarget) Awaits() bool { return r.m.replicator == nil || r.m.cached.Through() }
 
 // barrierTime bounds the wait for the peers of a region that the primary only replicates.
 const barrierTime = time.Second
 
-func (r requestCopy) AwaitWrites(ctx context.Context) error {
+func (r requestTarget) AwaitWrites(ctx context.Context) error {
 	if r.m.replicator == nil { // the origin is to read its own write
 		r.m.cached.AwaitPeers(ctx, barrierTime)
 	}
 	return r.m.cached.Written(ctx)
 }
 
-func (r requestCopy) Delay() func() {
-	b, began := r.m.hosted.Backing(), r.m.n.local.Now()
+func (r requestTarget) Delay() func() {
+	b, began := r.m.localDB.Backing(), r.m.n.local.Now()
 	if b == nil {
 		return nil
 	}

@@ -21,9 +21,9 @@ import (
 // whose clock is, or are accepted soon.
 const rewindMargin = 1500 * time.Millisecond
 
-// aheadTooFar is by how much stamps have to be ahead for members to refuse this node, 0 if no
+// maxStampLead is by how much stamps have to be ahead for members to refuse this node, 0 if no
 // endpoint checks it.
-func (n *Node) aheadTooFar() (d time.Duration) {
+func (n *Node) maxStampLead() (d time.Duration) {
 	for _, e := range n.endpoints {
 		if s := e.c.MaxClockSkew; s > 0 && (d == 0 || s+rewindMargin < d) {
 			d = s + rewindMargin
@@ -39,9 +39,9 @@ func (n *Node) mayRewind(now, by int64) bool {
 		return false
 	}
 	if n.local.Time.IsDetached() {
-		return by > max(n.aheadTooFar(), rewindMargin).Milliseconds()
+		return by > max(n.maxStampLead(), rewindMargin).Milliseconds()
 	}
-	far := n.aheadTooFar()
+	far := n.maxStampLead()
 	return far != 0 && by > far.Milliseconds() && slices.ContainsFunc(n.endpoints, func(e *endpoint) bool { return e.mesh.ClockAgreed() })
 }
 
@@ -59,7 +59,7 @@ func (n *Node) rewind() {
 		return
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
-	for _, m := range n.regions.memories() {
+	for _, m := range n.regions.memoryEngines() {
 		m.Region.Built().RecordStable()
 	}
 	for _, e := range n.endpoints {
@@ -67,8 +67,8 @@ func (n *Node) rewind() {
 	}
 	taken := map[*memoryEngine][]cache.Element{}
 	take := func() {
-		for _, m := range n.regions.memories() {
-			if m.released() {
+		for _, m := range n.regions.memoryEngines() {
+			if m.followsViewLog() {
 				continue
 			}
 			els := m.Region.TakeAfter(limit)
@@ -91,7 +91,7 @@ func (n *Node) rewind() {
 }
 
 func (n *Node) isAllOrdered() bool {
-	return !slices.ContainsFunc(n.regions.memories(), func(m *memoryEngine) bool { return m.replicator == nil })
+	return !slices.ContainsFunc(n.regions.memoryEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
 func (n *Node) restartStamps(now int64) {

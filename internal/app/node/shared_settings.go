@@ -74,8 +74,8 @@ func (n *Node) confirmShared(ctx context.Context) error {
 	return n.awaitCurrentHosts(ctx) // one may have no link with this host
 }
 
-// keepShared settles the proposals, and stores the changes that no caller waits for, until ctx ends.
-func (n *Node) keepShared(ctx context.Context) {
+// runSharedSettings settles the proposals, and stores the changes that no caller waits for, until ctx ends.
+func (n *Node) runSharedSettings(ctx context.Context) {
 	changed, stop := n.shared.Changes()
 	defer stop()
 	var retry <-chan time.Time

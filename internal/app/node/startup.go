@@ -22,15 +22,15 @@ func WithLinkFirst(ctx context.Context, filesRead func()) context.Context {
 	return context.WithValue(ctx, linkFirstKey{}, filesRead)
 }
 
-// quickLoad is how long Open waits for the files in any case. It spares small ones the detour by the primary.
-const quickLoad = 50 * time.Millisecond
+// linkFirstDelay is how long Open waits for the files in any case. It spares small ones the detour by the primary.
+const linkFirstDelay = 50 * time.Millisecond
 
 // beginLoad returns when the files have been read, unless the node may link meanwhile.
 func (n *Node) beginLoad(ctx context.Context) error {
 	filesRead, linksFirst := ctx.Value(linkFirstKey{}).(func())
 	var maxWait <-chan time.Time
 	if linksFirst && n.mayLinkFirst() {
-		maxWait = time.After(quickLoad)
+		maxWait = time.After(linkFirstDelay)
 	}
 	s := &n.local.Startup
 	go func() {
@@ -71,7 +71,7 @@ var errRelink = errors.New("this host has read its files, and links anew")
 // relink repeats the handshakes that have needed the files. Hosts that start together agree on the time in them, and a
 // peer that merges has not been shown the regions.
 func (e *endpoint) relink() {
-	if e.n.local.Time.Synced() && !e.n.anyMerges() {
+	if e.n.local.Time.Synced() && !e.n.anyMergingPeer() {
 		return
 	}
 	for _, l := range e.mesh.MemberList().Links() {

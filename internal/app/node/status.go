@@ -101,7 +101,7 @@ func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
 
 // missingRoute is cache.EndpointStatus.MissingRoute.
 func (e *endpoint) missingRoute() (command string) {
-	if e.Net.Conn == nil || !e.needsMulticast(e.bound()) {
+	if e.Net.Conn == nil || !e.needsMulticast(e.boundEngines()) {
 		return ""
 	}
 	for _, s := range e.Net.Conn.Status() {
@@ -112,15 +112,15 @@ func (e *endpoint) missingRoute() (command string) {
 
 func (m *memoryEngine) Status() cache.RegionStatus {
 	st := m.Counters()
-	if (m.Region.Table().Refuses() && !m.isLight()) || m.fillsTier() {
+	if (m.Region.Table().Refuses() && !m.isLight()) || m.isTierFull() {
 		st.Full = "it has reached its own maxmemory, and nothing can be evicted"
 	}
-	if peer := m.merger.Load(); peer != nil {
+	if peer := m.mergingPeer.Load(); peer != nil {
 		st.MergesWith = *peer
 	} else if m.replicator != nil && len(m.cached.Disks)+len(m.cached.Tiers) > 0 {
 		st.MergesWith = "its disk or remote cache"
 	}
-	if m.fillsDisk() {
+	if m.isDiskFull() {
 		st.Full = "its disk tier has reached MaxDiskBytes or MaxKeySize, and nothing can be evicted"
 	}
 	if m.cached.Outage != nil {
@@ -190,7 +190,7 @@ func (m *memoryEngine) remoteStatus() (out []cache.RemoteStatus) {
 	for _, t := range m.cached.Tiers {
 		out = append(out, t.Status())
 	}
-	if b := m.hosted.Backed.Load(); b != nil {
+	if b := m.localDB.Backed.Load(); b != nil {
 		st := b.Status()
 		st.Name, st.Stage = b.Name, string(b.Stage)
 		out = append(out, st)

@@ -33,7 +33,7 @@ func (n *Node) Verify(ctx context.Context, name string, repair bool) (out cache.
 }
 
 func (n *Node) verifyAll(ctx context.Context, repair bool) (out cache.Verification) {
-	for _, m := range n.regions.memories() {
+	for _, m := range n.regions.memoryEngines() {
 		if m.cached.Digest != nil || m.cached.Observed != "" {
 			out.Regions = append(out.Regions, m.verdicts(ctx, repair)...)
 		}
@@ -62,7 +62,7 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	if m.cached.Observed == e.name {
 		return e.VerifyObserved(&m.cached)
 	}
-	if m.hosted.Backing() != nil {
+	if m.localDB.Backing() != nil {
 		why := []string{"the remote tier has its keys, and each host caches other ones, so there is nothing to compare"}
 		return cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.Wall().UTC(), Why: why}
 	}
@@ -156,7 +156,7 @@ func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanati
 func (m *memoryEngine) Explain(ctx context.Context, key string, out *cache.Explanation) error {
 	out.Mode = m.Mode().String()
 	var backed []cached.LookedTier
-	if b := m.hosted.Backed.Load(); b != nil {
+	if b := m.localDB.Backed.Load(); b != nil {
 		backed = []cached.LookedTier{{Name: b.Name, Servers: b.Status().Servers, Read: b.Look}}
 	}
 	tiers := m.cached.LookTiers(ctx, key, backed...)

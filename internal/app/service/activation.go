@@ -14,23 +14,23 @@ import (
 	"lateral/internal/app/console"
 )
 
-// inherited are the listeners that systemd has passed (socket activation), by their addresses.
+// inheritedListeners are the listeners that systemd has passed (socket activation), by their addresses.
 // systemd keeps them open, so closing one refuses no connection and removes no file.
-type inherited map[string]net.Listener
+type inheritedListeners map[string]net.Listener
 
 // inherit takes the sockets of systemd.
 func (v *service) inherit() (err error) {
 	var activated []*os.File
 	v.sockets, activated = takeStored(activation.Files(true), v.log)
-	v.inherited, err = v.options.adopt(activated)
+	v.inherited, err = v.options.adoptSockets(activated)
 	return err
 }
 
-// adopt assigns sockets to the APIs, and closes the files. A socket belongs to the flag that names
+// adoptSockets assigns sockets to the APIs, and closes the files. A socket belongs to the flag that names
 // its address. Any other is added to --http if its name is http, and else to --resp. After Resolve
 // the flags hold the sockets' own addresses, by which the need for a password is judged.
-func (o *Options) adopt(files []*os.File) (inherited, error) {
-	all := inherited{}
+func (o *Options) adoptSockets(files []*os.File) (inheritedListeners, error) {
+	all := inheritedListeners{}
 	o.HTTP, o.Resp = slices.Clone(o.HTTP), slices.Clone(o.Resp)
 	for _, f := range files {
 		ln, err := listenerOf(f)
@@ -41,9 +41,9 @@ func (o *Options) adopt(files []*os.File) (inherited, error) {
 		addr := ln.Addr().String()
 		all[addr] = ln
 		o.activated = append(o.activated, ln.Addr())
-		claimed := claim("--http", o.HTTP, ln.Addr()) || claim("--resp", o.Resp, ln.Addr())
+		claimed := matchFlag("--http", o.HTTP, ln.Addr()) || matchFlag("--resp", o.Resp, ln.Addr())
 		switch {
-		case claimed, o.Metrics != "" && claim("--metrics", []string{o.Metrics}, ln.Addr()):
+		case claimed, o.Metrics != "" && matchFlag("--metrics", []string{o.Metrics}, ln.Addr()):
 		case f.Name() == "http":
 			o.HTTP = append(o.HTTP, addr)
 		default:
@@ -53,9 +53,9 @@ func (o *Options) adopt(files []*os.File) (inherited, error) {
 	return all, nil
 }
 
-// claim reports whether a value of a flag names a socket, and replaces it by the socket's address. A URL says more than
+// matchFlag reports whether a value of a flag names a socket, and replaces it by the socket's address. A URL says more than
 // that, and is left to Resolve.
-func claim(flag string, values []string, socket net.Addr) bool {
+func matchFlag(flag string, values []string, socket net.Addr) bool {
 	i := slices.IndexFunc(values, func(value string) bool {
 		a, err := parseAddress(flag, value)
 		return err == nil && sameAddress(a.target, socket)
@@ -93,7 +93,7 @@ func sameAddress(flag string, addr net.Addr) bool {
 }
 
 // listen returns the inherited listener of an address, or else opens one.
-func (all inherited) listen(addr string, open func(addr string) (net.Listener, error)) (net.Listener, error) {
+func (all inheritedListeners) listen(addr string, open func(addr string) (net.Listener, error)) (net.Listener, error) {
 	if ln := all[addr]; ln != nil {
 		return ln, nil
 	}

@@ -44,7 +44,7 @@ func TestSocketsOfSystemd(t *testing.T) {
 	flagged, named, plain := listening(t, "tcp", "127.0.0.1:0"), listening(t, "tcp", "127.0.0.1:0"), listening(t, "tcp", "127.0.0.1:0")
 	o := &Options{}
 	o.HTTP, o.Resp = []string{flagged.Addr().String()}, []string{"127.0.0.1:1", filepath.Dir(path) + "/./s"}
-	all, err := o.adopt([]*os.File{passed(t, flagged, "a.socket"), passed(t, named, "http"), passed(t, plain, "a.socket"), passed(t, listening(t, "unix", path), "a.socket")})
+	all, err := o.adoptSockets([]*os.File{passed(t, flagged, "a.socket"), passed(t, named, "http"), passed(t, plain, "a.socket"), passed(t, listening(t, "unix", path), "a.socket")})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestSocketThatDoesNotListen(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if _, err := new(Options).adopt([]*os.File{passed(t, conn, "connection")}); err == nil || !strings.Contains(err.Error(), "does not listen") {
+	if _, err := new(Options).adoptSockets([]*os.File{passed(t, conn, "connection")}); err == nil || !strings.Contains(err.Error(), "does not listen") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -28,7 +28,7 @@ type address struct {
 	target   string // HOST:PORT, or a path with a slash
 	network  string // tcp; tcp4 or tcp6 for all addresses of one family; unix
 	tls      tlsUse
-	ofBind   bool                // protected mode applies, in place of a refusal to start
+	fromBind bool                // protected mode applies, in place of a refusal to start
 	password *redisconf.Password // of a URL
 }
 
@@ -154,9 +154,9 @@ func parseURL(flag, text string) (address, error) {
 	return a, nil
 }
 
-// settle returns each listener once. One without a host is on all addresses only if clients must authenticate, and one
+// finalizeAddresses returns each listener once. One without a host is on all addresses only if clients must authenticate, and one
 // that systemd has opened gets the address of its socket.
-func (o *Options) settle(list []address, authenticated bool) (settled []address) {
+func (o *Options) finalizeAddresses(list []address, authenticated bool) (settled []address) {
 	for _, a := range list {
 		if strings.HasPrefix(a.target, ":") && !a.isSocket() && !authenticated {
 			a.target = loopback + a.target
@@ -178,8 +178,8 @@ func (o *Options) isActivated(target string) bool {
 	return slices.ContainsFunc(o.activated, func(s net.Addr) bool { return s.String() == target })
 }
 
-// probe reports whether an address is one of this host. It takes no TCP port.
-func probe(host string) error {
+// probeHost reports whether an address is one of this host. It takes no TCP port.
+func probeHost(host string) error {
 	conn, err := net.ListenPacket(strings.Replace(networkOf(host), "tcp", "udp", 1), net.JoinHostPort(host, "0"))
 	if err != nil {
 		return err

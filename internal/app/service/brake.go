@@ -23,10 +23,10 @@ type throttle struct {
 
 // The waits of the brake add up to less than a lease, since the reader of a link may be the one that waits.
 const (
-	shortThrottle = 50 * time.Millisecond
-	longThrottle  = 200 * time.Millisecond
-	roomWait      = 500 * time.Millisecond
-	gapsWait      = time.Second // of the check, for a defragmentation, which may need a lock that the caller holds
+	shortThrottle  = 50 * time.Millisecond
+	longThrottle   = 200 * time.Millisecond
+	freeMemoryWait = 500 * time.Millisecond
+	defragWait     = time.Second // of the check, for a defragmentation, which may need a lock that the caller holds
 )
 
 // longestWait is 0 unless the heap is beyond its goal or its limit. Each cycle allows a little, so that a heap without
@@ -39,7 +39,7 @@ func (b *throttle) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Durat
 		b.began = h
 	}
 	allocated := h.allocated - b.began.allocated
-	overdue := allocated > h.goal-h.live || h.inUse() > min(h.soft, p.most)
+	overdue := allocated > h.goal-h.live || h.inUse() > min(h.soft, p.ceiling)
 	switch {
 	case overdue && allocated > max(p.usual/leastPart, leastBytes):
 		return longThrottle
@@ -51,23 +51,23 @@ func (b *throttle) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Durat
 
 // Throttle slows down work that cannot be refused, and frees room for the size bytes that it allocates next.
 func (k *heapKeeper) Throttle(size int64, by store.Step) {
-	k.expect(size)
+	k.expectAllocation(size)
 	p, h := k.plan.Load(), readHeap()
 	const startPages = 24 << 20 // of the program, beyond its reserve; a refill can fill the heap while they are still resident
 	if h.resident > p.usual-startPages {
 		trimProgramAbove(p.limit + p.limit/toleratedExcess)
 	}
-	tiedUp := func() bool { return by == store.PinnedStep || (by == store.FreeStep && k.moving.active.Load()) }
+	tiedUp := func() bool { return by == store.PinnedStep || (by == store.FreeStep && k.defrag.active.Load()) }
 	for began := time.Now(); time.Since(began) < k.throttle.longestWait(h, p, tiedUp()); h = readHeap() {
 		time.Sleep(time.Millisecond)
 	}
-	justFailed := h.allocated+size-k.throttle.failedAt.Load() < p.most-p.highest()
-	if p.hasRoom(h, size) || justFailed {
+	justFailed := h.allocated+size-k.throttle.failedAt.Load() < p.ceiling-p.maxInUse()
+	if p.hasSpace(h, size) || justFailed {
 		return
 	}
 	// Replies that are being sent free their memory within moments, so a large allocation waits for that.
-	for began := time.Now(); time.Since(began) < roomWait; time.Sleep(shortThrottle) {
-		fits := k.free(size, shortThrottle)
+	for began := time.Now(); time.Since(began) < freeMemoryWait; time.Sleep(shortThrottle) {
+		fits := k.makeSpace(size, shortThrottle)
 		if fits {
 			return
 		}
@@ -81,24 +81,24 @@ func (k *heapKeeper) Throttle(size int64, by store.Step) {
 // Fits is the check for work that can be refused: it reports whether the process may grow by size bytes. Before it
 // says no, it collects the garbage and closes the gaps. It evicts nothing.
 func (k *heapKeeper) Fits(size int64) bool {
-	k.expect(size)
-	return k.free(size, gapsWait)
+	k.expectAllocation(size)
+	return k.makeSpace(size, defragWait)
 }
 
-// free makes room for size bytes, and reports whether it has. A defragmentation that outlasts the patience goes on.
-func (k *heapKeeper) free(size int64, maxWait time.Duration) bool {
+// makeSpace makes room for size bytes, and reports whether it has. A defragmentation that outlasts the patience goes on.
+func (k *heapKeeper) makeSpace(size int64, maxWait time.Duration) bool {
 	p := k.plan.Load()
-	if p.hasRoom(readHeap(), size) {
+	if p.hasSpace(readHeap(), size) {
 		return true
 	}
 	trimProgram()
 	debug.FreeOSMemory()
 	h := readHeap()
-	if !p.hasRoomWhenClean(h, size) && h.inUse()-h.gaps+size <= p.highest() {
+	if !p.hasSpaceAfterGC(h, size) && h.inUse()-h.gaps+size <= p.maxInUse() {
 		k.awaitDefragmentation(maxWait)
 		h = readHeap()
 	}
-	return p.hasRoomWhenClean(h, size)
+	return p.hasSpaceAfterGC(h, size)
 }
 
 func (k *heapKeeper) awaitDefragmentation(maxWait time.Duration) {
@@ -114,12 +114,12 @@ func (k *heapKeeper) awaitDefragmentation(maxWait time.Duration) {
 	}
 }
 
-// hasRoom reports whether size bytes fit even if they take no page that the process has at present.
-func (p *heapPlan) hasRoom(h heapState, size int64) bool {
-	return h.resident+size <= p.most && p.hasRun(h, size, p.usual)
+// belowLimit reports whether size bytes fit even if they take no page that the process has at present.
+func (p *heapPlan) hasSpace(h heapState, size int64) bool {
+	return h.resident+size <= p.ceiling && p.hasRun(h, size, p.usual)
 }
 
-// hasRoomWhenClean is the stricter test that follows a collection, so that the next one is not needed at once.
-func (p *heapPlan) hasRoomWhenClean(h heapState, size int64) bool {
-	return h.inUse()+size <= p.highest() && p.hasRun(h, size, p.mappable-lastReserve)
+// hasSpaceAfterGC is the stricter test that follows a collection, so that the next one is not needed at once.
+func (p *heapPlan) hasSpaceAfterGC(h heapState, size int64) bool {
+	return h.inUse()+size <= p.maxInUse() && p.hasRun(h, size, p.mappable-lastReserve)
 }

@@ -9,7 +9,7 @@ import (
 
 func TestThrottle(t *testing.T) {
 	var b throttle
-	p := &heapPlan{usual: 640 * mib, most: 1000 * mib}
+	p := &heapPlan{usual: 640 * mib, ceiling: 1000 * mib}
 	for i, step := range []struct {
 		collections, allocated, inUse, soft int64 // sizes in MiB
 		tiedUp                              bool

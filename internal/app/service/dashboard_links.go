@@ -31,7 +31,7 @@ func (d linkReports) missing(g inspect.Group, grid web.Grid, nodes []cache.Statu
 			}
 			return linkEnd{Party: p, known: g.Members[i].ID != "", alive: d.answered[g.Members[i].ID], links: grid.Members[i].Up}
 		}
-		out = append(out, web.MissingView{From: health.PartyName(m.From), To: health.PartyName(m.To), Reason: m.Reason, Remedy: remedy(end(m.From), end(m.To), refusedPeers(part))})
+		out = append(out, web.MissingView{From: health.PartyName(m.From), To: health.PartyName(m.To), Reason: m.Reason, Remedy: linkRemedy(end(m.From), end(m.To), refusedPeers(part))})
 	}
 	return out
 }
@@ -58,9 +58,9 @@ func refusedPeers(nodes []cache.Status) (all []cache.Stranger) {
 	return all
 }
 
-// remedy says what to do about a missing link. It depends on what is known of
+// linkRemedy says what to do about a missing link. It depends on what is known of
 // both ends, and not on the text of the reason.
-func remedy(a, b linkEnd, refused []cache.Stranger) string {
+func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
 	for _, e := range []linkEnd{a, b} {
 		ip, _, _ := net.SplitHostPort(e.Addr)
 		for _, s := range refused {

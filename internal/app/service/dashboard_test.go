@@ -159,7 +159,7 @@ func TestRemedy(t *testing.T) {
 		{linkEnd{Party: p("b", ""), processLinked: true}, nil, "b/s E runs, but does not hear this group's multicast"},
 		{linkEnd{Party: p("b", "10.0.0.2:1"), known: true, links: 2}, nil, "is TCP 10.0.0.2:1 allowed?"},
 	} {
-		for _, got := range []string{remedy(here, c.other, c.refused), remedy(c.other, here, c.refused)} {
+		for _, got := range []string{linkRemedy(here, c.other, c.refused), linkRemedy(c.other, here, c.refused)} {
 			if !strings.Contains(got, c.says) {
 				t.Errorf("%q, want %q", got, c.says)
 			}

@@ -34,15 +34,15 @@ func (d *defragmenter) pass(thorough bool) (worthwhile bool) {
 	return d.budget.Defragment(thorough) >= minGaps/2
 }
 
-// isBlind reports whether a transaction keeps many removed values for its undo. A pass would take them for gaps.
-func (d *defragmenter) isBlind() bool { return d.budget.Withheld() > minGaps }
+// hasWithheldValues reports whether a transaction keeps many removed values for its undo. A pass would take them for gaps.
+func (d *defragmenter) hasWithheldValues() bool { return d.budget.Withheld() > minGaps }
 
 // closeGaps follows a collection.
 func (d *defragmenter) closeGaps(h heapState, p *heapPlan) {
 	d.immovable.Store(min(d.immovable.Load(), h.gaps))
 	few := h.lastingGaps()-d.immovable.Load() < max(h.live/gapsPart, minGaps)
 	rests := time.Now().Before(d.restUntil) && p.softLimit(h, h.lastingGaps()) == p.usual && !p.isNearlyMapped(h)
-	if few || rests || d.isBlind() {
+	if few || rests || d.hasWithheldValues() {
 		return
 	}
 	began := time.Now()
@@ -57,7 +57,7 @@ func (d *defragmenter) closeGaps(h heapState, p *heapPlan) {
 func (d *defragmenter) closeAllGaps() {
 	const mostPasses = 3
 	for range mostPasses {
-		worthwhile := !d.isBlind() && d.pass(true)
+		worthwhile := !d.hasWithheldValues() && d.pass(true)
 		if !worthwhile {
 			return
 		}

@@ -28,8 +28,8 @@ func originOf(files []string) (origin membership.Origin, grant string) {
 	return membership.Unmanaged, ""
 }
 
-// spendGrant is called once the node has the right to found in its data directory.
-func (v *service) spendGrant(file string) {
+// consumeGrant is called once the node has the right to found in its data directory.
+func (v *service) consumeGrant(file string) {
 	err := os.Remove(file)
 	if err != nil { // the units of the package may write this file, but not its directory
 		err = os.Truncate(file, 0)

@@ -18,12 +18,12 @@ type heapPlan struct {
 	limit    int64 // maxmemory, as far as the system allows it; 0 is none
 	data     int64 // the room for keys
 	usual    int64 // the size under ordinary load
-	most     int64 // the size that no command may pass
+	ceiling  int64 // the size that no command may pass
 	mappable int64 // what a resource limit lets the runtime map; 0 is none
 }
 
-// highest is the most that may be in use after a collection. With more, the process would do little but collect.
-func (p *heapPlan) highest() int64 { return p.most - p.most/64 }
+// maxInUse is the most that may be in use after a collection. With more, the process would do little but collect.
+func (p *heapPlan) maxInUse() int64 { return p.ceiling - p.ceiling/64 }
 
 // isLarge reports whether an allocation belongs to a large command, and not to the ordinary load.
 func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.LeastWork) }
@@ -57,7 +57,7 @@ func (p *heapPlan) softLimit(h heapState, further int64) int64 {
 		return math.MaxInt64
 	}
 	needed := h.live + h.tables + further
-	goal := min(needed+p.usualGarbage()+max(needed-p.usual, 0)/2, p.highest())
+	goal := min(needed+p.usualGarbage()+max(needed-p.usual, 0)/2, p.maxInUse())
 	return max(goal/aimedPercent*100, p.usual)
 }
 
@@ -77,7 +77,7 @@ func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
 // the runtime's tables, and gaps that cannot be closed. Only if that leaves the collector too little room, as it can
 // in a container, is there an overhead that the data has to give up.
 func (p *heapPlan) headroom(lasting int64) (headroom, overhead int64) {
-	left, least := p.highest()-p.data-lasting, p.limit/16
+	left, least := p.maxInUse()-p.data-lasting, p.limit/16
 	headroom = max(left, least, 1)
 	if p.mappable > 0 { // the plan leaves a tenth of a resource limit unused, which garbage may take
 		least = 0

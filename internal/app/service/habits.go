@@ -165,8 +165,8 @@ var (
 	logFormats = map[string]string{"legacy": "text", "logfmt": "text", "json": "json"}
 )
 
-// yields reports whether an option takes the value of a directive: there is such a line, and no flag of its own.
-func (o *Options) yields(flag, directive string) bool {
+// usesDirective reports whether an option takes the value of a directive: there is such a line, and no flag of its own.
+func (o *Options) usesDirective(flag, directive string) bool {
 	return o.redis.Has(directive) && o.Origins[flag] == ""
 }
 
@@ -175,11 +175,11 @@ func (o *Options) applyLimits() {
 	if s.Has("maxmemory") && o.MaxMemory == "" {
 		o.MaxMemory = strconv.FormatInt(s.MaxMemory, 10)
 	}
-	if o.yields("log-level", "loglevel") {
+	if o.usesDirective("log-level", "loglevel") {
 		word := s.Get(setting.LogLevel).Text
 		o.LogLevel = cmp.Or(logLevels[word], word)
 	}
-	if o.yields("log", "log-format") {
+	if o.usesDirective("log", "log-format") {
 		o.Log = logFormats[s.Get(setting.LogFormat).Text]
 	}
 }
@@ -201,11 +201,11 @@ func (o *Options) applyStorage() error {
 			return &console.Problem{Saw: "--dir and --state-dir name different directories", Why: "they are one setting", Do: "give one of them"}
 		}
 	case o.keepsStateDir():
-		o.note(ccf.Warning, "dir", "the service has data in its default state directory, and stays there", "to move, give --dir")
+		o.addFinding(ccf.Warning, "dir", "the service has data in its default state directory, and stays there", "to move, give --dir")
 	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):
 		o.StateDir = s.Dir
 	default: // the directory of a packaged Redis belongs to its user
-		o.note(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "name another with --dir")
+		o.addFinding(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "name another with --dir")
 	}
 	if s.Has("dir") || len(o.RedisFiles) > 0 {
 		o.findRedisData()
@@ -230,21 +230,21 @@ func mayCreateIn(dir string) bool {
 	return writable(dir)
 }
 
-// note adds a finding about a directive.
-func (o *Options) note(severity ccf.Severity, directive, saw, do string) {
+// addFinding adds a finding about a directive.
+func (o *Options) addFinding(severity ccf.Severity, directive, saw, do string) {
 	o.findings = append(o.findings, o.redis.Finding(severity, directive, saw, "", do))
 }
 
-// place names the flag or the line of a directive.
-func (o *Options) place(directive string) string {
+// directiveOrigin names the flag or the line of a directive.
+func (o *Options) directiveOrigin(directive string) string {
 	if o.redis.HasFlag(directive) {
 		return o.redis.Where(directive).File
 	}
 	return o.redis.Where(directive).String() + ": " + directive
 }
 
-// refuse returns an error about a directive.
-func (o *Options) refuse(directive, saw, why, do string) error {
+// directiveError returns an error about a directive.
+func (o *Options) directiveError(directive, saw, why, do string) error {
 	return ccf.Errors{o.redis.Finding(ccf.Error, directive, saw, why, do)}
 }
 
@@ -281,13 +281,13 @@ func (o *Options) finishRedisFlags(p *Plan) error {
 			p.Config.Findings = append(p.Config.Findings, f)
 		}
 	}
-	err := o.checkBesideCCF(p)
+	err := o.checkAgainstCCF(p)
 	refusals, _ := errors.AsType[ccf.Errors](err)
 	p.Config.Findings = slices.Concat(p.Config.Findings, o.findings, refusals)
 	return err
 }
 
-func (o *Options) checkBesideCCF(p *Plan) error {
+func (o *Options) checkAgainstCCF(p *Plan) error {
 	for _, path := range p.Files {
 		ofRedis, err := redisconf.Recognize(path)
 		if err != nil {
@@ -300,7 +300,7 @@ func (o *Options) checkBesideCCF(p *Plan) error {
 	}
 	inClear := func(a ccf.Auxiliary) bool { return a.Lateral != nil && !a.Lateral.Standalone && !a.Lateral.Secured() }
 	if directive := o.redis.EncryptsPeers(); directive != "" && slices.ContainsFunc(p.Config.Auxiliaries, inClear) {
-		return o.refuse(directive, "the links between hosts are not encrypted", "the cluster has no secret", "make one with lateral invite or lateral keygen")
+		return o.directiveError(directive, "the links between hosts are not encrypted", "the cluster has no secret", "make one with lateral invite or lateral keygen")
 	}
 	return nil
 }

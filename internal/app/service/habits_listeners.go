@@ -32,7 +32,7 @@ func (o *Options) applyListeners() error {
 		o.RespCert, o.RespKey = cmp.Or(o.RespCert, o.redis.TLS.CertFile), cmp.Or(o.RespKey, o.redis.TLS.KeyFile)
 	}
 	o.NoDefaultPort = o.NoDefaultPort || len(o.RedisFiles) > 0 || o.redis.Has("port") || o.redis.Has("bind")
-	o.respAddresses = o.settle(append(named, others...), o.HasPassword() || o.redis.Unprotected)
+	o.respAddresses = o.finalizeAddresses(append(named, others...), o.HasPassword() || o.redis.Unprotected)
 	o.noteExposure()
 	o.Resp = targets(o.respAddresses)
 
@@ -40,14 +40,14 @@ func (o *Options) applyListeners() error {
 		return err
 	}
 	o.httpAddresses, err = parseAddresses("--http", o.HTTP)
-	o.httpAddresses = o.settle(o.httpAddresses, o.HTTPTokenFile+o.HTTPReadTokenFile != "")
+	o.httpAddresses = o.finalizeAddresses(o.httpAddresses, o.HTTPTokenFile+o.HTTPReadTokenFile != "")
 	o.HTTP = targets(o.httpAddresses)
 	return err
 }
 
 // HasPassword reports whether Redis clients must authenticate. It is valid after Resolve.
 func (o *Options) HasPassword() bool {
-	return o.password != nil || o.closesDefault() || o.RespPasswordFile+o.RespReadPasswordFile != ""
+	return o.password != nil || o.defaultUserNeedsLogin() || o.RespPasswordFile+o.RespReadPasswordFile != ""
 }
 
 // choosePassword takes the password of a flag or a URL, else that of a redis.conf.
@@ -79,7 +79,7 @@ func (o *Options) choosePassword(named []address) error {
 		o.findings = append(o.findings, ccf.Finding{File: origin, Severity: ccf.Warning,
 			Saw: "other users of this host can see the password among the arguments", Do: "use lateral config set requirepass -, or in a container LATERAL_REQUIREPASS"})
 	case origin == "" && s.Has("requirepass") && readableByAll(s.Where("requirepass").File):
-		o.note(ccf.Warning, "requirepass", "every user of this host can read this file", "chmod o-r "+s.Where("requirepass").File)
+		o.addFinding(ccf.Warning, "requirepass", "every user of this host can read this file", "chmod o-r "+s.Where("requirepass").File)
 	}
 	return nil
 }
@@ -92,23 +92,23 @@ func twoPasswords(one, other string) error {
 func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	s := o.redis
 	if s.UnixSocket != "" {
-		list = append(list, socketAddress(o.place("unixsocket"), s.UnixSocket))
+		list = append(list, socketAddress(o.directiveOrigin("unixsocket"), s.UnixSocket))
 	}
 	port := int(s.Get(setting.Port).Number)
 	hasTCP := slices.ContainsFunc(named, func(a address) bool { return !a.isSocket() && !o.isActivated(a.target) })
 	portFlag := s.HasFlag("port") || s.HasFlag("tls-port")
 	switch {
 	case hasTCP && s.HasFlag("port") && port+s.TLS.Port == 0:
-		return nil, o.refuse("port", "0 turns TCP off, and --resp names a port", "", "give one of them")
+		return nil, o.directiveError("port", "0 turns TCP off, and --resp names a port", "", "give one of them")
 	case hasTCP && s.HasFlag("bind") && !portFlag:
-		return nil, o.refuse("bind", "it gives the addresses of --port, not those of --resp", "", "write --port, or --resp HOST:PORT")
+		return nil, o.directiveError("bind", "it gives the addresses of --port, not those of --resp", "", "write --port, or --resp HOST:PORT")
 	case hasTCP && !portFlag:
 		return list, nil
 	case len(o.RedisFiles) == 0 && !portFlag && !s.Has("bind") && !(o.bindsAll() && o.hasDefaultPort(named)):
 		return list, nil
 	}
 	if s.TLS.Port != 0 && s.TLS.Port == port {
-		return nil, o.refuse("tls-port", "port is the same", "", "set port to 0 for TLS alone")
+		return nil, o.directiveError("tls-port", "port is the same", "", "set port to 0 for TLS alone")
 	}
 	hosts := s.Bind
 	if !s.Has("bind") {
@@ -121,28 +121,28 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	if s.TLS.Port != 0 {
 		plain = tlsNever
 	}
-	tcp := append(o.bound(hosts, port, plain), o.bound(hosts, s.TLS.Port, tlsAlways)...)
+	tcp := append(o.bindAddresses(hosts, port, plain), o.bindAddresses(hosts, s.TLS.Port, tlsAlways)...)
 	if len(tcp) == 0 && len(hosts) > 0 && port+s.TLS.Port != 0 {
-		return nil, o.refuse("bind", "this host has none of these addresses", "", "choose one that ip address shows")
+		return nil, o.directiveError("bind", "this host has none of these addresses", "", "choose one that ip address shows")
 	}
 	return append(tcp, list...), nil
 }
 
-// bound returns the listeners of one port.
-func (o *Options) bound(hosts []redisconf.Address, port int, use tlsUse) (list []address) {
+// bindAddresses returns the listeners of one port.
+func (o *Options) bindAddresses(hosts []redisconf.Address, port int, use tlsUse) (list []address) {
 	if port == 0 {
 		return nil
 	}
 	origin := "--port"
 	if o.redis.Has("bind") {
-		origin = o.place("bind")
+		origin = o.directiveOrigin("bind")
 	}
 	for _, h := range hosts {
-		if h.Optional && probe(h.Host) != nil {
+		if h.Optional && probeHost(h.Host) != nil {
 			continue
 		}
 		target := net.JoinHostPort(h.Host, strconv.Itoa(port))
-		list = append(list, address{origin: origin, target: target, network: networkOf(h.Host), tls: use, ofBind: true})
+		list = append(list, address{origin: origin, target: target, network: networkOf(h.Host), tls: use, fromBind: true})
 	}
 	return list
 }
@@ -175,8 +175,8 @@ func (o *Options) noteExposure() {
 			Saw: "without bind only this host can connect", Do: "add bind * for clients on other hosts"})
 	case !exposed, o.HasPassword(), o.stored["requirepass"] != "":
 	case o.redis.Unprotected:
-		o.note(ccf.Warning, "protected-mode", "unless the cluster has a password, whoever reaches the port can read and change everything", do)
+		o.addFinding(ccf.Warning, "protected-mode", "unless the cluster has a password, whoever reaches the port can read and change everything", do)
 	case o.redis.Has("bind"):
-		o.note(ccf.Warning, "bind", "unless the cluster has a password, clients on other hosts are refused, as in Redis's protected mode", do)
+		o.addFinding(ccf.Warning, "bind", "unless the cluster has a password, clients on other hosts are refused, as in Redis's protected mode", do)
 	}
 }

@@ -70,7 +70,7 @@ const tlsLines = "tls-port 2\ntls-cert-file c\ntls-key-file k\ntls-auth-clients 
 func TestListenersOfFlagsAndFiles(t *testing.T) {
 	inScratch(t, "socket.conf", "unixsocket s\nrequirepass a", "tls.conf", "port 1\n"+tlsLines, "none.conf", "port 0")
 	all := func(port string) string {
-		if probe("::") != nil {
+		if probeHost("::") != nil {
 			return "0.0.0.0:" + port + "/tcp4"
 		}
 		return "0.0.0.0:" + port + "/tcp4 [::]:" + port + "/tcp6"

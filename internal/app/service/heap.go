@@ -33,7 +33,7 @@ type heapKeeper struct {
 
 	largest  atomic.Int64 // allocation that has been announced lately; it fades with each tick
 	throttle throttle
-	moving   defragmenter
+	defrag   defragmenter
 
 	mu       sync.Mutex // guards the fields below; held to replace the plan
 	limit    int64
@@ -42,7 +42,7 @@ type heapKeeper struct {
 	overhead int64     // what the node was last told to keep from the data
 	mapping  addressSpace
 	share    cgroupShare
-	beside   [lastingTicks]int64 // the memory beside the data, at the latest ticks
+	nonData  [lastingTicks]int64 // the memory beside the data, at the latest ticks
 }
 
 // lastingTicks is for how many seconds memory has to stay in use until it is not taken for the work of a command.
@@ -60,7 +60,7 @@ func (k *heapKeeper) DataLimit(limit int64) int64 { return k.bounds.dataLimit(li
 
 // Attach starts the keeper. That precedes the replay of the log, which makes the gaps of hours in seconds.
 func (k *heapKeeper) Attach(b *store.Budget) {
-	k.budget, k.moving.budget = b, b
+	k.budget, k.defrag.budget = b, b
 	b.SetHeap(k)
 	k.afterCollection()
 	go k.run()
@@ -92,7 +92,7 @@ func (k *heapKeeper) applyLocked() {
 	if k.budget == nil {
 		return
 	}
-	headroom, overhead := p.headroom(slices.Min(k.beside[:]))
+	headroom, overhead := p.headroom(slices.Min(k.nonData[:]))
 	k.budget.SetHeadroom(headroom)
 	if n := k.node.Load(); n != nil {
 		k.overhead = max(overhead, k.mapping.unusable)
@@ -100,8 +100,8 @@ func (k *heapKeeper) applyLocked() {
 	}
 }
 
-// expect raises the runtime's limit before a large allocation. Otherwise each would start a collection that frees nothing.
-func (k *heapKeeper) expect(size int64) {
+// expectAllocation raises the runtime's limit before a large allocation. Otherwise each would start a collection that frees nothing.
+func (k *heapKeeper) expectAllocation(size int64) {
 	if size <= k.largest.Load() {
 		return
 	}
@@ -142,9 +142,9 @@ func (k *heapKeeper) run() {
 		case <-k.stopped:
 			return
 		case h := <-k.collected:
-			k.moving.closeGaps(h, k.plan.Load())
+			k.defrag.closeGaps(h, k.plan.Load())
 		case done := <-k.urgent:
-			k.moving.closeAllGaps()
+			k.defrag.closeAllGaps()
 			close(done)
 		case <-tick.C:
 			swollen := k.reconcile()
@@ -162,11 +162,11 @@ func (k *heapKeeper) reconcile() (swollen bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.share.note(left)
-	copy(k.beside[1:], k.beside[:])
-	k.beside[0] = k.last.tables + max(k.last.live-k.lastData, 0) + k.moving.immovable.Load()
+	copy(k.nonData[1:], k.nonData[:])
+	k.nonData[0] = k.last.tables + max(k.last.live-k.lastData, 0) + k.defrag.immovable.Load()
 	// A long script, or one large command after the other, would look like memory that lasts.
 	if k.budget.FrozenFor() >= time.Second || k.plan.Load().isLarge(k.largest.Load()) {
-		k.beside[0] = min(k.beside[0], k.beside[1])
+		k.nonData[0] = min(k.nonData[0], k.nonData[1])
 	}
 	k.largest.Store(k.largest.Load() / 8)
 	k.replanLocked()

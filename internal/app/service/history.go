@@ -12,7 +12,7 @@ import (
 
 // recordHistory starts the node's history, with the requests of the RESP API.
 func (v *service) recordHistory() {
-	v.node.History().UseReasons(v.reasons)
+	v.node.History().UseReasons(v.unreadyReasons)
 	v.node.History().WatchRedis(v.respStatus)
 	v.node.History().ShareClients(func(most int) any { return v.clientsView(most) })
 	v.node.History().CountRequests("RESP", func() (total uint64) {

@@ -22,7 +22,7 @@ func readJava(v cache.Value) web.Reading {
 }
 
 // listenHTTP opens the TCP listeners of the HTTP API.
-func (o *Options) listenHTTP(from inherited) (*listeners, error) {
+func (o *Options) listenHTTP(from inheritedListeners) (*listeners, error) {
 	e, err := o.httpListeners().open()
 	if err != nil {
 		return nil, err
@@ -86,7 +86,7 @@ func (v *service) newActivatedHTTP(ctx context.Context) *activatedHTTP {
 }
 
 // serveHTTP serves the HTTP API on the sockets and by TCP until ctx ends.
-func (v *service) serveHTTP(ctx context.Context, lns sockets, activated *activatedHTTP) error {
+func (v *service) serveHTTP(ctx context.Context, lns httpSockets, activated *activatedHTTP) error {
 	f := v.api()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return f.Serve(ctx, lns.all, v.log) })
@@ -119,6 +119,6 @@ func (v *service) serveHTTP(ctx context.Context, lns sockets, activated *activat
 // api is the HTTP API of the service.
 func (v *service) api() *web.Front {
 	return &web.Front{Do: v.recordHTTP(v.calls.Do("http", v.node.Do)), Status: v.node.Status, Attributes: v.node.Attributes, Verify: v.node.Verify,
-		Survey: v.node.Survey, Explain: v.node.Explain, AskJava: v.node.AskJava, Read: readJava, Metrics: v.metrics(), Reasons: v.reasons, Probe: func() { v.probe() }, Members: v.node, Hosts: v.node, Failover: v.node.Failover, Recover: v.node.Recover, Acknowledge: v.node.Acknowledge, Level: loggedLevel{&v.level, v.log},
+		Survey: v.node.Survey, Explain: v.node.Explain, AskJava: v.node.AskJava, Read: readJava, Metrics: v.metrics(), Reasons: v.unreadyReasons, Probe: func() { v.probe() }, Members: v.node, Hosts: v.node, Failover: v.node.Failover, Recover: v.node.Recover, Acknowledge: v.node.Acknowledge, Level: loggedLevel{&v.level, v.log},
 		Resolve: v.resolve, JavaRemovals: v.node.JavaRemovals, Secrets: secrets{v}, Dashboard: v.dashboard()}
 }

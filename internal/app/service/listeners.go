@@ -31,14 +31,14 @@ import (
 
 // listenerOptions are the options of one API.
 type listenerOptions struct {
-	flag       string // --resp or --http
-	credential string // password or token
-	addresses  []address
-	password   *redisconf.Password // takes the place of the file all
-	byRule     bool                // an ACL rule asks for a login
-	unguarded  bool                // protected-mode no
-	all, reads string              // files
-	cert, key  string
+	flag                   string // --resp or --http
+	credential             string // password or token
+	addresses              []address
+	password               *redisconf.Password // takes the place of the file all
+	aclNeedsLogin          bool                // an ACL rule asks for a login
+	protectedModeOff       bool                // protected-mode no
+	fullFile, readOnlyFile string              // files
+	cert, key              string
 }
 
 func (o *Options) respListeners() listenerOptions {
@@ -46,13 +46,13 @@ func (o *Options) respListeners() listenerOptions {
 	if len(list) == 0 && len(o.Resp) > 0 { // the default
 		list = []address{{origin: "--port", target: o.Resp[0], network: "tcp"}}
 	}
-	return listenerOptions{flag: "--resp", credential: "password", addresses: list, password: o.password, byRule: o.closesDefault(),
-		unguarded: o.redis != nil && o.redis.Unprotected, all: o.RespPasswordFile, reads: o.RespReadPasswordFile, cert: o.RespCert, key: o.RespKey}
+	return listenerOptions{flag: "--resp", credential: "password", addresses: list, password: o.password, aclNeedsLogin: o.defaultUserNeedsLogin(),
+		protectedModeOff: o.redis != nil && o.redis.Unprotected, fullFile: o.RespPasswordFile, readOnlyFile: o.RespReadPasswordFile, cert: o.RespCert, key: o.RespKey}
 }
 
 func (o *Options) httpListeners() listenerOptions {
 	return listenerOptions{flag: "--http", credential: "token", addresses: o.httpAddresses,
-		all: o.HTTPTokenFile, reads: o.HTTPReadTokenFile, cert: o.HTTPCert, key: o.HTTPKey}
+		fullFile: o.HTTPTokenFile, readOnlyFile: o.HTTPReadTokenFile, cert: o.HTTPCert, key: o.HTTPKey}
 }
 
 var errListener = errors.New("the listener cannot be opened with these settings")
@@ -78,11 +78,11 @@ func (o *Options) checkListeners() error {
 }
 
 func (l listenerOptions) authenticates() bool {
-	return l.password != nil || l.byRule || l.all+l.reads != ""
+	return l.password != nil || l.aclNeedsLogin || l.fullFile+l.readOnlyFile != ""
 }
 
 func (l listenerOptions) check() error {
-	if len(l.addresses) == 0 && l.all+l.reads+l.cert+l.key != "" {
+	if len(l.addresses) == 0 && l.fullFile+l.readOnlyFile+l.cert+l.key != "" {
 		return listenerProblem("files for "+l.flag+", which is not set", "they would protect nothing", "say where to listen, with "+l.flag+" ADDR")
 	}
 	if (l.cert == "") != (l.key == "") {
@@ -97,7 +97,7 @@ func (l listenerOptions) check() error {
 		if a.tls == tlsAlways && l.cert == "" {
 			return listenerProblem("TLS at "+a.target+" without a certificate", "", "name one with "+l.flag+"-cert and "+l.flag+"-key")
 		}
-		if !l.authenticates() && !localOnly(a.target) && !a.ofBind && !l.unguarded {
+		if !l.authenticates() && !localOnly(a.target) && !a.fromBind && !l.protectedModeOff {
 			return l.unprotected(a)
 		}
 	}
@@ -129,7 +129,7 @@ func (o *Options) checkAddress(a address) error {
 	if host == loopback || host == "" || networkOf(host) != "tcp" {
 		return nil
 	}
-	if err := probe(host); err != nil {
+	if err := probeHost(host); err != nil {
 		return listenerProblem(a.String()+": "+host+" is not an address of this host", err.Error(), "choose one that ip address shows")
 	}
 	return nil
@@ -154,7 +154,7 @@ func (o *Options) socketAccess() (resp.Access, error) {
 	hasSocket := slices.ContainsFunc(o.respAddresses, address.isSocket)
 	for _, name := range []string{"unixsocketperm", "unixsocketgroup"} {
 		if o.redis.HasFlag(name) && !hasSocket {
-			return access, o.refuse(name, "there is no socket", "", "name one with --unixsocket")
+			return access, o.directiveError(name, "there is no socket", "", "name one with --unixsocket")
 		}
 	}
 	name := o.redis.Get(setting.SocketGroup).Text
@@ -166,7 +166,7 @@ func (o *Options) socketAccess() (resp.Access, error) {
 	}
 	id, err := strconv.ParseUint(name, 10, 31)
 	if err != nil {
-		return access, o.refuse("unixsocketgroup", "there is no group "+name, "", "name one of those that id shows, or its number")
+		return access, o.directiveError("unixsocketgroup", "there is no group "+name, "", "name one of those that id shows, or its number")
 	}
 	access.Group = int(id)
 	if !o.redis.Has("unixsocketperm") { // else the group would get nothing
@@ -190,7 +190,7 @@ func (l listenerOptions) open() (opened *listeners, err error) {
 	if l.flag == "--resp" {
 		opened.passwords, err = l.readPasswords()
 	} else if l.authenticates() {
-		opened.auth, err = secret.OpenDoor(l.all, l.reads, nil)
+		opened.auth, err = secret.OpenDoor(l.fullFile, l.readOnlyFile, nil)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s-%s-file: %w", l.flag, l.credential, err)

@@ -107,13 +107,13 @@ type Reported struct{ error }
 
 func (r Reported) Unwrap() error { return r.error }
 
-// forPeople reports whether standard error is read by people. Programs that read
+// logsForHumans reports whether standard error is read by people. Programs that read
 // the log, among them systemd's journal, expect nothing but log lines.
-func (o *Options) forPeople() bool { return o.Log != "json" && !inJournal() }
+func (o *Options) logsForHumans() bool { return o.Log != "json" && !inJournal() }
 
 // report writes an error in the form of the log if programs read it.
 func (o *Options) report(stderr *console.Screen, err error) {
-	if o.forPeople() {
+	if o.logsForHumans() {
 		stderr.Problem(err)
 		return
 	}

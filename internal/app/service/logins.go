@@ -24,22 +24,22 @@ func (v *service) logins() resp.Logins {
 	return resp.Logins{Users: s.Users, File: s.UsersFile, Renames: s.Renames, Passwords: v.clients.passwords, Protected: !s.Unprotected}
 }
 
-// closesDefault reports whether a line of the user default keeps out clients without a password.
-func (o *Options) closesDefault() bool {
+// defaultUserNeedsLogin reports whether a line of the user default keeps out clients without a password.
+func (o *Options) defaultUserNeedsLogin() bool {
 	return o.redis != nil && o.redis.Users[acl.Default] != nil && !o.redis.Users[acl.Default].Open()
 }
 
 // readPasswords returns those of Redis clients.
 func (l listenerOptions) readPasswords() (p resp.Passwords, err error) {
-	p.Default, err = hashOfFile(l.all)
+	p.Default, err = hashOfFile(l.fullFile)
 	if err != nil {
 		return p, err
 	}
 	p.OfFile = p.Default != nil
 	p.Default = cmp.Or(l.password, p.Default)
-	p.Reader, err = hashOfFile(l.reads)
+	p.Reader, err = hashOfFile(l.readOnlyFile)
 	if p.Default != nil && p.Reader != nil && *p.Default == *p.Reader {
-		return p, errors.New(l.reads + " and " + cmp.Or(l.all, "the default user") + " have the same password: read-only clients would have full access")
+		return p, errors.New(l.readOnlyFile + " and " + cmp.Or(l.fullFile, "the default user") + " have the same password: read-only clients would have full access")
 	}
 	return p, err
 }
@@ -57,7 +57,7 @@ func hashOfFile(path string) (*acl.Password, error) {
 
 // followPasswords applies changes of their files until ctx ends. After an error the old ones stay valid.
 func (l listenerOptions) followPasswords(ctx context.Context, known resp.Passwords, apply func(resp.Passwords), log *slog.Logger) {
-	if l.all+l.reads == "" {
+	if l.fullFile+l.readOnlyFile == "" {
 		return
 	}
 	var reported error
@@ -69,7 +69,7 @@ func (l listenerOptions) followPasswords(ctx context.Context, known resp.Passwor
 		case err == nil && !reflect.DeepEqual(read, known):
 			known = read
 			apply(read)
-			log.Info("passwords reloaded", "file", l.all, "read_file", l.reads)
+			log.Info("passwords reloaded", "file", l.fullFile, "read_file", l.readOnlyFile)
 		}
 		reported = err
 	})

@@ -53,9 +53,9 @@ func (all memoryBounds) tightest() (least sysinfo.MemoryBound) {
 	return least
 }
 
-// derive returns the default limit and its origin. A bound that was set for this process alone may be
+// defaultLimit returns the default limit and its origin. A bound that was set for this process alone may be
 // used up. Without one, half of the RAM is left to the application on the same host.
-func (all memoryBounds) derive() (limit int64, from string) {
+func (all memoryBounds) defaultLimit() (limit int64, from string) {
 	tightest := all.tightest()
 	if tightest.Bytes == 0 {
 		return 0, "no bound is known on this system"
@@ -109,7 +109,7 @@ func (all memoryBounds) choose(flag string, c *ccf.Config) (limit int64, from st
 	case c.MaxMemory != nil:
 		return *c.MaxMemory, "lateral.MaxMemory", nil
 	}
-	limit, from = all.derive()
+	limit, from = all.defaultLimit()
 	return limit, from, nil
 }
 
@@ -124,23 +124,23 @@ func (all memoryBounds) mappable() (least int64) {
 	return least
 }
 
-// capped reports whether a resource limit is near a memory limit.
-func (all memoryBounds) capped(limit int64) bool {
+// nearResourceLimit reports whether a resource limit is near a memory limit.
+func (all memoryBounds) nearResourceLimit(limit int64) bool {
 	room := all.mappable()
 	return room > 0 && room/2 < limit
 }
 
-// guarded keeps a limit a tenth below the bound at which the system ends the process, so that commands have room to work in.
+// withSafetyMargin keeps a limit a tenth below the bound at which the system ends the process, so that commands have room to work in.
 // A limit above the bound keeps that tenth, because the files of an earlier release may hold so many keys.
-func (all memoryBounds) guarded(limit int64) int64 {
+func (all memoryBounds) withSafetyMargin(limit int64) int64 {
 	if bound := usable(all.tightest()); limit <= bound {
 		return min(limit, bound-bound/10)
 	}
-	return all.within(limit)
+	return all.clamp(limit)
 }
 
-// within returns the part of a limit that the system allows.
-func (all memoryBounds) within(limit int64) int64 {
+// clamp returns the part of a limit that the system allows.
+func (all memoryBounds) clamp(limit int64) int64 {
 	if b := all.tightest(); b.Bytes > 0 {
 		return min(limit, max(b.Bytes, ccf.MinMemory))
 	}
@@ -149,11 +149,11 @@ func (all memoryBounds) within(limit int64) int64 {
 
 // dataLimit returns the room for keys that a memory limit gives.
 func (all memoryBounds) dataLimit(limit int64) int64 {
-	least := limits.DataShare(all.within(limit))
-	if all.capped(limit) || os.Getenv("GOMEMLIMIT") != "" {
+	least := limits.DataShare(all.clamp(limit))
+	if all.nearResourceLimit(limit) || os.Getenv("GOMEMLIMIT") != "" {
 		return least
 	}
-	limit = all.guarded(limit)
+	limit = all.withSafetyMargin(limit)
 	return max(min(limit/100*dataPercent-dataReserve, limit-smallReserve), least)
 }
 
@@ -161,20 +161,20 @@ func (all memoryBounds) dataLimit(limit int64) int64 {
 // and share is what other processes leave of its cgroups.
 func (all memoryBounds) plan(limit, machine, share int64) heapPlan {
 	if limit == 0 {
-		return heapPlan{usual: math.MaxInt64, most: math.MaxInt64}
+		return heapPlan{usual: math.MaxInt64, ceiling: math.MaxInt64}
 	}
-	p := heapPlan{limit: min(all.within(limit), math.MaxInt64/(2*burstFactor)), data: all.dataLimit(limit), mappable: all.mappable()}
+	p := heapPlan{limit: min(all.clamp(limit), math.MaxInt64/(2*burstFactor)), data: all.dataLimit(limit), mappable: all.mappable()}
 	allowed := burstFactor*p.limit + burstBytes
 	// The application on the same machine keeps half of what is free. It does not make this process evict, though.
 	allowed = min(allowed, p.limit+max((machine-p.limit)/2, p.limit/8+2*systemReserve))
 	if bound := usable(all.tightest()); bound > 0 {
 		allowed = min(allowed, max(min(bound, share), ccf.MinMemory))
 	}
-	p.most = allowed - min(systemReserve+allowed/systemPart, allowed/6)
+	p.ceiling = allowed - min(systemReserve+allowed/systemPart, allowed/6)
 	if p.mappable > 0 {
-		p.most = min(p.most, max(p.mappable, ccf.MinMemory)/100*cappedPercent)
+		p.ceiling = min(p.ceiling, max(p.mappable, ccf.MinMemory)/100*cappedPercent)
 	}
-	p.usual = min(p.limit, p.limit+p.limit/toleratedExcess-programReserve, p.most-p.most/10)
+	p.usual = min(p.limit, p.limit+p.limit/toleratedExcess-programReserve, p.ceiling-p.ceiling/10)
 	return p
 }
 
@@ -195,7 +195,7 @@ func (v *service) adoptLimit(limit int64, from string) {
 		v.log.Warn("maxmemory is more than the system allows, so the keys get less room",
 			"maxmemory", console.Bytes(limit), "available", console.Bytes(max(usable(b), 0)), "bound", b.Source)
 	}
-	if left := v.bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers); left < v.bounds.within(limit) {
+	if left := v.bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers); left < v.bounds.clamp(limit) {
 		v.log.Warn("other processes in the cgroup leave less memory than maxmemory; lower maxmemory, or raise the cgroup's limit",
 			"maxmemory", console.Bytes(limit), "available", console.Bytes(left))
 	}
@@ -219,7 +219,7 @@ type memoryLimit struct{ v *service }
 // Status gives clients less near a resource limit, which also counts the holes between their buffers.
 func (m memoryLimit) Status() cache.MemoryStatus {
 	st := m.v.node.Memory()
-	st.ClientLimit = limits.ClientLimit(m.v.bounds.within(st.Limit))
+	st.ClientLimit = limits.ClientLimit(m.v.bounds.clamp(st.Limit))
 	if room := m.v.bounds.mappable(); room > 0 && st.Limit > room/4*3 {
 		st.ClientLimit = st.ClientLimit / 3 * 2
 	}

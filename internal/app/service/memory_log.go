@@ -10,15 +10,15 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// memoryCalm is for how long memory must be less full before that is logged. At the limit the state
+// memoryLogDelay is for how long memory must be less full before that is logged. At the limit the state
 // changes with every eviction.
-const memoryCalm = time.Minute
+const memoryLogDelay = time.Minute
 
 // A fullness orders the states of memory by how much they harm.
 type fullness int
 
 const (
-	hasRoom fullness = iota
+	belowLimit fullness = iota
 	evicts
 	evictsSessions
 	refuses
@@ -41,13 +41,13 @@ func (l *memoryLog) fullnessOf(m *cache.MemoryStatus) fullness {
 	case m.Full || m.Evictions > l.before.Evictions:
 		return evicts
 	}
-	return hasRoom
+	return belowLimit
 }
 
 func (l *memoryLog) update(log *slog.Logger, now time.Time, m *cache.MemoryStatus) {
 	is := l.fullnessOf(m)
 	l.before = *m
-	if is < l.logged && now.Sub(l.lastSeen) < memoryCalm {
+	if is < l.logged && now.Sub(l.lastSeen) < memoryLogDelay {
 		return
 	}
 	l.lastSeen = now
@@ -60,7 +60,7 @@ func (l *memoryLog) update(log *slog.Logger, now time.Time, m *cache.MemoryStatu
 		attrs = append(attrs, "peer", m.Peer)
 	}
 	switch is {
-	case hasRoom:
+	case belowLimit:
 		log.Info("memory has room again", attrs...)
 	case evicts:
 		log.Warn("memory is full: "+health.WhenFull(m), attrs...)

@@ -106,14 +106,14 @@ func TestHeapPlan(t *testing.T) {
 		"a resource limit":            {ulimit, 1000, 8000, [3]int64{570, 729, 810}},
 	} {
 		p := c.bounds.plan(c.limit*mib, c.free*mib, math.MaxInt64)
-		if got := [3]int64{p.data / mib, p.usual / mib, p.most / mib}; got != c.want {
+		if got := [3]int64{p.data / mib, p.usual / mib, p.ceiling / mib}; got != c.want {
 			t.Errorf("%s: %v MiB, want %v", name, got, c.want)
 		}
 	}
 }
 
 func TestSoftLimitFollowsTheLiveHeap(t *testing.T) {
-	p := heapPlan{limit: 640 * mib, usual: 632 * mib, most: 1280 * mib}
+	p := heapPlan{limit: 640 * mib, usual: 632 * mib, ceiling: 1280 * mib}
 	for _, c := range []struct{ live, expected, want int64 }{{500, 0, 632}, {632, 0, 672}, {832, 0, 981}, {500, 332, 981}, {5000, 0, 1298}} {
 		if got := p.softLimit(heapState{live: c.live * mib}, c.expected*mib) / mib; got != c.want {
 			t.Errorf("%+v: %d MiB", c, got)
@@ -154,7 +154,7 @@ func TestOnlyATightLimitCollectsEarly(t *testing.T) {
 
 func TestOnlyATightBoundTakesRoomFromKeys(t *testing.T) {
 	for _, c := range []struct{ most, lasting, headroom, overhead int64 }{{640, 20, 108, 0}, {640, 100, 40, 10}, {1280, 100, 640, 0}} {
-		p := heapPlan{limit: 640 * mib, data: 500 * mib, most: c.most * mib}
+		p := heapPlan{limit: 640 * mib, data: 500 * mib, ceiling: c.most * mib}
 		if headroom, overhead := p.headroom(c.lasting * mib); headroom/mib != c.headroom || overhead/mib != c.overhead {
 			t.Errorf("%+v: %d MiB for work, and %d MiB less for keys", c, headroom/mib, overhead/mib)
 		}

@@ -15,7 +15,7 @@ import (
 // metrics serves scrapes of Prometheus.
 func (v *service) metrics() http.Handler {
 	return metrics.Handler(v.log, v.calls, metrics.Resp{Status: v.respStatus}, metrics.Log{Dropped: v.logQueue.dropped.Load}, metrics.New(metrics.Config{Status: v.node.Status,
-		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.reasons,
+		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.unreadyReasons,
 		Sampled: func() []string { return v.node.History().Sampled() }, Healthy: v.healthy}))
 }
 

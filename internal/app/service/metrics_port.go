@@ -13,13 +13,13 @@ func (o *Options) applyMetrics() error {
 	if err != nil {
 		return err
 	}
-	a := o.settle(list, true)[0]
+	a := o.finalizeAddresses(list, true)[0]
 	o.Metrics = a.target
 	return o.checkAddress(a)
 }
 
 // listenMetrics returns nil without --metrics.
-func (o *Options) listenMetrics(from inherited) (net.Listener, error) {
+func (o *Options) listenMetrics(from inheritedListeners) (net.Listener, error) {
 	if o.Metrics == "" {
 		return nil, nil
 	}

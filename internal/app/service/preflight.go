@@ -14,7 +14,7 @@ import (
 // CredentialFiles returns the files that OpenCredentials reads.
 func (o *Options) CredentialFiles() (paths []string) {
 	for _, l := range []listenerOptions{o.respListeners(), o.httpListeners()} {
-		paths = append(paths, l.all, l.reads, l.cert, l.key)
+		paths = append(paths, l.fullFile, l.readOnlyFile, l.cert, l.key)
 	}
 	return slices.DeleteFunc(paths, func(path string) bool { return path == "" })
 }

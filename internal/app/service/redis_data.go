@@ -191,13 +191,13 @@ func (v *service) importRedisData(ctx context.Context, again bool) (result impor
 	return importer.File(ctx, c, f)
 }
 
-// A heldListener leaves its clients in the backlog until it is released.
-type heldListener struct {
+// A pausedListener leaves its clients in the backlog until it is released.
+type pausedListener struct {
 	net.Listener
 	released, stopped <-chan struct{}
 }
 
-func (l heldListener) Accept() (net.Conn, error) {
+func (l pausedListener) Accept() (net.Conn, error) {
 	select {
 	case <-l.released:
 		return l.Listener.Accept()
@@ -213,7 +213,7 @@ func (v *service) holdForRedisData(ctx context.Context, g *errgroup.Group, liste
 	}
 	released := make(chan struct{})
 	for i, ln := range listeners {
-		listeners[i] = heldListener{ln, released, ctx.Done()}
+		listeners[i] = pausedListener{ln, released, ctx.Done()}
 	}
 	g.Go(func() error {
 		err := v.loadRedisData(ctx)

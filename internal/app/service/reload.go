@@ -57,7 +57,7 @@ func (v *service) reload() {
 		return
 	}
 	now := plan.Config
-	if v.joins(now) {
+	if v.joinsCluster(now) {
 		why := v.whyNoRestart(plan)
 		v.restarts = why == ""
 		if v.restarts {
@@ -73,7 +73,7 @@ func (v *service) reload() {
 		}
 		v.log.Log(context.Background(), level, "reload: "+f.String())
 	}
-	diff := changes(v.config.Effective(), now.Effective())
+	diff := diffSettings(v.config.Effective(), now.Effective())
 	for _, d := range diff {
 		v.log.Warn("reload: needs a restart", "key", d.key, "at", d.at, "was", d.was, "is", d.is, "inherited_by", d.inherited)
 	}
@@ -85,8 +85,8 @@ func (v *service) reload() {
 	v.log.Info("reload: done", "files", len(plan.Files), "applied", 0, "need_restart", len(diff)+len(directives))
 }
 
-// joins reports whether lateral invite or lateral join has given the node a cluster, an address of it, or a new identity.
-func (v *service) joins(now *ccf.Config) bool {
+// joinsCluster reports whether lateral invite or lateral join has given the node a cluster, an address of it, or a new identity.
+func (v *service) joinsCluster(now *ccf.Config) bool {
 	if st := v.node.Status(); isResetting(&st) {
 		return true
 	}
@@ -143,9 +143,9 @@ func (v *service) logLeases() {
 	}
 }
 
-// A change is a line of a file that has a new value, or that was added or
+// A settingChange is a line of a file that has a new value, or that was added or
 // removed.
-type change struct {
+type settingChange struct {
 	key, at, was, is string
 	inherited        int // number of further keys that take their value from there
 }
@@ -153,9 +153,9 @@ type change struct {
 // absent stands for the value of a key that is not there.
 const absent = "(absent)"
 
-// changes compares two sets of settings, in the order of the new one; removed
+// diffSettings compares two sets of settings, in the order of the new one; removed
 // settings come last. What regions inherit from jcs.default is counted there.
-func changes(old, now []ccf.Setting) (out []change) {
+func diffSettings(old, now []ccf.Setting) (out []settingChange) {
 	was := make(map[string]ccf.Setting, len(old))
 	for _, s := range old {
 		was[s.Key] = s
@@ -180,11 +180,11 @@ func changes(old, now []ccf.Setting) (out []change) {
 			o.Value = absent
 		}
 		seen[s.Source] = len(out)
-		out = append(out, change{key: s.Key, at: s.Source, was: o.Value, is: s.Value})
+		out = append(out, settingChange{key: s.Key, at: s.Source, was: o.Value, is: s.Value})
 	}
 	for _, s := range old {
 		if _, gone := was[s.Key]; gone && s.Source != byDefault && !inherits(s, old) {
-			out = append(out, change{key: s.Key, at: s.Source + " before", was: s.Value, is: absent})
+			out = append(out, settingChange{key: s.Key, at: s.Source + " before", was: s.Value, is: absent})
 		}
 	}
 	return out

@@ -23,18 +23,18 @@ func TestChanges(t *testing.T) {
 	const before = "jcs.default=\njcs.default.cacheattributes.MaxObjects=5\njcs.region.A=\njcs.region.B=\njcs.region.B.cacheattributes.MaxObjects=9\n"
 	for _, c := range []struct {
 		now  string
-		want []change
+		want []settingChange
 	}{
 		{before, nil},
 		{"# moved\n" + before, nil},
-		{strings.Replace(before, "=5", "=6", 1), []change{{"jcs.default.cacheattributes.MaxObjects", "c:2", "5", "6", 1}}},
-		{before + "jcs.region.C=\n", []change{{"jcs.region.C", "c:6", absent, "", 0}}},
-		{before + "jcs.region.C=\njcs.region.C.cacheattributes.MaxObjects=1\n", []change{{"jcs.region.C", "c:6", absent, "", 0},
+		{strings.Replace(before, "=5", "=6", 1), []settingChange{{"jcs.default.cacheattributes.MaxObjects", "c:2", "5", "6", 1}}},
+		{before + "jcs.region.C=\n", []settingChange{{"jcs.region.C", "c:6", absent, "", 0}}},
+		{before + "jcs.region.C=\njcs.region.C.cacheattributes.MaxObjects=1\n", []settingChange{{"jcs.region.C", "c:6", absent, "", 0},
 			{"jcs.region.C.cacheattributes.MaxObjects", "c:7", absent, "1", 0}}},
-		{strings.Replace(before, "jcs.region.A=\n", "", 1), []change{{"jcs.region.A", "c:3 before", "", absent, 0}}},
-		{strings.Replace(before, "jcs.region.B.cacheattributes.MaxObjects=9\n", "", 1), []change{{"jcs.region.B.cacheattributes.MaxObjects", "c:2", "9", "5", 0}}},
+		{strings.Replace(before, "jcs.region.A=\n", "", 1), []settingChange{{"jcs.region.A", "c:3 before", "", absent, 0}}},
+		{strings.Replace(before, "jcs.region.B.cacheattributes.MaxObjects=9\n", "", 1), []settingChange{{"jcs.region.B.cacheattributes.MaxObjects", "c:2", "9", "5", 0}}},
 	} {
-		if got := changes(parse(before), parse(c.now)); !reflect.DeepEqual(got, c.want) {
+		if got := diffSettings(parse(before), parse(c.now)); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("to\n%s\n%+v, want\n%+v", c.now, got, c.want)
 		}
 	}

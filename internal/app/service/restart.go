@@ -46,7 +46,7 @@ func (v *service) prepareStop(restarts bool) (finish func()) {
 		v.sockets.release()
 		return func() {}
 	}
-	v.sockets.leave()
+	v.sockets.keepSocketFiles()
 	api.ParkClients()
 	return func() {
 		h := api.HandOver()

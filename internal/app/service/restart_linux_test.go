@@ -206,7 +206,7 @@ func TestStoredListeners(t *testing.T) {
 	}
 	// restart returns a client that has connected while no process ran.
 	restart := func(sockets *storedSockets, ln net.Listener) net.Conn {
-		sockets.leave()
+		sockets.keepSocketFiles()
 		ln.Close()
 		client, err := net.Dial("unix", a.target)
 		if err != nil {

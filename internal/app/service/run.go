@@ -124,7 +124,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 }
 
 // open reads the files and opens all listeners and the node.
-func (o *Options) open(queue *logQueue) (v *service, lns sockets, err error) {
+func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error) {
 	v = &service{options: o, logQueue: queue, bounds: sysinfo.MemoryBounds()}
 	v.heap = newHeapKeeper(v.bounds)
 	if err = v.setLevel(); err != nil {
@@ -209,7 +209,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if local.Persists(v.config) {
 		v.log.Info("keeping data on disk", "state_dir", dir)
 		// The node reports no progress yet, and a restart would only begin to read again.
-		_, end := v.notifySystemd(func() condition { return condition{unready: "reading the data in " + dir} })
+		_, end := v.notifySystemd(func() serviceCondition { return serviceCondition{unready: "reading the data in " + dir} })
 		defer end()
 	}
 	if err := v.checkJoin(context.Background(), dir); err != nil {
@@ -238,7 +238,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 		return nil, stateDirProblem(err)
 	}
 	if err == nil && origin == membership.Granted {
-		v.spendGrant(grant)
+		v.consumeGrant(grant)
 	}
 	return n, err
 }
@@ -257,7 +257,7 @@ func (v *service) protectSecrets() {
 
 // wait returns when the service is to stop. The error is nil unless a listener
 // failed.
-func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan error, resp <-chan error, notify func(event)) error {
+func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan error, resp <-chan error, notify func(lifecycleEvent)) error {
 	for {
 		select {
 		case <-ctx.Done():

@@ -104,7 +104,7 @@ type service struct {
 	level          slog.LevelVar
 	log            *slog.Logger
 	logQueue       *logQueue
-	inherited      inherited
+	inherited      inheritedListeners
 	sockets        *storedSockets
 	bounds         memoryBounds
 	heap           *heapKeeper
@@ -123,6 +123,6 @@ type service struct {
 	wasComplete    atomic.Bool // the mesh was complete once; see reasons
 }
 
-// sockets are the unix sockets of a service. One gives all rights, the other
+// httpSockets are the unix sockets of a service. One gives all rights, the other
 // only the view of the dashboard.
-type sockets struct{ all, view net.Listener }
+type httpSockets struct{ all, view net.Listener }

@@ -26,8 +26,8 @@ func TestPlanInSharedCgroup(t *testing.T) {
 	} {
 		used := map[string]int64{"/unit/memory.max": c.inUnit * mib, "/memory.max": c.inSlice * mib}
 		p := bounds.plan(c.limit*mib, ram.Bytes, bounds.leftByOthers(func(b sysinfo.MemoryBound) int64 { return used[b.Source] }))
-		if _, overhead := p.headroom(0); p.most/mib != c.most || overhead/mib != c.takenFromKeys {
-			t.Errorf("%s: at most %d MiB, with %d MiB taken from the keys; want %d and %d", name, p.most/mib, overhead/mib, c.most, c.takenFromKeys)
+		if _, overhead := p.headroom(0); p.ceiling/mib != c.most || overhead/mib != c.takenFromKeys {
+			t.Errorf("%s: at most %d MiB, with %d MiB taken from the keys; want %d and %d", name, p.ceiling/mib, overhead/mib, c.most, c.takenFromKeys)
 		}
 	}
 }

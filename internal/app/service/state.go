@@ -16,10 +16,10 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// reasons lists why this service should not get requests yet. With
+// unreadyReasons lists why this service should not get requests yet. With
 // --ready-nodes the mesh must have been complete once. If it had to stay
 // complete, the loss of one node would make all others unready.
-func (v *service) reasons(st *cache.Status) []cache.Reason {
+func (v *service) unreadyReasons(st *cache.Status) []cache.Reason {
 	st.Stopping = st.Stopping || v.stopping.Load()
 	why := health.Reasons(st)
 	if v.loadsRedisData.Load() {
@@ -91,7 +91,7 @@ func (v *service) logState(ctx context.Context) {
 		if st.Stopping || v.stopping.Load() {
 			return
 		}
-		c.update(time.Now(), &st, health.Mesh(st), v.reasons(&st))
+		c.update(time.Now(), &st, health.Mesh(st), v.unreadyReasons(&st))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

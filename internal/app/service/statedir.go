@@ -46,7 +46,7 @@ func (v *service) stateDir() (string, error) {
 func (o *Options) dirIfWritable() string {
 	dir, err := o.dirForData()
 	if err == nil {
-		err = prepare(dir)
+		err = prepareDir(dir)
 	}
 	if err != nil {
 		return ""
@@ -89,7 +89,7 @@ func (v *service) dirForMembers() string {
 	}
 	dir, err := v.options.userStateDir(os.UserHomeDir)
 	if err == nil {
-		err = prepare(dir)
+		err = prepareDir(dir)
 	}
 	if err != nil {
 		v.log.Warn("no state directory: the members of exact regions are recorded in the runtime directory; set --state-dir", "error", err)
@@ -98,8 +98,8 @@ func (v *service) dirForMembers() string {
 	return dir
 }
 
-// prepare makes a directory. It fails for one that is empty and read-only, like a mount point without its volume.
-func prepare(dir string) error {
+// prepareDir makes a directory. It fails for one that is empty and read-only, like a mount point without its volume.
+func prepareDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}

@@ -136,8 +136,8 @@ func (s *storedSockets) release() {
 	clear(s.stored)
 }
 
-// leave keeps the files of the stored listeners for the next process.
-func (s *storedSockets) leave() {
+// keepSocketFiles keeps the files of the stored listeners for the next process.
+func (s *storedSockets) keepSocketFiles() {
 	for _, ln := range s.stored {
 		if local, ok := ln.(interface{ SetUnlinkOnClose(bool) }); ok {
 			local.SetUnlinkOnClose(false)

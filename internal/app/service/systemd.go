@@ -17,23 +17,23 @@ import (
 const (
 	// readyPoll is how often readiness is checked while systemd waits for it.
 	readyPoll = 20 * time.Millisecond
-	// extension is how long systemd is asked to wait for further progress.
-	extension = time.Minute
+	// timeoutExtension is how long systemd is asked to wait for further progress.
+	timeoutExtension = time.Minute
 	// notifyFlushTime is how long the exit waits for the last notification to be sent.
 	notifyFlushTime = time.Second
 )
 
-// A condition is what systemd needs to know of a service.
-type condition struct {
+// A serviceCondition is what systemd needs to know of a service.
+type serviceCondition struct {
 	unready  string // why; "": it is ready
 	progress uint64 // changes while regions are loaded, handed over, or written at the stop
 }
 
-// An event is a change that the service itself makes.
-type event int
+// An lifecycleEvent is a change that the service itself makes.
+type lifecycleEvent int
 
 const (
-	reloadBegins event = iota
+	reloadBegins lifecycleEvent = iota
 	reloadEnds
 	stopBegins
 )
@@ -42,10 +42,10 @@ const (
 // own, so that neither a hanging node nor a full socket holds up the stop.
 type notifier struct {
 	log      *slog.Logger
-	inspect  func() condition // blocks if the service hangs, which the watchdog then notices
+	inspect  func() serviceCondition // blocks if the service hangs, which the watchdog then notices
 	send     func(state string) error
 	watchdog time.Duration // WatchdogSec=; 0: none
-	events   chan event
+	events   chan lifecycleEvent
 
 	// Of run.
 	started   bool // READY=1 was sent once
@@ -59,9 +59,9 @@ type notifier struct {
 }
 
 // notifySystemd starts a notifier, if systemd has asked for notifications. notify does not block.
-func (v *service) notifySystemd(inspect func() condition) (notify func(event), end func()) {
+func (v *service) notifySystemd(inspect func() serviceCondition) (notify func(lifecycleEvent), end func()) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
-		return func(event) {}, func() {}
+		return func(lifecycleEvent) {}, func() {}
 	}
 	watchdog, _ := daemon.SdWatchdogEnabled(false) // 0 if WATCHDOG_USEC is no number: systemd did not set it
 	n := &notifier{log: v.log, inspect: inspect, watchdog: watchdog, send: func(state string) error {
@@ -71,24 +71,24 @@ func (v *service) notifySystemd(inspect func() condition) (notify func(event), e
 	return n.start()
 }
 
-func (v *service) condition() condition {
+func (v *service) condition() serviceCondition {
 	st := v.probe()
-	c := condition{unready: reasonsText(v.reasons(&st)), progress: v.node.Progress()}
+	c := serviceCondition{unready: reasonsText(v.unreadyReasons(&st)), progress: v.node.Progress()}
 	if err := v.node.Ready(); err != nil {
 		c.unready = cmp.Or(c.unready, err.Error())
 	}
 	return c
 }
 
-func (n *notifier) start() (notify func(event), end func()) {
-	n.events, n.awaited = make(chan event, 64), true
+func (n *notifier) start() (notify func(lifecycleEvent), end func()) {
+	n.events, n.awaited = make(chan lifecycleEvent, 64), true
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		n.run(ctx)
 	}()
-	notify = func(e event) {
+	notify = func(e lifecycleEvent) {
 		select {
 		case n.events <- e:
 		default: // run hangs
@@ -129,7 +129,7 @@ func (n *notifier) run(ctx context.Context) {
 	}
 }
 
-func (n *notifier) handle(e event) {
+func (n *notifier) handle(e lifecycleEvent) {
 	switch e {
 	case reloadBegins:
 		n.reloading = true
@@ -146,7 +146,7 @@ func (n *notifier) handle(e event) {
 }
 
 // update sends READY=1 as soon as it is due, and everything else once in an interval.
-func (n *notifier) update(c condition, interval time.Duration) {
+func (n *notifier) update(c serviceCondition, interval time.Duration) {
 	ready := n.awaited && !n.reloading && c.unready == ""
 	if !ready && time.Since(n.updated) < interval-readyPoll {
 		return
@@ -166,7 +166,7 @@ func (n *notifier) update(c condition, interval time.Duration) {
 	// A restart never helps a service that waits for other hosts or reads its files. One that hangs sends nothing.
 	startGoesOn := n.awaited && (advances || !n.started)
 	if startGoesOn || (n.stopping && advances) {
-		states = append(states, fmt.Sprint("EXTEND_TIMEOUT_USEC=", extension.Microseconds()))
+		states = append(states, fmt.Sprint("EXTEND_TIMEOUT_USEC=", timeoutExtension.Microseconds()))
 	}
 	if n.watchdog > 0 {
 		states = append(states, daemon.SdNotifyWatchdog)
@@ -176,7 +176,7 @@ func (n *notifier) update(c condition, interval time.Duration) {
 	}
 }
 
-func (n *notifier) statusOf(c condition) string {
+func (n *notifier) statusOf(c serviceCondition) string {
 	const most = 1000 // systemd ignores a message of more than 4 KiB
 	switch {
 	case n.stopping:

@@ -15,15 +15,15 @@ import (
 // A manager stands for systemd, and for the service that a notifier inspects.
 type manager struct {
 	t      *testing.T
-	notify func(event)
+	notify func(lifecycleEvent)
 
 	mu    sync.Mutex
-	is    condition
+	is    serviceCondition
 	hangs chan struct{} // nil: it does not
 	got   []string
 }
 
-func withManager(t *testing.T, is condition, test func(m *manager)) {
+func withManager(t *testing.T, is serviceCondition, test func(m *manager)) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &manager{t: t, is: is}
 		n := &notifier{log: slog.New(slog.DiscardHandler), watchdog: time.Minute, inspect: m.inspect, send: func(state string) error {
@@ -39,7 +39,7 @@ func withManager(t *testing.T, is condition, test func(m *manager)) {
 	})
 }
 
-func (m *manager) inspect() condition {
+func (m *manager) inspect() serviceCondition {
 	m.mu.Lock()
 	is, hangs := m.is, m.hangs
 	m.mu.Unlock()
@@ -49,7 +49,7 @@ func (m *manager) inspect() condition {
 	return is
 }
 
-func (m *manager) set(is condition) {
+func (m *manager) set(is serviceCondition) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.is = is
@@ -76,47 +76,47 @@ const (
 )
 
 func TestSystemdFromStartToStop(t *testing.T) {
-	withManager(t, condition{unready: "loading\nREADY=1"}, func(m *manager) {
+	withManager(t, serviceCondition{unready: "loading\nREADY=1"}, func(m *manager) {
 		m.expect("STATUS=not ready: loading READY=1", extend, keepAlive)
-		m.set(condition{unready: "loading", progress: 1})
+		m.set(serviceCondition{unready: "loading", progress: 1})
 		m.expect("STATUS=not ready: loading", extend, keepAlive)
 		m.notify(reloadBegins)
 		m.notify(reloadEnds)
 		m.expect(extend, keepAlive)
-		m.set(condition{progress: 2})
+		m.set(serviceCondition{progress: 2})
 		m.expect("READY=1", "STATUS=ready", keepAlive)
-		m.set(condition{progress: 3}) // it fills a peer
+		m.set(serviceCondition{progress: 3}) // it fills a peer
 		m.expect(keepAlive)
 		m.notify(stopBegins)
 		m.expect("STOPPING=1", "STATUS=stopping", keepAlive)
-		m.set(condition{progress: 4})
+		m.set(serviceCondition{progress: 4})
 		m.expect(extend, keepAlive)
 		m.expect(keepAlive)
 	})
 }
 
 func TestReloadEndsWhenReady(t *testing.T) {
-	withManager(t, condition{}, func(m *manager) {
+	withManager(t, serviceCondition{}, func(m *manager) {
 		m.expect("READY=1", "STATUS=ready", keepAlive)
 		m.notify(reloadBegins)
 		m.expect("RELOADING=1", keepAlive)
-		m.set(condition{unready: "left out"})
+		m.set(serviceCondition{unready: "left out"})
 		m.notify(reloadEnds)
 		m.expect("STATUS=not ready: left out", keepAlive)
-		m.set(condition{})
+		m.set(serviceCondition{})
 		m.expect("READY=1", "STATUS=ready", keepAlive)
 	})
 }
 
 func TestWaitForOtherNodesDoesNotTimeOut(t *testing.T) {
-	withManager(t, condition{unready: "1 of 2"}, func(m *manager) {
+	withManager(t, serviceCondition{unready: "1 of 2"}, func(m *manager) {
 		m.expect("STATUS=not ready: 1 of 2", extend, keepAlive)
 		m.expect(extend, keepAlive)
 	})
 }
 
 func TestHangingServiceSendsNoKeepAlive(t *testing.T) {
-	withManager(t, condition{}, func(m *manager) {
+	withManager(t, serviceCondition{}, func(m *manager) {
 		m.expect("READY=1", "STATUS=ready", keepAlive)
 		hangs := make(chan struct{})
 		defer close(hangs)

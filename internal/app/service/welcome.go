@@ -20,7 +20,7 @@ func (v *service) welcome(screen *console.Screen) {
 	if !v.plan.Server {
 		return
 	}
-	if !o.forPeople() {
+	if !o.logsForHumans() {
 		if v.plan.Standalone() {
 			v.log.Info("standalone: no other host can join; lateral invite adds a host")
 		}

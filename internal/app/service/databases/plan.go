@@ -44,7 +44,7 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	for _, m := range d.Mapped {
 		c.Databases = append(c.Databases, databaseOf(c, m, flag))
 		regions = append(regions, m.Region)
-		unbound(c, m.Region)
+		removeObjectLimit(c, m.Region)
 	}
 	d.OnDemand = map[int]string{}
 	settings := c.DatabaseRegion(regions...)
@@ -143,8 +143,8 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 	}
 }
 
-// unbound takes the default of MaxObjects from a region that a flag maps.
-func unbound(c *ccf.Config, region string) {
+// removeObjectLimit takes the default of MaxObjects from a region that a flag maps.
+func removeObjectLimit(c *ccf.Config, region string) {
 	if c.Position(region, "MaxObjects") != (ccf.Pos{}) {
 		return
 	}
