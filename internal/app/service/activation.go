@@ -14,11 +14,13 @@ import (
 	"lateral/internal/app/console"
 )
 
-// inheritedListeners are the listeners that systemd has passed (socket activation), by their addresses.
-// systemd keeps them open, so closing one refuses no connection and removes no file.
+// inheritedListeners holds the listeners that systemd has passed to the process (socket
+// activation), by address. systemd keeps its own copies open, so closing one neither refuses
+// connections nor removes a socket file.
 type inheritedListeners map[string]net.Listener
 
-// inherit takes the sockets of systemd.
+// inherit takes over the file descriptors that systemd has passed: those from its descriptor store,
+// and those from socket activation.
 func (v *service) inherit() (err error) {
 	var activated []*os.File
 	v.sockets, activated = takeStored(activation.Files(true), v.log)
@@ -26,9 +28,10 @@ func (v *service) inherit() (err error) {
 	return err
 }
 
-// adoptSockets assigns sockets to the APIs, and closes the files. A socket belongs to the flag that names
-// its address. Any other is added to --http if its name is http, and else to --resp. After Resolve
-// the flags hold the sockets' own addresses, by which the need for a password is judged.
+// adoptSockets turns activated sockets into listeners, assigns each to an API, and closes the
+// files. A socket belongs to the flag that has its address. Any other socket is added to --http if
+// its name is "http", and otherwise to --resp. After Resolve the flags hold the sockets' actual
+// addresses, which determine whether a password is required.
 func (o *Options) adoptSockets(files []*os.File) (inheritedListeners, error) {
 	all := inheritedListeners{}
 	o.HTTP, o.Resp = slices.Clone(o.HTTP), slices.Clone(o.Resp)
@@ -53,8 +56,9 @@ func (o *Options) adoptSockets(files []*os.File) (inheritedListeners, error) {
 	return all, nil
 }
 
-// matchFlag reports whether a value of a flag names a socket, and replaces it by the socket's address. A URL says more than
-// that, and is left to Resolve.
+// matchFlag reports whether one of a flag's values refers to the socket, and replaces that value
+// with the socket's address. A URL is not replaced, because it carries more than an address.
+// Resolve handles it later.
 func matchFlag(flag string, values []string, socket net.Addr) bool {
 	i := slices.IndexFunc(values, func(value string) bool {
 		a, err := parseAddress(flag, value)
@@ -74,7 +78,7 @@ func listenerOf(f *os.File) (net.Listener, error) {
 	return net.FileListener(f)
 }
 
-// sameAddress reports whether the value of a flag names the address of a socket.
+// sameAddress reports whether a flag's value refers to the address of a socket.
 func sameAddress(flag string, addr net.Addr) bool {
 	has, isTCP := addr.(*net.TCPAddr)
 	if !isTCP {
@@ -92,7 +96,7 @@ func sameAddress(flag string, addr net.Addr) bool {
 	return want.IP.Equal(has.IP)
 }
 
-// listen returns the inherited listener of an address, or else opens one.
+// listen returns the inherited listener for an address, or else opens a new listener.
 func (all inheritedListeners) listen(addr string, open func(addr string) (net.Listener, error)) (net.Listener, error) {
 	if ln := all[addr]; ln != nil {
 		return ln, nil

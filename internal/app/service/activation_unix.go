@@ -10,12 +10,12 @@ import (
 	"syscall"
 )
 
-// checkListening refuses a connection and a datagram socket, of which package net would make a
-// listener that fails at each Accept.
+// checkListening rejects connected sockets and datagram sockets. Package net would turn them into a
+// listener whose every Accept fails.
 func checkListening(f *os.File) error {
 	listens, err := syscall.GetsockoptInt(int(f.Fd()), syscall.SOL_SOCKET, syscall.SO_ACCEPTCONN)
 	if err == nil && listens == 0 {
 		return errors.New("it does not listen")
 	}
-	return nil // net.FileListener reports what is no socket
+	return nil // if f is not a socket, net.FileListener reports that
 }

@@ -24,12 +24,13 @@ const loopback = "127.0.0.1"
 
 // An address is where an API listens.
 type address struct {
-	origin   string // the flag or line, for messages
-	target   string // HOST:PORT, or a path with a slash
-	network  string // tcp; tcp4 or tcp6 for all addresses of one family; unix
-	tls      tlsUse
-	fromBind bool                // protected mode applies, in place of a refusal to start
-	password *redisconf.Password // of a URL
+	origin  string // the flag or configuration line that set the address, for messages
+	target  string // HOST:PORT, or a path with a slash
+	network string // tcp; tcp4 or tcp6 for all addresses of one family; unix
+	tls     tlsUse
+	// set by bind or port; without a password, protected mode applies instead of a startup error
+	fromBind bool
+	password *redisconf.Password // the password given in a URL, or nil
 }
 
 type tlsUse int
@@ -51,7 +52,8 @@ func socketAddress(origin, path string) address {
 	return address{origin: origin, target: path, network: "unix", tls: tlsNever}
 }
 
-// networkOf keeps a wildcard of bind to its family, as Redis does. Go would listen on both.
+// networkOf returns the network on which to listen for a host. It restricts a wildcard address to
+// its own IP family, as Redis does. With plain "tcp", Go would listen on both families.
 func networkOf(host string) string {
 	return cmp.Or(map[string]string{"0.0.0.0": "tcp4", "::": "tcp6"}[host], "tcp")
 }
@@ -92,7 +94,8 @@ func parseAddresses(flag string, texts []string) (list []address, err error) {
 	return list, nil
 }
 
-// parseAddress reads a value of --resp, --http or --metrics. Its errors do not quote what may be a password.
+// parseAddress parses a value of --resp, --http or --metrics. Its errors do not quote text that may
+// be a password.
 func parseAddress(flag, text string) (address, error) {
 	if path, ok := strings.CutPrefix(text, "unix:"); ok && strings.HasPrefix(path, "/") {
 		path = strings.TrimPrefix(path, "//")
@@ -135,7 +138,9 @@ func parseURL(flag, text string) (address, error) {
 	if !known {
 		return address{}, errors.New("the URL has the unknown scheme " + u.Scheme)
 	}
-	database := strings.Trim(u.Path, "/0123456789") == "" // a client's URL may name one; all are served
+	// A URL copied from a client may end in a database number. It is ignored, since all databases
+	// are served.
+	database := strings.Trim(u.Path, "/0123456789") == ""
 	if !database || u.RawQuery+u.Fragment != "" {
 		return address{}, errors.New("the URL has more than a server")
 	}
@@ -154,8 +159,10 @@ func parseURL(flag, text string) (address, error) {
 	return a, nil
 }
 
-// finalizeAddresses returns each listener once. One without a host is on all addresses only if clients must authenticate, and one
-// that systemd has opened gets the address of its socket.
+// finalizeAddresses determines the actual address of each listener, and removes duplicates. An
+// address without a host, such as :6379, means all interfaces if clients must authenticate, and
+// otherwise loopback. An address that systemd has opened is replaced with the address of that
+// socket.
 func (o *Options) finalizeAddresses(list []address, authenticated bool) (settled []address) {
 	for _, a := range list {
 		if strings.HasPrefix(a.target, ":") && !a.isSocket() && !authenticated {
@@ -178,7 +185,8 @@ func (o *Options) isActivated(target string) bool {
 	return slices.ContainsFunc(o.activated, func(s net.Addr) bool { return s.String() == target })
 }
 
-// probeHost reports whether an address is one of this host. It takes no TCP port.
+// probeHost returns an error unless host is an address of this machine. It binds a UDP socket, so
+// that it occupies no TCP port.
 func probeHost(host string) error {
 	conn, err := net.ListenPacket(strings.Replace(networkOf(host), "tcp", "udp", 1), net.JoinHostPort(host, "0"))
 	if err != nil {
@@ -187,7 +195,8 @@ func probeHost(host string) error {
 	return conn.Close()
 }
 
-// listenProblem explains a TCP listener that could not be opened, with the process that has its port.
+// listenProblem explains why a TCP listener could not be opened. If the port is in use, it tries to
+// identify the process that holds it. other is the flag that selects another port.
 func listenProblem(a address, err error, why, other string) error {
 	p := &console.Problem{Saw: a.String() + ": " + err.Error(), Why: why, Do: "choose another port with " + other, Err: err}
 	at, invalid := net.ResolveTCPAddr(a.network, a.target)

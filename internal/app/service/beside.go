@@ -17,11 +17,13 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// besideOffset is what --beside adds to each port. The ports are fixed, so that a firewall can allow them, and so that
-// restarts leave no dead addresses in JCS 1.3, which never forgets a peer.
+// besideOffset is added to each TcpListenerPort under --beside, which runs the service alongside a
+// Java process that uses the same files. The offset is fixed so that a firewall can allow the
+// ports, and so that restarts leave no dead addresses in JCS 1.3, which never forgets a peer.
 const besideOffset = 100
 
-// prepareBeside names the service, which keeps it from becoming a Redis server with data on disk.
+// prepareBeside checks the options for --beside, and gives the service a default name. A service
+// without a name would become a Redis server that keeps data on disk (see Plan.Server).
 func (o *Options) prepareBeside() error {
 	if !o.Beside {
 		return nil
@@ -46,7 +48,9 @@ func besideKeys(files []string) map[string]string {
 			continue
 		}
 		keys[prefix+"TcpListenerPort"] = strconv.Itoa(l.TcpListenerPort + besideOffset)
-		if !l.UdpDiscoveryEnabled { // the file lists every process but its own
+		// Without discovery, the file lists every process except the local Java process, so add its
+		// address.
+		if !l.UdpDiscoveryEnabled {
 			own := net.JoinHostPort(cmp.Or(l.TcpListenerHost, "127.0.0.1"), strconv.Itoa(l.TcpListenerPort))
 			keys[prefix+"TcpServers"] = strings.Join(append(l.TcpServers, own), ",")
 		}
@@ -54,12 +58,14 @@ func besideKeys(files []string) map[string]string {
 	return keys
 }
 
-// takenPortProblem adds the command that avoids the port, if a Java process may run with the same files.
+// takenPortProblem adds advice to an "address in use" error. If a Java process may be running with
+// the same files, it suggests --beside.
 func (v *service) takenPortProblem(err error) error {
 	if v.options.Beside {
 		return &console.Problem{Saw: err.Error(), Err: err, Do: "choose another port with -D jcs.auxiliary.NAME.attributes.TcpListenerPort=PORT"}
 	}
-	if len(v.plan.Files) == 0 || isAuthenticated(v.config) { // JCS has no secret
+	// JCS has no secret, so files with a secret are not for a Java process
+	if len(v.plan.Files) == 0 || isAuthenticated(v.config) {
 		return err
 	}
 	paths := slices.Clone(v.options.Config)
@@ -73,7 +79,8 @@ func (v *service) takenPortProblem(err error) error {
 		Do: "if a Java process runs with these files, join its cluster on other ports: lateral run --beside " + strings.Join(paths, " --config ")}
 }
 
-// resolve is lateral.Node.Resolve. A service beside Java processes is there to reach them, so it also reports a removal that reaches none.
+// resolve wraps lateral.Node.Resolve. The purpose of a --beside service is to reach Java processes,
+// so it also reports when a removal would reach none.
 func (v *service) resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
 	res, err := v.node.Resolve(ctx, c)
 	if v.options.Beside && res.Java == 0 && c.Origin != cache.LocalOnly && c.Op != cache.RemoveTag {

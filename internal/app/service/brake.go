@@ -11,26 +11,33 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Go's limit is soft. Once the collector has had half of the CPU for a second, the runtime no longer makes goroutines
-// that allocate help it, and the heap grows by all that they allocate during a cycle. On a busy machine that
-// happens early, because the runtime measures wall time. A brake has them wait for the cycle instead.
+// A throttle makes goroutines that allocate wait for the garbage collector.
+//
+// Go's memory limit is soft. Once the collector has used half of the CPU for a second, the runtime
+// stops making allocating goroutines assist it, and the heap grows by everything that they allocate
+// during a cycle. On a busy machine this happens early, because the runtime measures wall time.
 type throttle struct {
 	mu    sync.Mutex // guards began
-	began heapState  // the first that was read since a cycle has ended
+	began heapState  // the first measurement since the last collection ended
 
-	failedAt atomic.Int64 // heapState.allocated when the brake last found no room
+	failedAt atomic.Int64 // heapState.allocated when Throttle last failed to free enough memory
 }
 
-// The waits of the brake add up to less than a lease, since the reader of a link may be the one that waits.
+// The throttle's waits add up to less than a lease, because the goroutine that waits may be the
+// reader of a link.
 const (
 	shortThrottle  = 50 * time.Millisecond
 	longThrottle   = 200 * time.Millisecond
 	freeMemoryWait = 500 * time.Millisecond
-	defragWait     = time.Second // of the check, for a defragmentation, which may need a lock that the caller holds
+	// defragWait is how long Fits waits for a defragmentation, which may need a lock that the
+	// caller holds.
+	defragWait = time.Second
 )
 
-// longestWait is 0 unless the heap is beyond its goal or its limit. Each cycle allows a little, so that a heap without
-// any room still serves. tiedUp says that other work is about to release memory which no collection frees.
+// longestWait returns the longest time that an allocating goroutine should wait in the given heap
+// state. It is 0 unless the heap is beyond its goal or its limit. Each cycle allows a small amount
+// of allocation, so that a service with a full heap still makes progress. tiedUp means that other
+// work is about to release memory that a collection cannot free.
 func (b *throttle) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration {
 	const leastPart, leastBytes = 256, 512 << 10
 	b.mu.Lock()
@@ -49,23 +56,29 @@ func (b *throttle) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Durat
 	return 0
 }
 
-// Throttle slows down work that cannot be refused, and frees room for the size bytes that it allocates next.
+// Throttle slows down work that cannot be refused, and tries to free memory for the size bytes that
+// the work allocates next.
 func (k *heapKeeper) Throttle(size int64, by store.Step) {
 	k.expectAllocation(size)
 	p, h := k.plan.Load(), readHeap()
-	const startPages = 24 << 20 // of the program, beyond its reserve; a refill can fill the heap while they are still resident
+	// The pages of the executable that startup has touched, beyond programReserve. A full sync can
+	// fill the heap while they are still resident.
+	const startPages = 24 << 20
 	if h.resident > p.usual-startPages {
 		trimProgramAbove(p.limit + p.limit/toleratedExcess)
 	}
+	// Wait for the collector, or for other work that is about to release memory.
 	tiedUp := func() bool { return by == store.PinnedStep || (by == store.FreeStep && k.defrag.active.Load()) }
 	for began := time.Now(); time.Since(began) < k.throttle.longestWait(h, p, tiedUp()); h = readHeap() {
 		time.Sleep(time.Millisecond)
 	}
+	// If freeing memory has just failed, do not try again until somewhat more has been allocated.
 	justFailed := h.allocated+size-k.throttle.failedAt.Load() < p.ceiling-p.maxInUse()
 	if p.hasSpace(h, size) || justFailed {
 		return
 	}
-	// Replies that are being sent free their memory within moments, so a large allocation waits for that.
+	// Replies that are being sent release their memory within moments, so a large allocation
+	// retries for a while.
 	for began := time.Now(); time.Since(began) < freeMemoryWait; time.Sleep(shortThrottle) {
 		fits := k.makeSpace(size, shortThrottle)
 		if fits {
@@ -78,14 +91,16 @@ func (k *heapKeeper) Throttle(size int64, by store.Step) {
 	k.throttle.failedAt.Store(h.allocated)
 }
 
-// Fits is the check for work that can be refused: it reports whether the process may grow by size bytes. Before it
-// says no, it collects the garbage and closes the gaps. It evicts nothing.
+// Fits reports whether the process may grow by size bytes. It is the check for work that can be
+// refused. Before it returns false, it collects garbage, and defragments the heap if that could
+// help. It evicts nothing.
 func (k *heapKeeper) Fits(size int64) bool {
 	k.expectAllocation(size)
 	return k.makeSpace(size, defragWait)
 }
 
-// makeSpace makes room for size bytes, and reports whether it has. A defragmentation that outlasts the patience goes on.
+// makeSpace tries to free enough memory for size bytes, and reports whether they fit. It waits at
+// most maxWait for a defragmentation, which then continues in the background.
 func (k *heapKeeper) makeSpace(size int64, maxWait time.Duration) bool {
 	p := k.plan.Load()
 	if p.hasSpace(readHeap(), size) {
@@ -94,6 +109,7 @@ func (k *heapKeeper) makeSpace(size int64, maxWait time.Duration) bool {
 	trimProgram()
 	debug.FreeOSMemory()
 	h := readHeap()
+	// Defragment only if closing all gaps would be enough.
 	if !p.hasSpaceAfterGC(h, size) && h.inUse()-h.gaps+size <= p.maxInUse() {
 		k.awaitDefragmentation(maxWait)
 		h = readHeap()
@@ -114,12 +130,14 @@ func (k *heapKeeper) awaitDefragmentation(maxWait time.Duration) {
 	}
 }
 
-// belowLimit reports whether size bytes fit even if they take no page that the process has at present.
+// hasSpace reports whether size bytes fit, even if they can reuse none of the pages that are
+// currently resident.
 func (p *heapPlan) hasSpace(h heapState, size int64) bool {
 	return h.resident+size <= p.ceiling && p.hasRun(h, size, p.usual)
 }
 
-// hasSpaceAfterGC is the stricter test that follows a collection, so that the next one is not needed at once.
+// hasSpaceAfterGC reports whether size bytes fit after a collection. It leaves a margin, so that
+// the next collection is not needed at once.
 func (p *heapPlan) hasSpaceAfterGC(h heapState, size int64) bool {
 	return h.inUse()+size <= p.maxInUse() && p.hasRun(h, size, p.mappable-lastReserve)
 }

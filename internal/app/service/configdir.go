@@ -15,7 +15,8 @@ import (
 
 var redisFileNames = []string{"redis.conf", "valkey.conf"}
 
-// configDirs returns the directories that are named, or else those in which a service looks by itself.
+// configDirs returns the directories given with --config. Without that flag, it returns the default
+// configuration directory.
 func (o *Options) configDirs() (dirs []string) {
 	for _, path := range o.Config {
 		if info, err := os.Stat(path); err == nil && info.IsDir() {
@@ -28,7 +29,7 @@ func (o *Options) configDirs() (dirs []string) {
 	if files, _ := ccffiles.Default(); len(files) > 0 {
 		dirs = append(dirs, filepath.Dir(files[0]))
 	}
-	// The files of the system are another service's if this one has its own.
+	// If the user has a configuration directory, the system-wide files belong to another service.
 	if user := ccffiles.UserDir(); user != "" && len(dirs) == 0 && exists(user) {
 		return []string{user}
 	}
@@ -38,13 +39,15 @@ func (o *Options) configDirs() (dirs []string) {
 	return dirs
 }
 
+// isOwnDir reports whether dir is one of Lateral's standard configuration directories.
 func isOwnDir(dir string) bool {
 	dir = filepath.Clean(dir)
 	return dir == ccffiles.UserDir() || dir == ccffiles.SystemDir() || filepath.Dir(dir) == ccffiles.SystemDir()
 }
 
-// findRedisFile reads the redis.conf of the configuration directory, unless one is named. One in the working directory
-// may belong to a Redis.
+// findRedisFile looks for a redis.conf in the configuration directories, unless one was given
+// explicitly. It does not pick one up from the working directory by default, because that file may
+// belong to a Redis server.
 func (o *Options) findRedisFile() {
 	o.searched = o.configDirs()
 	for _, dir := range o.searched {
@@ -58,14 +61,15 @@ func (o *Options) findRedisFile() {
 	}
 }
 
-// keepsStateDir reports whether a redis.conf that was only found would move a service away from its data.
+// keepsStateDir reports whether to ignore the dir directive of a redis.conf that was found
+// automatically, because it would move the service away from its existing data.
 func (o *Options) keepsStateDir() bool {
 	dir, err := o.dirForData()
 	return o.foundRedisFile && !o.redis.HasFlag("dir") && err == nil && o.hasDataIn(dir) && !o.hasDataIn(o.redis.Dir)
 }
 
-// noteIgnoredFiles names what lies in a configuration directory and is not read. In one that is not Lateral's own
-// it names only Redis's files.
+// noteIgnoredFiles adds a finding for each file in a configuration directory that is not read. In a
+// directory that is not one of Lateral's own, it reports only Redis configuration files.
 func (o *Options) noteIgnoredFiles(p *Plan) {
 	used := slices.Concat(p.Files, o.redis.Files, []string{"flags", o.Join, o.LogLevel, o.RespPasswordFile, o.RespReadPasswordFile,
 		o.RespCert, o.RespKey, o.redis.TLS.CAFile, o.HTTPTokenFile, o.HTTPReadTokenFile, o.HTTPCert, o.HTTPKey})
@@ -74,7 +78,8 @@ func (o *Options) noteIgnoredFiles(p *Plan) {
 	}
 	for _, dir := range o.searched {
 		if len(o.Config) == 0 && !isOwnDir(dir) && len(o.RedisFiles) > 0 && !o.foundRedisFile {
-			continue // it is the working directory, and one of its files was chosen
+			// this is the working directory, and the user has chosen a file explicitly
+			continue
 		}
 		entries, _ := os.ReadDir(dir)
 		for _, e := range entries {
@@ -94,7 +99,8 @@ func (o *Options) noteIgnoredFiles(p *Plan) {
 	}
 }
 
-// checkShadowing refuses to open the data of a host of a cluster with a secret under a ./cache.ccf that has none.
+// checkShadowing returns an error if a ./cache.ccf without a secret would override an installed
+// configuration that has one, and so open that cluster's data unprotected.
 func (o *Options) checkShadowing(p *Plan) error {
 	if len(o.Config) > 0 || o.Service != DefaultName || o.StateDir != "" || isAuthenticated(p.Config) {
 		return nil
@@ -103,7 +109,7 @@ func (o *Options) checkShadowing(p *Plan) error {
 	if len(hidden) == 0 || slices.Equal(hidden, p.Files) {
 		return nil
 	}
-	member, _ := ccf.Load(hidden...) // what can be read of it is enough
+	member, _ := ccf.Load(hidden...) // a partly readable configuration is enough here
 	dir, err := o.dirForData()
 	if err != nil || member == nil || !isAuthenticated(member) || !o.hasDataIn(dir) {
 		return nil

@@ -20,8 +20,8 @@ import (
 	"lateral/web"
 )
 
-// newDashboard returns the dashboard of a service. It shows what all services
-// of the runtime directory know, as lateral mesh and lateral stats do.
+// newDashboard returns the dashboard of a service. Like lateral mesh and lateral stats, it combines
+// the status of all services in the runtime directory.
 func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 	return &web.Dashboard{
 		Look: func(ctx context.Context) web.View {
@@ -35,7 +35,8 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			}
 			return v
 		},
-		Watch: func(region string, room int) (cache.Watcher, error) { // that of n would encode each collection
+		// Use the internal watcher, because lateral.Node.Watch would encode each collection.
+		Watch: func(region string, room int) (cache.Watcher, error) {
 			return node.OfNode(n).WatchRegion(region, room)
 		},
 		Tree:    valueTree,
@@ -46,13 +47,13 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			err := errors.Join(doctor.WriteTable(&text, r.Surveys), r.Write(&text, false))
 			return text.String(), err
 		},
-		// Access to the socket gives all rights.
+		// Any process that can open the socket has full rights.
 		Writes: func(*http.Request) bool { return true },
 	}
 }
 
-// newView makes the content of the dashboard of the answers of services. The
-// first answer is that of the dashboard's own service.
+// newView builds the content of the dashboard from the status answers of services. The first answer
+// is from the dashboard's own service.
 func newView(answers []inspect.Answer) web.View {
 	own := answers[0].Status
 	r, nodes := inspect.Merge(answers, 0)
@@ -63,6 +64,7 @@ func newView(answers []inspect.Answer) web.View {
 	v.Standalone = inspect.AllStandalone(nodes)
 	v.JavaNodes = r.JavaNodes
 	v.AddOrder(&own)
+	// Each discovery group contributes a matrix of its links, its members and its missing links.
 	d := newLinkReports(nodes)
 	for _, g := range r.Groups {
 		grid := d.grid(g)
@@ -72,6 +74,7 @@ func newView(answers []inspect.Answer) web.View {
 		v.Hosts = addHosts(v.Hosts, g, grid)
 		v.Missing = append(v.Missing, d.missing(g, grid, nodes)...)
 	}
+	// Links that do not use the mesh protocol lead to Java nodes.
 	for _, l := range r.Links {
 		if l.Protocol != "mesh" {
 			v.Java = append(v.Java, web.JavaView{From: health.PartyName(l.From), To: health.PartyName(l.To), Protocol: l.Protocol, Direction: l.Direction, Changes: l.Lag.Changes, Lag: l.Lag.Millis})
@@ -80,6 +83,7 @@ func newView(answers []inspect.Answer) web.View {
 	for _, a := range answers {
 		v.Hosts = addAnswer(v.Hosts, own.Host, a)
 	}
+	// Add one row for each region of each service.
 	for i, n := range nodes {
 		v.AddJava(&n)
 		for _, s := range n.Regions {
@@ -94,7 +98,8 @@ func newView(answers []inspect.Answer) web.View {
 	return v
 }
 
-// warnings are shown at the top: first the faults, then full memory, then the endpoints that others could join.
+// warnings returns the messages at the top of the dashboard, in this order: faults, full memory,
+// endpoints without a secret, remarks and notes.
 func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 	out := web.FaultWarnings(r.Faults)
 	for _, n := range nodes {
@@ -102,6 +107,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			out = append(out, web.Warning{Kind: web.WarnMemory, ID: p.ID(), Text: p.Text + ". Largest: " + health.MemoryFillers(&n.Memory)})
 		}
 	}
+	// seen holds the texts that must not be repeated among the notes below.
 	seen := map[string]bool{}
 	for _, n := range nodes {
 		for _, e := range n.Endpoints {
@@ -118,7 +124,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			}
 		}
 	}
-	ids := map[string]string{} // of the notes with a counter
+	ids := map[string]string{} // problem IDs by text, for the notes that contain a counter
 	for _, p := range r.Problems {
 		switch p.Code {
 		case health.Remark:
@@ -162,8 +168,7 @@ func addHosts(hosts []web.HostView, g inspect.Group, grid web.Grid) []web.HostVi
 	return hosts
 }
 
-// addAnswer adds the status of a service to its host, or the error of the
-// request.
+// addAnswer adds a service's status to its host, or the error if the service did not answer.
 func addAnswer(hosts []web.HostView, here string, a inspect.Answer) []web.HostView {
 	st := a.Status
 	if a.Err != nil {
@@ -176,7 +181,7 @@ func addAnswer(hosts []web.HostView, here string, a inspect.Answer) []web.HostVi
 	return hosts
 }
 
-// anyPID stands for the unknown process of a service that did not answer.
+// anyPID matches any process. It is used for a service that did not answer, whose PID is unknown.
 const anyPID = -1
 
 // hostService finds a service of a host, or adds it.
@@ -195,7 +200,8 @@ func hostService(hosts []web.HostView, host, name string, pid int) ([]web.HostVi
 	return hosts, &h.Services[len(h.Services)-1]
 }
 
-// regionView is a region of a service with its rare events.
+// regionView returns the dashboard row of one region of a service, including unusual events and
+// tier problems.
 func regionView(st *cache.Status, r *cache.RegionStatus) web.RegionView {
 	v := web.NodeRegion(st, r)
 	tiers := append(inspect.DiskTrouble(r), inspect.RemoteTrouble(r)...)

@@ -16,7 +16,8 @@ import (
 	"lateral/web"
 )
 
-// dashboard returns the service's dashboard, with its keys and its Redis clients.
+// dashboard returns the service's dashboard, including the key browser and the list of Redis
+// clients.
 func (v *service) dashboard() *web.Dashboard {
 	d := newDashboard(v.node, v.options.Service, v.options.RuntimeDir)
 	look := d.Look
@@ -81,7 +82,7 @@ func (v *service) clientsView(most int) (all web.RedisClients) {
 	return all
 }
 
-// columns are those of each type's table.
+// columns holds the table headings for each type of collection.
 var columns = map[collection.Kind][]string{
 	collection.Hash:      {"Field", "Value"},
 	collection.Set:       {"Member"},
@@ -90,7 +91,8 @@ var columns = map[collection.Kind][]string{
 	collection.Stream:    {"ID", "Fields"},
 }
 
-// contentsOf describes a value with its first members; of a stream, with its latest entries.
+// contentsOf describes a value for the key browser: its type and its first rows members. For a
+// stream, it shows the latest entries instead.
 func contentsOf(v cache.Value, rows int) web.Contents {
 	kind := collection.KindOf(&v)
 	switch {
@@ -101,11 +103,12 @@ func contentsOf(v cache.Value, rows int) web.Contents {
 	}
 	out := web.Contents{Type: kind.String()}
 	c, err := collection.Of(v, cache.Stamp{})
-	if err != nil { // valueTree says why
+	if err != nil { // valueTree shows the error
 		return out
 	}
 	out.Members = c.Len()
 	from, to := 0, min(rows, c.Len())
+	// A stream's entries are its last members.
 	if kind == collection.Stream {
 		out.Members = c.Entries()
 		from, to = c.Len()-min(rows, c.Entries()), c.Len()
@@ -124,13 +127,14 @@ func contentsOf(v cache.Value, rows int) web.Contents {
 		}
 		out.Rows = append(out.Rows, row)
 	}
-	if kind == collection.Hash || kind == collection.Set { // they have no order of their own
+	if kind == collection.Hash || kind == collection.Set { // these types have no order, so sort them for display
 		slices.SortFunc(out.Rows, slices.Compare)
 	}
 	return out
 }
 
-// expiryText describes the deadline of a field, which is 0 if it has none.
+// expiryText formats the expiry time of a hash field. A deadline of 0 means that the field does not
+// expire.
 func expiryText(deadline int64) string {
 	if deadline == 0 {
 		return "never"
@@ -147,7 +151,7 @@ func rowOf(kind collection.Kind, m collection.Member, index int) []string {
 	case collection.List:
 		return []string{strconv.Itoa(index), m.Value}
 	case collection.Stream:
-		const most = 32 // fields
+		const most = 32 // fields shown per entry
 		id, words := m.Entry()
 		var pairs []string
 		for i := 0; i+1 < min(len(words), 2*most); i += 2 {

@@ -15,7 +15,7 @@ import (
 	"lateral/web"
 )
 
-// missing lists the missing links of a group with reason and remedy.
+// missing lists the missing links of a discovery group, each with a reason and a remedy.
 func (d linkReports) missing(g inspect.Group, grid web.Grid, nodes []cache.Status) []web.MissingView {
 	var part []cache.Status
 	for _, n := range nodes {
@@ -36,13 +36,14 @@ func (d linkReports) missing(g inspect.Group, grid web.Grid, nodes []cache.Statu
 	return out
 }
 
-// A linkEnd is an end of a missing link.
+// A linkEnd describes one end of a missing link.
 type linkEnd struct {
 	cache.Party
-	known         bool // it was linked at some time
-	alive         bool // it answered a request for its status
-	processLinked bool // another endpoint of its process is linked; this one was not discovered
-	links         int  // number of its links
+	known bool // the endpoint has been connected at some time
+	alive bool // its service answered the status request
+	// another endpoint of its process is connected, but this endpoint was not discovered
+	processLinked bool
+	links         int // number of its links that are up
 }
 
 func (e linkEnd) host() string { return cmp.Or(e.Host, e.Addr) }
@@ -58,9 +59,10 @@ func refusedPeers(nodes []cache.Status) (all []cache.Stranger) {
 	return all
 }
 
-// linkRemedy says what to do about a missing link. It depends on what is known of
-// both ends, and not on the text of the reason.
+// linkRemedy returns advice for a missing link. It is based on what is known about both ends, and
+// not on the text of the reason.
 func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
+	// First check whether an end was refused for failing authentication.
 	for _, e := range []linkEnd{a, b} {
 		ip, _, _ := net.SplitHostPort(e.Addr)
 		for _, s := range refused {
@@ -69,6 +71,7 @@ func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
 			}
 		}
 	}
+	// Then check for an end that was never discovered or never reached.
 	for _, e := range []linkEnd{a, b} {
 		if e.processLinked {
 			return fmt.Sprintf("%s runs, but does not hear this group's multicast, or is not heard: lateral doctor on %s and here", health.PartyText(e.Party), e.host())
@@ -77,6 +80,8 @@ func linkRemedy(a, b linkEnd, refused []cache.Stranger) string {
 			return fmt.Sprintf("check that a service listens at %s (there: lateral mesh, lateral ports); if the address is obsolete, remove it from TcpServers", cmp.Or(e.Addr, health.PartyText(e.Party)))
 		}
 	}
+	// An end without any link that also did not answer is probably down. If both ends are up,
+	// suspect the network.
 	lonely := func(e linkEnd) bool { return e.links == 0 && !e.alive }
 	switch {
 	case lonely(a) && lonely(b):
@@ -98,12 +103,12 @@ func restartRemedy(e linkEnd) string {
 		"if not, %s. It reconnects automatically", textfmt.Host(e.host()+"/"+e.Service), e.host(), inspect.StartAdvice(e.Service))
 }
 
-// linkReports are what both ends report about each link, by the ids of sender
-// and receiver.
+// linkReports holds what each end reports about a link, indexed by the IDs of the sender and the
+// receiver.
 type linkReports struct {
-	sent     map[[2]string]cache.LinkStatus // by the status of the sender
-	received map[[2]string]cache.LinkStatus // by the status of the receiver
-	answered map[string]bool                // by the id of the endpoint: its service answered
+	sent     map[[2]string]cache.LinkStatus // as reported by the sender
+	received map[[2]string]cache.LinkStatus // as reported by the receiver
+	answered map[string]bool                // by endpoint ID: whether its service answered
 }
 
 func newLinkReports(nodes []cache.Status) linkReports {
@@ -119,7 +124,7 @@ func newLinkReports(nodes []cache.Status) linkReports {
 	return d
 }
 
-// grid is the matrix of a group.
+// grid returns the matrix of links between the members of a discovery group.
 func (d linkReports) grid(g inspect.Group) web.Grid {
 	out := web.Grid{Cluster: g.Cluster, Group: g.Group, Expected: g.Expected, Present: g.Present, Members: []web.GridMember{}}
 	for i, m := range g.Members {

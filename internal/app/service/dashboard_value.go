@@ -16,7 +16,8 @@ import (
 // maxShown bounds the fields or members that are shown.
 const maxShown = 1000
 
-// valueTree is a structured value as text.
+// valueTree renders a Java object, a collection or a hash as text. It reports false for other
+// values.
 func valueTree(v cache.Value) (text string, ok bool) {
 	switch v.Form {
 	case cache.FormJava:

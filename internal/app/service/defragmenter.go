@@ -10,22 +10,27 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Go's heap is never compacted, and a page serves objects of one size. So the eviction of small values makes no room
-// for large ones until whole pages are free. A defragmenter closes these gaps by moving values. Its methods belong to
-// the goroutine of the heapKeeper.
+// A defragmenter frees heap pages by moving values out of partly empty pages.
+//
+// Go never compacts its heap, and each page holds objects of one size. Evicting small values
+// therefore leaves gaps, which large values cannot use until whole pages are free. The methods must
+// be called only from the heapKeeper's goroutine.
 type defragmenter struct {
-	budget    *store.Budget
-	restUntil time.Time // the passes take at most half of the time
+	budget *store.Budget
+	// no regular pass before this time, so that passes take at most half of the time
+	restUntil time.Time
 
 	active    atomic.Bool
-	immovable atomic.Int64 // gaps that the last pass could not close
+	immovable atomic.Int64 // bytes of gaps that the last pass could not close
 }
 
-// gapsPart of the live heap, and minGaps, are the gaps that are worth a pass over all keys.
+// A pass over all keys is worthwhile if the gaps amount to at least 1/gapsPart of the live heap,
+// and at least minGaps bytes.
 const gapsPart, minGaps = 48, 2 << 20
 
-// garbageGapsPart of the values is the gaps that a pass leaves for garbage, unless it is thorough. A cache that reuses
-// the memory of evicted keys makes less garbage than that, and needs whole pages for the rest.
+// Unless a pass is thorough, it leaves gaps of 1/garbageGapsPart of the values for garbage to fill.
+// A cache that reuses the memory of evicted keys produces less garbage than that, and needs whole
+// pages for the rest.
 const garbageGapsPart = 16
 
 func (d *defragmenter) pass(thorough bool) (worthwhile bool) {
@@ -34,13 +39,15 @@ func (d *defragmenter) pass(thorough bool) (worthwhile bool) {
 	return d.budget.Defragment(thorough) >= minGaps/2
 }
 
-// hasWithheldValues reports whether a transaction keeps many removed values for its undo. A pass would take them for gaps.
+// hasWithheldValues reports whether a transaction is holding many removed values for a rollback. A
+// pass would mistake them for gaps.
 func (d *defragmenter) hasWithheldValues() bool { return d.budget.Withheld() > minGaps }
 
-// closeGaps follows a collection.
+// closeGaps runs one pass if there are enough gaps. It is called after each garbage collection.
 func (d *defragmenter) closeGaps(h heapState, p *heapPlan) {
 	d.immovable.Store(min(d.immovable.Load(), h.gaps))
 	few := h.lastingGaps()-d.immovable.Load() < max(h.live/gapsPart, minGaps)
+	// The rest period applies only while the gaps cause no memory pressure.
 	rests := time.Now().Before(d.restUntil) && p.softLimit(h, h.lastingGaps()) == p.usual && !p.isNearlyMapped(h)
 	if few || rests || d.hasWithheldValues() {
 		return
@@ -53,7 +60,8 @@ func (d *defragmenter) closeGaps(h heapState, p *heapPlan) {
 	d.restUntil = time.Now().Add(time.Since(began))
 }
 
-// closeAllGaps frees as many pages as it can. A pass moves a bounded part of the values, so it may take several.
+// closeAllGaps frees as many pages as possible. One pass moves a bounded part of the values, so it
+// may run several.
 func (d *defragmenter) closeAllGaps() {
 	const mostPasses = 3
 	for range mostPasses {

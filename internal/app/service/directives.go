@@ -12,9 +12,11 @@ import (
 	"lateral/internal/cluster/local"
 )
 
-// directives returns what flags and files have set, by Redis's names.
+// directives returns the settings from flags and files under their Redis names, each with its
+// origin.
 func (o *Options) directives(p *Plan) map[string]cache.Setting {
 	all := o.redis.Directives()
+	// Lateral's own flags take precedence over the equivalent Redis directives.
 	for _, f := range []struct {
 		name, flag string
 		value      any
@@ -29,6 +31,7 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 			all[f.name] = cache.Setting{Value: fmt.Sprint(f.value), Where: origin}
 		}
 	}
+	// Fill in the effective values of the settings that are still unset.
 	fallback := func(name, value, where string) {
 		all[name] = cmp.Or(all[name], cache.Setting{Value: value, Where: where})
 	}

@@ -29,7 +29,8 @@ import (
 	"lateral/internal/transfer/backup"
 )
 
-// DataFiles returns the snapshots and logs in a node's data directory, or in one that was set aside.
+// DataFiles returns the names of the snapshots and logs in a node's data directory, or in a backup
+// of that directory.
 func DataFiles(dir string) (names []string) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
@@ -46,15 +47,15 @@ func (o *Options) FilesDir() (string, error) {
 	return local.DataDir(dir, cmp.Or(o.Service, DefaultName)), err
 }
 
-// An Export turns the Redis databases of a data directory into an RDB file. A standalone node reads a copy of
-// the files for that, because a start changes them.
+// An Export converts the Redis databases in a data directory to an RDB file. It runs a standalone
+// node on a temporary copy of the files, because starting a node modifies them.
 type Export struct {
 	Dir     string
 	TempDir string
-	Regions []ccf.Region // their RespMap applies
+	Regions []ccf.Region // the regions whose RespMap settings to apply
 }
 
-// WriteRDB writes the file. The notes of the summary say what it lacks.
+// WriteRDB writes the RDB file. The notes in the summary describe any data that is missing from it.
 func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summary, err error) {
 	state, err := os.MkdirTemp(x.TempDir, "lateral-export")
 	if err != nil {
@@ -74,6 +75,7 @@ func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summ
 	}
 	defer n.Close()
 	summary, err = writeDatabases(ctx, n, plan, to)
+	// Report what the file is missing: exact regions, and data that could not be restored.
 	for _, r := range x.Regions {
 		if r.Mode == ccf.ModeExact {
 			summary.Notes = append(summary.Notes, textfmt.Region(r.Name)+" is left out, because it is exact")
@@ -114,6 +116,8 @@ func copyFile(to, from string) error {
 	return errors.Join(err, target.Close())
 }
 
+// settings returns the configuration of the temporary node: standalone, with practically no limit
+// on keys, and without waiting for peers.
 func (x Export) settings() (*ccf.Config, databases.Plan, error) {
 	keys := map[string]string{
 		invitation.Endpoint + "Standalone":        "true",
@@ -134,12 +138,14 @@ func (x Export) settings() (*ccf.Config, databases.Plan, error) {
 	return config, plan, err
 }
 
+// writeDatabases writes the node's databases as an RDB file.
 func writeDatabases(ctx context.Context, n *lateral.Node, plan databases.Plan, to io.Writer) (summary backup.Summary, err error) {
 	patient, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	if err := n.WaitReady(patient); err != nil {
 		return summary, err
 	}
+	// The snapshot code belongs to the Redis server, so create a server that has no listeners.
 	c := plan.ServerConfig(n)
 	c.Logger = slog.New(slog.DiscardHandler)
 	c.Open = func(name string) (keyspace.Store, error) {
@@ -162,6 +168,7 @@ func writeDatabases(ctx context.Context, n *lateral.Node, plan databases.Plan, t
 	if err != nil {
 		return summary, err
 	}
+	// Report the regions with data that are not Redis databases.
 	for _, r := range n.Status().Regions {
 		mapped := slices.ContainsFunc(plan.Mapped, func(m keyspace.Mapping) bool { return m.Region == r.Region })
 		if r.Elements > 0 && !mapped && !strings.HasPrefix(r.Region, ccf.DatabasePrefix) {

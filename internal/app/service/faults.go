@@ -10,16 +10,16 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// faultGrace is how long a fault may last before it is logged. An exact region has no majority
-// for a moment while it is founded or elects a leader.
+// faultGrace is how long a fault may last before it is logged. An exact region briefly has no
+// quorum while it is being founded or is electing a leader.
 const faultGrace = 3 * time.Second
 
-// diskReminder is how often a lasting fault of the disk is logged.
+// diskReminder is how often a persistent disk fault is logged again.
 const diskReminder = 30 * time.Second
 
 // A faultLog logs the beginning and the end of each fault of the mesh. The zero value is ready.
 type faultLog struct {
-	open map[cache.Fault]*openFault // by all but the text, which changes with the details
+	open map[cache.Fault]*openFault // keyed by the fault without its text, which changes with the details
 }
 
 type openFault struct {
@@ -29,11 +29,12 @@ type openFault struct {
 
 // update logs what has changed since the last call.
 func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault) {
+	// Move the current faults to a new map. The faults that remain in before have ended.
 	before := f.open
 	f.open = map[cache.Fault]*openFault{}
 	for _, fault := range faults {
 		text := fault.Text
-		if !isMissingHost(fault) { // only its text says which
+		if !isMissingHost(fault) { // only the text shows which host is missing
 			fault.Text = ""
 		}
 		if f.open[fault] != nil {
@@ -51,7 +52,9 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 			log.Warn("settings differ", "difference", text)
 			o.logged = text
 		case fault.Kind == cache.FaultDisk && now.Sub(o.since) >= diskReminder:
-			log.Error("the data is still not safe on disk", "because", text) // the node has logged the beginning, unless its disk hangs
+			// This is only a reminder. The node has logged the start of the fault, unless its disk
+			// hangs.
+			log.Error("the data is still not safe on disk", "because", text)
 			o.since = now
 		case fault.Kind == cache.FaultUnwritable && now.Sub(o.since) >= faultGrace:
 			log.Error(textfmt.NounsFor(fault.Region).Region()+" takes no writes", "region", fault.Region, "because", text)
@@ -61,6 +64,7 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 			o.logged = text
 		}
 	}
+	// Log the end of each fault whose start was logged.
 	for fault, o := range before {
 		switch {
 		case o.logged == "":

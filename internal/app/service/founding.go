@@ -9,7 +9,9 @@ import (
 	"lateral/internal/db/membership"
 )
 
-// originOf returns what has written a configuration, and with node.Granted the file of the grant.
+// originOf determines from marker comments how the configuration files came about. For
+// membership.Granted, it also returns the grant file, which allows this host to found a new
+// cluster.
 func originOf(files []string) (origin membership.Origin, grant string) {
 	for _, name := range files {
 		data, _ := os.ReadFile(name) // the plan has just read it
@@ -28,10 +30,12 @@ func originOf(files []string) (origin membership.Origin, grant string) {
 	return membership.Unmanaged, ""
 }
 
-// consumeGrant is called once the node has the right to found in its data directory.
+// consumeGrant deletes or empties the grant file, so that it cannot be used twice. It is called
+// once the node has recorded the right to found a cluster in its data directory.
 func (v *service) consumeGrant(file string) {
 	err := os.Remove(file)
-	if err != nil { // the units of the package may write this file, but not its directory
+	// the packaged systemd units may write to this file, but not to its directory
+	if err != nil {
 		err = os.Truncate(file, 0)
 	}
 	if err != nil {

@@ -13,45 +13,57 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A heapPlan has the sizes within which a heapKeeper holds the memory of Go's runtime.
+// A heapPlan holds the target sizes, in bytes, within which a heapKeeper keeps the memory of the Go
+// runtime.
 type heapPlan struct {
-	limit    int64 // maxmemory, as far as the system allows it; 0 is none
-	data     int64 // the room for keys
-	usual    int64 // the size under ordinary load
-	ceiling  int64 // the size that no command may pass
-	mappable int64 // what a resource limit lets the runtime map; 0 is none
+	limit   int64 // maxmemory, capped at what the system allows; 0 means no limit
+	data    int64 // the part of limit that is available for keys
+	usual   int64 // the size under ordinary load
+	ceiling int64 // the size that no command may exceed
+	// how much a resource limit (ulimit) lets the runtime map; 0 means no limit
+	mappable int64
 }
 
-// maxInUse is the most that may be in use after a collection. With more, the process would do little but collect.
+// maxInUse returns the most memory that may be in use after a collection. With more, the process
+// would spend nearly all its time collecting.
 func (p *heapPlan) maxInUse() int64 { return p.ceiling - p.ceiling/64 }
 
-// isLarge reports whether an allocation belongs to a large command, and not to the ordinary load.
+// isLarge reports whether an allocation belongs to a large command rather than to the ordinary
+// load.
 func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.LeastWork) }
 
-// leastGarbage is the collector's room in a heap that has reached maxmemory.
+// leastGarbage returns how much garbage may accumulate between collections in a heap that has
+// reached maxmemory.
 func (p *heapPlan) leastGarbage() int64 { return p.limit / 32 }
 
-// usualGarbage is the collector's room in a full cache. A collection costs the same however little it frees.
+// usualGarbage returns how much garbage may accumulate between collections in a full cache. It has
+// a minimum, because a collection costs the same however little it frees.
 func (p *heapPlan) usualGarbage() int64 { return max(p.leastGarbage(), 6<<20) }
 
-// leastKeptLimit is the smallest maxmemory that a full host can keep at a reasonable speed.
+// leastKeptLimit is the smallest maxmemory within which a full host can stay while running at a
+// reasonable speed.
 const leastKeptLimit = 64 << 20
 
-// aimedPercent is the part of its limit at which the runtime ends a collection.
+// aimedPercent is the percentage of its memory limit at which the runtime aims to finish a
+// collection.
 const aimedPercent = 97
 
-// runtimeLimit returns the limit of Go's runtime after a collection, given the largest recent allocation.
+// runtimeLimit returns the memory limit to give the Go runtime after a collection. largest is the
+// size of the largest recent allocation.
 func (p *heapPlan) runtimeLimit(h heapState, largest int64) int64 {
 	const copies = 3 // a large value exists as a message, as a record and as data
 	further := copies * largest
-	if p.mappable == 0 { // under a resource limit, growing beside the gaps would use up the address space for good
+	// Let the heap grow past the gaps, except under a resource limit, where that would use up
+	// address space permanently.
+	if p.mappable == 0 {
 		further += h.lastingGaps()
 	}
 	return min(p.softLimit(h, further), p.ordinaryLimit(h, largest))
 }
 
-// softLimit passes the usual size only as far as the live heap and some further bytes demand. The room for garbage grows
-// with that excess, so a command that goes on growing causes few collections.
+// softLimit returns a runtime limit that exceeds the usual size only as far as the live heap plus
+// further bytes require. The allowance for garbage grows with that excess, so a command that keeps
+// growing causes few collections.
 func (p *heapPlan) softLimit(h heapState, further int64) int64 {
 	if p.limit == 0 {
 		return math.MaxInt64
@@ -61,9 +73,12 @@ func (p *heapPlan) softLimit(h heapState, further int64) int64 {
 	return max(goal/aimedPercent*100, p.usual)
 }
 
-// ordinaryLimit caps softLimit at maxmemory, unless the largest recent allocation belongs to a large command. A process
-// gathers a few MiB of buffers and gaps as it ages, and a small limit can only take those from the room for garbage.
-// The cap fades when the heap itself is well beyond maxmemory, since more collections would not bring it back.
+// ordinaryLimit returns a cap for softLimit that keeps the process at maxmemory. There is no cap
+// after an allocation by a large command, or for a very small limit.
+//
+// A process accumulates a few MiB of buffers and gaps over time, and under a small limit they must
+// come out of the allowance for garbage. The cap rises when the heap itself is well beyond
+// maxmemory, because more collections would not shrink it.
 func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
 	if p.limit < leastKeptLimit || p.isLarge(largest) {
 		return math.MaxInt64
@@ -73,24 +88,29 @@ func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
 	return max(goal/aimedPercent*100, p.limit)
 }
 
-// headroom returns what commands may take on a full host, beside memory that lasts and is no data: idle clients, logs,
-// the runtime's tables, and gaps that cannot be closed. Only if that leaves the collector too little room, as it can
-// in a container, is there an overhead that the data has to give up.
+// headroom returns how much memory commands may use on a full host. lasting is the long-lived
+// memory that is not data: idle clients, logs, the runtime's tables, and gaps that cannot be
+// closed. If that leaves too little for the collector, as it can in a container, overhead is the
+// amount by which the data must shrink. Otherwise overhead is 0.
 func (p *heapPlan) headroom(lasting int64) (headroom, overhead int64) {
 	left, least := p.maxInUse()-p.data-lasting, p.limit/16
 	headroom = max(left, least, 1)
-	if p.mappable > 0 { // the plan leaves a tenth of a resource limit unused, which garbage may take
+	// the plan leaves a tenth of a resource limit unused, and garbage may use that
+	if p.mappable > 0 {
 		least = 0
 	}
-	insignificant := max(bits.Len64(uint64(headroom))-5, 0) // each change is sent to all hosts
+	// Round down to five significant bits, because each change is sent to all hosts.
+	insignificant := max(bits.Len64(uint64(headroom))-5, 0)
 	return headroom >> insignificant << insignificant, max(least-left, 0)
 }
 
-// gcPercent lets a small heap gather 64 MiB of garbage. With Go's default, a service that holds a few MiB collects dozens
-// of times a second under load. The result is capped because it also scales the smallest heap that is collected, 4 MiB.
+// gcPercent returns a GOGC value that lets a small heap accumulate 64 MiB of garbage. With Go's
+// default, a service that holds a few MiB would collect dozens of times a second under load. The
+// result is capped, because GOGC also scales the minimum heap size of 4 MiB.
 //
-// Under a limit that leaves less than smallReserve beside the keys, ordinary load gathers only the usual garbage. Small
-// objects that last are scattered over as many pages as the garbage takes, and a full host needs those pages.
+// If the limit leaves less than smallReserve in addition to the keys, ordinary load accumulates
+// only usualGarbage. Small long-lived objects get scattered over as many pages as the garbage
+// occupies, and a full host needs those pages.
 func (p *heapPlan) gcPercent(live, largest int64) int {
 	garbage := max(64<<20, live)
 	tight := p.limit >= leastKeptLimit && p.limit-p.data < smallReserve
@@ -100,36 +120,38 @@ func (p *heapPlan) gcPercent(live, largest int64) int {
 	return int(min(100*garbage/max(live, 1), 800))
 }
 
-// CoarsenHeapProfile is called at the start of the program. The runtime keeps every stack that it has sampled, which at
-// Go's default rate soon takes megabytes of a small memory limit. GODEBUG=memprofilerate has precedence.
+// CoarsenHeapProfile lowers the sampling rate of the heap profiler, and is called at program start.
+// The runtime keeps every stack that it has sampled, which at the default rate soon takes megabytes
+// out of a small memory limit. GODEBUG=memprofilerate takes precedence.
 func CoarsenHeapProfile() {
 	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate=") {
 		runtime.MemProfileRate = 4 << 20
 	}
 }
 
-// A heapState is a measurement of Go's runtime, in bytes.
+// A heapState is a measurement of the Go runtime's memory. Sizes are in bytes.
 type heapState struct {
-	mapped   int64 // it never falls
-	resident int64 // the part of mapped that has not been given back to the system
-	free     int64 // the pages that are not in use, resident or not
-	gaps     int64 // in the pages that are in use
-	tables   int64 // and stacks: all that is not heap
-	live     int64 // as of the last collection
+	mapped   int64 // all memory that the runtime has mapped; never decreases
+	resident int64 // the part of mapped that has not been returned to the system
+	free     int64 // unused pages, whether resident or not
+	gaps     int64 // unused space within the pages that are in use
+	tables   int64 // everything outside the heap: the runtime's tables and the stacks
+	live     int64 // live heap as of the last collection
 	goal     int64 // the size of the heap at which the next collection should end
 	soft     int64 // the runtime's limit
 
-	collections, allocated int64 // since the start
+	collections, allocated int64 // totals since the process started
 
-	cycle int64 // what was allocated between the last two collections; readHeap does not set it
+	cycle int64 // bytes allocated between the last two collections; not set by readHeap
 }
 
 func (h *heapState) inUse() int64 { return h.mapped - h.free }
 
-// lastingGaps leaves out the gaps that garbage may have left, since the next writes fill those.
+// lastingGaps returns the gaps minus those that the last cycle's garbage may have left, which the
+// next writes will fill.
 func (h *heapState) lastingGaps() int64 { return max(h.gaps-h.cycle, 0) }
 
-// readHeap does not stop the world.
+// readHeap measures the runtime's memory without stopping the world.
 func readHeap() heapState {
 	samples := []metrics.Sample{
 		{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/memory/classes/heap/free:bytes"},

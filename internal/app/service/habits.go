@@ -27,8 +27,10 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// redisFlagOptions are read as the lines of a redis.conf are. The flag of a setting is a RedisLine, and needs no field. Those
-// that have one differ in that an empty value counts as not given. Their help is in package setting.
+// redisFlagOptions are the flags that lateral run accepts in the style of redis-server. They are
+// processed like lines of a redis.conf. Most settings need no field, because their flag arrives as
+// a RedisLine. For those that have a field, an empty value counts as not given. Their help texts
+// are in package setting.
 type redisFlagOptions struct {
 	Port            string
 	Bind            []string `sep:"none"`
@@ -42,25 +44,27 @@ type redisFlagOptions struct {
 	RedisLine       []string `placeholder:"LINE" sep:"none" help:"Any other line of a redis.conf. It may be written as a flag too: --save 60 1."`
 }
 
-// redisFlags are what Resolve has made of those flags, of a redis.conf and of the addresses.
+// redisFlags holds what Resolve derives from the Redis-style flags, the redis.conf files and the
+// listener addresses.
 type redisFlags struct {
 	redis          *redisconf.Settings
-	stored         map[string]string // the cluster's settings in the state directory
-	storedNames    []string          // see Plan
+	stored         map[string]string // the cluster's settings, as saved in the state directory
+	storedNames    []string          // see Plan.StoredNames
 	findings       []ccf.Finding
 	password       *redisconf.Password // nil if there is none, or if it is in RespPasswordFile
-	respAddresses  []address           // those of Resp, unless that has the default
-	httpAddresses  []address           // those of HTTP
+	respAddresses  []address           // parsed from Resp; empty if Resp has the default address
+	httpAddresses  []address           // parsed from HTTP
 	searched       []string            // the configuration directories
-	foundRedisFile bool                // in one of them
-	redisData      string              // the file that this start loads, or ""
-	activated      []net.Addr          // the sockets of systemd
+	foundRedisFile bool                // the redis.conf was found in one of the searched directories
+	redisData      string              // the Redis data file that this start loads, or ""
+	activated      []net.Addr          // addresses of the sockets passed by systemd
 }
 
-// origin returns the flag or the variable that has set an option.
+// origin returns the flag or environment variable that set an option, for use in messages.
 func (o *Options) origin(flag string) string { return cmp.Or(o.Origins[flag], "--"+flag) }
 
-// applyRedisFlags turns the flags and files of a Redis server into those of Lateral.
+// applyRedisFlags reads the Redis-style flags and the redis.conf files, and translates them into
+// Lateral's own options.
 func (o *Options) applyRedisFlags() error {
 	if o.File != "" {
 		o.Config, o.File = append([]string{o.File}, o.Config...), ""
@@ -87,8 +91,8 @@ func (o *Options) applyRedisFlags() error {
 	return o.applyListeners()
 }
 
-// readStored returns the settings that the cluster had when this host last ran. It leaves errors to the node, which
-// does not start with a file that it cannot read.
+// readStored returns the settings that the cluster had when this host last ran. It ignores errors,
+// because the node refuses to start later if the file is unreadable.
 func (o *Options) readStored() []shared.Entry {
 	dir, err := o.dirForData()
 	if err != nil {
@@ -116,6 +120,7 @@ func (o *Options) takeRedisFiles() error {
 	return nil
 }
 
+// redisLines converts the Redis-style flags into lines of a redis.conf.
 func (o *Options) redisLines() (lines []redisconf.Line, err error) {
 	for _, text := range o.RedisLine {
 		l, err := redisconf.ParseLine(ccf.Pos{}, text)
@@ -143,7 +148,8 @@ func (o *Options) redisLines() (lines []redisconf.Line, err error) {
 	return append(lines, o.synonymLines()...), nil
 }
 
-// synonymLines returns the lines of Lateral's own flags for a setting. They come last, and so take precedence.
+// synonymLines returns redis.conf lines for those of Lateral's own flags that are synonyms of a
+// Redis setting. They are applied last, and so take precedence.
 func (o *Options) synonymLines() (lines []redisconf.Line) {
 	add := func(flag string, row *setting.Setting, value any) {
 		lines = append(lines, redisconf.Line{Pos: ccf.Pos{File: o.origin(flag)}, Name: row.Name, Args: []string{fmt.Sprint(value)}})
@@ -165,11 +171,13 @@ var (
 	logFormats = map[string]string{"legacy": "text", "logfmt": "text", "json": "json"}
 )
 
-// usesDirective reports whether an option takes the value of a directive: there is such a line, and no flag of its own.
+// usesDirective reports whether an option takes its value from a Redis directive, that is, the
+// directive is present and the option's own flag is not.
 func (o *Options) usesDirective(flag, directive string) bool {
 	return o.redis.Has(directive) && o.Origins[flag] == ""
 }
 
+// applyLimits applies the Redis directives for the memory limit, the log level and the log format.
 func (o *Options) applyLimits() {
 	s := o.redis
 	if s.Has("maxmemory") && o.MaxMemory == "" {
@@ -186,6 +194,7 @@ func (o *Options) applyLimits() {
 
 const persistKey = "jcs.default.cacheattributes.Persist"
 
+// applyStorage applies the Redis directives for persistence and for the data directory.
 func (o *Options) applyStorage() error {
 	s := o.redis
 	o.Persist = o.Persist || s.Persist
@@ -194,6 +203,8 @@ func (o *Options) applyStorage() error {
 		maps.Copy(define, o.Define)
 		o.Define = define
 	}
+	// Use dir as the state directory, unless --state-dir is given, the service already has data
+	// elsewhere, or the directory is not usable.
 	switch {
 	case s.Dir == "":
 	case o.StateDir != "":
@@ -204,7 +215,8 @@ func (o *Options) applyStorage() error {
 		o.addFinding(ccf.Warning, "dir", "the service has data in its default state directory, and stays there", "to move, give --dir")
 	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):
 		o.StateDir = s.Dir
-	default: // the directory of a packaged Redis belongs to its user
+	// for example, the directory of a packaged Redis belongs to the redis user
+	default:
 		o.addFinding(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "name another with --dir")
 	}
 	if s.Has("dir") || len(o.RedisFiles) > 0 {
@@ -222,7 +234,8 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// mayCreateIn reports whether this user may make files in a directory, after making it if it is missing.
+// mayCreateIn reports whether this user may create files in a directory. If the directory does not
+// exist, it checks the nearest parent that does.
 func mayCreateIn(dir string) bool {
 	for !exists(dir) && filepath.Dir(dir) != dir {
 		dir = filepath.Dir(dir)
@@ -230,12 +243,12 @@ func mayCreateIn(dir string) bool {
 	return writable(dir)
 }
 
-// addFinding adds a finding about a directive.
+// addFinding records a warning or note about a Redis directive.
 func (o *Options) addFinding(severity ccf.Severity, directive, saw, do string) {
 	o.findings = append(o.findings, o.redis.Finding(severity, directive, saw, "", do))
 }
 
-// directiveOrigin names the flag or the line of a directive.
+// directiveOrigin describes the flag or the file and line that set a Redis directive.
 func (o *Options) directiveOrigin(directive string) string {
 	if o.redis.HasFlag(directive) {
 		return o.redis.Where(directive).File
@@ -243,13 +256,14 @@ func (o *Options) directiveOrigin(directive string) string {
 	return o.redis.Where(directive).String() + ": " + directive
 }
 
-// directiveError returns an error about a directive.
+// directiveError returns an error about a Redis directive.
 func (o *Options) directiveError(directive, saw, why, do string) error {
 	return ccf.Errors{o.redis.Finding(ccf.Error, directive, saw, why, do)}
 }
 
-// logRedisFlags applies what a redis.conf says about the log, and logs the findings about it. The node would
-// show them as warnings for as long as it runs.
+// logRedisFlags applies the log settings of the redis.conf, and then logs the findings about flags
+// and redis.conf once. It removes them from the node's configuration, because the node would show
+// them as warnings for as long as it runs.
 func (v *service) logRedisFlags() error {
 	if err := v.setLevel(); err != nil {
 		return err
@@ -271,13 +285,14 @@ func (v *service) logRedisFlags() error {
 	return nil
 }
 
-// finishRedisFlags adds the findings about flags and redis.conf to those of the ccf files.
+// finishRedisFlags adds the findings about flags and redis.conf to the findings about the ccf
+// files.
 func (o *Options) finishRedisFlags(p *Plan) error {
 	o.noteIgnoredFiles(p)
 	for _, f := range o.UnusedVariables {
 		if f.Severity == ccf.Note {
 			o.findings = append(o.findings, f)
-		} else { // the node keeps showing it, since it may be a misspelt password or limit
+		} else { // the node keeps showing this warning, since the variable may be a misspelled password or limit
 			p.Config.Findings = append(p.Config.Findings, f)
 		}
 	}
@@ -287,6 +302,8 @@ func (o *Options) finishRedisFlags(p *Plan) error {
 	return err
 }
 
+// checkAgainstCCF returns an error if a redis.conf is among the ccf files, or asks for encrypted
+// links between hosts that the ccf files do not provide.
 func (o *Options) checkAgainstCCF(p *Plan) error {
 	for _, path := range p.Files {
 		ofRedis, err := redisconf.Recognize(path)

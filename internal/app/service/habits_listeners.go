@@ -15,7 +15,8 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// applyListeners leaves every listener in Resp or HTTP, as HOST:PORT or as a path.
+// applyListeners combines all flags and directives about listeners. Afterwards Resp and HTTP list
+// the listeners, each as HOST:PORT or as a socket path.
 func (o *Options) applyListeners() error {
 	named, err := parseAddresses("--resp", o.Resp)
 	if err != nil {
@@ -50,7 +51,8 @@ func (o *Options) HasPassword() bool {
 	return o.password != nil || o.defaultUserNeedsLogin() || o.RespPasswordFile+o.RespReadPasswordFile != ""
 }
 
-// choosePassword takes the password of a flag or a URL, else that of a redis.conf.
+// choosePassword determines the password of Redis clients. A flag or a URL takes precedence over a
+// redis.conf. Two flags that conflict are an error.
 func (o *Options) choosePassword(named []address) error {
 	s := o.redis
 	o.password = s.Password
@@ -67,6 +69,8 @@ func (o *Options) choosePassword(named []address) error {
 		}
 		o.password, origin = a.password, o.origin("resp")
 	}
+	// Check for a conflict with --resp-password-file, and warn if other users of this host can read
+	// the password.
 	switch {
 	case o.password == nil:
 	case o.RespPasswordFile != "" && origin != "":
@@ -88,7 +92,9 @@ func twoPasswords(one, other string) error {
 	return &console.Problem{Saw: one + " and " + other + " both set the password", Do: "give one of them", Err: errListener}
 }
 
-// redisAddresses returns the listeners of port, tls-port, bind and unixsocket. Those of a file give way to --resp.
+// redisAddresses returns the listeners defined by the directives port, tls-port, bind and
+// unixsocket. named holds the addresses from --resp. A TCP address there overrides the ports of a
+// redis.conf, but not the ports given as flags.
 func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	s := o.redis
 	if s.UnixSocket != "" {
@@ -97,6 +103,7 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	port := int(s.Get(setting.Port).Number)
 	hasTCP := slices.ContainsFunc(named, func(a address) bool { return !a.isSocket() && !o.isActivated(a.target) })
 	portFlag := s.HasFlag("port") || s.HasFlag("tls-port")
+	// Reject contradictory flags, and return early if the directives add no TCP listener.
 	switch {
 	case hasTCP && s.HasFlag("port") && port+s.TLS.Port == 0:
 		return nil, o.directiveError("port", "0 turns TCP off, and --resp names a port", "", "give one of them")
@@ -110,6 +117,7 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	if s.TLS.Port != 0 && s.TLS.Port == port {
 		return nil, o.directiveError("tls-port", "port is the same", "", "set port to 0 for TLS alone")
 	}
+	// Without bind, listen on loopback, or on all addresses where Redis would.
 	hosts := s.Bind
 	if !s.Has("bind") {
 		hosts = []redisconf.Address{{Host: loopback}}
@@ -117,6 +125,7 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	if o.bindsAll() {
 		hosts = []redisconf.Address{{Host: "0.0.0.0"}, {Host: "::", Optional: true}}
 	}
+	// With a separate tls-port, the ordinary port never uses TLS.
 	plain := tlsIfCertificate
 	if s.TLS.Port != 0 {
 		plain = tlsNever
@@ -128,7 +137,8 @@ func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	return append(tcp, list...), nil
 }
 
-// bindAddresses returns the listeners of one port.
+// bindAddresses returns a listener address on the given port for each host. It skips optional hosts
+// that this machine does not have.
 func (o *Options) bindAddresses(hosts []redisconf.Address, port int, use tlsUse) (list []address) {
 	if port == 0 {
 		return nil
@@ -147,8 +157,10 @@ func (o *Options) bindAddresses(hosts []redisconf.Address, port int, use tlsUse)
 	return list
 }
 
-// bindsAll reports whether Redis would serve other hosts with these lines, which have no bind. A password from Lateral's own
-// flags and variables opens nothing, and neither does one in a file that was only found.
+// bindsAll reports whether to listen on all addresses although there is no bind directive, because
+// Redis would serve other hosts with the same settings. A password has this effect only if it was
+// given in the Redis way. A password from Lateral's own flags or variables, or from a redis.conf
+// that was found automatically, does not.
 func (o *Options) bindsAll() bool {
 	s := o.redis
 	if s.Has("bind") || len(o.activated) > 0 {
@@ -165,7 +177,8 @@ func (o *Options) hasDefaultPort(named []address) bool {
 	return isServer && len(named) == 0 && o.redis.UnixSocket == "" && !o.NoDefaultPort
 }
 
-// noteExposure says what other hosts get at a port without a password.
+// noteExposure adds a finding if the Redis port is reachable from other hosts without a password,
+// or if it is limited to this host although the user may expect otherwise.
 func (o *Options) noteExposure() {
 	exposed := slices.ContainsFunc(o.respAddresses, func(a address) bool { return !localOnly(a.target) })
 	const do = "set a password with lateral config set requirepass -"

@@ -18,34 +18,38 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A heapKeeper holds the process to two sizes (heapPlan). Under ordinary load the collector keeps it at maxmemory. A
-// large command may take it further, up to a size that the system allows; the brake and the check in brake.go guard
-// that one. Afterwards the memory goes back to the system.
+// A heapKeeper keeps the process within the sizes of a heapPlan. Under ordinary load, it tunes the
+// garbage collector to stay at maxmemory. A large command may grow the process further, up to a
+// ceiling that the system allows, which Throttle and Fits in brake.go enforce. Afterwards the
+// memory is returned to the system.
 type heapKeeper struct {
 	bounds memoryBounds
 	budget *store.Budget // set by Attach
 	plan   atomic.Pointer[heapPlan]
-	node   atomic.Pointer[lateral.Node] // nil while the files are read, for which nothing may be evicted
+	node   atomic.Pointer[lateral.Node] // nil while the data files are read, when nothing may be evicted
 
-	collected chan heapState     // has room for one
-	urgent    chan chan struct{} // asks for all that can be freed, and is closed when that is done
-	stopped   chan struct{}
+	collected chan heapState // the measurement after the latest collection; has a buffer of one
+	// requests a full defragmentation; the channel sent is closed when it is done
+	urgent  chan chan struct{}
+	stopped chan struct{}
 
-	largest  atomic.Int64 // allocation that has been announced lately; it fades with each tick
+	// the largest recently announced allocation, in bytes; decays with each tick
+	largest  atomic.Int64
 	throttle throttle
 	defrag   defragmenter
 
-	mu       sync.Mutex // guards the fields below; held to replace the plan
+	mu       sync.Mutex // guards the fields below, and is held to replace the plan
 	limit    int64
-	last     heapState // after the last collection
-	lastData int64     // the data at that time
-	overhead int64     // what the node was last told to keep from the data
+	last     heapState // the measurement after the last collection
+	lastData int64     // bytes of data at that time
+	overhead int64     // the value last passed to Node.SetMemoryOverhead
 	mapping  addressSpace
 	share    cgroupShare
-	nonData  [lastingTicks]int64 // the memory beside the data, at the latest ticks
+	nonData  [lastingTicks]int64 // bytes in use other than data at the latest ticks, newest first
 }
 
-// lastingTicks is for how many seconds memory has to stay in use until it is not taken for the work of a command.
+// lastingTicks is how many seconds memory must stay in use to count as long-lived, rather than as
+// the working memory of a command.
 const lastingTicks = 10
 
 func newHeapKeeper(bounds memoryBounds) *heapKeeper {
@@ -55,10 +59,11 @@ func newHeapKeeper(bounds memoryBounds) *heapKeeper {
 	return k
 }
 
-// DataLimit returns the room for keys that a memory limit gives.
+// DataLimit returns how many bytes of a memory limit are available for keys.
 func (k *heapKeeper) DataLimit(limit int64) int64 { return k.bounds.dataLimit(limit) }
 
-// Attach starts the keeper. That precedes the replay of the log, which makes the gaps of hours in seconds.
+// Attach starts the keeper. It is called before the data files are replayed, because a replay
+// creates hours' worth of fragmentation within seconds.
 func (k *heapKeeper) Attach(b *store.Budget) {
 	k.budget, k.defrag.budget = b, b
 	b.SetHeap(k)
@@ -82,11 +87,13 @@ func (k *heapKeeper) replanLocked() {
 	k.applyLocked()
 }
 
-// applyLocked passes the plan and the last measurement on to the runtime and the node. The operator's GOMEMLIMIT has precedence.
+// applyLocked passes the limits that follow from the plan and the last measurement to the runtime
+// and the node. If the operator has set GOMEMLIMIT, the runtime's limit is left alone. The caller
+// must hold mu.
 func (k *heapKeeper) applyLocked() {
 	p := k.plan.Load()
 	soft := p.runtimeLimit(k.last, k.largest.Load())
-	if soft != readHeap().soft && os.Getenv("GOMEMLIMIT") == "" { // a change stops the world
+	if soft != readHeap().soft && os.Getenv("GOMEMLIMIT") == "" { // setting the limit stops the world, so do it only for a change
 		debug.SetMemoryLimit(soft)
 	}
 	if k.budget == nil {
@@ -100,7 +107,8 @@ func (k *heapKeeper) applyLocked() {
 	}
 }
 
-// expectAllocation raises the runtime's limit before a large allocation. Otherwise each would start a collection that frees nothing.
+// expectAllocation raises the runtime's limit before a large allocation. Otherwise each large
+// allocation would start a collection that frees nothing.
 func (k *heapKeeper) expectAllocation(size int64) {
 	if size <= k.largest.Load() {
 		return
@@ -111,11 +119,13 @@ func (k *heapKeeper) expectAllocation(size int64) {
 	k.applyLocked()
 }
 
+// afterCollection measures the heap and retunes the collector. It runs after each garbage
+// collection.
 func (k *heapKeeper) afterCollection() {
 	select {
 	case <-k.stopped:
 		return
-	case <-k.collected: // it is outdated
+	case <-k.collected: // discard an outdated measurement
 	default:
 	}
 	k.mu.Lock()
@@ -128,8 +138,9 @@ func (k *heapKeeper) afterCollection() {
 		debug.SetGCPercent(min(p.gcPercent(h.live, k.largest.Load()), k.mapping.gcPercent(p, h.live)))
 	}
 	k.applyLocked()
-	trimProgramAbove(p.limit - p.limit/32) // the file can fill its reserve between two ticks
+	trimProgramAbove(p.limit - p.limit/32) // the executable's pages can fill their reserve between two ticks
 	k.collected <- h
+	// The next collection frees this new object, which runs afterCollection again.
 	runtime.AddCleanup(new(*byte), (*heapKeeper).afterCollection, k)
 }
 
@@ -156,15 +167,18 @@ func (k *heapKeeper) run() {
 	}
 }
 
-// reconcile follows each second. It reports whether the heap is larger than usual, or takes room from the data.
+// reconcile updates the plan, and is called once a second. It reports whether the heap is larger
+// than usual, or is taking memory away from the data.
 func (k *heapKeeper) reconcile() (swollen bool) {
-	left := k.bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers) // the kernel may take milliseconds for a large group
+	// Read this before locking, because the kernel may take milliseconds for a large cgroup.
+	left := k.bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.share.note(left)
 	copy(k.nonData[1:], k.nonData[:])
 	k.nonData[0] = k.last.tables + max(k.last.live-k.lastData, 0) + k.defrag.immovable.Load()
-	// A long script, or one large command after the other, would look like memory that lasts.
+	// Do not let the estimate rise during a long script or a series of large commands, whose memory
+	// would look long-lived.
 	if k.budget.FrozenFor() >= time.Second || k.plan.Load().isLarge(k.largest.Load()) {
 		k.nonData[0] = min(k.nonData[0], k.nonData[1])
 	}
@@ -175,15 +189,17 @@ func (k *heapKeeper) reconcile() (swollen bool) {
 	return k.overhead > 0 || readHeap().resident-p.usual/32 > p.usual
 }
 
-// An idleCollector decides when to collect without a need for room. After a large command, a flush or a mass expiry, an
-// idle process would keep its memory for minutes.
+// An idleCollector decides when to force a collection although no memory is needed. Without it, an
+// idle process would keep its memory for minutes after a large command, a flush or a mass expiry.
 type idleCollector struct {
-	collections int64 // that are known
-	quiet       uint  // ticks since the runtime has collected by itself
-	mostUsed    int64 // since memory was last returned
+	collections int64 // the number of collections already accounted for
+	quiet       uint  // ticks since the runtime last collected on its own
+	mostUsed    int64 // peak bytes of data since memory was last returned to the system
 }
 
-// tick reports whether to collect. The pauses double while a heap stays swollen, since it may have a lasting reason.
+// tick reports whether to collect: when the data has shrunk by more than half, or while the heap is
+// swollen. In the second case the pauses double, because the heap may be large for a lasting
+// reason.
 func (c *idleCollector) tick(collections, used int64, swollen bool) (due bool) {
 	const leastLoss = 16 << 20
 	c.quiet++
@@ -199,7 +215,8 @@ func (c *idleCollector) tick(collections, used int64, swollen bool) (due bool) {
 	return due
 }
 
-// trimProgramAbove unmaps the program's file if the process exceeds a size, and that is small enough for the file to matter.
+// trimProgramAbove releases the resident pages of the executable if the process is larger than
+// size. It does nothing if size is 0, or so large that the executable does not matter.
 func trimProgramAbove(size int64) {
 	const negligibleFrom = 1 << 30
 	if size == 0 || size >= negligibleFrom {

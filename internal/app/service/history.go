@@ -10,7 +10,8 @@ import (
 	"lateral/cache"
 )
 
-// recordHistory starts the node's history, with the requests of the RESP API.
+// recordHistory starts the node's history monitor, and gives it access to the readiness and the
+// Redis clients of the service.
 func (v *service) recordHistory() {
 	v.node.History().UseReasons(v.unreadyReasons)
 	v.node.History().WatchRedis(v.respStatus)
@@ -32,7 +33,7 @@ func (v *service) recordHistory() {
 	})
 }
 
-// recordHTTP counts and times the commands of the HTTP API.
+// recordHTTP wraps do so that the commands of the HTTP API are counted and timed.
 func (v *service) recordHTTP(do cache.Do) cache.Do {
 	var total atomic.Uint64
 	h := v.node.History()

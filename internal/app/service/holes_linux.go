@@ -11,11 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// onHeap has an address within Go's heap. Its size is no constant, so the compiler cannot place it elsewhere.
+// onHeap provides an address inside Go's heap. Its size is not a constant, so the compiler cannot
+// place it anywhere else.
 var onHeap = make([]byte, os.Getpagesize())
 
-// longestHole returns the longest run of pages that Go's heap has given back to the system, or 0 if that cannot be
-// read. The runtime has no such figure, so the kernel is asked which pages are resident.
+// longestHole returns the size in bytes of the longest run of pages that Go's heap has returned to
+// the system, or 0 if that cannot be determined. The runtime does not report this, so the function
+// asks the kernel which pages are resident.
 func longestHole() int64 {
 	heap, page := mappingOf(uintptr(unsafe.Pointer(&onHeap[0]))), uintptr(os.Getpagesize())
 	resident := make([]byte, (heap.to-heap.from)/page)
@@ -34,7 +36,7 @@ func longestHole() int64 {
 	return longest * int64(page)
 }
 
-// mappingOf returns the mapping that has an address, or an empty one.
+// mappingOf returns the memory mapping that contains an address, or an empty mapping.
 func mappingOf(address uintptr) (m mapping) {
 	maps, _ := os.ReadFile("/proc/self/maps")
 	for line := range strings.Lines(string(maps)) {

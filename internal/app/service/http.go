@@ -45,7 +45,7 @@ func (v *service) closeHTTP() {
 	}
 }
 
-// access returns which credentials the ports for clients ask for.
+// access reports which credentials the service's client ports require.
 func (v *service) access() (a cache.ClientAccess) {
 	if server := v.resp.Load(); server != nil {
 		a.Password = server.HasPassword()
@@ -58,7 +58,7 @@ func (v *service) access() (a cache.ClientAccess) {
 	return a
 }
 
-// warnOpenHTTP logs the ports that bypass the password.
+// warnOpenHTTP logs a warning about HTTP ports that allow clients to bypass the Redis password.
 func (v *service) warnOpenHTTP() {
 	st := cache.Status{Host: v.node.Status().Host, Service: v.options.Service, Access: v.access()}
 	for _, p := range health.Of(st).Select(func(c *health.Condition) bool { return c.Code == health.OpenHTTP }) {
@@ -66,8 +66,8 @@ func (v *service) warnOpenHTTP() {
 	}
 }
 
-// activatedHTTP controls the HTTP listeners that systemd has passed. They stop before the node does,
-// so that new connections wait for the next process and are not answered with an error.
+// activatedHTTP controls the HTTP listeners that systemd has passed. They are stopped before the
+// node, so that new connections wait for the next process instead of getting an error.
 type activatedHTTP struct {
 	ctx    context.Context
 	stop   context.CancelFunc
@@ -85,7 +85,7 @@ func (v *service) newActivatedHTTP(ctx context.Context) *activatedHTTP {
 	return a
 }
 
-// serveHTTP serves the HTTP API on the sockets and by TCP until ctx ends.
+// serveHTTP serves the HTTP API on the Unix sockets and the TCP listeners until ctx ends.
 func (v *service) serveHTTP(ctx context.Context, lns httpSockets, activated *activatedHTTP) error {
 	f := v.api()
 	g, ctx := errgroup.WithContext(ctx)
@@ -108,15 +108,16 @@ func (v *service) serveHTTP(ctx context.Context, lns httpSockets, activated *act
 			if v.inherited[v.options.HTTP[i]] == nil {
 				return f.ServeTCP(ctx, ln, in, v.log)
 			}
+			// A listener from systemd has its own context, so that it can be stopped earlier.
 			defer activated.served.Done()
 			return f.ServeTCP(activated.ctx, ln, in, v.log)
 		})
 	}
-	context.AfterFunc(ctx, activated.stop) // another listener has failed
+	context.AfterFunc(ctx, activated.stop) // stop those listeners too if another listener fails
 	return g.Wait()
 }
 
-// api is the HTTP API of the service.
+// api returns the HTTP API of the service.
 func (v *service) api() *web.Front {
 	return &web.Front{Do: v.recordHTTP(v.calls.Do("http", v.node.Do)), Status: v.node.Status, Attributes: v.node.Attributes, Verify: v.node.Verify,
 		Survey: v.node.Survey, Explain: v.node.Explain, AskJava: v.node.AskJava, Read: readJava, Metrics: v.metrics(), Reasons: v.unreadyReasons, Probe: func() { v.probe() }, Members: v.node, Hosts: v.node, Failover: v.node.Failover, Recover: v.node.Recover, Acknowledge: v.node.Acknowledge, Level: loggedLevel{&v.level, v.log},

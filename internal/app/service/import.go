@@ -7,7 +7,8 @@ import (
 	"lateral/internal/transfer/importer"
 )
 
-// ImportSettings has an import compare settings and users, and read the users' rules as a service does.
+// ImportSettings returns the configuration with which an import compares the source's settings and
+// users, and parses ACL rules in the same way as a service.
 func ImportSettings(take bool) *importer.Settings {
 	return &importer.Settings{Catalog: resp.Catalog(), Take: take}
 }

@@ -25,8 +25,9 @@ func StoredKeys(ctx context.Context, dir string) int {
 // HasStayedAlone reports whether a data directory belongs to a cluster that has never had a second host.
 func HasStayedAlone(dir, cluster string) bool { return membership.HasStayedAlone(dir, cluster) }
 
-// CheckJoin refuses a host with keys that joins an empty cluster, which was most likely meant the other way round.
-// answering are the addresses that have answered, and force names the flag that overrides the refusal.
+// CheckJoin returns an error if a host that has keys is about to join a cluster that is or may be
+// empty. The user most likely meant to join in the other direction. answering lists the cluster's
+// addresses that have responded, and force is the name of the flag that overrides the check.
 func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string, ownKeys func() int, force string) error {
 	state := "does not answer, and may be empty"
 	if len(answering) > 0 {
@@ -48,7 +49,7 @@ func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string,
 		Do:  "to keep the keys, run lateral invite here, and paste that line on the other host; to set them aside, add " + force}
 }
 
-// checkJoin is CheckJoin for the flag --join.
+// checkJoin runs CheckJoin if --join makes this host join a new cluster.
 func (v *service) checkJoin(ctx context.Context, stateDir string) error {
 	o := v.options
 	dir := local.DataDir(stateDir, o.Service)

@@ -29,21 +29,21 @@ import (
 	"lateral/secret"
 )
 
-// listenerOptions are the options of one API.
+// listenerOptions holds the listener settings of one API, either RESP or HTTP.
 type listenerOptions struct {
 	flag                   string // --resp or --http
-	credential             string // password or token
+	credential             string // "password" or "token", for messages
 	addresses              []address
-	password               *redisconf.Password // takes the place of the file all
-	aclNeedsLogin          bool                // an ACL rule asks for a login
+	password               *redisconf.Password // if set, used instead of the password in fullFile
+	aclNeedsLogin          bool                // an ACL rule requires clients to log in
 	protectedModeOff       bool                // protected-mode no
-	fullFile, readOnlyFile string              // files
+	fullFile, readOnlyFile string              // paths of the credentials for full and for read-only access
 	cert, key              string
 }
 
 func (o *Options) respListeners() listenerOptions {
 	list := o.respAddresses
-	if len(list) == 0 && len(o.Resp) > 0 { // the default
+	if len(list) == 0 && len(o.Resp) > 0 { // Resolve has added the default address
 		list = []address{{origin: "--port", target: o.Resp[0], network: "tcp"}}
 	}
 	return listenerOptions{flag: "--resp", credential: "password", addresses: list, password: o.password, aclNeedsLogin: o.defaultUserNeedsLogin(),
@@ -61,7 +61,8 @@ func listenerProblem(saw, why, do string) error {
 	return &console.Problem{Saw: saw, Why: why, Do: do, Err: errListener}
 }
 
-// checkListeners refuses options that do not fit together, or leave an API open to other hosts. It reads no secret.
+// checkListeners rejects options that contradict each other, or that would leave an API open to
+// other hosts. It reads no credential files.
 func (o *Options) checkListeners() error {
 	for _, l := range []listenerOptions{o.httpListeners(), o.respListeners()} {
 		if err := l.check(); err != nil {
@@ -113,7 +114,8 @@ func (l listenerOptions) unprotected(a address) error {
 		"other hosts can connect there and read and change everything; TLS alone does not authenticate clients", do)
 }
 
-// checkAddress refuses an address that this host lacks, and a socket without its directory.
+// checkAddress rejects an IP address that this host does not have, and a socket path whose
+// directory does not exist.
 func (o *Options) checkAddress(a address) error {
 	if o.isActivated(a.target) {
 		return nil
@@ -135,7 +137,8 @@ func (o *Options) checkAddress(a address) error {
 	return nil
 }
 
-// madeAtStart reports whether a directory may be missing while the service is stopped: it or systemd makes it.
+// madeAtStart reports whether a directory is created at startup, by the service or by systemd, and
+// so may be missing while the service is stopped.
 func (o *Options) madeAtStart(dir string) bool {
 	dir, _ = filepath.Abs(dir)
 	if strings.HasPrefix(dir, "/run/") || strings.HasPrefix(dir, "/var/run/") {
@@ -148,7 +151,7 @@ func (o *Options) madeAtStart(dir string) bool {
 	})
 }
 
-// socketAccess returns the mode and the group of the sockets for Redis clients.
+// socketAccess returns the file mode and the group of the Unix sockets for Redis clients.
 func (o *Options) socketAccess() (resp.Access, error) {
 	access := resp.Access{Mode: cmp.Or(fs.FileMode(o.redis.Get(setting.SocketMode).Number), resp.Private.Mode), Group: resp.Private.Group}
 	hasSocket := slices.ContainsFunc(o.respAddresses, address.isSocket)
@@ -161,6 +164,7 @@ func (o *Options) socketAccess() (resp.Access, error) {
 	if name == "" || !hasSocket {
 		return access, nil
 	}
+	// The group may be given by name or by number.
 	if group, err := user.LookupGroup(name); err == nil {
 		name = group.Gid
 	}
@@ -169,22 +173,22 @@ func (o *Options) socketAccess() (resp.Access, error) {
 		return access, o.directiveError("unixsocketgroup", "there is no group "+name, "", "name one of those that id shows, or its number")
 	}
 	access.Group = int(id)
-	if !o.redis.Has("unixsocketperm") { // else the group would get nothing
+	if !o.redis.Has("unixsocketperm") { // the default mode would give the group no access
 		access.Mode = 0o660
 	}
 	return access, nil
 }
 
-// listeners are those of an API, with its credentials and its certificate.
+// listeners holds the open listeners of one API, with its credentials and its certificate.
 type listeners struct {
 	addresses []address
-	auth      *secret.Door // of HTTP; nil: none
+	auth      *secret.Door // checks HTTP tokens; nil if none is required
 	passwords resp.Passwords
-	cert      *secret.Certificate // nil: none
+	cert      *secret.Certificate // nil without TLS
 	lns       []net.Listener
 }
 
-// open reads the private files of an API. It does not listen yet.
+// open reads the credential and certificate files of an API. It does not listen yet.
 func (l listenerOptions) open() (opened *listeners, err error) {
 	opened = &listeners{addresses: l.addresses}
 	if l.flag == "--resp" {
@@ -207,7 +211,7 @@ func (l listenerOptions) open() (opened *listeners, err error) {
 // encrypts reports whether clients use TLS at an address.
 func (l *listeners) encrypts(a address) bool { return l.cert != nil && a.tls != tlsNever }
 
-// clientTLS returns the TLS of Redis clients.
+// clientTLS returns the TLS configuration for connections from Redis clients.
 func clientTLS(cert *secret.Certificate, t redisconf.TLS) (*tls.Config, error) {
 	c := cert.Config()
 	c.MinVersion = max(c.MinVersion, t.MinVersion)
@@ -215,7 +219,7 @@ func clientTLS(cert *secret.Certificate, t redisconf.TLS) (*tls.Config, error) {
 	if t.ClientAuth == tls.NoClientCert {
 		return c, nil
 	}
-	c.ClientCAs = x509.NewCertPool() // nil would stand for those of the system
+	c.ClientCAs = x509.NewCertPool() // a nil pool would trust the system's certificate authorities
 	if t.CAFile != "" {
 		if err := addAuthorities(c.ClientCAs, t.CAFile); err != nil {
 			return nil, fmt.Errorf("tls-ca-cert-file: %w", err)
@@ -224,7 +228,7 @@ func clientTLS(cert *secret.Certificate, t redisconf.TLS) (*tls.Config, error) {
 	if t.CADir == "" {
 		return c, nil
 	}
-	// OpenSSL trusts only the files that are named by their hash.
+	// Like OpenSSL, trust only the files that are named after their hash.
 	files, _ := fs.Glob(os.DirFS(t.CADir), strings.Repeat("[0-9a-f]", 8)+".[0-9]*")
 	if len(files) == 0 && t.CAFile == "" {
 		return nil, fmt.Errorf("tls-ca-cert-dir: %s has no certificates; openssl rehash makes their links", t.CADir)

@@ -18,8 +18,8 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// inJournal reports whether systemd's journal reads standard error. It takes
-// each line for a message, and a number before it for the priority.
+// inJournal reports whether standard error goes to systemd's journal. The journal treats each line
+// as one message, and a prefix such as <3> as its priority.
 func inJournal() bool {
 	is, err := journal.StderrIsJournalStream()
 	return err == nil && is
@@ -38,8 +38,8 @@ func priority(l slog.Level) string {
 	return "<7>"
 }
 
-// A priorityHandler writes the priority before each record, for journalctl -p.
-// The journal removes it.
+// A priorityHandler writes a priority prefix before each record, so that journalctl -p can filter
+// by level. The journal strips the prefix.
 type priorityHandler struct {
 	slog.Handler
 	out *prefixWriter
@@ -73,28 +73,28 @@ func (r priorityHandler) WithGroup(n string) slog.Handler {
 	return priorityHandler{r.Handler.WithGroup(n), r.out}
 }
 
-// loggedLevel is the log level of a service, whose changes are logged.
+// A loggedLevel is a service's log level that logs its own changes.
 type loggedLevel struct {
 	*slog.LevelVar
 	log *slog.Logger
 }
 
-// Set changes the level and logs that, whatever the new level is.
+// Set changes the level, and logs the change even if the new level would suppress the message.
 func (v loggedLevel) Set(l slog.Level) {
 	was := v.Level()
 	v.LevelVar.Set(l)
 	v.log.Log(context.Background(), max(l, slog.LevelInfo), "log level", "was", was, "is", l)
 }
 
-// logDropped says that the log has a gap, whatever its level is.
+// logDropped logs that lines were dropped, regardless of the log level.
 func (v *service) logDropped(lines uint64) {
 	v.log.Log(context.Background(), max(v.level.Level(), slog.LevelWarn), "log lines dropped: the log was not read", "lines", lines)
 }
 
 var errLevel = errors.New("not a log level")
 
-// ParseLevel reads the name of a log level. The error says where it was
-// written.
+// ParseLevel parses the name of a log level. what names the source of the word, for the error
+// message.
 func ParseLevel(what, word string) (l slog.Level, err error) {
 	if l.UnmarshalText([]byte(word)) != nil {
 		return l, &console.Problem{Saw: fmt.Sprintf("%s %.40q", what, word), Do: "choose debug, info, warn or error", Err: errLevel}
@@ -107,11 +107,12 @@ type Reported struct{ error }
 
 func (r Reported) Unwrap() error { return r.error }
 
-// logsForHumans reports whether standard error is read by people. Programs that read
-// the log, among them systemd's journal, expect nothing but log lines.
+// logsForHumans reports whether standard error is presumably read by a person. Programs that read
+// the log, including systemd's journal, expect nothing but log lines.
 func (o *Options) logsForHumans() bool { return o.Log != "json" && !inJournal() }
 
-// report writes an error in the form of the log if programs read it.
+// report writes an error to standard error: as formatted text for a person, and otherwise as log
+// lines.
 func (o *Options) report(stderr *console.Screen, err error) {
 	if o.logsForHumans() {
 		stderr.Problem(err)
@@ -123,7 +124,7 @@ func (o *Options) report(stderr *console.Screen, err error) {
 	}
 }
 
-// newLog returns the log of a service in the form text or json.
+// newLog returns the logger of a service. form is "text" or "json".
 func newLog(form string, s io.Writer, level slog.Leveler, nouns textfmt.Nouns) *slog.Logger {
 	out := &prefixWriter{Writer: s}
 	text := &slog.HandlerOptions{Level: level}
@@ -140,8 +141,8 @@ func newLog(form string, s io.Writer, level slog.Leveler, nouns textfmt.Nouns) *
 	return slog.New(h)
 }
 
-// asText has JSON write durations, ids and addresses as the text form does:
-// most programs that read JSON cannot hold ids as numbers.
+// asText makes the JSON log write durations, IDs and addresses as strings, like the text log. Most
+// programs that read JSON cannot represent the IDs as numbers.
 func asText(_ []string, a slog.Attr) slog.Attr {
 	switch v := a.Value.Any().(type) {
 	case time.Time, error, json.Marshaler:

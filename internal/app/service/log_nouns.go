@@ -12,7 +12,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// NounsOf is health.NounsOf for a configuration.
+// NounsOf returns the vocabulary for messages about a configuration: Redis terms if it has only
+// plain databases, and otherwise JCS terms. health.NounsOf makes the same choice for a status.
 func NounsOf(c *ccf.Config) textfmt.Nouns {
 	declared := func(r ccf.Region) bool { return !health.IsPlainDatabase(r.Name, r.Mode) }
 	if (len(c.Regions) == 0 && c.Default.Mode != coherence.Ordered.String()) || slices.ContainsFunc(c.Regions, declared) {
@@ -21,16 +22,17 @@ func NounsOf(c *ccf.Config) textfmt.Nouns {
 	return textfmt.Redis
 }
 
-// redisFields has the fields of the log that hold a name or are called by a word of JCS, with their keys for a Redis user.
+// redisFields lists the log fields whose key is a JCS term or whose value is a name to shorten,
+// with the key to show to a Redis user.
 var redisFields = map[string]string{
 	"region": "database", "regions": "databases", "elements": "keys", "node": "host", "nodes": "hosts", "member": "host",
 	"host": "host", "peer": "peer", "from": "from", "lacking": "lacking", "written_by": "written_by",
 }
 
-// redisField labels a field of the text log where there are only databases. The JSON log has the same fields
-// everywhere, because programs match them.
+// redisField rewrites a field of the text log in Redis terms, for a service that has only
+// databases. The JSON log is not rewritten, because programs match on its field names.
 func redisField(_ []string, a slog.Attr) slog.Attr {
-	if a.Key == "endpoint" { // there is only one
+	if a.Key == "endpoint" { // there is only one endpoint, so omit the field
 		return slog.Attr{}
 	}
 	key, listed := redisFields[a.Key]

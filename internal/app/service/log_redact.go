@@ -10,7 +10,8 @@ import (
 	"lateral/internal/app/redisconf"
 )
 
-// A redactor applies hide-user-data-from-log. Keys and values reach the log only as quotations within errors and notes.
+// A redactor implements hide-user-data-from-log by replacing quoted text in log attributes. That is
+// sufficient because keys and values reach the log only in quotes, within errors and notes.
 type redactor struct{ slog.Handler }
 
 var quotation = regexp.MustCompile(`"(\\.|[^"\\])*"|\B'.*'\B`)

@@ -18,18 +18,19 @@ import (
 	"lateral/secret"
 )
 
-// logins returns the users of this host's flags and files.
+// logins returns the users and passwords defined by this host's flags and files.
 func (v *service) logins() resp.Logins {
 	s := v.options.redis
 	return resp.Logins{Users: s.Users, File: s.UsersFile, Renames: s.Renames, Passwords: v.clients.passwords, Protected: !s.Unprotected}
 }
 
-// defaultUserNeedsLogin reports whether a line of the user default keeps out clients without a password.
+// defaultUserNeedsLogin reports whether an ACL rule for the user "default" keeps out clients that
+// have not authenticated.
 func (o *Options) defaultUserNeedsLogin() bool {
 	return o.redis != nil && o.redis.Users[acl.Default] != nil && !o.redis.Users[acl.Default].Open()
 }
 
-// readPasswords returns those of Redis clients.
+// readPasswords reads the password files for Redis clients.
 func (l listenerOptions) readPasswords() (p resp.Passwords, err error) {
 	p.Default, err = hashOfFile(l.fullFile)
 	if err != nil {
@@ -55,7 +56,8 @@ func hashOfFile(path string) (*acl.Password, error) {
 	return new(sha256.Sum256([]byte(password))), nil
 }
 
-// followPasswords applies changes of their files until ctx ends. After an error the old ones stay valid.
+// followPasswords rereads the password files every second until ctx ends, and applies any change.
+// If a file cannot be read, the old passwords stay valid.
 func (l listenerOptions) followPasswords(ctx context.Context, known resp.Passwords, apply func(resp.Passwords), log *slog.Logger) {
 	if l.fullFile+l.readOnlyFile == "" {
 		return

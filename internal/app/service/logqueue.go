@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// logQueueBytes bounds the lines that wait for the reader of the log.
+	// logQueueBytes bounds the total size of the lines that wait to be written.
 	logQueueBytes = 1 << 20
-	// logStall is how long the exit waits for a reader that takes no line.
+	// logStall is how long flush waits if the reader of the log accepts no line at all.
 	logStall = time.Second
-	// logFlushTime bounds that wait for a reader that is only slow.
+	// logFlushTime bounds the total time that flush waits for a slow reader.
 	logFlushTime = 5 * time.Second
 )
 
-// A logQueue is a writer that never blocks, so that a stalled reader of the log stops nothing. Each
-// Write is a line. Lines beyond logQueueBytes are dropped and counted.
+// A logQueue is a writer that never blocks, so that a stalled reader of the log cannot stall the
+// service. Each Write is one line. Lines that would exceed logQueueBytes are dropped and counted.
 type logQueue struct {
 	out     io.Writer
-	dropped atomic.Uint64 // since the start
-	written chan struct{} // receives after each line; room for one
+	dropped atomic.Uint64 // total lines dropped
+	written chan struct{} // signaled after each line; has a buffer of one
 
 	mu         sync.Mutex // guards the fields below
 	lines      [][]byte
-	size       int  // of lines, and of the one that is being written
-	running    bool // a goroutine writes the lines
+	size       int  // bytes in lines, plus the line being written
+	running    bool // a goroutine is writing the lines
 	unreported uint64
 	report     func(dropped uint64) // logs that lines were dropped; may be nil
 }
@@ -66,7 +66,7 @@ func (q *logQueue) dropLocked() {
 	q.unreported++
 }
 
-// run writes until no line is left.
+// run writes the queued lines, and returns when the queue is empty.
 func (q *logQueue) run() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -90,7 +90,8 @@ func (q *logQueue) run() {
 	q.running = false
 }
 
-// reportLocked releases the lock meanwhile, since the report is a line too.
+// reportLocked logs how many lines were dropped since the last report. It releases the lock during
+// the call, because the report is itself written to the queue.
 func (q *logQueue) reportLocked() {
 	n, report := q.unreported, q.report
 	if n == 0 || report == nil {

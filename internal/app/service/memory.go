@@ -17,33 +17,37 @@ import (
 	"lateral/internal/storage/limits"
 )
 
-// The parts of the memory limit. Beside data it has to hold the program, the runtime's tables (3 %), the
-// buffers of logs and clients, and the garbage between two collections.
+// These constants divide up the memory limit. In addition to the data, the limit must cover the
+// executable, the runtime's tables (3%), the buffers of logs and clients, and the garbage between
+// two collections.
 const (
 	dataPercent  = 84
-	dataReserve  = 18 << 20 // is taken from that
-	smallReserve = 32 << 20 // what a small limit needs beside data
+	dataReserve  = 18 << 20 // subtracted from dataPercent of the limit
+	smallReserve = 32 << 20 // what a small limit needs in addition to the data
 
-	// programReserve is what a process has beside the memory of Go's runtime: the resident part of the program's file.
-	// A small limit may be passed by a toleratedExcess for that, or the collector would have no room.
+	// programReserve is the memory that a process uses outside the Go runtime: the resident part of
+	// the executable. A small limit may be exceeded by 1/toleratedExcess to cover it, or nothing
+	// would be left for garbage.
 	programReserve, toleratedExcess = 12 << 20, 16
-	// systemReserve and a systemPart are left of a limit of the system. That also counts page tables,
-	// the buffers of sockets, and pages of files that have not been written yet.
+	// systemReserve plus 1/systemPart of a system limit is left unused, because that limit also
+	// counts page tables, socket buffers, and file pages that have not been written yet.
 	systemReserve, systemPart = 12 << 20, 48
-	// cappedPercent of a resource limit is used, since that also counts the free pages between those in use.
+	// Only cappedPercent of a resource limit (ulimit) is used, because it also counts the free
+	// pages between the used ones.
 	cappedPercent = 90
-	// A large command may take the process to burstFactor times the memory limit, plus burstBytes.
+	// A large command may grow the process to burstFactor times the memory limit, plus burstBytes.
 	burstFactor, burstBytes = 3, 256 << 20
 )
 
-// memoryBounds are those that the system sets for this process.
+// memoryBounds holds the limits that the system imposes on this process: RAM, cgroups and resource
+// limits.
 type memoryBounds []sysinfo.MemoryBound
 
-// usable returns the largest limit that fits into a bound. A limit leaves a tenth unused anyway, which
-// holds that much of the empty mappings.
+// usable returns the largest memory limit that fits within a bound. Reserved mappings are
+// subtracted only as far as they exceed the tenth of the bound that a limit leaves unused anyway.
 func usable(b sysinfo.MemoryBound) int64 { return b.Bytes - max(b.Reserved-b.Bytes/10, 0) }
 
-// tightest returns the bound that is reached first; the zero value if there is none.
+// tightest returns the bound that is reached first, or the zero value if there is none.
 func (all memoryBounds) tightest() (least sysinfo.MemoryBound) {
 	for _, b := range all {
 		if least.Bytes == 0 || usable(b) < usable(least) {
@@ -53,8 +57,9 @@ func (all memoryBounds) tightest() (least sysinfo.MemoryBound) {
 	return least
 }
 
-// defaultLimit returns the default limit and its origin. A bound that was set for this process alone may be
-// used up. Without one, half of the RAM is left to the application on the same host.
+// defaultLimit returns the default memory limit, and a description of where it comes from. A bound
+// that was set for this process alone may be used in full. Without one, half of the RAM is left for
+// the application on the same host.
 func (all memoryBounds) defaultLimit() (limit int64, from string) {
 	tightest := all.tightest()
 	if tightest.Bytes == 0 {
@@ -75,7 +80,7 @@ func (all memoryBounds) defaultLimit() (limit int64, from string) {
 	return max(limit&^(1<<20-1), ccf.MinMemory), from
 }
 
-// parseFlag reads --maxmemory: a size, or a percentage of the tightest bound.
+// parseFlag parses --maxmemory: a size, or a percentage of the tightest bound.
 func (all memoryBounds) parseFlag(text string) (int64, error) {
 	number, relative := strings.CutSuffix(text, "%")
 	if !relative {
@@ -97,7 +102,8 @@ func (all memoryBounds) parseFlag(text string) (int64, error) {
 	return limit, nil
 }
 
-// choose returns the limit of the flag, else of the ccf, else the default.
+// choose returns the memory limit and its origin: the flag if given, else the ccf files, else the
+// default.
 func (all memoryBounds) choose(flag string, c *ccf.Config) (limit int64, from string, err error) {
 	switch {
 	case flag != "":
@@ -113,7 +119,8 @@ func (all memoryBounds) choose(flag string, c *ccf.Config) (limit int64, from st
 	return limit, from, nil
 }
 
-// mappable returns how much the resource limits let the process map from now on; 0 if there are none.
+// mappable returns how many more bytes the resource limits let the process map, or 0 if there are
+// no such limits.
 func (all memoryBounds) mappable() (least int64) {
 	for _, b := range all {
 		room := max(b.Bytes-b.Reserved, 1)
@@ -124,14 +131,16 @@ func (all memoryBounds) mappable() (least int64) {
 	return least
 }
 
-// nearResourceLimit reports whether a resource limit is near a memory limit.
+// nearResourceLimit reports whether a memory limit is more than half of what the resource limits
+// allow.
 func (all memoryBounds) nearResourceLimit(limit int64) bool {
 	room := all.mappable()
 	return room > 0 && room/2 < limit
 }
 
-// withSafetyMargin keeps a limit a tenth below the bound at which the system ends the process, so that commands have room to work in.
-// A limit above the bound keeps that tenth, because the files of an earlier release may hold so many keys.
+// withSafetyMargin keeps a limit a tenth below the bound at which the system kills the process, so
+// that commands have working memory. A limit above the bound is only clamped, without that margin,
+// because the data files of an earlier release may hold that many keys.
 func (all memoryBounds) withSafetyMargin(limit int64) int64 {
 	if bound := usable(all.tightest()); limit <= bound {
 		return min(limit, bound-bound/10)
@@ -139,7 +148,7 @@ func (all memoryBounds) withSafetyMargin(limit int64) int64 {
 	return all.clamp(limit)
 }
 
-// clamp returns the part of a limit that the system allows.
+// clamp reduces a limit to what the system allows.
 func (all memoryBounds) clamp(limit int64) int64 {
 	if b := all.tightest(); b.Bytes > 0 {
 		return min(limit, max(b.Bytes, ccf.MinMemory))
@@ -147,7 +156,7 @@ func (all memoryBounds) clamp(limit int64) int64 {
 	return limit
 }
 
-// dataLimit returns the room for keys that a memory limit gives.
+// dataLimit returns how many bytes of a memory limit are available for keys.
 func (all memoryBounds) dataLimit(limit int64) int64 {
 	least := limits.DataShare(all.clamp(limit))
 	if all.nearResourceLimit(limit) || os.Getenv("GOMEMLIMIT") != "" {
@@ -157,15 +166,16 @@ func (all memoryBounds) dataLimit(limit int64) int64 {
 	return max(min(limit/100*dataPercent-dataReserve, limit-smallReserve), least)
 }
 
-// plan returns the sizes of the heap for a memory limit. machine is the RAM that this process has or can get at present,
-// and share is what other processes leave of its cgroups.
+// plan returns the heap sizes for a memory limit. machine is the RAM that this process currently
+// has or can get, and share is the memory that other processes leave free in its cgroups.
 func (all memoryBounds) plan(limit, machine, share int64) heapPlan {
 	if limit == 0 {
 		return heapPlan{usual: math.MaxInt64, ceiling: math.MaxInt64}
 	}
 	p := heapPlan{limit: min(all.clamp(limit), math.MaxInt64/(2*burstFactor)), data: all.dataLimit(limit), mappable: all.mappable()}
 	allowed := burstFactor*p.limit + burstBytes
-	// The application on the same machine keeps half of what is free. It does not make this process evict, though.
+	// Leave half of the free RAM to the application on the same machine. The lower bound keeps that
+	// application from forcing this process to evict.
 	allowed = min(allowed, p.limit+max((machine-p.limit)/2, p.limit/8+2*systemReserve))
 	if bound := usable(all.tightest()); bound > 0 {
 		allowed = min(allowed, max(min(bound, share), ccf.MinMemory))
@@ -178,7 +188,8 @@ func (all memoryBounds) plan(limit, machine, share int64) heapPlan {
 	return p
 }
 
-// adoptLimit tunes the collector to a memory limit, and logs it. GOMEMLIMIT has precedence.
+// adoptLimit tunes the garbage collector to a memory limit, and logs the limit. GOMEMLIMIT takes
+// precedence.
 func (v *service) adoptLimit(limit int64, from string) {
 	own := os.Getenv("GOMEMLIMIT")
 	v.heap.setLimit(limit)
@@ -201,8 +212,9 @@ func (v *service) adoptLimit(limit int64, from string) {
 	}
 }
 
-// warnOfResourceLimits is called at the start. The guard in resource_limit.go can only estimate where Go's allocator
-// will place the next value.
+// warnOfResourceLimits warns at startup if a ulimit restricts memory. The protection in
+// resource_limit.go is not reliable, because it can only estimate where Go's allocator will place
+// the next value.
 func (v *service) warnOfResourceLimits() {
 	for _, b := range v.bounds {
 		if b.IsResourceLimit() {
@@ -213,10 +225,11 @@ func (v *service) warnOfResourceLimits() {
 	}
 }
 
-// memoryLimit is the resp.MemoryLimit of a service.
+// memoryLimit implements resp.MemoryLimit for a service.
 type memoryLimit struct{ v *service }
 
-// Status gives clients less near a resource limit, which also counts the holes between their buffers.
+// Status returns the node's memory status. Near a resource limit it lowers the limit for client
+// buffers, because a resource limit also counts the holes between them.
 func (m memoryLimit) Status() cache.MemoryStatus {
 	st := m.v.node.Memory()
 	st.ClientLimit = limits.ClientLimit(m.v.bounds.clamp(st.Limit))

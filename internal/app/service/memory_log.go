@@ -10,11 +10,11 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// memoryLogDelay is for how long memory must be less full before that is logged. At the limit the state
-// changes with every eviction.
+// memoryLogDelay is how long memory must stay less full before the improvement is logged. At the
+// limit, the state changes with every eviction.
 const memoryLogDelay = time.Minute
 
-// A fullness orders the states of memory by how much they harm.
+// A fullness is a state of memory. Higher values are more severe.
 type fullness int
 
 const (
@@ -27,11 +27,12 @@ const (
 // A memoryLog logs when memory becomes full, and when that ends. The zero value is ready.
 type memoryLog struct {
 	logged   fullness
-	lastSeen time.Time          // when memory was last as full as that
-	before   cache.MemoryStatus // of the last call
+	lastSeen time.Time          // when memory was last at least as full as logged
+	before   cache.MemoryStatus // the status at the previous update
 }
 
-// fullnessOf also goes by the counters, as a state may have ended between two calls.
+// fullnessOf returns the current state. It also compares the counters with the previous update, to
+// notice a state that has begun and ended in between.
 func (l *memoryLog) fullnessOf(m *cache.MemoryStatus) fullness {
 	switch {
 	case m.Refusing || m.Refusals > l.before.Refusals:

@@ -12,20 +12,20 @@ import (
 	"lateral/metrics"
 )
 
-// metrics serves scrapes of Prometheus.
+// metrics returns the handler for Prometheus scrapes.
 func (v *service) metrics() http.Handler {
 	return metrics.Handler(v.log, v.calls, metrics.Resp{Status: v.respStatus}, metrics.Log{Dropped: v.logQueue.dropped.Load}, metrics.New(metrics.Config{Status: v.node.Status,
 		Mesh: func(st cache.Status) cache.MeshStatus { return health.Mesh(st) }, Reasons: v.unreadyReasons,
 		Sampled: func() []string { return v.node.History().Sampled() }, Healthy: v.healthy}))
 }
 
-// healthy is the verdict of lateral status.
+// healthy reports whether lateral status would call the cluster healthy.
 func (v *service) healthy() bool {
-	st, err := v.node.History().Status(context.Background()) // it bounds its wait for peers
+	st, err := v.node.History().Status(context.Background()) // Status has its own timeout for peers
 	return err == nil && st.Healthy
 }
 
-// respStatus is the status of the RESP API, nil if there is none.
+// respStatus returns the status of the RESP API, or nil if it is not served.
 func (v *service) respStatus() *cache.RespStatus {
 	if f := v.resp.Load(); f != nil {
 		return f.Status()
@@ -33,7 +33,8 @@ func (v *service) respStatus() *cache.RespStatus {
 	return nil
 }
 
-// observeWait records how long a Redis client has waited for a reply. The request stands for metrics.SampleRate others.
+// observeWait records how long a Redis client waited for a reply. Requests are sampled, so each one
+// counts metrics.SampleRate times.
 func (v *service) observeWait(region string, wrote bool, since time.Time) {
 	front := v.calls.Front("resp", region)
 	if wrote {

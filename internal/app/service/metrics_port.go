@@ -4,7 +4,8 @@ package service
 
 import "net"
 
-// applyMetrics leaves --metrics as HOST:PORT. The port shows no key, so any address may have it without a credential.
+// applyMetrics normalizes --metrics to HOST:PORT. The port exposes no keys, so it may listen on any
+// address without a token.
 func (o *Options) applyMetrics() error {
 	if o.Metrics == "" {
 		return nil
@@ -18,7 +19,7 @@ func (o *Options) applyMetrics() error {
 	return o.checkAddress(a)
 }
 
-// listenMetrics returns nil without --metrics.
+// listenMetrics opens the listener for --metrics, or returns nil if the flag is not set.
 func (o *Options) listenMetrics(from inheritedListeners) (net.Listener, error) {
 	if o.Metrics == "" {
 		return nil, nil

@@ -19,25 +19,25 @@ import (
 )
 
 const (
-	// DefaultName is that of a service without --service, as in the library.
+	// DefaultName is the name of a service without --service, the same as in the library.
 	DefaultName = "lateral"
 	// DefaultAddress is where a server listens for Redis clients.
 	DefaultAddress = "127.0.0.1:6379"
 )
 
-// builtIn stands for the cache.ccf of a service that has none.
+// builtIn is the configuration of a service that has no cache.ccf.
 var builtIn = ccf.Source{Name: "built-in", Data: []byte(invitation.Regions)}
 
-// A Plan is what a service decides before it opens anything.
+// A Plan holds what a service derives from its flags and files before it opens anything.
 type Plan struct {
-	// Server is set unless both a name and a cache.ccf were given. A server listens for Redis
-	// clients and keeps their databases on disk without being asked to.
+	// Server is set unless both a service name and a cache.ccf were given. By default, a server
+	// listens for Redis clients and keeps its databases on disk.
 	Server bool
 	Files  []string    // empty if the built-in configuration applies
-	Config *ccf.Config // with the regions of the databases
-	// Stored are the cluster's settings, which take the place of Config.Directives.
+	Config *ccf.Config // includes the regions of the databases
+	// Stored holds the cluster's saved settings, which override Config.Directives.
 	Stored      map[string]string
-	StoredNames []string // of those settings, and of the cluster's users
+	StoredNames []string // the names of the stored settings and of the cluster's users
 
 	MaxMemory    int64 // 0 is no limit
 	MemorySource string
@@ -48,7 +48,7 @@ type Plan struct {
 // Standalone reports whether the node opens no port for peers.
 func (p *Plan) Standalone() bool { return len(ccffiles.Linking(p.Config)) == 0 }
 
-// clone returns options that Resolve may change.
+// clone returns a copy of the options that Resolve can modify without affecting o.
 func (o *Options) clone() Options {
 	c := *o
 	c.Config, c.Resp, c.HTTP = slices.Clone(o.Config), slices.Clone(o.Resp), slices.Clone(o.HTTP)
@@ -56,8 +56,9 @@ func (o *Options) clone() Options {
 	return c
 }
 
-// Resolve reads the files, and changes o to the flags that take effect. It listens nowhere and
-// writes nothing. With errors in the files (ccf.Errors) the plan has what could be read.
+// Resolve reads the configuration files, and updates o to the options that take effect. It opens no
+// listener and writes nothing. If the files have errors (ccf.Errors), the returned plan holds what
+// could be read.
 func (o *Options) Resolve() (*Plan, error) {
 	err := o.prepareBeside()
 	if err != nil {
@@ -67,6 +68,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Decide whether this is a Redis server, which determines the default listener.
 	p := &Plan{Server: o.Service == "" || len(o.Config) == 0, Stored: o.stored, StoredNames: o.storedNames}
 	o.Service = cmp.Or(o.Service, DefaultName)
 	if p.Server && len(o.Resp) == 0 && !o.NoDefaultPort {
@@ -76,6 +78,7 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Read the ccf files, and check them against the flags.
 	p.Files, err = o.files()
 	if err != nil {
 		return nil, err
@@ -96,6 +99,8 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil || (len(o.Resp) == 0 && !p.Server) {
 		return p, err
 	}
+	// Map the Redis databases to regions. A server makes them persistent, which changes the
+	// reported directives.
 	p.databases, err = databases.NewPlan(p.Config, o.RespMap)
 	if p.Server {
 		p.Config.PersistDatabases()
@@ -124,6 +129,7 @@ func (o *Options) load(files []string) (*ccf.Config, error) {
 	if len(files) > 0 {
 		return o.withHostKeys(overrides, func(with ccf.Options) (*ccf.Config, error) { return with.Load(files...) })
 	}
+	// The built-in configuration is standalone, unless an override configures its endpoint.
 	ofEndpoint := func(key string) bool { return strings.HasPrefix(key, invitation.Endpoint) }
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(overrides)), ofEndpoint) {
 		overrides[invitation.Endpoint+"Standalone"] = "true"
@@ -133,7 +139,8 @@ func (o *Options) load(files []string) (*ccf.Config, error) {
 	return c, err
 }
 
-// withHostKeys reads a configuration, and again with the flags, once the names of its endpoints are known.
+// withHostKeys reads a configuration with the host flags, such as --witness, applied to each
+// endpoint. It reads twice, because the names of the endpoints are known only after the first read.
 func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Options) (*ccf.Config, error)) (*ccf.Config, error) {
 	c, err := read(ccf.Options{Overrides: overrides})
 	settings := invitation.Role{Witness: o.Witness, Light: o.Light, Ephemeral: o.Ephemeral, TakeoverAfter: o.TakeoverAfter}.Settings()
@@ -145,7 +152,9 @@ func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Opt
 	}
 	for _, a := range ccffiles.Endpoints(c) {
 		prefix := "jcs.auxiliary." + a.Name + ".attributes."
-		if a.Lateral.Standalone { // short keys imply that only without a key of the endpoint
+		// A file in the short syntax is standalone only as long as no endpoint key is set, so make
+		// that explicit.
+		if a.Lateral.Standalone {
 			overrides[prefix+"Standalone"] = "true"
 		}
 		for _, s := range settings {
@@ -153,12 +162,14 @@ func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Opt
 		}
 	}
 	c, err = read(ccf.Options{Overrides: overrides})
-	if err != nil && strings.Contains(err.Error(), ".TakeoverAfter") { // its user has never seen that key
+	// Report the error in terms of the flag, since the user has never seen the ccf key.
+	if err != nil && strings.Contains(err.Error(), ".TakeoverAfter") {
 		err = &console.Problem{Saw: fmt.Sprintf("--takeover-after %q is not a time of 1s or more", o.TakeoverAfter), Do: "write one such as 30s, or never"}
 	}
 	return c, err
 }
 
+// joinKeys returns the ccf overrides that follow from the invitation in --join.
 func (o *Options) joinKeys() (map[string]string, error) {
 	if o.Join == "" {
 		return map[string]string{}, nil

@@ -8,7 +8,7 @@ import (
 	"lateral/internal/cluster/local"
 )
 
-// The methods in this file take the steps of a start that follow Resolve, for commands that check a
+// The methods in this file perform the startup steps that follow Resolve, for commands that check a
 // service without running it.
 
 // CredentialFiles returns the files that OpenCredentials reads.
@@ -29,7 +29,8 @@ func (o *Options) OpenCredentials() error {
 	return nil
 }
 
-// PersistenceDirs returns the state directory and the service's own in it, or none if no region is kept. It makes nothing.
+// PersistenceDirs returns the state directory and the service's data directory inside it, or
+// nothing if no region is persistent. It creates no directory.
 func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
 	if !local.Persists(p.Config) {
 		return nil, nil
@@ -38,7 +39,7 @@ func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
 	return []string{dir, local.DataDir(dir, o.Service)}, err
 }
 
-// MapWarnings describes the regions of --resp-map that no file declares.
+// MapWarnings returns a warning for each region in --resp-map that no file declares.
 func (p *Plan) MapWarnings() (texts []string) {
 	for _, x := range p.databases.Mapped {
 		if text := undeclaredRegion(p.Config, x.Region); text != "" {

@@ -11,12 +11,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The start touches nearly all of the program's file, and serving needs a quarter. The kernel can take these
-// pages back, but they count as resident, so a node with a small limit unmaps them. Those in use return from
-// the page cache. A failure of any call here costs only memory.
+// Startup touches nearly all of the executable, while serving needs about a quarter. The kernel
+// could reclaim the other pages, but they count as resident, so a node with a small limit releases
+// them. Pages that are still needed are faulted back in from the page cache. If any call in this
+// file fails, the only cost is memory.
 
 const (
-	programBytes = 8 << 20 // about what a node uses under a steady load
+	programBytes = 8 << 20 // about how much of the executable a node uses under a steady load
 	stripeBytes  = 16 << 10
 )
 
@@ -28,7 +29,7 @@ func residentBytes() (all, ofFiles int64) {
 	return all * page, ofFiles * page
 }
 
-// trimProgram unmaps the pages of files if more than programBytes are resident.
+// trimProgram releases the resident pages of mapped files, if they exceed programBytes.
 func trimProgram() {
 	_, ofFiles := residentBytes()
 	if ofFiles <= programBytes {
@@ -39,8 +40,9 @@ func trimProgram() {
 	}
 }
 
-// programMappings also cuts them into stripes, by giving every second one other advice. A fault maps from 64 KiB
-// to 2 MiB around its page, but nothing beyond its stripe.
+// programMappings returns the mappings that trimProgram releases. On first use, it also splits them
+// into stripes by giving every second stripe different madvise advice. A page fault normally maps
+// 64 KiB to 2 MiB around its page, but never reaches beyond its stripe.
 var programMappings = sync.OnceValue(func() []mapping {
 	smaps, _ := os.ReadFile("/proc/self/smaps")
 	all := cleanMappings(string(smaps))
@@ -77,6 +79,7 @@ func cleanMappings(smaps string) (clean []mapping) {
 	return clean
 }
 
-// disableHugePages keeps the kernel from filling the holes that the runtime has given back, as it does where
-// transparent_hugepage is "always". The runtime would not know, and the process could grow by half. Redis does the same.
+// disableHugePages keeps the kernel from filling the holes that the runtime has returned, as it
+// does if transparent_hugepage is "always". The runtime would not notice, and the process could
+// grow by half. Redis does the same.
 func disableHugePages() { unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0) }

@@ -29,18 +29,24 @@ import (
 	"lateral/internal/cluster/local"
 )
 
-// A first start loads the files that Redis would load, and only reads them. It takes no client until then.
+// On its first start, a service imports the data files that Redis would load, without modifying
+// them. Redis clients wait until the import is done.
 //
-// A marker beside the data directory says that this is still to do, so a start that has failed or was killed is repeated.
-// Once it has a content, the keys of the service are those of an unfinished load.
+// A marker file next to the data directory records that the import is still pending, so that it is
+// repeated if the start fails or is killed. Once the import has begun, the marker contains the name
+// of the file. A non-empty marker therefore means that the service's keys come from an unfinished
+// import.
 
-// findRedisData chooses the file: a manifest, an append-only file of Redis 6, or a snapshot.
+// findRedisData chooses the Redis data file to import: an AOF manifest, an append-only file of
+// Redis 6, or an RDB snapshot. It adds a finding that says whether the file will be loaded.
 func (o *Options) findRedisData() {
 	s := o.redis
+	// Like Redis, prefer the append-only files if appendonly is set.
 	candidates := append([]string{s.Snapshot}, s.AOF...)
 	if s.AppendOnly {
 		candidates = append(candidates[1:], s.Snapshot)
 	}
+	// Keep a path that this user may not access, so that the warning below can mention it.
 	found := slices.DeleteFunc(candidates, func(path string) bool {
 		_, err := os.Stat(path)
 		return err != nil && !errors.Is(err, fs.ErrPermission)
@@ -72,7 +78,8 @@ func (o *Options) loadMarker() string {
 	return local.DataDir(dir, cmp.Or(o.Service, DefaultName)) + ".loading"
 }
 
-// prepareRedisData precedes the creation of the data directory.
+// prepareRedisData creates or removes the marker file. It must run before the data directory is
+// created. It fails if an earlier import was interrupted and this start would not repeat it.
 func (v *service) prepareRedisData() error {
 	o := v.options
 	if o.Witness || o.Light || len(v.clients.addresses) == 0 {
@@ -104,7 +111,7 @@ func (v *service) markLoad(content string) error {
 	return vfs.ReplaceFile(vfs.OS{}, path, []byte(content))
 }
 
-// loadRedisData returns when clients may come.
+// loadRedisData imports the Redis data file, and returns when clients may be served.
 func (v *service) loadRedisData(ctx context.Context) error {
 	o := v.options
 	for !v.mayImport() && ctx.Err() == nil {
@@ -113,6 +120,8 @@ func (v *service) loadRedisData(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
+	// Skip the import if another host is the primary, or if there are keys that are not from an
+	// interrupted import.
 	begun, _ := os.ReadFile(o.loadMarker())
 	st := v.node.Status()
 	hasKeys := slices.ContainsFunc(st.Regions, func(r cache.RegionStatus) bool { return r.Elements > 0 })
@@ -126,11 +135,13 @@ func (v *service) loadRedisData(ctx context.Context) error {
 	v.log.Info("loading the data of Redis; clients wait", "file", o.redisData)
 	result, err := v.importRedisData(ctx, len(begun) > 0)
 	if err != nil {
+		// If no key was written, the service holds no partial data, so empty the marker again.
 		if !result.Changed && len(begun) == 0 {
 			v.markLoad("")
 		}
 		return redisDataProblem(o.redisData, err)
 	}
+	// The imported keys must be on disk before the marker is removed.
 	if err := node.OfNode(v.node).SyncFiles(ctx); err != nil {
 		return err
 	}
@@ -138,7 +149,8 @@ func (v *service) loadRedisData(ctx context.Context) error {
 	return v.unmarkLoad()
 }
 
-// mayImport is true of a node that is unready only because an earlier load was cut off.
+// mayImport reports whether the node can accept the import. That includes a node that is unready
+// only because an earlier import was interrupted.
 func (v *service) mayImport() bool {
 	if o := node.OfNode(v.node).Replicator(); o != nil && o.HasViews() {
 		return o.Reads.Current() || o.IsLight()
@@ -147,7 +159,8 @@ func (v *service) mayImport() bool {
 	return v.node.Ready() == nil || (len(begun) > 0 && node.OfNode(v.node).Replicator() == nil)
 }
 
-// unmarkLoad is durable, or a power failure could have later writes replaced by Redis's files.
+// unmarkLoad removes the marker file durably. Otherwise a power failure could bring the marker
+// back, and the next start would replace newer writes with Redis's data.
 func (v *service) unmarkLoad() error {
 	path := v.options.loadMarker()
 	if !exists(path) {
@@ -191,7 +204,7 @@ func (v *service) importRedisData(ctx context.Context, again bool) (result impor
 	return importer.File(ctx, c, f)
 }
 
-// A pausedListener leaves its clients in the backlog until it is released.
+// A pausedListener leaves connections in the listen backlog until released is closed.
 type pausedListener struct {
 	net.Listener
 	released, stopped <-chan struct{}
@@ -206,7 +219,8 @@ func (l pausedListener) Accept() (net.Conn, error) {
 	}
 }
 
-// holdForRedisData starts the load, if there is one, and replaces the listeners by ones that wait for it.
+// holdForRedisData starts the import, if one is pending, and replaces the listeners with wrappers
+// that accept no connections until it has succeeded.
 func (v *service) holdForRedisData(ctx context.Context, g *errgroup.Group, listeners []net.Listener) {
 	if !v.loadsRedisData.Load() {
 		return

@@ -17,7 +17,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// setLevel applies --log-level, and reads its file if it names one.
+// setLevel applies --log-level. A value of the form @FILE is read from that file.
 func (v *service) setLevel() error {
 	word := v.options.LogLevel
 	if file, ok := strings.CutPrefix(word, "@"); ok {
@@ -34,8 +34,9 @@ func (v *service) setLevel() error {
 	return err
 }
 
-// reload reads the files again and logs what has changed. If any file has an
-// error, nothing is applied.
+// reload handles SIGHUP. It applies the log level, rereads the configuration files, and logs what
+// has changed. Changes to the configuration take effect only after a restart. If the files have an
+// error, the current configuration stays in effect.
 func (v *service) reload() {
 	before := v.level.Level()
 	if err := v.setLevel(); err != nil {
@@ -57,6 +58,7 @@ func (v *service) reload() {
 		return
 	}
 	now := plan.Config
+	// Joining a cluster is the one change for which the service restarts by itself.
 	if v.joinsCluster(now) {
 		why := v.whyNoRestart(plan)
 		v.restarts = why == ""
@@ -73,19 +75,21 @@ func (v *service) reload() {
 		}
 		v.log.Log(context.Background(), level, "reload: "+f.String())
 	}
+	// Report all other changes without applying them.
 	diff := diffSettings(v.config.Effective(), now.Effective())
 	for _, d := range diff {
 		v.log.Warn("reload: needs a restart", "key", d.key, "at", d.at, "was", d.was, "is", d.is, "inherited_by", d.inherited)
 	}
 	directives := options.redis.Differences(v.options.redis)
-	for _, name := range directives { // without the values, which may be passwords
+	for _, name := range directives { // log only the names, since the values may be passwords
 		v.log.Warn("reload: needs a restart", "key", name)
 	}
 	v.logLeases()
 	v.log.Info("reload: done", "files", len(plan.Files), "applied", 0, "need_restart", len(diff)+len(directives))
 }
 
-// joinsCluster reports whether lateral invite or lateral join has given the node a cluster, an address of it, or a new identity.
+// joinsCluster reports whether lateral invite or lateral join has given the node a cluster, other
+// addresses for it, or a new identity.
 func (v *service) joinsCluster(now *ccf.Config) bool {
 	if st := v.node.Status(); isResetting(&st) {
 		return true
@@ -106,7 +110,8 @@ func isAuthenticated(c *ccf.Config) bool {
 	return slices.ContainsFunc(c.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Lateral.Secured() })
 }
 
-// whyNoRestart says what a restart within this process would lose, or returns "".
+// whyNoRestart returns the reason why the service must not restart within this process, or "" if it
+// may.
 func (v *service) whyNoRestart(next *Plan) string {
 	st := v.node.Status()
 	inMemory := func(r cache.RegionStatus) bool {
@@ -117,7 +122,7 @@ func (v *service) whyNoRestart(next *Plan) string {
 	switch {
 	case len(v.inherited) > 0 || os.Getenv("NOTIFY_SOCKET") != "":
 		return "systemd runs it: use systemctl restart"
-	case isResetting(&st): // it is to lose its data
+	case isResetting(&st): // a reset discards the data anyway
 	case slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Links) > 0 }):
 		return "it would lose its present peers"
 	case slices.ContainsFunc(st.Regions, inMemory):
@@ -126,8 +131,7 @@ func (v *service) whyNoRestart(next *Plan) string {
 	return ""
 }
 
-// newFindings returns the findings on the new files that the old ones did not
-// have, whatever line they are on.
+// newFindings returns the findings in now that are not in old, ignoring line numbers.
 func newFindings(old, now []ccf.Finding) []ccf.Finding {
 	return slices.DeleteFunc(slices.Clone(now), func(f ccf.Finding) bool {
 		return slices.ContainsFunc(old, func(o ccf.Finding) bool { return o.File == f.File && o.Key == f.Key && o.Saw == f.Saw })
@@ -143,27 +147,29 @@ func (v *service) logLeases() {
 	}
 }
 
-// A settingChange is a line of a file that has a new value, or that was added or
-// removed.
+// A settingChange is a setting of a configuration file that was changed, added or removed.
 type settingChange struct {
 	key, at, was, is string
-	inherited        int // number of further keys that take their value from there
+	inherited        int // number of other keys that inherit the value from this line
 }
 
-// absent stands for the value of a key that is not there.
+// absent is shown as the value of a key that is not set.
 const absent = "(absent)"
 
-// diffSettings compares two sets of settings, in the order of the new one; removed
-// settings come last. What regions inherit from jcs.default is counted there.
+// diffSettings compares two lists of settings. It returns the changes in the order of the new list,
+// followed by the removed settings. A change that regions inherit from jcs.default is reported
+// once, with a count.
 func diffSettings(old, now []ccf.Setting) (out []settingChange) {
 	was := make(map[string]ccf.Setting, len(old))
 	for _, s := range old {
 		was[s.Key] = s
 	}
-	seen := map[string]int{} // source → index in out; -1 if nothing has changed there
+	seen := map[string]int{} // index in out by source line; -1 if that line is unchanged
 	for _, s := range now {
 		o, ok := was[s.Key]
 		delete(was, s.Key)
+		// A source line that was seen before means that this setting is inherited. Count it toward
+		// that line's change.
 		if i, heir := seen[s.Source]; heir && s.Source != byDefault {
 			if i >= 0 && o.Value != s.Value {
 				out[i].inherited++
@@ -182,6 +188,7 @@ func diffSettings(old, now []ccf.Setting) (out []settingChange) {
 		seen[s.Source] = len(out)
 		out = append(out, settingChange{key: s.Key, at: s.Source, was: o.Value, is: s.Value})
 	}
+	// The keys that remain in was have been removed.
 	for _, s := range old {
 		if _, gone := was[s.Key]; gone && s.Source != byDefault && !inherits(s, old) {
 			out = append(out, settingChange{key: s.Key, at: s.Source + " before", was: s.Value, is: absent})
@@ -190,7 +197,7 @@ func diffSettings(old, now []ccf.Setting) (out []settingChange) {
 	return out
 }
 
-// byDefault is the source of settings that no file has.
+// byDefault is the source of a setting that no file sets.
 const byDefault = "default"
 
 // inherits reports whether a setting takes its value from the line of another
@@ -198,7 +205,7 @@ const byDefault = "default"
 func inherits(s ccf.Setting, all []ccf.Setting) bool {
 	for _, o := range all {
 		if o.Source == s.Source {
-			return o.Key != s.Key // the first setting of a line is its own key
+			return o.Key != s.Key // the first setting with this source is the key written on that line
 		}
 	}
 	return false

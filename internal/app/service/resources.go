@@ -10,16 +10,18 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// Defaults that follow from the CPU quota and the limit of open files.
+// This file has the defaults that depend on the CPU quota and on the limit of open files.
 
 const (
 	defaultBusyPoll = 200 * time.Microsecond
-	// pollingCPUs is the smallest CPU quota under which polling is on by default. It keeps one
-	// processor busy, and the kernel stops all threads of a process that has used up its quota.
+	// pollingCPUs is the smallest CPU quota under which busy polling is on by default. Polling
+	// keeps one processor busy, and the kernel pauses all threads of a process that has used up its
+	// quota.
 	pollingCPUs = 2
 )
 
-// busyPollTime returns the flag's value, or else the default under a CPU quota, of which 0 is none.
+// busyPollTime returns the value of --busy-poll, or else the default for the given CPU quota. A
+// quota of 0 means none.
 func busyPollTime(flag *time.Duration, quota float64) (time.Duration, error) {
 	switch {
 	case flag == nil && quota > 0 && quota < pollingCPUs:
@@ -45,7 +47,8 @@ func (v *service) enableBusyPoll() error {
 	return nil
 }
 
-// clientCeiling returns for how many RESP clients the process has descriptors; 0 if that is not known.
+// clientCeiling returns how many RESP clients the limit of open files allows, or 0 if that is
+// unknown.
 func clientCeiling() int {
 	files, _, err := sysinfo.FileLimit()
 	if err != nil {

@@ -28,19 +28,19 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// stopGrace lets a client that connects for each request finish the one that it has begun.
+// stopGrace is the time at shutdown in which a client that connects for each request can finish the
+// request that it has begun.
 const stopGrace = 250 * time.Millisecond
 
-// respServer is the RESP API while it is served.
+// A respServer is a handle to the running RESP API.
 type respServer struct {
 	failed <-chan error
 	cancel context.CancelFunc
 	done   chan struct{}
 }
 
-// stop delivers the answers under way and ends all connections.
-// It returns the error with which the API had
-// failed before, if it had.
+// stop sends the pending replies and closes all connections. If the API had already failed, it
+// returns that error.
 func (c *respServer) stop() error {
 	c.cancel()
 	<-c.done
@@ -52,7 +52,7 @@ func (c *respServer) stop() error {
 	}
 }
 
-// serveRESP opens the RESP API and serves it until it is stopped.
+// serveRESP opens the RESP listeners and starts serving them in the background.
 func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	failed := make(chan error, 1)
@@ -75,6 +75,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		cancel()
 		return nil, err
 	}
+	// Add the private socket for lateral's own commands.
 	lns := slices.Concat(e.lns, v.listenForCommands())
 	v.resp.Store(api)
 	g, ctx := errgroup.WithContext(ctx)
@@ -84,6 +85,8 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		files.followPasswords(ctx, e.passwords, api.SetPasswords, v.log)
 		return nil
 	})
+	// Only the client listeners wait for the import of Redis data, which itself uses the private
+	// socket.
 	v.holdForRedisData(ctx, g, lns[:len(e.lns)])
 	g.Go(func() error { return api.Run(ctx, lns...) })
 	go func() {
@@ -95,7 +98,8 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	return c, nil
 }
 
-// prepareRESP reads the passwords and certificates of Redis clients, so that a wrong file is found before the node opens.
+// prepareRESP reads the passwords and certificates for Redis clients, so that a bad file is
+// reported before the node opens.
 func (v *service) prepareRESP() (err error) {
 	v.clients, err = v.options.respListeners().open()
 	if err != nil {
@@ -108,7 +112,9 @@ func (v *service) prepareRESP() (err error) {
 	return err
 }
 
-// listenRESP returns resp.Config.Listeners. Those with TLS are not among them, since its keys cannot be passed on.
+// listenRESP opens the listeners for Redis clients, and returns their names by address
+// (resp.Config.Listeners). TLS listeners are left out of the result, because TLS session keys
+// cannot be passed to the next process.
 func (v *service) listenRESP() (names map[string]string, err error) {
 	e := v.clients
 	names = map[string]string{}
@@ -138,7 +144,8 @@ func (o *Options) listenAt(a address) (net.Listener, error) {
 		return resp.ListenUnix(a.target, access)
 	}
 	var plain net.ListenConfig
-	plain.SetMultipathTCP(false) // it makes each accept slower, also of clients that do not use it
+	// Multipath TCP slows down every accept, even for clients that do not use it
+	plain.SetMultipathTCP(false)
 	ln, err := plain.Listen(context.Background(), a.network, a.target)
 	if err != nil {
 		return nil, listenProblem(a, err, "Redis clients could not reach this service", "--port")
@@ -169,15 +176,15 @@ func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
 	return resp.New(c)
 }
 
-// notificationsFile keeps the classes of keyspace notifications that CONFIG SET
-// has chosen: applications choose them once, when they start, and expect them
-// after a restart of the service.
+// notificationsFile returns the file that stores the classes of keyspace notifications chosen with
+// CONFIG SET. Applications set them once when they start, and expect them to survive a restart of
+// the service.
 func (v *service) notificationsFile() string {
 	return filepath.Join(v.options.RuntimeDir, v.options.Service+".notify")
 }
 
-// notifications are the classes with which the service starts: those of the
-// flag, else of the ccf, else those that CONFIG SET chose before the restart.
+// notifications returns the classes of keyspace notifications with which the service starts. They
+// come from the flag, else from the ccf files, else from a CONFIG SET before the restart.
 func (v *service) notifications() (string, error) {
 	classes := v.options.redis.Get(setting.Notify).Text
 	if classes == "" {
@@ -220,8 +227,8 @@ func (v *service) saveNotifications(classes string) {
 	}
 }
 
-// warnSmallRegions warns of mapped regions with the small default size: RESP
-// clients expect their keys to stay.
+// warnSmallRegions warns about mapped regions whose MaxObjects is no larger than the JCS default,
+// because RESP clients do not expect their keys to be evicted that soon.
 func (v *service) warnSmallRegions(m keyspace.Map) {
 	const few = 100 // the default
 	seen := map[string]bool{}
@@ -237,9 +244,8 @@ func (v *service) warnSmallRegions(m keyspace.Map) {
 	}
 }
 
-// warnUndeclaredRegions warns of mapped regions that no file declares. They are
-// created from jcs.default, so a typing error would put sessions into a region
-// of the wrong name.
+// warnUndeclaredRegions warns about mapped regions that no file declares. They are created from
+// jcs.default, so a typo would silently put sessions into the wrong region.
 func (v *service) warnUndeclaredRegions(m keyspace.Map) {
 	for _, x := range m {
 		if text := undeclaredRegion(v.config, x.Region); text != "" {
@@ -270,11 +276,12 @@ func (v *service) openRegion(name string) (keyspace.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.calls.Front("resp", name) // its series exist before the first sample
+	v.calls.Front("resp", name) // create the region's metrics before the first sample
 	return s.Unencoded(), nil
 }
 
-// directMemory returns the memory of a result of openRegion, or nil.
+// directMemory returns direct access to the memory of a store from openRegion, or nil if the region
+// does not allow it.
 func directMemory(s keyspace.Store) *keyspace.Memory {
 	r := node.OfStore(s.(*lateral.Store))
 	memory := r.DirectMemory()

@@ -11,8 +11,9 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// listenForCommands opens the socket by which lateral backup and lateral import reach the databases. Like the
-// service's other socket it is private, and needs no password. It returns none if that fails.
+// listenForCommands opens the Unix socket through which lateral backup and lateral import reach the
+// databases. Like the service's HTTP socket, it is private and needs no password. On failure it
+// logs a warning and returns no listener.
 func (v *service) listenForCommands() []net.Listener {
 	path, err := filepath.Abs(inspect.RESPSocket(v.options.RuntimeDir, v.options.Service))
 	var ln net.Listener
@@ -26,8 +27,8 @@ func (v *service) listenForCommands() []net.Listener {
 	return []net.Listener{resp.Trusted(ln)}
 }
 
-// saveDir returns the directory of dump.rdb, or "". Each service has its own, since those of a host share a
-// state directory.
+// saveDir returns the directory for dump.rdb, or "" if there is none. Each service has its own,
+// because the services of a host share one state directory.
 func (v *service) saveDir() string {
 	dir, err := v.options.dirForData()
 	if err == nil {
@@ -39,7 +40,8 @@ func (v *service) saveDir() string {
 	return dir
 }
 
-// backupDir is absolute, because lateral restore opens the files from another working directory.
+// backupDir returns the configured backup directory, or "". The path is absolute, because lateral
+// restore opens the files from another working directory.
 func (v *service) backupDir() (string, error) {
 	dir := v.options.redis.Get(setting.BackupDir).Text
 	if dir == "" {

@@ -18,11 +18,13 @@ import (
 	"lateral/internal/redis/resp/handover"
 )
 
-// A restart under systemd passes the connections of Redis clients to the next process. They travel in one bundle: first
-// a file in memory with their state, and then their sockets in the order of that state.
+// During a restart under systemd, the connections of Redis clients are passed to the next process.
+// They are stored as one bundle of descriptors (see package fdstore): first an in-memory file with
+// the clients' state, and then their sockets, in the same order as in that file.
 
-// A restartSignal tells a restart from a stop. The units have RestartKillSignal=SIGINT, which earlier builds take for a
-// stop. They would ignore any other signal but SIGTERM, and be killed after the timeout.
+// A restartSignal distinguishes a restart from a stop. The systemd units set
+// RestartKillSignal=SIGINT. That signal was chosen because earlier releases treat it as a stop.
+// They would ignore any other signal except SIGTERM, and be killed after the timeout.
 type restartSignal chan os.Signal
 
 func watchRestartSignal() restartSignal {
@@ -33,13 +35,16 @@ func watchRestartSignal() restartSignal {
 	return r
 }
 
-// received reports whether the signal has come, and ends the watch.
+// received reports whether the restart signal has arrived, and stops watching for it.
 func (r restartSignal) received() bool {
-	signal.Stop(r) // it waits for a signal that another channel has got already
+	// also waits for the delivery of a signal that another channel has already received
+	signal.Stop(r)
 	return len(r) > 0
 }
 
-// prepareStop precedes the stop of the RESP API. It returns what has to follow the stop of the node.
+// prepareStop must be called before the RESP API stops. For a restart, it has the clients'
+// connections kept open. The returned function must be called after the node has stopped, and
+// passes the connections to systemd.
 func (v *service) prepareStop(restarts bool) (finish func()) {
 	api := v.resp.Load()
 	if !restarts || api == nil {
@@ -58,7 +63,8 @@ func (v *service) prepareStop(restarts bool) (finish func()) {
 	}
 }
 
-// storeClients closes this process's descriptors of the connections. path is that of fdstore.Bundle.
+// storeClients passes the clients' state and connections to systemd, and closes this process's
+// descriptors for them. path is the temporary socket path for fdstore.Bundle.
 func storeClients(path string, h resp.Handover) error {
 	state, err := fdstore.MemoryFile(clientsName)
 	files := []*os.File{state}
@@ -84,14 +90,15 @@ func storeClients(path string, h resp.Handover) error {
 	return fdstore.Sync()
 }
 
-// resumedClients returns those of the last process, if it has left any that this one can serve.
+// resumedClients returns the clients that the previous process has passed on, if there are any that
+// this process can serve.
 func (v *service) resumedClients() resp.Handover {
 	bundle := v.sockets.take(clientsName)
 	if bundle == nil {
 		return resp.Handover{}
 	}
 	defer bundle.Close()
-	if v.loadsRedisData.Load() { // they would see a part of the keys
+	if v.loadsRedisData.Load() { // they would see partly imported data
 		return resp.Handover{}
 	}
 	h, err := loadClients(bundle)
@@ -101,7 +108,8 @@ func (v *service) resumedClients() resp.Handover {
 	return h
 }
 
-// loadClients closes all connections if it fails.
+// loadClients reads the clients' state and connections from a bundle. If it fails, it closes all
+// the connections.
 func loadClients(bundle *os.File) (resp.Handover, error) {
 	files, err := fdstore.Unbundle(bundle)
 	if len(files) == 0 {
@@ -120,9 +128,9 @@ func loadClients(bundle *os.File) (resp.Handover, error) {
 	state.Clients = nil
 	for i, f := range sockets {
 		conn, err := net.FileConn(f)
-		f.Close() // at once, or each client would need further descriptors
+		f.Close() // close it at once, or each client would occupy an extra descriptor
 		if err == nil && conn.RemoteAddr() == nil {
-			conn.Close() // the client has reset it
+			conn.Close() // the client has reset the connection
 		} else if err == nil {
 			h.Clients, h.Conns = append(h.Clients, clients[i]), append(h.Conns, conn)
 		}
@@ -130,7 +138,7 @@ func loadClients(bundle *os.File) (resp.Handover, error) {
 	return h, nil
 }
 
-// closeFiles skips those that are nil or closed.
+// closeFiles closes all files, ignoring those that are nil or already closed.
 func closeFiles(files []*os.File) {
 	for _, f := range files {
 		f.Close()

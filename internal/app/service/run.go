@@ -1,7 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package service is what lateral run runs: a node with its HTTP and RESP
-// listeners, the dashboard, metrics, readiness, logs for systemd, and reloads.
+// Package service implements lateral run. It wraps a node with everything that a server process
+// needs: flags and configuration files, the RESP and HTTP listeners, the dashboard, metrics,
+// logging, memory management, and integration with systemd.
+//
+// Start with these files:
+//
+//   - service.go: the flags (Options), and the state of a running service
+//   - plan.go: how flags and files are resolved into a Plan, without side effects
+//   - run.go: startup, signals and shutdown, in order
+//   - resp.go and http.go: the two APIs
+//   - heap.go: how the process is kept within its memory limit
+//
+// habits.go translates Redis-style flags and redis.conf files. systemd.go, activation.go, stored.go
+// and restart.go deal with systemd.
 package service
 
 import (
@@ -27,11 +39,11 @@ import (
 	"lateral/web"
 )
 
-// Run runs a service until ctx ends or the service fails. Its log goes to
-// stderr, and so does an error, which is then a Reported.
+// Run runs a service until ctx ends or the service fails. It logs to stderr. It also writes any
+// error there, and then returns it wrapped in Reported.
 func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 	disableHugePages()
-	// Without this, Go ends the process when the reader of standard error has gone.
+	// Without this, Go exits the process when the reader of standard error goes away.
 	broken := make(chan os.Signal, 1)
 	signal.Notify(broken, syscall.SIGPIPE)
 	defer signal.Stop(broken)
@@ -57,9 +69,10 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 	return Reported{err}
 }
 
-// errRestart ends a run that the next one follows in the same process.
+// errRestart is returned by run to make Run start the service again in the same process.
 var errRestart = errors.New("the service restarts")
 
+// run starts the service, waits until it must stop, and shuts it down.
 func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue, hup <-chan os.Signal) error {
 	restart := watchRestartSignal()
 	defer signal.Stop(restart)
@@ -67,8 +80,8 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	if err != nil {
 		return err
 	}
-	// After ctx has ended the node still hands over its changes, and the HTTP API
-	// is served until the node is closed.
+	// The APIs get their own context. After ctx is done the node still hands over its changes, and
+	// the HTTP API is served until the node is closed.
 	serveCtx, stopHTTP := context.WithCancel(context.WithoutCancel(ctx))
 	http := make(chan error, 1)
 	activated := v.newActivatedHTTP(serveCtx)
@@ -82,6 +95,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	v.log.Info("started", "service", o.Service, "socket", lns.all.Addr().String(), "files", v.plan.Files)
 	v.warnOpenHTTP()
 	v.welcome(stderr)
+	// Report the service's state to systemd and to the log until it is time to stop.
 	notify, endNotifying := v.notifySystemd(v.condition)
 	defer endNotifying()
 	logCtx, stopLog := context.WithCancel(ctx)
@@ -93,8 +107,11 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	stopLog()
 	logging.Wait()
 
-	v.node.AwaitSuccessors(serveCtx) // clients are served meanwhile, as they have no other host to go to
+	// Keep serving clients while peers finish loading, since the clients have no other host to go
+	// to.
+	v.node.AwaitSuccessors(serveCtx)
 
+	// Stop the clients first, then the node, and the remaining HTTP listeners last.
 	handOver := v.prepareStop(restart.received())
 	activated.stop()
 	err = cmp.Or(err, clients.stop())
@@ -104,6 +121,7 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	stopHTTP()
 	err = cmp.Or(err, <-http)
 	defer v.log.Info("stopped")
+	// Explain the failures that mean that data may have been lost.
 	switch {
 	case err != nil:
 		return errors.Join(err, closed)
@@ -123,7 +141,8 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	return nil
 }
 
-// open reads the files and opens all listeners and the node.
+// open reads the configuration, and opens the HTTP listeners and the node. serveRESP opens the RESP
+// listeners later.
 func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error) {
 	v = &service{options: o, logQueue: queue, bounds: sysinfo.MemoryBounds()}
 	v.heap = newHeapKeeper(v.bounds)
@@ -138,6 +157,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error)
 	if err := v.inherit(); err != nil {
 		return nil, lns, err
 	}
+	// Resolve modifies the options, so keep the originals for reloads.
 	v.given = o.clone()
 	v.plan, err = o.Resolve()
 	if err != nil {
@@ -150,20 +170,22 @@ func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error)
 	}
 	v.adoptLimit(v.plan.MaxMemory, v.plan.MemorySource)
 	v.warnOfResourceLimits()
-	v.config.MaxMemory = nil // else the node would prefer it to --maxmemory 0
+	v.config.MaxMemory = nil // otherwise the node would prefer it to --maxmemory 0
 	var regions []string
 	for _, r := range v.config.Regions {
 		regions = append(regions, r.Name)
 	}
 	v.calls = metrics.NewCalls(regions...)
 	v.protectSecrets()
+	// Read the credentials and open the listeners before the node, so that a mistake there fails
+	// early.
 	if err := v.prepareRESP(); err != nil {
 		return nil, lns, err
 	}
 	if v.http, err = o.listenHTTP(v.inherited); err != nil {
 		return nil, lns, err
 	}
-	opened := v // returns set v
+	opened := v // the error returns below set v to nil
 	defer func() {
 		if err != nil {
 			opened.closeHTTP()
@@ -186,6 +208,7 @@ func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error)
 		lns.view.Close()
 		return nil, lns, err
 	}
+	// The heap keeper may cause evictions only after the data files have been read.
 	go func() {
 		<-v.filesRead
 		v.heap.node.Store(v.node)
@@ -199,7 +222,8 @@ func (v *service) logStart() {
 	v.log.Info("starting", "service", cmp.Or(v.options.Service, DefaultName), "version", lateral.Version, "pid", os.Getpid())
 }
 
-// openNode returns when the node has read its files, or can have the primary serve its clients meanwhile.
+// openNode opens the node. It returns once the node has read its data files, or can relay its
+// clients' commands to the primary while it reads them.
 func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	o := v.options
 	dir, err := v.stateDir()
@@ -208,7 +232,8 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	}
 	if local.Persists(v.config) {
 		v.log.Info("keeping data on disk", "state_dir", dir)
-		// The node reports no progress yet, and a restart would only begin to read again.
+		// Ask systemd to keep waiting. The node cannot report progress yet, and a restart would
+		// only begin reading the files again.
 		_, end := v.notifySystemd(func() serviceCondition { return serviceCondition{unready: "reading the data in " + dir} })
 		defer end()
 	}
@@ -221,10 +246,11 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	v.filesRead = make(chan struct{})
 	filesRead := func() { close(v.filesRead) }
 	origin, grant := originOf(v.plan.Files)
-	// Background: after SIGTERM the node still hands over its changes.
+	// Use the background context, because the node must still hand over its changes after SIGTERM.
 	ctx := membership.WithOrigin(limits.WithHeap(context.Background(), v.heap), origin)
 	n, err := lateral.Open(node.WithLinkFirst(ctx, filesRead), lateral.Config{Service: o.Service, Host: o.Host, CCF: v.config, Logger: v.log,
 		Now: o.Now, StateDir: dir, MaxMemory: maxMemory})
+	// Stop the heap keeper when the node has stopped, or has failed to open.
 	go func() {
 		if err == nil {
 			<-n.Done()
@@ -255,8 +281,7 @@ func (v *service) protectSecrets() {
 	}
 }
 
-// wait returns when the service is to stop. The error is nil unless a listener
-// failed.
+// wait handles reloads until the service must stop. The error is nil unless a listener has failed.
 func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan error, resp <-chan error, notify func(lifecycleEvent)) error {
 	for {
 		select {
@@ -266,7 +291,7 @@ func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan erro
 		case <-v.node.Done():
 			return nil // Close returns the reason
 		case err := <-http:
-			http <- nil // run receives once more
+			http <- nil // run receives from this channel again
 			return fmt.Errorf("the HTTP API of service %s failed: %w", v.options.Service, err)
 		case err := <-resp:
 			if _, explained := errors.AsType[*console.Problem](err); explained {

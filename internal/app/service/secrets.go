@@ -15,7 +15,7 @@ import (
 	"lateral/web"
 )
 
-// secrets is web.Secrets.
+// secrets implements web.Secrets.
 type secrets struct{ service *service }
 
 func (v secrets) Rotate(ctx context.Context) error { return node.OfNode(v.service.node).Rotate(ctx) }
@@ -25,25 +25,28 @@ func (v secrets) Secret() (s web.Secret) {
 	for _, k := range valid {
 		s.Valid = append(s.Valid, k.Text())
 	}
-	if invited, err := invitation.Read(v.service.options.Join); err == nil && len(valid) > 0 { // it fails without --join
+	if invited, err := invitation.Read(v.service.options.Join); err == nil && len(valid) > 0 { // Read fails if --join is not set
 		invited.Secret = valid[0]
 		s.Invitation = invited.Text()
 	}
 	return s
 }
 
-// packagedStateDirs has the state directory of each service that the package's units run.
+// packagedStateDirs contains the state directories of the services that the packaged systemd units
+// run.
 const packagedStateDirs = "/var/lib/lateral"
 
-// RotatedSecrets returns the secrets of an endpoint whose service does not run, the one for invitations first. It
-// looks in the state directory of the options and in that of the package. A record there applies only to the
-// configured secrets that it has replaced, so that of another cluster changes nothing.
+// RotatedSecrets returns the current secrets of an endpoint whose service is not running, with the
+// secret for invitations first. It looks for rotation records in the state directory of the options
+// and in that of the packaged service. A record applies only to the configured secrets that it has
+// replaced, so a record from another cluster has no effect.
 func (o *Options) RotatedSecrets(endpoint string, configured []secret.Secret) []secret.Secret {
 	name := cmp.Or(o.Service, DefaultName)
-	own, _ := o.dirForData() // "" for a user without a home, who has no such file
+	own, _ := o.dirForData() // "" for a user without a home directory, which then has no record
 	for _, dir := range []string{own, filepath.Join(packagedStateDirs, name)} {
 		record, err := endpoints.ReadRotation(vfs.OS{}, endpoints.SecretFile(dir, name, endpoint))
-		if err == nil { // else it is another user's, or the start reports it
+		// an unreadable record belongs to another user, or is reported at startup
+		if err == nil {
 			configured = record.ForInvitations(configured)
 		}
 	}

@@ -42,22 +42,22 @@ type Options struct {
 	respOptions      `group:"Redis clients:"`
 	httpOptions      `group:"HTTP API and dashboard:"`
 
-	// Origins has the flag or the variable that has set an option, by the name of the flag.
+	// Origins maps the name of a flag to the flag or environment variable that set it.
 	Origins    map[string]string `kong:"-"`
 	RedisFiles []string          `kong:"-"` // Resolve moves each redis.conf from Config to here
-	RedisTexts map[string][]byte `kong:"-"` // the contents of those of them that the caller has read
+	RedisTexts map[string][]byte `kong:"-"` // the contents of the RedisFiles that the caller has already read
 	redisFlags `kong:"-"`
 
-	UnusedVariables []ccf.Finding `kong:"-"` // those that begin like Lateral's, and have no effect
+	UnusedVariables []ccf.Finding `kong:"-"` // environment variables that have Lateral's prefix but no effect
 
-	NoDefaultPort bool `kong:"-"` // a server opens no port for Redis clients by itself
+	NoDefaultPort bool `kong:"-"` // a server does not open the default port for Redis clients
 
 	RuntimeDir    string           `kong:"-"` // directory of the sockets
-	OwnRuntimeDir bool             `kong:"-"` // it is not the default
-	Now           func() time.Time `kong:"-"` // the wall clock; nil is that of this machine
+	OwnRuntimeDir bool             `kong:"-"` // RuntimeDir is not the default
+	Now           func() time.Time `kong:"-"` // the wall clock; nil means the machine's clock
 }
 
-// hostOptions stand for keys of the endpoints.
+// hostOptions are shortcuts for ccf keys that apply to all endpoints.
 type hostOptions struct {
 	Witness       bool   `help:"Only vote, and hold no data."`
 	Light         bool   `help:"Keep only the keys that this host's clients read, with no disk and no vote."`
@@ -66,13 +66,13 @@ type hostOptions struct {
 	FoundingHosts uint16 `placeholder:"N" help:"Begin a new cluster only when N hosts are linked, witnesses included. For an invitation with a DNS name that lists only running hosts."`
 }
 
-// readyOptions say when a service is ready.
+// readyOptions determine when a service is ready.
 type readyOptions struct {
 	ReadyNodes int `placeholder:"N" help:"Ready (GET /readyz) only once the mesh was complete with at least N nodes. Default: once its regions are filled."`
 }
 
-// httpOptions are those of the HTTP API by TCP. It offers what the service's
-// socket does, except profiles and the log level.
+// httpOptions configure the HTTP API over TCP. It offers the same as the service's Unix socket,
+// except profiles and the log level.
 type httpOptions struct {
 	HTTP              []string `name:"http" placeholder:"ADDR" sep:"none" help:"Also serve the HTTP API and the dashboard at PORT or HOST:PORT. May be repeated. Requires a token beyond loopback."`
 	HTTPTokenFile     string   `name:"http-token-file" placeholder:"FILE" help:"Private file whose first line is the bearer token for full access."`
@@ -82,7 +82,7 @@ type httpOptions struct {
 	Metrics           string   `placeholder:"ADDR" help:"Serve /metrics, /healthz and /readyz, and nothing else, at PORT on loopback, at :PORT on all addresses, or at HOST:PORT. It needs no token."`
 }
 
-// respOptions are those of the RESP API.
+// respOptions configure the RESP API.
 type respOptions struct {
 	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve Redis clients at PORT, HOST:PORT, a redis://, rediss:// or unix:// URL, or the path of a socket. :PORT is all addresses with a password, else loopback. May be repeated."`
 	RespMap              string        `placeholder:"MAP" help:"Which region a database or a key prefix is: 0=SessionCache,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
@@ -95,34 +95,35 @@ type respOptions struct {
 	RespIdle             time.Duration `placeholder:"DUR" help:"Close RESP connections after this idle time; default never."`
 }
 
-// A service is a running node and all that serves it to others.
+// A service is a running node, together with the listeners, logs and metrics around it.
 type service struct {
-	given          Options  // before Resolve
-	options        *Options // after it
-	plan           *Plan
-	config         *ccf.Config // of plan
-	level          slog.LevelVar
-	log            *slog.Logger
-	logQueue       *logQueue
-	inherited      inheritedListeners
-	sockets        *storedSockets
-	bounds         memoryBounds
-	heap           *heapKeeper
-	node           *lateral.Node
-	filesRead      chan struct{} // closed when the node has read its files
-	calls          *metrics.Calls
-	http           *listeners
-	metricsPort    net.Listener // nil without --metrics
-	clients        *listeners   // of RESP
-	clientTLS      *tls.Config  // nil without a certificate
-	databases      databases.Plan
-	resp           atomic.Pointer[resp.Server]
-	restarts       bool        // it stops in order to start again with other files
-	stopping       atomic.Bool // it has been told to stop, and may still serve clients
+	given       Options  // the options before Resolve
+	options     *Options // the options after Resolve
+	plan        *Plan
+	config      *ccf.Config // the same as plan.Config
+	level       slog.LevelVar
+	log         *slog.Logger
+	logQueue    *logQueue
+	inherited   inheritedListeners
+	sockets     *storedSockets
+	bounds      memoryBounds
+	heap        *heapKeeper
+	node        *lateral.Node
+	filesRead   chan struct{} // closed when the node has read its files
+	calls       *metrics.Calls
+	http        *listeners
+	metricsPort net.Listener // nil without --metrics
+	clients     *listeners   // the RESP listeners
+	clientTLS   *tls.Config  // nil without a certificate
+	databases   databases.Plan
+	resp        atomic.Pointer[resp.Server]
+	// the service is stopping in order to restart with new configuration files
+	restarts       bool
+	stopping       atomic.Bool // shutdown has begun, though clients may still be served
 	loadsRedisData atomic.Bool
-	wasComplete    atomic.Bool // the mesh was complete once; see reasons
+	wasComplete    atomic.Bool // the mesh has been complete at least once; see unreadyReasons
 }
 
-// httpSockets are the unix sockets of a service. One gives all rights, the other
-// only the view of the dashboard.
+// httpSockets are the Unix sockets of the HTTP API. all grants full rights, and view only allows
+// viewing the dashboard.
 type httpSockets struct{ all, view net.Listener }

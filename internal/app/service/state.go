@@ -16,9 +16,9 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// unreadyReasons lists why this service should not get requests yet. With
-// --ready-nodes the mesh must have been complete once. If it had to stay
-// complete, the loss of one node would make all others unready.
+// unreadyReasons lists why this service should not get requests yet. With --ready-nodes, the mesh
+// must have been complete once. If it had to stay complete, the loss of one node would make all
+// others unready.
 func (v *service) unreadyReasons(st *cache.Status) []cache.Reason {
 	st.Stopping = st.Stopping || v.stopping.Load()
 	why := health.Reasons(st)
@@ -28,7 +28,9 @@ func (v *service) unreadyReasons(st *cache.Status) []cache.Reason {
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why
 	}
-	links := health.Of(*st).Links() // with faults, a setting could never be changed host by host
+	// Consider only links, not faults. Otherwise a setting could never be changed one host at a
+	// time.
+	links := health.Of(*st).Links()
 	err := lateral.Incomplete(links, v.options.ReadyNodes)
 	if err == nil {
 		v.wasComplete.Store(true)
@@ -37,7 +39,8 @@ func (v *service) unreadyReasons(st *cache.Status) []cache.Reason {
 	return append(why, cache.Reason{Name: cache.ReasonMesh, Why: "the mesh was not complete yet: " + strings.ReplaceAll(err.Error(), "\n", "; ")})
 }
 
-// probe returns the status unless the service hangs. It takes the locks that commands need.
+// probe returns the node's status. It takes the locks that commands need, so it blocks if the
+// service hangs.
 func (v *service) probe() cache.Status {
 	if f := v.resp.Load(); f != nil {
 		f.Probe()
@@ -46,28 +49,27 @@ func (v *service) probe() cache.Status {
 }
 
 const (
-	// stateInterval is the time between two comparisons of the state. One takes half
-	// a millisecond of CPU with the regions of Open-Xchange.
+	// stateInterval is how often the state is polled. One poll takes half a millisecond of CPU with
+	// the regions of Open-Xchange.
 	stateInterval = 500 * time.Millisecond
 	// meshGrace is how long a mesh may be incomplete before that is logged. It is
 	// incomplete for a moment whenever a member joins.
 	meshGrace = time.Second
-	// maxMissingNamed bounds the missing links that a log line names.
+	// maxMissingNamed bounds the number of missing links listed in one log line.
 	maxMissingNamed = 3
 )
 
-// A stateLog logs changes of the state of a service as a whole, one line for
-// each. Changes of links and members are logged
-// where they happen.
+// A stateLog logs changes in the overall state of a service, one line for each. Changes of
+// individual links and members are logged where they happen.
 //
-// "Mesh complete" and "ready" are conclusions from a Status. The service polls for them, so that
-// embedded and simulated nodes do not pay for it.
+// "Mesh complete" and "ready" are derived from a Status. The service polls for them, so that
+// embedded and simulated nodes do not pay the cost.
 type stateLog struct {
 	log *slog.Logger
 
-	mesh             meshSize  // as logged last
+	mesh             meshSize  // the size that was last logged
 	incompleteSince  time.Time // zero if the mesh is complete
-	incompleteLogged bool      // the present incomplete mesh was logged
+	incompleteLogged bool      // the current incomplete period has been logged
 	regions          map[string]bool
 	ready            bool
 	faults           faultLog
@@ -131,7 +133,7 @@ func (c *stateLog) updateMesh(now time.Time, m cache.MeshStatus) {
 	case m.Complete && (is != c.mesh || c.incompleteLogged):
 		c.log.Info("mesh complete", "nodes", is.nodes, "links", is.links)
 		c.mesh, c.incompleteLogged, c.incompleteSince = is, false, time.Time{}
-	case len(m.Missing) == 0, slices.ContainsFunc(m.Faults, isMissingHost): // faults have lines of their own
+	case len(m.Missing) == 0, slices.ContainsFunc(m.Faults, isMissingHost): // faults are logged separately
 		c.incompleteSince = time.Time{}
 	case c.incompleteSince.IsZero():
 		c.incompleteSince = now
@@ -157,7 +159,7 @@ func missingText(list []cache.MissingLink) string {
 func reasonsText(why []cache.Reason) string {
 	var parts []string
 	for _, r := range why {
-		if !slices.Contains(parts, r.Why) { // each region gives the reason of its endpoint
+		if !slices.Contains(parts, r.Why) { // each region repeats the reason of its endpoint
 			parts = append(parts, r.Why)
 		}
 	}

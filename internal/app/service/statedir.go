@@ -21,7 +21,8 @@ import (
 	"lateral/web"
 )
 
-// stateDir returns the directory for what has to outlast a reboot, or "" if nothing has to.
+// stateDir returns the directory for the state that must survive a reboot, or "" if the service
+// needs none.
 func (v *service) stateDir() (string, error) {
 	if local.Persists(v.config) {
 		dir, err := v.options.dirForData()
@@ -33,7 +34,9 @@ func (v *service) stateDir() (string, error) {
 	if slices.ContainsFunc(ccffiles.Endpoints(v.config), func(a ccf.Auxiliary) bool { return a.Lateral.Light }) {
 		return v.options.dirIfWritable(), nil
 	}
-	recordsMembers := func(r ccf.Region) bool { // a pair needs the record to go on after a crash
+	// An exact region that may be a pair of nodes needs its members recorded on disk to resume
+	// after a crash.
+	recordsMembers := func(r ccf.Region) bool {
 		return coherence.Mode(r.Mode).Consensus() && (r.Founders == 0 || r.Founders == 2)
 	}
 	if !slices.ContainsFunc(v.config.Regions, recordsMembers) {
@@ -42,7 +45,8 @@ func (v *service) stateDir() (string, error) {
 	return v.dirForMembers(), nil
 }
 
-// dirIfWritable is for a light host, which needs no disk. If it has one, a rotated secret outlasts its restart.
+// dirIfWritable returns the state directory if it is writable, and otherwise "". A light host needs
+// no disk, but uses one to keep a rotated secret across restarts.
 func (o *Options) dirIfWritable() string {
 	dir, err := o.dirForData()
 	if err == nil {
@@ -54,7 +58,8 @@ func (o *Options) dirIfWritable() string {
 	return dir
 }
 
-// dirWithData returns the directory in which a run with Persist has left files, which the node sets aside; or "".
+// dirWithData returns the state directory if an earlier run with Persist has left data files there,
+// and otherwise "". The node moves those files to a backup directory.
 func (o *Options) dirWithData() string {
 	dir, err := o.dirForData()
 	if err == nil {
@@ -66,10 +71,11 @@ func (o *Options) dirWithData() string {
 	return dir
 }
 
-// dirForData makes nothing. It has no fallback: the runtime directory would not outlast a reboot, and a
-// service that changes its directory starts empty.
+// dirForData returns the state directory for persistent data, without creating it. It does not fall
+// back to the runtime directory, which would not survive a reboot, and a service whose directory
+// changes starts empty.
 func (o Options) dirForData() (string, error) {
-	if filepath.Clean(o.RuntimeDir) == web.SystemDir { // it is the same directory whether or not a flag names it
+	if filepath.Clean(o.RuntimeDir) == web.SystemDir { // the default directory counts as the default even if a flag names it
 		o.OwnRuntimeDir = false
 	}
 	if dir := o.namedStateDir(); dir != "" {
@@ -83,6 +89,8 @@ func stateDirProblem(err error) error {
 		Do: "give --state-dir a directory on a disk that this user can write to; in a container, mount a volume at /var/lib/lateral"}
 }
 
+// dirForMembers returns the directory in which exact regions record their members. If there is no
+// usable state directory, it falls back to the runtime directory.
 func (v *service) dirForMembers() string {
 	if dir := v.options.namedStateDir(); dir != "" {
 		return dir
@@ -98,7 +106,8 @@ func (v *service) dirForMembers() string {
 	return dir
 }
 
-// prepareDir makes a directory. It fails for one that is empty and read-only, like a mount point without its volume.
+// prepareDir creates a directory if necessary. It fails if the directory is empty and read-only,
+// like a mount point whose volume is missing.
 func prepareDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -123,8 +132,9 @@ func (o *Options) namedStateDir() string {
 	return dir
 }
 
-// userStateDir also applies to root: the packaged service could not read files that root had created
-// in /var/lib/lateral.
+// userStateDir returns the default state directory under XDG_STATE_HOME or the home directory. This
+// applies to root too, because the packaged service could not read files that root had created in
+// /var/lib/lateral.
 func (o *Options) userStateDir(homeDir func() (string, error)) (string, error) {
 	base := os.Getenv("XDG_STATE_HOME")
 	if !filepath.IsAbs(base) {
@@ -137,11 +147,14 @@ func (o *Options) userStateDir(homeDir func() (string, error)) (string, error) {
 	if !o.OwnRuntimeDir {
 		return filepath.Join(base, "lateral"), nil
 	}
-	runtimeDir, err := filepath.Abs(o.RuntimeDir) // several clusters on one machine may have the same services
+	// Include the runtime directory in the path, because several clusters on one machine may use
+	// the same service names.
+	runtimeDir, err := filepath.Abs(o.RuntimeDir)
 	return filepath.Join(base, "lateral", runtimeDir), err
 }
 
-// homeOfAccount is the same in a login shell and under an init script, which has no $HOME.
+// homeOfAccount returns the user's home directory. Without $HOME it consults the user database, so
+// that an init script gets the same result as a login shell.
 func homeOfAccount() (string, error) {
 	if home, err := os.UserHomeDir(); err == nil {
 		return home, nil

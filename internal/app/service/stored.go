@@ -19,20 +19,23 @@ import (
 	"lateral/internal/redis/resp"
 )
 
-// The sockets of Redis clients outlast the process in systemd's store of descriptors. The listeners are there while the
-// service serves, so after a crash new connections wait. The connections are added at a restart (restart.go).
+// The sockets for Redis clients outlive the process in systemd's file descriptor store. The
+// listeners are in the store for as long as the service runs, so after a crash new connections wait
+// instead of being refused. Client connections are added only for a restart (restart.go).
 //
-// A process empties the store before all else. If it then fails to start, the sockets end with it, and no client waits
-// for a service that systemd starts again and again.
+// A new process empties the store first. If it then fails to start, the sockets close when it
+// exits, so no client is left waiting for a service that systemd restarts over and over.
 
-// The names in the store. Later builds must go on removing all names with the prefix.
+// The names of descriptors in the store. Future releases must keep removing every name with
+// storedPrefix.
 const (
 	storedPrefix   = "lateral-stored-"
 	listenerPrefix = storedPrefix + "listener-"
 	clientsName    = storedPrefix + "clients"
 )
 
-// EmptyStore makes this process the only holder of the sockets that an earlier one has left with systemd.
+// EmptyStore removes from systemd's store the sockets that an earlier process has left there, so
+// that this process holds the only copies.
 func EmptyStore() error {
 	if os.Getenv("LISTEN_PID") != strconv.Itoa(os.Getpid()) {
 		return nil
@@ -45,14 +48,16 @@ func EmptyStore() error {
 	return fdstore.Remove(names...)
 }
 
-// storedSockets are those that come from the store, and those that this process has put there.
+// storedSockets tracks the descriptors received from systemd's store, and the listeners that this
+// process has put there.
 type storedSockets struct {
 	log      *slog.Logger
 	received map[string]*os.File     // by name, until they are used or closed
 	stored   map[string]net.Listener // by name
 }
 
-// takeStored separates the descriptors of the store from those of socket activation.
+// takeStored separates the descriptors that come from the store from those that come from socket
+// activation.
 func takeStored(files []*os.File, log *slog.Logger) (_ *storedSockets, activated []*os.File) {
 	s := &storedSockets{log: log, received: map[string]*os.File{}, stored: map[string]net.Listener{}}
 	for _, f := range files {
@@ -68,17 +73,19 @@ func takeStored(files []*os.File, log *slog.Logger) (_ *storedSockets, activated
 	return s, activated
 }
 
-// listenerName changes with every setting that limits access to an address.
+// listenerName returns the name of a listener in the store. It is a hash of the address and its
+// access settings, so a stored listener is not reused after any of them has changed.
 func (o *Options) listenerName(a address) string {
 	var access resp.Access
 	if a.isSocket() {
-		access, _ = o.socketAccess() // Resolve has checked it
+		access, _ = o.socketAccess() // Resolve has already checked for errors
 	}
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %q %o %d", a.network, a.target, access.Mode, access.Group))
 	return fmt.Sprintf("%s%x", listenerPrefix, sum[:8])
 }
 
-// closeUnused closes what the present settings have no use for. A new listener may need its port.
+// closeUnused closes the received descriptors that the current settings do not use, since a new
+// listener may need the same port.
 func (s *storedSockets) closeUnused(o *Options, addresses []address) {
 	used := map[string]bool{clientsName: len(addresses) > 0}
 	for _, a := range addresses {
@@ -96,14 +103,16 @@ func isSocketFile(path string) bool {
 	return err == nil && st.Mode()&fs.ModeSocket != 0
 }
 
-// take returns a received descriptor once, or nil.
+// take removes a received descriptor from s and returns it, or returns nil if there is none with
+// that name.
 func (s *storedSockets) take(name string) *os.File {
 	f := s.received[name]
 	delete(s.received, name)
 	return f
 }
 
-// listen returns the last process's listener of an address, or else a new one, and stores it.
+// listen returns the previous process's listener for an address, or else opens a new one. It adds
+// the listener to systemd's store, if that is available.
 func (s *storedSockets) listen(o *Options, a address) (ln net.Listener, err error) {
 	name := o.listenerName(a)
 	if f := s.take(name); f != nil {
@@ -125,7 +134,8 @@ func (s *storedSockets) listen(o *Options, a address) (ln net.Listener, err erro
 	return ln, nil
 }
 
-// release takes the listeners out of the store, so that closing them refuses connections.
+// release removes the listeners from the store, so that new connections are refused once this
+// process closes them.
 func (s *storedSockets) release() {
 	if len(s.stored) == 0 {
 		return
@@ -136,7 +146,8 @@ func (s *storedSockets) release() {
 	clear(s.stored)
 }
 
-// keepSocketFiles keeps the files of the stored listeners for the next process.
+// keepSocketFiles keeps the files of the stored Unix listeners from being deleted on close, because
+// the next process continues to use them.
 func (s *storedSockets) keepSocketFiles() {
 	for _, ln := range s.stored {
 		if local, ok := ln.(interface{ SetUnlinkOnClose(bool) }); ok {

@@ -17,19 +17,19 @@ import (
 const (
 	// readyPoll is how often readiness is checked while systemd waits for it.
 	readyPoll = 20 * time.Millisecond
-	// timeoutExtension is how long systemd is asked to wait for further progress.
+	// timeoutExtension is how much longer systemd is asked to wait for further progress.
 	timeoutExtension = time.Minute
 	// notifyFlushTime is how long the exit waits for the last notification to be sent.
 	notifyFlushTime = time.Second
 )
 
-// A serviceCondition is what systemd needs to know of a service.
+// A serviceCondition is the state of a service that is reported to systemd.
 type serviceCondition struct {
-	unready  string // why; "": it is ready
-	progress uint64 // changes while regions are loaded, handed over, or written at the stop
+	unready  string // why the service is not ready, or "" if it is
+	progress uint64 // changes while regions are loaded, handed over, or saved at shutdown
 }
 
-// An lifecycleEvent is a change that the service itself makes.
+// A lifecycleEvent is a reload or a shutdown that the service reports to its notifier.
 type lifecycleEvent int
 
 const (
@@ -38,24 +38,24 @@ const (
 	stopBegins
 )
 
-// A notifier keeps systemd informed, by the protocol of sd_notify(3). It has a goroutine of its
-// own, so that neither a hanging node nor a full socket holds up the stop.
+// A notifier reports the service's state to systemd, using the protocol of sd_notify(3). It runs in
+// its own goroutine, so that neither a hung node nor a full socket can delay the shutdown.
 type notifier struct {
 	log      *slog.Logger
 	inspect  func() serviceCondition // blocks if the service hangs, which the watchdog then notices
 	send     func(state string) error
-	watchdog time.Duration // WatchdogSec=; 0: none
+	watchdog time.Duration // the unit's WatchdogSec=, or 0 if there is no watchdog
 	events   chan lifecycleEvent
 
-	// Of run.
+	// The fields below belong to the goroutine of run.
 	started   bool // READY=1 was sent once
-	awaited   bool // systemd waits for READY=1
+	awaited   bool // systemd is waiting for READY=1
 	reloading bool
 	stopping  bool
 	status    string
 	progress  uint64
 	updated   time.Time // when the last update was sent
-	failure   string    // of the last send
+	failure   string    // the error of the last send, so that it is logged only once
 }
 
 // notifySystemd starts a notifier, if systemd has asked for notifications. notify does not block.
@@ -63,7 +63,7 @@ func (v *service) notifySystemd(inspect func() serviceCondition) (notify func(li
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return func(lifecycleEvent) {}, func() {}
 	}
-	watchdog, _ := daemon.SdWatchdogEnabled(false) // 0 if WATCHDOG_USEC is no number: systemd did not set it
+	watchdog, _ := daemon.SdWatchdogEnabled(false) // 0 unless systemd has set a valid WATCHDOG_USEC
 	n := &notifier{log: v.log, inspect: inspect, watchdog: watchdog, send: func(state string) error {
 		_, err := daemon.SdNotify(false, state)
 		return err
@@ -91,7 +91,7 @@ func (n *notifier) start() (notify func(lifecycleEvent), end func()) {
 	notify = func(e lifecycleEvent) {
 		select {
 		case n.events <- e:
-		default: // run hangs
+		default: // the queue is full, so run must be stuck
 		}
 	}
 	return notify, func() {
@@ -103,8 +103,8 @@ func (n *notifier) start() (notify func(lifecycleEvent), end func()) {
 	}
 }
 
-// run sends notifications until ctx ends. The first keep-alive arms the watchdog in any state of the
-// unit, so they go on through the start and the stop.
+// run sends notifications until ctx ends. The first keep-alive message arms systemd's watchdog
+// whatever the state of the unit, so keep-alives continue during startup and shutdown.
 func (n *notifier) run(ctx context.Context) {
 	interval := stateInterval
 	if n.watchdog > 0 {
@@ -133,7 +133,7 @@ func (n *notifier) handle(e lifecycleEvent) {
 	switch e {
 	case reloadBegins:
 		n.reloading = true
-		if n.started { // otherwise the READY=1 of the start is still to come
+		if n.started { // during startup, systemd is still waiting for the first READY=1
 			n.awaited = true
 			n.notify(daemon.SdNotifyReloading, strings.TrimSpace(daemon.SdNotifyMonotonicUsec()))
 		}
@@ -145,7 +145,8 @@ func (n *notifier) handle(e lifecycleEvent) {
 	}
 }
 
-// update sends READY=1 as soon as it is due, and everything else once in an interval.
+// update sends READY=1 as soon as the service is ready, and the other notifications once per
+// interval.
 func (n *notifier) update(c serviceCondition, interval time.Duration) {
 	ready := n.awaited && !n.reloading && c.unready == ""
 	if !ready && time.Since(n.updated) < interval-readyPoll {
@@ -163,7 +164,9 @@ func (n *notifier) update(c serviceCondition, interval time.Duration) {
 	}
 	advances := c.progress != n.progress
 	n.progress = c.progress
-	// A restart never helps a service that waits for other hosts or reads its files. One that hangs sends nothing.
+	// Extend systemd's timeout during startup, and while a reload or a shutdown makes progress. A
+	// restart would not help a service that is waiting for other hosts or reading its files. A hung
+	// service sends nothing, and so still times out.
 	startGoesOn := n.awaited && (advances || !n.started)
 	if startGoesOn || (n.stopping && advances) {
 		states = append(states, fmt.Sprint("EXTEND_TIMEOUT_USEC=", timeoutExtension.Microseconds()))
@@ -184,7 +187,7 @@ func (n *notifier) statusOf(c serviceCondition) string {
 	case c.unready == "":
 		return "ready"
 	}
-	why := strings.Join(strings.Fields(c.unready), " ") // a line break would begin another assignment
+	why := strings.Join(strings.Fields(c.unready), " ") // systemd would read a line break as the start of another assignment
 	return "not ready: " + strings.ToValidUTF8(why[:min(len(why), most)], "")
 }
 

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/app/console"
 )
 
-// welcome says where a server listens, and what to do next.
+// welcome prints where a server listens and what the user can do next.
 func (v *service) welcome(screen *console.Screen) {
 	o := v.options
 	if !v.plan.Server {
@@ -102,7 +102,7 @@ func (v *service) howToAddHost(st *cache.Status) string {
 		return "start it with the same files"
 	case len(v.options.Config) > 0:
 		return "lateral invite --config " + v.options.Config[0]
-	case os.Getpid() == 1: // a container loses the files that invite would write
+	case os.Getpid() == 1: // PID 1 means a container, which would lose the files that invite writes
 		return "lateral invite --print --address NAME, and start all with that as LATERAL_JOIN"
 	}
 	return "lateral invite"

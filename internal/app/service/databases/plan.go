@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package databases decides which region each Redis database is, and connects a Redis server with
-// the node that has them. The service and the cluster of the tests share it.
+// Package databases maps Redis databases to regions, and connects a Redis server to the node that
+// holds those regions. Both the service and the test clusters use it.
 package databases
 
 import (
@@ -24,15 +24,16 @@ import (
 
 const defaultDatabases = 16 // as in Redis
 
-// A Plan says which region each RESP database and key prefix is.
+// A Plan maps each Redis database and key prefix to a region. The regions in OnDemand, by database
+// number, are created on first use.
 type Plan struct {
 	Mapped   keyspace.Map
 	OnDemand map[int]string
 }
 
-// NewPlan gives each database that neither the flag nor the ccf
-// maps a region of its own, and adds the settings of those regions to c. It must run before
-// the node opens, as a peer may name such a region at once.
+// NewPlan builds the mapping from the --resp-map flag, or else from the RespMap settings in c. Each
+// database that is not mapped gets its own region, whose settings NewPlan adds to c. It must run
+// before the node opens, because a peer may refer to these regions at once.
 func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	if text := cmp.Or(flag, respMap(c)); text != "" {
 		d.Mapped, err = keyspace.ParseMap(text)
@@ -49,7 +50,9 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	d.OnDemand = map[int]string{}
 	settings := c.DatabaseRegion(regions...)
 	count, _ := strconv.Atoi(c.Directives["databases"].Value)
-	for index := range max(count, defaultDatabases) { // fewer would hide keys that another host has written
+	// Give each remaining database its own region. There are always at least 16, because fewer
+	// would hide keys that another host has written.
+	for index := range max(count, defaultDatabases) {
 		if slices.ContainsFunc(d.Mapped, func(m keyspace.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
 			continue
 		}
@@ -60,7 +63,7 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 				c.OnDemand, d.OnDemand[index] = append(c.OnDemand, settings), settings.Name
 				continue
 			}
-			c.Regions = append(c.Regions, settings) // every client starts in database 0
+			c.Regions = append(c.Regions, settings) // created at once, since every client starts in database 0
 		}
 		d.Mapped = append(d.Mapped, keyspace.Mapping{Database: index, Region: settings.Name})
 	}
@@ -68,7 +71,7 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	return d, nil
 }
 
-// databaseOf returns an entry of the map with its origin.
+// databaseOf describes one entry of the mapping, including where it was configured.
 func databaseOf(c *ccf.Config, m keyspace.Mapping, flag string) ccf.Database {
 	d := ccf.Database{Name: strconv.Itoa(m.Database), Region: m.Region, Where: "--resp-map"}
 	if m.Prefix != "" {
@@ -80,7 +83,7 @@ func databaseOf(c *ccf.Config, m keyspace.Mapping, flag string) ccf.Database {
 	return d
 }
 
-// respMap joins the RespMap attributes of the regions.
+// respMap combines the RespMap settings of all regions into the syntax of --resp-map.
 func respMap(c *ccf.Config) string {
 	var parts []string
 	for _, r := range c.Regions {
@@ -94,7 +97,7 @@ func respMap(c *ccf.Config) string {
 	return strings.Join(parts, ",")
 }
 
-// Of returns the numbers of the databases and the prefixes that are Mapped to a region.
+// Of returns the database numbers and key prefixes that map to a region.
 func (d Plan) Of(region string) (names []string) {
 	for _, m := range d.Mapped {
 		switch {
@@ -113,12 +116,12 @@ func (d Plan) Of(region string) (names []string) {
 	return names
 }
 
-// ServerConfig connects a Redis server with the databases of a node. The caller adds Open and
-// Memory, by which it may measure the accesses.
+// ServerConfig returns the configuration that connects a Redis server to a node's databases. The
+// caller must add Open and Memory, through which it can measure accesses.
 func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 	inner := node.OfNode(n)
 	region := func(name string) *node.Region {
-		s, _ := n.Store(name) // the server has opened it
+		s, _ := n.Store(name) // cannot fail, because the server has already opened the region
 		return node.OfStore(s)
 	}
 	return resp.Config{
@@ -143,7 +146,8 @@ func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 	}
 }
 
-// removeObjectLimit takes the default of MaxObjects from a region that a flag maps.
+// removeObjectLimit makes MaxObjects unlimited for a mapped region, unless the configuration sets
+// it explicitly.
 func removeObjectLimit(c *ccf.Config, region string) {
 	if c.Position(region, "MaxObjects") != (ccf.Pos{}) {
 		return

@@ -17,7 +17,7 @@ import (
 // perMessage is the kernel's limit of descriptors in one message (SCM_MAX_FD).
 const perMessage = 253
 
-// MemoryFile returns an empty file that is on no disk.
+// MemoryFile returns an empty anonymous file that exists only in memory.
 func MemoryFile(name string) (*os.File, error) {
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
 	if err != nil {
@@ -26,15 +26,17 @@ func MemoryFile(name string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), name), nil
 }
 
-// Bundle returns a socket that holds copies of some descriptors. It uses a path for a moment, which must be in a
-// private directory, since another user could connect first.
+// Bundle returns a socket that holds duplicates of the given descriptors. It briefly listens on
+// path, which must be in a private directory so that no other user can connect first.
 func Bundle(path string, files []*os.File) (*net.UnixListener, error) {
 	addr := &net.UnixAddr{Name: path, Net: "unix"}
-	os.Remove(path) // a process may have been killed here
+	os.Remove(path) // left over if an earlier process was killed in this function
 	bundle, err := net.ListenUnix("unix", addr)
 	if err != nil {
 		return nil, err
 	}
+	// Connect without accepting, so that the descriptors sent stay queued in the listener's
+	// backlog.
 	conn, err := net.DialUnix("unix", nil, addr)
 	bundle.SetUnlinkOnClose(false)
 	os.Remove(path)
@@ -49,7 +51,8 @@ func Bundle(path string, files []*os.File) (*net.UnixListener, error) {
 	return bundle, nil
 }
 
-// sendAll has no reader to wait for. The default buffer of a socket holds some 270 messages, or 68,000 descriptors.
+// sendAll sends the descriptors over conn. Nothing reads them yet, so they must fit into the
+// socket's buffer. The default buffer holds about 270 messages, or 68,000 descriptors.
 func sendAll(conn *net.UnixConn, files []*os.File) error {
 	for part := range slices.Chunk(files, perMessage) {
 		var attached []syscall.Conn
@@ -63,7 +66,8 @@ func sendAll(conn *net.UnixConn, files []*os.File) error {
 	return nil
 }
 
-// Unbundle takes the descriptors out of a bundle, in their order. It returns none if that has been done before.
+// Unbundle takes the descriptors out of a bundle, in their original order. It returns none if the
+// bundle has already been emptied.
 func Unbundle(bundle *os.File) (files []*os.File, err error) {
 	conn, err := acceptWaiting(bundle)
 	if conn == nil {
@@ -85,7 +89,7 @@ func Unbundle(bundle *os.File) (files []*os.File, err error) {
 	return nil, err
 }
 
-// acceptWaiting returns nil if no connection waits.
+// acceptWaiting accepts a pending connection without blocking. It returns nil if there is none.
 func acceptWaiting(listener *os.File) (*net.UnixConn, error) {
 	listening := int(listener.Fd())
 	if err := unix.SetNonblock(listening, true); err != nil {
@@ -121,7 +125,7 @@ func receive(conn *net.UnixConn) (files []*os.File, err error) {
 	}
 	messages, err := unix.ParseSocketControlMessage(control[:size])
 	for i := range messages {
-		fds, _ := unix.ParseUnixRights(&messages[i]) // a message of another type has none
+		fds, _ := unix.ParseUnixRights(&messages[i]) // messages of other types carry no descriptors
 		for _, fd := range fds {
 			files = append(files, os.NewFile(uintptr(fd), "bundled"))
 		}

@@ -1,16 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fdstore leaves descriptors with systemd, which passes them to the next process of the unit after a
-// restart or a crash, and closes them at a stop (sd_notify(3), FileDescriptorStoreMax= in systemd.service(5)).
+// Package fdstore keeps file descriptors in systemd's descriptor store. systemd passes them to the
+// unit's next process after a restart or a crash, and closes them when the unit is stopped. See
+// sd_notify(3), and FileDescriptorStoreMax= in systemd.service(5).
 //
-// Connections are stored as one bundle: a listening unix socket without a name, in whose backlog one connection waits
-// that has their descriptors in transit. That has three advantages over storing each of them:
+// Client connections are stored together as one bundle. A bundle is a listening Unix socket whose
+// path has been removed. One unaccepted connection waits in its backlog, and carries the
+// descriptors as unread SCM_RIGHTS messages. This has three advantages over storing each descriptor
+// separately:
 //
 //   - systemd compares each new descriptor with all stored ones, which takes quadratic time.
-//   - Reading a bundle empties it. A process that crashes afterwards closes the connections, and no later one can
-//     run their requests a second time.
-//   - A build that knows no bundles takes it for a listener of socket activation. It accepts the connection and reads
-//     some empty lines, by which the kernel closes the descriptors.
+//   - Reading a bundle empties it. If the process crashes afterwards, the connections are closed,
+//     so no later process can run their requests a second time.
+//   - A release that does not know about bundles mistakes a bundle for an activated listener. It
+//     accepts the connection and reads a few empty lines, which makes the kernel close the
+//     descriptors.
 //
-// All this is for Linux. Elsewhere the store is never available.
+// The store is available only on Linux.
 package fdstore

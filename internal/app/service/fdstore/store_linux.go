@@ -18,17 +18,19 @@ import (
 // maxWait is how long systemd may take to handle a message.
 const maxWait = 5 * time.Second
 
-// Available reports whether the unit has a store. systemd sets the variable from version 254 on, and the
-// packaged units set it for earlier ones.
+// Available reports whether the unit has a descriptor store. systemd sets $FDSTORE from version 254
+// on, and the packaged units set it for older versions.
 func Available() bool {
 	room, _ := strconv.Atoi(os.Getenv("FDSTORE")) // 0 if it is not set
 	return room > 0 && os.Getenv("NOTIFY_SOCKET") != ""
 }
 
-// Add stores a copy of a descriptor. A name has at most 255 characters of ASCII, and no colon.
+// Add stores a duplicate of a descriptor. The name may have up to 255 ASCII characters, and no
+// colon.
 func Add(name string, socket syscall.Conn) error { return notify("FDSTORE=1\nFDNAME="+name, socket) }
 
-// Remove returns when systemd has closed its copies of the descriptors with some names.
+// Remove removes the descriptors with the given names from the store, and waits until systemd has
+// closed them.
 func Remove(names ...string) error {
 	if len(names) == 0 {
 		return nil
@@ -41,7 +43,8 @@ func Remove(names ...string) error {
 	return Sync()
 }
 
-// Sync returns when systemd has handled the messages so far. It would drop those of a process that has ended.
+// Sync waits until systemd has handled all messages sent so far. Call it before exiting, because
+// systemd drops the messages of a process that has exited.
 func Sync() error {
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -69,7 +72,7 @@ func notify(state string, attached ...syscall.Conn) error {
 	return send(conn, state, attached)
 }
 
-// send writes a text with descriptors. Those must stay open until it returns.
+// send writes a message with attached descriptors, which must stay open until it returns.
 func send(conn *net.UnixConn, text string, attached []syscall.Conn) error {
 	var fds []int
 	for _, file := range attached {

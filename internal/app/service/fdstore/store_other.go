@@ -11,7 +11,8 @@ import (
 	"syscall"
 )
 
-// Available reports false, and the other functions fail.
+// Available reports false, because the store exists only on Linux. The other functions return
+// errors.ErrUnsupported.
 func Available() bool { return false }
 
 func Add(string, syscall.Conn) error                       { return errors.ErrUnsupported }
