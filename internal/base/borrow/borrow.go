@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package borrow checks the use of borrowed memory, and copies what is to be kept (copy.go).
+// Package borrow detects the misuse of borrowed memory. It also copies large values without
+// stalling the process (copy.go), and pools buffers (pool.go).
 //
-// The fast paths lend strings that alias a buffer: the arguments of a request, or a value that the
-// next write overwrites. The type string does not show that. Under the race detector, memory is
-// therefore overwritten as soon as the loan ends, so that code which keeps such a string returns
-// wrong bytes in every test, and not only when the buffer happens to be reused. Other builds
-// compile these calls to nothing.
+// The fast paths lend out strings that alias a buffer, such as the arguments of a request, or a
+// value that the next write overwrites. The type string does not show that. Under the race
+// detector, borrowed memory is therefore overwritten as soon as the loan ends. Code that keeps a
+// borrowed string then returns wrong bytes in every test, and not only when the buffer happens to
+// be reused. Other builds compile these calls to nothing.
 package borrow
 
 import (
@@ -23,8 +24,9 @@ func String(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b))
 // Bytes returns s as bytes without copying it. They must not be changed.
 func Bytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
-// Lend returns the string that a callback gets in place of s, which its owner goes on using. The
-// caller passes it to Revoke when the callback has returned. A checking build lends a copy.
+// Lend returns the string to pass to a callback in place of s, which its owner continues to use.
+// Pass the result to Revoke after the callback has returned. If Checked is set, the result is a
+// copy, and otherwise it is s.
 func Lend(s string) string {
 	if !Checked {
 		return s
@@ -32,14 +34,16 @@ func Lend(s string) string {
 	return String(bytes.Clone([]byte(s)))
 }
 
-// Revoke ends the loan of a result of Lend.
+// Revoke ends the loan of a string returned by Lend. If Checked is set, it overwrites the string
+// with Poison.
 func Revoke(lent string) {
 	if Checked {
 		Release(unsafe.Slice(unsafe.StringData(lent), len(lent)))
 	}
 }
 
-// Release ends the loan of a buffer. Its owner must not need the contents again.
+// Release ends the loan of a buffer. If Checked is set, it overwrites the buffer with Poison, so
+// the owner must not need the contents again.
 func Release(b []byte) {
 	if !Checked {
 		return

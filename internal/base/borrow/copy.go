@@ -7,11 +7,13 @@ import (
 	"strings"
 )
 
-// The runtime cannot interrupt a copy. If a collection begins during one of hundreds of megabytes, all goroutines
-// wait for its end, and heartbeats with them. These functions copy a value of any size in steps.
+// step is the most bytes that the functions in this file copy at once. The runtime cannot preempt a
+// memory copy. If a garbage collection starts during a copy of hundreds of megabytes, all
+// goroutines wait for the copy to finish, including those that send heartbeats.
 const step = 1 << 20
 
-// Copy is the builtin, for a destination that has room and does not begin within the source.
+// Copy copies from into to, yielding to the scheduler between steps. to must be large enough, and
+// must not start inside from.
 func Copy(to []byte, from string) {
 	for len(from) > step {
 		copy(to, from[:step])
@@ -21,7 +23,7 @@ func Copy(to []byte, from string) {
 	copy(to, from)
 }
 
-// Append is the builtin.
+// Append appends s to b like the builtin, but copies a large string in steps.
 func Append(b []byte, s string) []byte {
 	if len(s) > step {
 		return appendLong(b, s)
@@ -30,7 +32,8 @@ func Append(b []byte, s string) []byte {
 }
 
 func appendLong(b []byte, s string) []byte {
-	const trailer = 4 << 10 // what follows a value must not move it again
+	// spare capacity, so that appending a few more bytes does not copy the value again
+	const trailer = 4 << 10
 	at, end := len(b), len(b)+len(s)
 	if end > cap(b) {
 		b = Append(make([]byte, 0, end+at/4+trailer), String(b))
@@ -39,16 +42,16 @@ func appendLong(b []byte, s string) []byte {
 	return b[:end]
 }
 
-// Join returns a copy of a short text and a value in one string, which shares no memory with them.
+// Join concatenates a short head and a value of any size. The result shares no memory with either.
 func Join(head, value string) string {
 	switch {
 	case len(value) > step:
 		return String(appendLong(append(make([]byte, 0, len(head)+len(value)), head...), value))
-	case head == "" || value == "": // + would return the other
+	case head == "" || value == "": // + would return the non-empty operand without copying it
 		return strings.Clone(head + value)
 	}
 	return head + value // unlike make, this does not clear the memory first
 }
 
-// Keep is string(b).
+// Keep returns a copy of b as a string, and copies a large slice in steps.
 func Keep(b []byte) string { return Join("", String(b)) }

@@ -8,18 +8,20 @@ import (
 	"unsafe"
 )
 
-// A collection visits every key, and a full cache has little room for garbage. So the messages that carry writes
-// between hosts reuse their buffers. These have capacities that are powers of two.
+// Garbage is expensive: each collection visits every key, and a full cache has little memory to
+// spare between collections. The messages that carry writes between hosts therefore reuse their
+// buffers. The capacities of pooled buffers are powers of two.
 
-// MaxPooled is the largest buffer that is reused.
+// MaxPooled is the capacity, in bytes, of the largest buffer that is reused.
 const MaxPooled = 256 << 10
 
 const minPooledBits, maxPooledBits = 7, 18
 
-// pools have the first bytes of buffers, since a slice in an interface would be allocated.
+// pools[n] holds buffers with a capacity of 1<<n. It stores a pointer to each buffer's first byte,
+// because putting a slice into an interface would allocate.
 var pools [maxPooledBits + 1]sync.Pool
 
-// Take returns an empty buffer with room for size bytes.
+// Take returns an empty buffer with a capacity of at least size bytes.
 func Take(size int) []byte {
 	if size > MaxPooled {
 		return make([]byte, 0, size)
@@ -32,7 +34,8 @@ func Take(size int) []byte {
 	return unsafe.Slice(first, 1<<class)[:0]
 }
 
-// Return allows the reuse of a buffer to which nothing else refers. Leaving it to the collector is always right.
+// Return puts a buffer into the pool. Nothing else may still refer to it. Calling Return is
+// optional, since an unreturned buffer is simply garbage collected.
 func Return(b []byte) {
 	class := bits.TrailingZeros(uint(cap(b)))
 	if class < minPooledBits || class > maxPooledBits || cap(b) != 1<<class {

@@ -1,20 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package burst frees a reused buffer at its next use after the load that made it grow.
+// Package burst releases a reusable buffer that grew during a burst of load, at its first use after
+// the burst is over.
 package burst
 
 import "time"
 
-// keptFor bridges the pauses within a load, during which each new buffer would be garbage.
+// keptFor is how long an oversized buffer is kept after it was last needed. It covers the pauses
+// within a burst, after each of which a new buffer would otherwise be allocated.
 const keptFor = time.Second
 
-// A Trimmer belongs to one buffer. The zero value is ready.
+// A Trimmer decides when to release one buffer. The zero value is ready to use.
 type Trimmer[T any] struct {
 	neededAt time.Time
 }
 
-// Reuse takes a buffer with the length of its last use, and returns it empty. It returns nil instead if the capacity
-// exceeds keptCap, and no use within keptFor has filled more than a quarter.
+// Reuse returns the buffer emptied for its next use. The buffer must still have the length from its
+// last use. Reuse returns nil instead if the capacity exceeds keptCap, and no use within keptFor
+// has filled more than a quarter of it.
 func (t *Trimmer[T]) Reuse(buffer []T, keptCap int) []T {
 	switch {
 	case cap(buffer) <= keptCap:

@@ -2,16 +2,17 @@
 
 // Package coherence defines the modes in which a region is kept coherent between nodes.
 //
-// A mode is its name, as ccf files, hellos and status show it. The public API has such names as
-// plain strings, which Mode(name) converts. A peer or a service of a later version may name a mode
-// that is unknown here: it equals no constant, and every predicate is false for it.
+// A Mode is simply the name that appears in ccf files, handshakes and the status. The public API
+// uses plain strings, which Mode(name) converts. A peer or service of a later release may send a
+// mode that is unknown here. It equals none of the constants, and every predicate returns false for
+// it.
 //
-// A new mode gets a name, a constant, a place in Names and an answer in each predicate. Package
-// node chooses its engine.
+// To add a mode, add a name, a constant and an entry in Names, and review each predicate. Package
+// node chooses the mode's engine.
 package coherence
 
-// A Mode says how a region is kept coherent. The zero Mode is none: the ccf file names no mode,
-// or a peer does not have the region.
+// A Mode says how a region is kept coherent. The zero value means that the ccf file sets no mode,
+// or that a peer does not have the region.
 type Mode string
 
 // The modes.
@@ -40,15 +41,15 @@ func Names() []string {
 // String returns the mode's name.
 func (m Mode) String() string { return string(m) }
 
-// Replicated reports whether every node holds a copy that follows the change log and is merged by
-// versions. Such a region has tombstones, a digest and acknowledgements. An exact region has
-// copies too, but they follow a Raft log, so it is not replicated in this sense.
+// Replicated reports whether every node holds a replica that follows the change log and is merged
+// by version. These regions have tombstones, a digest and acknowledgements. An exact region has
+// replicas too, but they follow a Raft log, so it is not replicated in this sense.
 func (m Mode) Replicated() bool { return m == Replicate || m == Ordered }
 
 // Invalidated reports whether a node holds only what it has loaded itself, and drops it when a
 // peer changes the key. A miss then says nothing about the other nodes.
 func (m Mode) Invalidated() bool { return m == Invalidate }
 
-// Consensus reports whether a Raft group holds the contents, in place of the node's memory and
-// its auxiliaries. Such a region has locks and transactions, and needs a majority.
+// Consensus reports whether a Raft group holds the contents, instead of the node's memory and its
+// auxiliaries. These regions support locks and transactions, and need a quorum.
 func (m Mode) Consensus() bool { return m == Exact }

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package commandcodec encodes a cache.Command, its reply and its error, for the member that runs the
-// writes of an exact or an ordered region. Released builds read and write the same.
+// Package commandcodec encodes a cache.Command, its reply and its error, so that the command can be
+// forwarded to the leader of an exact region or the primary of a database. Released versions use
+// the same format, so it must stay compatible.
 package commandcodec
 
 import (
@@ -14,10 +15,10 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// ErrMalformed is wrapped by every error of decoding.
+// ErrMalformed is wrapped by every decoding error.
 var ErrMalformed = errors.New("a malformed command or reply")
 
-// Flag returns 1 for true.
+// Flag encodes a bool as 1 or 0.
 func Flag(set bool) byte {
 	if set {
 		return 1
@@ -25,16 +26,18 @@ func Flag(set bool) byte {
 	return 0
 }
 
-// impliedWriter is the Stamp.Node that a record leaves out: that of all elements of an exact region.
+// impliedWriter is the Stamp.Node that is omitted from encoded records. All elements of an exact
+// region have this writer.
 const impliedWriter = 1
 
-// AppendElement appends a record of package changelog. Its region number says whether it has attributes.
+// AppendElement appends an element as a record of package changelog. The record's region number is
+// used as a flag: 1 if the element has attributes, and otherwise 0.
 func AppendElement(b []byte, e cache.Element) []byte {
 	e.Value = e.Value.Encoded()
 	return changelog.Append(b, &cache.Change{Op: cache.Put, Element: e}, uint64(Flag(e.Attr != nil)), impliedWriter)
 }
 
-// ReadElement is the inverse of AppendElement.
+// ReadElement reads an element written by AppendElement.
 func ReadElement(r *valuecodec.Reader) cache.Element {
 	c, hasAttr, rest, err := changelog.Decode(r.Rest, impliedWriter, nil)
 	r.Rest = rest
@@ -47,7 +50,7 @@ func ReadElement(r *valuecodec.Reader) cache.Element {
 	return c.Element
 }
 
-// ReadError returns why a reader has failed, or nil.
+// ReadError returns the reader's failure as an error that wraps ErrMalformed, or nil.
 func ReadError(r *valuecodec.Reader) error {
 	if r.Bad != "" {
 		return errors.Join(ErrMalformed, errors.New(r.Bad))
@@ -55,8 +58,8 @@ func ReadError(r *valuecodec.Reader) error {
 	return nil
 }
 
-// AppendCommand appends a command, without its region. Builds up to c582e3b ignore its end, which has SeenAttr,
-// Stamp and Accessed.
+// AppendCommand appends a command, without its region. SeenAttr, Stamp and Accessed are in an
+// optional trailer, which release c582e3b and earlier ignore.
 func AppendCommand(b []byte, c *cache.Command) []byte {
 	b = slices.Grow(b, 96+len(c.Key)+len(c.Value.Bytes))
 	b = append(b, byte(c.Op), Flag(c.Seen != nil))
@@ -70,7 +73,8 @@ func AppendCommand(b []byte, c *cache.Command) []byte {
 	return AppendElement(binary.AppendVarint(b, c.Accessed), cache.Element{Attr: c.SeenAttr, Stamp: c.Stamp})
 }
 
-// DecodeCommand is the inverse of AppendCommand. The command has parts of s.
+// DecodeCommand decodes a command written by AppendCommand. The strings in the command share memory
+// with s.
 func DecodeCommand(s string) (c cache.Command, err error) {
 	r := valuecodec.Reader{Rest: s}
 	c.Op = cache.Op(r.Byte())
@@ -103,7 +107,7 @@ func EncodeReply(rep *cache.Reply) []byte {
 	return b
 }
 
-// DecodeReply is the inverse of EncodeReply. The reply has parts of s.
+// DecodeReply decodes a reply written by EncodeReply. The strings in the reply share memory with s.
 func DecodeReply(s string) (cache.Reply, error) {
 	r := valuecodec.Reader{Rest: s}
 	rep := cache.Reply{Found: r.Byte() != 0, Conflict: r.Byte() != 0, Stamp: r.Stamp(), Count: int(r.Uvarint()), Element: ReadElement(&r)}
@@ -116,10 +120,12 @@ func DecodeReply(s string) (cache.Reply, error) {
 	return rep, ReadError(&r)
 }
 
-// Errors are those that keep their identity on the way. Their indexes are wire numbers.
+// Errors lists the sentinel errors that errors.Is still recognizes after they have been sent to
+// another node. An error's index is its number on the wire.
 type Errors []error
 
-// The last byte of an outcome.
+// The last byte of an encoded outcome shows whether the bytes before it are a reply or an error
+// text.
 const (
 	outcomeOK = iota
 	outcomeError
@@ -134,16 +140,17 @@ type remoteError struct {
 func (e remoteError) Error() string { return e.text }
 func (e remoteError) Unwrap() error { return e.kind }
 
-// Join returns an outcome: the reply, or the error if there is one.
+// Join encodes the outcome of a command: the error if there is one, and otherwise the reply.
 func (kinds Errors) Join(reply []byte, err error) []byte {
 	if err == nil {
 		return append(reply, outcomeOK)
 	}
 	kind := slices.IndexFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+	// For an unlisted error kind is -1, which yields outcomeError.
 	return append([]byte(err.Error()), byte(outcomeKinds+kind))
 }
 
-// Split is the inverse of Join.
+// Split decodes an outcome written by Join into a reply or an error.
 func (kinds Errors) Split(b []byte) (reply []byte, err error) {
 	if len(b) == 0 {
 		return nil, ErrMalformed

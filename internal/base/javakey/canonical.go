@@ -1,13 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package javakey gives an identity and a name to a cache key that is a Java object.
+// Package javakey gives a cache key that is a serialized Java object a canonical form and a
+// readable name.
 //
-// Java compares keys by their fields, but an object stream also records which fields refer to the same instance.
-// So equal keys can have different streams. The canonical stream writes every reference out in full. It has back
-// references only where Java always has them: to a class, to an enum constant, and to an enclosing object.
+// Java compares keys by their fields, but an object stream also records which fields refer to the
+// same instance. Equal keys can therefore have different streams. The canonical stream writes out
+// every reference in full. It has back references only where Java always has them: to a class, to
+// an enum constant, and to an enclosing object.
 //
-// A name shows the class and the fields, and is not parsed: it lacks the class descriptions that Java needs.
-// Package resolve finds the key for a name among the keys that a node knows.
+// A name shows the class and the fields. It cannot be parsed back into a key, because it omits the
+// class descriptions that Java needs. Instead, package resolve searches the keys that a node knows
+// for one with that name.
 package javakey
 
 import (
@@ -16,16 +19,17 @@ import (
 	"lateral/javaser"
 )
 
-// Kind marks a cache.JavaKey that has an object's stream as its text.
+// Kind marks a cache.JavaKey whose text is the stream of a serialized object.
 const Kind = 'O'
 
-// Limits of a key in which every reference is written out. Sharing lets a short stream describe an exponentially
-// large tree, so a key beyond them keeps the stream that Java wrote.
+// These limits apply to a key with every reference written out. Shared references let a short
+// stream describe an exponentially large tree, so a key that exceeds the limits keeps the stream
+// that Java wrote.
 const (
-	MaxBytes = 16 << 10 // with the longest group name, or in base64, it still fits into a key
+	MaxBytes = 16 << 10 // still fits into a cache key, with the longest group name or in base64
 	MaxDepth = 64       // real keys have a few levels
 
-	maxMemory = 8 << 20 // of a decoded key, which has at most 64 KiB as a stream
+	maxMemory = 8 << 20 // bounds the memory of a decoded key, whose stream is at most 64 KiB
 )
 
 // Canonical returns the stream that all keys of one class with equal fields have in common.
@@ -41,7 +45,8 @@ func decode(stream string) (javaser.Value, error) {
 	return javaser.Decode([]byte(stream), javaser.Limits{Memory: maxMemory})
 }
 
-// rewrite encodes a copy of a key. It fails beyond the limits.
+// rewrite encodes a key with its shared references expanded. It reports false if the key exceeds
+// the limits. For shareScalars, see copier.
 func rewrite(key javaser.Value, shareScalars bool) (stream string, ok bool) {
 	c := copier{budget: MaxBytes, shareScalars: shareScalars}
 	tree := c.value(key)
@@ -52,17 +57,18 @@ func rewrite(key javaser.Value, shareScalars bool) (stream string, ok bool) {
 	return string(b), err == nil && len(b) <= MaxBytes
 }
 
-// A copier turns a graph of values into a tree.
+// A copier copies a graph of values into a tree, by duplicating the shared values.
 type copier struct {
 	budget       int  // bytes that may still be copied; negative once a limit is passed
 	shareScalars bool // equal strings and boxed primitives become one instance; see Variants
 
-	// enclosing are the objects and arrays around the current value, and copies has the copy of each.
+	// enclosing holds the objects and arrays around the current value, outermost first. copies[i]
+	// is the copy of enclosing[i].
 	enclosing, copies []javaser.Value
 	interned          map[constant]javaser.Value
 }
 
-// A constant identifies a value of which the copy has only one instance.
+// A constant identifies a value that is interned, so that the copy has only one instance of it.
 type constant struct{ kind, class, text string }
 
 func (c *copier) intern(id constant, v javaser.Value) javaser.Value {
@@ -100,6 +106,7 @@ func (c *copier) value(v javaser.Value) javaser.Value {
 }
 
 func (c *copier) container(v javaser.Value) javaser.Value {
+	// A reference to an enclosing object is a cycle, which must stay a back reference.
 	if i := slices.Index(c.enclosing, v); i >= 0 {
 		return c.copies[i]
 	}

@@ -2,9 +2,10 @@
 
 package javakey
 
-// Variants returns two streams of the key that a stream describes. In the interned one, equal strings and boxed
-// primitives are one instance, as literals and small numbers are in Java. Builds up to 173fc03f store a key as Java
-// wrote it, which is nearly always one of the two. They differ only if the key holds a value twice.
+// Variants returns two streams for the key in stream: the canonical one, and an interned one in
+// which equal strings and boxed primitives share an instance, as literals and small numbers do in
+// Java. They differ only if the key contains a value twice. Release 173fc03f and earlier store a
+// key as Java wrote it, which is nearly always one of the two.
 func Variants(stream string) (canonical, interned string) {
 	key, err := decode(stream)
 	if err != nil {

@@ -205,7 +205,7 @@ func (n *namer) className(name string) {
 	n.escape(name, punctuation)
 }
 
-// punctuation gives a name its structure, so identifiers must not contain it.
+// punctuation lists the characters that give a name its structure. They are escaped in identifiers.
 const punctuation = "{}[](),=^&#/: "
 
 func (n *namer) escape(text, reserved string) {
@@ -229,7 +229,8 @@ func boxed(o *javaser.Object) (text string, ok bool) {
 	return literal(scalar)
 }
 
-// literal writes a primitive with its type, because the Integer 3 and the Long 3 are different keys.
+// literal formats a primitive value so that its type is visible, because the Integer 3 and the Long
+// 3 are different keys.
 func literal(v any) (text string, ok bool) {
 	switch v := v.(type) {
 	case bool, int32:

@@ -16,25 +16,29 @@ import (
 )
 
 const (
-	// maxLength is the maximum number of bytes in the line; a longer one means that it is another kind of file.
+	// maxLength bounds the password's line, in bytes. A longer line means that this is not a
+	// password file.
 	maxLength = 4 << 10
-	// maxInput holds such a line in UTF-16, and enough of the next ones to recognize a comment.
+	// maxInput is large enough for a line of maxLength in UTF-16, and for enough of the following
+	// lines to recognize a comment.
 	maxInput = 64 << 10
 )
 
-// Read returns the first line, whatever its encoding and line end, without the blanks around it. It does not wait for
-// the end of a pipe. Errors never quote the input.
+// Read returns the password in the first line of r, without surrounding white space, whatever the
+// encoding and line ending. It does not wait for the end of a pipe. Errors never quote the input.
 func Read(r io.Reader) (string, error) {
 	in := bufio.NewReaderSize(r, maxInput)
 	first, err := in.ReadSlice('\n')
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, bufio.ErrBufferFull) {
 		return "", err
 	}
-	rest, _ := in.Peek(in.Buffered()) // it has the second half of a line end in UTF-16
+	// Include the input that is already buffered, which has the second byte of a UTF-16 line
+	// ending.
+	rest, _ := in.Peek(in.Buffered())
 	return Parse(bytes.Join([][]byte{first, rest}, nil))
 }
 
-// Parse is Read for a text in memory.
+// Parse returns the password in the first line of text, by the same rules as Read.
 func Parse(text []byte) (string, error) {
 	lines := textfmt.Lines(text)
 	switch line := lines[0]; {

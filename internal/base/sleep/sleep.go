@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sleep waits for a time or the end of a context, and wakes goroutines that wait for work.
+// Package sleep provides sleeps that a context can cancel, and a way to wake goroutines that wait
+// for work.
 package sleep
 
 import (
@@ -32,8 +33,8 @@ func Every(ctx context.Context, interval time.Duration, f func()) {
 	}
 }
 
-// Wake signals a channel that has room for one, and never blocks. If a signal is waiting already,
-// the receiver has yet to look for work, so a second one is not needed.
+// Wake signals a channel with a buffer of one, and never blocks. If a signal is already pending,
+// the receiver has yet to look for work, so a second signal is not needed.
 func Wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -41,7 +42,8 @@ func Wake(c chan<- struct{}) {
 	}
 }
 
-// Until waits for a time, until Wake is called with the channel, or until ctx ends.
+// Until waits until Wake is called on the channel, until ctx ends, or for the duration most,
+// whichever comes first.
 func Until(ctx context.Context, wake <-chan struct{}, most time.Duration) {
 	timer := time.NewTimer(most)
 	defer timer.Stop()

@@ -10,8 +10,8 @@ import (
 	"unicode/utf16"
 )
 
-// Decode removes a byte order mark and converts UTF-16 to UTF-8. Other data is
-// returned unchanged. found names what was undone, or is "".
+// Decode removes a byte order mark and converts UTF-16 to UTF-8. Other data is returned unchanged.
+// found is BOM or UTF16 if the data was converted, and otherwise "".
 func Decode(data []byte) (text []byte, found string) {
 	if rest, ok := bytes.CutPrefix(data, []byte("\ufeff")); ok {
 		return rest, BOM
@@ -34,7 +34,7 @@ func Decode(data []byte) (text []byte, found string) {
 	return data, ""
 }
 
-// What Decode finds.
+// The values of Decode's result found, worded for use in messages.
 const (
 	BOM   = "a UTF-8 byte order mark"
 	UTF16 = "UTF-16 text"

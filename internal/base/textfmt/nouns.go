@@ -4,7 +4,8 @@ package textfmt
 
 import "strings"
 
-// Number returns the number of a database, which commands take in place of its name. Another region keeps its name.
+// Number returns the number of a Redis database from its region name, such as "3" for "RespDB3".
+// Commands accept the number in place of the name. Any other region name is returned unchanged.
 func Number(region string) string {
 	number, found := strings.CutPrefix(region, "RespDB") // ccf.DatabasePrefix
 	if !found || number == "" || strings.Trim(number, "0123456789") != "" {
@@ -16,14 +17,14 @@ func Number(region string) string {
 // IsDatabase reports whether a region has the name of a Redis database.
 func IsDatabase(region string) bool { return Number(region) != region }
 
-// Region names a region in a sentence: "database 3" or "region Users".
+// Region formats a region's name for use in a sentence: "database 3" or "region Users".
 func Region(name string) string { return NounsFor(name).Region() + " " + Number(name) }
 
-// Database names a region in a list: "database 3" or "Users".
+// Database formats a region's name for use in a list: "database 3" or "Users".
 func Database(region string) string { return NounsFor(region).Either(region, Region(region)) }
 
-// Host names a member in a sentence. One that has the default service and endpoint is known by its host alone:
-// web1 for web1/lateral.LTCP. An address after "@" stays.
+// Host formats a member's name for use in a sentence. If the member has the default service and
+// endpoint, only its host is shown: web1 for web1/lateral.LTCP. An address after "@" is kept.
 func Host(member string) string {
 	host, rest, _ := strings.Cut(member, "/")
 	service, _, _ := strings.Cut(rest, "@")
@@ -33,16 +34,16 @@ func Host(member string) string {
 	return host + rest[len(service):]
 }
 
-// withoutEndpoint removes the name of the endpoint that a node has without a JCS file.
+// withoutEndpoint removes the default endpoint name, LTCP, from the end of a member's name.
 func withoutEndpoint(member string) string {
 	return strings.TrimSuffix(strings.TrimSuffix(member, ".LTCP"), " LTCP")
 }
 
-// Nouns are the words of one kind of user, for the messages in which no word suits both.
-// Most messages need none: they say host, peer, key and TTL.
+// Nouns selects the vocabulary of a message, for JCS users or for Redis users, where no word suits
+// both. Most messages do not need it, because they can say host, peer, key and TTL.
 type Nouns int
 
-// The kinds of users.
+// The two vocabularies.
 const (
 	JCS   Nouns = iota // a JCS file or the Go library is in use
 	Redis              // there are only databases
@@ -56,7 +57,7 @@ func NounsFor(region string) Nouns {
 	return JCS
 }
 
-// Either chooses between two wordings.
+// Either returns the wording that matches the vocabulary.
 func (n Nouns) Either(jcs, redis string) string {
 	if n == Redis {
 		return redis
@@ -67,7 +68,7 @@ func (n Nouns) Either(jcs, redis string) string {
 // Node returns the noun for a process. Under JCS a host usually has several.
 func (n Nouns) Node() string { return n.Either("node", "host") }
 
-// Member returns the noun for an endpoint in its group.
+// Member returns the noun for an endpoint as a member of its discovery group.
 func (n Nouns) Member() string { return n.Either("member", "host") }
 
 // Region returns the noun for a region.
@@ -76,13 +77,15 @@ func (n Nouns) Region() string { return n.Either("region", "database") }
 // Element returns the noun for a key with its value.
 func (n Nouns) Element() string { return n.Either("element", "key") }
 
-// Endpoint names an endpoint of this node. A node with only databases has one.
+// Endpoint formats the name of one of this node's endpoints. For a Redis user it is "this host",
+// because a node with only databases has a single endpoint.
 func (n Nouns) Endpoint(name string) string { return n.Either("endpoint "+name, "this host") }
 
-// Name returns the name of a member or a region for a cell or a field, whose heading has the noun.
+// Name formats the name of a member or a region without a noun, for a table cell or a log field
+// whose heading supplies the noun.
 func (n Nouns) Name(name string) string { return n.Either(name, Number(Host(withoutEndpoint(name)))) }
 
-// Names returns the Name of each in a new slice.
+// Names applies Name to each name, and returns the results in a new slice.
 func (n Nouns) Names(names []string) (short []string) {
 	for _, name := range names {
 		short = append(short, n.Name(name))

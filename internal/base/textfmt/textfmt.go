@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 )
 
-// Count returns a number of things in words: "1 note", "2 notes".
+// Count formats a number with a noun in the singular or plural: "1 note", "2 notes".
 func Count(n int, thing string) string {
 	if n != 1 {
 		thing += "s"
@@ -32,7 +32,8 @@ func Bytes(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", f, units[0])
 }
 
-// Escape writes what a terminal would act on, and bytes that are not UTF-8, as in a string of Go: \n, \x1b.
+// Escape replaces terminal control characters and invalid UTF-8 with Go escape sequences, such as
+// \n and \x1b.
 func Escape(text string) string {
 	if utf8.ValidString(text) && !strings.ContainsFunc(text, ControlsTerminal) {
 		return text
@@ -63,5 +64,5 @@ func Quoted(name string) string {
 	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
 }
 
-// PlainRunes need no quotes in a shell.
+// PlainRunes lists characters that need no quotes in a shell.
 const PlainRunes = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-:"

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package valuecodec reads and writes the fields of which the project's binary formats consist:
-// varints as in encoding/binary, big-endian words, stamps, and texts after their length.
+// Package valuecodec reads and writes the basic fields of the project's binary formats: varints as
+// in encoding/binary, big-endian words, stamps, and length-prefixed strings.
 package valuecodec
 
 import (
@@ -13,13 +13,14 @@ import (
 // StampSize is the length of an encoded stamp.
 const StampSize = 16
 
-// The limits of a varint. Texts are limited by the input, since a reader never copies them.
+// The maximum lengths of a varint, in bytes. Strings need no limit beyond the size of the input,
+// because a reader never copies them.
 const (
-	maxVarint63 = 9                     // bytes of 63 bits, seven in each
+	maxVarint63 = 9                     // 63 bits, at seven bits per byte
 	maxVarint64 = binary.MaxVarintLen64 // the last byte holds one bit
 )
 
-// AppendStamp appends time and writer, big-endian.
+// AppendStamp appends a stamp's time and writer, as 8 big-endian bytes each.
 func AppendStamp(b []byte, s cache.Stamp) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s.Time), uint64(s.Node))
 }
@@ -32,16 +33,17 @@ func AppendText(b []byte, s string) []byte {
 // A Reader reads from a string.
 type Reader = ReaderOf[string]
 
-// A ReaderOf takes fields off the front of Rest. It allocates nothing: texts are parts of the input.
-// After a failure all fields read as zero, so a decoder checks Bad once, at its end.
+// A ReaderOf reads fields from the front of Rest. It does not allocate: the strings that it returns
+// share memory with the input. After a failure all fields read as zero, so a decoder needs to check
+// Bad only once, at the end.
 type ReaderOf[T string | []byte] struct {
-	Rest T      // empty after a failure
-	Bad  string // the first thing that was wrong
+	Rest T      // the unread input; empty after a failure
+	Bad  string // describes the first failure; "" if there was none
 }
 
 const cutOff = "cut off"
 
-// Fail records what is wrong and skips the rest.
+// Fail records a failure, unless there is an earlier one, and discards the remaining input.
 func (r *ReaderOf[T]) Fail(what string) {
 	if r.Bad == "" {
 		r.Bad = what
@@ -129,7 +131,8 @@ func (r *ReaderOf[T]) uvarint(maxBytes int) (n uint64) {
 // Text reads what AppendText wrote.
 func (r *ReaderOf[T]) Text() T { return r.Take(r.Uvarint()) }
 
-// TextUpTo reads a text of at most limit bytes. Its length is read like Uvarint64.
+// TextUpTo reads a string written by AppendText, and fails if it is longer than limit bytes. It
+// accepts a length prefix of up to 64 bits.
 func (r *ReaderOf[T]) TextUpTo(limit int) T {
 	n := r.Uvarint64()
 	if n > uint64(limit) {

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package watchdog lets a loop that serves many clients do work which nearly always takes microseconds, but may hang, such
-// as a write to a file. Handing that work to another goroutine would wake two threads each time. Here only the rare case
-// pays: a new goroutine continues the loop, and the old one ends when its work does.
+// Package watchdog lets a loop that serves many clients do work inline that nearly always takes
+// microseconds but may block, such as a write to a file. Passing that work to another goroutine
+// would wake two threads every time. With a watchdog, only the rare slow case has a cost: a new
+// goroutine takes over the loop, and the old one exits when its work is done.
 //
-// A loop begins a shift only where it holds no lock, and where a new call of its function would continue it.
+// The loop brackets the work with Watchdog.Begin and Watchdog.End. It may call Begin only where it
+// holds no lock, and where a new call of the loop function would continue correctly.
 package watchdog
 
 import (
@@ -13,8 +15,9 @@ import (
 	"time"
 )
 
-// Run returns when a loop has ended, whichever goroutine has it by then. It does not wait for those that were relieved.
-// The loop passes resume to Watchdog.Begin, and returns true as soon as Watchdog.End does.
+// Run runs a loop, and returns when it has finished on whichever goroutine runs it by then. It does
+// not wait for goroutines that were replaced. The loop must pass resume to Watchdog.Begin, and must
+// return true as soon as Watchdog.End does.
 func Run(loop func(resume func()) (relieved bool)) {
 	ended := make(chan struct{})
 	var resume func()
@@ -28,28 +31,34 @@ func Run(loop func(resume func()) (relieved bool)) {
 	<-ended
 }
 
-// A Watchdog relieves the loops that it finds at work. It does not ask for how long they have been: relief costs one
-// goroutine, a request is spared clock and timer, and the path of a fault runs every day.
+// A Watchdog checks once per Period for loops that are between Begin and End, and moves each to a
+// new goroutine. It does not measure how long the work has taken. An unnecessary replacement costs
+// only one goroutine, requests need no clock or timer, and the replacement code gets exercised
+// every day.
 type Watchdog struct {
-	Period   time.Duration
-	Delegate func() // has others finish what a relieved goroutine may not
+	Period time.Duration
+	// Delegate is called on the new goroutine before it resumes the loop. It arranges for others to
+	// finish the work that the blocked goroutine may be unable to finish.
+	Delegate func()
 
-	mu       sync.Mutex // guards what follows; no lock is taken under it
+	mu       sync.Mutex // guards the fields below; no other lock is taken while it is held
 	shifts   []*Shift
-	replaced int // goroutines that have lost their loop, and still work
-	ticks    int // until the timer stops; 0 while it is stopped
+	replaced int // number of replaced goroutines that have not called End yet
+	ticks    int // periods left until the timer stops; 0 while it is stopped
 	timer    *time.Timer
 	closed   bool
 }
 
-// A Shift is the work of a loop's goroutine between two reads.
+// A Shift represents the work that a loop's goroutine does between Begin and End.
 type Shift struct{ resume func() }
 
-// idleTicks is for how many periods the timer outlasts the last shift, so that occasional requests do not start it.
+// idleTicks is how many periods the timer keeps running after the last Begin, so that occasional
+// requests do not have to restart it.
 const idleTicks = 50
 
-// Begin returns nil if the loop must not do the work itself. That holds while an earlier goroutine is kept, so a fault
-// delays a loop by one period in all.
+// Begin registers the start of work that may block. It returns nil if the loop must not do the work
+// itself: after Close, and while a replaced goroutine is still blocked. A fault therefore delays a
+// loop by only one period in total.
 func (w *Watchdog) Begin(resume func()) *Shift {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -65,7 +74,8 @@ func (w *Watchdog) Begin(resume func()) *Shift {
 	return s
 }
 
-// End reports whether another goroutine has the loop. The caller must then return without touching the loop's state.
+// End registers the end of the work, and reports whether another goroutine has taken over the loop.
+// If so, the caller must return without touching the loop's state.
 func (w *Watchdog) End(s *Shift) (relieved bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -88,7 +98,7 @@ func (w *Watchdog) tick() {
 	}
 }
 
-// ReplaceAll gives each loop that is at work to a new goroutine.
+// ReplaceAll moves each loop that is between Begin and End to a new goroutine.
 func (w *Watchdog) ReplaceAll() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -102,7 +112,7 @@ func (w *Watchdog) ReplaceAll() {
 	w.shifts = nil
 }
 
-// Close relieves all loops, and lets no further shift begin.
+// Close replaces the goroutines of all busy loops, and makes later calls of Begin return nil.
 func (w *Watchdog) Close() {
 	w.mu.Lock()
 	w.closed = true
