@@ -22,8 +22,8 @@ var unsupportedNames = strings.Fields(`@array @bloom @cms @cuckoo @json @search 
 // A Catalog holds the commands and subcommands that rules can refer to. It is immutable.
 type Catalog struct {
 	actions []*action
-	// keyed by the lower-case name used in rules; commands are also keyed by their upper-case
-	// Command.Name
+	// byName is keyed by the lower-case name used in rules. Commands are also keyed by their
+	// upper-case Command.Name.
 	byName map[string]*action
 }
 
@@ -33,7 +33,7 @@ type action struct {
 	index       int // the position in Catalog.actions
 	parent      *action
 	subcommands []*action
-	// the access that the action needs to its first key, and to its remaining keys
+	// first is the access that the action needs to its first key, and rest to its remaining keys.
 	first, rest access
 }
 

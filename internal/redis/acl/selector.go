@@ -15,7 +15,8 @@ type Selector struct {
 
 	// compile derives these fields from commands.
 	allowed []bool // indexed by action.index
-	// by action.index: the first arguments with which an otherwise forbidden action is allowed
+	// firstArguments maps an action.index to the first arguments with which the action is allowed
+	// although it is otherwise forbidden, as after the rule "+select|0".
 	firstArguments map[int][]string
 }
 

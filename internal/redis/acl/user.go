@@ -28,8 +28,8 @@ type User struct {
 	Restricted bool
 
 	catalog *Catalog
-	// the skip-sanitize-payload flag, which is stored but has no effect: RESTORE always checks its
-	// payload
+	// skipsChecks is the skip-sanitize-payload flag. It is stored but has no effect, because
+	// RESTORE always checks its payload.
 	skipsChecks bool
 	// permissions caches the result of Permissions.
 	permissions string
@@ -37,7 +37,8 @@ type User struct {
 
 // Limits on the rules of one user.
 const (
-	// a user's permissions are sent with each script that runs on another host
+	// maxBytes limits the size of the rules, because a user's permissions are sent with each script
+	// that runs on another host.
 	maxBytes     = 64 << 10
 	maxSelectors = 64 // a request may have to be checked against every selector
 )
@@ -45,7 +46,8 @@ const (
 // A Parser creates users from ACL rules.
 type Parser struct {
 	*Catalog
-	// new users and selectors start with access to all channels (Redis's acl-pubsub-default)
+	// AllChannels gives new users and selectors access to all channels (Redis's
+	// acl-pubsub-default).
 	AllChannels bool
 }
 

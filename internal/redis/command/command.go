@@ -89,7 +89,8 @@ const (
 	ByHash                        // identifies its script by SHA-1 hash
 	Slow                          // may inspect a whole region, so it does not run in an event loop
 	Blocking                      // may wait for one of its keys to be written; see Command.ParseWait
-	// touches data only through one Edit of its first argument; see Session.RunSeries
+	// A Series command touches data only through one Edit of its first argument, so consecutive
+	// requests for one key can run together; see Session.RunSeries.
 	Series
 	Stepwise       // passes its members to Session.EditEach
 	OtherDatabases // may use regions of a database that is not selected
@@ -98,8 +99,8 @@ const (
 	Stores         // only stores strings, as a transaction that fills a cache does
 	Flushes        // empties databases, so its client is logged
 	Linearizable   // is never served from the local replica of an exact region
-	// may need more memory, so it is refused at the memory limit; unlike in Redis, commands that
-	// only move data do not have this flag
+	// A DenyOOM command may need more memory, so it is refused at the memory limit. Unlike in
+	// Redis, commands that only move data do not have this flag.
 	DenyOOM
 
 	// The second group describes where a command is allowed, and how it affects the connection.

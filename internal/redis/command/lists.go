@@ -152,7 +152,7 @@ func runLInsert(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return err
 	}
-	// the reply: the new length, 0 if the list is missing, or -1 if the pivot is missing
+	// The reply is the new length, 0 if the list is missing, or -1 if the pivot is missing.
 	length := 0
 	err = ks.EditSlowly(args[1], collection.List, "linsert", func(e *collection.Edit) error {
 		length = -min(e.Len(), 1)
@@ -208,10 +208,10 @@ func runLTrim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 type lposOptions struct {
-	// RANK: the first match to report, from 1; negative values search from the tail
+	// rank is the first match to report, counting from 1. A negative rank searches from the tail.
 	rank int64
-	// COUNT: the most matches to report; 0 means all, and -1 means one match that is not wrapped in
-	// an array
+	// count is the most matches to report, or 0 for all. It is -1 without the COUNT option, and the
+	// reply is then a single index instead of an array.
 	count  int
 	maxLen int // MAXLEN: the most items to compare; 0 means all
 }

@@ -35,7 +35,7 @@ func scanMembers(kind collection.Kind, namesOnly string) Func {
 		if err != nil && all.Len() > 0 { // like Redis, ignore invalid options if the key is missing
 			return err
 		}
-		// for the list of members and the list of reply strings
+		// Reserve memory for two lists: the members, and the strings of the reply.
 		if err := ks.Reserve(min(o.count, all.Len()) * 2 * listedBytes); err != nil {
 			return err
 		}

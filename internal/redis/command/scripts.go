@@ -191,7 +191,8 @@ type scriptHost struct {
 	runner   *Runner
 	run      script.Run
 	readOnly bool
-	// the script has a shebang line, so checkFlags has handled the memory limit
+	// declared means that the script has a shebang line, so checkFlags has handled the memory
+	// limit.
 	declared bool
 	wrote    bool                 // a command that may write has been admitted
 	reply    wire.Writer          // the reply to the script's most recent command

@@ -24,8 +24,8 @@ var streamClaimCommands = []Command{
 type claim struct {
 	minIdle int64
 	at      int64 // the delivery time to set on the claimed entries
-	// the delivery count to set; if negative, the count is incremented, or left unchanged with
-	// JUSTID
+	// deliveries is the delivery count to set. If it is negative, the count is incremented, or left
+	// unchanged with JUSTID.
 	deliveries int64
 	justID     bool
 

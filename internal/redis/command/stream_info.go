@@ -132,11 +132,12 @@ type streamInfo struct {
 	streamCounters
 	stream *collection.Collection
 	now    int64
-	// milliseconds by which the region's clock, used for the stream's timestamps, is ahead of the
-	// client's
+	// ahead is how many milliseconds the region's clock is ahead of the client's. The stream's
+	// timestamps use the region's clock.
 	ahead int64
 }
 
+// runXInfo implements XINFO STREAM, XINFO GROUPS and XINFO CONSUMERS.
 func runXInfo(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	ofStream := isWord(args[1], "stream") && len(args) >= 3
 	ofGroups := isWord(args[1], "groups") && len(args) == 3

@@ -140,7 +140,7 @@ func runXTrim(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 // A requestedID is the ID argument of XADD: "*", "time-*", or a complete ID.
 type requestedID struct {
 	id collection.ID
-	// the argument was "*": id holds the current time, and a later time is acceptable too
+	// anyTime is set for "*". id then holds the current time, but a later time is acceptable too.
 	anyTime bool
 	anySeq  bool
 }

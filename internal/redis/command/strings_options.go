@@ -121,7 +121,8 @@ func parseGetEXOptions(args [][]byte) (e expiry, persist bool, err error) {
 // An expiry holds one of the options EX, PX, EXAT and PXAT. The zero value means that none was
 // given.
 type expiry struct {
-	// not parsed yet, because Redis reports syntax errors in the options first
+	// number is the unparsed argument. It is parsed later, because Redis reports syntax errors in
+	// the options first.
 	number []byte
 	expire
 }

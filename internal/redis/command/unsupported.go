@@ -11,7 +11,8 @@ import (
 
 // A Refusal lists unsupported commands of Redis, Valkey or a module, and says what to use instead.
 type Refusal struct {
-	// lower-case names separated by spaces; "json.*" matches every name with that prefix
+	// Names holds lower-case names separated by spaces. "json.*" matches every name with that
+	// prefix.
 	Names   string
 	Instead string
 }

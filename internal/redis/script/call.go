@@ -25,16 +25,16 @@ type prototype struct {
 	parameters int
 	slots      int // the number of stack slots for locals; the parameters come first
 	variadic   bool
-	// the function reads its extra arguments from the table arg, an implicit local after the
-	// parameters
+	// needsArg means that the function reads its extra arguments from the table arg, an implicit
+	// local after the parameters.
 	needsArg bool
 	upvalues []location
 }
 
 // A location says where a function finds a variable: in a stack slot or in an upvalue.
 type location struct {
-	// if true, index is a stack slot relative to the function's base; otherwise it is an upvalue
-	// index
+	// If local is set, index is a stack slot relative to the function's base. Otherwise it is an
+	// upvalue index.
 	local bool
 	index int
 }

@@ -320,7 +320,7 @@ func (c *compiler) numericFor(s *ast.NumberForStmt) statement {
 	return func(l *state) flow {
 		from, to, by := initial(l), final(l), increment(l)
 		i, limit, step := l.loopBound(at, from, "initial value"), l.loopBound(at, to, "limit"), l.loopBound(at, by, "step")
-		// like Lua, subtract the step and add it again, which can change the rounding
+		// Like Lua, subtract the step and add it again, which can change the rounding.
 		i -= step
 		for i += step; (step > 0 && i <= limit) || (step <= 0 && i >= limit); i += step {
 			l.step()

@@ -87,7 +87,7 @@ func (l *state) protect(callee value, from int) (failed *luaError) {
 			return
 		case *luaError:
 			failed = r
-		// a Go panic in a library function or a command must not crash the process
+		// A Go panic in a library function or a command must not crash the process.
 		default:
 			failed = l.newError(nil, str(l.caller(1).prefix()+fmt.Sprint(r)))
 		}

@@ -14,7 +14,7 @@ import (
 type environment struct {
 	globals    *table
 	stringMeta *table
-	// globals, stringMeta, and all tables reachable from them except KEYS and ARGV
+	// builtin lists globals, stringMeta, and all tables reachable from them except KEYS and ARGV.
 	builtin []*table
 }
 

@@ -23,8 +23,8 @@ type Heap interface {
 var maxMemory uint64 = 384 << 20
 
 const (
-	// multiplies the bytes that Host.Poll reports, since that figure is an estimate and garbage
-	// grows with the heap
+	// heldFactor multiplies the bytes that Host.Poll reports, because that figure is an estimate
+	// and garbage grows with the heap.
 	heldFactor      = 4
 	largeAllocation = 1 << 20
 )

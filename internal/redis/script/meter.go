@@ -50,7 +50,7 @@ type meter struct {
 	// heavy is set once the run has used enough time or memory for the heap to be measured. A
 	// measurement takes longer than most scripts do, so light runs skip it.
 	heavy bool
-	// the heap size up to which the run needs no further checks; see becomeHeavy
+	// heapLimit is the heap size up to which the run needs no further checks; see becomeHeavy.
 	heapLimit uint64
 	deepest   int           // the call depth above which checkStackGrowth is called again
 	heapDue   time.Duration // the elapsed run time at which the heap is next measured

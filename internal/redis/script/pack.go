@@ -274,8 +274,8 @@ var structFuncs = map[string]nativeFunc{"pack": structPack, "unpack": structUnpa
 // A structField is one field of a struct format string.
 type structField struct {
 	kind byte
-	// in bytes; "c0" has size 0, and means the whole string when packing, or the previous value as
-	// the length when unpacking
+	// size is in bytes. The size 0 of "c0" means the whole string when packing. When unpacking, the
+	// previous value gives the length.
 	size  int
 	order binary.ByteOrder
 }
@@ -355,6 +355,8 @@ func (f *structField) get(b string) (n uint64) {
 	return n
 }
 
+// structPack implements struct.pack. Each field of the format consumes one argument, except the
+// padding byte x.
 func structPack(l *state) int {
 	b, arg := l.scratch, 1
 	eachStructField(l, checkString(l, 1), func(f structField) {

@@ -483,7 +483,7 @@ func (m *matcher) replace(b []byte, with value, s, e int) []byte {
 			}
 			switch i++; {
 			case i == len(with):
-				// Lua's C implementation reads the string's terminating zero after a trailing %
+				// After a trailing %, Lua's C implementation reads the string's terminating zero.
 				b = append(b, 0)
 			case with[i] == '0':
 				b = m.l.appendText(b, m.s[s:e])

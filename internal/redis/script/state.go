@@ -24,7 +24,7 @@ type state struct {
 	frames    []frame
 	nesting   int // the sum of site.level over the calls in progress; see maxNesting
 	protected int // protected calls in progress
-	// the open upvalues, indexed by stack slot; nil for a slot that is not captured
+	// open holds the open upvalues by stack slot, with nil for a slot that is not captured.
 	open []*upvalue
 
 	tables    recycler[table]
@@ -144,7 +144,7 @@ func (l *state) substringValue(s string) value {
 // scratchString returns a Lua string for b, which was built by appending to l.scratch.
 func (l *state) scratchString(b []byte) value {
 	if cap(b) > keptScratch {
-		// b has outgrown l.scratch, so nothing else refers to it and no copy is needed
+		// b has outgrown l.scratch, so nothing else refers to it and no copy is needed.
 		return str(borrow.String(b))
 	}
 	l.scratch = b[:0]

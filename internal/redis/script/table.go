@@ -18,13 +18,13 @@ type table struct {
 	object
 	meta *table
 
-	// the array part; it may be shorter than arraySize, and the missing slots are nil
+	// array is the array part. It may be shorter than arraySize, and the missing slots are nil.
 	array paged[value]
-	// the hash part, with at most hashSize entries; a removed entry keeps its key, so that a
-	// traversal can continue from it
+	// entries is the hash part, with at most hashSize entries. A removed entry keeps its key, so
+	// that a traversal can continue from it.
 	entries paged[entry]
-	// a hash index with linear probing, which holds positions in entries plus 1; empty if hashSize
-	// is at most linearEntries
+	// index is a hash table with linear probing, which holds positions in entries plus 1. It is
+	// empty if hashSize is at most linearEntries.
 	index []int32
 
 	arraySize int32

@@ -44,7 +44,7 @@ func tableInsert(l *state) int {
 	}
 	position := checkInt(l, 2)
 	for i := n; i >= position; i-- {
-		// the remaining items are all in the array part, so shift them in one step
+		// Once the remaining items are all in the array part, shift them in one step.
 		if position >= 1 && i < t.array.len() {
 			t.array.shiftUp(position-1, i)
 			break

@@ -40,7 +40,7 @@ func (s *Setting) includes(inForce, own string) bool {
 		wanted, _ := Classes(own)
 		return onlyClasses(wanted, all) == wanted && (wanted != "" || all == "")
 	}
-	// release 7ef80dee stored values as clients wrote them, so normalize the value
+	// Normalize the value, because release 7ef80dee stored values as clients wrote them.
 	value, _ := s.Type.Parse(inForce)
 	return value.Text == own
 }

@@ -127,7 +127,8 @@ func (a *Area) AppendRanges(ranges []Range) []Range {
 		}
 		cell := interleave(column&(steps>>levels-1), row)
 		r := Range{float64(cell << (2 * levels)), float64((cell + 1) << (2 * levels))}
-		// in a very coarse grid, the eastern and western neighbours are the same cell
+		// Skip duplicates: in a very coarse grid, the eastern and western neighbours are the same
+		// cell.
 		if !slices.Contains(ranges, r) {
 			ranges = append(ranges, r)
 		}

@@ -17,7 +17,7 @@ func Estimate(sketch string) (int64, error) {
 	if sketch[headerSize-1]&staleBit == 0 { // the header holds a valid estimate, cached by Redis
 		return int64(binary.LittleEndian.Uint64([]byte(sketch[estimateAt:headerSize]))), nil
 	}
-	// longer than any valid encoding, which takes at most two bytes per register
+	// A valid encoding takes at most two bytes per register.
 	if len(sketch) > headerSize+2*registers {
 		return 0, ErrCorrupt
 	}

@@ -101,7 +101,7 @@ type runPosition struct {
 
 func seek(sketch string, index int) (p runPosition, found bool) {
 	for at := headerSize; at < len(sketch); {
-		// fast path: skip a one-byte run that ends before the register
+		// Fast path: skip a one-byte run that ends before the register.
 		if length := int(runLengths[sketch[at]]); length != 0 && length <= index {
 			index -= length
 			at++
