@@ -12,13 +12,16 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Await waits for the acknowledgements that a write of the application is to
-// have. Peers hold what was written only where values are replicated, so elsewhere
-// a caller that asks for any gets an error. began is that of mesh.Write.
+// Await waits until a write of the application has the acknowledgements that want asks for. Peers
+// hold written values only in replicated regions, so in other regions a request for
+// acknowledgements fails. began is a lower bound for the time of the write, in ms (see
+// mesh.Write.Began).
 func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
+	// In a strict region, a removal is done only when no peer serves the old value any more.
 	if m.cached.Strict != nil && removes(op) && want != cache.NoAcks {
 		return m.cached.Strict.Settle(ctx)
 	}
+	// Wait for the backing tier, and then for the remote tiers that write through.
 	if b := m.localDB.Backing(); b != nil && want != cache.NoAcks && store.Writes(op) {
 		b.Await(ctx, began)
 	}
@@ -27,6 +30,7 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 			return err
 		}
 	}
+	// A region without a digest is not replicated, so no peer can acknowledge the write.
 	if m.cached.Digest == nil && store.Writes(op) {
 		return m.cached.CheckAcks(want)
 	}
@@ -38,8 +42,8 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 		return m.awaitReplicas(ctx, least)
 	}
 	for _, e := range m.endpoints {
-		// The change is in the log by now, perhaps with others behind it:
-		// waiting for these too costs next to nothing, as acks are cumulative.
+		// The change is already in the log, perhaps followed by others. Waiting for the whole log
+		// costs almost nothing more, because acknowledgements are cumulative.
 		w := mesh.Write{Region: m.Region.Name(), Change: e.mesh.Logged(), Want: want, Began: began, Timeout: m.cached.AckTimeout}
 		if err := e.mesh.Supervisor().WaitWrite(ctx, w); err != nil {
 			return err
@@ -48,13 +52,15 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 	return nil
 }
 
-// ackedByReplicas reports whether the copies of the order decide on so many acknowledgements. Only the mesh counts the
-// peers that share the region outside it.
+// ackedByReplicas reports whether a wait for want acknowledgements is left to the database's
+// replicator. If the database has too few replicas and also has merging peers, the wait goes to the
+// mesh, because only the mesh counts those peers.
 func (m *memoryEngine) ackedByReplicas(want int) bool {
 	return m.replicator != nil && (want <= m.replicator.Replicas() || !m.hasMergingPeer())
 }
 
-// leastReplicas is what remains to be asked of a write that every current copy has.
+// leastReplicas converts want into a minimum number of replicas. A committed write is already on
+// every in-sync replica, so AllAcks only requires that there is at least one.
 func leastReplicas(want cache.Acks) int {
 	if want == cache.AllAcks {
 		return 1
@@ -62,6 +68,7 @@ func leastReplicas(want cache.Acks) int {
 	return max(int(want), 0)
 }
 
+// awaitReplicas waits up to AckTimeout until at least want replicas hold this host's writes.
 func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 	if want <= m.replicator.Replicas() {
 		return nil
@@ -74,8 +81,8 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 	return nil
 }
 
-// Awaits reports whether writes are to be acknowledged by peers or a remote tier, or, in
-// a strict region, waited for until nothing serves what they replaced.
+// Awaits reports whether a write may have to wait after it is applied: for peers or a remote tier
+// to acknowledge it or, in a strict region, until no node serves the value that it replaced.
 func (m *memoryEngine) Awaits() bool {
 	return m.cached.Strict != nil || m.cached.Through() || m.cached.Session || m.localDB.Backing() != nil
 }
@@ -106,11 +113,13 @@ func (m *memoryEngine) Tell() {
 	}
 }
 
+// Unwritable reports when fewer replicas are connected than the region's Acks setting requires, so
+// that every write would fail. Otherwise it returns "".
 func (m *memoryEngine) Unwritable() string {
 	if !m.cached.Session || m.cached.Acks == cache.LinkedAcks || m.cached.Observed != "" {
 		return ""
 	}
-	need := max(int(m.cached.Acks), 1) // all: at least one
+	need := max(int(m.cached.Acks), 1) // Acks=all requires at least one replica.
 	for _, e := range m.endpoints {
 		have := e.mesh.MemberList().Replicas(m.Region.Name())
 		if have < need {

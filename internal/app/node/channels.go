@@ -17,18 +17,20 @@ import (
 	"lateral/cache"
 )
 
-// Channels carry messages between the fronts of linked nodes: at most once, in the order of
-// their sender, to the nodes that are linked when they are sent. They are not kept and not
-// acknowledged.
+// Channels carries publish/subscribe messages between connected nodes. A message is delivered at
+// most once, in the order in which its sender published it, to the nodes that are connected at that
+// moment. Messages are neither stored nor acknowledged.
 type Channels struct {
 	n   *Node
 	bus *bus.Bus
 
-	mu             sync.RWMutex // guards what follows
+	mu sync.RWMutex // guards the fields below
+	// subscribers holds the callbacks registered with Hear. The slice is replaced rather than
+	// modified, so it can be iterated without the lock.
 	subscribers    []*func(channel, message string)
 	answer         func(question string) string
 	lastQuestionID uint64
-	waiting        map[uint64]chan peerAnswer // by number of the question
+	waiting        map[uint64]chan peerAnswer // questions that await answers, by question ID
 }
 
 type peerAnswer struct {
@@ -36,10 +38,10 @@ type peerAnswer struct {
 	text string
 }
 
-// Questions and their answers are messages on channels that no front publishes
-// on. Every node answers, one without a front with nothing, so that the asker
-// knows for which answers to wait. Both begin with the node that asks and the
-// number of its question.
+// Ask sends questions and answers as messages on two reserved channels. Every node replies, with an
+// empty answer if it has no Answer callback, so the asking node knows how many replies to wait for.
+// Both kinds of message start with a header: the ID of the asking node and the question ID, 8 bytes
+// each.
 const (
 	channelAsk         = "\x00lateral:ask"
 	channelAnswer      = "\x00lateral:answer"
@@ -55,28 +57,30 @@ func (c *Channels) open(n *Node) {
 	})
 }
 
-// Bus returns what connects the node's Redis server with those of its peers.
+// Bus returns the message bus that connects this node's Redis server with the Redis servers of its
+// peers.
 func (n *Node) Bus() *bus.Bus { return n.channels.bus }
 
-// Channels returns those of the node.
+// Channels returns the node's publish/subscribe channels.
 func (n *Node) Channels() *Channels { return &n.channels }
 
-// Publish sends a message to every linked node, and returns to how many. It is not delivered
-// on this node.
+// Publish sends a message to every connected node, and returns the number of those nodes. The
+// message is not delivered on this node.
 func (c *Channels) Publish(channel, message string) int {
 	told := map[cache.NodeID]*mesh.Link{}
 	c.publishToRemaining(channel, message, told)
 	return len(told)
 }
 
+// publishToRemaining sends a message to the connected nodes that are not in told yet, and adds them
+// to told.
 func (c *Channels) publishToRemaining(channel, message string, told map[cache.NodeID]*mesh.Link) {
 	for _, e := range c.n.endpoints {
 		e.mesh.Publish(channel, message, told)
 	}
 }
 
-// Hear has the messages of other nodes handed to f, which must not block,
-// until stop is called.
+// Hear calls f for each message from another node, until stop is called. f must not block.
 func (c *Channels) Hear(f func(channel, message string)) (stop func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,21 +94,23 @@ func (c *Channels) Hear(f func(channel, message string)) (stop func()) {
 	}
 }
 
-// Answer has f answer what other nodes Ask. It must not block; nil ends it.
+// Answer sets the function that answers the questions that other nodes send with Ask. f must not
+// block. A nil f removes the function.
 func (c *Channels) Answer(f func(question string) string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.answer = f
 }
 
-// Ask returns what the linked nodes answer to a question before ctx ends; those
-// without anything to say are left out.
+// Ask sends a question to all connected nodes, and returns the non-empty answers that arrive before
+// ctx is done.
 func (c *Channels) Ask(ctx context.Context, question string) (answers []string) {
 	answers, _ = c.askAll(ctx, question)
 	return slices.DeleteFunc(answers, func(a string) bool { return a == "" })
 }
 
-// askAll is Ask with the empty answers, and with the number of linked nodes that have given none.
+// askAll sends a question to all connected nodes and returns their answers, including empty ones.
+// silent is the number of nodes that had not answered when ctx was done.
 func (c *Channels) askAll(ctx context.Context, question string) (answers []string, silent int) {
 	in := make(chan peerAnswer, 256)
 	c.mu.Lock()
@@ -124,8 +130,9 @@ func (c *Channels) askAll(ctx context.Context, question string) (answers []strin
 	return c.collectAnswers(ctx, string(head)+question, in)
 }
 
-// collectAnswers sends a question, and waits for each node as long as its link lasts. A node that links again at once
-// is asked again. Any other is left out, as it would be from a question a moment later.
+// collectAnswers sends a question, and waits for each node's answer for as long as the link to that
+// node is up. If a link breaks and the node reconnects at once, the question is sent to it again. A
+// node that does not reconnect is skipped, just as it would be by a question asked a moment later.
 func (c *Channels) collectAnswers(ctx context.Context, question string, in <-chan peerAnswer) (answers []string, silent int) {
 	told := map[cache.NodeID]*mesh.Link{}
 	answered := map[cache.NodeID]bool{}
@@ -143,9 +150,12 @@ func (c *Channels) collectAnswers(ctx context.Context, question string, in <-cha
 			}
 			answered[a.from] = true
 		case <-told[awaited[0]].Done():
-			if len(in) > 0 { // its answer may be among these
+			// The node may have answered before its link closed, so read the queued answers first.
+			if len(in) > 0 {
 				continue
 			}
+			// Give the node a moment to reconnect, and then ask every connected node that is not in
+			// told.
 			maxWait -= awaitRelink(ctx, told[awaited[0]], maxWait)
 			delete(told, awaited[0])
 			c.publishToRemaining(channelAsk, question, told)
@@ -155,10 +165,12 @@ func (c *Channels) collectAnswers(ctx context.Context, question string, in <-cha
 	}
 }
 
-// maxRelinkWait bridges the moment without a link when a connection is reset or replaced. A question waits that long in
-// all, however many hosts have failed.
+// maxRelinkWait covers the short gap while a connection is reset or replaced. It is the total for
+// one question, regardless of how many hosts have failed.
 const maxRelinkWait = time.Second
 
+// awaitRelink waits up to maxWait for a new link to replace a closed one, and returns the time
+// spent.
 func awaitRelink(ctx context.Context, ended *mesh.Link, maxWait time.Duration) (waited time.Duration) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
@@ -167,6 +179,8 @@ func awaitRelink(ctx context.Context, ended *mesh.Link, maxWait time.Duration) (
 	return time.Since(began)
 }
 
+// deliver handles a channel message from a peer: an ordinary message, a question, or an answer to a
+// question of this node.
 func (c *Channels) deliver(from cache.NodeID, channel, message string) {
 	c.mu.RLock()
 	answer := c.answer
@@ -177,7 +191,9 @@ func (c *Channels) deliver(from cache.NodeID, channel, message string) {
 		c.deliverToProgram(channel, message)
 	case len(message) < questionHeaderSize:
 	case channel == channelAsk && strings.HasPrefix(message[questionHeaderSize:], importQuestion):
-		go func() { // the answer waits for clients, and they may wait for this link
+		// Answer in a separate goroutine: the answer waits for running client commands, which may
+		// in turn be waiting for this link.
+		go func() {
 			c.Publish(channelAnswer, message[:questionHeaderSize]+c.n.holds.Answer(message[questionHeaderSize+len(importQuestion):]))
 		}()
 	case channel == channelAsk:
@@ -186,13 +202,14 @@ func (c *Channels) deliver(from cache.NodeID, channel, message string) {
 			text = answer(message[questionHeaderSize:])
 		}
 		c.Publish(channelAnswer, message[:questionHeaderSize]+text)
+	// Answers go to all nodes. Accept only the answers to this node's questions.
 	case strings.HasPrefix(message, string(binary.BigEndian.AppendUint64(nil, uint64(c.n.local.Clock.Node)))):
 		c.mu.RLock()
 		in := c.waiting[binary.BigEndian.Uint64([]byte(message[8:questionHeaderSize]))]
 		c.mu.RUnlock()
 		select {
 		case in <- peerAnswer{from, message[questionHeaderSize:]}:
-		default: // the asker has given up
+		default: // the question has finished, or its queue is full
 		}
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"lateral/cache"
 )
 
-// renews is region.Settings.Renews, which the builds up to c582e3b need. It is asked only in a region with a stable
-// time, and so with one endpoint.
+// renews reports whether this node must rewrite the old elements of a writer, because a connected
+// peer of release c582e3b or earlier drops elements by age. It implements region.Settings.Renews.
+// It is called only in a region that has a stable time, and therefore exactly one endpoint.
 func (m *memoryEngine) renews(writer cache.NodeID) bool {
 	peers := m.endpoints[0].mesh
 	return m.replicator == nil && peers.MemberList().DropsByAge() && peers.MemberList().Owns(writer)

@@ -25,16 +25,20 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The writes of an ordered region, and of a local one without tiers, go to an engine of package db. A region.RegionAdapter has
-// the same table. It tells the tiers of the engine's changes, and takes what that has no notion of: the changes of peers
-// that merge, values that stay on this node, and the flat hashes and versioned removals of the Go API.
+// Writes to a database, and to a local region without tiers, go to a db.DB. A region.RegionAdapter
+// shares the same table. The adapter passes the DB's changes on to the tiers, and handles the
+// writes that package db does not support: changes from merging peers, values that stay on this
+// node, and the flat hashes and versioned removals of the Go API.
 
-// configureTable is region.Settings.Mirror.
+// configureTable adjusts the table configuration of a database so that the primary's log controls
+// expiry and eviction. It leaves other regions unchanged, and implements
+// region.Settings.RegionAdapter.
 func (m *memoryEngine) configureTable(name string, c *store.Config) {
 	if m.replicator == nil {
 		return
 	}
-	if e := m.endpoints[0]; !e.c.Standalone { // so that a scan may go on at any host
+	// Use the same hash seed on all hosts, so that a scan cursor is valid on any of them.
+	if e := m.endpoints[0]; !e.c.Standalone {
 		c.Seed = xxh3.HashString("lateral keys " + e.Net.Cluster() + " " + name)
 	}
 	if m.isLight() {
@@ -44,6 +48,8 @@ func (m *memoryEngine) configureTable(name string, c *store.Config) {
 	if !c.HasCopies {
 		c.Order = localdb.EvictionOrder{Set: &m.n.dbs}
 	}
+	// Wrap the hooks that the region adapter has installed. Expiry goes through the DB, unless
+	// there is a merging peer and no backing tier.
 	ofRegionAdapter := c.Hooks
 	c.Hooks.LogTime, c.Hooks.Chosen = m.replicator.Ticks.LogTime, nil
 	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
@@ -54,7 +60,9 @@ func (m *memoryEngine) configureTable(name string, c *store.Config) {
 		}
 	}
 	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
-		if rec.State == cache.Live { // in a tier it would expire without a word to the clients that have cached it
+		// Invalidate the key on light hosts. Once it is only in a tier, it would expire without
+		// notice to the clients that have cached it.
+		if rec.State == cache.Live {
 			m.replicator.Grants.Announce(name, rec.Key, "")
 		}
 		return ofRegionAdapter.Evicted(rec)
@@ -62,7 +70,8 @@ func (m *memoryEngine) configureTable(name string, c *store.Config) {
 	c.Hooks.Lost = func(rec store.Record, version cache.Stamp) { m.db.Evicted(rec, version) }
 }
 
-// openDatabase follows region.New. files may be nil.
+// openDatabase creates the db.DB on top of the region's table. It must be called after region.New.
+// files may be nil.
 func (m *memoryEngine) openDatabase(files *persist.Journal) {
 	c := db.Config{Dataset: m.Region.Dataset(), Reader: region.RegionAdapter{Region: m.Region}, Tiered: m.localDB.HasTiers(), Flushing: m.beginFlush}
 	if files != nil {
@@ -78,12 +87,15 @@ func (m *memoryEngine) openDatabase(files *persist.Journal) {
 	m.db = db.New(c)
 }
 
-// hasMergingPeer reports whether an ordered region has a Java peer, or one with another mode. These take no effects, and write
-// outside the log, so the mirror takes all writes meanwhile.
+// hasMergingPeer reports whether this database is shared with a merging peer: a Java node, or a
+// node that has the region in another mode. Merging peers cannot apply the effect records of the
+// primary's log, and their own writes bypass that log. While there is one, writes go through the
+// region adapter instead of the DB.
 func (m *memoryEngine) hasMergingPeer() bool { return m.mergingPeer.Load() != nil }
 
-// updateMergingPeer decides which engine takes the writes of an ordered region. It is called when the region is opened, and
-// when its peers may have changed.
+// updateMergingPeer looks for a merging peer of this database and records its name, which
+// determines whether the DB or the region adapter handles writes. It is called when the region is
+// opened, and whenever its peers may have changed.
 func (m *memoryEngine) updateMergingPeer() {
 	if m.replicator == nil {
 		return
@@ -115,22 +127,26 @@ func (n *Node) anyMergingPeer() bool {
 	return slices.ContainsFunc(n.regions.memoryEngines(), (*memoryEngine).hasMergingPeer)
 }
 
-// isForDatabase reports whether the engine takes a command, in place of the mirror.
+// isForDatabase reports whether a command goes to the db.DB rather than to the region adapter.
 func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
 	own := c.Origin == cache.Application || (c.Origin == cache.LocalOnly && m.replicator == nil)
 	switch {
 	case m.db == nil, !own, !store.Writes(c.Op), c.Op == cache.Merge, c.Op == cache.Take:
 		return false
 	case c.Op == cache.Expire:
+	// The DB does not support writes with a given stamp, flat hashes or versioned removals.
 	case !c.Stamp.IsZero(), c.Value.Form == cache.FormHash, c.Op == cache.Remove && c.Value.Bytes != "":
 		return false
+	// Neither does it support values that are not sent to peers.
 	case m.replicator != nil && c.Attr != nil && !c.Attr.Lateral:
 		return false
 	}
 	return !m.hasMergingPeer() || (m.db.Complete() && m.tooLargeForPeers(c))
 }
 
-// tooLargeForPeers reports whether a write is of a key that no peer which merges can hold. It stays writable beside these.
+// tooLargeForPeers reports whether a write affects a value that is too large for any merging peer
+// to hold. The DB handles these writes even while there is a merging peer, so that the key stays
+// writable.
 func (m *memoryEngine) tooLargeForPeers(c *cache.Command) bool {
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return edit.ResultSize()+edit.Freed() > cache.MaxValue
@@ -142,12 +158,13 @@ func (m *memoryEngine) tooLargeForPeers(c *cache.Command) bool {
 	return rec.Value.Size() > cache.MaxValue
 }
 
-// Apply carries out a command in memory.
+// Apply runs a command against this node's memory.
 func (m *memoryEngine) Apply(now int64, c cache.Command) (cache.Reply, error) {
 	return m.ApplyOwned(now, &c)
 }
 
-// ApplyOwned is Apply without a copy of the command.
+// ApplyOwned runs a command against this node's memory. It takes a pointer to avoid a copy, and may
+// modify the command.
 func (m *memoryEngine) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 	if m.isForDatabase(c) {
 		return m.db.Apply(&db.Writer{Now: now, Began: c.Now, Caller: c.Caller, More: c.More}, c)
@@ -159,7 +176,7 @@ func (m *memoryEngine) ApplyOwned(now int64, c *cache.Command) (cache.Reply, err
 	return rep, m.explainLimit(c, err)
 }
 
-// Check returns the error that Apply would return for the command's limits.
+// Check returns the error that Apply would return if the command exceeds a limit.
 func (m *memoryEngine) Check(c cache.Command) error {
 	if m.isForDatabase(&c) {
 		return m.db.Check(&c)
@@ -167,7 +184,8 @@ func (m *memoryEngine) Check(c cache.Command) error {
 	return m.explainLimit(&c, m.Region.Check(c))
 }
 
-// explainLimit adds why a value is too large for this region, if another region would take it.
+// explainLimit extends an ErrTooLarge error with the reason, if the size limit comes from this
+// region's tiers or merging peers and would not apply to another region.
 func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 	switch {
 	case !errors.Is(err, cache.ErrTooLarge) || store.Check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
@@ -180,21 +198,26 @@ func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 	return err
 }
 
-// applyFromLog applies a change from the primary's log.
+// applyFromLog applies one change from the primary's log to this replica.
 func (m *memoryEngine) applyFromLog(now int64, c *replica.Change) error {
 	if err := m.checkDiskLoss(); err != nil {
 		return err
 	}
 	e := &c.Element
+	// A mark is a control record, and changes no key.
 	if changelog.IsMark(&c.Change) {
 		return m.localDB.FollowPosition(e.Value.Bytes)
 	}
+	// Collections, versioned removals and, while there is a merging peer, all other changes go to
+	// the region adapter. Eviction notices and effects are the exception: only the DB can apply
+	// them.
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
 	ofRegionAdapter := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.hasMergingPeer()
 	if !ofRegionAdapter || isNotice || changelog.IsEffect(&c.Change) {
 		return m.db.Follow(now, &c.Change, c.Head, c.Caller)
 	}
 	m.Region.Dataset().Observe(e)
+	// The region keeps the key and the value, so copy them out of the log's buffer.
 	key, value := strings.Clone(e.Key), e.Value
 	value.Bytes = borrow.Join("", value.Bytes)
 	_, err := m.Region.ApplyOwned(now, &cache.Command{Op: c.Op, Origin: cache.FromLateral, Key: key, Value: value, Attr: e.Attr,
@@ -202,18 +225,20 @@ func (m *memoryEngine) applyFromLog(now int64, c *replica.Change) error {
 	return err
 }
 
-// admitsDelta is region.Settings.Admits.
+// admitsDelta reports whether a put may be applied. It refuses only a collection delta that a
+// replica cannot merge (see db.DB.AdmitsDelta). It implements region.Settings.Admits.
 func (m *memoryEngine) admitsDelta(c *cache.Command, found bool) bool {
 	isDelta := c.Origin == cache.FromLateral && store.IsCollection(&c.Value)
 	return !isDelta || !m.isReplica() || m.db.AdmitsDelta(m.n.local.Now(), c, found)
 }
 
-// isReplica reports whether only the primary's log may change the keys.
+// isReplica reports whether this is a database whose keys may currently be changed only by the
+// primary's log.
 func (m *memoryEngine) isReplica() bool {
 	return m.replicator != nil && localdb.EvictionOrder{Set: &m.n.dbs}.Role() == store.Replica
 }
 
-// shrink removes what has expired.
+// shrink removes expired elements.
 func (m *memoryEngine) shrink(now int64) {
 	if m.replicator == nil || m.hasMergingPeer() {
 		m.Region.Shrink(now)
@@ -225,8 +250,9 @@ func (m *memoryEngine) shrink(now int64) {
 	}
 }
 
-// readIsolated calls a read of a key, or with "" of any keys. If that may have seen a part of a transaction, it calls it again
-// under the gate. The caller must not be that transaction.
+// readIsolated calls read, which reads the given key, or any keys if key is "". If read may have
+// seen a part of a transaction, it is called a second time under the command lock. It must not be
+// called from within that transaction.
 func (m *memoryEngine) readIsolated(key string, read func()) {
 	mark := m.tx.Mark()
 	read()
@@ -238,14 +264,15 @@ func (m *memoryEngine) readIsolated(key string, read func()) {
 	read()
 }
 
-// A databaseLog is the db.Log of an ordered region.
+// A databaseLog implements db.Log by passing a database's changes to the replicator.
 type databaseLog struct {
 	Replicator *replication.Replicator
 	mesh       *mesh.Mesh
 	m          *memoryEngine
 }
 
-// Append also serves the peers that share the region outside the order.
+// Append adds a change to the replication log. If there are merging peers, it also adds the change
+// to the mesh's log, which those peers read.
 func (l databaseLog) Append(c *cache.Change, record string) {
 	l.m.n.dbs.NoteOrdered(&c.Element)
 	l.Replicator.Executor.Append(c, record)

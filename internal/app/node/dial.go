@@ -13,14 +13,15 @@ import (
 	"lateral/internal/regions/jcs/link"
 )
 
-// announcementValidity is for how long a member's word counts that it listens at an address.
-// It is less than a JVM takes from its start to its listener, so that no Java node
-// has the address by then.
+// announcementValidity is how long a member's announcement proves that the member listens at an
+// address. It is shorter than the time that a JVM needs to start and open its listener, so no Java
+// node can have taken over the address in between.
 const announcementValidity = 300 * time.Millisecond
 
-// MayDial returns nil if the mesh may send its own first bytes to an address, which
-// would end the listener of a Java node. An address of the configuration or of DNS
-// may be a Java node's, and that of a member may have become one's.
+// MayDial returns nil if it is safe to start the mesh's handshake with an address. The handshake
+// bytes would kill the listener of a Java node. An address from the configuration or from DNS may
+// belong to a Java node, and a Java node may have taken over a member's address, so MayDial probes
+// the address unless it was just announced.
 func (e *endpoint) MayDial(ctx context.Context, addr string) error {
 	if time.Since(e.Net.Discoverer.HeardAt(addr)) < announcementValidity {
 		return nil
@@ -41,15 +42,17 @@ func (e *endpoint) expectsJava() bool {
 	return e.Java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
 }
 
-// errNoResponse stands for link.ErrUnspoken where nothing suggests a Java node, as in a cluster made by invitation.
+// errNoResponse replaces link.ErrUnspoken, whose text mentions Java nodes, where none is expected,
+// as in a cluster formed by invitation.
 var errNoResponse = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
 
-// JavaNode reports whether a member has turned out to be a Java node.
+// JavaNode reports whether the member with these addresses has turned out to be a Java node.
 func (e *endpoint) JavaNode(addrs []string) bool {
 	return e.Java != nil && len(addrs) == 1 && e.Java.Links.Java(addrs[0])
 }
 
-// RefusedAt is given an address at which a dial has reached a process, and has then been refused or given up.
+// RefusedAt tells the replicator that a dial reached a process at addr, but was then rejected or
+// abandoned.
 func (e *endpoint) RefusedAt(addr string) {
 	if e.replicator != nil {
 		e.replicator.Views.Refused(addr)

@@ -13,7 +13,8 @@ import (
 	"lateral/internal/regions/repair"
 )
 
-// boundEngines returns the replicas of this endpoint: its regions, and the carriers of its exact ones.
+// boundEngines returns the memory engines that use this endpoint, including the temporary replicas
+// of its exact regions.
 func (e *endpoint) boundEngines() (list []*memoryEngine) {
 	for _, m := range e.n.regions.memoryEngines() {
 		if slices.Contains(m.endpoints, e) {
@@ -23,7 +24,7 @@ func (e *endpoint) boundEngines() (list []*memoryEngine) {
 	return append(list, e.tempReplicas()...)
 }
 
-// regions is bound, for the mesh.
+// regions returns the endpoint's memory engines as the mesh's Region interface.
 func (e *endpoint) regions() (out []mesh.Region) {
 	for _, m := range e.boundEngines() {
 		out = append(out, m)
@@ -31,7 +32,8 @@ func (e *endpoint) regions() (out []mesh.Region) {
 	return out
 }
 
-// region is replica, for the mesh.
+// region returns the engine to which the mesh applies a peer's changes. It reports false if those
+// changes are ignored, or if the region is still being restored from its files.
 func (e *endpoint) region(name string) (mesh.Region, bool) {
 	m := e.replica(name)
 	if m == nil || m.isRestoring() {
@@ -40,8 +42,8 @@ func (e *endpoint) region(name string) (mesh.Region, bool) {
 	return m, true
 }
 
-// replica returns what a peer's changes to a region are applied to, or nil if they are ignored.
-// It creates the region if necessary.
+// replica returns the engine to which peers' changes to a region are applied, or nil if the changes
+// are ignored. It creates the region if necessary.
 func (e *endpoint) replica(name string) *memoryEngine {
 	if !e.n.HasRegion(name) && !e.mayCreate(name) {
 		return nil
@@ -53,7 +55,8 @@ func (e *endpoint) replica(name string) *memoryEngine {
 	return r.replica(e)
 }
 
-// mayCreate reports whether a region is created because a peer of this endpoint names it.
+// mayCreate reports whether a region may be created just because a peer of this endpoint refers to
+// it.
 func (e *endpoint) mayCreate(name string) bool {
 	settings, declared := e.n.local.CCF.Region(name)
 	switch {
@@ -64,16 +67,18 @@ func (e *endpoint) mayCreate(name string) bool {
 	case name == "" || len(name) > cache.MaxRegion:
 		return false
 	case strings.HasPrefix(name, ccf.DatabasePrefix):
-		// This node does not use that Redis database. With the size and lifetime of jcs.default
-		// it would be a poor replica.
+		// This node does not serve that Redis database. With the size limit and TTL of jcs.default,
+		// the region would be a poor replica.
 		return false
 	}
-	// One more replica would keep a change to Mode=exact from ending.
+	// If peers hold the region as exact, an additional replica would keep the change to Mode=exact
+	// from finishing.
 	return !e.mesh.Holders(name).Exact
 }
 
-// createOffered creates an on-demand region or a carrier that a peer has, so that a starting node is not ready
-// before it holds the region's elements.
+// createOffered is called for each region that a peer lists in its handshake. It creates an
+// on-demand region, or the temporary replica of an exact region, so that a starting node does not
+// become ready before it holds the region's elements.
 func (e *endpoint) createOffered(name string) (created bool) {
 	if e.n.onDemand(name) {
 		return e.replica(name) != nil
@@ -82,7 +87,7 @@ func (e *endpoint) createOffered(name string) (created bool) {
 	return r != nil && r.group != nil && r.replica(e) != nil
 }
 
-// meshDirectory lets the mesh ask discovery in its own words.
+// A meshDirectory adapts a discovery.Discoverer to the directory interface of the mesh.
 type meshDirectory struct {
 	*discovery.Discoverer
 	e *endpoint
@@ -115,7 +120,7 @@ func (d meshDirectory) Learn(p mesh.Peer) {
 		PID: p.PID, Addrs: p.Addrs, Source: p.Source, Heard: p.Heard, Receive: p.Receive})
 }
 
-// Rename has the endpoint be another member, to Java nodes too.
+// Rename gives the endpoint a new member ID, both in discovery and toward Java nodes.
 func (d meshDirectory) Rename(id cache.NodeID) {
 	if d.e.Java != nil {
 		d.e.Java.Requester.Store(int64(id))
@@ -126,8 +131,10 @@ func (d meshDirectory) Rename(id cache.NodeID) {
 func (d meshDirectory) Bind(addr string, id cache.NodeID)     { d.Discoverer.Bind(addr, id) }
 func (d meshDirectory) Unreachable(addr string, reason error) { d.Refresh() }
 
-// unidentified is mesh.Config.Unidentified. The inviting host counts until the first link even if it refuses
-// connections: it may be restarting, while hosts that this node cannot know of go on with the data.
+// unidentified returns a configured address that regions must still wait for, or "". It implements
+// repair.Config.Unidentified. Until the first link is up, the inviting host counts even if it
+// refuses connections: it may be restarting, while other hosts that this node cannot know about
+// keep serving the data.
 func (e *endpoint) unidentified() string {
 	for _, address := range e.hosts.Required() {
 		if e.mesh.Dialer().Led(address) == mesh.NotYet {
@@ -140,7 +147,8 @@ func (e *endpoint) unidentified() string {
 	return e.Java.Links.Unidentified()
 }
 
-// keyCount is mesh.Config.Keys.
+// keyCount returns the number of keys in all regions, or -1 on a witness or a light host. It
+// implements mesh.Config.Keys.
 func (e *endpoint) keyCount() (sum int64) {
 	if e.c.Witness || e.c.Light {
 		return -1
@@ -151,7 +159,8 @@ func (e *endpoint) keyCount() (sum int64) {
 	return sum
 }
 
-// MemberAddresses returns the addresses of the members that discovery knows, by both of the names that a record may have.
+// MemberAddresses returns the addresses of the members that discovery knows. Each member is listed
+// under both names that a stored record may use: host/service, and its repair.TwinName.
 func (e *endpoint) MemberAddresses() map[string][]string {
 	known := map[string][]string{}
 	for _, peer := range e.Net.Discoverer.Members() {

@@ -11,10 +11,11 @@ import (
 	"lateral/cache"
 )
 
-// A corrupt disk tier loses protected keys that the other hosts still have. A follower is then refilled. The primary hands
-// over first, and meanwhile calls no key absent.
+// When a file of a disk tier is corrupt, this host loses keys that must not be evicted, and that
+// the other hosts still have. A replica recovers them by a full sync. A primary first hands over to
+// another host. Until then, a lookup that finds nothing returns an error instead of a miss.
 
-// A diskLoss is the state of that for one region.
+// A diskLoss holds the recovery state of one region, as one of the constants below.
 type diskLoss struct{ atomic.Uint32 }
 
 const (
@@ -26,14 +27,15 @@ const (
 
 var errDiskLoss = fmt.Errorf("%w: the disk tier of this host has lost keys", cache.ErrLoading)
 
-// noteDiskLoss is disk.Config.Lost.
+// noteDiskLoss records that the disk tier of a database has lost keys. It implements
+// disk.Config.Lost.
 func (m *memoryEngine) noteDiskLoss() {
 	if m.replicator != nil {
 		m.diskLoss.CompareAndSwap(noLoss, lossFound)
 	}
 }
 
-// checkDiskLoss fails while this copy lacks such keys.
+// checkDiskLoss returns an error while this host is missing keys that its disk tier has lost.
 func (m *memoryEngine) checkDiskLoss() error {
 	if m.diskLoss.Load() != noLoss {
 		return errDiskLoss
@@ -41,7 +43,9 @@ func (m *memoryEngine) checkDiskLoss() error {
 	return nil
 }
 
-// reconcileDiskLoss is called once a second. A primary that no other host replaces goes on with the keys that it has.
+// reconcileDiskLoss makes a primary that has lost keys start a failover. If this host is still the
+// primary afterwards, it continues with the keys that it has left. Housekeeping calls it once a
+// second.
 func (m *memoryEngine) reconcileDiskLoss() {
 	state := m.diskLoss.Load()
 	switch {

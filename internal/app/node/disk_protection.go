@@ -14,19 +14,23 @@ import (
 	"lateral/internal/storage/disk"
 )
 
-// The disk tier of a database drops only the keys that its maxmemory-policy may evict. When only others are left, writes
-// are refused as they are in full memory.
+// The disk tier of a database drops only the keys that its maxmemory-policy allows it to evict. All
+// other keys are protected. When the disk is full of protected keys, writes are refused, just as
+// when memory is full.
 
-// protectsKeys reports whether a region is such a database. The disk of a cache region drops its oldest elements, as in JCS.
+// protectsKeys reports whether a region is a Redis database, whose disk tier protects keys. The
+// disk tier of a cache region drops its oldest elements instead, as in JCS.
 func (m *memoryEngine) protectsKeys(name string) bool {
 	_, used := m.n.local.DatabasesOf(name)
 	return used && (m.replicator != nil || strings.HasPrefix(name, ccf.DatabasePrefix))
 }
 
-// diskProtection is disk.Config.Protection.
+// diskProtection returns which keys the disk tier must not drop. It implements
+// disk.Config.Protection.
 func (m *memoryEngine) diskProtection() disk.Protection { return disk.Protection(m.protection.Load()) }
 
-// reconcileProtection follows a change of the rule or of the backing tier, which has every key.
+// reconcileProtection recomputes which keys are protected, after the eviction policy or the backing
+// tier has changed. With a backing tier no key needs protection, because that tier has every key.
 func (m *memoryEngine) reconcileProtection() {
 	protection := disk.ProtectAll
 	switch policy := m.Region.Table().ChosenRule().Policy; {
@@ -38,7 +42,9 @@ func (m *memoryEngine) reconcileProtection() {
 	m.protection.Store(uint32(protection))
 }
 
-// isPinned is store.Hooks.Pinned. A follower cannot refuse a write, and asks the primary for what it has lost.
+// isPinned reports whether a key must stay in memory because it is protected and no disk tier would
+// accept it. It implements store.Hooks.Pinned. A replica pins nothing: it cannot refuse writes, and
+// can ask the primary for the keys that it has dropped.
 func (m *memoryEngine) isPinned(key string, attr *cache.Attributes) bool {
 	if !m.diskProtection().Covers(attr) || m.isReplica() {
 		return false
@@ -48,7 +54,8 @@ func (m *memoryEngine) isPinned(key string, attr *cache.Attributes) bool {
 
 var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySize), does not keep up, or does not work", cache.ErrMemory)
 
-// checkDisks paces a write that needs memory, or refuses it.
+// checkDisks is called before a write that needs memory. If the disk tier protects keys, it waits
+// briefly for the disk to catch up, and returns an error if the disk is full.
 func (m *memoryEngine) checkDisks() error {
 	if m.diskProtection() == disk.ProtectNone || m.isReplica() {
 		return nil
@@ -65,7 +72,8 @@ func (m *memoryEngine) isDiskFull() bool {
 	return m.diskProtection() != disk.ProtectNone && slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.Full() })
 }
 
-// diskTimeout is how long one write waits for a crowded disk. It is well below a lease, since links wait too.
+// diskTimeout is how long one write waits for a backlogged disk. It is well below the lease time,
+// because the goroutines that read from links may be the ones that wait.
 const diskTimeout = 100 * time.Millisecond
 
 // pinnedHook returns isPinned, or nil for a region without a disk, so that its evictions skip the call.

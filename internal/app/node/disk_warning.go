@@ -12,18 +12,19 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A diskWarning is one of the Warnings of cache.PersistenceStatus.
+// A diskWarning is one entry of cache.PersistenceStatus.Warnings, with its cause.
 type diskWarning struct {
 	text  string
 	cause cache.Cause
-	dir   *asideDir // nil if it lasts as long as the process
+	// the warning ends when this directory is removed; if nil, it lasts until the process exits
+	dir *asideDir
 }
 
 func unrestored(text string) diskWarning {
 	return diskWarning{text: text, cause: cache.Cause{Code: health.Unrestored}}
 }
 
-// untilRemoved returns a warning that ends when the operator has removed a directory.
+// untilRemoved returns a copy of the warning that disappears once the operator has removed dir.
 func (w diskWarning) untilRemoved(dir *asideDir) diskWarning {
 	w.dir = dir
 	return w
@@ -40,16 +41,19 @@ func (w diskWarning) addTo(st *cache.PersistenceStatus) {
 	st.Causes[w.text] = w.cause
 }
 
-// An asideDir has files that were set aside, or is about to.
+// An asideDir is a backup directory to which unusable data files have been moved, or are about to
+// be moved.
 type asideDir struct {
 	fs   vfs.FS
 	path string
-	seen bool // it has existed; belongs to the goroutine that has set checking
+	// the directory has existed; accessed only by the goroutine that set checking
+	seen bool
 
 	checking, removed atomic.Bool
 }
 
-// isRemoved returns the result of the last check, and begins the next. A status must not wait for a disk that hangs.
+// isRemoved reports whether the last check found the directory removed, and starts another check in
+// the background. It does no I/O itself, because a status request must not block on a hung disk.
 func (d *asideDir) isRemoved() bool {
 	if d.removed.Load() {
 		return true

@@ -1,29 +1,39 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package node puts a member of the cluster together: endpoints, regions, disks and remote
-// tiers, and every goroutine that lives as long as the node. Package lateral is what
-// programs see of it.
+// Package node assembles one member of the cluster from its parts: endpoints, regions, disk tiers
+// and remote tiers. It also runs the goroutines that live as long as the node. Programs use it
+// through the public package lateral.
 //
-// It chooses and connects the parts, and is the only package that knows both databases and cache regions. A rule
-// about keys, hosts or tiers belongs to the part that it concerns.
+// This package chooses the parts and connects them, and is the only one that knows both databases
+// and cache regions. Rules about keys, hosts or tiers belong in the package that they concern, not
+// here. Many methods are therefore small callbacks, and their comments name the Config field or
+// interface that they implement.
 //
-//	node.go, startup.go  the order in which the parts open, run and end
-//	endpoint.go          discovery, mesh and protocols of one auxiliary of the ccf
-//	order.go             the order of the databases, and what it is told of the host
-//	persist.go           which regions are kept in the state directory
-//	regions.go           the table of regions, and the choice of an engine (engine.go) for each
+// Start with these files:
 //
-// The memory engine serves all modes but exact. memory_open.go makes it from its settings, and memory.go passes each
-// command to package cached or, for a database, to package db (database.go). The ordered engine (ordered.go) first sends
-// a write to the primary. mirror.go lets a database use the disks and the peers of a cache region. The exact engine is
-// in package groups.
+//   - node.go and startup.go: the sequence in which the parts open, run and shut down
+//   - endpoint.go: discovery, mesh and protocols for one lateral auxiliary of the cache.ccf
+//   - regions.go: the table of regions, and the choice of an engine (engine.go) for each
+//   - order.go: how the replicator of the databases is configured and started
+//   - persist.go: how regions are stored in the state directory
 //
-// # Nodes without ordered regions
+// # Engines
 //
-//   - Such a node has settings of its own, and links only within MaxClockSkew. If it agrees with the primary's
-//     machine, the shared clock moves to that time: forward at once, and back by 1 %.
-//   - With Acks=linked, a node that has stood still for over 250 ms first asks its peers. Of two that leave each
-//     other out, one goes on.
-//   - In a backup, a transaction of another node may be found in part. If two nodes gave stream entries one ID, the
-//     second gets the next.
+// An engine holds the elements of one region. The memory engine serves every mode except exact.
+// memory_open.go builds it from the region's settings, and memory.go passes each command to package
+// cached or, for a database, to package db (database.go). The ordered engine (ordered.go) wraps the
+// memory engine of a database, and sends writes to the primary. mirror.go lets a database use the
+// disk tiers and the peers of a cache region. The engine of exact regions is in package groups.
+//
+// # Nodes without databases
+//
+// A node that has no region with Mode=ordered behaves differently in these ways:
+//
+//   - It does not share the cluster's settings, and connects only to peers whose clocks are within
+//     MaxClockSkew. If its clock agrees with the primary's machine clock, the cluster's shared
+//     clock moves to that time: forward at once, or backward by running 1% slower.
+//   - With Acks=linked, a node that was paused for more than 250 ms first checks with its peers. If
+//     two nodes exclude each other, one of them keeps serving.
+//   - A backup may contain only a part of another node's transaction. If two nodes gave the same ID
+//     to different stream entries, the second entry gets the next ID.
 package node

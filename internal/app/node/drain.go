@@ -14,7 +14,7 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A undrainedRegion is a replicated region that no peer has taken over.
+// An undrainedRegion is a replicated region that no peer took over during shutdown.
 type undrainedRegion struct {
 	replica  *memoryEngine
 	endpoint string
@@ -22,8 +22,8 @@ type undrainedRegion struct {
 	mesh.Share
 }
 
-// AwaitSuccessors is the first step of a stop, during which clients are still served: it waits
-// while a peer loads a region of which no other peer has a full copy.
+// AwaitSuccessors is the first step of a shutdown, and clients are still served during it. It waits
+// while a peer is loading a region of which no other peer has a complete replica.
 func (n *Node) AwaitSuccessors(ctx context.Context) {
 	n.local.AwaitFiles()
 	ctx, cancel := context.WithCancel(ctx)
@@ -39,9 +39,9 @@ func (n *Node) AwaitSuccessors(ctx context.Context) {
 	all.Wait()
 }
 
-// drain hands the replicated regions over before the node leaves; new writes of sessions are
-// refused by now. It waits while a successor makes progress, and for DrainTimeout without any. It
-// returns what has not been handed over.
+// drain hands the replicated regions over to peers before the node leaves. By this point, new
+// writes to session regions are refused. It waits as long as a peer makes progress, and up to
+// DrainTimeout without progress. It returns the regions that were not handed over.
 func (n *Node) drain() []undrainedRegion {
 	out := make([][]undrainedRegion, len(n.endpoints))
 	var all sync.WaitGroup
@@ -56,8 +56,9 @@ func (n *Node) drain() []undrainedRegion {
 	return left
 }
 
-// handoverError returns an error of what a successor has not taken over and is not on disk either; the
-// disks have ended. What ends with the last node is only logged.
+// handoverError returns an error for each region that no peer took over and that is not on disk
+// either. It must be called after the disks have been closed. If this node was the last to hold a
+// region, the loss is only logged.
 func (n *Node) handoverError(left []undrainedRegion) error {
 	var errs []error
 	for _, l := range left {
@@ -78,7 +79,8 @@ func (n *Node) handoverError(left []undrainedRegion) error {
 	return errors.Join(errs...)
 }
 
-// handoverShares are the endpoint's replicated regions that are not empty.
+// handoverShares returns the regions to hand over at shutdown: the endpoint's replicated regions
+// that are not empty.
 func (e *endpoint) handoverShares() (out []mesh.Share) {
 	if e.c.ListenOnly {
 		return nil
@@ -93,7 +95,9 @@ func (e *endpoint) handoverShares() (out []mesh.Share) {
 
 func (e *endpoint) handOver() (left []undrainedRegion) {
 	shares := e.handoverShares()
-	replicas := e.boundEngines() // after shares, so that it has a region that was created meanwhile
+	// List the engines after the shares, so that the list includes a region that was created in
+	// between.
+	replicas := e.boundEngines()
 	for _, s := range e.mesh.Supervisor().Handover(e.n.local.Life, shares, e.c.DrainTimeout) {
 		i := slices.IndexFunc(replicas, func(m *memoryEngine) bool { return m.Region.Name() == s.Region })
 		if i >= 0 {
@@ -103,7 +107,8 @@ func (e *endpoint) handOver() (left []undrainedRegion) {
 	return left
 }
 
-// handoverAcks is mesh.Share.Want. An ordered region holds what Acks=linked would.
+// handoverAcks returns how many peers must hold the region at shutdown (mesh.Share.Want). A
+// database is treated like a region with Acks=linked.
 func (m *memoryEngine) handoverAcks() cache.Acks {
 	if m.replicator != nil {
 		return cache.LinkedAcks

@@ -32,8 +32,9 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// An endpoint is one lateral auxiliary of the node: a listener, a discovery
-// group, the log of changes in the regions bound to it, and its links.
+// An endpoint is the node's network presence for one lateral auxiliary of the cache.ccf: a TCP
+// listener, a discovery group, the links to peers, and the log of changes in the regions that use
+// it.
 type endpoint struct {
 	cached.Peers
 	hosts membership.List
@@ -43,17 +44,18 @@ type endpoint struct {
 
 	mesh           *mesh.Mesh
 	replicator     *replication.Replicator // nil unless isOrdered
-	gossip         *shared.Gossip          // likewise
+	gossip         *shared.Gossip          // exchanges the shared settings; nil unless isOrdered
 	log            *changelog.Log
-	replicationLog *changelog.Log // nil without an order
+	replicationLog *changelog.Log // the log of the databases; nil unless isOrdered
 	prober         link.Prober
-	rotator        *rotation.Rotator // nil unless rotates
+	rotator        *rotation.Rotator // replaces the cluster secret; nil unless Net.Rotates
 
-	hadRecord bool // there was a ViewFile at the start
+	hadRecord bool // the file membership.ViewFile existed at startup
 
 }
 
-// openEndpoint opens the sockets of a lateral auxiliary.
+// openEndpoint opens the sockets of a lateral auxiliary, and connects its discovery, mesh and
+// protocols. Nothing is served until run is called.
 func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	e := &endpoint{n: n, name: a.Name, c: a.Lateral, prober: link.Prober{Dial: n.local.Network.Dial}}
 	e.Net = endpoints.Endpoint{Owner: e, Process: &n.local, Name: e.name, Config: e.c}
@@ -72,6 +74,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	id := e.newID()
 	self := discovery.Self{ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
 		PID: n.local.PID, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.Net.Listener != nil && !e.isLightPeer()}
+	// Add the JCS protocol, if the settings allow Java nodes as peers.
 	if javanodes.Spoken(e.c) {
 		e.Java = javanodes.Open(&e.Net, javanodes.Regions{All: e.javaRegions, Find: e.javaRegion, Changed: n.updateMergingPeers}, a, id, port)
 	}
@@ -79,6 +82,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 		e.Net.CloseSockets()
 		return nil, fmt.Errorf("%s: ListenOnly: %s cannot hear Java nodes with these settings; the log says why", e.c.Where["ListenOnly"], e.name)
 	}
+	// Set up discovery, which finds peers by multicast, from the configured list, and through DNS.
 	dc := discovery.Config{Self: self, Conn: e.Net.Conn, Static: e.c.TcpServers, DNS: e.c.DnsPeers,
 		Ring: e.Net.Auth.Ring, Refuse: e.Net.Auth.Refuse, AnnounceInterval: e.c.AnnounceInterval, MemberTimeout: e.c.MemberTimeout, Log: n.local.Log.With("endpoint", e.name)}
 	dc.Rejected, dc.AllowPlain = e.Net.Reject, e.Net.Auth.Optional()
@@ -91,7 +95,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	}
 	dc.Observe = e.c.ListenOnly
 	if dc.Observe {
-		dc.Static, dc.DNS = nil, nil // it does not dial
+		dc.Static, dc.DNS = nil, nil // a listen-only endpoint never dials
 	}
 	e.Net.Discoverer = discovery.New(dc)
 	e.Net.Discoverer.Suggest(e.hosts.Required())
@@ -100,6 +104,8 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
 	e.Net.Mesh = e.mesh
+	// An endpoint with databases also gets the replicator and its log, and serves the requests that
+	// other hosts forward to the primary.
 	if e.isOrdered() {
 		e.replicationLog = changelog.New(changelog.NoOwner, int(e.c.LogBytes))
 		e.replicator = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
@@ -120,7 +126,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	return e, nil
 }
 
-// registerProtocols adds to the mesh what runs on its links.
+// registerProtocols registers the protocols that run on the mesh's links.
 func (e *endpoint) registerProtocols() {
 	e.Leases = lease.New(e.mesh, cached.LeaseOf(e.n.local.CCF, e.name))
 	e.Voters = lease.NewVoters(e.mesh)
@@ -131,7 +137,8 @@ func (e *endpoint) registerProtocols() {
 	e.Inspector = survey.New(e.mesh, survey.Config{Probe: e.Net.Surveyed, History: e.n.answerPeer, Hosts: e.hostsToVerify, Committed: e.awaitCommitted})
 }
 
-// newID returns the id by which others know the endpoint.
+// newID returns a new random ID by which peers know the endpoint. A listen-only endpoint gets an ID
+// from the range reserved for observers.
 func (e *endpoint) newID() cache.NodeID {
 	if e.c.ListenOnly {
 		return cache.NodeID(jcs.ObserverID())
@@ -143,6 +150,8 @@ func (e *endpoint) newID() cache.NodeID {
 	}
 }
 
+// meshConfig builds the configuration of the endpoint's mesh, whose callbacks lead back to the
+// node.
 func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	n, c := e.n, e.c
 	mc := mesh.Config{Message: n.channels.deliver, ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
@@ -154,7 +163,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Other, mc.Followed = e.Java.Serve, func() bool { return e.Java.Links.Any() }
 	}
 	if c.ListenOnly {
-		mc.Listener, mc.Receive = nil, false // the Java side accepts
+		mc.Listener, mc.Receive = nil, false // the listener of the JCS protocol accepts the connections
 	}
 	if e.isLightPeer() {
 		mc.LightPeer, mc.Receive = true, false
@@ -184,12 +193,13 @@ func (e *endpoint) repairConfig() repair.Config {
 		c.Settle = network.DiscoveryTime()
 	}
 	if e.c.Standalone {
-		c.Settle = time.Nanosecond // there are no peers to look for; 0 would be the default
+		c.Settle = time.Nanosecond // there are no peers to look for, and 0 would select the default
 	}
 	return c
 }
 
-// siblings are the node's other endpoints that are found by discovery.
+// siblings returns the node's endpoints that use UDP discovery, except for the named one and the
+// listen-only ones.
 func (n *Node) siblings(of string) (out []cache.Sibling) {
 	for _, a := range n.local.CCF.Auxiliaries {
 		if a.Lateral != nil && a.Name != of && a.Lateral.UdpDiscoveryEnabled && !a.Lateral.ListenOnly {
@@ -205,7 +215,8 @@ func (e *endpoint) run(ctx context.Context) error {
 	defer e.Net.CloseSockets()
 	defer e.prober.Close()
 	g, ctx := errgroup.WithContext(ctx)
-	// Discovery and its sockets outlive the links by the goodbye.
+	// Discovery and its sockets get their own context. They must keep running until the mesh has
+	// stopped, so that the goodbye message can still be sent.
 	found, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	if e.Net.RunConn != nil {

@@ -16,15 +16,16 @@ import (
 	"lateral/internal/transfer/bulk/ingest"
 )
 
-// An engine holds the elements of one region. A memoryEngine has them in memory, with auxiliaries; a groups.Region has
-// them in a Raft group. regions.create chooses the engine. What differs between them is a method here, or of Region.
+// An engine holds the elements of one region. A memoryEngine keeps them in memory, backed by its
+// auxiliaries. A groups.Region keeps them in a Raft group. regions.create chooses the engine. Any
+// behavior that depends on the engine belongs in a method of this interface or of Region.
 //
-// All methods may be called concurrently. A pointer or a function that is passed through an
-// interface escapes to the heap, so commands are passed by value.
+// All methods may be called concurrently. Commands are passed by value, because a pointer or a
+// function passed through an interface escapes to the heap.
 type engine interface {
 	Name() string
 	Mode() coherence.Mode
-	// Attributes returns those of elements that are put without their own.
+	// Attributes returns the default attributes, for elements that are put without their own.
 	Attributes() *cache.Attributes
 
 	reader
@@ -36,136 +37,153 @@ type engine interface {
 	Housekeep(now time.Time)
 }
 
-// A reader answers what Region.Read and Region.Get do not find in memory.
+// A reader handles the reads that Region.Read and Region.Get cannot answer from memory.
 type reader interface {
-	// Asks reports whether Find can find a key that memory does not have.
+	// Asks reports whether a miss in memory is looked up elsewhere, so that Find may succeed.
 	Asks() bool
-	// Find is the second half of a get, after a miss in memory.
+	// Find looks for a key in the region's tiers and peers, after a miss in memory.
 	Find(ctx context.Context, key string) (cache.Element, bool, error)
-	// Current is a get that sees the write of the token in ctx. If asked is false, it has done
-	// nothing, and an ordinary get is sufficient.
+	// Current reads a key so that the result reflects the write identified by the token in ctx. If
+	// asked is false, Current has done nothing, and an ordinary get is sufficient.
 	Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error)
-	// Load is Find, and if nothing is found loads the value from its source.
+	// Load looks for a key in the region's tiers and peers, and loads the value from its source if
+	// it is not found.
 	Load(ctx context.Context, key string, from cached.Source) (cache.Element, error)
 
-	// Peek returns a live element from this node's memory for an operator. It counts as no access,
-	// and does not wait until the region is loaded.
+	// Peek returns a live element from this node's memory, for inspection by an operator. It does
+	// not count as an access, and does not wait for the region to be loaded.
 	Peek(now int64, key string) (cache.Element, bool)
 	// Len counts the elements in this node's memory.
 	Len() int
-	// Scan returns about n keys in this node's memory from a cursor on, and the next cursor.
+	// Scan returns about n keys from this node's memory, starting at the cursor from, and the next
+	// cursor.
 	Scan(now int64, from uint64, n int) (keys []string, next uint64)
-	// ScanAll is Scan of memory and disks.
+	// ScanAll returns about n keys from memory and the disk tiers, and the next cursor.
 	ScanAll(now int64, from uint64, n int) (keys []string, next uint64)
 
-	// Timeless reports whether Region.Read may be given 0 in place of the time.
+	// Timeless reports whether Region.Read does not need the current time, so that the caller may
+	// pass 0.
 	Timeless() bool
 
-	// Exact returns the state of the Raft group; a listener forwards its commands to the
-	// leader. It is nil if they run on this node.
+	// Exact returns the region's Raft state, through which a listener forwards commands to the
+	// leader. It returns nil if commands run on this node.
 	Exact() *exact.Region
 }
 
-// A writer changes the region, and waits for other nodes.
+// A writer changes the region, and waits for other nodes to acknowledge the changes.
 type writer interface {
-	// Execute carries out a command, which may also be a read. With await it first waits until the
-	// region is loaded. That is done here, because each further call would copy the reply again.
+	// Execute runs a command, which may also be a read. If await is set, it first waits until the
+	// region is loaded. The wait is part of Execute because a wrapper would have to copy the reply
+	// once more.
 	Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error)
-	// PutText is a put that needs no waiting. After false the caller has to use Region.Do.
+	// PutText is the fast path for a put that needs no waiting. If it returns false, the caller
+	// must use Region.Do.
 	PutText(key, value string) bool
 	// Writable reports whether Region.Do would accept a write of the application.
 	Writable() bool
 	// CheckWrite returns the error with which Region.DoLoaded would refuse a write.
 	CheckWrite(c cache.Command) error
-	// CheckMemory makes room for a write that needs memory, or fails with cache.ErrMemory. It is cheap
-	// enough for every command. Region.Do calls it; a caller of DoLoaded has to.
+	// CheckMemory frees memory for a write that needs some, or fails with cache.ErrMemory. It is
+	// cheap enough to call for every command. Region.Do calls it, but callers of Region.DoLoaded
+	// must call it themselves.
 	CheckMemory() error
-	// Outdated names a member that cannot hold extensions (package collection), or returns "". It is
-	// cheap enough for every command.
+	// Outdated returns the name of a member whose release is too old to hold the extensions of
+	// package collection, or "". It is cheap enough to call for every command.
 	Outdated() string
 	// SetMerger sets the function that merges concurrent writes to one key.
 	SetMerger(merge.Merger)
 
 	// Validate returns the error with which Execute would refuse a command before it changes anything.
 	Validate(c cache.Command) error
-	// HoldKey and Invalidate are the steps of Region.Change before and after the source is changed.
-	// release is called last.
+	// HoldKey and Invalidate are used by Region.Change. It calls HoldKey before the key is changed
+	// at its source, Invalidate afterwards, and release last.
 	HoldKey(ctx context.Context, key string) (release func(), err error)
 	Invalidate(ctx context.Context, removal cache.Command) error
 
-	// CheckAtomic fails unless a conditional write is atomic for the whole cluster, as locks need.
+	// CheckAtomic returns an error unless conditional writes are atomic across the cluster, which
+	// locks require.
 	CheckAtomic() error
-	// Changes returns a channel that receives when this node has applied a change to the key,
-	// until stop is called. It fails as CheckAtomic does.
+	// Changes returns a channel that signals when this node has applied a change to the key, until
+	// stop is called. It fails in the same cases as CheckAtomic.
 	Changes(key string) (changed <-chan struct{}, stop func(), err error)
 
-	// Strict reports whether memory is served under leases only, so that removals wait for peers.
+	// Strict reports whether the region serves from memory only while it holds leases, so that
+	// removals wait for peers.
 	Strict() bool
 	// Awaits reports whether AwaitSince may have to wait.
 	Awaits() bool
-	// AwaitSince waits until this node's writes are acknowledged as the region's settings say. It
-	// does not wait for large values from before began (ms of Node.Now).
+	// AwaitSince waits until this node's writes have the acknowledgements that the region's
+	// settings require. It does not wait for large values written before began, a result of
+	// Node.Now.
 	AwaitSince(ctx context.Context, began int64) error
 	// Acked waits until want peers hold this node's writes, or ctx ends, and returns how many do.
 	Acked(ctx context.Context, want int) int
-	// Tell sends peers the writes that were held back by cache.Command.More.
+	// Tell sends peers the writes that were buffered because cache.Command.More was set.
 	Tell()
 }
 
-// A loader says whether the region may answer clients, and why not. The answer can change at any
-// time, in both directions.
+// A loader reports whether the region is loaded, meaning that it may answer clients, and if not,
+// why. A region can become loaded or unloaded at any time.
 type loader interface {
-	// Loaded reports whether the region may answer at now, a recent result of Node.Now. It is
-	// cheap enough for every command. After false, Region.AwaitLoaded decides.
+	// Loaded reports whether the region may answer clients at now, a recent result of Node.Now. It
+	// is cheap enough to call for every command. If it returns false, call Region.AwaitLoaded for
+	// the final answer.
 	Loaded(now int64) bool
-	// LoadedNow is Loaded for a caller without the time. It reads the clock only if necessary.
+	// LoadedNow reports whether the region may answer clients. It reads the clock only if
+	// necessary.
 	LoadedNow() bool
 	// LoadSignal returns a channel that is closed when LoadedNow may have become true. It may be
 	// nil, and not every change is signalled, so the caller also polls.
 	LoadSignal() <-chan struct{}
-	// WhyLoading says why LoadedNow is false, or returns "" if there is no particular reason.
+	// WhyLoading returns the reason why LoadedNow is false, or "" if there is no specific reason.
 	WhyLoading() string
-	// ModeRefusal says why clients are refused because other nodes serve the region in another
-	// mode, or returns "".
+	// ModeRefusal returns an explanation if clients are refused because other nodes serve the
+	// region in another mode, and otherwise "".
 	ModeRefusal() string
-	// Unready says why the region keeps the node from being ready, or returns "".
+	// Unready returns the reason why the region keeps the node from being ready, or "".
 	Unready() string
-	// Unwritable says why every write fails at present, or returns "". It ignores ModeRefusal.
+	// Unwritable returns the reason why every write currently fails, or "". It does not cover
+	// ModeRefusal.
 	Unwritable() string
 }
 
 // An inspector reports on the region to operators, watchers and package history.
 type inspector interface {
-	// Status returns the region's part of the node's status, without what the links know.
+	// Status returns the region's part of the node's status, without the information that the links
+	// hold.
 	Status() cache.RegionStatus
-	// Counters is Status without what has to be computed from all links.
+	// Counters returns the cheap part of Status, omitting what must be computed from all links.
 	Counters() cache.RegionStatus
-	// Checksum is equal on equal replicas, and "" if the region is not replicated.
+	// Checksum returns a value that is equal on replicas with equal contents, or "" if the region
+	// is not replicated.
 	Checksum() string
-	// DescribeReplica fills in the digest, and what the replica is known to lack.
+	// DescribeReplica fills in the replica's digest, and whether the replica is known to be
+	// incomplete.
 	DescribeReplica(st *cache.RegionStatus)
-	// Memory returns the heap that the elements and the tombstones take.
+	// Memory returns the bytes of heap used by elements and by tombstones.
 	Memory() (data, tombstones int64)
-	// Expiring counts the elements in memory that have a lifetime.
+	// Expiring counts the elements in memory that have a TTL.
 	Expiring() int
 	// FieldStats counts the hashes in memory with a field that expires, and the fields that have expired.
 	FieldStats() (hashes int, expired uint64)
-	// Gone returns how many values have expired and how many were evicted since the start.
+	// Gone returns how many values have expired and how many have been evicted since startup.
 	Gone() (expired, evicted uint64)
-	// Footprints and BytesOf are those of store.Table.
+	// Footprints and BytesOf report the memory used by individual keys; see store.Table.
 	Footprints(yield func(store.Footprint) bool)
 	BytesOf(key string) int64
-	// SampleReads and SampleWrites are store.Sampler.Start.
+	// SampleReads and SampleWrites start sampling the keys that are read or written; see
+	// store.Sampler.Start.
 	SampleReads() (stop func() (keys []string, weight int))
 	SampleWrites() (stop func() (keys []string, weight int))
-	// NewSnapshot prepares an Image. A caveat says what it may lack.
+	// NewSnapshot prepares a snapshot of the region. caveat describes which keys it may be missing,
+	// if any.
 	NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error)
-	// Watch opens a queue of at most room events.
+	// Watch returns a watcher whose queue holds at most room events.
 	Watch(room int) *store.Watcher
-	// Fronted notes that a listener serves the region, which logs evictions by itself.
+	// Fronted records that a listener serves the region. The listener then logs evictions itself.
 	Fronted()
 
-	// Explain and Verify are Node.Explain and Node.Verify for this region.
+	// Explain and Verify implement Node.Explain and Node.Verify for this region.
 	Explain(ctx context.Context, key string, out *cache.Explanation) error
 	Verify(ctx context.Context, repair bool) ([]cache.RegionVerdict, error)
 }

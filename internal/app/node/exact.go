@@ -12,12 +12,14 @@ import (
 	"lateral/internal/regions/exact/groups"
 )
 
+// connectExact initializes the set of exact regions with its callbacks into the node.
 func (n *Node) connectExact() {
 	n.exact = groups.Set{Process: &n.local, WhySeparated: n.whyPartitioned, CommonAhead: n.commonAhead, OpenTempReplica: n.openTempReplica,
 		AwaitLoaded: func(ctx context.Context, x *groups.Region) error { return n.awaitLoaded(ctx, x, nil) }}
 }
 
-// tempReplicas returns the carriers of the endpoint's exact regions.
+// tempReplicas returns the temporary replicas of the endpoint's exact regions. A temporary replica
+// exists while a region changes to or from Mode=exact.
 func (e *endpoint) tempReplicas() (list []*memoryEngine) {
 	for _, x := range e.n.exact.List {
 		if x.Change.TempReplica.Load() != nil && x.Endpoint == &e.Net {
@@ -36,7 +38,7 @@ func (n *Node) openTempReplica(c *ccf.Region) (*groups.TempReplica, error) {
 	return &groups.TempReplica{Replica: m, Region: m.Region, ShrinkIfDue: m.shrinkIfDue}, nil
 }
 
-// Recover lets an exact region go on without a majority. See package lateral.
+// Recover lets an exact region resume service without a quorum. See package lateral.
 func (n *Node) Recover(ctx context.Context, name string, confirm bool) (risk string, err error) {
 	r := n.regions.lookup(name)
 	if r == nil || r.group == nil {
@@ -49,7 +51,7 @@ func errNoExactRegion(name string) error {
 	return fmt.Errorf("%w: %.100q with Mode=exact", cache.ErrNoRegion, name)
 }
 
-// describeExactDisks adds the exact regions with Persist to a status.
+// describeExactDisks adds the disk usage and disk problems of the persistent exact regions to st.
 func (n *Node) describeExactDisks(st *cache.PersistenceStatus) {
 	for _, x := range n.exact.List {
 		disk := x.Group.Status().Disk
@@ -67,7 +69,8 @@ func (n *Node) describeExactDisks(st *cache.PersistenceStatus) {
 	}
 }
 
-// receiveExact passes a message to a group. The mesh only accepts the names in exactNames.
+// receiveExact passes a peer's Raft message to the group of an exact region. The region is known to
+// exist, because the mesh accepts only the names in exactNames.
 func (e *endpoint) receiveExact(name string, from cache.NodeID, message []byte) error {
 	return e.n.regions.lookup(name).Exact().Group.Receive(consensus.AddrOf(from), message)
 }

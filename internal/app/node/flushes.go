@@ -12,9 +12,10 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// The wiring of package flushed, and what package archive needs of a node.
+// This file connects the node to package flushed, which keeps the data of flushed databases for
+// recovery, and to package archive.
 
-// openFlushes returns nil for a node without Redis databases.
+// openFlushes opens the keeper of flushed data. It returns nil if the node has no Redis databases.
 func (n *Node) openFlushes() persist.Keeper {
 	if len(n.local.CCF.Databases) == 0 {
 		return nil
@@ -24,7 +25,8 @@ func (n *Node) openFlushes() persist.Keeper {
 	return n.flushes
 }
 
-// keepFlushed does not ask the Redis server, which starts after the files are read.
+// keepFlushed returns the keep-flushed setting of the cluster, or else of this host. It does not
+// ask the Redis server, because that starts only after the files have been read.
 func (n *Node) keepFlushed() retention.Flushed {
 	text, ofCluster := n.shared.Get(shared.ConfigPrefix + retention.FlushedName)
 	if !ofCluster {
@@ -37,20 +39,22 @@ func (n *Node) keepFlushed() retention.Flushed {
 	return setting
 }
 
-// describeFlush precedes the removal of all keys.
+// describeFlush describes a flush that is about to remove all keys of the region. kept reports
+// whether the keeper of flushed data handles this region.
 func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
 	f = flushed.Flush{Region: m.Region.Name(), Database: m.n.dbs.DatabaseOf(m.Region.Name()), Replicated: m.Mode().Replicated(),
 		Keys: keys, Bytes: bytes, Tiered: m.localDB.HasTiers()}
 	return f, m.n.flushes != nil && m.persists && f.Database != splitbrain.NoDatabase
 }
 
-// A flushEvent has emptied a replicated region.
+// A flushEvent records that a replicated region was flushed, so that housekeeping can log it.
 type flushEvent struct {
 	keys   int
 	writer cache.NodeID
 }
 
-// beginFlush is region.Settings.Flushing.
+// beginFlush is called before all keys of the region are removed. The function that it returns is
+// called afterwards, with the stamp of the flush record. It implements region.Settings.Flushing.
 func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp)) {
 	note := func(recorded cache.Stamp) {
 		if m.cached.Digest != nil && keys > 0 && !recorded.IsZero() {
@@ -62,7 +66,9 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 		return note
 	}
 	inFullSync := m.replicator != nil && m.n.persistence.store.InFullSync()
-	if inFullSync || m.WhyImporting() != "" || f.Tiered { // an import saves the keys itself, and the files lack those of a tier
+	// Report no keys to keep in these cases: a full sync is replacing the data, an import saves the
+	// old keys itself, or the region has a tier, whose keys are not in the files.
+	if inFullSync || m.WhyImporting() != "" || f.Tiered {
 		f.Keys = 0
 	}
 	m.n.flushes.Begin()
@@ -73,7 +79,8 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 	}
 }
 
-// replayFlush precedes a flush that the files have.
+// replayFlush is called before a flush from the data files is replayed, so that the keeper of
+// flushed data learns of it.
 func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
 	if f, kept := m.describeFlush(m.Region.Len(), m.Region.Dataset().Bytes(false)); kept && !f.Tiered {
 		f.Stamp = stamp
@@ -81,7 +88,7 @@ func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
 	}
 }
 
-// ArchiveHost returns the node as its archive uses it.
+// ArchiveHost returns what package archive needs from the node.
 func (n *Node) ArchiveHost() archive.Host {
 	h := archive.Host{Name: n.local.Host, Service: n.local.Service, Node: n.local.Clock.Node, FS: n.local.FS, Flushes: n.flushes, Now: n.local.Wall, Ahead: n.Ahead, Bytes: n.persistBytes,
 		KeepFlushed: n.keepFlushed, Attach: n.archive.Store}

@@ -20,10 +20,10 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// historyRecorder is the node's history, once it was asked for.
+// A historyRecorder holds the node's history monitor, which is started on first use.
 type historyRecorder struct {
 	monitor atomic.Pointer[history.Monitor]
-	mu      sync.Mutex // orders the start and the wait for the end
+	mu      sync.Mutex // keeps the start of the monitor from racing with wait
 	running sync.WaitGroup
 }
 
@@ -46,7 +46,7 @@ func (r *historyRecorder) wait() {
 	r.running.Wait()
 }
 
-// answer answers a peer. An empty answer means that nothing is recorded.
+// answer handles a peer's request for history. An empty answer means that this node records none.
 func (r *historyRecorder) answer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
 	if m := r.monitor.Load(); m != nil {
 		return m.AnswerPeer(ctx, asker, request)
@@ -54,7 +54,7 @@ func (r *historyRecorder) answer(ctx context.Context, asker role.Role, request [
 	return nil, nil
 }
 
-// historySource is a node as a history.Source.
+// A historySource adapts a Node to history.Source.
 type historySource struct{ n *Node }
 
 func (m historySource) Status() cache.Status { return m.n.Status() }
@@ -72,7 +72,9 @@ func (m historySource) Endpoints() (out []history.Endpoint) {
 		}
 		v := e.mesh.Vitals()
 		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Holding: v.Holding, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
-		if e.hasOnlyDatabases() { // its list of hosts says which are behind
+		// With only databases, the list of hosts shows which hosts are behind, so the mesh's stable
+		// time does not matter.
+		if e.hasOnlyDatabases() {
 			h.Stable = cache.StableStatus{Known: true}
 		}
 		h.Stalls = e.replicator != nil && e.replicator.Stalls.Stalls()
@@ -85,7 +87,8 @@ func (m historySource) Endpoints() (out []history.Endpoint) {
 	return out
 }
 
-// hasOnlyDatabases reports whether no region of the endpoint depends on the progress of members.
+// hasOnlyDatabases reports whether all of the endpoint's regions are databases with a view, so that
+// none depends on the progress of mesh members.
 func (e *endpoint) hasOnlyDatabases() bool {
 	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.boundEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
@@ -112,7 +115,7 @@ func (m historySource) Regions() (out []history.Region) {
 	return out
 }
 
-// historyRegion is a region as a history.Region.
+// A historyRegion adapts a Region to history.Region.
 type historyRegion struct{ *Region }
 
 func (r historyRegion) Footprints(yield func(history.Footprint) bool) {
@@ -139,7 +142,8 @@ func (m *memoryEngine) Counters() cache.RegionStatus {
 	return st
 }
 
-// Checksum returns 64 bits of the summary, "" unless the region is replicated.
+// Checksum returns the first 64 bits of the region's summary, or "" if the region is not
+// replicated.
 func (m *memoryEngine) Checksum() string {
 	if m.cached.Digest == nil {
 		return ""
@@ -161,6 +165,8 @@ func (e *endpoint) historyLink(v mesh.LinkVitals) history.Link {
 	return l
 }
 
+// reportSplitBrain logs a resolved split brain and adds it to the history, unless an operator has
+// already acknowledged it.
 func (n *Node) reportSplitBrain(p cache.Partition) {
 	if p.Acknowledged {
 		return
@@ -171,6 +177,7 @@ func (n *Node) reportSplitBrain(p cache.Partition) {
 	}
 }
 
+// spreadSplitBrains passes this host's split-brain records on to its peers, until ctx ends.
 func (n *Node) spreadSplitBrains(ctx context.Context) {
 	if e := n.orderedEndpoint(); e != nil {
 		n.dbs.SplitBrains.Records.Spread(ctx, e.linkedPeers)
@@ -187,7 +194,8 @@ func (e *endpoint) linkedPeers() map[string]splitbrain.Peer {
 	return peers
 }
 
-// answerPeer answers a peer's request for history, or takes its record of a partition.
+// answerPeer handles a request on the history protocol, which is either a query for history or a
+// peer's split-brain record.
 func (n *Node) answerPeer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
 	if splitbrain.IsMessage(request) {
 		return nil, n.dbs.SplitBrains.Records.Receive(request)

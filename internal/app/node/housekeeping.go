@@ -12,8 +12,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// stallThreshold is the time between two passes of housekeeping after which the
-// process is taken for one that was stopped.
+// stallThreshold is the gap between two housekeeping passes from which the process is assumed to
+// have been paused.
 const stallThreshold = 2 * time.Second
 
 // housekeep runs the periodic work of all regions.
@@ -27,6 +27,8 @@ func (rs *regions) housekeep(ctx context.Context) error {
 		case <-tick.C:
 		}
 		now := rs.n.local.Now()
+		// Right after a pause, the node has not yet noticed which links it has lost, so it does not
+		// count as awake.
 		if now-last < stallThreshold.Milliseconds() {
 			rs.n.local.Awake.Store(now)
 		}
@@ -43,12 +45,14 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 	if m.isRestoring() {
 		return
 	}
+	// Wake the expiry goroutine if there are hash fields with a TTL, or if expiry must be reported
+	// promptly.
 	if timed, _ := m.Region.Table().FieldStats(); timed > 0 || m.reportsExpiry() {
 		sleep.Wake(m.n.regions.expiryWake)
 	}
 	m.cached.DropLost()
 	m.cached.Warn()
-	m.updateMergingPeer() // Java nodes leave without an event
+	m.updateMergingPeer() // no event reports that a Java node has left
 	m.Region.Settle(now.UnixMilli())
 	m.cached.Compare()
 	m.cached.WatchDisks()
@@ -62,12 +66,14 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 	m.shrinkIfDue(now)
 }
 
-// reportsExpiry reports whether a watcher, or the client of a light host, may wait to hear that a key has expired.
+// reportsExpiry reports whether a watcher, or a client of a light host, may be waiting to be told
+// that a key has expired.
 func (m *memoryEngine) reportsExpiry() bool {
 	return m.Region.Watchers().Want(store.Losses) || (m.replicator != nil && m.replicator.Grants.HasGrants())
 }
 
-// logFlush leaves a trace on every node. In an ordered region the writer is the primary, whichever node had the client.
+// logFlush logs the latest flush of the region, so that it appears in the log of every node. For a
+// database, the writer shown is the primary, no matter which host the client was connected to.
 func (m *memoryEngine) logFlush() {
 	flush := m.lastFlush.Swap(nil)
 	if flush == nil {
@@ -80,7 +86,10 @@ func (m *memoryEngine) logFlush() {
 	m.n.local.Log.Info(textfmt.NounsFor(m.Region.Name()).Region()+" flushed", "region", m.Region.Name(), "keys", flush.keys, "written_by", cmp.Or(writer, flush.writer.String()))
 }
 
+// shrinkIfDue removes expired elements if the shrink interval has passed, or if many elements have
+// expired.
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
+	// Keys that expired while this host was down can be removed as soon as the log's time is known.
 	if m.expiryDue && m.replicator.Ticks.LogTime(now.UnixMilli()) > 0 {
 		m.expiryDue = false
 		m.nextShrink.Store(0)
@@ -91,15 +100,17 @@ func (m *memoryEngine) shrinkIfDue(now time.Time) {
 	}
 }
 
-// How often watched regions are looked at for elements over their lifetime
-// (Redis: hz, ten times a second). Passes take a twentieth of the time at most.
+// Regions whose expiry must be reported are checked for expired elements every expireEvery, like
+// Redis with its default hz of 10. The pause is at least expireFactor times as long as the last
+// pass, which limits passes to about a twentieth of the time.
 const (
 	expireEvery  = 100 * time.Millisecond
 	expireFactor = 20
 )
 
-// expire has the watchers of regions hear of the end of a life soon after it.
-// It also frees expired fields of hashes. Housekeeping notices that there are any.
+// expire removes expired elements promptly in the regions that report expiry, so that watchers hear
+// of it soon. It also frees expired hash fields. It sleeps while there is no such work, until
+// housekeeping wakes it.
 func (rs *regions) expire(ctx context.Context) error {
 	for {
 		select {
@@ -109,12 +120,14 @@ func (rs *regions) expire(ctx context.Context) error {
 		}
 		for watched := true; watched && ctx.Err() == nil; {
 			watched = false
-			for _, m := range rs.memoryEngines() { // this costs by what is due, so a longer pause would save nothing
+			// This pass does not count toward the pause: its cost depends on the number of expired
+			// fields, so a longer pause would save nothing.
+			for _, m := range rs.memoryEngines() {
 				watched = m.Region.Table().ExpireFields(rs.n.local.Now(), -1) || watched
 			}
 			began := time.Now()
 			for _, m := range rs.memoryEngines() {
-				if m.reportsExpiry() { // otherwise reads and shrink are soon enough
+				if m.reportsExpiry() { // in other regions, reads and shrink remove expired keys soon enough
 					m.Region.Table().ExpireDue(rs.n.local.Now())
 					watched = true
 				}

@@ -10,11 +10,14 @@ import (
 	"lateral/internal/storage/snapshots"
 )
 
-// NewSnapshot waits until the region is loaded.
+// NewSnapshot waits until the region is loaded, and prepares a snapshot of its keys. caveat
+// describes which keys the snapshot may be missing.
 func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error) {
 	if err := m.n.awaitLoaded(ctx, m, m.replicator); err != nil {
 		return nil, "", err
 	}
+	// Once the keys have been copied to a backing tier, memory is only a cache, so the snapshot is
+	// read from the tier.
 	if b := m.localDB.Backed.Load(); b != nil && b.Stage != backing.Copying {
 		snapshot, err := b.NewSnapshot(ctx, m.newTierSpool())
 		if err != nil {
@@ -38,6 +41,8 @@ func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, c
 
 func (m *memoryEngine) newTierSpool() *snapshots.Spool {
 	s := snapshots.NewSpool(m.n.local.StateDir, m.n.local.Limiter.Limit.Load(), m.n.local.Limiter.Budget)
-	s.Longest = 2 * cache.MaxValue // memory shares no value with it, and has no room for them all
+	// Spool even the largest values. Values read from the tier are not shared with the cache, and
+	// would not all fit in memory.
+	s.Longest = 2 * cache.MaxValue
 	return s
 }

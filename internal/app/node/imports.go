@@ -18,6 +18,8 @@ import (
 
 func (m *memoryEngine) SetHeld(held bool) { m.heldByImport.Store(held) }
 
+// WhyImporting returns the reason why an import keeps clients out of the region, or "": an import
+// is running, or an interrupted import has left its marker key.
 func (m *memoryEngine) WhyImporting() string {
 	switch {
 	case m.heldByImport.Load():
@@ -43,8 +45,9 @@ func (m *memoryEngine) SizeOf(key string, v cache.Value, volatile, ownLife bool)
 	return size, nil
 }
 
+// Pace slows an import down to the speed of the peers, the tiers and the data files.
 func (m *memoryEngine) Pace(ctx context.Context) {
-	if m.replicator == nil { // else the commit waits for them
+	if m.replicator == nil { // in a database, the commit already waits for the replicas
 		m.cached.AwaitPeers(ctx, ingest.Pace)
 	}
 	m.awaitQueues(ctx)
@@ -53,12 +56,15 @@ func (m *memoryEngine) Pace(ctx context.Context) {
 	}
 }
 
+// SettleImport gives the peers time to receive the imported keys, and returns a new version time
+// from this node's clock.
 func (m *memoryEngine) SettleImport(ctx context.Context) (version uint64, err error) {
 	m.cached.AwaitPeers(ctx, ingest.Settle)
 	return m.n.local.Clock.Next(m.n.local.Now()).Time, nil
 }
 
-// awaitQueues waits while the queue of a tier is long, since it drops what it cannot hold.
+// awaitQueues waits, up to ingest.Settle, while a tier has a long write queue, because a full queue
+// drops writes.
 func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	const shortQueue, pause = 256, 2 * time.Millisecond
 	if !m.localDB.HasTiers() {
@@ -67,7 +73,7 @@ func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, ingest.Settle)
 	defer cancel()
 	if t := m.localDB.Backing(); t != nil {
-		t.Await(ctx, 0) // after a failure the next write is refused
+		t.Await(ctx, 0) // a failure can be ignored here, because it makes the next write fail
 	}
 	for ctx.Err() == nil {
 		status := m.Status()
@@ -80,7 +86,7 @@ func (m *memoryEngine) awaitQueues(ctx context.Context) {
 	}
 }
 
-// importQuestion begins the questions of package bulk.
+// importQuestion is the prefix that marks a question on Channels as belonging to package bulk.
 const importQuestion = "import "
 
 func (n *Node) openHolds() {
@@ -90,7 +96,8 @@ func (n *Node) openHolds() {
 	n.holds = bulk.NewHolds(bulk.Config{Ask: ask, Hold: n.holdRegions, Report: n.reportCapacity})
 }
 
-// importedRegions returns the named regions that an import changes here.
+// importedRegions returns those of the named regions that an import affects on this node. remote is
+// set if the import runs on another node, and so cannot affect local regions.
 func (n *Node) importedRegions(names []string, remote bool) (regions []*Region) {
 	for _, name := range names {
 		if !n.HasRegion(name) && !n.onDemand(name) {
@@ -107,9 +114,12 @@ func (n *Node) importedRegions(names []string, remote bool) (regions []*Region) 
 	return regions
 }
 
+// holdRegions closes the named regions to clients for an import, and reopens all others.
 func (n *Node) holdRegions(names []string, remote bool) {
 	if o := n.Replicator(); o != nil && len(names) == 0 {
-		o.Executor.AwaitWhole() // a region lacks its marker while it is being cleared
+		// Do not reopen in the middle of a group of changes: a region has no import marker while it
+		// is being cleared.
+		o.Executor.AwaitWhole()
 	}
 	held := n.importedRegions(names, remote)
 	for _, r := range n.regions.all() {
@@ -117,7 +127,8 @@ func (n *Node) holdRegions(names []string, remote bool) {
 	}
 }
 
-// abandonedImport says why a region refuses its clients although no import is running, or returns "".
+// abandonedImport returns an explanation if a region refuses clients because an interrupted import
+// has left its marker, and otherwise "".
 func abandonedImport(e engine) string {
 	if e.WhyImporting() == bulk.WhyMarked {
 		return bulk.WhyMarked
@@ -125,7 +136,8 @@ func abandonedImport(e engine) string {
 	return ""
 }
 
-// loadedFor is LoadedNow for a caller that may be the import itself.
+// loadedFor reports whether the region may serve the caller with this context. The import itself is
+// admitted if the import is the only reason why the region is closed.
 func loadedFor(ctx context.Context, e engine) bool {
 	if e.LoadedNow() {
 		return true
@@ -133,6 +145,8 @@ func loadedFor(ctx context.Context, e engine) bool {
 	return bulk.IsExempt(ctx) && e.WhyImporting() != "" && e.WhyLoading() == ""
 }
 
+// reportCapacity reports this node's memory limit and usage, so that an import can check whether
+// its data will fit.
 func (n *Node) reportCapacity(names []string, remote bool) bulk.Report {
 	l := &n.local.Limiter
 	l.Budget.Reconcile()
@@ -148,6 +162,7 @@ func (n *Node) reportCapacity(names []string, remote bool) bulk.Report {
 		report.Used.Memory += size.Memory
 		report.Used.Evictable += size.Evictable
 		settings, _ := n.local.CCF.Region(r.Name())
+		// List only the regions in which this node would store the imported values.
 		getsNoValues := settings.Witness || (r.replicator() != nil && r.replicator().IsLight()) || (remote && r.Mode().Invalidated())
 		if slices.Contains(imported, r) && !getsNoValues {
 			report.Regions[r.Name()] = ingest.UsageOf(r, size)
@@ -156,12 +171,13 @@ func (n *Node) reportCapacity(names []string, remote bool) bulk.Report {
 	return report
 }
 
-// Bulk returns the node for an import.
+// Bulk returns the interface through which an import writes to this node.
 func (n *Node) Bulk() bulk.Node { return &n.importer }
 
-// SettleImport asks the primary, because its clock gives the versions.
+// SettleImport returns a new version time after an import. It asks the primary, because the
+// primary's clock assigns the versions of a database.
 func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err error) {
-	x.cached.AwaitPeers(ctx, ingest.Settle) // those that only replicate the region
+	x.cached.AwaitPeers(ctx, ingest.Settle) // for the peers that have the region with Mode=replicate
 	receipts := make(chan commands.Receipt, 1)
 	commands.Batch{}.Start(x.replicator, x.n.importer.WriteAsPrimary, func(r commands.Receipt) { receipts <- r })
 	receipt := <-receipts
@@ -171,6 +187,8 @@ func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err er
 	return receipt.Time, receipt.Err
 }
 
+// prepareBatch opens a region for an import batch that has reached the primary. It implements
+// ingest.Writer.Prepare.
 func (n *Node) prepareBatch(region string) (paces, ok bool) {
 	m := n.orderedEndpoint().engineForRequest(region)
 	return m != nil && (m.replicator == nil || m.Region.Asks()), m != nil

@@ -22,7 +22,8 @@ func (n *Node) javaSamples() (all []link.Sample) {
 	return all
 }
 
-// Resolve returns the keys that the typed key of a command stands for. See package lateral.
+// Resolve returns the stored keys that match the key of a command as a user has typed it. See
+// package lateral.
 func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
 	if n.local.Closed.Load() {
 		return cache.Resolution{}, cache.ErrClosed
@@ -67,6 +68,8 @@ func (e *endpoint) javaRegions() (out []link.Region) {
 	return out
 }
 
+// javaRegion returns the region that a Java node refers to. The first use of an undeclared Redis
+// database logs a warning, and turns on sending it to the configured Java nodes.
 func (e *endpoint) javaRegion(name string) (link.Region, bool) {
 	m := e.replica(name)
 	if m == nil {
@@ -80,8 +83,8 @@ func (e *endpoint) javaRegion(name string) (link.Region, bool) {
 	return javaRegion{m, m}, true
 }
 
-// A javaRegion is a region as Java nodes ask it: for what is in memory and on
-// disk (JCS: localGet, and getMatching and getKeySet of LateralTCPListener).
+// A javaRegion is a region as Java nodes see it. Their queries cover memory and disk, as in JCS
+// (localGet, and getMatching and getKeySet of LateralTCPListener).
 type javaRegion struct {
 	link.Region
 	m *memoryEngine
@@ -91,11 +94,12 @@ func (r javaRegion) Apply(now int64, c cache.Command) (cache.Reply, error) {
 	return r.m.perform(now, &c)
 }
 
-// AskJava asks every Java node that shares a region what it holds in memory and on disk, which
-// no other call does but a Get or a Touch that misses, where the ccf lets misses ask
-// (AllowGet, PutOnlyMode). See package lateral.
+// AskJava asks every Java node that shares a region what it holds in memory and on disk. The only
+// other calls that query Java nodes are a Get or a Touch that misses, if AllowGet and PutOnlyMode
+// permit it. See package lateral.
 //
-// It ignores those two settings, as getKeySet of JCS does: they limit the cost of a miss.
+// Like getKeySet in JCS, AskJava ignores those two settings, whose purpose is to limit the cost of
+// a miss.
 func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
 	if n.local.Closed.Load() {
 		return nil, cache.ErrClosed

@@ -9,8 +9,9 @@ import (
 	"lateral/ccf"
 )
 
-// On a light host the table of an ordered region has only the keys that the primary has granted, and is never loaded.
-// Each key that leaves it is given back, and none of that is an event.
+// On a light host, the table of a database holds only the keys that the primary has allowed it to
+// cache, and the region never counts as loaded. When a key leaves the table, its grant is returned
+// to the primary. None of these changes produces an event.
 
 func (m *memoryEngine) isLight() bool { return m.replicator != nil && m.endpoints[0].c.Light }
 
@@ -19,8 +20,9 @@ func (n *Node) isLight() bool {
 	return e != nil && e.c.Light
 }
 
-// isLightPeer reports whether the endpoint needs no links with other light hosts. Regions of other modes do need them,
-// since their changes are never forwarded.
+// isLightPeer reports whether the endpoint belongs to a light host that needs no links to other
+// light hosts. That requires all of its regions to be databases, because changes in other regions
+// are never forwarded and so need direct links.
 func (e *endpoint) isLightPeer() bool {
 	c := e.n.local.CCF
 	isOther := func(a ccf.Auxiliary) bool { return a.Lateral != nil && a.Name != e.name }
@@ -31,7 +33,8 @@ func (e *endpoint) isLightPeer() bool {
 	return !slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), merges)
 }
 
-// hub returns the process through which a spoke reaches the others, or 0.
+// hub returns the process through which a light peer reaches the other hosts, which is the primary.
+// It returns 0 if this node is not a light peer.
 func (n *Node) hub() cache.NodeID {
 	e := n.orderedEndpoint()
 	if e == nil || !e.mesh.Config().LightPeer {
@@ -40,5 +43,7 @@ func (n *Node) hub() cache.NodeID {
 	return e.replicator.View().Epoch().Process
 }
 
-// mayGrant is replication.Host.MayGrant. Peers that merge write beside the log, and so without a recall.
+// mayGrant reports whether light hosts may cache keys. They may not while there is a merging peer,
+// because its writes bypass the log and would not invalidate their caches. It implements
+// replication.Host.MayGrant.
 func (e *endpoint) mayGrant() bool { return !e.n.anyMergingPeer() }

@@ -21,7 +21,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// minLog is the size below which the limit does not shrink a change log.
+// minLog is the smallest size, in bytes, to which the memory limit shrinks a change log.
 const minLog = 1 << 20
 
 func (m *memoryEngine) CheckMemory() error {
@@ -31,22 +31,27 @@ func (m *memoryEngine) CheckMemory() error {
 	if err := m.checkDisks(); err != nil {
 		return err
 	}
+	// Check the database's own limit first. A host that relays its commands to the primary may have
+	// outdated data, so it does not refuse on that basis.
 	fits := m.Region.Table().Admit() && !m.isTierFull()
-	if !fits && (m.replicator == nil || !m.replicator.Reads.Relays()) { // the copy of a host that relays may be outdated
+	if !fits && (m.replicator == nil || !m.replicator.Reads.Relays()) {
 		m.n.local.Limiter.Refusals.Add(1)
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}
 	if b := m.localDB.Backed.Load(); b != nil && b.Stage == backing.On && !m.n.local.Limiter.Budget.OverCeiling(false) {
-		m.n.local.Limiter.Budget.Admit() // what it cannot evict yet, it can when Valkey has it
+		// Evict what can be evicted, but do not refuse the write: the remaining keys become
+		// evictable once the backing tier has them.
+		m.n.local.Limiter.Budget.Admit()
 		return nil
 	}
+	// Then check the memory limit of the whole node.
 	if m.replicator != nil {
 		return m.n.local.Limiter.CheckOrdered(m.Region.Table().Role())
 	}
 	return m.n.local.Limiter.Check(m.cached.Digest != nil)
 }
 
-// isTierFull reports whether the keys of the backing tier exceed the database's own limit.
+// isTierFull reports whether the keys in the backing tier exceed the database's own memory limit.
 func (m *memoryEngine) isTierFull() bool {
 	b := m.localDB.Backing()
 	return b != nil && b.Full()
@@ -54,8 +59,10 @@ func (m *memoryEngine) isTierFull() bool {
 
 var errOnlyPermanent = fmt.Errorf("%w of keys without a TTL (MaxObjects, MaxBytes)", cache.ErrFull)
 
-// checkCapacity returns why a put is refused. A listener has called CheckMemory itself, if its command
-// needs memory. Its clients expect an error rather than a key that is evicted at once.
+// checkCapacity returns an error if there is no memory for a put. ofApplication is false for a
+// listener, which has already called CheckMemory if the command needs memory. For a listener, the
+// put fails if the region is full of keys without a TTL, because its clients expect an error rather
+// than a key that is evicted at once.
 func (m *memoryEngine) checkCapacity(c *cache.Command, ofApplication bool) error {
 	if ofApplication {
 		return m.CheckMemory()
@@ -76,6 +83,7 @@ func (n *Node) SetMaxMemory(limit int64) {
 	defer l.Setting.Unlock()
 	limit = max(limit, 0)
 	l.Limit.Store(limit)
+	// The endpoints share the part of the limit that is reserved for change logs.
 	for _, e := range n.endpoints {
 		size := cmp.Or(e.c.LogBytes, changelog.DefaultLimit)
 		if limit > 0 {
@@ -90,20 +98,23 @@ func (n *Node) SetMaxMemory(limit int64) {
 	l.Wake()
 }
 
-// SetMemoryOverhead counts memory that holds no element against the data's share. See package lateral.
+// SetMemoryOverhead charges memory that holds no elements to the data's share of the limit, up to
+// half of that share. See package lateral.
 func (n *Node) SetMemoryOverhead(bytes int64) {
 	l := &n.local.Limiter
 	bytes = min(max(bytes, 0), n.local.Limiter.DataLimit(l.Limit.Load())/2)
 	l.Budget.Add(bytes - l.Overhead.Swap(bytes))
 }
 
-// How often the memory is reviewed. A node that refuses writes is quick to report that it has room again.
+// How often memory pressure is checked. While a node refuses writes it checks more often, so that
+// its peers learn quickly when it has free memory again.
 const (
 	memoryCheckInterval         = time.Second
 	memoryCheckIntervalWhenFull = 50 * time.Millisecond
 )
 
-// watchMemory exchanges reports with the peers until ctx ends.
+// watchMemory keeps this node and its peers informed of each other's memory pressure, until ctx
+// ends.
 func (n *Node) watchMemory(ctx context.Context) {
 	l := &n.local.Limiter
 	reconcile := time.NewTimer(memoryCheckInterval)
@@ -129,7 +140,8 @@ func (n *Node) watchMemory(ctx context.Context) {
 	}
 }
 
-// exchangeReports sends the peers this node's pressure, which it returns, and follows theirs.
+// exchangeReports sends this node's memory pressure to its peers, and updates the limiter from the
+// peers' latest reports. It returns this node's pressure.
 func (n *Node) exchangeReports() store.Pressure {
 	l := &n.local.Limiter
 	limit, own := l.Limit.Load(), l.Budget.Pressure()
@@ -137,6 +149,8 @@ func (n *Node) exchangeReports() store.Pressure {
 	if own > store.Relaxed {
 		report.Limit, report.Pressure = limit, uint8(own)
 	}
+	// Find the highest pressure among the relevant peers, and a peer that is too full for this node
+	// to accept writes. If there are several, the smallest name is chosen.
 	highest := store.Relaxed
 	var full *string
 	var overflowed []string
@@ -153,24 +167,28 @@ func (n *Node) exchangeReports() store.Pressure {
 			}
 		}
 	}
+	// Tell each region whether a peer has started to evict its keys without a TTL.
 	for _, m := range n.regions.memoryEngines() {
 		m.Region.Table().ReconcileOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Region.Name()+"\n"))
 	}
 	refusals := l.Refusals.Load()
-	refused := l.Reconciled.Swap(refusals) != refusals // a burst may be over before the pressure is read
+	// Also check the refusal counter, because a burst may be over before the pressure is read.
+	refused := l.Reconciled.Swap(refusals) != refusals
 	if refused || max(own, highest) >= store.Refusing {
 		l.RefusedAt.Store(n.local.Now())
 	}
 	l.FullPeer.Store(full)
 	l.Peers.Store(uint32(highest))
+	// From half full on, report reads to the peers, so that their evictions take them into account.
 	l.Budget.SendReads(max(own, highest) >= store.HalfFull)
 	return own
 }
 
-// maxOverflowed bounds the names in a report, which has to fit into one frame.
+// maxOverflowed bounds the bytes of region names in a memory report, which must fit into one frame.
 const maxOverflowed = 8 << 10
 
-// overflowed is mesh.Memory.Overflowed.
+// overflowed returns the names of the replicated regions that have started to evict keys without a
+// TTL, one per line (mesh.Memory.Overflowed).
 func (n *Node) overflowed() (names string) {
 	for _, m := range n.regions.memoryEngines() {
 		if m.cached.Digest != nil && m.Region.Table().Overflowed() && len(names) < maxOverflowed {
@@ -180,15 +198,17 @@ func (n *Node) overflowed() (names string) {
 	return names
 }
 
-// stopsWrites reports whether a node with a limit has to refuse writes for a peer's sake. Where the
-// limits are equal, its own decides: that is current, and a report is not.
+// stopsWrites reports whether this node, with the given memory limit, must refuse writes because a
+// peer is full. Unless the peer is overfull, only a peer with a smaller limit counts. With equal
+// limits the node goes by its own pressure, which is more current than a report.
 func stopsWrites(peer mesh.Memory, limit int64) bool {
 	pressure := store.Pressure(peer.Pressure)
 	smaller := limit == 0 || peer.Limit < limit
 	return pressure >= store.Overfull || (pressure == store.Refusing && smaller)
 }
 
-// recentRefusalWindow bridges the moments in which a garbage collection has made room for some writes.
+// recentRefusalWindow is how long the status keeps showing a refused write. It covers the moments
+// in which a garbage collection has freed enough memory for a few writes.
 const recentRefusalWindow = 10 * time.Second
 
 // Memory returns the memory limit and what counts against it.
@@ -196,7 +216,8 @@ func (n *Node) Memory() cache.MemoryStatus {
 	l := &n.local.Limiter
 	limit, pressure := l.Limit.Load(), l.Budget.Pressure()
 	highest := max(pressure, store.Pressure(l.Peers.Load()))
-	if n.isLight() { // it holds only what it reads, however full the others are
+	// a light host holds only what it reads, so the peers' pressure does not matter
+	if n.isLight() {
 		highest = pressure
 	}
 	st := cache.MemoryStatus{
@@ -204,6 +225,8 @@ func (n *Node) Memory() cache.MemoryStatus {
 		Policy: n.evictionPolicy(), Regions: []cache.RegionMemory{}, Refusals: l.Refusals.Load(), Overhead: l.Overhead.Load(),
 		Full: highest >= store.Full, Refusing: pressure >= store.Refusing, Backed: n.isAllBacked(),
 	}
+	// Writes may also be refused because of another host: a peer that is full, or the replica with
+	// the smallest capacity.
 	if peer := l.FullPeer.Load(); peer != nil && !st.Refusing {
 		st.Refusing, st.Peer = true, *peer
 	}
@@ -212,6 +235,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	}
 	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.Now()-l.RefusedAt.Load() < recentRefusalWindow.Milliseconds()
 	st.Evictions, st.SessionEvictions = l.Budget.Evictions()
+	// List the regions, largest first.
 	for _, r := range n.regions.all() {
 		used := cache.RegionMemory{Region: r.Name()}
 		used.Data, used.Tombstones = r.Memory()
@@ -231,7 +255,8 @@ func (n *Node) Memory() cache.MemoryStatus {
 	return st
 }
 
-// evictionPolicy is cache.MemoryStatus.Policy. It concerns the regions that Redis clients use.
+// evictionPolicy returns the maxmemory-policy to show for the regions that Redis clients use
+// (cache.MemoryStatus.Policy).
 func (n *Node) evictionPolicy() string {
 	if n.isLight() {
 		return localdb.LightRule(eviction.Rule{}).Policy.String()
@@ -247,7 +272,8 @@ func (n *Node) evictionPolicy() string {
 	return "volatile-lru"
 }
 
-// applyEviction gives regions their rules. Those that Redis clients do not use keep the default.
+// applyEviction applies the current eviction settings to the given regions. Regions that Redis
+// clients do not use keep the default rule.
 func (n *Node) applyEviction(regions ...*memoryEngine) {
 	n.evictionMu.Lock()
 	defer n.evictionMu.Unlock()
@@ -269,13 +295,15 @@ func (n *Node) applyEviction(regions ...*memoryEngine) {
 	}
 }
 
-// usesInterval is how long reads are collected for the peers.
+// usesInterval is how long reads are batched before they are reported to peers.
 const usesInterval = 2 * time.Millisecond
 
-// lightUsesInterval takes its place on a light host, of which there may be hundreds.
+// lightUsesInterval replaces usesInterval on a light host. It is longer because there may be
+// hundreds of light hosts.
 const lightUsesInterval = 250 * time.Millisecond
 
-// sendUses runs until ctx ends.
+// sendUses tells the peers which keys were read on this node, so that their evictions take these
+// reads into account. It runs until ctx ends.
 func (n *Node) sendUses(ctx context.Context) {
 	var uses []byte
 	interval := usesInterval
@@ -303,8 +331,8 @@ func (n *Node) sendUses(ctx context.Context) {
 
 func (n *Node) applyRules() { n.applyEviction(n.regions.memoryEngines()...) }
 
-// sharesMemoryWith reports whether the memory of a peer may concern this node's writes. It does not if they
-// share only ordered regions, of which the peer is no current copy.
+// sharesMemoryWith reports whether a peer's memory pressure may affect this node's writes. It does
+// not if the only shared regions are databases and the peer is not an in-sync replica.
 func (e *endpoint) sharesMemoryWith(peer string) bool {
 	regions := &e.n.regions
 	hasExact := len(regions.all()) > len(regions.memoryEngines())
@@ -312,6 +340,8 @@ func (e *endpoint) sharesMemoryWith(peer string) bool {
 	return hasExact || merges || e.countsAsReplica(peer)
 }
 
+// countsAsReplica reports whether the named peer is an in-sync replica. Without a view, every peer
+// counts.
 func (e *endpoint) countsAsReplica(peer string) bool {
 	if e.replicator == nil || !e.replicator.HasViews() {
 		return true
@@ -324,7 +354,8 @@ func (e *endpoint) countsAsReplica(peer string) bool {
 	return false
 }
 
-// isAllBacked is cache.MemoryStatus.Backed.
+// isAllBacked reports whether every memory engine has an active backing tier
+// (cache.MemoryStatus.Backed).
 func (n *Node) isAllBacked() bool {
 	memories := n.regions.memoryEngines()
 	return len(memories) > 0 && !slices.ContainsFunc(memories, func(m *memoryEngine) bool {

@@ -21,18 +21,22 @@ import (
 // LoadTimeout bounds how long a command waits for its region to be loaded.
 const LoadTimeout = 4 * time.Second
 
-// failoverTimeout takes its place on a host that has lost its lease, or reads its files. It outlasts the default of TakeoverAfter, so
-// that clients see a failover as a delay.
+// failoverTimeout replaces LoadTimeout on a host that has lost its lease or is reading its files.
+// It is longer than the default of TakeoverAfter, so that clients see a failover as a delay rather
+// than an error.
 const failoverTimeout = 35 * time.Second
 
-// loadPoll is how often a waiting command checks for what no gate announces.
+// loadPoll is how often a waiting command rechecks the region, since LoadSignal does not signal
+// every change.
 const loadPoll = 10 * time.Millisecond
 
-// awaitLoaded is Region.AwaitLoaded. o is nil unless the region is ordered.
+// awaitLoaded waits until a region may answer clients or, if ctx allows relaying, until commands
+// can be relayed to the primary. o is the replicator of a database, and nil for other regions.
 func (n *Node) awaitLoaded(ctx context.Context, e engine, o *replication.Replicator) error {
 	if e.LoadedNow() {
 		return nil
 	}
+	// On a witness or a light host, a database never becomes loaded, so do not wait for that.
 	if n.isWitnessed(e) {
 		return cache.ErrWitness
 	}
@@ -44,7 +48,7 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine, o *replication.Replica
 	tick := time.NewTicker(loadPoll)
 	defer tick.Stop()
 	for {
-		signal := e.LoadSignal() // before the check, so that no signal is missed
+		signal := e.LoadSignal() // get the channel before the check, so that no signal is missed
 		if loadedFor(ctx, e) || (replication.MayRelay(ctx) && relays(o)) {
 			return nil
 		}
@@ -61,7 +65,8 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine, o *replication.Replica
 	}
 }
 
-// isWitnessed reports whether a region is an ordered one on a witness, which is never loaded.
+// isWitnessed reports whether the region is a database on a witness, which holds no keys and is
+// never loaded.
 func (n *Node) isWitnessed(e engine) bool {
 	return e.Mode() == coherence.Ordered && n.orderedEndpoint().c.Witness
 }
@@ -84,8 +89,9 @@ func loadingError(e engine) error {
 	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.WhyLoading(), e.WhyImporting(), "it is catching up"))
 }
 
-// whyPartitioned says why a node that has just started may be cut off from its cluster, or returns
-// "". Such a node has nothing to wait for, but its empty memory is not the cluster's data.
+// whyPartitioned returns the reason why a recently started node may be partitioned from its
+// cluster, or "". A node in this state knows no peer to wait for, but must not serve its empty
+// memory as if it were the cluster's data.
 func (n *Node) whyPartitioned() string {
 	if time.Since(n.local.Started) >= endpoints.Nameless {
 		return ""
@@ -103,6 +109,8 @@ func (m *memoryEngine) LoadedNow() bool {
 	return until == mesh.Always || m.n.local.Now() < until
 }
 
+// loadedUntil returns the time, in ms, until which the region may answer clients. It is 0 if the
+// region may not answer, and mesh.Always if there is no deadline.
 func (m *memoryEngine) loadedUntil() int64 {
 	if m.starting.Load() || m.heldByImport.Load() || m.Region.Table().Marked() || (m.replicator != nil && !m.replicator.Reads.Current()) {
 		return 0
@@ -114,7 +122,7 @@ func (m *memoryEngine) loadedUntil() int64 {
 	return until
 }
 
-// whyStarting says why the region cannot give its first answer, or returns "".
+// whyStarting returns the reason why the region cannot start answering clients yet, or "".
 func (m *memoryEngine) whyStarting() string {
 	if why := m.ModeRefusal(); why != "" {
 		return why
@@ -131,7 +139,9 @@ func (m *memoryEngine) whyStarting() string {
 	return m.n.whyPartitioned()
 }
 
-// LoadSignal returns a channel that is closed when the first closed gate may have opened.
+// LoadSignal returns a channel that is closed when the first serving flag that is off may have been
+// turned on. If all flags are on, it returns the replicator's change signal, or nil for a cache
+// region.
 func (m *memoryEngine) LoadSignal() <-chan struct{} {
 	for i, g := range m.servingFlags {
 		if g.Until() <= m.n.local.Now() {
@@ -164,7 +174,8 @@ func (m *memoryEngine) Unready() string {
 	return m.cached.StalledDisk()
 }
 
-// ModeRefusal is one half of the rules in groups/change.go.
+// ModeRefusal returns an explanation if peers serve this region with Mode=exact, and otherwise "".
+// It is the memory engine's half of the rules for mode changes in groups/change.go.
 func (m *memoryEngine) ModeRefusal() string {
 	for _, e := range m.endpoints {
 		if names := e.mesh.Holders(m.Region.Name()).InForce; len(names) > 0 {
@@ -175,7 +186,7 @@ func (m *memoryEngine) ModeRefusal() string {
 	return ""
 }
 
-// checkMode closes the region to clients if it must not answer them any more.
+// checkMode closes the region to clients if peers have started to serve it with Mode=exact.
 func (m *memoryEngine) checkMode() {
 	if m.ModeRefusal() != "" {
 		m.starting.Store(true)
@@ -190,7 +201,9 @@ func (n *Node) Progress() (sum uint64) {
 			sum += e.replicator.Transferred()
 		}
 	}
-	if store := n.persistence.store; store != nil && n.local.Closed.Load() { // earlier, its writes would hide a sync that is stuck
+	// Count writes to the data files only during shutdown. Before that, they would hide a sync that
+	// is stuck.
+	if store := n.persistence.store; store != nil && n.local.Closed.Load() {
 		sum += store.Progress()
 	}
 	return sum + n.exact.Progress()

@@ -16,8 +16,8 @@ import (
 	"lateral/internal/regions/repair"
 )
 
-// Silent returns the members of this node's meshes that count though no link leads to them.
-// See package lateral.
+// Silent returns the members that are still counted as part of the cluster although this node has
+// no link to them. See package lateral.
 func (n *Node) Silent() []cache.SilentMember {
 	out := []cache.SilentMember{}
 	for _, e := range n.endpoints {
@@ -36,9 +36,12 @@ func (n *Node) Silent() []cache.SilentMember {
 	return out
 }
 
-// Forget tells all members that silent ones are gone for good. See package lateral.
+// Forget tells all members that an unreachable member is gone for good, and returns the entries
+// that were removed. See package lateral.
 func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	gone := n.forgetMember(member)
+	// Also remove the member from the databases' list of hosts, whether it was given by member ID
+	// or by host name.
 	for _, e := range n.endpoints {
 		for _, h := range e.hosts.MissingHosts() {
 			byMemberID := slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.ID == member && s.Name == h.Name+"."+e.name })
@@ -57,7 +60,8 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	return gone, nil
 }
 
-// forgetMember is the part of Forget for the regions that are not ordered.
+// forgetMember removes a member from the meshes, from the exact regions, and from the stored lists
+// of members with data files. It does not change the databases' list of hosts.
 func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	for _, e := range n.endpoints {
 		for _, s := range e.mesh.Forget(member) {
@@ -78,11 +82,12 @@ func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	return gone
 }
 
-// beforeLink is called after the handshake and before the link is used. From now on the disk
-// files cannot be trusted after a crash, because the peer may remove elements while this node
-// is down. The peer may also have purged tombstones that are newer than this node's last life:
-// then what was restored cannot be told from what was removed. A peer that was linked before
-// has kept the tombstones that this node lacks.
+// beforeLink is called after a link's handshake, before the link is used.
+//
+// From this point on, the files of the disk tiers cannot be trusted after a crash, because the peer
+// may remove elements while this node is down. The peer may also have purged tombstones that are
+// newer than this node's previous run. In that case, restored elements cannot be distinguished from
+// removed ones. A peer that was connected before has kept the tombstones that this node is missing.
 func (e *endpoint) beforeLink(forgot map[string]mesh.Forgotten, meeting mesh.Meeting) {
 	e.Net.Linkings.Add(1)
 	e.n.local.Linkings.Add(1)
@@ -92,8 +97,8 @@ func (e *endpoint) beforeLink(forgot map[string]mesh.Forgotten, meeting mesh.Mee
 	}
 }
 
-// rejoined is called when this node is about to join as a new member, since others
-// took it for dead.
+// rejoined is called when this node is about to rejoin under a new member ID, because its peers had
+// declared it dead.
 func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 	for _, m := range e.boundEngines() {
 		if m.cached.Digest != nil && !was.All {
@@ -103,18 +108,20 @@ func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 	meshDirectory{e.Net.Discoverer, e}.Rename(id)
 }
 
-// followsViewLog reports whether the region follows the log of a view, and so must not change its copy by itself.
+// followsViewLog reports whether the region is a database that is replicated through the log of a
+// view, so that this node must not change the data on its own.
 func (m *memoryEngine) followsViewLog() bool {
 	return m.replicator != nil && m.endpoints[0].mesh.Released(m)
 }
 
-// ListsAllMembers reports whether the list of hosts covers all that the endpoint keeps in files.
+// ListsAllMembers reports whether the databases' list of hosts is the only member list that matters
+// for the endpoint's data files, that is, there is a view and no persistent cache region.
 func (e *endpoint) ListsAllMembers() bool {
 	merges := func(m *memoryEngine) bool { return m.persists && m.replicator == nil }
 	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.boundEngines(), merges)
 }
 
-// storedMembers returns the peers with files that may have to be merged with this node's.
+// storedMembers returns the peers whose data files may have to be merged with this node's.
 func (e *endpoint) storedMembers() []repair.StoredMember {
 	if e.ListsAllMembers() {
 		return nil
@@ -122,7 +129,9 @@ func (e *endpoint) storedMembers() []repair.StoredMember {
 	return e.Repairer.Members()
 }
 
-// ForgetHost leaves the member to an operator if there are regions of other modes, because its process may still serve them.
+// ForgetHost removes a host from the mesh's members, if the endpoint has only databases. With
+// regions of other modes, that is left to an operator, because the host's process may still be
+// serving those regions.
 func (e *endpoint) ForgetHost(name string) {
 	unordered := func(m *memoryEngine) bool { return m.replicator == nil }
 	if len(e.exactNames()) == 0 && !slices.ContainsFunc(e.boundEngines(), unordered) {
@@ -141,7 +150,8 @@ func (e *endpoint) ForgetStored(name string)                     { e.Repairer.Fo
 func (e *endpoint) ForgetEverywhere(name string)                 { e.n.forgetMember(name) }
 func (e *endpoint) Knock(ctx context.Context, addr string) error { return e.prober.Probe(ctx, addr) }
 
-// Hosts returns the list of hosts, for the requests of an operator. It is nil, and refuses them, without ordered regions.
+// Hosts returns the databases' list of hosts, for operator requests. If the node has no databases
+// it returns nil, on which those requests fail.
 func (n *Node) Hosts() *membership.List {
 	if e := n.orderedEndpoint(); e != nil {
 		return &e.hosts
@@ -149,10 +159,11 @@ func (n *Node) Hosts() *membership.List {
 	return nil
 }
 
-// Reset has the host begin as a new one at its next start. See package lateral.
+// Reset makes the host start as a new host the next time that it starts. See package lateral.
 func (n *Node) Reset(rejoin bool) error { return n.registry.Reset(n.Hosts(), rejoin) }
 
-// Acknowledge ends the alerts about partitions, and about a loss in the tier. See package lateral.
+// Acknowledge clears the alerts about split brains and about data lost in the backing tier. See
+// package lateral.
 func (n *Node) Acknowledge() ([]cache.Partition, error) {
 	ended, err := n.dbs.SplitBrains.Records.Acknowledge()
 	return ended, errors.Join(err, n.tier.SetLoss(n.local.Life, ""))

@@ -24,9 +24,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A memoryEngine is the engine of local, invalidated and replicated regions. It adds to a
-// region.Region its endpoints, disks and remote tiers, and the rules for when memory may be read.
-// The mesh, Java nodes and remote tiers apply their changes to it directly.
+// A memoryEngine is the engine of local, invalidated and replicated regions, and the base of an
+// orderedEngine. It combines a region.Region with its endpoints, disk tiers and remote tiers, and
+// decides when memory may be read. The mesh, Java nodes and remote tiers apply their changes to it
+// directly.
 type memoryEngine struct {
 	regionView
 	tableView
@@ -39,31 +40,33 @@ type memoryEngine struct {
 	// These fields do not change after openMemory.
 	n            *Node
 	endpoints    []*endpoint         // not empty unless the region is local
-	servingFlags []*mesh.ServingFlag // in a replicated region, gates[i] belongs to endpoints[i]; else empty
+	servingFlags []*mesh.ServingFlag // one for each endpoint in a replicated region, and otherwise empty
 	shrinkEvery  time.Duration
-	persists     bool                    // it has a journal
-	replicator   *replication.Replicator // nil unless the region is ordered; see orderedEngine
+	persists     bool                    // the region is stored in the data files
+	replicator   *replication.Replicator // nil unless the region is a database; see orderedEngine
 	db           *db.DB                  // nil for a cache region; see database.go
 	tx           *db.Tx                  // nil unless transactions write to db in place
 
-	mergingPeer   atomic.Pointer[string] // see merges; the name of such a peer, or nil
-	mergingPeerMu sync.Mutex             // held to set merger
-	forJava       atomic.Bool            // listed Java nodes are sent it. A Redis database is not, unless the ccf or one of them has named it
+	mergingPeer   atomic.Pointer[string] // the name of a merging peer, or nil; see hasMergingPeer
+	mergingPeerMu sync.Mutex             // serializes updates of mergingPeer
+	// forJava is set if the region is sent to the Java nodes that the configuration lists. A Redis
+	// database is sent only if the cache.ccf declares it, or once a Java node has used it.
+	forJava atomic.Bool
 
 	protection atomic.Uint32 // a disk.Protection
 	diskLoss   diskLoss
 
 	starting     atomic.Bool                // clients are refused until whyStarting returns ""
-	heldByImport atomic.Bool                // by an import
-	nextShrink   atomic.Int64               // ms of Node.Now
-	lastFlush    atomic.Pointer[flushEvent] // the last one, until it is logged
+	heldByImport atomic.Bool                // clients are refused while an import runs
+	nextShrink   atomic.Int64               // when expired elements are next removed, in ms of Node.Now
+	lastFlush    atomic.Pointer[flushEvent] // the latest flush, until it has been logged
 
-	// Only housekeep uses these fields.
-	expiryDue bool // the files may have had expired keys, which wait for the time of the log
+	// These fields are used only by housekeeping.
+	expiryDue bool // restored keys may have expired, and are removed once the log's time is known
 }
 
-// removes reports whether an operation of the application promises that what
-// was there is served no more.
+// removes reports whether an operation promises the application that the previous value is no
+// longer served.
 func removes(op cache.Op) bool {
 	switch op {
 	case cache.Remove, cache.RemoveAll, cache.RemoveGroup, cache.RemoveTag, cache.Update:
@@ -89,6 +92,8 @@ func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool)
 			return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 		}
 	}
+	// Two kinds of command have their own path: a Take, and a Get with a token, which must see the
+	// write that the token identifies.
 	if c.Op == cache.Take {
 		e, found, err := m.cached.Take(ctx, &c)
 		return cache.Reply{Found: found, Element: e, Stamp: e.Stamp}, err
@@ -105,13 +110,17 @@ func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool)
 	}
 	reads := c.Op == cache.Get || c.Op == cache.Touch
 	now := m.n.local.Now()
+	// The caller may have fixed an earlier time for the command. The TTL then counts from that
+	// time, but the write's version still uses the current time.
 	if c.Now != 0 && c.Now < now {
-		m.n.local.Clock.Reached(now) // the version is of the present
-		if !m.isForDatabase(&c) {    // a database counts from c.Now by itself
+		m.n.local.Clock.Reached(now)
+		if !m.isForDatabase(&c) { // a database counts the TTL from c.Now itself
 			c.Attr = store.Shortened(c.Attr, now-c.Now)
 		}
 		now = c.Now
 	}
+	// Run the command in memory. During an outage reads may have to bypass memory, and are then
+	// treated as misses.
 	switch {
 	case m.cached.Strict != nil:
 		rep, err = m.strictApply(now, c)
@@ -123,6 +132,7 @@ func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool)
 	if err == nil && c.Origin == cache.Application {
 		err = m.Await(ctx, c.Op, c.Acks, now)
 	}
+	// After a miss, look in the tiers and peers, unless the caller asked for local data only.
 	missed := reads && !rep.Found && err == nil
 	if !missed || c.Origin == cache.LocalOnly {
 		return rep, err
@@ -134,8 +144,9 @@ func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool)
 	return cache.Reply{Found: found, Element: e}, err
 }
 
-// checkState returns the error of a command that the region's state does not allow. A write during
-// the handover of sessions is refused so that the client repeats it on another node.
+// checkState returns an error if the current state of the node or the region does not allow a
+// command. While sessions are handed over at shutdown, writes are refused so that the client
+// retries on another node.
 func (m *memoryEngine) checkState(c *cache.Command) error {
 	switch {
 	case m.n.local.Closed.Load():
@@ -177,7 +188,9 @@ func (m *memoryEngine) Writable() bool {
 	return !m.n.local.Closed.Load() && m.cached.Observed == "" && !m.handingOver()
 }
 
-// Outdated ignores the peers of a region that is ordered or not replicated, since the older ones are sent no values.
+// Outdated returns the name of a peer whose release is too old for the region's values, or "". It
+// ignores the peers of databases and of regions that are not replicated, because old peers are sent
+// no values there.
 func (m *memoryEngine) Outdated() string {
 	if m.cached.Digest == nil || m.replicator != nil {
 		return ""
@@ -190,7 +203,8 @@ func (m *memoryEngine) Outdated() string {
 	return ""
 }
 
-// maxPutText bounds key and value in PutText: copying more in vain would cost more than it saves.
+// maxPutText bounds the combined size of key and value in PutText. For larger values, a wasted copy
+// would cost more than the fast path saves.
 const maxPutText = 4 << 10
 
 func (m *memoryEngine) PutText(key, value string) bool {
@@ -203,7 +217,7 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	if m.cached.Acks != cache.NoAcks || !m.LoadedNow() { // the caller would have to wait
 		return false
 	}
-	if !m.Writable() || !m.n.local.Limiter.Admits(m.cached.Digest != nil) { // do has the error
+	if !m.Writable() || !m.n.local.Limiter.Admits(m.cached.Digest != nil) { // the slow path reports the error
 		return false
 	}
 	if m.db == nil {
@@ -218,15 +232,17 @@ func (m *memoryEngine) PutText(key, value string) bool {
 	return admitted
 }
 
-// allowsDirectReads reports whether memory may be read whatever the state of leases and links.
+// allowsDirectReads reports whether memory may be read regardless of the state of leases and links.
 func (m *memoryEngine) allowsDirectReads() bool {
 	return m.cached.Strict == nil && m.cached.Outage == nil
 }
 
-// Timeless is false with an outage, because the decision to bypass memory needs the time.
+// Timeless reports whether reads can do without the current time. They need it if the region is
+// strict, or has outage rules, which use the time to decide whether to bypass memory.
 func (m *memoryEngine) Timeless() bool { return m.Region.Timeless() && m.allowsDirectReads() }
 
-// Mode is that of the region, to which an ordered one is a replicated one.
+// Mode returns the region's mode. A database needs a special case, because the underlying
+// region.Region regards it as replicated.
 func (m *memoryEngine) Mode() coherence.Mode {
 	if m.replicator != nil {
 		return coherence.Ordered
@@ -238,7 +254,8 @@ func (m *memoryEngine) Attributes() *cache.Attributes { return m.cached.Attr }
 func (m *memoryEngine) Strict() bool                  { return m.cached.Strict != nil }
 func (m *memoryEngine) Fronted()                      { m.cached.Fronted.Store(true) }
 
-// Each node decides on its own writes, so there is no group, and nothing is atomic across nodes.
+// In a cache region each node decides on its own writes, so there is no Raft group, and nothing is
+// atomic across nodes.
 
 func (m *memoryEngine) Exact() *exact.Region { return nil }
 
@@ -250,7 +267,7 @@ func (m *memoryEngine) Changes(string) (<-chan struct{}, func(), error) {
 	return nil, nil, m.CheckAtomic()
 }
 
-// SessionAcks is that of mesh.SessionRegion.
+// SessionAcks implements mesh.SessionRegion.
 func (m *memoryEngine) SessionAcks() cache.Acks {
 	if !m.cached.Session {
 		return cache.NoAcks
@@ -258,10 +275,10 @@ func (m *memoryEngine) SessionAcks() cache.Acks {
 	return m.cached.Acks
 }
 
-// AckTimeout is that of mesh.SessionRegion.
+// AckTimeout implements mesh.SessionRegion.
 func (m *memoryEngine) AckTimeout() time.Duration { return m.cached.AckTimeout }
 
-// Digest is that of mesh.Region.
+// Digest implements mesh.Region.
 func (m *memoryEngine) Digest() *converge.Digest {
 	if m.cached.Digest != nil {
 		m.Region.Merge().Count(m.n.local.Now())
@@ -269,7 +286,7 @@ func (m *memoryEngine) Digest() *converge.Digest {
 	return m.cached.Digest
 }
 
-// Empty is that of mesh.Region.
+// Empty implements mesh.Region.
 func (m *memoryEngine) Empty() bool {
 	if m.replicator == nil {
 		return m.cached.Digest.Root().IsZero()
@@ -277,7 +294,8 @@ func (m *memoryEngine) Empty() bool {
 	return m.Region.Table().Size() == 0 && len(m.Region.Dataset().History.Ranges()) == 0
 }
 
-// summary is equal on equal replicas. A database keeps no digest unless a peer merges, and is compared by its content.
+// summary returns a hash that is equal on replicas with equal contents. A database maintains a
+// digest only while it has a merging peer, and otherwise uses a fingerprint of its table.
 func (m *memoryEngine) summary() converge.Sum {
 	if m.replicator == nil || m.hasMergingPeer() {
 		return m.Digest().Root()
@@ -285,7 +303,7 @@ func (m *memoryEngine) summary() converge.Sum {
 	return converge.Sum{m.Region.Table().Fingerprint()}
 }
 
-// perform is Apply on memory, and for lists of keys on disks as well.
+// perform runs a command against memory. Commands that list keys also cover the disk tiers.
 func (m *memoryEngine) perform(now int64, c *cache.Command) (cache.Reply, error) {
 	if c.Op == cache.Keys || c.Op == cache.GetMatching {
 		return m.cached.List(now, c)
@@ -293,10 +311,13 @@ func (m *memoryEngine) perform(now int64, c *cache.Command) (cache.Reply, error)
 	return m.ApplyOwned(now, c)
 }
 
-// strictApply is Apply for commands that may be answered from memory.
+// strictApply runs a command in a strict region, whose memory is valid only under a lease. If the
+// lease was not held throughout a read, the read is reported as a miss.
 func (m *memoryEngine) strictApply(now int64, c cache.Command) (cache.Reply, error) {
 	l := m.cached.Strict.Take()
-	if (c.Op == cache.PutIfAbsent || c.Seen != nil) && !m.cached.Strict.Good(l) { // what is there may be old
+	// Without a lease the local element may be stale, so drop it before a conditional write can
+	// depend on it.
+	if (c.Op == cache.PutIfAbsent || c.Seen != nil) && !m.cached.Strict.Good(l) {
 		if _, err := m.Apply(now, cache.Command{Op: cache.Remove, Origin: cache.LocalOnly, Key: c.Key}); err != nil {
 			return cache.Reply{}, err
 		}

@@ -21,11 +21,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// defaultShrink is how often housekeeping looks at a region without a shrinker.
+// defaultShrink is how often expired elements are removed from a region that configures no
+// shrinker.
 const defaultShrink = 30 * time.Second
 
-// openMemory makes an engine as the ccf describes it. Its endpoints decide on its mode, and the
-// mode decides what it writes to and asks (bind).
+// openMemory builds a memory engine from a region's settings. The region's endpoints determine its
+// mode, and the mode determines which auxiliaries it writes to and reads from (see
+// bindAuxiliaries).
 func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	s := region.Settings{
 		Name:          c.Name,
@@ -55,7 +57,9 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		m.replicator = m.endpoints[0].replicator
 	}
 
-	var digest merge.Digest // stays a nil interface where there is none
+	// A replicated region gets a digest for comparing replicas, and a serving flag for each
+	// endpoint. In other regions, digest must stay a nil interface.
+	var digest merge.Digest
 	if mode.Replicated() {
 		m.cached.Session = m.cached.Acks != cache.NoAcks
 		m.cached.Digest = converge.New(xxh3.HashString("lateral digest " + m.endpoints[len(m.endpoints)-1].Net.Cluster()))
@@ -71,7 +75,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	}
 	m.cached.Outage = cached.OutageOf(c, mode, &s, m.cached.Endpoints, n.servers) // it also sets s.Quiet
 	if m.cached.Strict != nil {
-		m.cached.Outage = nil // leases cover it
+		m.cached.Outage = nil // leases already protect a strict region during an outage
 	}
 	s.Budget, s.Session = n.local.Limiter.Budget, m.cached.Session
 	files := m.openJournal(c, mode)
@@ -85,6 +89,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		s.Stable, s.Direct = m.orderedStable, nil
 	}
 	m.bindAuxiliaries(c, &s, mode)
+	// Databases, and regions without any auxiliary, write through a db.DB (see database.go).
 	if m.replicator != nil || len(s.Auxiliaries) == 0 {
 		s.RegionAdapter, s.Admits = func(table *store.Config) { m.configureTable(c.Name, table) }, m.admitsDelta
 	}
@@ -98,6 +103,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		}
 		return nil, err
 	}
+	// The region exists, so the parts that refer to it can be connected.
 	m.cached.Region, m.regionView, m.tableView, m.cacheView = m.Region, m.Region, m.Region.Table(), &m.cached
 	declared := c.Where != ccf.Pos{} && c.Where != n.local.CCF.Default.Where
 	m.forJava.Store(declared || !strings.HasPrefix(c.Name, ccf.DatabasePrefix))
@@ -107,14 +113,15 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	}
 	m.localDB.Keys, m.localDB.DB = m.Region.Dataset(), m.db
 	n.tier.Give(&m.localDB)
-	n.applyEviction(m) // before a disk drops anything
+	n.applyEviction(m) // before a disk tier can drop any key
 	if err := m.cached.Restore(); err != nil {
 		return nil, err
 	}
 	return m, m.cached.RunTiers()
 }
 
-// openJournal returns nil unless the region is kept in files.
+// openJournal returns the journal that records the region's changes in the data files, or nil if
+// the region is not persistent.
 func (m *memoryEngine) openJournal(c *ccf.Region, mode coherence.Mode) *persist.Journal {
 	n := m.n
 	m.persists = c.Persist && !mode.Invalidated() && m.cached.Observed == "" && n.persistence.store != nil
@@ -128,7 +135,8 @@ func (m *memoryEngine) openJournal(c *ccf.Region, mode coherence.Mode) *persist.
 	return nil
 }
 
-// chooseEndpoints notes the region's lateral auxiliaries, and returns the mode that they give it.
+// chooseEndpoints records the endpoints that the region uses, and returns the mode that results
+// from their settings.
 func (m *memoryEngine) chooseEndpoints(c *ccf.Region) coherence.Mode {
 	var gates []region.Filters
 	for _, name := range c.Auxiliaries {
@@ -146,14 +154,15 @@ func (m *memoryEngine) chooseEndpoints(c *ccf.Region) coherence.Mode {
 	return region.ModeOf(&c.Attr, gates)
 }
 
-// bindAuxiliaries decides what a region writes to, and asks on a miss, in the order of the ccf.
+// bindAuxiliaries adds the region's auxiliaries to s, in the order of the cache.ccf. The region
+// sends its writes to them, and queries them after a miss.
 func (m *memoryEngine) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode coherence.Mode) {
 	n := m.n
 	for _, name := range c.Auxiliaries {
 		to := region.Binding{Name: name}
 		a, _ := n.local.CCF.Auxiliary(name)
 		switch e, server := n.endpoint(name), n.servers[name]; {
-		case e == nil && m.isLight(): // the tiers are the primary's
+		case e == nil && m.isLight(): // a light host leaves the tiers to the primary
 			continue
 		case a.Disk != nil:
 			d := m.cached.OpenDisk(&a, s, mode, !c.DiskUpdate, m.diskProtection, m.noteDiskLoss)
@@ -164,7 +173,7 @@ func (m *memoryEngine) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode c
 			if name != n.tier.OfFile.Auxiliary {
 				m.localDB.OwnBacking = name
 			}
-			continue // the cluster's tier binds itself
+			continue // a backing tier is attached later, by BindBacking
 		case server != nil:
 			t := m.cached.OpenTier(name, server, s, mode)
 			m.cached.Tiers = append(m.cached.Tiers, t)
@@ -174,14 +183,17 @@ func (m *memoryEngine) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode c
 		case e != nil:
 			to.Kind, to.Aux = cache.Lateral, e.Auxiliary(m.cached.Session)
 			to.Filters = cached.FiltersOf(e.c, c)
+			// A database sends its changes through the replication log, and does not query peers
+			// after a miss.
 			if m.replicator != nil {
 				to.Aux, to.AllowGet = orderedLog{e.Fetcher, databaseLog{m.replicator, e.mesh, m}, e.replicationLog}, false
 			}
+			// A session region always queries its peers after a miss.
 			if m.cached.Session && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false
 			}
 		default:
-			continue // a kind that is not offered; config check says so
+			continue // an unsupported kind of auxiliary, which lateral config check reports
 		}
 		s.Auxiliaries = append(s.Auxiliaries, to)
 	}

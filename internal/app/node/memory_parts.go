@@ -17,7 +17,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A tableView is what an engine offers of its store.Table. Writes go through the region.
+// tableView lists the methods of store.Table that a memoryEngine exposes by embedding. Writes must
+// go through the region instead.
 type tableView interface {
 	Size() int
 	Warm(keys []string)
@@ -32,7 +33,8 @@ type tableView interface {
 	Marked() bool
 }
 
-// The mesh asks these of the merge layer. What it asks of every region does not build one.
+// These methods give the mesh access to the region's merge layer, which is created on first use.
+// The methods that the mesh calls for every region use Built, so that they do not create the layer.
 
 func (m *memoryEngine) Each(yield func(cache.Element) bool)     { m.Region.Merge().Each(yield) }
 func (m *memoryEngine) Shared(key string) (cache.Element, bool) { return m.Region.Merge().Shared(key) }
@@ -65,7 +67,8 @@ func (m *memoryEngine) SampleWrites() (stop func() (keys []string, weight int)) 
 	return m.Region.Table().WriteSampler().Start()
 }
 
-// A regionView is what an engine offers of its region.Region as it is.
+// regionView lists the methods of region.Region that a memoryEngine exposes unchanged, by
+// embedding.
 type regionView interface {
 	lease.Holder
 	fetch.Toucher
@@ -81,7 +84,7 @@ type regionView interface {
 	DropChanges(gone func(cache.Stamp) bool) int
 }
 
-// A cacheView is what an engine offers of its cached.Region as it is.
+// cacheView lists the methods of cached.Region that a memoryEngine exposes unchanged, by embedding.
 type cacheView interface {
 	lease.Elector
 	Get(now int64, key string) (cache.Element, bool)
@@ -94,7 +97,8 @@ type cacheView interface {
 	ExportDisks(to journal.Output) error
 }
 
-// The protocols of the mesh ask for these at run time, and go on without a word if a method is missing.
+// The mesh's protocols look for these methods with type assertions, and silently skip a region that
+// lacks one. This declaration turns a missing method into a compile error.
 var _ interface {
 	mesh.SessionRegion
 	repair.PersistentRegion

@@ -26,8 +26,9 @@ func (e *endpoint) orderedRegions() []*memoryEngine {
 	return slices.DeleteFunc(slices.Clone(e.n.regions.memoryEngines()), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
-// orderedRegion returns a region of the log, or nil if this node gives it another mode. Any current copy may
-// become the primary, so it also holds those that it does not use.
+// orderedRegion returns the engine of a database that the replication log refers to, or nil if this
+// node has the region in another mode. It creates the database even if this host does not use it,
+// because any in-sync replica may become the primary.
 func (e *endpoint) orderedRegion(name string) *memoryEngine {
 	r := e.n.regions.lookup(name)
 	if r == nil {
@@ -39,6 +40,7 @@ func (e *endpoint) orderedRegion(name string) *memoryEngine {
 	return r.replica(e)
 }
 
+// orderedSettings returns the settings for a database that is created because another host uses it.
 func (e *endpoint) orderedSettings(name string) ccf.Region {
 	settings, declared := e.n.local.CCF.Region(name)
 	if declared || (settings.Mode == ccf.ModeOrdered && !strings.HasPrefix(name, ccf.DatabasePrefix)) {
@@ -50,8 +52,10 @@ func (e *endpoint) orderedSettings(name string) ccf.Region {
 	return settings
 }
 
-// CheckShared fails unless a region of the log that is not ordered here gets its keys in another way. A host
-// without them must not count as a copy: as the primary it would refill the others with nothing.
+// CheckShared is called for a region that is a database in the cluster, but not on this host. It
+// returns an error unless this host receives the region's keys in another way. A host without the
+// keys must not count as a replica: if it became the primary, its full sync would empty the other
+// hosts.
 func (e *endpoint) CheckShared(name string) error {
 	r := e.n.regions.lookup(name)
 	if r != nil && r.Mode() != coherence.Local && !r.Mode().Invalidated() {
@@ -60,6 +64,7 @@ func (e *endpoint) CheckShared(name string) error {
 	return fmt.Errorf("%.200s is ordered in the cluster, and not here; give it Mode=ordered", textfmt.Region(name))
 }
 
+// ApplyLogged applies a batch of changes from the primary's log.
 func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
 	if m.diskProtection() != disk.ProtectNone {
 		m.cached.AwaitDisks(diskTimeout)
@@ -77,13 +82,14 @@ func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
 	return nil
 }
 
-// HoldsOnlyTheLog reports whether the memory of a region is a function of the log. It is not if keys move to tiers,
-// or if nodes without the order write.
+// HoldsOnlyTheLog reports whether the region's memory is determined entirely by the replication
+// log. That is not so if keys move to tiers, or if Java nodes or other merging peers may write.
 func (m *memoryEngine) HoldsOnlyTheLog() bool {
 	otherWriters := m.endpoints[0].Java != nil || m.hasMergingPeer()
 	return !m.localDB.HasTiers() && !otherWriters
 }
 
+// DropKeys empties the database and its disk tiers, and forgets its tombstones.
 func (m *memoryEngine) DropKeys() {
 	m.endpoints[0].Repairer.WithdrawCoverage(m.Region.Name())
 	m.db.Reset()
@@ -128,22 +134,27 @@ func (e *endpoint) FullSyncDone() {
 	}
 }
 
-// AddOrdered adds the writes of the order's log to a coverage, and reports whether this copy has them all.
+// AddOrdered adds the writes of the replication log to coverage, and reports whether this host has
+// all of them.
 func (m *memoryEngine) AddOrdered(coverage *converge.Coverage) (whole bool) {
 	return m.replicator != nil && m.replicator.HasViews() && m.n.dbs.Coverage.AddTo(coverage)
 }
 
-// MayKeepFetched reports whether memory may keep what a remote tier has answered. The log does not say so, and that
-// would make the copies differ in the stages in which they have to be equal.
+// MayKeepFetched reports whether a value fetched from a remote tier may be stored in memory. The
+// log does not record fetches, so storing the value would make hosts differ. That is not allowed on
+// a replica, nor while a backing tier is being switched on or off.
 func (m *memoryEngine) MayKeepFetched() bool {
 	b := m.localDB.Backed.Load()
 	return !m.isReplica() && (b == nil || b.Stage == backing.On)
 }
 
-// removalsKeptFor is how long a copy keeps tombstones that Valkey has. They answer for a queue that is often empty.
+// removalsKeptFor is how much longer a database with a backing tier keeps its tombstones. While a
+// tombstone exists, a read of the removed key, such as a queue that is often empty, does not have
+// to go to the tier.
 const removalsKeptFor = time.Minute
 
-// orderedStable is region.Settings.Stable for an ordered region.
+// orderedStable returns the version time up to which the database no longer needs tombstones. It
+// implements region.Settings.Stable.
 func (m *memoryEngine) orderedStable() uint64 {
 	stable := m.endpoints[0].orderedStable(m.hasMergingPeer())
 	if m.localDB.Backing() == nil {

@@ -13,16 +13,17 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// Find asks the region's auxiliaries for a key that memory does not have, by one
-// goroutine for all callers that ask at once, and keeps what it finds.
+// Find looks up a key in the region's auxiliaries after a miss in memory, and keeps what it finds.
+// Concurrent lookups of the same key share one request.
 func (m *memoryEngine) Find(ctx context.Context, key string) (cache.Element, bool, error) {
 	return m.Search(ctx, key, true)
 }
 
-// maxFinds limits how often a key is searched that is written and evicted during each search.
+// maxFinds limits the attempts to find a key that is written and evicted again during each attempt.
 const maxFinds = 16
 
-// Search is Find. Without peers it asks only disks and remote tiers.
+// Search looks up a key in the region's disk tiers and remote tiers and, if peers is set, on other
+// nodes.
 func (m *memoryEngine) Search(ctx context.Context, key string, peers bool) (e cache.Element, found bool, err error) {
 	key = m.Region.StoredKey(key)
 	if !m.Region.Asks() || m.cached.Removed(key) {
@@ -37,7 +38,9 @@ func (m *memoryEngine) Search(ctx context.Context, key string, peers bool) (e ca
 		if found || err != nil || generation == 0 {
 			return e, found, err
 		}
-		// A write takes the key from the tiers to memory, and an eviction takes it back.
+		// The key may have moved during the search: a write brings it from the tiers into memory,
+		// and an eviction moves it back. Check memory again, and retry if the key's generation has
+		// changed.
 		e, found = m.cached.Peeker(key)()
 		if found {
 			return e, true, nil
@@ -46,6 +49,7 @@ func (m *memoryEngine) Search(ctx context.Context, key string, peers bool) (e ca
 			break
 		}
 	}
+	// If the disk tier has lost keys, a miss does not prove that the key is absent.
 	if err := m.checkDiskLoss(); err != nil {
 		return cache.Element{}, false, region.TierError{Err: err}
 	}
@@ -62,7 +66,8 @@ func (m *memoryEngine) Load(ctx context.Context, key string, from cached.Source)
 	return m.cached.LoadShared(ctx, key, from)
 }
 
-// loadUncached asks the source in place of a region that was not loaded in time.
+// loadUncached reads a value directly from its source, without caching it, if why says that the
+// region is still loading. Otherwise, or if ctx is done, it returns why.
 func loadUncached(ctx context.Context, key string, from cached.Source, why error) (cache.Element, error) {
 	if ctx.Err() != nil || !errors.Is(why, cache.ErrLoading) {
 		return cache.Element{}, why
@@ -71,7 +76,8 @@ func loadUncached(ctx context.Context, key string, from cached.Source, why error
 	return cache.Element{Key: key, Value: val}, err
 }
 
-// Invalidate does not wait in a strict region, where the key is held.
+// Invalidate removes a key after it was changed at its source. In a strict region it does not wait
+// for peers, because HoldKey has already removed the key from their memory.
 func (m *memoryEngine) Invalidate(ctx context.Context, removal cache.Command) error {
 	if m.cached.Strict == nil || m.n.local.Closed.Load() {
 		_, err := m.Execute(ctx, removal, false)
@@ -81,10 +87,12 @@ func (m *memoryEngine) Invalidate(ctx context.Context, removal cache.Command) er
 	return err
 }
 
-// In an ordered region with a tier each host evicts for itself. A follower's disk has what its memory has evicted,
-// unless it has lost some. A remote tier is written by the primary, in the background, and so may be behind.
+// In a database with a tier, each host evicts independently. A replica's disk tier holds what the
+// replica has evicted, unless the disk has lost keys. A remote tier is written by the primary in
+// the background, so it may be out of date.
 
-// NeedsPrimary reports whether only the primary can answer for a key that memory lacks.
+// NeedsPrimary reports whether this replica must ask the primary about a key that is not in its
+// memory.
 func (m *memoryEngine) NeedsPrimary() bool {
 	if m.replicator == nil || !m.localDB.HasTiers() || !m.replicator.Follows() {
 		return false

@@ -34,8 +34,8 @@ import (
 	"lateral/internal/transfer/bulk/ingest"
 )
 
-// Config is what a node is opened from. Its fields are those of lateral.Config, and
-// what package lateral has for it.
+// Config holds the settings for Open. Most fields correspond to those of lateral.Config. Package
+// lateral supplies the others.
 type Config struct {
 	Service string
 	Host    string
@@ -46,13 +46,13 @@ type Config struct {
 	Logger   *slog.Logger
 	Now      func() time.Time
 	StateDir string
-	FS       vfs.FS // of the regions with Persist; nil is the machine's own
+	FS       vfs.FS // the file system for persistent regions; nil means the real one
 
 	MaxMemory int64
 
 	Version string
-	// LoaderFailed returns the error of a loader that has panicked with a value, or, if
-	// that is nil, has ended its goroutine.
+	// LoaderFailed builds the error for a loader that panicked with value. value is nil if the
+	// loader called runtime.Goexit.
 	LoaderFailed func(value any, stack []byte) error
 }
 
@@ -73,13 +73,13 @@ type Node struct {
 	endpoints        []*endpoint
 	tier             tieradmin.Cluster
 	recording        historyRecorder
-	tx               db.Tx // of the ordered regions
+	tx               db.Tx // the transaction state that the databases share
 
 	dbs         localdb.Set
 	exact       groups.Set
 	registry    membership.Registry
-	evictionMu  sync.Mutex // held while the rules of eviction are derived and set
-	rewinding   sync.Mutex // held by rewind
+	evictionMu  sync.Mutex // held while eviction rules are computed and applied
+	rewinding   sync.Mutex // serializes calls of rewind
 	eviction    evictionflags.Eviction
 	persistence persistence
 	flushes     *flushed.Keeper // nil without Redis databases on disk
@@ -87,7 +87,7 @@ type Node struct {
 	access      atomic.Pointer[func() cache.ClientAccess] // see ReportAccess
 
 	stop context.CancelFunc
-	err  error // why, once done is closed
+	err  error // why the node has stopped; valid once local.Done is closed
 }
 
 // Open reads the configuration, opens the listeners and joins the cluster. See package
@@ -123,6 +123,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := n.configure(); err != nil {
 		return nil, err
 	}
+	// Lock the data directory, and open the state that the endpoints depend on. Every failure from
+	// here on must release the lock.
 	if err := n.local.LockDataDir(); err != nil {
 		return nil, err
 	}
@@ -139,6 +141,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n.openPersistence(c.MaxMemory)
 	n.dbs.OpenSplitBrains(n.reportSplitBrain)
+	// Open one endpoint for each lateral auxiliary.
 	for _, a := range n.local.CCF.Auxiliaries {
 		if a.Lateral == nil {
 			continue
@@ -155,6 +158,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n.connectParts()
 	n.SetMaxMemory(c.MaxMemory)
+	// Open the tiers, the regions and the replicator, and read the data files. Each step needs the
+	// ones before it.
 	err := cached.OpenRemotes(&n.local, n.servers)
 	if err == nil {
 		err = n.tier.Open()
@@ -182,7 +187,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	return n, nil
 }
 
-// connectParts follows the endpoints, and precedes the regions.
+// connectParts connects the tier administration, the exact regions and the importer. It must run
+// after the endpoints are opened, and before the regions are.
 func (n *Node) connectParts() {
 	n.local.Limiter.Light = n.isLight()
 	n.tier = tieradmin.Cluster{Process: &n.local, Databases: &n.dbs, Shared: n.shared, Changed: n.applyRules}
@@ -194,6 +200,8 @@ func (n *Node) connectParts() {
 		Region: func(name string) ingest.Region { return n.regions.lookup(name) }}
 }
 
+// configure fills in the host name, loads the configuration files if necessary, and logs their
+// findings.
 func (n *Node) configure() (err error) {
 	if n.local.Host == "" {
 		n.local.Host, err = os.Hostname()
@@ -229,7 +237,7 @@ func levelOf(s ccf.Severity) slog.Level {
 	return slog.LevelInfo
 }
 
-// start runs everything that lives as long as the node.
+// start launches the goroutines that run for as long as the node does.
 func (n *Node) start(ctx context.Context) {
 	ctx, n.stop = context.WithCancel(ctx)
 	g, ctx := errgroup.WithContext(ctx)
@@ -251,6 +259,8 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { n.tier.Steer(ctx); return nil })
 	g.Go(func() error { n.sendUses(ctx); return nil })
 	g.Go(func() error { n.exact.Run(ctx); return nil })
+	// When they have all exited, close the tiers and the files. The data directory is unlocked
+	// last.
 	go func() {
 		n.err = g.Wait()
 		n.local.Closed.Store(true)
@@ -268,7 +278,8 @@ func (n *Node) start(ctx context.Context) {
 func (n *Node) Close() error {
 	var left []undrainedRegion
 	var leaveErr error
-	n.local.AwaitFiles() // its error is that of the node
+	n.local.AwaitFiles() // a load error is returned below, as part of n.err
+	// Only the first call hands the data over and stops the node. Later calls just wait.
 	if !n.local.Stopping.Swap(true) {
 		n.tier.Drain()
 		leaveErr = errors.Join(n.exact.Leave(), n.dbs.LeaveReplication())
@@ -279,8 +290,8 @@ func (n *Node) Close() error {
 	return errors.Join(n.err, leaveErr, n.handoverError(left))
 }
 
-// Done is closed when the node has ended, by Close, by the context of Open or
-// by a failure, which Close then returns.
+// Done returns a channel that is closed when the node has stopped: by Close, because the context of
+// Open is done, or after a failure, which Close then returns.
 func (n *Node) Done() <-chan struct{} { return n.local.Done }
 
 // Barrier returns when every linked peer has applied what was written on this

@@ -23,7 +23,7 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// orderedConfigs returns the settings of the ordered regions that the endpoint has, or may create.
+// orderedConfigs returns the settings of the databases that the endpoint has or may create.
 func (e *endpoint) orderedConfigs() []ccf.Region {
 	c := e.n.local.CCF
 	return slices.DeleteFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), func(r ccf.Region) bool {
@@ -31,7 +31,8 @@ func (e *endpoint) orderedConfigs() []ccf.Region {
 	})
 }
 
-// orderedFiles is nil unless an ordered region has Persist.
+// orderedFiles returns the store of data files, or nil if none of the endpoint's databases is
+// persistent.
 func (e *endpoint) orderedFiles() *persist.Store {
 	if !slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return r.Persist }) {
 		return nil
@@ -39,7 +40,8 @@ func (e *endpoint) orderedFiles() *persist.Store {
 	return e.n.persistence.store
 }
 
-// openReplicator precedes loadFiles.
+// openReplicator configures the replicator of the databases, and gives it the view that was saved
+// on disk. It must run before loadFiles.
 func (n *Node) openReplicator() error {
 	e := n.orderedEndpoint()
 	if e == nil {
@@ -53,7 +55,9 @@ func (n *Node) openReplicator() error {
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
 	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkRoom
-	if n.local.Limiter.Heap == nil { // an application may be loading a value at any time, and that stays on its node
+	// Without a heap keeper, the node is embedded in an application. That may load a value at any
+	// time, and a loaded value stays on this node without going through the log.
+	if n.local.Limiter.Heap == nil {
 		e.replicator.NoteOwnValue()
 	}
 	if e.c.Light {
@@ -68,6 +72,7 @@ func (n *Node) openReplicator() error {
 	for _, r := range e.orderedConfigs() {
 		h.MaxRestartWait, h.AckTimeout = max(h.MaxRestartWait, r.PersistWait), max(h.AckTimeout, r.AckTimeout)
 	}
+	// A host with data files saves its view next to them. A host without files is ephemeral.
 	if store := e.orderedFiles(); store != nil {
 		path := filepath.Join(n.local.DataDir(), membership.ViewFile)
 		record, err := vfs.ReadFile(n.local.FS, path)
@@ -76,13 +81,16 @@ func (n *Node) openReplicator() error {
 		}
 		e.hadRecord = record != nil
 		if e.hadRecord {
-			// A failing disk does not stop the start. The files report it, and the record is then saved anew.
+			// A failing disk does not prevent the start. The data files report the failure, and the
+			// view is then saved again.
 			if err := membership.SecureRecord(n.local.FS, path); err != nil {
 				n.local.Log.Warn("the list of hosts cannot be synced", "error", err)
 			}
 		}
 		h.Record, h.Save = record, func(text []byte) error {
-			store.WriteOut() // the record may make this copy the only one that counts
+			// Write out pending changes first, because the new view may make this host the only
+			// in-sync replica.
+			store.WriteOut()
 			return membership.WriteRecord(n.local.FS, path, text)
 		}
 		h.Files, h.Ephemeral = store, e.c.Ephemeral
@@ -93,7 +101,8 @@ func (n *Node) openReplicator() error {
 	return nil
 }
 
-// startReplicator follows loadFiles.
+// startReplicator tells the replicator what was restored from the data files, and starts it. It
+// must run after loadFiles.
 func (n *Node) startReplicator() {
 	e, p := n.orderedEndpoint(), &n.persistence
 	if e == nil {
@@ -105,20 +114,24 @@ func (n *Node) startReplicator() {
 			Newest: p.newestOrdered, Backlog: n.dbs.TakeBacklog()}
 		n.dbs.SplitBrains.Incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
 	}
-	if e.orderedFiles() != nil && !e.replicator.HasViews() { // so the endpoint is not running yet
+	// Without a view the node does not connect before it has read its files, so the endpoint is not
+	// running yet, and LostView can be set without a lock.
+	if e.orderedFiles() != nil && !e.replicator.HasViews() {
 		e.hosts.LostView = (e.hadRecord || p.mark != "") && len(e.hosts.StartMembership().Peers) > 0
 	}
 	e.relink()
 	e.replicator.Start(r)
 }
 
-// lostAtRestart reports whether the ordered regions may have had keys that the files have not brought back.
+// lostAtRestart reports whether the databases may have had keys before the restart that the data
+// files did not restore.
 func (e *endpoint) lostAtRestart() bool {
 	volatile := slices.ContainsFunc(e.orderedConfigs(), func(r ccf.Region) bool { return !r.Persist })
 	return volatile || slices.ContainsFunc(e.orderedRegions(), func(m *memoryEngine) bool { return m.Evicted() != 0 || len(m.cached.Disks) > 0 })
 }
 
-// orderedStable is region.Settings.Stable.
+// orderedStable returns the version time up to which the endpoint's databases no longer need
+// tombstones. With merging peers, the mesh's stable time must have passed as well.
 func (e *endpoint) orderedStable(merges bool) uint64 {
 	switch {
 	case !e.replicator.HasViews():
@@ -129,13 +142,15 @@ func (e *endpoint) orderedStable(merges bool) uint64 {
 	return e.replicator.Ticks.Settled()
 }
 
-// whyNotFounding is replication.Host.Awaits. Files without a view do not say which host has written last, so all
-// that they record have to be compared.
+// whyNotFounding returns the reason why this host may not create the cluster's first view yet, or
+// "". It implements replication.Host.Awaits. Data files without a view do not show which host wrote
+// last, so the host waits to compare its data with every member that the files list.
 func (e *endpoint) whyNotFounding() string {
 	if refusal := e.mesh.MemberList().Refusal(); refusal != "" {
 		return refusal
 	}
-	// No host can reach a standalone node, such as the one that reads a directory for lateral restore.
+	// No host can reach a standalone node, such as the node that reads a data directory for lateral
+	// restore, so it has nothing to wait for.
 	if e.c.Standalone || e.orderedFiles() == nil || !e.n.persistence.found {
 		return ""
 	}

@@ -22,11 +22,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// An orderedEngine is the engine of a region with Mode=ordered: a database (database.go) that runs its writes
-// on the primary (package replication). Reads are those of its memoryEngine.
+// An orderedEngine is the engine of a database, that is, a region with Mode=ordered. It sends
+// writes to the primary (package replication), and serves reads from its memoryEngine.
 type orderedEngine struct{ *memoryEngine }
 
-// Replicator returns the order of the node's ordered regions, or nil if it can have none.
+// Replicator returns the replicator of the node's databases, or nil if the configuration allows no
+// databases.
 func (n *Node) Replicator() *replication.Replicator {
 	if e := n.orderedEndpoint(); e != nil {
 		return e.replicator
@@ -34,6 +35,7 @@ func (n *Node) Replicator() *replication.Replicator {
 	return nil
 }
 
+// orderedEndpoint returns the endpoint that replicates the databases, or nil.
 func (n *Node) orderedEndpoint() *endpoint {
 	i := slices.IndexFunc(n.endpoints, func(e *endpoint) bool { return e.replicator != nil })
 	if i < 0 {
@@ -42,10 +44,10 @@ func (n *Node) orderedEndpoint() *endpoint {
 	return n.endpoints[i]
 }
 
-// isOrdered reports whether the endpoint has an ordered region, or may create one.
+// isOrdered reports whether the endpoint has a database or may create one.
 func (e *endpoint) isOrdered() bool { return len(e.orderedConfigs()) > 0 }
 
-// orderedLog is the auxiliary by which the writes of a mirror reach the log.
+// orderedLog is the auxiliary through which the region adapter's writes reach the replication log.
 type orderedLog struct {
 	*fetch.Fetcher
 	log     databaseLog
@@ -55,11 +57,12 @@ type orderedLog struct {
 // Reserve prepares the log for a large change.
 func (l orderedLog) Reserve(bytes int) { l.records.Reserve(bytes) }
 
-// Note appends a change.
+// Note appends a change to the replication log.
 func (l orderedLog) Note(c cache.Change) { l.log.Append(&c, "") }
 
 func (x orderedEngine) Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
 	m := x.memoryEngine
+	// The caller holds the command lock and commits its writes itself, so run the command locally.
 	if replication.Entered(ctx) {
 		return m.Execute(ctx, c, await)
 	}
@@ -77,7 +80,8 @@ func (x orderedEngine) Execute(ctx context.Context, c cache.Command, await bool)
 	return rep, m.Await(ctx, c.Op, c.Acks, began)
 }
 
-// admit returns why this node refuses a write, once the region is loaded.
+// admit waits until the region is loaded or commands can be relayed, and then returns an error if
+// this node must refuse the write.
 func (x orderedEngine) admit(ctx context.Context, c *cache.Command) error {
 	if x.n.local.Closed.Load() {
 		return cache.ErrClosed
@@ -102,12 +106,13 @@ func (x orderedEngine) Validate(c cache.Command) error {
 		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(x.Region.Name()))
 	}
 	if c.Op == cache.Take {
-		c.Op = cache.Put // it takes one key, never a prefix
+		// validate it like a put, because it applies to one key and never to a prefix
+		c.Op = cache.Put
 	}
 	return x.memoryEngine.Validate(c)
 }
 
-// PutText declines, as a write waits for other nodes.
+// PutText always returns false, because a write to a database must wait for other hosts.
 func (x orderedEngine) PutText(key, value string) bool { return false }
 
 func (x orderedEngine) Invalidate(ctx context.Context, removal cache.Command) error {
@@ -117,10 +122,12 @@ func (x orderedEngine) Invalidate(ctx context.Context, removal cache.Command) er
 
 func (x orderedEngine) CheckAtomic() error { return nil }
 
-// lockPollInterval is how often a caller that waits for a lock looks at this node's copy.
+// lockPollInterval is how often a caller that waits for a lock checks the key in this node's
+// memory.
 const lockPollInterval = 5 * time.Millisecond
 
-// Changes polls whether the key is free, which costs the writes of other keys nothing.
+// Changes returns a channel that signals whenever the key is found to be absent. It polls, so that
+// writes to other keys pay nothing for it.
 func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func(), err error) {
 	free := make(chan struct{})
 	ctx, stop := context.WithCancel(x.n.local.Life)
@@ -139,7 +146,8 @@ func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func()
 	return free, stop, nil
 }
 
-// Unwritable leaves an obstacle to the condition that reports it once for all regions.
+// Unwritable returns the replicator's current problem, or "". It omits obstacles and a missing
+// admission to the cluster, which a health condition reports once for all regions.
 func (x orderedEngine) Unwritable() string {
 	st := x.replicator.Status()
 	if st.Obstacle != "" || x.n.orderedEndpoint().hosts.IsUnadmitted() {
@@ -148,7 +156,8 @@ func (x orderedEngine) Unwritable() string {
 	return st.Problem
 }
 
-// replicationStatus is nil until the node has an ordered region.
+// replicationStatus returns the status of the databases' replication, or nil if the node has no
+// database yet.
 func (n *Node) replicationStatus() *cache.OrderStatus {
 	if !slices.ContainsFunc(n.regions.memoryEngines(), func(m *memoryEngine) bool { return m.replicator != nil }) {
 		return nil
@@ -167,14 +176,16 @@ func (n *Node) replicationStatus() *cache.OrderStatus {
 // Tier returns the backing tier of the cluster.
 func (n *Node) Tier() *tieradmin.Cluster { return &n.tier }
 
-// The reads of Go programs and of the HTTP API in an ordered region. They use this node's copy while it is current,
-// and wait for the commit of a write that they have seen. Otherwise they go to the primary.
+// The rest of this file handles the database reads of Go programs and of the HTTP API. While this
+// host is an in-sync replica, a read uses local memory, and waits for the commit of any uncommitted
+// write that it has seen. Otherwise the read goes to the primary.
 
-// maxRereads bounds how often a read starts again because the write that it has seen was not committed.
+// maxRereads bounds how often a read is repeated because a write that it saw was not committed.
 const maxRereads = 3
 
+// read runs a read command so that its result contains only committed writes.
 func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
-	if c.Origin != cache.Application { // it is about this node's copy
+	if c.Origin != cache.Application { // the command is explicitly about this node's data
 		return x.readHere(ctx, c, await)
 	}
 	for range maxRereads {
@@ -182,11 +193,14 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 			if err := x.n.awaitLoaded(replication.WithRelay(ctx), x, x.replicator); err != nil {
 				return cache.Reply{}, err
 			}
+			// The wait also ends when the host can relay commands without being loaded.
 			if !x.LoadedNow() {
 				return commands.Forward(ctx, x.replicator, x.Region.Name(), &c)
 			}
 		}
 		rep, err = x.readHere(ctx, c, false)
+		// If the read may have seen an uncommitted write, wait for the commit. If that fails, read
+		// again.
 		ticket := x.ticketOf(&c)
 		if err != nil || ticket == 0 {
 			return rep, err
@@ -199,10 +213,13 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 	return cache.Reply{}, fmt.Errorf("%w: %w", loadingError(x), cmp.Or(context.Cause(ctx), errors.New("a write of the key has not been committed")))
 }
 
-// readHere sees no part of a group or a transaction.
+// readHere runs a command on this node's data, without seeing a partly applied group of changes or
+// transaction.
 func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
 	x.replicator.Executor.AwaitWhole()
-	if store.Writes(c.Op) || await { // it stays on this node, or must not wait under the gate
+	// Skip the isolation for a write that stays on this node, and for a command that may wait for
+	// loading, which must not happen under the command lock.
+	if store.Writes(c.Op) || await {
 		return x.memoryEngine.Execute(ctx, c, await)
 	}
 	key := c.Key
@@ -213,6 +230,8 @@ func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool
 	return rep, err
 }
 
+// ticketOf returns the ticket that a read must pass to AwaitRead, or 0 if it cannot have seen an
+// uncommitted write.
 func (x orderedEngine) ticketOf(read *cache.Command) uint64 {
 	if read.Op == cache.Get || read.Op == cache.Touch {
 		return x.replicator.Reads.Uncommitted(read.Key)
@@ -220,7 +239,9 @@ func (x orderedEngine) ticketOf(read *cache.Command) uint64 {
 	return x.replicator.Reads.UncommittedAny()
 }
 
-// Load gives the region LoadTimeout, as the source is a better choice than a long wait.
+// Load returns a key's value, and loads it from its source after a miss. It waits at most
+// LoadTimeout for the region, even during a failover, because asking the source is better than a
+// long wait.
 func (x orderedEngine) Load(ctx context.Context, key string, from cached.Source) (cache.Element, error) {
 	brief, cancel := context.WithTimeoutCause(ctx, LoadTimeout, cache.ErrLoading)
 	defer cancel()
@@ -234,7 +255,8 @@ func (x orderedEngine) Load(ctx context.Context, key string, from cached.Source)
 		return loadUncached(ctx, key, from, errors.Join(cache.ErrLoading, err))
 	}
 	e, err := x.memoryEngine.Load(ctx, key, from)
-	if ticket := x.replicator.Reads.Uncommitted(key); err == nil && ticket != 0 { // it may have found a write that came meanwhile
+	// Load may have found a write that arrived in the meantime, and is not committed yet.
+	if ticket := x.replicator.Reads.Uncommitted(key); err == nil && ticket != 0 {
 		err = x.replicator.AwaitRead(ctx, ticket)
 	}
 	return e, err

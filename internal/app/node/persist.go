@@ -20,24 +20,28 @@ import (
 	"lateral/internal/storage/persist"
 )
 
-// persistence keeps the node's local, replicated and ordered regions with Persist in files.
+// persistence holds the state of the data files, which store the local, replicated and ordered
+// regions that have Persist set.
 type persistence struct {
-	store         *persist.Store // nil unless a region has Persist
-	found         bool           // there were files at the start
-	warnings      []diskWarning  // of the start
-	mark          string         // see replication.Host
+	store    *persist.Store // nil unless a region has Persist
+	found    bool           // data files existed at startup
+	warnings []diskWarning  // warnings from startup
+	mark     string         // the last log position recorded in the files; see replication.Restored
+	// afterMark is set if the files contain changes to a database after mark.
 	afterMark     bool
-	newestOrdered uint64 // the version time of the last change of an ordered region in the files
-	unused        bool   // the files have regions that were not restored
+	newestOrdered uint64 // version time of the last change to a database in the files
+	unused        bool   // the files contain regions that were not restored
 	damaged       bool
 
-	outdated atomic.Pointer[diskWarning] // that of SetFilesAside
+	outdated atomic.Pointer[diskWarning] // the warning set by SetFilesAside, or nil
 }
 
-// The bounds of the queue for the disk, which is a sixteenth of the memory limit.
+// The queue of changes waiting for the disk holds a sixteenth of the memory limit, within these
+// bounds in bytes.
 const minPersistQueue, maxPersistQueue = 2 << 20, 64 << 20
 
-// openPersistence precedes the endpoints and regions.
+// openPersistence creates the store of data files. It must run before the endpoints and regions are
+// opened. If nothing is persistent, it moves old data files to a backup directory instead.
 func (n *Node) openPersistence(maxMemory int64) {
 	if n.local.DataLock == nil {
 		n.setFilesAside()
@@ -52,8 +56,8 @@ func (n *Node) openPersistence(maxMemory int64) {
 	n.persistence = persistence{store: store, found: store.HasFiles()}
 }
 
-// Atomic returns the function that is called before and after writes which must reach the disk together,
-// or nil. The order of ordered regions calls it by itself.
+// Atomic returns the function to call before and after a group of writes that must reach the disk
+// together, or nil if nothing is persistent. For databases, the replicator makes these calls.
 func (n *Node) Atomic() func(open bool) {
 	if n.persistence.store == nil {
 		return nil
@@ -61,13 +65,15 @@ func (n *Node) Atomic() func(open bool) {
 	return n.persistence.store.Atomic
 }
 
-// Persists is that of repair.PersistentRegion.
+// Persists implements repair.PersistentRegion.
 func (m *memoryEngine) Persists() bool { return m.persists }
 
-// CanFullSync is that of repair.PersistentRegion.
+// CanFullSync implements repair.PersistentRegion.
 func (m *memoryEngine) CanFullSync() bool { return m.persists && len(m.endpoints) == 1 }
 
-// SetFilesAside is that of repair.PersistentRegion.
+// SetFilesAside has the data files replaced and moved to a backup directory, because the host was
+// down for longer than tombstones are kept. end is the time of the last write to the files. It
+// implements repair.PersistentRegion.
 func (m *memoryEngine) SetFilesAside(end time.Time) {
 	p := &m.n.persistence
 	dir := p.store.Supersede()
@@ -86,7 +92,8 @@ func (n *Node) persistentEngines() []*memoryEngine {
 	return slices.DeleteFunc(slices.Clone(n.regions.memoryEngines()), func(m *memoryEngine) bool { return !m.persists })
 }
 
-// keepsTombstones reports whether any other node may hold what a region has removed.
+// keepsTombstones reports whether tombstones must be stored, because a backing tier or another node
+// may still hold keys that the region has removed.
 func (m *memoryEngine) keepsTombstones() bool {
 	return m.localDB.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.Repairer.Members()) > 0 })
 }
@@ -98,10 +105,11 @@ func (n *Node) persistBytes() (sum int64) {
 	return sum
 }
 
-// A snapshotOutput keeps transactions out during each step, since they write in place.
+// A snapshotOutput writes a snapshot of the data files. It holds the command lock during each step,
+// to exclude transactions, which write in place.
 type snapshotOutput struct {
 	*persist.Snapshot
-	commandLock *cmdlock.Lock // nil without ordered regions
+	commandLock *cmdlock.Lock // nil if the node has no databases
 }
 
 func (s snapshotOutput) Begin(string) {
@@ -116,11 +124,15 @@ func (s snapshotOutput) End() {
 	}
 }
 
+// snapshot writes all persistent regions to a new snapshot of the data files, while writes
+// continue.
 func (n *Node) snapshot(s *persist.Snapshot) error {
 	to := snapshotOutput{Snapshot: s}
 	if o := n.Replicator(); o != nil {
 		to.commandLock = o.CommandLock()
 	}
+	// The snapshot may see the destination of a copy before the copy, and its source after a later
+	// write, so that the log could not repeat the copy. The pass tracks these destinations.
 	pass := n.dbs.Copies.Begin()
 	defer pass.Close()
 	for _, m := range n.persistentEngines() {
@@ -131,6 +143,7 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 			return err
 		}
 	}
+	// Close the pass under the command lock, and export the tracked destinations again.
 	to.Begin("")
 	again := pass.Close()
 	to.End()
@@ -159,22 +172,28 @@ func (n *Node) stable() (least uint64) {
 	return least
 }
 
-// The names of the notes begin with one of these, and go on with the endpoint, and then the region. A coverage
-// has two, so that a block repeats only the few writers that are active.
+// Notes are named values that are stored along with the records in the data files. A note's name is
+// one of these prefixes, followed by the endpoint and, for a coverage, the region. A coverage is
+// split into an earlier and a recent note, so that each block has to repeat only the few writers
+// that are active.
 const (
 	membersNote = "members\x00"
 	earlierNote = "earlier\x00"
 	recentNote  = "recent\x00"
 )
 
-// dayNote changes daily, so that the files of an idle node do not look like those of one that was off.
+// dayNote holds the current date. It causes a write every day, so that the files of an idle node do
+// not look like the files of a node that was down.
 const dayNote = "day"
 
+// persistNotes returns the current notes: the date, the clock offset, and each endpoint's members
+// and coverages.
 func (n *Node) persistNotes() map[string]string {
 	notes := map[string]string{dayNote: n.local.Wall().UTC().Format(time.DateOnly)}
 	if n.local.Time.IsDetached() {
 		notes[offsetNote] = strconv.FormatInt(n.local.Time.Offset().Milliseconds(), 10)
 	}
+	// A writer goes into the recent note if its coverage reaches into the current hour.
 	boundary := cache.StampAt(n.local.Wall().Truncate(time.Hour).UnixMilli(), 0).Time
 	for _, e := range n.endpoints {
 		members, _ := json.Marshal(e.Repairer.Members())
@@ -193,7 +212,8 @@ func (n *Node) persistNotes() map[string]string {
 	return notes
 }
 
-// closePersistence writes the last changes, when nothing changes the regions any more.
+// closePersistence writes the last changes and closes the data files. It must be called after all
+// writes to the regions have stopped.
 func (n *Node) closePersistence() error {
 	store := n.persistence.store
 	if store == nil || n.local.Startup.Err != nil {
@@ -202,7 +222,9 @@ func (n *Node) closePersistence() error {
 	for _, m := range n.persistentEngines() {
 		m.Region.SendAllHeld()
 		if m.cached.Digest == nil && !m.cached.Attr.Eternal && m.cached.Attr.MaxIdle > 0 {
-			store.Compact() // the log of a local region has no accesses
+			// The log of a local region does not record access times, which MaxIdle needs, so write
+			// a snapshot.
+			store.Compact()
 		}
 	}
 	if err := store.Close(); err != nil {
@@ -218,11 +240,13 @@ func (n *Node) closePersistence() error {
 	return nil
 }
 
+// persistenceStatus returns the state of the data files, or nil if nothing is persistent.
 func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	p := &n.persistence
 	if p.store == nil {
 		return nil
 	}
+	// The fields read below are still being written while the files are loaded.
 	if n.local.ReadsFiles() {
 		return &cache.PersistenceStatus{Dir: n.local.DataDir(), Regions: []string{}}
 	}
@@ -241,6 +265,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	if files.Problem != "" {
 		st.Problems = append(st.Problems, files.Problem)
 	}
+	// Warn about absent members whose files may hold data that this node does not have.
 	for _, e := range n.endpoints {
 		for _, member := range e.storedMembers() {
 			if member.Missing && !slices.Contains(st.Missing, member.Name) {
@@ -254,7 +279,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 	return st
 }
 
-// SyncFiles returns when the earlier changes of the regions with Persist are on the disk.
+// SyncFiles waits until all earlier changes to persistent regions are on disk, or until ctx ends.
 func (n *Node) SyncFiles(ctx context.Context) error {
 	for began := time.Now(); n.persistence.store != nil && ctx.Err() == nil; {
 		sleep.For(ctx, 20*time.Millisecond)

@@ -24,11 +24,13 @@ import (
 	"lateral/internal/transfer/archive/flushed"
 )
 
-// maxFilesAhead is how far the clock may be behind the files. Beyond any time zone it is the clock of a machine
-// without a battery, by which all data would get dates that make it expire once the clock is set.
+// maxFilesAhead is how far the clock may be behind the data files at startup. A difference larger
+// than any time zone offset suggests a machine without a clock battery. Running with that clock
+// would date all data so far back that it would expire once the clock is set.
 const maxFilesAhead = 26 * time.Hour
 
-// A restoreTarget region is a persist.Target.
+// A restoreTarget applies the records of the data files to one region. It implements
+// persist.Target.
 type restoreTarget struct {
 	m   *memoryEngine
 	now int64
@@ -56,7 +58,8 @@ func (r restoreTarget) Salvage(kind byte, c *cache.Change) error {
 }
 func (r restoreTarget) EndBlock(stable uint64) { r.m.Region.LimitRestore(stable) }
 
-// loadFiles restores the regions, which have been opened and serve no client yet, and begins to write.
+// loadFiles restores the regions from the data files, and then starts writing to the files. The
+// regions must be open, and must not serve clients yet.
 func (n *Node) loadFiles() error {
 	p := &n.persistence
 	if p.store == nil {
@@ -72,6 +75,7 @@ func (n *Node) loadFiles() error {
 	if err != nil {
 		return fmt.Errorf("state directory: %w", err)
 	}
+	// Refuse to start if the clock is far behind the time of the files.
 	n.resumeClock(loaded.Notes)
 	stopped := n.local.Wall().Sub(loaded.End)
 	if !loaded.End.IsZero() && stopped < -maxFilesAhead && !n.local.Time.IsDetached() {
@@ -81,10 +85,12 @@ func (n *Node) loadFiles() error {
 	}
 	n.warnOfFiles(&loaded)
 	p.damaged = len(loaded.Damage) > 0
-	if n.flushes != nil && (loaded.Clean || p.damaged) { // only a crash leaves a flush that can still be kept
+	// Only after a crash can the files contain a flush whose data can still be saved for recovery.
+	if n.flushes != nil && (loaded.Clean || p.damaged) {
 		n.flushes.DropReplayed()
 	}
 	p.afterMark, p.unused = loaded.AfterMark, len(loaded.Unused) > 0
+	// If records are missing from the middle of the files, their log position cannot be trusted.
 	if !loaded.Holes {
 		p.mark = loaded.Mark
 	}
@@ -92,6 +98,8 @@ func (n *Node) loadFiles() error {
 		n.startFiles(loaded.Holes)
 		return nil
 	}
+	// Give the repair protocol the stored members and coverages, and then finish the restore of
+	// each region.
 	for _, e := range n.endpoints {
 		e.Repairer.Restore(e.storedRepairState(&loaded))
 	}
@@ -103,11 +111,13 @@ func (n *Node) loadFiles() error {
 		m.Region.EndRestore(n.local.Now())
 		m.expiryDue = m.replicator != nil
 		keys += m.Region.Len()
-		if m.Evicted() != 0 { // a lower limit; the log would bring those keys back, even if they are deleted
+		// Keys were evicted during the restore, for example because the limit was lowered. Write a
+		// snapshot, or the old log would bring those keys back even if they are deleted later.
+		if m.Evicted() != 0 {
 			p.store.Compact()
 		}
 		if len(m.cached.Disks) > 0 {
-			m.Region.NoteWipedDisks() // they may lack what memory has now
+			m.Region.NoteWipedDisks() // the disk tiers may be missing keys that are now in memory
 		}
 	}
 	n.local.Log.Info("data restored", "dir", n.local.DataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
@@ -115,9 +125,11 @@ func (n *Node) loadFiles() error {
 	return nil
 }
 
-// loggedPrefix begins the stored name of a region that this host holds only because the log of its primary names it.
+// loggedPrefix is prepended to the stored name of a region that this host holds only because the
+// primary's log refers to it.
 const loggedPrefix = flushed.LoggedPrefix
 
+// storedName returns the name under which a region is recorded in the data files.
 func (n *Node) storedName(region string, ordered bool) string {
 	if settings, _ := n.local.CCF.Region(region); ordered && (settings.Mode != ccf.ModeOrdered || !n.persistsRegion(region)) {
 		return loggedPrefix + region
@@ -125,14 +137,15 @@ func (n *Node) storedName(region string, ordered bool) string {
 	return region
 }
 
-// persistsRegion reports whether the configuration has a region kept in files.
+// persistsRegion reports whether the configuration says to store a region in the data files.
 func (n *Node) persistsRegion(region string) bool {
 	settings, declared := n.local.CCF.Region(region)
 	unservedDatabase := !declared && strings.HasPrefix(region, ccf.DatabasePrefix)
 	return settings.Persist && !unservedDatabase
 }
 
-// openPersistent returns a region that the files name, or nil if it is not kept in them any more.
+// openPersistent opens the region with the given stored name. It returns nil if the region is no
+// longer persistent.
 func (n *Node) openPersistent(name string) *memoryEngine {
 	name, logged := strings.CutPrefix(name, loggedPrefix)
 	if e := n.orderedEndpoint(); logged && e != nil {
@@ -169,17 +182,20 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	}
 }
 
-// storedRepairState returns what the notes say of the endpoint.
+// storedRepairState decodes the endpoint's members and coverages from the notes in the data files.
 func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 	s := repair.Stored{Node: loaded.Owner, End: loaded.End, Clean: loaded.Clean, Coverages: map[string]converge.Coverage{}}
-	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // it is empty if the endpoint is new
+	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // the note is empty if the endpoint is new
 	for i, member := range s.Members {
-		if member.Until == 0 && !loaded.NotesEnd.Equal(loaded.End) { // the link was that of an earlier process
+		// The notes are older than the files' last write, so the link that they show as up belonged
+		// to an earlier process. It ended with the notes.
+		if member.Until == 0 && !loaded.NotesEnd.Equal(loaded.End) {
 			s.Members[i].Until = loaded.NotesEnd.UnixMilli()
 		}
 	}
 	for name := range loaded.Notes {
-		// A region that has become empty has no records, but must refuse what it has removed.
+		// A region that has become empty has no records. Open it anyway, because it must still
+		// reject the elements that it has removed.
 		if region, ok := strings.CutPrefix(name, recentNote+e.name+"\x00"); ok {
 			e.n.openPersistent(region)
 		}
@@ -193,6 +209,7 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 			part := converge.ReadCoverage(&valuecodec.Reader{Rest: loaded.Notes[prefix+e.name+"\x00"+m.Region.Name()]})
 			all.Merge(&part)
 		}
+		// If records are missing, the stored coverage claims more than the files contain.
 		if loaded.Holes {
 			all = converge.Coverage{}
 		}
@@ -202,14 +219,15 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 	return s
 }
 
-// setFilesAside is loadFiles for a node without Persist.
+// setFilesAside moves the data files of an earlier run to a backup directory. It runs instead of
+// loading them if no region is persistent.
 func (n *Node) setFilesAside() {
 	store := persist.New(persist.Config{FS: n.local.FS, Dir: n.local.DataDir(), Now: n.local.Wall})
 	if n.local.StateDir == "" || !store.HasFiles() {
 		return
 	}
 	lock, err := n.local.FS.Lock(filepath.Join(n.local.DataDir(), "lock"))
-	if err != nil { // they are another node's
+	if err != nil { // another node is using the files
 		return
 	}
 	defer lock.Close()
@@ -222,7 +240,8 @@ func (n *Node) setFilesAside() {
 	n.local.Log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
 }
 
-// startFiles begins to write the files that have been read.
+// startFiles starts writing to the data files after they have been read. holes reports that records
+// were missing from them.
 func (n *Node) startFiles(holes bool) {
 	for _, m := range n.persistentEngines() {
 		if b := m.localDB.Backing(); b != nil && holes {

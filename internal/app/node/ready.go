@@ -14,7 +14,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// Ready returns nil once the node may be given work. See package lateral.
+// Ready returns nil once the node can accept work. See package lateral.
 func (n *Node) Ready() error {
 	st := n.readinessStatus()
 	why := health.Unready(&st)
@@ -25,11 +25,11 @@ func (n *Node) Ready() error {
 	return fmt.Errorf("%w: %s", cache.ErrNotReady, strings.Join(why, "; "))
 }
 
-// readinessStatus returns the part of the status that decides about Ready.
+// readinessStatus returns the parts of the status that Ready depends on.
 func (n *Node) readinessStatus() (st cache.Status) {
 	if !health.BriefStatusSuffices() {
 		st = n.Status()
-		st.Stopping = false // the program that stops the node knows that
+		st.Stopping = false // the program that stops the node already knows about that
 		st.Regions = slices.DeleteFunc(st.Regions, func(r cache.RegionStatus) bool { return !r.Ready && n.loadsInBackground(r.Region) })
 		return st
 	}
@@ -47,8 +47,9 @@ func (n *Node) readinessStatus() (st cache.Status) {
 	return st
 }
 
-// loadsInBackground reports whether the node stays ready while a region loads. A client's first SELECT must
-// not take the node out of a load balancer.
+// loadsInBackground reports whether the node stays ready while the given region loads. That holds
+// for on-demand regions once the node has been ready, so that a client's first SELECT does not take
+// the node out of a load balancer.
 func (n *Node) loadsInBackground(region string) bool {
 	return n.regions.wasReady.Load() && n.onDemand(region)
 }
@@ -72,7 +73,8 @@ func (n *Node) WaitReady(ctx context.Context) error {
 	}
 }
 
-// partitionReasons are the reasons of endpoints for which the node is not ready.
+// partitionReasons returns one reason for each endpoint that keeps the node from being ready
+// because it may be partitioned from its cluster.
 func (n *Node) partitionReasons() (why []string) {
 	for _, e := range n.endpoints {
 		if w, served := e.Net.Apart(); w != "" && !served {

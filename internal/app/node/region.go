@@ -22,22 +22,23 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Region is a region of the node, as package lateral and the listeners use it. Most of its
-// methods are those of its engine.
+// A Region is one region of the node, as package lateral and the listeners use it. Most of its
+// methods come from the embedded engine.
 type Region struct {
 	engine
 	n *Node
 
-	// hits is the engine's memory, for the lookups below. They are direct calls, because an
-	// interface would cost time on every hit and move the caller's key to the heap. If the engine
-	// has no such memory, hits is nil and every lookup is a miss, which Find answers.
+	// hits is the region's memory engine, for the lookups below. They call it directly, because an
+	// interface call would slow down every hit and move the caller's key to the heap. For an exact
+	// region hits is nil, so every lookup misses and is answered by Find.
 	hits        *memoryEngine
 	group       *groups.Region               // nil unless the region is exact
-	tempReplica atomic.Pointer[memoryEngine] // the last that was opened for group
+	tempReplica atomic.Pointer[memoryEngine] // the temporary replica most recently opened for group
 }
 
-// Read is the fast path of a get: region.Region.Read with all of the engine's checks. If ok is
-// false it has done nothing, and the caller continues with Lookup.
+// Read is the fast path of a get. It reads a key from memory, if all of the engine's checks allow
+// that. If ok is false, it has done nothing. Unless result is final, the caller continues with
+// Lookup.
 func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string, held any, result store.Lookup, ok bool) {
 	m := r.hits
 	if m == nil || !m.LoadedNow() {
@@ -46,7 +47,8 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 	if m.cached.Digest != nil && cached.HasToken(ctx) { // memory may be older than the token's write
 		return "", nil, store.UseGet, false
 	}
-	if m.cached.Strict != nil { // the lease is checked after the read
+	// Get handles this case, because the lease must be checked after the read
+	if m.cached.Strict != nil {
 		return "", nil, store.UseGet, true
 	}
 	if m.cached.Outage != nil && m.cached.BypassAt(now) {
@@ -57,18 +59,21 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 	}
 	mark := m.tx.Mark()
 	bytes, held, result = m.Region.Read(now, key)
+	// Discard a value that is not committed yet, or that a transaction may be changing.
 	if m.replicator != nil && (m.replicator.Reads.Uncommitted(key) != 0 || m.tx.Touched(mark, key)) {
 		return "", nil, store.UseGet, false
 	}
 	return bytes, held, result, true
 }
 
-// Lookup is the rest of a get after Read, given its last two results.
+// Lookup finishes a get that Read could not answer. result and checked are the last two results of
+// Read.
 func (r *Region) Lookup(ctx context.Context, now func() int64, key string, result store.Lookup,
 	checked bool) (e cache.Element, found bool, err error) {
 	if !checked && r.replicator() != nil {
 		return r.lookupOrdered(ctx, key)
 	}
+	// Read has not done its checks, so wait for the region to load, and honor a token in ctx.
 	if !checked {
 		if err := r.AwaitLoaded(ctx); err != nil {
 			return e, false, err
@@ -83,6 +88,7 @@ func (r *Region) Lookup(ctx context.Context, now func() int64, key string, resul
 	if !found {
 		e, found, err = r.Find(ctx, key)
 	}
+	// If the key has an uncommitted write, repeat the read on the path that waits for the commit.
 	if err == nil && !r.Committed(key) {
 		return r.lookupOrdered(ctx, key)
 	}
@@ -98,31 +104,34 @@ func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
 	return e, found
 }
 
-// ScanCommitted is ScanAll for a caller outside the gate. It returns when all that it has seen may be shown.
+// ScanCommitted returns about n keys from memory and the disk tiers, and the next cursor. In a
+// database, it waits for the writes that it may have seen to be committed. The caller must not hold
+// the command lock.
 func (r *Region) ScanCommitted(ctx context.Context, from uint64, n int) (keys []string, next uint64) {
 	scan := func() { keys, next = r.ScanAll(r.n.local.Now(), from, n) }
 	if o := r.replicator(); o != nil {
 		r.hits.readIsolated("", scan)
-		o.AwaitRead(ctx, o.Reads.UncommittedAny()) // the caller goes on in any case
+		o.AwaitRead(ctx, o.Reads.UncommittedAny()) // the keys are returned even if the wait fails
 	} else {
 		scan()
 	}
 	return keys, next
 }
 
-// Committed reports whether what Get has just returned for a key may be shown.
+// Committed reports whether a key has no uncommitted write, so that the value that Get has just
+// returned may be shown to a client.
 func (r *Region) Committed(key string) bool {
 	return r.hits == nil || r.hits.replicator == nil || r.hits.replicator.Reads.Uncommitted(key) == 0
 }
 
-// Warm prefetches what Get and Do need for some keys.
+// Warm prefetches the memory that Get and Do will access for the given keys.
 func (r *Region) Warm(keys []string) {
 	if r.hits != nil {
 		r.hits.Region.Table().Warm(keys)
 	}
 }
 
-// Removals returns a number that grows when a result of Get for the key is removed.
+// Removals returns a counter that grows whenever a value that Get returned for the key is removed.
 func (r *Region) Removals(key string) uint64 {
 	if r.hits == nil {
 		return 0
@@ -130,7 +139,7 @@ func (r *Region) Removals(key string) uint64 {
 	return r.hits.Region.Removals(key)
 }
 
-// Generation is that of region.Region.
+// Generation returns the key's generation (see region.Region.Generation), or 0 in an exact region.
 func (r *Region) Generation(key string) uint64 {
 	if r.hits == nil {
 		return 0
@@ -138,14 +147,14 @@ func (r *Region) Generation(key string) uint64 {
 	return r.hits.Region.Generation(key)
 }
 
-// Do carries out a command, once the region is loaded. A Get or a Touch that memory cannot answer
-// asks the region's auxiliaries; a write waits for the acknowledgements that it is to have.
+// Do waits until the region is loaded, and runs a command. A Get or a Touch that misses in memory
+// queries the region's auxiliaries. A write waits for its required acknowledgements.
 func (r *Region) Do(ctx context.Context, c *cache.Command) (cache.Reply, error) {
 	return r.Execute(ctx, *c, c.Origin == cache.Application)
 }
 
-// DoLoaded is Do for a caller that has asked Loaded itself, and must not wait in the middle of a
-// transaction.
+// DoLoaded runs a command without waiting for the region to load. It is for callers that have
+// checked Loaded themselves, and must not wait in the middle of a transaction.
 func (r *Region) DoLoaded(ctx context.Context, c *cache.Command) (cache.Reply, error) {
 	return r.Execute(ctx, *c, false)
 }
@@ -156,13 +165,17 @@ func (r *Region) AwaitLoaded(ctx context.Context) error {
 	return r.n.awaitLoaded(ctx, r.engine, r.replicator())
 }
 
-// Change runs fn, which changes a key at its source and returns the key's version there
-// (0: none). Then it invalidates the key here and at the peers, even if ctx has ended. If fn fails,
-// nothing has changed, unless uncertain says so of its error or it panics. In a strict region the
-// key is in no memory meanwhile.
+// Change calls fn, which changes a key at its source and returns the key's new version there, or 0
+// if there is none. Change then invalidates the key on this node and its peers, even if ctx is
+// done.
+//
+// If fn returns an error, the source is assumed to be unchanged, unless uncertain returns true for
+// that error. A panic in fn counts as a change. In a strict region, no node holds the key in memory
+// while fn runs.
 func (r *Region) Change(ctx context.Context, key string, fn func(context.Context) (uint64, error), uncertain func(error) bool) (err error) {
 	removal := cache.Command{Op: cache.Remove, Key: key}
-	if err := r.Validate(removal); err != nil { // after fn it would be too late
+	// Validate the removal first. After fn has changed the source, it would be too late to refuse.
+	if err := r.Validate(removal); err != nil {
 		return err
 	}
 	if err := r.AwaitLoaded(replication.WithRelay(ctx)); err != nil {
@@ -173,7 +186,7 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 		return fmt.Errorf("%s, key %q: %w", textfmt.Region(r.Name()), key, err)
 	}
 	defer release()
-	changed := true // also if fn panics
+	changed := true // stays true if fn panics
 	defer func() {
 		if !changed {
 			return
@@ -190,8 +203,8 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 	return err
 }
 
-// A Handle, embedded in lateral.Store, gives this module access to the region without adding to
-// the public API.
+// A Handle is embedded in lateral.Store. It gives this module access to the Region without adding
+// to the public API.
 type Handle struct{ r *Region }
 
 func (h Handle) region() *Region { return h.r }
@@ -202,7 +215,8 @@ func (r *Region) Handle() Handle { return Handle{r} }
 // OfStore returns the region of a lateral.Store.
 func OfStore(s interface{ region() *Region }) *Region { return s.region() }
 
-// An OwnHandle, embedded in lateral.Node, does the same for the node.
+// An OwnHandle is embedded in lateral.Node. It gives this module access to the Node without adding
+// to the public API.
 type OwnHandle struct{ n *Node }
 
 func (h OwnHandle) node() *Node { return h.n }
@@ -213,13 +227,14 @@ func (n *Node) Handle() OwnHandle { return OwnHandle{n} }
 // OfNode returns the node of a lateral.Node.
 func OfNode(n interface{ node() *Node }) *Node { return n.node() }
 
-// BackingView returns false unless the region is ordered.
+// BackingView returns the region's access to its backing tier. It reports false if the region is
+// not a database.
 func (r *Region) BackingView() (localdb.BackingView, bool) {
 	return localdb.BackingView{Of: databaseIn(r.hits)}, r.replicator() != nil
 }
 
-// DirectMemory returns memory that the caller may read while the region is loaded, and write while it is also
-// Writable. It is nil if every access needs the engine's checks.
+// DirectMemory returns the underlying region, which the caller may read while the region is loaded,
+// and write while it is also Writable. It returns nil if every access needs the engine's checks.
 func (r *Region) DirectMemory() *region.Region {
 	if r.hits == nil || !r.hits.allowsDirectReads() {
 		return nil
@@ -227,7 +242,8 @@ func (r *Region) DirectMemory() *region.Region {
 	return r.hits.Region
 }
 
-// Database returns the engine that takes the writes to DirectMemory at present, or nil if the region does.
+// Database returns the db.DB that currently handles writes to DirectMemory, or nil if writes go to
+// the region.Region itself.
 func (r *Region) Database() *db.DB {
 	if r.hits == nil || r.hits.hasMergingPeer() {
 		return nil
@@ -235,7 +251,7 @@ func (r *Region) Database() *db.DB {
 	return r.hits.db
 }
 
-// replicator returns the order of an ordered region, and else nil.
+// replicator returns the replicator if the region is a database, and otherwise nil.
 func (r *Region) replicator() *replication.Replicator {
 	if r.hits == nil {
 		return nil
@@ -243,8 +259,9 @@ func (r *Region) replicator() *replication.Replicator {
 	return r.hits.replicator
 }
 
-// replica returns what an endpoint applies its peers' changes to, or nil if it ignores them. An exact region is
-// asked when a peer has it in another mode.
+// replica returns the engine to which an endpoint applies its peers' changes, or nil if it ignores
+// them. For an exact region, this is the temporary replica, which is needed when a peer has the
+// region in another mode.
 func (r *Region) replica(e *endpoint) *memoryEngine {
 	if r.hits != nil && slices.Contains(r.hits.endpoints, e) {
 		return r.hits
@@ -259,23 +276,24 @@ func (r *Region) replica(e *endpoint) *memoryEngine {
 	return r.tempReplica.Load()
 }
 
-// MeanTTL estimates how long the elements that expire have left. It is 0 if its sample has none.
+// MeanTTL estimates the mean remaining TTL of the elements that have one, from a sample of keys. It
+// returns 0 if no sampled key has a TTL.
 func (r *Region) MeanTTL() time.Duration {
 	const sample = 200
 	now := r.n.local.Now()
-	keys, _ := r.Scan(now, 0, sample) // they are in the order of their hashes
+	keys, _ := r.Scan(now, 0, sample) // keys are in hash order, so the first ones are a fair sample
 	var millis, expiring int64
 	for _, key := range keys {
 		e, found := r.Peek(now, key)
 		if at, expires := e.Ends(); found && expires {
-			millis += max(at-1-now, 0) // Ends is the first ms after its life
+			millis += max(at-1-now, 0) // Ends returns the first ms in which the element is expired
 			expiring++
 		}
 	}
 	return time.Duration(millis/max(expiring, 1)) * time.Millisecond
 }
 
-// hasKey reports whether a key is in memory or on disk. It notes no access.
+// hasKey reports whether a key is in memory or on disk. It does not count as an access.
 func (r *Region) hasKey(key string) bool {
 	_, held := r.Peek(r.n.local.Now(), key)
 	if !held && r.hits != nil && len(r.hits.cached.Disks) > 0 {

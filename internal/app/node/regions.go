@@ -20,29 +20,29 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// regions are the node's regions: those of the ccf, and those made from jcs.default when they are
-// first named. None is ever removed.
+// regions holds the node's regions: the ones declared in the cache.ccf, and the ones created from
+// jcs.default on first use. A region is never removed.
 type regions struct {
 	n     *Node
-	mu    sync.Mutex                  // held to create one
+	mu    sync.Mutex                  // held while a region is created
 	table atomic.Pointer[regionTable] // never nil after Open has begun
 
 	wasReady atomic.Bool // Ready has returned nil
 
-	expiryWake chan struct{} // has room for one: see expire
+	expiryWake chan struct{} // wakes expire; has a buffer of one
 }
 
 // A regionTable is immutable, and its lists are sorted by name.
 type regionTable struct {
 	byName   map[string]*Region
 	all      []*Region
-	memories []*memoryEngine // without the carriers of exact regions
+	memories []*memoryEngine // excludes the temporary replicas of exact regions
 }
 
-// maxRegions bounds the regions that peers can create here by naming them.
+// maxRegions bounds the number of regions, since a peer can create one just by referring to it.
 const maxRegions = 4096
 
-// The caller must not change the lists.
+// Callers must not modify the slices that all and memoryEngines return.
 
 func (rs *regions) all() []*Region                 { return rs.table.Load().all }
 func (rs *regions) memoryEngines() []*memoryEngine { return rs.table.Load().memories }
@@ -50,7 +50,8 @@ func (rs *regions) memoryEngines() []*memoryEngine { return rs.table.Load().memo
 // lookup returns a region, or nil if it has not been created.
 func (rs *regions) lookup(name string) *Region { return rs.table.Load().byName[name] }
 
-// get returns a region, making it from jcs.default if need be.
+// get returns a region, and creates it from its configured settings or from jcs.default if
+// necessary.
 func (rs *regions) get(name string) (*Region, error) {
 	if r := rs.lookup(name); r != nil {
 		return r, nil
@@ -59,7 +60,7 @@ func (rs *regions) get(name string) (*Region, error) {
 	return rs.getWith(name, settings)
 }
 
-// getWith is get with the settings of a region that is new.
+// getWith returns a region, and creates it with the given settings if it does not exist.
 func (rs *regions) getWith(name string, settings ccf.Region) (*Region, error) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -72,7 +73,8 @@ func (rs *regions) getWith(name string, settings ccf.Region) (*Region, error) {
 	return rs.create(&settings)
 }
 
-// create adds a region to the table, under mu. It is the one place that chooses an engine.
+// create opens a region and adds it to the table. The caller must hold mu. This is the only place
+// that chooses an engine.
 func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	next := *rs.table.Load()
 	if coherence.Mode(c.Mode).Consensus() {
@@ -90,7 +92,9 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.starting.Store(m.cached.Digest != nil) // an empty replica is not the cluster's data
+	// A replicated region starts closed to clients, because an empty replica does not hold the
+	// cluster's data.
+	m.starting.Store(m.cached.Digest != nil)
 	next.memories = withSorted(next.memories, m)
 	r := &Region{engine: m, n: rs.n, hits: m}
 	if m.replicator != nil {
@@ -100,12 +104,13 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	rs.n.applyEviction(m)
 	for _, e := range m.endpoints {
 		e.mesh.RegionsChanged()
-		e.Net.Discoverer.Announce() // Java nodes know regions by name
+		e.Net.Discoverer.Announce() // Java nodes learn of regions from announcements
 	}
 	return r, nil
 }
 
-// publish adds a region to a shallow copy of the table, and makes that the table.
+// publish adds a region to next, a shallow copy of the table, and installs next as the current
+// table.
 func (rs *regions) publish(next *regionTable, r *Region) *Region {
 	next.byName = maps.Clone(next.byName)
 	next.byName[r.Name()] = r
@@ -129,7 +134,7 @@ func (n *Node) openRegions() error {
 	return nil
 }
 
-// Region returns a region. One that no ccf file declares is made from jcs.default.
+// Region returns a region. If no configuration file declares it, it is created from jcs.default.
 func (n *Node) Region(name string) (*Region, error) { return n.regions.get(name) }
 
 // HasRegion reports whether a region has been created.
@@ -140,7 +145,7 @@ func (n *Node) onDemand(name string) bool {
 	return slices.ContainsFunc(n.local.CCF.OnDemand, func(r ccf.Region) bool { return r.Name == name })
 }
 
-// Attributes returns those that a region gives elements put without their own.
+// Attributes returns a region's default attributes, for elements that are put without their own.
 func (n *Node) Attributes(name string) (cache.Attributes, error) {
 	r, err := n.regions.get(name)
 	if err != nil {
@@ -149,9 +154,9 @@ func (n *Node) Attributes(name string) (cache.Attributes, error) {
 	return *r.Attributes(), nil
 }
 
-// Do carries out a command on the region that it names.
+// Do runs a command on the region c.Region.
 func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
-	if n.local.Closed.Load() { // else a region might be made still
+	if n.local.Closed.Load() { // do not create a region on a closed node
 		return cache.Reply{}, cache.ErrClosed
 	}
 	r, err := n.regions.get(c.Region)
@@ -161,7 +166,7 @@ func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return r.Do(ctx, &c)
 }
 
-// WatchRegion opens a queue of at most room events of a region.
+// WatchRegion returns a watcher of a region, whose queue holds at most room events.
 func (n *Node) WatchRegion(name string, room int) (*store.Watcher, error) {
 	if room < 1 || room > store.MaxWatch {
 		return nil, fmt.Errorf("watch region %s: room for %d events; it has to be 1 to %d", name, room, store.MaxWatch)
@@ -180,7 +185,7 @@ func (rs *regions) caches() (list []*cached.Region) {
 	return list
 }
 
-// copySource is journal.Copies.Dataset.
+// copySource returns the dataset of the named region, or nil. It implements journal.Copies.Dataset.
 func (n *Node) copySource(name string) *journal.Dataset {
 	if m := n.memoryNamed(name); m != nil {
 		return m.Region.Dataset()
@@ -188,7 +193,7 @@ func (n *Node) copySource(name string) *journal.Dataset {
 	return nil
 }
 
-// memoryNamed returns nil if no memory engine has the name.
+// memoryNamed returns the memory engine of the named region, or nil if there is none.
 func (n *Node) memoryNamed(name string) *memoryEngine {
 	for _, m := range n.regions.memoryEngines() {
 		if m.Region.Name() == name {

@@ -12,7 +12,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// serveRequests lets this node run the commands and imports of others while it is the primary.
+// serveRequests registers the handlers for the requests that other hosts forward to this node while
+// it is the primary: commands, import batches, tier administration and settings.
 func (e *endpoint) serveRequests() {
 	find := func(name string) commands.Region {
 		if m := e.engineForRequest(name); m != nil {
@@ -26,8 +27,8 @@ func (e *endpoint) serveRequests() {
 	e.replicator.Executor.Handle(replication.Settings, func(r *replication.Request) { r.Answer(e.n.shared.Serve(r.Payload)) })
 }
 
-// engineForRequest returns this node's copy of a region that another has as ordered, or nil. During a change of
-// modes it may be a replicated one.
+// engineForRequest returns this node's engine for a region that another host has as a database, or
+// nil. During a change of modes, the region may have Mode=replicate here.
 func (e *endpoint) engineForRequest(name string) *memoryEngine {
 	if m := e.orderedRegion(name); m != nil {
 		return m
@@ -39,10 +40,10 @@ func (e *endpoint) engineForRequest(name string) *memoryEngine {
 	return m
 }
 
-// CreateOrdered makes a region that another node has as ordered, unless this one has it.
+// CreateOrdered creates a database that another host has, unless this node already has the region.
 func (n *Node) CreateOrdered(name string) { n.orderedEndpoint().orderedRegion(name) }
 
-// A requestTarget is a commands.Region.
+// A requestTarget adapts a memoryEngine to commands.Region, on which the primary runs commands.
 type requestTarget struct{ m *memoryEngine }
 
 func (r requestTarget) Name() string                 { return r.m.Region.Name() }
@@ -73,11 +74,11 @@ func (r requestTarget) Read(ctx context.Context, c cache.Command) (cache.Reply, 
 
 func (r requestTarget) Awaits() bool { return r.m.replicator == nil || r.m.cached.Through() }
 
-// barrierTime bounds the wait for the peers of a region that the primary only replicates.
+// barrierTime bounds the wait for peers when the primary has the region with Mode=replicate.
 const barrierTime = time.Second
 
 func (r requestTarget) AwaitWrites(ctx context.Context) error {
-	if r.m.replicator == nil { // the origin is to read its own write
+	if r.m.replicator == nil { // the host that forwarded the write must be able to read it back
 		r.m.cached.AwaitPeers(ctx, barrierTime)
 	}
 	return r.m.cached.Written(ctx)

@@ -12,17 +12,17 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A node whose clock was ahead has given versions that win over all writes until that time has
-// come, so members refuse it for as long. Once its clock is right again it replaces these
-// versions: what it wrote meanwhile is written again now, and it joins as a new member, as
-// what it has told of the times of its writes no longer holds.
+// If a node's clock was ahead, its writes have stamps in the future. They would win over all other
+// writes until that time, so its peers refuse the node until then. Once its clock is correct again,
+// the node rewinds: it rewrites the affected elements with current stamps. It then joins as a new
+// member, because what it told its peers about the times of its writes is no longer true.
 
-// rewindMargin is added to MaxClockSkew: stamps that are ahead by less are those of a member
-// whose clock is, or are accepted soon.
+// rewindMargin is added to MaxClockSkew. Stamps that are ahead by less than the sum need no rewind:
+// they come from a member whose clock is slightly ahead, or will be accepted soon.
 const rewindMargin = 1500 * time.Millisecond
 
-// maxStampLead is by how much stamps have to be ahead for members to refuse this node, 0 if no
-// endpoint checks it.
+// maxStampLead returns how far stamps must be ahead for members to refuse this node, or 0 if no
+// endpoint checks clock skew.
 func (n *Node) maxStampLead() (d time.Duration) {
 	for _, e := range n.endpoints {
 		if s := e.c.MaxClockSkew; s > 0 && (d == 0 || s+rewindMargin < d) {
@@ -32,8 +32,9 @@ func (n *Node) maxStampLead() (d time.Duration) {
 	return d
 }
 
-// mayRewind reports whether stamps are too far ahead of a clock that is known to be right. Those of the order's log
-// stay as they are, so the clock cannot go back behind them.
+// mayRewind reports whether stamps, which are ahead by the given number of ms, are too far ahead of
+// a clock that is known to be correct. Stamps in the replication log are never rewritten, so the
+// clock cannot be moved back before them.
 func (n *Node) mayRewind(now, by int64) bool {
 	if o := n.Replicator(); o != nil && o.HasViews() && (o.Acts() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
 		return false
@@ -45,7 +46,7 @@ func (n *Node) mayRewind(now, by int64) bool {
 	return far != 0 && by > far.Milliseconds() && slices.ContainsFunc(n.endpoints, func(e *endpoint) bool { return e.mesh.ClockAgreed() })
 }
 
-// rewind replaces the stamps that are ahead, if it may.
+// rewind replaces the stamps that are in the future, if mayRewind allows it.
 func (n *Node) rewind() {
 	n.rewinding.Lock()
 	defer n.rewinding.Unlock()
@@ -54,17 +55,20 @@ func (n *Node) rewind() {
 	if !n.mayRewind(now, by) {
 		return
 	}
-	if n.local.Time.IsDetached() && n.isAllOrdered() { // the mesh has nothing to withdraw
+	// With only databases, nothing needs to be rewritten or withdrawn from the mesh.
+	if n.local.Time.IsDetached() && n.isAllOrdered() {
 		n.restartStamps(now)
 		return
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
+	// The stable time may be in the future too. Record what follows from it before it is withdrawn.
 	for _, m := range n.regions.memoryEngines() {
 		m.Region.Built().RecordStable()
 	}
 	for _, e := range n.endpoints {
 		e.mesh.WithdrawStable(limit)
 	}
+	// Take the elements with future stamps out of their regions.
 	taken := map[*memoryEngine][]cache.Element{}
 	take := func() {
 		for _, m := range n.regions.memoryEngines() {
@@ -77,9 +81,10 @@ func (n *Node) rewind() {
 		}
 	}
 	take()
-	// Stamps from now on are those of what was taken out, and later ones of what is written next.
+	// Restart the clock slightly after now. That reserves a range of stamps for the elements that
+	// were taken out, so that new writes get later stamps.
 	n.restartStamps(now + int64(2+2*count>>16))
-	take() // what was written until then
+	take() // collect what was written before the clock was restarted
 	at := cache.StampAt(now, n.local.Clock.Node)
 	for m, els := range taken {
 		n.rewrite(m, els, now, &at)
@@ -94,6 +99,8 @@ func (n *Node) isAllOrdered() bool {
 	return !slices.ContainsFunc(n.regions.memoryEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
+// restartStamps resets the clock that assigns stamps to now, but not to before the newest stamp in
+// a database.
 func (n *Node) restartStamps(now int64) {
 	n.local.Clock.Restart(now)
 	if o := n.Replicator(); o != nil && o.HasViews() {
@@ -101,13 +108,16 @@ func (n *Node) restartStamps(now int64) {
 	}
 }
 
-// rewrite puts back what was taken out of a region, with the stamps that follow at.
+// rewrite puts elements that were taken out of a region back in, with consecutive stamps after at.
+// It advances at.
 func (n *Node) rewrite(m *memoryEngine, els []cache.Element, now int64, at *cache.Stamp) {
 	if m.Mode().Invalidated() {
-		return // it is loaded again
+		return // the application loads the values again
 	}
 	for _, e := range els {
 		at.Time++
+		// Hash fields, collection members and attributes carry their own stamps, which must be
+		// replaced too.
 		if e.Value.Form == cache.FormHash {
 			if h, err := fields.Decode(e.Value.Bytes, e.Stamp); err == nil {
 				h.Renew()
@@ -125,9 +135,9 @@ func (n *Node) rewrite(m *memoryEngine, els []cache.Element, now int64, at *cach
 		m.Apply(now, cache.Command{Op: cache.Merge, Origin: cache.FromDisk, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: *at, Accessed: min(e.Accessed, now), State: e.State})
 	}
 	if len(els) > 0 && m.persists {
-		n.persistence.store.Compact() // the log has range tombstones with the later stamps
+		n.persistence.store.Compact() // the log files contain range tombstones with future stamps
 	}
 	if len(els) > 0 {
-		m.cached.WipeDisks() // they would keep the later stamps
+		m.cached.WipeDisks() // the disk tiers would keep the future stamps
 	}
 }

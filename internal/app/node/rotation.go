@@ -31,6 +31,8 @@ func (e *endpoint) registerRotation() {
 	e.rotator = rotation.New(e.mesh, c)
 }
 
+// otherHosts returns the other hosts that must receive a new secret, including connected light
+// hosts. leads reports whether this host is the active primary.
 func (e *endpoint) otherHosts() (hosts []rotation.Host, leads bool) {
 	if e.replicator == nil || !e.replicator.HasViews() {
 		return nil, false
@@ -55,7 +57,8 @@ func (e *endpoint) rotationStatus() *cache.Rotation {
 	return st
 }
 
-// Rotate begins to replace the secret of the hosts, unless that is under way. Status shows how far it has come.
+// Rotate starts replacing the cluster's secret, unless a rotation is already in progress. Status
+// shows the progress.
 func (n *Node) Rotate(ctx context.Context) error {
 	e := n.orderedEndpoint()
 	isListed := func(h replication.HostState) bool { return h.Self && h.Listed }
@@ -72,7 +75,8 @@ func (n *Node) Rotate(ctx context.Context) error {
 	return e.rotator.Begin(ctx)
 }
 
-// Secrets returns those that the databases' endpoint accepts, or else the first endpoint. The one for invitations comes first.
+// Secrets returns the secrets that the databases' endpoint accepts. If it has none, it uses the
+// first endpoint that does. The secret to use in invitations comes first.
 func (n *Node) Secrets() []secret.Secret {
 	for _, e := range append([]*endpoint{n.orderedEndpoint()}, n.endpoints...) {
 		switch {

@@ -20,10 +20,12 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// Shared returns the settings that the hosts have in common. Without ordered regions they are the node's own.
+// Shared returns the settings that all hosts share. On a node without databases, they apply to this
+// node only.
 func (n *Node) Shared() *shared.Store { return n.shared }
 
-// openShared fails if the file cannot be read, because the node might serve without its password.
+// openShared loads the shared settings from the data directory. It fails if the file cannot be
+// read, because the node might otherwise serve clients without its password.
 func (n *Node) openShared() error {
 	c := shared.Config{Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared}
 	if n.local.DataLock != nil {
@@ -41,7 +43,8 @@ func (n *Node) openShared() error {
 	return nil
 }
 
-// awaitCurrentHosts returns when all current hosts have received what the primary has sent them so far.
+// awaitCurrentHosts waits until all in-sync replicas have received everything that the primary has
+// sent so far.
 func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	e := n.orderedEndpoint()
 	switch {
@@ -55,6 +58,7 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	return e.replicator.Calls.Barrier(ctx)
 }
 
+// askForLock sends a settings request to the primary. It returns nil, nil if there is no view.
 func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
 	o := n.Replicator()
 	if o == nil || !o.HasViews() {
@@ -63,6 +67,8 @@ func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
 	return o.Calls.Do(ctx, replication.Settings, request)
 }
 
+// confirmShared waits until the other hosts have received this host's changes to the shared
+// settings.
 func (n *Node) confirmShared(ctx context.Context) error {
 	e := n.orderedEndpoint()
 	if e == nil {
@@ -71,10 +77,11 @@ func (n *Node) confirmShared(ctx context.Context) error {
 	if err := e.gossip.Confirm(ctx); err != nil {
 		return err
 	}
-	return n.awaitCurrentHosts(ctx) // one may have no link with this host
+	return n.awaitCurrentHosts(ctx) // an in-sync replica may have no direct link to this host
 }
 
-// runSharedSettings settles the proposals, and stores the changes that no caller waits for, until ctx ends.
+// runSharedSettings runs until ctx ends. It settles this host's proposed settings, and saves the
+// changes that no caller is waiting for. A failed save is retried every second.
 func (n *Node) runSharedSettings(ctx context.Context) {
 	changed, stop := n.shared.Changes()
 	defer stop()
@@ -101,11 +108,11 @@ func (n *Node) runSharedSettings(ctx context.Context) {
 	}
 }
 
-// Directives returns those of the node's ccf.Config.
+// Directives returns the Redis directives of the node's configuration.
 func (n *Node) Directives() map[string]cache.Setting { return n.local.CCF.Directives }
 
-// ReportSettings has the other hosts compare their settings with these. logins are the host's passwords and users that
-// have no effect.
+// ReportSettings sends this host's settings to the other hosts, which compare them with their own.
+// logins lists the passwords and users of this host that have no effect.
 func (n *Node) ReportSettings(settings map[string]cache.Setting, logins []cache.Override) {
 	n.overriddenLogins.Store(&logins)
 	if e := n.orderedEndpoint(); e != nil {
@@ -113,7 +120,8 @@ func (n *Node) ReportSettings(settings map[string]cache.Setting, logins []cache.
 	}
 }
 
-// overridden returns the flags and lines of this host that have no effect.
+// overridden returns the flags and configuration lines of this host that have no effect, because
+// the cluster's settings replace them.
 func (n *Node) overridden() []cache.Override {
 	chosen := n.Eviction()
 	for name, value := range n.shared.All(shared.ConfigPrefix) {
@@ -126,16 +134,20 @@ func (n *Node) overridden() []cache.Override {
 	return list
 }
 
-// Eviction returns the settings of package eviction that are in force and have no default.
+// Eviction returns the eviction settings that are in effect, omitting those that were left at their
+// default.
 func (n *Node) Eviction() map[string]cache.Setting { return n.eviction.Settings() }
 
-// What becomes of the settings that a host has had before it joined. Package shared describes the rule.
+// The functions below decide what happens to the settings that a host had before it joined a
+// cluster, called its proposals. Package shared describes the rules.
 
+// awaitsCluster reports whether this host was invited to a cluster and has no view yet.
 func (n *Node) awaitsCluster() bool {
 	e := n.orderedEndpoint()
 	return e != nil && len(e.c.InvitedBy) > 0 && !e.replicator.HasViews()
 }
 
+// awaitsFounding reports whether this host was invited to a cluster that has not been founded yet.
 func (n *Node) awaitsFounding() bool {
 	if !n.awaitsCluster() {
 		return false
@@ -144,8 +156,9 @@ func (n *Node) awaitsFounding() bool {
 	return obstacle == cache.ObstacleFounding
 }
 
-// settleProposals adopts or withdraws the proposals once the host has a view. Until then it returns a channel that
-// says when to try again.
+// settleProposals adopts this host's proposed settings if it took part in founding the cluster, and
+// otherwise withdraws them. If the host has no view yet, it returns a channel that signals when to
+// try again.
 func (n *Node) settleProposals() (again <-chan struct{}) {
 	e := n.orderedEndpoint()
 	if brought, _ := n.shared.Brought(); len(brought) == 0 || e == nil {
@@ -167,7 +180,8 @@ func (n *Node) settleProposals() (again <-chan struct{}) {
 	return nil
 }
 
-// logReplaced warns of the proposals that have lost their effect, once for each. It returns all that it has reported.
+// logReplaced warns once about each proposed setting that the cluster's settings have replaced.
+// reported lists the earlier warnings, and the result is the updated list.
 func (n *Node) logReplaced(reported []string) []string {
 	_, replaced := n.shared.Brought()
 	replaced = slices.DeleteFunc(replaced, func(name string) bool { return slices.Contains(reported, name) })

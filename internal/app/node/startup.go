@@ -11,21 +11,25 @@ import (
 	"lateral/ccf"
 )
 
-// A host of a running cluster needs no copy to serve, since the primary can run the commands of its clients. So a
-// service links first, and reads its files afterwards. For a Go program Open returns when they have been read.
+// A host of a running cluster can serve clients before it has any data, by relaying their commands
+// to the primary. A service therefore connects to its peers first, and reads its data files
+// afterwards. For a Go program, Open returns only after the files have been read.
 
 type linkFirstKey struct{}
 
-// WithLinkFirst returns the context for Open of a node that may return before it has read its files. It calls filesRead
-// when it has, or has failed to. Such a failure ends the node, and Close returns it.
+// WithLinkFirst returns a context that allows Open to return before the data files have been read.
+// The node calls filesRead when reading has finished or failed. A failure stops the node, and Close
+// returns the error.
 func WithLinkFirst(ctx context.Context, filesRead func()) context.Context {
 	return context.WithValue(ctx, linkFirstKey{}, filesRead)
 }
 
-// linkFirstDelay is how long Open waits for the files in any case. It spares small ones the detour by the primary.
+// linkFirstDelay is how long Open waits for the data files in any case. Small files load within
+// this time, which avoids relaying commands to the primary.
 const linkFirstDelay = 50 * time.Millisecond
 
-// beginLoad returns when the files have been read, unless the node may link meanwhile.
+// beginLoad starts reading the data files, and waits until they have been read. If the node may
+// connect to its peers first, it waits at most linkFirstDelay.
 func (n *Node) beginLoad(ctx context.Context) error {
 	filesRead, linksFirst := ctx.Value(linkFirstKey{}).(func())
 	var maxWait <-chan time.Time
@@ -52,8 +56,9 @@ func (n *Node) beginLoad(ctx context.Context) error {
 	}
 }
 
-// mayLinkFirst reports whether the files have only ordered regions, which other hosts hold too. A region that merges
-// must know its files before it meets a peer.
+// mayLinkFirst reports whether the node may connect to its peers before it has read its files. The
+// files must contain only databases, which other hosts hold too. A cache region must be restored
+// before it merges with a peer.
 func (n *Node) mayLinkFirst() bool {
 	e, c := n.orderedEndpoint(), n.local.CCF
 	if e == nil || len(n.endpoints) > 1 || e.Java != nil || !e.replicator.HasViews() {
@@ -63,13 +68,15 @@ func (n *Node) mayLinkFirst() bool {
 	return len(e.replicator.View().Hosts) > 1 && !slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), merges)
 }
 
-// isRestoring reports whether the region belongs to the goroutine that reads the files.
+// isRestoring reports whether the database is still being restored. Until that is done, only the
+// goroutine that reads the files may use the region.
 func (m *memoryEngine) isRestoring() bool { return m.replicator != nil && m.replicator.Loading() }
 
 var errRelink = errors.New("this host has read its files, and links anew")
 
-// relink repeats the handshakes that have needed the files. Hosts that start together agree on the time in them, and a
-// peer that merges has not been shown the regions.
+// relink closes all links if their handshakes must be repeated now that the files have been read.
+// Hosts that start together agree on the time during the handshake, and a merging peer has not been
+// told about the regions yet.
 func (e *endpoint) relink() {
 	if e.n.local.Time.Synced() && !e.n.anyMergingPeer() {
 		return

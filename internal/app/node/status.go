@@ -16,7 +16,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// Status returns the node as it sees itself and its cluster.
+// Status returns the node's view of itself and of its cluster.
 func (n *Node) Status() cache.Status {
 	st := cache.Status{Version: n.version, Host: n.local.Host, Service: n.local.Service, PID: n.local.PID, Node: n.local.Clock.Node.String(),
 		Started: n.local.Started, Now: n.local.Wall(), Stopping: n.local.Stopping.Load() || n.local.Closed.Load(), Files: n.files, Endpoints: []cache.EndpointStatus{}, Regions: []cache.RegionStatus{}}
@@ -45,7 +45,8 @@ func (n *Node) Status() cache.Status {
 	return st
 }
 
-// ReportAccess has Status describe the listeners of the service, which the node does not know.
+// ReportAccess sets the function from which Status gets the access rules of the service's client
+// listeners, which the node does not know itself.
 func (n *Node) ReportAccess(access func() cache.ClientAccess) { n.access.Store(&access) }
 
 func (n *Node) databaseRegions() map[string]string {
@@ -59,7 +60,7 @@ func (n *Node) databaseRegions() map[string]string {
 	return regions
 }
 
-// regionStatus adds what the links know to the region's own status.
+// regionStatus returns a region's status, including its sync statistics and its readiness.
 func (n *Node) regionStatus(r *Region) cache.RegionStatus {
 	st := r.Status()
 	for _, e := range n.endpoints {
@@ -87,19 +88,22 @@ func (m *memoryEngine) DescribeReplica(st *cache.RegionStatus) {
 	}
 }
 
-// needsMulticast reports whether only discovery can find the other hosts of some region. Invited hosts and the hosts
-// of a database keep each other's addresses.
+// needsMulticast reports whether multicast discovery is the only way to find the other hosts of
+// some region. Invited hosts, and the hosts of a database, remember each other's addresses.
 func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
 	if len(e.c.TcpServers) > 0 || len(e.c.DnsPeers) > 0 || len(e.c.InvitedBy) > 0 {
 		return false
 	}
-	if e.replicator != nil && e.c.Secured() { // the host that has invited the others has no other mark in its file
+	// The host that invited the others has no InvitedBy setting, and can be recognized only by its
+	// secret.
+	if e.replicator != nil && e.c.Secured() {
 		return false
 	}
 	return e.replicator == nil || slices.ContainsFunc(regions, func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
-// missingRoute is cache.EndpointStatus.MissingRoute.
+// missingRoute returns the command that adds a missing multicast route, or "" if none is needed
+// (cache.EndpointStatus.MissingRoute).
 func (e *endpoint) missingRoute() (command string) {
 	if e.Net.Conn == nil || !e.needsMulticast(e.boundEngines()) {
 		return ""
@@ -155,7 +159,8 @@ func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
 	}
 }
 
-// Incomplete says in words what a mesh lacks, nil if nothing.
+// Incomplete returns an error that describes the missing nodes, missing links and faults of a mesh,
+// or nil if there are none.
 func Incomplete(st cache.MeshStatus, nodes int) error {
 	var errs []error
 	if st.Nodes < nodes {

@@ -14,8 +14,8 @@ import (
 	"lateral/internal/regions/cached"
 )
 
-// Verify compares the replicas of a region, or with "" of every replicated or observed region, on
-// all members, while writers go on. See package lateral.
+// Verify compares the replicas of a region on all members, without stopping writes. If name is "",
+// it checks every replicated or observed region. See package lateral.
 func (n *Node) Verify(ctx context.Context, name string, repair bool) (out cache.Verification, err error) {
 	if name == "" {
 		return n.verifyAll(ctx, repair), nil
@@ -50,7 +50,7 @@ func (m *memoryEngine) Verify(ctx context.Context, repair bool) ([]cache.RegionV
 	return m.verdicts(ctx, repair), nil
 }
 
-// verdicts returns one for each endpoint.
+// verdicts verifies the region on each of its endpoints.
 func (m *memoryEngine) verdicts(ctx context.Context, repair bool) (list []cache.RegionVerdict) {
 	for _, e := range m.endpoints {
 		list = append(list, e.Verify(ctx, m, repair))
@@ -58,6 +58,8 @@ func (m *memoryEngine) verdicts(ctx context.Context, repair bool) (list []cache.
 	return list
 }
 
+// Verify compares the replicas of a region among the endpoint's members. If repair is set and they
+// differ, it repairs them and compares again.
 func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cache.RegionVerdict {
 	if m.cached.Observed == e.name {
 		return e.VerifyObserved(&m.cached)
@@ -78,6 +80,7 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 			v.Why = append(v.Why, "it could not be repaired: "+err.Error())
 		}
 	}
+	// For a database, also compare the contents.
 	if v.Verdict == cache.Equal && m.replicator != nil && m.replicator.Reads.Current() {
 		e.n.dbs.CompareContent(ctx, &v)
 	}
@@ -87,6 +90,7 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	if e.Java == nil || m.cached.Digest == nil {
 		return v
 	}
+	// Java nodes have no stamps to compare, so their presence turns Equal into Unknown.
 	links, _ := e.Java.Links.Status()
 	for _, l := range links {
 		v.Members = append(v.Members, cache.VerifyMember{Name: partyText(l.To), ID: l.PeerID, Why: "a Java node: it has no stamps"})
@@ -98,7 +102,8 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	return v
 }
 
-// hostsToVerify is survey.Config.Hosts.
+// hostsToVerify returns the hosts in the view if the region is a database, and otherwise nil. It
+// implements survey.Config.Hosts.
 func (e *endpoint) hostsToVerify(region string) (hosts []survey.Host) {
 	r := e.n.regions.lookup(region)
 	if e.replicator == nil || !e.replicator.HasViews() || r == nil || r.Mode() != coherence.Ordered {
@@ -110,7 +115,8 @@ func (e *endpoint) hostsToVerify(region string) (hosts []survey.Host) {
 	return hosts
 }
 
-// awaitCommitted is survey.Config.Committed.
+// awaitCommitted waits until the pending database writes are committed. It implements
+// survey.Config.Committed.
 func (e *endpoint) awaitCommitted(ctx context.Context) error {
 	if e.replicator == nil {
 		return nil
@@ -118,8 +124,9 @@ func (e *endpoint) awaitCommitted(ctx context.Context) error {
 	return e.replicator.AwaitRead(ctx, e.replicator.Reads.UncommittedAny())
 }
 
-// Survey has all members of each of this node's groups send, listen and dial at one time, over
-// the links that there are, and returns what each heard and reached. See package lateral.
+// Survey tests the network. Over the existing links, it asks all members of this node's groups to
+// send, listen and dial at the same time, and returns what each member received and could reach.
+// See package lateral.
 func (n *Node) Survey(ctx context.Context) []cache.Survey {
 	members := slices.DeleteFunc(slices.Clone(n.endpoints), func(e *endpoint) bool { return e.c.ListenOnly })
 	out := make([]cache.Survey, len(members))
@@ -131,7 +138,8 @@ func (n *Node) Survey(ctx context.Context) []cache.Survey {
 	return out
 }
 
-// differingSettings describes the settings of a region that differ at peers and change answers.
+// differingSettings describes the settings of a region that differ on peers in a way that can
+// change results.
 func (n *Node) differingSettings(region string) (list []string) {
 	for _, f := range n.Mesh().Faults {
 		if f.Kind == cache.FaultSettings && f.Region == region {
@@ -141,8 +149,8 @@ func (n *Node) differingSettings(region string) (list []string) {
 	return list
 }
 
-// Explain tells what this node and every linked peer, its disks and remote tiers know of a
-// key, and which rules decide what a get is answered with. See package lateral.
+// Explain reports what this node, its tiers and every connected peer know about a key, and which
+// rules determine the result of a get. See package lateral.
 func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanation, error) {
 	out := cache.Explanation{Region: region, At: n.local.Wall().UTC(), KeyName: cache.NameKey(key)}
 	r := n.regions.lookup(region)
