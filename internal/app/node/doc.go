@@ -14,15 +14,15 @@
 //   - node.go and startup.go: the sequence in which the parts open, run and shut down
 //   - endpoint.go: discovery, mesh and protocols for one lateral auxiliary of the cache.ccf
 //   - regions.go: the table of regions, and the choice of an engine (engine.go) for each
-//   - order.go: how the replicator of the databases is configured and started
+//   - replication.go: how the replicator of the databases is configured and started
 //   - persist.go: how regions are stored in the state directory
 //
 // # Engines
 //
 // An engine holds the elements of one region. The memory engine serves every mode except exact.
 // memory_open.go builds it from the region's settings, and memory.go passes each command to package
-// cached or, for a database, to package db (database.go). The ordered engine (ordered.go) wraps the
-// memory engine of a database, and sends writes to the primary. mirror.go lets a database use the
+// cached or, for a database, to package db (database.go). The ordered engine (ordered_engine.go) wraps the
+// memory engine of a database, and sends writes to the primary. region_adapter.go lets a database use the
 // disk tiers and the peers of a cache region. The engine of exact regions is in package groups.
 //
 // # Nodes without databases

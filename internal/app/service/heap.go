@@ -20,7 +20,7 @@ import (
 
 // A heapKeeper keeps the process within the sizes of a heapPlan. Under ordinary load, it tunes the
 // garbage collector to stay at maxmemory. A large command may grow the process further, up to a
-// ceiling that the system allows, which Throttle and Fits in brake.go enforce. Afterwards the
+// ceiling that the system allows, which Throttle and Fits in heap_throttle.go enforce. Afterwards the
 // memory is returned to the system.
 type heapKeeper struct {
 	bounds memoryBounds

@@ -12,7 +12,7 @@
 //   - resp.go and http.go: the two APIs
 //   - heap.go: how the process is kept within its memory limit
 //
-// habits.go translates Redis-style flags and redis.conf files. systemd.go, activation.go, stored.go
+// redis_flags.go translates Redis-style flags and redis.conf files. systemd.go, activation.go, stored_sockets.go
 // and restart.go deal with systemd.
 package service
 
