@@ -13,8 +13,8 @@ import (
 )
 
 // Await waits until a write of the application has the acknowledgements that want asks for. Peers
-// hold written values only in replicated regions, so in other regions a request for
-// acknowledgements fails. began is a lower bound for the time of the write, in ms (see
+// hold written values only in replicated regions, so in other regions it fails if want requires a
+// peer to hold the write. began is a lower bound for the time of the write, in ms (see
 // mesh.Write.Began).
 func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
 	// In a strict region, a removal is done only when no peer serves the old value any more.

@@ -137,7 +137,7 @@ func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
 	// The DB does not support writes with a given stamp, flat hashes or versioned removals.
 	case !c.Stamp.IsZero(), c.Value.Form == cache.FormHash, c.Op == cache.Remove && c.Value.Bytes != "":
 		return false
-	// Neither does it support values that are not sent to peers.
+	// The DB does not support values that stay on this node.
 	case m.replicator != nil && c.Attr != nil && !c.Attr.Lateral:
 		return false
 	}

@@ -159,6 +159,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		Log: e.log, Directory: e.Net.Doubt, Regions: e.regions, Region: e.region, Offered: e.createOffered,
 		Started: n.local.Started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut,
 		Clock: &n.local.Clock, MaxSkew: c.MaxClockSkew, Now: n.local.Wall, HeardClock: n.receiveClock, Logger: n.local.Log.With("endpoint", e.name)}
+	// Java nodes connect to the same listener, so the mesh passes their connections on.
 	if e.Java != nil {
 		mc.Other, mc.Followed = e.Java.Serve, func() bool { return e.Java.Links.Any() }
 	}

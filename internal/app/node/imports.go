@@ -96,7 +96,7 @@ func (n *Node) openHolds() {
 	n.holds = bulk.NewHolds(bulk.Config{Ask: ask, Hold: n.holdRegions, Report: n.reportCapacity})
 }
 
-// importedRegions returns those of the named regions that an import affects on this node. remote is
+// importedRegions returns the regions among names that an import affects on this node. remote is
 // set if the import runs on another node, and so cannot affect local regions.
 func (n *Node) importedRegions(names []string, remote bool) (regions []*Region) {
 	for _, name := range names {

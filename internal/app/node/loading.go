@@ -43,6 +43,7 @@ func (n *Node) awaitLoaded(ctx context.Context, e engine, o *replication.Replica
 	if o != nil && o.IsLight() && !replication.MayRelay(ctx) {
 		return cache.ErrLight
 	}
+	// Not every change is signaled, so poll as well.
 	timeout := time.NewTimer(loadTimeout(o))
 	defer timeout.Stop()
 	tick := time.NewTicker(loadPoll)

@@ -187,6 +187,7 @@ func (r *Region) Change(ctx context.Context, key string, fn func(context.Context
 	}
 	defer release()
 	changed := true // stays true if fn panics
+	// Invalidate in a deferred call, so that it also happens after a panic.
 	defer func() {
 		if !changed {
 			return

@@ -71,6 +71,7 @@ func (o *Options) keepsStateDir() bool {
 // noteIgnoredFiles adds a finding for each file in a configuration directory that is not read. In a
 // directory that is not one of Lateral's own, it reports only Redis configuration files.
 func (o *Options) noteIgnoredFiles(p *Plan) {
+	// Collect the files that are in use. The value of any ccf setting may be a file name.
 	used := slices.Concat(p.Files, o.redis.Files, []string{"flags", o.Join, o.LogLevel, o.RespPasswordFile, o.RespReadPasswordFile,
 		o.RespCert, o.RespKey, o.redis.TLS.CAFile, o.HTTPTokenFile, o.HTTPReadTokenFile, o.HTTPCert, o.HTTPKey})
 	for _, s := range p.Config.Effective() {

@@ -35,7 +35,7 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			}
 			return v
 		},
-		// Use the internal watcher, because lateral.Node.Watch would encode each collection.
+		// Use the internal watcher, because lateral.Node.WatchRegion would encode each collection.
 		Watch: func(region string, room int) (cache.Watcher, error) {
 			return node.OfNode(n).WatchRegion(region, room)
 		},
@@ -134,6 +134,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			ids[p.Text] = p.ID()
 		}
 	}
+	// Add the remaining notes, except for good news, which is no warning.
 	for _, n := range r.GoodNews() {
 		seen[n] = true
 	}

@@ -49,6 +49,7 @@ func collectionTree(v cache.Value) string {
 	if err != nil {
 		return "not readable: " + err.Error()
 	}
+	// A stream's entries are its last members.
 	first := 0
 	if c.Kind() == collection.Stream {
 		first = c.Len() - c.Entries()

@@ -57,6 +57,7 @@ type Export struct {
 
 // WriteRDB writes the RDB file. The notes in the summary describe any data that is missing from it.
 func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summary, err error) {
+	// Start a node on a temporary copy of the files.
 	state, err := os.MkdirTemp(x.TempDir, "lateral-export")
 	if err != nil {
 		return summary, err

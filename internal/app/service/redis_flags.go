@@ -148,8 +148,8 @@ func (o *Options) redisLines() (lines []redisconf.Line, err error) {
 	return append(lines, o.synonymLines()...), nil
 }
 
-// synonymLines returns redis.conf lines for those of Lateral's own flags that are synonyms of a
-// Redis setting. They are applied last, and so take precedence.
+// synonymLines returns redis.conf lines for the Lateral flags that are synonyms of a Redis setting.
+// They are applied last, and so take precedence.
 func (o *Options) synonymLines() (lines []redisconf.Line) {
 	add := func(flag string, row *setting.Setting, value any) {
 		lines = append(lines, redisconf.Line{Pos: ccf.Pos{File: o.origin(flag)}, Name: row.Name, Args: []string{fmt.Sprint(value)}})

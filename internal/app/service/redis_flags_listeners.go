@@ -22,6 +22,7 @@ func (o *Options) applyListeners() error {
 	if err != nil {
 		return err
 	}
+	// The password comes first, because it determines whether to listen on all addresses.
 	if err := o.choosePassword(named); err != nil {
 		return err
 	}
@@ -32,6 +33,8 @@ func (o *Options) applyListeners() error {
 	if o.redis.TLS.Port != 0 {
 		o.RespCert, o.RespKey = cmp.Or(o.RespCert, o.redis.TLS.CertFile), cmp.Or(o.RespKey, o.redis.TLS.KeyFile)
 	}
+	// A redis.conf, port or bind decides about the TCP port, so the default address must not be
+	// added.
 	o.NoDefaultPort = o.NoDefaultPort || len(o.RedisFiles) > 0 || o.redis.Has("port") || o.redis.Has("bind")
 	o.respAddresses = o.finalizeAddresses(append(named, others...), o.HasPassword() || o.redis.Unprotected)
 	o.noteExposure()

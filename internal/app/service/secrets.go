@@ -37,9 +37,9 @@ func (v secrets) Secret() (s web.Secret) {
 const packagedStateDirs = "/var/lib/lateral"
 
 // RotatedSecrets returns the current secrets of an endpoint whose service is not running, with the
-// secret for invitations first. It looks for rotation records in the state directory of the options
-// and in that of the packaged service. A record applies only to the configured secrets that it has
-// replaced, so a record from another cluster has no effect.
+// secret for invitations first. It looks for rotation records in two state directories: the one
+// that the options select, and the packaged service's. A record applies only to the configured
+// secrets that it has replaced, so a record from another cluster has no effect.
 func (o *Options) RotatedSecrets(endpoint string, configured []secret.Secret) []secret.Secret {
 	name := cmp.Or(o.Service, DefaultName)
 	own, _ := o.dirForData() // "" for a user without a home directory, which then has no record

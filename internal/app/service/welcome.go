@@ -20,6 +20,7 @@ func (v *service) welcome(screen *console.Screen) {
 	if !v.plan.Server {
 		return
 	}
+	// A program that reads the log gets no banner.
 	if !o.logsForHumans() {
 		if v.plan.Standalone() {
 			v.log.Info("standalone: no other host can join; lateral invite adds a host")
