@@ -14,12 +14,12 @@ import (
 // Skewed is the code of changes that were rejected for their time.
 const Skewed = "skewed"
 
-// clockOff is the difference of two clocks from which a warning is due: half of
+// clockSkewWarning is the difference of two clocks from which a warning is due: half of
 // the default of MaxClockSkew.
-const clockOff = 250 * time.Millisecond
+const clockSkewWarning = 250 * time.Millisecond
 
-// clockWrong is a difference that no late heartbeat explains.
-const clockWrong = 2 * time.Second
+// clockSkewSevere is a difference that no late heartbeat explains.
+const clockSkewSevere = 2 * time.Second
 
 const whyClocks = "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link"
 
@@ -68,7 +68,7 @@ func findWrongClocks(c *Cluster, report func(Problem)) {
 	if slices.ContainsFunc(c.Nodes, func(st cache.Status) bool { return st.Order == nil }) {
 		why = whyClocks
 	}
-	off := beyond(skews, clockWrong)
+	off := hostsSkewedBeyond(skews, clockSkewSevere)
 	if len(off) > 1 && len(off) == len(skews) {
 		report(Problem{About: off, Why: why, Text: ownClockText(skews, off)})
 		return
@@ -78,8 +78,8 @@ func findWrongClocks(c *Cluster, report func(Problem)) {
 	}
 }
 
-// beyond returns the hosts whose clocks differ by more than a limit.
-func beyond(skews map[string]time.Duration, limit time.Duration) []string {
+// hostsSkewedBeyond returns the hosts whose clocks differ by more than a limit.
+func hostsSkewedBeyond(skews map[string]time.Duration, limit time.Duration) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(skews)), func(host string) bool { return skews[host].Abs() <= limit })
 }
 
@@ -99,7 +99,7 @@ func findRefusedClocks(c *Cluster, report func(Problem)) {
 // several others, it is the wrong one; if it agrees with some, the others are.
 func findSkews(c *Cluster, report func(Problem)) {
 	skews := Skews(c.Nodes)
-	off := beyond(skews, clockOff)
+	off := hostsSkewedBeyond(skews, clockSkewWarning)
 	agreeing := len(skews) - len(off)
 	if len(off) > 1 && agreeing == 0 {
 		report(Problem{About: off, Text: ownClockText(skews, off)})

@@ -58,9 +58,9 @@ const (
 	withoutFiles = "; back up first if a build keeps its keys only in memory, as 513e499 does"
 )
 
-// upgradeWays returns the remedy if a problem is such a missing link, or a listed host that is missing for that
+// upgradeRemedy returns the remedy if a problem is such a missing link, or a listed host that is missing for that
 // reason, and else "". The reason may be from a host of 173fc03f, which names other releases.
-func (p *Problem) upgradeWays() string {
+func (p *Problem) upgradeRemedy() string {
 	if p.Code != Down && p.Code != HostMissing {
 		return ""
 	}
@@ -76,8 +76,8 @@ func (p *Problem) upgradeWays() string {
 	return ""
 }
 
-// awaitsHosts has the conditions whose usual remedy is to start the missing hosts, or to take over.
-var awaitsHosts = []string{"host-unadmitted", "host-outdated", "host-lacks-writes", "no-majority"}
+// waitingForHostsCodes has the conditions whose usual remedy is to start the missing hosts, or to take over.
+var waitingForHostsCodes = []string{"host-unadmitted", "host-outdated", "host-lacks-writes", "no-majority"}
 
 // adviseUpgrade gives a refused peer the one remedy that helps. A host that waits for that peer gets the same remedy,
 // as a takeover would fork the databases. It drops what the refusal causes: the peer seems not to keep up, and its
@@ -86,7 +86,7 @@ func (s *Status) adviseUpgrade() {
 	var refused []string
 	var remedy string
 	for i, p := range s.Problems {
-		if ways := p.upgradeWays(); ways != "" {
+		if ways := p.upgradeRemedy(); ways != "" {
 			refused, remedy = append(refused, p.Subject), ways
 			s.Problems[i].Why, s.Problems[i].Remedy = "the two hosts exchange no keys of their databases", ways
 		}
@@ -95,7 +95,7 @@ func (s *Status) adviseUpgrade() {
 		return
 	}
 	for i, p := range s.Problems {
-		if slices.Contains(awaitsHosts, p.Code) {
+		if slices.Contains(waitingForHostsCodes, p.Code) {
 			s.Problems[i].Remedy = remedy
 		}
 	}

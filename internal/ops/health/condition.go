@@ -108,10 +108,10 @@ func Lookup(code string) *Condition {
 			return c
 		}
 	}
-	return &unknown
+	return &unknownCondition
 }
 
-var unknown Condition
+var unknownCondition Condition
 
 // An Alert is a rule for Prometheus.
 type Alert struct{ Name, Expr, Summary, Description string }

@@ -174,7 +174,7 @@ func TestExamples(t *testing.T) {
 }
 
 func TestHealthyNodesHaveNoProblems(t *testing.T) {
-	cluster := Of(ofLink(cache.LinkStatus{Skew: clockOff}), ofGroup(cache.ExactStatus{Disk: &cache.ExactDisk{}}),
+	cluster := Of(ofLink(cache.LinkStatus{Skew: clockSkewWarning}), ofGroup(cache.ExactStatus{Disk: &cache.ExactDisk{}}),
 		cache.Status{Persistence: &cache.PersistenceStatus{}},
 		ofRegion(cache.RegionStatus{Mode: "invalidate", Stats: cache.Stats{Evictions: 1},
 			Disks: []cache.DiskStatus{{Works: true}}, Remotes: []cache.RemoteStatus{{Works: true}}}))

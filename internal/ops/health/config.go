@@ -85,10 +85,10 @@ func describeOverride(o cache.Override) string {
 
 func findConfig(harmless bool) Finder {
 	return func(c *Cluster, report func(Problem)) {
-		byName := map[string]*dispute{}
+		byName := map[string]*settingConflict{}
 		for _, n := range c.Nodes {
 			for _, d := range n.Differences {
-				byName[d.Name] = cmp.Or(byName[d.Name], &dispute{key: d.Name, places: map[string][]string{}})
+				byName[d.Name] = cmp.Or(byName[d.Name], &settingConflict{key: d.Name, places: map[string][]string{}})
 				byName[d.Name].add(cache.Party{Host: n.Host, Service: n.Service}, d.Here)
 				byName[d.Name].add(d.Peer, d.There)
 			}

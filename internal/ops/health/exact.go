@@ -26,7 +26,7 @@ var exactConditions = []*Condition{
 		Sentence: exactSentence,
 		Why:      "a member acknowledges only what is on its disk",
 		Remedy:   "make room for {arg}, or mend its disk; the member then goes on by itself",
-		Find: eachGroup(func(x *Exact, report func(Problem)) {
+		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			if x.Disk != nil && x.Disk.Problem != "" {
 				report(Problem{Subject: x.Disk.Dir, Value: x.Disk.Problem})
 			}
@@ -38,7 +38,7 @@ var exactConditions = []*Condition{
 		Sentence: exactSentence,
 		Why:      "this member has not caught up with its group",
 		Remedy:   "wait for lateral mesh to pass before you stop a host; if it lasts, the member's link or host is slower than the writes",
-		Find: eachGroup(func(x *Exact, report func(Problem)) {
+		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			if x.Joining || x.Pending != "" {
 				report(Problem{Value: cmp.Or(x.Pending, x.Problem), Why: x.Pending})
 			}
@@ -50,7 +50,7 @@ var exactConditions = []*Condition{
 		Sentence: "{region} refuses commands",
 		Why:      "every command needs one group with a majority of its voters",
 		Remedy:   "restore the missing members or links; if most voters have ended for good:\n    lateral recover {arg}",
-		Find: eachGroup(func(x *Exact, report func(Problem)) {
+		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			if Refuses(&x.ExactStatus) {
 				report(Problem{Details: []string{x.Problem}})
 			}
@@ -64,7 +64,7 @@ var exactConditions = []*Condition{
 		Sentence: exactSentence,
 		Why:      "this member's files were damaged, and it has new ones",
 		Remedy:   "check the disk, and remove the files *.damaged in {arg}",
-		Find: eachGroup(func(x *Exact, report func(Problem)) {
+		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			if x.Disk != nil && x.Disk.Damage != "" {
 				report(Problem{Subject: x.Disk.Dir, Value: x.Disk.Damage})
 			}
@@ -75,7 +75,7 @@ var exactConditions = []*Condition{
 		Sentence: exactSentence,
 		Why:      "a failure can stop the region or split it",
 		Remedy:   "hold the region on at least three hosts, with the same settings and a state directory on a disk",
-		Find: eachGroup(func(x *Exact, report func(Problem)) {
+		Find: eachExactGroup(func(x *Exact, report func(Problem)) {
 			for _, warning := range x.Warnings {
 				report(Problem{Value: warning})
 			}
@@ -94,7 +94,7 @@ var exactConditions = []*Condition{
 
 const exactSentence = "exact {region}: {value}"
 
-func eachGroup(find func(x *Exact, report func(Problem))) Finder {
+func eachExactGroup(find func(x *Exact, report func(Problem))) Finder {
 	return func(c *Cluster, report func(Problem)) {
 		for _, x := range ExactRegions(c.Nodes) {
 			find(&x, func(p Problem) {
@@ -120,7 +120,7 @@ func RecoveryHint(r *cache.RegionStatus) string {
 	return ""
 }
 
-func refusal(region, service, why string) string {
+func refusalText(region, service, why string) string {
 	return "exact region " + region + " refuses commands in " + service + ": " + why
 }
 
@@ -150,7 +150,7 @@ func ExactRegions(nodes []cache.Status) (all []Exact) {
 // Summary says whether the region works, and which losses it survives.
 func (x *Exact) Summary() string {
 	if x.Problem != "" {
-		return refusal(x.Region, x.Service, x.Problem)
+		return refusalText(x.Region, x.Service, x.Problem)
 	}
 	return fmt.Sprintf("exact region %s survives the loss of %s or %s", x.Region, textfmt.Count(x.SurvivesVoters, "voter"), textfmt.Count(x.SurvivesHosts, "host"))
 }

@@ -26,21 +26,21 @@ var hostConditions = []*Condition{
 		Sentence: "host {subject} is missing",
 		Why:      "the cluster has one copy or vote less, and may not survive another failure",
 		Remedy:   "start it, or restore its network. If it is gone for good, on a ready host:\n    lateral remove {hostarg}",
-		Find:     hostsThatAre(cache.HostMissing),
+		Find:     hostsInState(cache.HostMissing),
 	},
 	{
 		Code: HostBehind, Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "Host behind", Unsettled: true, Delay: 10 * time.Minute,
 		Sentence: "host {subject} is behind",
 		Why:      "writes go on without it, so it cannot take over until it has caught up",
 		Remedy:   "wait; if it lasts, run lateral doctor on {subject}, and check its CPU, memory and network",
-		Find:     hostsThatAre(cache.HostBehind),
+		Find:     hostsInState(cache.HostBehind),
 	},
 	{
 		Code: HostSlow, Level: Warning, Relative: true, Topic: TopicSpeed, Headline: "Host slow", Delay: 2 * time.Minute,
 		Sentence: "host {subject} is slow",
 		Why:      "its own clients wait. Writes go on without it if another copy is prompt, and otherwise they wait too",
 		Remedy:   "check the CPU load and quota, swap, disk and network of {subject}; once it has been prompt for a while, it counts again",
-		Find:     hostsThat(func(h cache.HostStatus) bool { return h.Slow }),
+		Find:     hostsMatching(func(h cache.HostStatus) bool { return h.Slow }),
 	},
 	{
 		Code: "light-unleased", Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "No local reads", Delay: 5 * time.Minute,
@@ -127,12 +127,12 @@ var hostConditions = []*Condition{
 	},
 }
 
-func hostsThatAre(state string) Finder {
-	return hostsThat(func(h cache.HostStatus) bool { return h.State == state })
+func hostsInState(state string) Finder {
+	return hostsMatching(func(h cache.HostStatus) bool { return h.State == state })
 }
 
-// hostsThat reports each host once, however many nodes list it.
-func hostsThat(match func(cache.HostStatus) bool) Finder {
+// hostsMatching reports each host once, however many nodes list it.
+func hostsMatching(match func(cache.HostStatus) bool) Finder {
 	return func(c *Cluster, report func(Problem)) {
 		seen := map[string]bool{}
 		for _, n := range c.Nodes {

@@ -49,7 +49,7 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 		if at < 0 || !r.Host.Reported {
 			continue
 		}
-		hosts[at] = hosts[at].with(r.Host)
+		hosts[at] = hosts[at].withReport(r.Host)
 		if hosts[at].Role == "primary" {
 			writer = r
 		}
@@ -77,8 +77,8 @@ func listedHosts(n *cache.Status) (hosts []Host) {
 	return hosts
 }
 
-// with adds what a host says of itself to what the cluster says of it.
-func (h Host) with(own Host) Host {
+// withReport adds what a host says of itself to what the cluster says of it.
+func (h Host) withReport(own Host) Host {
 	own.Address, own.Self, own.Role = h.Address, h.Self, h.Role
 	if h.State != StateLinked {
 		own.State = h.State
@@ -86,15 +86,15 @@ func (h Host) with(own Host) Host {
 	return own
 }
 
-// lacksCopy reports whether a node is a witness or a light host.
-func lacksCopy(n *cache.Status) bool {
+// lacksReplica reports whether a node is a witness or a light host.
+func lacksReplica(n *cache.Status) bool {
 	isWitness := func(h cache.HostStatus) bool { return h.Self && h.Witness }
 	return n.Order != nil && (n.Order.Light != nil || slices.ContainsFunc(n.Order.Hosts, isWitness))
 }
 
 func databasesOf(n *cache.Status) []Database {
 	list := []Database{}
-	if lacksCopy(n) {
+	if lacksReplica(n) {
 		return list
 	}
 	memory, numbers, disk := map[string]int64{}, map[string]string{}, n.OnDisk()
@@ -102,7 +102,7 @@ func databasesOf(n *cache.Status) []Database {
 		memory[r.Region] = r.Data + r.Tombstones
 	}
 	for number, region := range n.Databases {
-		if rank(number) < rank(numbers[region]) {
+		if databaseRank(number) < databaseRank(numbers[region]) {
 			numbers[region] = number
 		}
 	}
@@ -117,13 +117,13 @@ func databasesOf(n *cache.Status) []Database {
 		list = append(list, d)
 	}
 	slices.SortFunc(list, func(a, b Database) int {
-		return cmp.Or(cmp.Compare(rank(a.Name), rank(b.Name)), strings.Compare(a.Name, b.Name))
+		return cmp.Or(cmp.Compare(databaseRank(a.Name), databaseRank(b.Name)), strings.Compare(a.Name, b.Name))
 	})
 	return list
 }
 
-// rank orders numbers before names.
-func rank(name string) int {
+// databaseRank orders numbers before names.
+func databaseRank(name string) int {
 	if number, err := strconv.Atoi(name); err == nil {
 		return number
 	}

@@ -23,11 +23,11 @@ func Evaluate(n *cache.Status, reports ...Report) Status {
 	}
 	seen.addMissingLinks(cluster.Links(), nodeName(n))
 	for _, r := range append([]Report{seen}, reports...) {
-		s.Problems = merge(s.Problems, reportedBy(r.Host.Name, r.Problems))
-		s.Warnings = merge(s.Warnings, reportedBy(r.Host.Name, r.Warnings))
-		s.Backup = later(s.Backup, r.Backup)
+		s.Problems = mergeProblems(s.Problems, reportedBy(r.Host.Name, r.Problems))
+		s.Warnings = mergeProblems(s.Warnings, reportedBy(r.Host.Name, r.Warnings))
+		s.Backup = newerBackup(s.Backup, r.Backup)
 	}
-	s.dropEffects()
+	s.dropConsequences()
 	s.adviseUpgrade()
 	s.shortenNames(NounsOf(*n))
 	s.Require(cluster.Links().Complete)
@@ -60,7 +60,7 @@ func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
 			p.Text = "no link between " + p.Subject
 		}
 		if len(down) < maxMissing {
-			down = merge(down, []Problem{Lookup(Down).Describe(p)})
+			down = mergeProblems(down, []Problem{Lookup(Down).Describe(p)})
 		}
 	}
 	r.Problems = append(r.Problems, down...)
@@ -88,8 +88,8 @@ func reportedBy(host string, list []Problem) []Problem {
 	return list
 }
 
-// merge lists a problem once, however many hosts report it.
-func merge(list, more []Problem) []Problem {
+// mergeProblems lists a problem once, however many hosts report it.
+func mergeProblems(list, more []Problem) []Problem {
 	for _, p := range more {
 		if i := slices.IndexFunc(list, p.isSame); i >= 0 {
 			list[i].Hosts = slices.Compact(slices.Sorted(slices.Values(slices.Concat(list[i].Hosts, p.Hosts))))
@@ -104,15 +104,15 @@ func (p *Problem) isSame(o Problem) bool {
 	return p.Code == o.Code && p.Subject == o.Subject && p.Region == o.Region && p.Key == o.Key
 }
 
-func later(a, b *Backup) *Backup {
+func newerBackup(a, b *Backup) *Backup {
 	if a == nil || (b != nil && b.At.After(a.At)) {
 		return b
 	}
 	return a
 }
 
-// causes has for a code the others that explain it, if they have the same subject.
-var causes = map[string][]string{
+// explainingCodes has for a code the others that explain it, if they have the same subject.
+var explainingCodes = map[string][]string{
 	Behind:       {HostMissing, Down},
 	HostBehind:   {HostSlow},
 	Stalled:      {HostMissing, Down, HostSlow},
@@ -122,15 +122,15 @@ var causes = map[string][]string{
 	"clock-skew": {"clock-wrong"},
 }
 
-// dropEffects leaves out what another problem explains. At least one problem stays.
-func (s *Status) dropEffects() {
+// dropConsequences leaves out what another problem explains. At least one problem stays.
+func (s *Status) dropConsequences() {
 	all := slices.Clone(s.Problems)
 	explained := func(p Problem) bool {
 		return slices.ContainsFunc(all, func(cause Problem) bool {
 			if p.Code == Refusals {
 				return cause.Condition().Unready != "" || cause.Condition().obstacle || slices.Contains(refusingCodes, cause.Code)
 			}
-			return cause.Subject == p.Subject && (cause.Code == p.Because || slices.Contains(causes[p.Code], cause.Code))
+			return cause.Subject == p.Subject && (cause.Code == p.Because || slices.Contains(explainingCodes[p.Code], cause.Code))
 		})
 	}
 	if rest := slices.DeleteFunc(slices.Clone(all), explained); len(rest) > 0 {
@@ -163,10 +163,10 @@ func (s *Status) Require(complete bool) {
 	if !complete && len(s.Problems) == 0 {
 		s.Problems = append(s.Problems, Lookup(Incomplete).Describe(Problem{}))
 	}
-	s.conclude()
+	s.summarize()
 }
 
-func (s *Status) conclude() {
+func (s *Status) summarize() {
 	slices.SortStableFunc(s.Hosts, func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortStableFunc(s.Problems, func(a, b Problem) int { return cmp.Compare(b.Level, a.Level) })
 	s.Healthy = len(s.Problems) == 0
@@ -184,7 +184,7 @@ func (s *Status) conclude() {
 
 // Join returns one verdict for the services of a host, with further problems.
 func Join(all []Status, more ...Problem) Status {
-	s := Status{Hosts: []Host{}, Databases: []Database{}, Survives: Survival{Text: []string{}}, Problems: merge([]Problem{}, more), Warnings: []Problem{}}
+	s := Status{Hosts: []Host{}, Databases: []Database{}, Survives: Survival{Text: []string{}}, Problems: mergeProblems([]Problem{}, more), Warnings: []Problem{}}
 	for i, part := range all {
 		if i == 0 {
 			s.Now, s.Survives = part.Now, part.Survives
@@ -200,10 +200,10 @@ func Join(all []Status, more ...Problem) Status {
 			}
 		}
 		s.Databases = append(s.Databases, part.Databases...)
-		s.Problems, s.Warnings = merge(s.Problems, part.Problems), merge(s.Warnings, part.Warnings)
-		s.Backup = later(s.Backup, part.Backup)
+		s.Problems, s.Warnings = mergeProblems(s.Problems, part.Problems), mergeProblems(s.Warnings, part.Warnings)
+		s.Backup = newerBackup(s.Backup, part.Backup)
 		s.Survives.limitTo(part.Survives)
 	}
-	s.conclude()
+	s.summarize()
 	return s
 }

@@ -51,7 +51,7 @@ func TestHostWithoutAClusterPromisesNothing(t *testing.T) {
 func TestEachLossOfWritesIsListed(t *testing.T) {
 	n := ofOrder(cache.OrderStatus{Partitions: []cache.Partition{
 		{Loser: "b/s", Changed: 1, Files: []string{"x"}}, {Loser: "b/s", Changed: 2, Ended: time.Unix(9, 0)}}})
-	listed := merge(nil, Of(n).Select(func(c *Condition) bool { return c.Code == Partition }))
+	listed := mergeProblems(nil, Of(n).Select(func(c *Condition) bool { return c.Code == Partition }))
 	if len(listed) != 2 || !strings.Contains(listed[0].Remedy, "lateral restore") || strings.Contains(listed[1].Remedy, "lateral restore") {
 		t.Errorf("%+v", listed)
 	}

@@ -122,7 +122,7 @@ func findMissingLinks(c *Cluster, report func(Problem)) {
 		return
 	}
 	p := Problem{Text: LinksUp(links), Remedy: LinkRemedy}
-	for _, name := range silent(c.Nodes, links) {
+	for _, name := range unreachableServices(c.Nodes, links) {
 		p.Remedy += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", textfmt.Host(name), textfmt.Quoted(textfmt.Host(name)))
 	}
 	for i, m := range links.Missing {
@@ -141,9 +141,9 @@ func LinksUp(m cache.MeshStatus) string {
 	return fmt.Sprintf("%d of %d links are up", m.Present, m.Expected)
 }
 
-// silent names the unreachable services: no service that was asked has a link
+// unreachableServices names the unreachable services: no service that was asked has a link
 // with them.
-func silent(running []cache.Status, v cache.MeshStatus) (names []string) {
+func unreachableServices(running []cache.Status, v cache.MeshStatus) (names []string) {
 	for _, st := range running {
 		for _, e := range st.Endpoints {
 			for _, m := range e.Members {

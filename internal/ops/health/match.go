@@ -21,45 +21,45 @@ import (
 // on every member knowing all others, and to a third member a link that is missing on purpose
 // would look broken.
 func matchLinks(nodes []cache.Status) cache.MeshStatus {
-	v := &matcher{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
-		links: map[pair]cache.LinkStatus{}, processes: map[string]bool{}, judged: map[pair]bool{},
-		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[pair]string{}}
+	v := &linkMatcher{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
+		links: map[memberPair]cache.LinkStatus{}, processes: map[string]bool{}, checked: map[memberPair]bool{},
+		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[memberPair]string{}}
 	for _, static := range []bool{false, true} { // endpoints without a group join the group of their members
 		for _, n := range nodes {
 			for _, e := range n.Endpoints {
 				if (e.Group == "") == static {
-					v.take(e)
+					v.addEndpoint(e)
 				}
 			}
 		}
 	}
 	v.expectSiblings()
 	v.st.JavaNodes = countJava(nodes)
-	return v.judge()
+	return v.checkAllPairs()
 }
 
 // unknownMembers is the far end of the missing link of an endpoint that is apart.
 const unknownMembers = "others"
 
-// A pair of endpoint ids, the smaller first.
-type pair struct{ a, b string }
+// A memberPair of endpoint ids, the smaller first.
+type memberPair struct{ a, b string }
 
-func pairOf(a, b string) pair {
+func pairOf(a, b string) memberPair {
 	if a > b {
 		a, b = b, a
 	}
-	return pair{a, b}
+	return memberPair{a, b}
 }
 
-type matcher struct {
+type linkMatcher struct {
 	members   map[string]cache.Member    // by id, or by address while no id is known
 	groups    map[string][]string        // cluster and group → members, in order of id
 	rows      map[string]cache.Row       // the latest row of each member
 	ups       map[string]map[string]bool // member → ids in its row's up
-	links     map[pair]cache.LinkStatus
-	troubles  map[pair]string // of links, as either end reports
+	links     map[memberPair]cache.LinkStatus
+	troubles  map[memberPair]string // of links, as either end reports
 	processes map[string]bool
-	judged    map[pair]bool
+	checked   map[memberPair]bool
 	siblings  map[string][]cache.Sibling // of linked members
 	java      []cache.LinkStatus         // with Java nodes
 	asked     map[string]bool            // members whose row comes from themselves
@@ -71,7 +71,7 @@ func memberKey(m cache.Member) string { return cmp.Or(m.ID, m.Addr, m.Node+"/"+m
 
 // expectSiblings adds the endpoints of linked processes that belong to the groups of the nodes
 // asked but are missing there. Without them the mesh would only look complete.
-func (v *matcher) expectSiblings() {
+func (v *linkMatcher) expectSiblings() {
 	for id, siblings := range v.siblings {
 		of := v.members[id]
 		for _, s := range siblings {
@@ -89,7 +89,7 @@ func (v *matcher) expectSiblings() {
 	}
 }
 
-func (v *matcher) take(e cache.EndpointStatus) {
+func (v *linkMatcher) addEndpoint(e cache.EndpointStatus) {
 	group := e.Cluster + "|" + e.Group
 	if e.Group == "" {
 		group = v.staticGroup(e)
@@ -141,7 +141,7 @@ func (v *matcher) take(e cache.EndpointStatus) {
 
 // staticGroup returns the group of an endpoint that has only static lists: the members that it
 // knows, together with every group that contains one of them.
-func (v *matcher) staticGroup(e cache.EndpointStatus) string {
+func (v *linkMatcher) staticGroup(e cache.EndpointStatus) string {
 	const static = "static|"
 	var met []string
 	for g, ids := range v.groups {
@@ -176,7 +176,7 @@ func (v *matcher) staticGroup(e cache.EndpointStatus) string {
 	return met[0]
 }
 
-func (v *matcher) judge() cache.MeshStatus {
+func (v *linkMatcher) checkAllPairs() cache.MeshStatus {
 	v.st.Links, v.st.Missing, v.st.Nodes = []cache.LinkStatus{}, []cache.MissingLink{}, len(v.processes)
 	v.ups = make(map[string]map[string]bool, len(v.rows))
 	for k, r := range v.rows {
@@ -193,9 +193,9 @@ func (v *matcher) judge() cache.MeshStatus {
 		})
 		for i, a := range ids {
 			for _, b := range ids[i+1:] {
-				if p := pairOf(a, b); !v.judged[p] {
-					v.judged[p] = true
-					v.judgePair(v.members[a], v.members[b])
+				if p := pairOf(a, b); !v.checked[p] {
+					v.checked[p] = true
+					v.checkPair(v.members[a], v.members[b])
 				}
 			}
 		}
@@ -206,7 +206,7 @@ func (v *matcher) judge() cache.MeshStatus {
 	return v.st
 }
 
-func (v *matcher) judgePair(a, b cache.Member) {
+func (v *linkMatcher) checkPair(a, b cache.Member) {
 	if !a.Receive && !b.Receive && a.ID != "" && b.ID != "" {
 		return // two nodes that only send need no link
 	}
@@ -230,10 +230,10 @@ func (v *matcher) judgePair(a, b cache.Member) {
 		return
 	}
 	v.st.Missing = append(v.st.Missing, cache.MissingLink{From: MemberParty(a), To: MemberParty(b),
-		Reason: v.reason(a, b, ra, rb, aSays, bSays, aKnown, bKnown)})
+		Reason: v.missingReason(a, b, ra, rb, aSays, bSays, aKnown, bKnown)})
 }
 
-func (v *matcher) reason(a, b cache.Member, ra, rb cache.Row, aSays, bSays, aKnown, bKnown bool) string {
+func (v *linkMatcher) missingReason(a, b cache.Member, ra, rb cache.Row, aSays, bSays, aKnown, bKnown bool) string {
 	why := cmp.Or(ra.Down[memberKey(b)], rb.Down[memberKey(a)])
 	switch {
 	case why != "":

@@ -27,7 +27,7 @@ var memoryConditions = []*Condition{
 		Sentence: "{node}: {value}",
 		Why:      "maxmemory-policy decides which keys are evicted",
 		Remedy:   memoryRemedy,
-		Find:     memoryIs(isFullByAccident),
+		Find:     findMemoryProblems(isUnexpectedlyFull),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralMemoryFull", `(lateral_memory_full == 1 or rate(lateral_memory_evictions_total[5m]) > 0) unless on (instance) lateral_region_info{policy=~"(allkeys|volatile)-.*"}`,
 			"{{ $labels.instance }} is at its memory limit",
 			`Keys with a lifetime are evicted, caches before sessions. The largest region is {{ with printf "topk(1, lateral_region_memory_bytes{instance='%s'})" $labels.instance | query }}{{ . | first | label "region" }} with {{ . | first | value | humanize1024 }}B{{ else }}shown by lateral stats{{ end }}.`},
@@ -37,26 +37,26 @@ var memoryConditions = []*Condition{
 		Sentence: "{node}: {value}",
 		Why:      "writes that need memory are refused",
 		Remedy:   memoryRemedy,
-		Find:     memoryIs(func(n *cache.Status) bool { return refuses(&n.Memory) }),
+		Find:     findMemoryProblems(func(n *cache.Status) bool { return refusesWrites(&n.Memory) }),
 		Delay:    time.Minute, Alert: Alert{"LateralMemoryRefusing", `lateral_memory_refusing == 1 or max without (code) (lateral_health_problems{code="memory-refusing"}) > 0`,
 			"{{ $labels.instance }} refuses writes for lack of memory",
 			"Nothing is left to evict; lateral stats names what fills it. Remove keys, or raise maxmemory on all nodes."},
 	},
 }
 
-func refuses(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately }
+func refusesWrites(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately }
 
-// isFullByAccident is false of a node on which a cache makes room.
-func isFullByAccident(n *cache.Status) bool {
+// isUnexpectedlyFull is false of a node on which a cache makes room.
+func isUnexpectedlyFull(n *cache.Status) bool {
 	makesRoom := func(r cache.RegionStatus) bool { return HasEvictingPolicy(&r) && r.Elements > 0 }
 	m := &n.Memory
-	if lacksCopy(n) && m.Used() < m.DataLimit/2 {
+	if lacksReplica(n) && m.Used() < m.DataLimit/2 {
 		return false // Full is that of a peer, and only a copy shows whether there are keys to evict
 	}
-	return m.Full && !refuses(m) && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
+	return m.Full && !refusesWrites(m) && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
 }
 
-func memoryIs(troubled func(*cache.Status) bool) Finder {
+func findMemoryProblems(troubled func(*cache.Status) bool) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		if m := &n.Memory; troubled(n) {
 			report(Problem{Value: MemoryTrouble(m), Why: MemoryUse(m) + "; most of it is in " + MemoryFillers(m)})
@@ -98,7 +98,7 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 		return "memory is full at " + textfmt.Escape(textfmt.Host(m.Peer)) + ", so writes are refused"
 	case m.RefusedLately && !m.Refusing && !m.Full:
 		return "memory is full here or on another host, so writes are refused"
-	case refuses(m):
+	case refusesWrites(m):
 		return "memory is full and nothing can be evicted, so writes are refused"
 	case m.Full && m.SessionEvictions > 0 && !isCache(m):
 		return "memory is full, and " + WhenFull(m) + ", among them " + textfmt.Count(int(m.SessionEvictions), "session")

@@ -50,7 +50,7 @@ func TestHostWithoutACopyLeavesFullMemoryToItsPeers(t *testing.T) {
 		"copy beside a small peer": {&cache.OrderStatus{}, 10, true},
 	} {
 		n := cache.Status{Order: x.order, Memory: cache.MemoryStatus{Full: true, Policy: "noeviction", Data: x.data, DataLimit: 100}}
-		if got := isFullByAccident(&n); got != x.warns {
+		if got := isUnexpectedlyFull(&n); got != x.warns {
 			t.Errorf("%s: warns is %t", name, got)
 		}
 	}

@@ -36,28 +36,28 @@ var persistenceConditions = []*Condition{
 		Sentence: "{node}: {value}",
 		Why:      "Lateral has started without a part of its files",
 		Remedy:   "check the disk and the configuration, and remove the files that were set aside; this warning ends with the next restart at the latest",
-		Find:     warningsCoded(Unrestored),
+		Find:     warningsWithCode(Unrestored),
 	},
 	{
 		Code: Volatile, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
 		Sentence: "{node}: {value}",
 		Why:      "the data outlasts a restart of Lateral, but not one of the host",
 		Remedy:   "stop Lateral, move {arg} into a directory on a disk, and start it with that as --state-dir",
-		Find:     warningsCoded(Volatile),
+		Find:     warningsWithCode(Volatile),
 	},
 	{
 		Code: DataMissing, Level: Warning, Topic: TopicLoss, Headline: "Host stayed off", Check: "persistence", Only: InMesh | InDoctor | InAlerts,
 		Sentence: "{node}: {value}",
 		Why:      "it did not start in time after all hosts had stopped, and its files may have newer data",
 		Remedy:   "start it, and its data is merged; if it is gone for good, on each host:\n    lateral forget {hostarg}",
-		Find:     warningsCoded(DataMissing),
+		Find:     warningsWithCode(DataMissing),
 		Delay:    5 * time.Minute, Alert: Alert{"LateralDataMissing", "lateral_persist_missing_nodes > 0",
 			"{{ $labels.instance }} serves without the data of {{ $value }} nodes",
 			"They stayed off after all nodes had stopped; lateral status names them. Start them, or remove them with lateral forget."},
 	},
 }
 
-func warningsCoded(code string) Finder {
+func warningsWithCode(code string) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		if n.Persistence == nil {
 			return

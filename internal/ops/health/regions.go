@@ -165,7 +165,7 @@ func findUnwritable(n *cache.Status, report func(Problem)) {
 			if x.Joining {                       // it is unready, and its group works
 				continue
 			}
-			p.Text = refusal(r.Region, n.Service, p.Value)
+			p.Text = refusalText(r.Region, n.Service, p.Value)
 			if p.Value == x.Problem {
 				p.Because = Refusing
 				p.Text += RecoveryHint(r)

@@ -61,23 +61,23 @@ const PersistKey = "Persist"
 // maxPlaces bounds the nodes that are named for one value of a setting.
 const maxPlaces = 3
 
-// A dispute is one setting with its values on the nodes that differ in it.
-type dispute struct {
+// A settingConflict is one setting with its values on the nodes that differ in it.
+type settingConflict struct {
 	region, key, effect string
 	places              map[string][]string // value → nodes, each with its line
 	needsUpgrade        bool                // a node cannot have the value of the others
 }
 
-// disputes joins the differences of all links, so that each setting is reported once.
-func disputes(nodes []cache.Status) (list []*dispute) {
-	bySetting := map[[3]string]*dispute{}
+// settingConflicts joins the differences of all links, so that each setting is reported once.
+func settingConflicts(nodes []cache.Status) (list []*settingConflict) {
+	bySetting := map[[3]string]*settingConflict{}
 	for _, n := range nodes {
 		for _, e := range n.Endpoints {
 			for _, l := range e.Links {
 				for _, d := range l.Differences {
 					setting := [3]string{d.Region, d.Key, d.Effect}
 					if bySetting[setting] == nil {
-						bySetting[setting] = &dispute{region: d.Region, key: d.Key, effect: d.Effect, places: map[string][]string{}}
+						bySetting[setting] = &settingConflict{region: d.Region, key: d.Key, effect: d.Effect, places: map[string][]string{}}
 						list = append(list, bySetting[setting])
 					}
 					bySetting[setting].add(l.From, d.Here)
@@ -89,7 +89,7 @@ func disputes(nodes []cache.Status) (list []*dispute) {
 	return list
 }
 
-func (d *dispute) add(at cache.Party, s cache.Setting) {
+func (d *settingConflict) add(at cache.Party, s cache.Setting) {
 	d.needsUpgrade = d.needsUpgrade || lacksOrderedMode(s)
 	place := textfmt.Host(at.Host + "/" + at.Service)
 	if s.Where != "" {
@@ -100,7 +100,7 @@ func (d *dispute) add(at cache.Party, s cache.Setting) {
 	}
 }
 
-func (d *dispute) String() string {
+func (d *settingConflict) String() string {
 	var values []string
 	for _, value := range slices.Sorted(maps.Keys(d.places)) {
 		places := slices.Sorted(slices.Values(d.places[value]))
@@ -120,7 +120,7 @@ func (d *dispute) String() string {
 // Remarks lists the differences in settings between some nodes and their peers that change no
 // answer.
 func Remarks(nodes ...cache.Status) (list []string) {
-	for _, d := range disputes(nodes) {
+	for _, d := range settingConflicts(nodes) {
 		if d.effect == "" {
 			list = append(list, d.String())
 		}
@@ -142,7 +142,7 @@ func findRemarks(c *Cluster, report func(Problem)) {
 }
 
 func findSettings(c *Cluster, report func(Problem)) {
-	for _, d := range disputes(c.Nodes) {
+	for _, d := range settingConflicts(c.Nodes) {
 		if d.effect == "" {
 			continue
 		}

@@ -53,7 +53,7 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 		s.Restart = false
 	case !s.Restart:
 		s.Text = append(s.Text, "It does not survive a restart of all hosts: none is known to have all data on a disk.")
-	case listed && !votesOf(n.Order).areStored():
+	case listed && !votesOf(n.Order).canStoreMajority():
 		s.Restart = false
 		s.Text = append(s.Text, "After a restart of all hosts, clients wait for lateral takeover: too few hosts can store a vote.")
 	case listed && votesOf(n.Order).all <= 2 && slices.ContainsFunc(reports, lacksSavedHosts): // an older list may let that host start alone
@@ -74,10 +74,10 @@ func (s *Survival) limitTo(o Survival) {
 	}
 }
 
-// votes counts those of the list of hosts.
-type votes struct{ all, missing, unstored int }
+// voteCounts counts those of the list of hosts.
+type voteCounts struct{ all, missing, unstored int }
 
-func votesOf(o *cache.OrderStatus) (v votes) {
+func votesOf(o *cache.OrderStatus) (v voteCounts) {
 	for _, h := range o.Hosts {
 		if !h.Votes {
 			continue
@@ -94,9 +94,9 @@ func votesOf(o *cache.OrderStatus) (v votes) {
 }
 
 // spare returns how many more hosts may fail before the majority is lost. It is negative after that.
-func (v votes) spare() int { return v.all - v.missing - v.unstored - v.all/2 - 1 }
+func (v voteCounts) spare() int { return v.all - v.missing - v.unstored - v.all/2 - 1 }
 
-func (v votes) areStored() bool { return v.unstored == 0 || v.spare() >= 0 }
+func (v voteCounts) canStoreMajority() bool { return v.unstored == 0 || v.spare() >= 0 }
 
 // primaryOf returns the name of the primary that a host follows, or "".
 func primaryOf(o *cache.OrderStatus) string {
