@@ -38,16 +38,16 @@ type HostRate struct {
 	Rate float64 `json:"rate"`
 }
 
-// A sample is the traffic of one node.
-type sample struct {
+// A trafficSample is the traffic of one node.
+type trafficSample struct {
 	Reads  Traffic `json:"reads"`
 	Writes Traffic `json:"writes"`
 }
 
 const (
 	sampleTime = time.Second
-	// maxBusy is more than is shown, since a key may lead the sum and be far from the top on each host.
-	maxBusy = 4 * maxRanked
+	// maxBusyKeys is more than is shown, since a key may lead the sum and be far from the top on each host.
+	maxBusyKeys = 4 * maxRanked
 	// minSightings is how often a key must be in a thinned sample to be more than chance.
 	minSightings = 4
 	maxRate      = 1e12 // that is believed of a peer, and keeps sums finite
@@ -56,7 +56,7 @@ const (
 // Activity has all hosts sample the keys of a region, or with "" of all, for a second. Outside a sample nothing is counted.
 func (m *Monitor) Activity(ctx context.Context, region string) (Activity, error) {
 	st := m.nodeStatus()
-	parts, notes, err := m.gather(ctx, &st, m.newInquiry(aboutActivity, &st, region))
+	parts, notes, err := m.gather(ctx, &st, m.newInquiry(topicActivity, &st, region))
 	if err != nil {
 		return Activity{}, err
 	}
@@ -73,7 +73,7 @@ func (m *Monitor) Activity(ctx context.Context, region string) (Activity, error)
 	return a, nil
 }
 
-func (m *Monitor) sample(ctx context.Context, regions []Region) (*sample, error) {
+func (m *Monitor) sampleTraffic(ctx context.Context, regions []Region) (*trafficSample, error) {
 	release, err := acquire(ctx, m.sampling)
 	if err != nil {
 		return nil, err
@@ -85,16 +85,16 @@ func (m *Monitor) sample(ctx context.Context, regions []Region) (*sample, error)
 	}
 	began := time.Now()
 	sleep.For(ctx, sampleTime)
-	var s sample
+	var s trafficSample
 	for i, r := range regions {
-		s.Reads.count(r.Name(), reads[i], began)
-		s.Writes.count(r.Name(), writes[i], began)
+		s.Reads.addRegionSample(r.Name(), reads[i], began)
+		s.Writes.addRegionSample(r.Name(), writes[i], began)
 	}
 	return &s, ctx.Err()
 }
 
-// count ends the sample of a region, and adds it.
-func (t *Traffic) count(region string, stop func() (keys []string, weight int), began time.Time) {
+// addRegionSample ends the sample of a region, and adds it.
+func (t *Traffic) addRegionSample(region string, stop func() (keys []string, weight int), began time.Time) {
 	keys, weight := stop()
 	each := float64(weight) / time.Since(began).Seconds()
 	sightings := map[string]int{}
@@ -107,14 +107,14 @@ func (t *Traffic) count(region string, stop func() (keys []string, weight int), 
 			t.Keys = append(t.Keys, BusyKey{Key: keyIn(region, key), Rate: float64(n) * each})
 		}
 	}
-	t.keepBusiest(maxBusy)
+	t.keepBusiest(maxBusyKeys)
 }
 
 func (t *Traffic) keepBusiest(n int) {
 	slices.SortFunc(t.Keys, func(a, b BusyKey) int {
 		return cmp.Or(cmp.Compare(b.Rate, a.Rate), cmp.Compare(a.Region, b.Region), bytes.Compare(a.Bytes, b.Bytes))
 	})
-	t.Keys = first(t.Keys, n)
+	t.Keys = firstN(t.Keys, n)
 }
 
 // A trafficSum adds up the Traffic of hosts.
@@ -129,7 +129,7 @@ func (s *trafficSum) add(host string, t Traffic) {
 	}
 	believed := func(rate float64) float64 { return min(max(rate, 0), maxRate) }
 	s.Rate += believed(t.Rate)
-	for _, k := range first(t.Keys, maxBusy) {
+	for _, k := range firstN(t.Keys, maxBusyKeys) {
 		id := [2]string{k.Region, string(k.Bytes)}
 		at, known := s.index[id]
 		if !known {

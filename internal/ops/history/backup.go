@@ -17,9 +17,9 @@ const (
 	maxCopies   = 4
 )
 
-// A backup is a copy of a member's history, at the coarse resolutions.
-type backup struct {
-	store   *store
+// A historyCopy is a copy of a member's history, at the coarse resolutions.
+type historyCopy struct {
+	store   *seriesStore
 	journal journal
 }
 
@@ -38,7 +38,7 @@ func (m *Monitor) backUp(ctx context.Context) {
 // is no need to try again.
 func (m *Monitor) restore(ctx context.Context) bool {
 	peers := m.peers()
-	probe := &query{From: m.source.Now().Unix() - day, Step: 1, Points: 1, Metrics: []metric{up}, Member: m.name}
+	probe := &query{From: m.source.Now().Unix() - day, Step: 1, Points: 1, Metrics: []metric{metricUp}, Member: m.name}
 	newest, holder, answered := int64(0), -1, len(peers) > 0
 	for i, a := range askAll(ctx, peers, request{Query: probe}) {
 		answered = answered && a.err != errNoAnswer
@@ -57,7 +57,7 @@ func (m *Monitor) restore(ctx context.Context) bool {
 // copyFrom asks a peer for what the local copy of a member lacks: the day at the lower
 // resolution, then the last hour at the higher one.
 func (m *Monitor) copyFrom(ctx context.Context, p peer, member string) error {
-	now := m.source.Now().Unix() - settle
+	now := m.source.Now().Unix() - settleSeconds
 	low, high := coarse[1].step, coarse[0].step
 	from := (now - day) / low * low
 	m.mu.Lock()
@@ -75,14 +75,14 @@ func (m *Monitor) copyFrom(ctx context.Context, p peer, member string) error {
 			return a.err
 		}
 		if len(a.Reports) > 0 {
-			m.keep(q, &a.Reports[0])
+			m.storeCopy(q, &a.Reports[0])
 		}
 		from = q.time(q.Points)
 	}
 	return nil
 }
 
-func (m *Monitor) keep(q *query, r *report) {
+func (m *Monitor) storeCopy(q *query, r *historyReport) {
 	t := r.table(q.Points)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,11 +92,11 @@ func (m *Monitor) keep(q *query, r *report) {
 			others := slices.DeleteFunc(slices.Collect(maps.Keys(m.copies)), func(name string) bool { return name == m.name })
 			delete(m.copies, slices.MinFunc(others, func(a, b string) int { return int(m.copies[a].store.end - m.copies[b].store.end) }))
 		}
-		c = &backup{store: newStore(0, 100)}
+		c = &historyCopy{store: newStore(0, 100)}
 		m.copies[q.Member] = c
 	}
-	values := map[key]float32{}
-	for i, recorded := range t.total(up, q.Points) {
+	values := map[seriesKey]float32{}
+	for i, recorded := range t.total(metricUp, q.Points) {
 		if recorded == 0 {
 			continue
 		}

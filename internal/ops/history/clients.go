@@ -32,7 +32,7 @@ func (m *Monitor) ShareClients(list func(most int) any) {
 // The first is this node, whose JSON is empty if it shares nothing.
 func (m *Monitor) Clients(ctx context.Context) (hosts []HostClients, notes []string, err error) {
 	st := m.nodeStatus()
-	q := &inquiry{Topic: aboutClients, Service: serviceOf(m.name), Ordered: st.Order != nil}
+	q := &inquiry{Topic: topicClients, Service: serviceOf(m.name), Ordered: st.Order != nil}
 	q.Most = max(allClientRows/m.clusterSize(m.peers()), minClientRows)
 	parts, notes, err := m.gather(ctx, &st, q)
 	for i, p := range parts {

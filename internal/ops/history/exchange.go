@@ -46,9 +46,9 @@ type response struct {
 	Load       *Load             `json:"load,omitempty"`
 	Report     *health.Report    `json:"report,omitempty"`
 	Checksums  map[string]string `json:"checksums,omitempty"` // by region
-	Reports    []report          `json:"reports,omitempty"`
-	Insight    *insight          `json:"insight,omitempty"`
-	Onward     []onwardAnswer    `json:"onward,omitempty"`
+	Reports    []historyReport   `json:"reports,omitempty"`
+	Insight    *inquiryResult    `json:"insight,omitempty"`
+	Onward     []relayedAnswer   `json:"onward,omitempty"`
 }
 
 // A query selects series over Points intervals of Step seconds.
@@ -63,27 +63,27 @@ type query struct {
 
 func (q *query) time(point int) int64 { return q.From + int64(point)*q.Step }
 
-func (q *query) selects(k key) bool {
+func (q *query) selects(k seriesKey) bool {
 	return (len(q.Metrics) == 0 || slices.Contains(q.Metrics, k.metric)) && (q.Region == "" || !k.metric.byRegion() || k.label == q.Region)
 }
 
-var allMetrics = []metric{up, gets, hits, writes, lost, size, requests, latency, roundTrip, delay, down, behind, faults, process, sent}
+var allMetrics = []metric{metricUp, metricGets, metricHits, metricWrites, metricLost, metricSize, metricRequests, metricLatency, metricRoundTrip, metricDelay, metricDown, metricBehind, metricFaults, metricProcess, metricSent}
 
-// A report is one member's history.
-type report struct {
+// A historyReport is one member's history.
+type historyReport struct {
 	Member string            `json:"member"`
 	Copy   int64             `json:"copy,omitempty"` // it is from a backup, which ends at this time
 	Series map[string][]byte `json:"series"`         // "metric label" → little-endian float32s
 	Events []Finding         `json:"events,omitempty"`
 }
 
-func newReport(member string, t table, events []Finding) report {
+func newHistoryReport(member string, t seriesTable, events []Finding) historyReport {
 	for _, m := range allMetrics {
 		if !m.histogram() {
 			t.trim(m, maxLabels)
 		}
 	}
-	r := report{Member: member, Series: map[string][]byte{}, Events: events[max(len(events)-maxEvents, 0):]}
+	r := historyReport{Member: member, Series: map[string][]byte{}, Events: events[max(len(events)-maxEvents, 0):]}
 	for k, values := range t {
 		r.Series[string(k.metric)+" "+k.label], _ = binary.Append(nil, binary.LittleEndian, values) // cannot fail for []float32
 	}
@@ -91,11 +91,11 @@ func newReport(member string, t table, events []Finding) report {
 }
 
 // table decodes the series. It skips what this version does not know or cannot plot.
-func (r *report) table(points int) table {
-	t := table{}
+func (r *historyReport) table(points int) seriesTable {
+	t := seriesTable{}
 	for name, data := range r.Series {
 		m, label, _ := strings.Cut(name, " ")
-		k := key{metric(m), clip(label)}
+		k := seriesKey{metric(m), clipText(label)}
 		if len(data) != 4*points || len(t) == maxSeries || !slices.Contains(allMetrics, k.metric) {
 			continue
 		}
@@ -112,7 +112,7 @@ func (r *report) table(points int) table {
 	return t
 }
 
-func clip(text string) string {
+func clipText(text string) string {
 	if len(text) <= maxText {
 		return text
 	}
@@ -151,14 +151,14 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 		}
 		if r.Report {
 			st := m.nodeStatus()
-			a.Report = new(m.report(&st, a.LiveStatus))
+			a.Report = new(m.healthReport(&st, a.LiveStatus))
 		}
 	case r.Checksums:
 		a.Checksums = m.checksums()
 	case q == nil || q.Points < 1 || q.Points > maxPoints || q.Step < 1 || q.Step > day || q.From < 0 || q.From > maxTime || len(q.Metrics) > maxSeries:
 		return nil, fmt.Errorf("history request: expected 1 to %d points, at most a day apart", maxPoints)
 	default:
-		a.Reports = m.reports(q)
+		a.Reports = m.historyReports(q)
 	}
 	return json.Marshal(a)
 }
@@ -166,23 +166,23 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 // maxTime keeps arithmetic on times from overflowing.
 const maxTime = 1 << 40
 
-// reports returns this node's history, and its copies of members that cannot answer.
-func (m *Monitor) reports(q *query) (out []report) {
+// historyReports returns this node's history, and its copies of members that cannot answer.
+func (m *Monitor) historyReports(q *query) (out []historyReport) {
 	peers, end := m.peers(), q.time(q.Points)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if q.Member == "" || q.Member == m.name {
-		t, events := m.store.read(q), m.journal.between(q.From, end+linger)
+		t, events := m.store.read(q), m.journal.between(q.From, end+eventGap)
 		if earlier := m.copies[m.name]; earlier != nil {
 			t.fillFrom(earlier.store.read(q), q.Points)
 			events = append(earlier.journal.between(q.From, end), events...)
 		}
-		out = append(out, newReport(m.name, t, events))
+		out = append(out, newHistoryReport(m.name, t, events))
 	}
 	for name, c := range m.copies {
 		answers := slices.ContainsFunc(peers, func(p peer) bool { return p.Peer == name && !p.stalled })
 		if name != m.name && c.store.end > q.From && (q.Member == name || q.Member == "" && !answers) {
-			r := newReport(name, c.store.read(q), c.journal.between(q.From, end))
+			r := newHistoryReport(name, c.store.read(q), c.journal.between(q.From, end))
 			r.Copy = c.store.end
 			out = append(out, r)
 		}
@@ -213,37 +213,39 @@ func (m *Monitor) peers() (out []peer) {
 }
 
 var (
-	errOld      = errors.New("older version without history")
-	errDisabled = errors.New("history is not enabled in that program")
-	errNoAnswer = errors.New("no answer")
-	errNoLink   = errors.New("no link")
+	errNoHistorySupport = errors.New("older version without history")
+	errDisabled         = errors.New("history is not enabled in that program")
+	errNoAnswer         = errors.New("no answer")
+	errNoLink           = errors.New("no link")
 )
 
-func keepsNoHistory(err error) bool { return errors.Is(err, errOld) || errors.Is(err, errDisabled) }
+func keepsNoHistory(err error) bool {
+	return errors.Is(err, errNoHistorySupport) || errors.Is(err, errDisabled)
+}
 
-type answer struct {
+type peerAnswer struct {
 	response
 	err     error
 	overdue bool // the peer was asked, and the time ran out
 }
 
-func (p peer) ask(ctx context.Context, r request) (a answer) {
+func (p peer) ask(ctx context.Context, r request) (a peerAnswer) {
 	if p.stalled {
-		return answer{err: errNoAnswer}
+		return peerAnswer{err: errNoAnswer}
 	}
 	timeout := askTimeout
-	if r.Inquiry != nil && r.Inquiry.Topic != aboutClients {
+	if r.Inquiry != nil && r.Inquiry.Topic != topicClients {
 		timeout = inquiryTimeout
 	}
 	if r.OnwardFrom != 0 {
-		timeout += onwardSlack
+		timeout += relaySlack
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	data, _ := json.Marshal(r) // it has only plain fields
 	switch data, err := p.Ask(ctx, data); {
 	case errors.Is(err, errors.ErrUnsupported):
-		a.err = errOld
+		a.err = errNoHistorySupport
 	case errors.Is(err, context.DeadlineExceeded):
 		a.err, a.overdue = errNoAnswer, true
 	case err != nil:
@@ -252,15 +254,15 @@ func (p peer) ask(ctx context.Context, r request) (a answer) {
 		a.err = errDisabled
 	default:
 		if err := json.Unmarshal(data, &a.response); err != nil {
-			return answer{err: err}
+			return peerAnswer{err: err}
 		}
 	}
 	a.Reports = a.Reports[:min(len(a.Reports), 1+maxCopies)]
 	return a
 }
 
-func askAll(ctx context.Context, peers []peer, r request) []answer {
-	out := make([]answer, len(peers))
+func askAll(ctx context.Context, peers []peer, r request) []peerAnswer {
+	out := make([]peerAnswer, len(peers))
 	var all sync.WaitGroup
 	for i, p := range peers {
 		all.Go(func() { out[i] = p.ask(ctx, r) })

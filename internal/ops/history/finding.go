@@ -37,8 +37,8 @@ const (
 	kindPrimary = "primary" // its subject is the new one
 )
 
-// sampled returns the finding of a sampled condition.
-func sampled(code, subject, value, cause string) Finding {
+// sampledFinding returns the finding of a sampled condition.
+func sampledFinding(code, subject, value, cause string) Finding {
 	p := health.Lookup(code).Describe(health.Problem{Subject: subject, Value: value})
 	return Finding{Kind: code, Subject: subject, Level: p.Level, Saw: p.Text, Cause: cause}
 }
@@ -64,39 +64,39 @@ func remedy(code, subject string) string {
 // slowAfter is far above the round trips of a busy LAN, and above one TCP retransmission.
 const slowAfter = 250 * time.Millisecond
 
-// behindBeats is the age of the stable time, in heartbeats, beyond which a member is behind.
+// behindHeartbeats is the age of the stable time, in heartbeats, beyond which a member is behind.
 // Progress is reported with heartbeats, so up to three are normal.
-const behindBeats = 6
+const behindHeartbeats = 6
 
 // linkFindings returns what is wrong with the node's own links.
 func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 	for e, l := range links(endpoints) {
 		switch {
 		case l.Down != "":
-			out = append(out, sampled(health.Down, l.Peer, "", l.Down))
+			out = append(out, sampledFinding(health.Down, l.Peer, "", l.Down))
 		case l.Excluded != "":
-			out = append(out, sampled(health.Excluded, l.Peer, "", l.Excluded))
+			out = append(out, sampledFinding(health.Excluded, l.Peer, "", l.Excluded))
 		case e.Holding != "", e.Stalls: // this node is the sick one, and its measurements would blame healthy peers
 		case e.stalled(l):
-			out = append(out, sampled(health.Stalled, l.Peer, "", ""))
+			out = append(out, sampledFinding(health.Stalled, l.Peer, "", ""))
 		case l.Delay >= slowAfter:
-			out = append(out, sampled(health.Slow, l.Peer, Seconds.Format(l.Delay.Seconds()), ""))
+			out = append(out, sampledFinding(health.Slow, l.Peer, Seconds.Format(l.Delay.Seconds()), ""))
 		}
 	}
 	for _, e := range endpoints {
 		if e.Holding != "" {
-			out = append(out, sampled(health.Excluded, name, "", e.Holding))
+			out = append(out, sampledFinding(health.Excluded, name, "", e.Holding))
 		}
 		if e.Apart != "" {
-			out = append(out, sampled(health.Apart, name, "", e.Apart))
+			out = append(out, sampledFinding(health.Apart, name, "", e.Apart))
 		}
 		// A linked member may only be waiting for a third one, which it reports itself.
-		if s := e.Stable; s.Holder != "" && !s.Linked && s.Millis > behindBeats*e.Heartbeat.Milliseconds() {
+		if s := e.Stable; s.Holder != "" && !s.Linked && s.Millis > behindHeartbeats*e.Heartbeat.Milliseconds() {
 			member := s.Holder
 			if dot := strings.LastIndexByte(member, '.'); strings.Contains(member[:dot+1], "/") {
 				member = member[:dot] // without the endpoint
 			}
-			out = append(out, sampled(health.Behind, member, Seconds.Format(float64(s.Millis)/1000), ""))
+			out = append(out, sampledFinding(health.Behind, member, Seconds.Format(float64(s.Millis)/1000), ""))
 		}
 	}
 	return out
@@ -110,7 +110,7 @@ func mergeFindings(all []Finding, nouns textfmt.Nouns) []Finding {
 	for _, f := range all {
 		f.Members = nouns.Names(f.Members)
 		id := [2]string{f.Kind, f.Subject}
-		if i, ok := latest[id]; ok && f.Since <= out[i].Until+linger {
+		if i, ok := latest[id]; ok && f.Since <= out[i].Until+eventGap {
 			o := &out[i]
 			o.Until, o.Level = max(o.Until, f.Until), max(o.Level, f.Level)
 			if at, found := slices.BinarySearch(o.Members, f.Members[0]); !found {
@@ -131,7 +131,7 @@ func observedBy(member string, findings []Finding) []Finding {
 	out := make([]Finding, min(len(findings), maxEvents))
 	for i := range out {
 		f := &findings[i]
-		out[i] = Finding{Kind: clip(f.Kind), Subject: clip(f.Subject), Level: min(max(f.Level, health.OK), health.Failure), Saw: clip(f.Saw), Cause: clip(f.Cause),
+		out[i] = Finding{Kind: clipText(f.Kind), Subject: clipText(f.Subject), Level: min(max(f.Level, health.OK), health.Failure), Saw: clipText(f.Saw), Cause: clipText(f.Cause),
 			Since: f.Since, Until: f.Until, Members: []string{member}}
 	}
 	return out

@@ -36,10 +36,10 @@ type liveStatus struct {
 
 // A peerLiveStatus is the latest answer of a peer.
 type peerLiveStatus struct {
-	answer
-	name   string
-	at     time.Time
-	asking bool
+	peerAnswer
+	name     string
+	at       time.Time
+	inFlight bool
 }
 
 const (
@@ -59,7 +59,7 @@ func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 		}
 		age := time.Duration(e.Stable.Millis) * time.Millisecond
 		p.Behind = max(p.Behind, age)
-		p.Unconfirmed = p.Unconfirmed || l.Down != "" || !e.Stable.Known || age > behindBeats*e.Heartbeat
+		p.Unconfirmed = p.Unconfirmed || l.Down != "" || !e.Stable.Known || age > behindHeartbeats*e.Heartbeat
 	}
 	now := m.source.Now()
 	m.mu.Lock()
@@ -117,7 +117,7 @@ func (m *Monitor) knownLiveStatuses() (list []*peerLiveStatus) {
 	for _, id := range slices.Sorted(maps.Keys(m.liveStatuses)) {
 		list = append(list, m.liveStatuses[id])
 	}
-	return append(list, m.onward.list...)
+	return append(list, m.relayed.list...)
 }
 
 func (m *Monitor) askLiveStatuses(ctx context.Context) {
@@ -129,12 +129,12 @@ func (m *Monitor) askLiveStatuses(ctx context.Context) {
 	before := m.liveStatuses
 	m.liveStatuses = make(map[cache.NodeID]*peerLiveStatus, len(peers))
 	interval := liveStatusEvery + time.Duration(m.clusterSize(peers)-1)*liveStatusPerPeer
-	if age := time.Since(m.onward.at); !m.onward.asking && age >= interval {
+	if age := time.Since(m.relayed.at); !m.relayed.inFlight && age >= interval {
 		if age > 2*askTimeout {
-			m.onward.list = nil
+			m.relayed.list = nil
 		}
-		m.onward.asking = true
-		all.Go(func() { m.askLiveStatusesBeyond(ctx, peers) })
+		m.relayed.inFlight = true
+		all.Go(func() { m.askLiveStatusesViaHub(ctx, peers) })
 	}
 	for _, p := range peers {
 		s := cmp.Or(before[p.Node], &peerLiveStatus{name: p.Peer})
@@ -143,17 +143,17 @@ func (m *Monitor) askLiveStatuses(ctx context.Context) {
 		if keepsNoHistory(s.err) {
 			pause = backupEvery
 		} else if time.Since(s.at) > 2*askTimeout {
-			s.answer = answer{err: errNoAnswer}
+			s.peerAnswer = peerAnswer{err: errNoAnswer}
 		}
-		if s.asking || time.Since(s.at) < pause {
+		if s.inFlight || time.Since(s.at) < pause {
 			continue
 		}
-		s.asking = true
+		s.inFlight = true
 		all.Go(func() {
 			a := p.ask(ctx, liveStatusRequest)
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			s.answer, s.at, s.asking = a, time.Now(), false
+			s.peerAnswer, s.at, s.inFlight = a, time.Now(), false
 		})
 	}
 }
@@ -162,10 +162,10 @@ func (m *Monitor) askLiveStatuses(ctx context.Context) {
 func (m *Monitor) refreshLiveStatuses(ctx context.Context) {
 	m.mu.Lock()
 	wait := liveStatusWait
-	if time.Since(m.pulsed) > 2*askTimeout { // there are no recent answers to fall back on
+	if time.Since(m.lastRefresh) > 2*askTimeout { // there are no recent answers to fall back on
 		wait = askTimeout / 2
 	}
-	m.pulsed = time.Now()
+	m.lastRefresh = time.Now()
 	m.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -188,7 +188,7 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	findings, absent := observedBy(m.name, sum.Findings), absences{}
 	var reports []health.Report
 	m.mu.Lock()
-	m.watched = time.Now()
+	m.lastHealthCall = time.Now()
 	for _, p := range m.knownLiveStatuses() {
 		absent.add(p.name, p.err)
 		reports = append(reports, p.reportOf(p.name))
@@ -198,7 +198,7 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	replicas := m.replicas
 	m.mu.Unlock()
 	st := m.nodeStatus()
-	verdict, nouns := m.judge(&st, sum, reports), health.NounsOf(st)
+	verdict, nouns := m.evaluate(&st, sum, reports), health.NounsOf(st)
 	sum.Findings = withProblems(mergeFindings(findings, nouns), &verdict)
 	slices.SortFunc(sum.Findings, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(len(b.Members), len(a.Members)), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Kind, b.Kind))
@@ -206,7 +206,7 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	return Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, 1+len(reports), replicas, nouns), Findings: sum.Findings, Notes: absent.notes()}
 }
 
-func tiles(sum *liveStatus, members int, replicas comparison, nouns textfmt.Nouns) []health.Tile {
+func tiles(sum *liveStatus, members int, replicas replicaComparison, nouns textfmt.Nouns) []health.Tile {
 	mesh := health.Tile{Topic: health.TopicMesh, Title: "Mesh", Headline: "All links up", Detail: textfmt.Count(members, nouns.Node())}
 	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Agreement", Headline: "In sync", Detail: "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
 	loss := health.Tile{Topic: health.TopicLoss, Title: "Loss", Headline: "Nothing lost", Detail: "no evictions, no dropped changes"}

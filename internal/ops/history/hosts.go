@@ -55,7 +55,7 @@ func (m *Monitor) CountClients(count func() (n int, served bool)) {
 // load returns the Load of this node. The caller must not change it.
 func (m *Monitor) load() *Load {
 	m.mu.Lock()
-	cached, fresh := m.own, time.Since(m.ownAt) < loadAge
+	cached, fresh := m.cachedLoad, time.Since(m.cachedLoadAt) < loadAge
 	clients, operations := m.clients, m.recorder.operations()
 	m.mu.Unlock()
 	if fresh {
@@ -72,7 +72,7 @@ func (m *Monitor) load() *Load {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.own, m.ownAt = l, time.Now()
+	m.cachedLoad, m.cachedLoadAt = l, time.Now()
 	return l
 }
 
@@ -89,8 +89,8 @@ func (m *Monitor) delays() map[string]time.Duration {
 // operations returns Load.Operations as of the last sample.
 func (r *recorder) operations() (perSecond float32) {
 	for k, v := range r.values {
-		inProgram := len(r.apis) == 0 && (k.metric == gets || k.metric == writes)
-		if k.metric == requests || inProgram {
+		inProgram := len(r.apis) == 0 && (k.metric == metricGets || k.metric == metricWrites)
+		if k.metric == metricRequests || inProgram {
 			perSecond += v
 		}
 	}
@@ -117,7 +117,7 @@ func (m *Monitor) Loads(ctx context.Context) []Load {
 
 func clipAll(texts []string) (clipped []string) {
 	for _, text := range texts[:min(len(texts), maxDiskTexts)] {
-		clipped = append(clipped, clip(text))
+		clipped = append(clipped, clipText(text))
 	}
 	return clipped
 }

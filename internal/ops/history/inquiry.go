@@ -19,7 +19,7 @@ import (
 // An inquiry is a request whose answer names keys or clients. Access to one service must give none to the keys
 // of another, so an inquiry says what the asking node serves itself, and the answer covers no more.
 type inquiry struct {
-	Topic topic `json:"topic"`
+	Topic inquiryTopic `json:"topic"`
 
 	Service string   `json:"service"`           // of the asking node
 	Ordered bool     `json:"ordered,omitempty"` // it has ordered regions, which are those of all its hosts
@@ -29,17 +29,17 @@ type inquiry struct {
 	Most int `json:"most,omitempty"` // rows of clients, and of slow commands
 }
 
-type topic string
+type inquiryTopic string
 
 const (
-	aboutActivity topic = "activity"
-	aboutUsage    topic = "usage"
-	aboutClients  topic = "clients"
+	topicActivity inquiryTopic = "activity"
+	topicUsage    inquiryTopic = "usage"
+	topicClients  inquiryTopic = "clients"
 )
 
-// An insight answers an inquiry. It has the field of the topic, unless the peer has nothing to add.
-type insight struct {
-	Activity *sample         `json:"activity,omitempty"`
+// An inquiryResult answers an inquiry. It has the field of the topic, unless the peer has nothing to add.
+type inquiryResult struct {
+	Activity *trafficSample  `json:"activity,omitempty"`
 	Usage    *Usage          `json:"usage,omitempty"`
 	Clients  json.RawMessage `json:"clients,omitempty"`
 }
@@ -52,8 +52,8 @@ const (
 )
 
 var (
-	errEarlier = errors.New("its release is too old to report this, so its share is missing")
-	errWitness = errors.New("a witness or a removed host gets no keys and no clients")
+	errNoInquirySupport = errors.New("its release is too old to report this, so its share is missing")
+	errWitness          = errors.New("a witness or a removed host gets no keys and no clients")
 )
 
 func serviceOf(member string) string {
@@ -61,7 +61,7 @@ func serviceOf(member string) string {
 	return service
 }
 
-func (m *Monitor) newInquiry(t topic, st *cache.Status, region string) *inquiry {
+func (m *Monitor) newInquiry(t inquiryTopic, st *cache.Status, region string) *inquiry {
 	q := &inquiry{Topic: t, Service: serviceOf(m.name), Ordered: st.Order != nil, Region: region}
 	for _, r := range m.source.Regions() {
 		q.Regions = append(q.Regions, r.Name())
@@ -83,18 +83,18 @@ func (m *Monitor) regionsFor(q *inquiry) (covered []Region) {
 }
 
 // answerInquiry is also how a node gets its own part.
-func (m *Monitor) answerInquiry(ctx context.Context, q *inquiry) (in insight, err error) {
+func (m *Monitor) answerInquiry(ctx context.Context, q *inquiry) (in inquiryResult, err error) {
 	switch q.Topic {
-	case aboutActivity:
-		in.Activity, err = m.sample(ctx, m.regionsFor(q))
-	case aboutUsage:
+	case topicActivity:
+		in.Activity, err = m.sampleTraffic(ctx, m.regionsFor(q))
+	case topicUsage:
 		if st := m.nodeStatus(); !lacksKeys(&st) {
 			in.Usage, err = m.scan(ctx, m.regionsFor(q))
 		}
-	case aboutClients:
+	case topicClients:
 		in.Clients = m.clientsFor(q)
 	default:
-		err = errEarlier
+		err = errNoInquirySupport
 	}
 	return in, err
 }
@@ -102,42 +102,42 @@ func (m *Monitor) answerInquiry(ctx context.Context, q *inquiry) (in insight, er
 // request adds the pulse, which is all that a release without inquiries answers.
 func (q *inquiry) request() request { return request{LiveStatus: true, Inquiry: q} }
 
-// noteEarlier gives the answers of such releases an error.
-func noteEarlier(answers []answer) []answer {
+// flagOldReleases gives the answers of such releases an error.
+func flagOldReleases(answers []peerAnswer) []peerAnswer {
 	for i := range answers {
 		a := &answers[i]
-		if errors.Is(a.err, errOld) || (a.err == nil && a.Insight == nil) {
-			a.err = errEarlier
+		if errors.Is(a.err, errNoHistorySupport) || (a.err == nil && a.Insight == nil) {
+			a.err = errNoInquirySupport
 		}
 	}
 	return answers
 }
 
-// A part is the insight of one host.
-type part struct {
-	*insight
+// A hostResult is the insight of one host.
+type hostResult struct {
+	*inquiryResult
 	host string // as its users know it
 }
 
 // gather returns the parts of this node and of all peers that serve clients, and a note for those that are missing.
-func (m *Monitor) gather(ctx context.Context, st *cache.Status, q *inquiry) (parts []part, notes []string, err error) {
+func (m *Monitor) gather(ctx context.Context, st *cache.Status, q *inquiry) (parts []hostResult, notes []string, err error) {
 	release, err := acquire(ctx, m.inquiring)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer release()
-	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return listed(st, p.Peer).Witness })
-	var answers []answer
+	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return memberListEntry(st, p.Peer).Witness })
+	var answers []peerAnswer
 	var asking sync.WaitGroup
 	asking.Go(func() { peers, answers = m.askCluster(ctx, peers, q.request()) })
 	own, err := m.answerInquiry(ctx, q)
 	asking.Wait()
 	nouns, absent := health.NounsOf(*st), m.unlinked(st, peers)
-	parts = []part{{&own, nouns.Name(m.name)}}
-	for i, a := range noteEarlier(answers) {
+	parts = []hostResult{{&own, nouns.Name(m.name)}}
+	for i, a := range flagOldReleases(answers) {
 		absent.add(peers[i].Peer, a.err)
 		if a.err == nil {
-			parts = append(parts, part{a.Insight, nouns.Name(peers[i].Peer)})
+			parts = append(parts, hostResult{a.Insight, nouns.Name(peers[i].Peer)})
 		}
 	}
 	return parts, absent.notes(), err
@@ -157,15 +157,15 @@ func (m *Monitor) unlinked(st *cache.Status, asked []peer) absences {
 	absent := absences{}
 	for _, name := range names {
 		isAsked := slices.ContainsFunc(asked, func(p peer) bool { return p.Peer == name })
-		if name != m.name && !isAsked && !listed(st, name).Witness {
+		if name != m.name && !isAsked && !memberListEntry(st, name).Witness {
 			absent.add(name, errNoLink)
 		}
 	}
 	return absent
 }
 
-// listed returns a member's entry in the list of hosts, which is zero if it has none.
-func listed(st *cache.Status, member string) cache.HostStatus {
+// memberListEntry returns a member's entry in the list of hosts, which is zero if it has none.
+func memberListEntry(st *cache.Status, member string) cache.HostStatus {
 	if st.Order != nil {
 		for _, h := range st.Order.Hosts {
 			if h.Name == member {
@@ -187,5 +187,5 @@ func keyIn(region, key string) Key {
 	return Key{region, []byte(key[:min(len(key), maxKey)]), len(key) > maxKey}
 }
 
-// first returns at most n items.
-func first[T any](list []T, n int) []T { return list[:min(len(list), n)] }
+// firstN returns at most n items.
+func firstN[T any](list []T, n int) []T { return list[:min(len(list), n)] }

@@ -11,8 +11,8 @@ import (
 
 const (
 	maxEvents = 256
-	// linger is the longest pause, in seconds, within one episode of a condition without a longer Linger.
-	linger = 5
+	// eventGap is the longest pause, in seconds, within one episode of a condition without a longer Linger.
+	eventGap = 5
 )
 
 // A journal holds events, oldest first. A lasting condition is one event that grows.
@@ -52,7 +52,7 @@ func (j *journal) rewind(now time.Time) {
 
 // ongoing reports whether a new observation would continue an event.
 func (f *Finding) ongoing(now time.Time) bool {
-	return now.Unix()-f.Until <= max(linger, int64(health.Lookup(f.Kind).Linger.Seconds()))
+	return now.Unix()-f.Until <= max(eventGap, int64(health.Lookup(f.Kind).Linger.Seconds()))
 }
 
 // observe starts or continues the event of a condition, and returns it.

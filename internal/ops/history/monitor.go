@@ -96,31 +96,31 @@ type Monitor struct {
 	name   string // host/service
 	source Source
 
-	latency   [buckets]atomic.Uint64
-	beyond    atomic.Int64  // see clusterSize
-	querying  chan struct{} // held during a query of all members: a link serves few requests at once
-	inquiring chan struct{} // likewise, during an inquiry
-	scanning  chan struct{} // held while this node's keys are scanned
-	sampling  chan struct{} // held while they are sampled
-	judging   chan struct{} // held during Status
-	refresh   chan chan struct{}
-	ended     chan struct{}
+	latency       [buckets]atomic.Uint64
+	indirectPeers atomic.Int64  // see clusterSize
+	querying      chan struct{} // held during a query of all members: a link serves few requests at once
+	inquiring     chan struct{} // likewise, during an inquiry
+	scanning      chan struct{} // held while this node's keys are scanned
+	sampling      chan struct{} // held while they are sampled
+	evaluating    chan struct{} // held during Status
+	refresh       chan chan struct{}
+	ended         chan struct{}
 
-	mu           sync.Mutex // guards the fields below
-	store        *store
-	journal      journal
-	recorder     recorder
-	copies       map[string]*backup
-	liveStatuses map[cache.NodeID]*peerLiveStatus
-	onward       onwardLiveStatuses
-	watched      time.Time // of the last call of Health
-	judged       time.Time // of the last call of Status
-	reasons      func(*cache.Status) []cache.Reason
-	pulsed       time.Time // of the last call of refreshLiveStatuses
-	replicas     comparison
-	clients      func() (n int, served bool) // may be nil
-	own          *Load                       // as of ownAt
-	ownAt        time.Time
+	mu             sync.Mutex // guards the fields below
+	store          *seriesStore
+	journal        journal
+	recorder       recorder
+	copies         map[string]*historyCopy
+	liveStatuses   map[cache.NodeID]*peerLiveStatus
+	relayed        relayedLiveStatuses
+	lastHealthCall time.Time // of the last call of Health
+	lastStatusCall time.Time // of the last call of Status
+	reasons        func(*cache.Status) []cache.Reason
+	lastRefresh    time.Time // of the last call of refreshLiveStatuses
+	replicas       replicaComparison
+	clients        func() (n int, served bool) // may be nil
+	cachedLoad     *Load                       // as of cachedLoadAt
+	cachedLoadAt   time.Time
 
 	listClients func(most int) any // may be nil
 }
@@ -130,7 +130,7 @@ func New(name, version string, source Source) *Monitor {
 	m := &Monitor{name: name, source: source, store: newStore(12, 1250), recorder: newRecorder(),
 		querying: make(chan struct{}, 1), scanning: make(chan struct{}, 1), refresh: make(chan chan struct{}), ended: make(chan struct{}),
 		inquiring: make(chan struct{}, 1), sampling: make(chan struct{}, 1),
-		copies: map[string]*backup{}, liveStatuses: map[cache.NodeID]*peerLiveStatus{}, judging: make(chan struct{}, 1), reasons: health.Reasons}
+		copies: map[string]*historyCopy{}, liveStatuses: map[cache.NodeID]*peerLiveStatus{}, evaluating: make(chan struct{}, 1), reasons: health.Reasons}
 	m.Mark("started, version " + version)
 	return m
 }

@@ -49,11 +49,11 @@ func linkedWith(answer func([]byte) ([]byte, error)) *fake {
 // TestStoreDay: after the rings have wrapped, every zoom has the right mean, and a fault of
 // one second once.
 func TestStoreDay(t *testing.T) {
-	for _, s := range []*store{newStore(1, 10), newStore(0, 10)} {
+	for _, s := range []*seriesStore{newStore(1, 10), newStore(0, 10)} {
 		const end = epoch + day + 7200
-		rate, spike, old := key{gets, "R"}, key{delay, "b"}, key{delay, "c"}
+		rate, spike, old := seriesKey{metricGets, "R"}, seriesKey{metricDelay, "b"}, seriesKey{metricDelay, "c"}
 		for at := int64(epoch); at < end; at++ {
-			values := map[key]float32{rate: 7}
+			values := map[seriesKey]float32{rate: 7}
 			switch at {
 			case epoch:
 				values[old], values[spike] = 9, 9
@@ -65,7 +65,7 @@ func TestStoreDay(t *testing.T) {
 			s.add(at, 1, values)
 		}
 		for _, span := range []int64{300, 900, 3600, 21600, day} {
-			got := s.read(newQuery(Selection{Span: span}, end+settle, 1))
+			got := s.read(newQuery(Selection{Span: span}, end+settleSeconds, 1))
 			if slices.Min(got[rate]) != 7 || slices.Max(got[rate]) != 7 || slices.Max(got[spike]) != 3 || slices.Contains(got[spike], 2) != (span > 1100) {
 				t.Errorf("span %d: %v", span, got)
 			}
@@ -77,10 +77,10 @@ func TestStoreDay(t *testing.T) {
 }
 
 func TestStoreBounded(t *testing.T) {
-	s, values := New("a", "1", &fake{}).store, map[key]float32{}
+	s, values := New("a", "1", &fake{}).store, map[seriesKey]float32{}
 	for i := range 4096 {
-		for _, m := range []metric{gets, hits, writes, lost, size, delay, down} {
-			values[key{m, fmt.Sprint(i)}] = 1
+		for _, m := range []metric{metricGets, metricHits, metricWrites, metricLost, metricSize, metricDelay, metricDown} {
+			values[seriesKey{m, fmt.Sprint(i)}] = 1
 		}
 	}
 	s.add(epoch, 1, values)
@@ -90,7 +90,7 @@ func TestStoreBounded(t *testing.T) {
 			bytes += 4 * len(r.values)
 		}
 	}
-	if total := s.read(&query{From: epoch, Step: 1, Points: 1}).total(gets, 1)[0]; bytes > 5<<20 || total != 4096 {
+	if total := s.read(&query{From: epoch, Step: 1, Points: 1}).total(metricGets, 1)[0]; bytes > 5<<20 || total != 4096 {
 		t.Errorf("%d bytes, %v gets", bytes, total)
 	}
 }
@@ -106,8 +106,8 @@ func TestJournalKeepsRareEvents(t *testing.T) {
 }
 
 func TestPercentiles(t *testing.T) {
-	p := plotter{table{bucketKey(latency, 4): {98, 0}, bucketKey(latency, 11): {2, 0}}, []float32{1, 1}}
-	lines := p.percentiles(latency)
+	p := plotter{seriesTable{bucketKey(metricLatency, 4): {98, 0}, bucketKey(metricLatency, 11): {2, 0}}, []float32{1, 1}}
+	lines := p.percentiles(metricLatency)
 	if got := Seconds.Format(float64(lines[0].Values[0])) + ", " + Seconds.Format(float64(lines[2].Values[0])); got != "0.012 ms, 1.5 ms" || lines[0].Values[1] != NoData {
 		t.Errorf("%s: %v", got, lines)
 	}
@@ -122,7 +122,7 @@ func TestReplicasDiffer(t *testing.T) {
 		sum              string
 		verified, differ int
 	}{{"a", 0, 0}, {"b", 0, 0}, {"c", 0, 0}, {"c", 1, 1}, {"c", 1, 1}, {"d", 1, 1}, {"a", 1, 0}} {
-		b.sum, m.watched = step.sum, time.Now()
+		b.sum, m.lastHealthCall = step.sum, time.Now()
 		m.compareReplicas(t.Context())
 		if got := m.liveStatus(nil).Findings; a.verified != step.verified || len(got) != step.differ {
 			t.Errorf("round %d: verified %d times, %+v", i, a.verified, got)
@@ -141,14 +141,14 @@ func TestOlderMember(t *testing.T) {
 func FuzzExchange(f *testing.F) {
 	f.Add([]byte(`{"query":{"from":1799999990,"step":1,"points":10}}`))
 	f.Add([]byte(`{"query":{"from":-1,"step":0,"points":1000000000}}`))
-	seed, _ := json.Marshal(response{Reports: []report{newReport("b", table{{metric: up}: slices.Repeat([]float32{1}, MinSpan)}, []Finding{{Kind: health.Down, Level: 9}})}})
+	seed, _ := json.Marshal(response{Reports: []historyReport{newHistoryReport("b", seriesTable{{metric: metricUp}: slices.Repeat([]float32{1}, MinSpan)}, []Finding{{Kind: health.Down, Level: 9}})}})
 	f.Add(seed)
 	f.Add([]byte(`{"inquiry":{"topic":"clients","most":-1}}`))
 	f.Add([]byte(`{"inquiry":{"topic":"usage","regions":["none"]}}`))
 	f.Add([]byte(`{"insight":{"activity":{"reads":{"rate":1e308,"keys":[{"key":"YQ==","rate":1e308},{"key":"YQ==","rate":1e308}]}}}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return data, nil }))
-		m.store.add(epoch-5, 1, map[key]float32{{metric: up}: 1})
+		m.store.add(epoch-5, 1, map[seriesKey]float32{{metric: metricUp}: 1})
 		if out, err := m.Answer(data); err == nil && !json.Valid(out) {
 			t.Errorf("answer %q", out)
 		}
@@ -162,11 +162,11 @@ func FuzzExchange(f *testing.F) {
 }
 
 func TestExactRegionWithoutMajority(t *testing.T) {
-	r := recorder{regions: map[string]regionTotals{}, values: map[key]float32{}}
-	r.region(&cache.RegionStatus{Region: "Electing", Exact: &cache.ExactStatus{Problem: "election"}})
+	r := recorder{regions: map[string]regionTotals{}, values: map[seriesKey]float32{}}
+	r.recordRegion(&cache.RegionStatus{Region: "Electing", Exact: &cache.ExactStatus{Problem: "election"}})
 	for range 2 {
-		r.region(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}})
-		r.region(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
+		r.recordRegion(&cache.RegionStatus{Region: "Starting", Exact: &cache.ExactStatus{Problem: "founding", Joining: true}})
+		r.recordRegion(&cache.RegionStatus{Region: "Locks", Exact: &cache.ExactStatus{Problem: "1 of 3 voters"}})
 	}
 	got := mergeFindings(observedBy("a", r.findings), textfmt.JCS)
 	if len(got) != 1 || got[0].Topic != health.TopicMesh || got[0].Level != health.Failure || !strings.HasSuffix(got[0].Do, "recover Locks") {

@@ -29,7 +29,7 @@ type prefixNode struct {
 	Amount
 	children map[string]*prefixNode // by their part
 	folded   bool                   // it has had more children than it keeps
-	strays   int                    // new parts that it has seen since
+	newParts int                    // new parts that it has seen since
 }
 
 // The stars. Only after a colon is the rest of a key told apart: other separators also occur within random ids.
@@ -102,8 +102,8 @@ func (t *prefixTree) admits(n *prefixNode, part string, a Amount) bool {
 		return false
 	}
 	if n.folded {
-		n.strays++
-		if n.strays%admitEvery != 0 && a.Bytes < admitEvery*n.Bytes/n.Keys {
+		n.newParts++
+		if n.newParts%admitEvery != 0 && a.Bytes < admitEvery*n.Bytes/n.Keys {
 			return false
 		}
 	}
@@ -167,20 +167,20 @@ func (t *prefixTree) move(n, parent *prefixNode, part string) {
 	}
 }
 
-// A branch is a node on its way into the outline.
-type branch struct {
+// A outlineBranch is a node on its way into the outline.
+type outlineBranch struct {
 	node   *prefixNode
 	region string
 	factor float64 // from the keys that were scanned to all
 
 	text     string
 	exact    int
-	children []branch // once they are listed
+	children []outlineBranch // once they are listed
 }
 
-func (b branch) amount() Amount { return b.node.times(b.factor) }
+func (b outlineBranch) amount() Amount { return b.node.times(b.factor) }
 
-func (b branch) descend(part string) branch {
+func (b outlineBranch) descend(part string) outlineBranch {
 	if b.exact == len(b.text) && !isStar(part) {
 		b.exact += len(part)
 	}
@@ -189,7 +189,7 @@ func (b branch) descend(part string) branch {
 }
 
 // parts returns those that are worth a line.
-func (b branch) parts() []string {
+func (b outlineBranch) parts() []string {
 	if len(b.node.children) > maxBranches {
 		new(prefixTree).fold(b.node, maxBranches, b.node.Bytes/minShare) // the nodes need no counting any more
 	}
@@ -198,7 +198,7 @@ func (b branch) parts() []string {
 
 // below returns the lines under a branch. A part that all keys share gets no line of its own, so that
 // ":1:django.contrib.sessions.*" is one step.
-func (b branch) below() (lines []branch) {
+func (b outlineBranch) below() (lines []outlineBranch) {
 	for _, part := range b.parts() {
 		line := b.descend(part)
 		for {
@@ -213,24 +213,24 @@ func (b branch) below() (lines []branch) {
 	return lines
 }
 
-func largestBranches(list []branch) []branch {
-	slices.SortStableFunc(list, func(a, b branch) int { return cmp.Compare(b.amount().Bytes, a.amount().Bytes) })
-	return first(list, maxRanked)
+func largestBranches(list []outlineBranch) []outlineBranch {
+	slices.SortStableFunc(list, func(a, b outlineBranch) int { return cmp.Compare(b.amount().Bytes, a.amount().Bytes) })
+	return firstN(list, maxRanked)
 }
 
 // outline lists branches, and what is below them. While there is room it opens the largest one that is still closed.
-func outline(tops []branch) []Prefix {
-	var closed []*branch
+func outline(tops []outlineBranch) []Prefix {
+	var closed []*outlineBranch
 	room := maxPrefixes
-	list := func(branches []branch) {
+	list := func(branches []outlineBranch) {
 		room -= len(branches)
 		for i := range branches {
 			closed = append(closed, &branches[i])
 		}
 	}
 	for list(tops); len(closed) > 0; {
-		b := slices.MaxFunc(closed, func(a, b *branch) int { return cmp.Compare(a.amount().Bytes, b.amount().Bytes) })
-		closed = slices.DeleteFunc(closed, func(other *branch) bool { return other == b })
+		b := slices.MaxFunc(closed, func(a, b *outlineBranch) int { return cmp.Compare(a.amount().Bytes, b.amount().Bytes) })
+		closed = slices.DeleteFunc(closed, func(other *outlineBranch) bool { return other == b })
 		if lines := b.below(); len(lines) <= room {
 			b.children = lines
 			list(lines)
@@ -239,7 +239,7 @@ func outline(tops []branch) []Prefix {
 	return appendLines(nil, tops, 0)
 }
 
-func appendLines(lines []Prefix, branches []branch, depth int) []Prefix {
+func appendLines(lines []Prefix, branches []outlineBranch, depth int) []Prefix {
 	for _, b := range branches {
 		lines = append(lines, Prefix{b.amount(), b.region, []byte(b.text), b.exact, depth})
 		lines = appendLines(lines, b.children, depth+1)

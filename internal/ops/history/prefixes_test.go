@@ -15,7 +15,7 @@ func outlineOf(keys int, key func(i int) string) (text string, tree *prefixTree)
 		tree.add(key(i), Amount{Keys: 1, Bytes: 100})
 	}
 	var lines []string
-	for _, p := range outline(largestBranches(branch{node: tree.root, factor: 1}.below())) {
+	for _, p := range outline(largestBranches(outlineBranch{node: tree.root, factor: 1}.below())) {
 		lines = append(lines, fmt.Sprintf("%s%s|%s=%d", strings.Repeat("-", p.Depth), p.Text[:p.Exact], p.Text[p.Exact:], p.Keys))
 	}
 	return strings.Join(lines, " "), tree

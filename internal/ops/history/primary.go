@@ -26,9 +26,9 @@ func (r *recorder) newPrimary(order *cache.OrderStatus) (event Finding, changed 
 	return Finding{Kind: kindPrimary, Subject: is, Saw: textfmt.Host(is) + " became the primary in place of " + textfmt.Host(was)}, true
 }
 
-// withoutLateNews drops the events of hosts that were cut off, and have learned of a new primary after the others.
+// dropRepeatedPrimaryEvents drops the events of hosts that were cut off, and have learned of a new primary after the others.
 // The events are in the order of time.
-func withoutLateNews(events []Finding) []Finding {
+func dropRepeatedPrimaryEvents(events []Finding) []Finding {
 	kept, primary := events[:0], ""
 	for _, e := range events {
 		if e.Kind == kindPrimary {

@@ -22,7 +22,7 @@ type recorder struct {
 
 	// As of the previous sample.
 	at          time.Time
-	totals      map[key]uint64
+	totals      map[seriesKey]uint64
 	regions     map[string]regionTotals
 	times       map[linkID]cache.Histogram
 	peers       map[string]bool // whether it was linked
@@ -31,7 +31,7 @@ type recorder struct {
 	primary     string          // the last that this node has known
 
 	seconds  float32 // length of the interval
-	values   map[key]float32
+	values   map[seriesKey]float32
 	findings []Finding // without those of links, which pulse reads anew
 }
 
@@ -49,7 +49,7 @@ type regionTotals struct {
 }
 
 func newRecorder() recorder {
-	return recorder{apis: map[string]func() uint64{}, totals: map[key]uint64{}, regions: map[string]regionTotals{}, values: map[key]float32{},
+	return recorder{apis: map[string]func() uint64{}, totals: map[seriesKey]uint64{}, regions: map[string]regionTotals{}, values: map[seriesKey]float32{},
 		redis: func() *cache.RespStatus { return nil }}
 }
 
@@ -73,27 +73,27 @@ func (m *Monitor) record() {
 	}
 	clear(r.values)
 	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), inStatus
-	r.values[key{metric: up}], r.values[key{metric: process}] = 1, processBytes()
+	r.values[seriesKey{metric: metricUp}], r.values[seriesKey{metric: metricProcess}] = 1, processBytes()
 	for _, region := range regions {
 		st := region.Counters()
-		r.region(&st)
+		r.recordRegion(&st)
 	}
-	r.mesh(endpoints)
-	r.givenUp(m.name, status.Order)
-	r.refusals(m.name)
+	r.recordMesh(endpoints)
+	r.countDiscardedWrites(m.name, status.Order)
+	r.recordRefusals(m.name)
 	event, changed := r.newPrimary(status.Order)
 	if changed {
 		m.journal.mark(now, event)
 	}
 	for api, total := range r.apis {
-		r.counter(key{requests, api}, total())
+		r.counter(seriesKey{metricRequests, api}, total())
 	}
 	var counts [buckets]float32
 	for i := range counts {
-		counts[i] = r.counter(bucketKey(latency, i), m.latency[i].Load())
+		counts[i] = r.counter(bucketKey(metricLatency, i), m.latency[i].Load())
 	}
 	if p99 := quantile(&counts, 0.99); p99 >= slowAfter.Seconds() {
-		r.findings = append(r.findings, sampled(health.SlowRequests, m.name, Seconds.Format(p99), ""))
+		r.findings = append(r.findings, sampledFinding(health.SlowRequests, m.name, Seconds.Format(p99), ""))
 	}
 	if previous.IsZero() { // the first sample is only the baseline of the counters
 		return
@@ -108,7 +108,7 @@ func (m *Monitor) record() {
 }
 
 // rate adds the growth of a counter to a series, and returns it per second.
-func (r *recorder) rate(k key, total, before uint64) float32 {
+func (r *recorder) rate(k seriesKey, total, before uint64) float32 {
 	if total <= before {
 		return 0
 	}
@@ -117,7 +117,7 @@ func (r *recorder) rate(k key, total, before uint64) float32 {
 	return v
 }
 
-func (r *recorder) counter(k key, total uint64) float32 {
+func (r *recorder) counter(k seriesKey, total uint64) float32 {
 	before := r.totals[k]
 	r.totals[k] = total
 	return r.rate(k, total, before)
@@ -140,7 +140,7 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 	return t
 }
 
-func (r *recorder) region(st *cache.RegionStatus) {
+func (r *recorder) recordRegion(st *cache.RegionStatus) {
 	name := st.Region
 	is, was := totalsOf(st), r.regions[name]
 	if x := st.Exact; x != nil {
@@ -148,41 +148,43 @@ func (r *recorder) region(st *cache.RegionStatus) {
 		is.fragile = is.robust && x.Problem == "" && x.SurvivesHosts == 0
 	}
 	r.regions[name] = is
-	r.values[key{size, name}] = float32(st.Bytes)
-	r.rate(key{gets, name}, is.gets, was.gets)
-	r.rate(key{hits, name}, is.hits, was.hits)
-	r.rate(key{writes, name}, is.writes, was.writes)
-	r.rate(key{faults, "conflicting writes"}, is.conflicts, was.conflicts)
-	r.rate(key{faults, "disk or remote errors"}, is.tierErrors, was.tierErrors)
-	found := func(code, value, cause string) { r.findings = append(r.findings, sampled(code, name, value, cause)) }
+	r.values[seriesKey{metricSize, name}] = float32(st.Bytes)
+	r.rate(seriesKey{metricGets, name}, is.gets, was.gets)
+	r.rate(seriesKey{metricHits, name}, is.hits, was.hits)
+	r.rate(seriesKey{metricWrites, name}, is.writes, was.writes)
+	r.rate(seriesKey{metricFaults, "conflicting writes"}, is.conflicts, was.conflicts)
+	r.rate(seriesKey{metricFaults, "disk or remote errors"}, is.tierErrors, was.tierErrors)
+	found := func(code, value, cause string) {
+		r.findings = append(r.findings, sampledFinding(code, name, value, cause))
+	}
 	if is.refusing && was.refusing { // an election is over before the second sample
 		found(health.Refusing, "", st.Exact.Problem)
 	}
 	if is.fragile && was.fragile {
 		found(health.Fragile, "", "")
 	}
-	evicts := r.rate(key{lost, name}, is.evicted, was.evicted) > 0
+	evicts := r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted) > 0
 	if evicts && !health.HasEvictingPolicy(st) {
 		holds := fmt.Sprintf("it holds %d keys", st.Elements)
 		if st.MaxObjects >= 0 {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
 		}
-		f := sampled(health.Evicting, name, "", holds+" in "+Bytes.Format(float64(st.Bytes)))
+		f := sampledFinding(health.Evicting, name, "", holds+" in "+Bytes.Format(float64(st.Bytes)))
 		if !coherence.Mode(st.Mode).Replicated() { // there is a source to load the element from again
 			f.Level = health.OK
 		}
 		r.findings = append(r.findings, f)
 	}
-	if r.rate(key{lost, name}, is.dropped, was.dropped) > 0 {
+	if r.rate(seriesKey{metricLost, name}, is.dropped, was.dropped) > 0 {
 		found(health.Dropped, "", "")
 	}
-	if r.rate(key{lost, name}, is.skewed, was.skewed) > 0 {
+	if r.rate(seriesKey{metricLost, name}, is.skewed, was.skewed) > 0 {
 		found(health.Skewed, "", "")
 	}
-	if r.rate(key{lost, name}, is.unstored, was.unstored) > 0 {
+	if r.rate(seriesKey{metricLost, name}, is.unstored, was.unstored) > 0 {
 		found(health.Unstored, "", "")
 	}
-	if r.rate(key{lost, name}, is.collisions, was.collisions) > 0 && len(st.Collisions) > 0 {
+	if r.rate(seriesKey{metricLost, name}, is.collisions, was.collisions) > 0 && len(st.Collisions) > 0 {
 		cause := st.Collisions[0].Effect()
 		if st.ModeAt != "" {
 			cause += "; the present Mode is set at " + st.ModeAt
@@ -191,8 +193,8 @@ func (r *recorder) region(st *cache.RegionStatus) {
 	}
 }
 
-// givenUp counts the keys that a node has set aside after a partition among the lost ones. The other nodes list the same partition.
-func (r *recorder) givenUp(node string, order *cache.OrderStatus) {
+// countDiscardedWrites counts the keys that a node has set aside after a partition among the lost ones. The other nodes list the same partition.
+func (r *recorder) countDiscardedWrites(node string, order *cache.OrderStatus) {
 	if order == nil {
 		return
 	}
@@ -203,7 +205,7 @@ func (r *recorder) givenUp(node string, order *cache.OrderStatus) {
 		if p.Ended.After(r.partition.Ended) {
 			r.partition = cache.Partition{}
 		}
-		r.rate(key{lost, "given up after a partition"}, uint64(p.Changed), uint64(r.partition.Changed))
+		r.rate(seriesKey{metricLost, "given up after a partition"}, uint64(p.Changed), uint64(r.partition.Changed))
 		r.partition = p
 	}
 }
@@ -220,30 +222,30 @@ func collisionsText(recent []cache.Collision) string {
 	return strings.Join(parts, " and ")
 }
 
-func (r *recorder) mesh(endpoints []Endpoint) {
-	raise := func(k key, v float64) { r.values[k] = max(r.values[k], float32(v)) }
+func (r *recorder) recordMesh(endpoints []Endpoint) {
+	raise := func(k seriesKey, v float64) { r.values[k] = max(r.values[k], float32(v)) }
 	var refused, malformed, bytes int64
 	for _, e := range endpoints {
 		refused, malformed, bytes = refused+e.Refused, malformed+e.ProtocolErrors, bytes+e.BytesOut
-		raise(key{metric: behind}, e.unconfirmed().Seconds())
+		raise(seriesKey{metric: metricBehind}, e.unconfirmed().Seconds())
 	}
-	r.counter(key{faults, "refused connections"}, uint64(refused))
-	r.counter(key{faults, "protocol errors"}, uint64(malformed))
-	r.counter(key{metric: sent}, uint64(bytes))
+	r.counter(seriesKey{metricFaults, "refused connections"}, uint64(refused))
+	r.counter(seriesKey{metricFaults, "protocol errors"}, uint64(malformed))
+	r.counter(seriesKey{metric: metricSent}, uint64(bytes))
 	times, peers := make(map[linkID]cache.Histogram, len(r.times)), make(map[string]bool, len(r.peers))
 	for e, l := range links(endpoints) {
 		peers[l.Peer] = peers[l.Peer] || r.peers[l.Peer] || l.Down == ""
 		if l.Down != "" || e.stalled(l) {
-			raise(key{down, l.Peer}, 1)
+			raise(seriesKey{metricDown, l.Peer}, 1)
 			continue
 		}
-		raise(key{delay, l.Peer}, l.Delay.Seconds())
+		raise(seriesKey{metricDelay, l.Peer}, l.Delay.Seconds())
 		id := linkID{e.Name, l.Node}
 		times[id] = l.Times
 		if before, ok := r.times[id]; ok {
 			first := bits.Len64(uint64(cache.TravelBounds[0].Microseconds())) - 1
 			for i := range len(l.Times.Under) + 1 {
-				r.rate(bucketKey(roundTrip, first+i), bucketCount(l.Times, i), bucketCount(before, i))
+				r.rate(bucketKey(metricRoundTrip, first+i), bucketCount(l.Times, i), bucketCount(before, i))
 			}
 		}
 	}
@@ -259,7 +261,7 @@ func (r *recorder) mesh(endpoints []Endpoint) {
 // heartbeats and so is seconds old on healthy links, where their own delays say more.
 func (e *Endpoint) unconfirmed() (age time.Duration) {
 	stable := time.Duration(e.Stable.Millis) * time.Millisecond
-	if stable > behindBeats*e.Heartbeat {
+	if stable > behindHeartbeats*e.Heartbeat {
 		return stable
 	}
 	for i := range e.Links {
@@ -272,7 +274,7 @@ func (e *Endpoint) unconfirmed() (age time.Duration) {
 	return age
 }
 
-func bucketKey(m metric, i int) key { return key{m, strconv.Itoa(i)} }
+func bucketKey(m metric, i int) seriesKey { return seriesKey{m, strconv.Itoa(i)} }
 
 // bucketCount returns one bucket of a cumulative histogram.
 func bucketCount(h cache.Histogram, i int) uint64 {

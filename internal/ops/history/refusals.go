@@ -17,14 +17,14 @@ func (m *Monitor) WatchRedis(status func() *cache.RespStatus) {
 	m.recorder.redis = status
 }
 
-// refusals finds what Redis clients were refused since the previous sample.
-func (r *recorder) refusals(member string) {
+// recordRefusals finds what Redis clients were refused since the previous sample.
+func (r *recorder) recordRefusals(member string) {
 	is, was := r.redis(), r.redisBefore
 	if is == nil {
 		return
 	}
 	r.redisBefore = *is
-	found := func(code, value string) { r.findings = append(r.findings, sampled(code, member, value, "")) }
+	found := func(code, value string) { r.findings = append(r.findings, sampledFinding(code, member, value, "")) }
 	if is.Refused > was.Refused || is.Clients >= is.MaxClients {
 		found(health.ClientsFull, strconv.Itoa(is.MaxClients))
 	}

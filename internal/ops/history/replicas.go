@@ -14,10 +14,10 @@ import (
 
 const compareEvery = 5 * time.Second
 
-// A comparison is the result of comparing the checksums of replicated regions, by region.
-type comparison map[string]compared
+// A replicaComparison is the result of comparing the checksums of replicated regions, by region.
+type replicaComparison map[string]regionComparison
 
-type compared struct {
+type regionComparison struct {
 	sums     string // of all members, concatenated
 	verdict  cache.Sameness
 	verified time.Time
@@ -44,14 +44,14 @@ const verifyEvery = time.Minute
 // Further writes do not end a proven difference; equal checksums or another verification do.
 func (m *Monitor) compareReplicas(ctx context.Context) {
 	m.mu.Lock()
-	before, watched := m.replicas, time.Since(m.watched) < 2*compareEvery || time.Since(m.judged) < monitorPeriod
+	before, watched := m.replicas, time.Since(m.lastHealthCall) < 2*compareEvery || time.Since(m.lastStatusCall) < monitorPeriod
 	m.mu.Unlock()
-	result := comparison{}
+	result := replicaComparison{}
 	if watched {
 		answers, budget := askAll(ctx, m.peers(), request{Checksums: true}), 1
 		for region, own := range m.checksums() {
 			was := before[region]
-			c := compared{sums: own, verdict: cache.Equal, verified: was.verified}
+			c := regionComparison{sums: own, verdict: cache.Equal, verified: was.verified}
 			for _, a := range answers {
 				if sum, ok := a.Checksums[region]; ok {
 					if c.sums += sum[:min(len(sum), len(own))]; sum != own {
@@ -77,7 +77,7 @@ func (m *Monitor) compareReplicas(ctx context.Context) {
 	m.replicas = result
 }
 
-func (m *Monitor) verify(ctx context.Context, region string, c *compared) {
+func (m *Monitor) verify(ctx context.Context, region string, c *regionComparison) {
 	ctx, cancel := context.WithTimeout(ctx, 2*compareEvery)
 	defer cancel()
 	c.verified = time.Now()
@@ -91,17 +91,17 @@ func (m *Monitor) verify(ctx context.Context, region string, c *compared) {
 	}
 }
 
-func (c comparison) findings() (out []Finding) {
+func (c replicaComparison) findings() (out []Finding) {
 	for region, r := range c {
 		if r.verdict == cache.Different {
-			out = append(out, sampled(health.Differ, region, textfmt.Count(r.keys, "key"), ""))
+			out = append(out, sampledFinding(health.Differ, region, textfmt.Count(r.keys, "key"), ""))
 		}
 	}
 	return out
 }
 
 // summary continues the detail of the agreement tile.
-func (c comparison) summary(nouns textfmt.Nouns) string {
+func (c replicaComparison) summary(nouns textfmt.Nouns) string {
 	equal := 0
 	for _, r := range c {
 		if r.verdict == cache.Equal {

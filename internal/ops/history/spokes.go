@@ -17,16 +17,16 @@ import (
 const (
 	// otherLightPeers stands for all of them when the hub does not answer.
 	otherLightPeers = "the other light hosts"
-	// maxOnwardBytes leaves room in the frame of the hub's answer.
-	maxOnwardBytes = 3 << 20
-	// onwardSlack is how much longer than the hub a spoke waits.
-	onwardSlack = 500 * time.Millisecond
+	// maxRelayedBytes leaves room in the frame of the hub's answer.
+	maxRelayedBytes = 3 << 20
+	// relaySlack is how much longer than the hub a spoke waits.
+	relaySlack = 500 * time.Millisecond
 )
 
-var errNoRoom = errors.New("its answer does not fit beside those of the others; ask a host with all keys")
+var errAnswerTooLarge = errors.New("its answer does not fit beside those of the others; ask a host with all keys")
 
-// An onwardAnswer is that of one spoke, as the hub passes it on.
-type onwardAnswer struct {
+// An relayedAnswer is that of one spoke, as the hub passes it on.
+type relayedAnswer struct {
 	Peer     string          `json:"peer"`
 	Node     cache.NodeID    `json:"node"`
 	Response json.RawMessage `json:"response,omitempty"`
@@ -35,12 +35,12 @@ type onwardAnswer struct {
 }
 
 // askLightPeers is the hub's part.
-func (m *Monitor) askLightPeers(ctx context.Context, r request) (out []onwardAnswer) {
+func (m *Monitor) askLightPeers(ctx context.Context, r request) (out []relayedAnswer) {
 	lightPeers := slices.DeleteFunc(m.peers(), func(p peer) bool { return !p.LightPeer || p.Node == r.OnwardFrom })
 	r.OnwardFrom = 0
-	room := maxOnwardBytes
+	room := maxRelayedBytes
 	for i, a := range askAll(ctx, lightPeers, r) {
-		o := onwardAnswer{Peer: lightPeers[i].Peer, Node: lightPeers[i].Node, Overdue: a.overdue}
+		o := relayedAnswer{Peer: lightPeers[i].Peer, Node: lightPeers[i].Node, Overdue: a.overdue}
 		if a.Report != nil {
 			a.Report.Host.Address = lightPeers[i].Address
 		}
@@ -49,7 +49,7 @@ func (m *Monitor) askLightPeers(ctx context.Context, r request) (out []onwardAns
 		case a.err != nil:
 			o.Error = a.err.Error()
 		case err != nil, len(data) > room:
-			o.Error = errNoRoom.Error()
+			o.Error = errAnswerTooLarge.Error()
 		default:
 			o.Response, room = data, room-len(data)
 		}
@@ -58,20 +58,20 @@ func (m *Monitor) askLightPeers(ctx context.Context, r request) (out []onwardAns
 	return out
 }
 
-func (o *onwardAnswer) decode() (a answer) {
+func (o *relayedAnswer) decode() (a peerAnswer) {
 	switch o.Error {
 	case "":
 		a.err = json.Unmarshal(o.Response, &a.response)
 	case errDisabled.Error():
 		a.err = errDisabled
 	default:
-		a.err, a.overdue = errors.New(clip(o.Error)), o.Overdue
+		a.err, a.overdue = errors.New(clipText(o.Error)), o.Overdue
 	}
 	return a
 }
 
-// askBeyond asks the spokes that are not among some peers of this one. It returns nothing on other nodes.
-func (m *Monitor) askBeyond(ctx context.Context, linked []peer, r request) (peers []peer, answers []answer) {
+// askViaHub asks the spokes that are not among some peers of this one. It returns nothing on other nodes.
+func (m *Monitor) askViaHub(ctx context.Context, linked []peer, r request) (peers []peer, answers []peerAnswer) {
 	hub := slices.IndexFunc(linked, func(p peer) bool { return p.HubOf != 0 })
 	if hub < 0 {
 		return nil, nil
@@ -79,42 +79,44 @@ func (m *Monitor) askBeyond(ctx context.Context, linked []peer, r request) (peer
 	r.OnwardFrom = linked[hub].HubOf
 	all := linked[hub].ask(ctx, r)
 	if all.err != nil {
-		return []peer{{Link: &Link{Peer: otherLightPeers}}}, []answer{{err: all.err}}
+		return []peer{{Link: &Link{Peer: otherLightPeers}}}, []peerAnswer{{err: all.err}}
 	}
 	for _, o := range all.Onward {
 		if !slices.ContainsFunc(linked, func(p peer) bool { return p.Node == o.Node }) {
-			peers, answers = append(peers, peer{Link: &Link{Peer: clip(o.Peer), Node: o.Node}}), append(answers, o.decode())
+			peers, answers = append(peers, peer{Link: &Link{Peer: clipText(o.Peer), Node: o.Node}}), append(answers, o.decode())
 		}
 	}
-	m.beyond.Store(int64(len(peers)))
+	m.indirectPeers.Store(int64(len(peers)))
 	return peers, answers
 }
 
 // askCluster is askAll with the other spokes, which it adds to the peers.
-func (m *Monitor) askCluster(ctx context.Context, linked []peer, r request) ([]peer, []answer) {
-	direct := make(chan []answer, 1)
+func (m *Monitor) askCluster(ctx context.Context, linked []peer, r request) ([]peer, []peerAnswer) {
+	direct := make(chan []peerAnswer, 1)
 	go func() { direct <- askAll(ctx, linked, r) }()
-	peers, answers := m.askBeyond(ctx, linked, r)
+	peers, answers := m.askViaHub(ctx, linked, r)
 	return slices.Concat(linked, peers), append(<-direct, answers...)
 }
 
 // clusterSize counts this node, its peers, and the other spokes as of the last request.
-func (m *Monitor) clusterSize(linked []peer) int { return 1 + len(linked) + int(m.beyond.Load()) }
+func (m *Monitor) clusterSize(linked []peer) int {
+	return 1 + len(linked) + int(m.indirectPeers.Load())
+}
 
-// askLiveStatusesBeyond replaces the pulses of the other spokes.
-func (m *Monitor) askLiveStatusesBeyond(ctx context.Context, linked []peer) {
-	peers, answers := m.askBeyond(ctx, linked, liveStatusRequest)
+// askLiveStatusesViaHub replaces the pulses of the other spokes.
+func (m *Monitor) askLiveStatusesViaHub(ctx context.Context, linked []peer) {
+	peers, answers := m.askViaHub(ctx, linked, liveStatusRequest)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.onward = onwardLiveStatuses{at: time.Now()}
+	m.relayed = relayedLiveStatuses{at: time.Now()}
 	for i, p := range peers {
-		m.onward.list = append(m.onward.list, &peerLiveStatus{answer: answers[i], name: p.Peer, at: m.onward.at})
+		m.relayed.list = append(m.relayed.list, &peerLiveStatus{peerAnswer: answers[i], name: p.Peer, at: m.relayed.at})
 	}
 }
 
-// onwardLiveStatuses are the latest answers of the other spokes.
-type onwardLiveStatuses struct {
-	list   []*peerLiveStatus
-	at     time.Time
-	asking bool
+// relayedLiveStatuses are the latest answers of the other spokes.
+type relayedLiveStatuses struct {
+	list     []*peerLiveStatus
+	at       time.Time
+	inFlight bool
 }

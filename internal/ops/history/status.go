@@ -20,7 +20,7 @@ const monitorPeriod = 6 * time.Minute
 // Status returns the verdict on this node and its peers, which it asks anew. It is for a monitor that calls every
 // host: on a spoke it leaves the other spokes out, as the hub would else answer for the square of their number.
 func (m *Monitor) Status(ctx context.Context) (health.Status, error) {
-	return m.status(ctx, func(ctx context.Context, peers []peer, r request) ([]peer, []answer) {
+	return m.status(ctx, func(ctx context.Context, peers []peer, r request) ([]peer, []peerAnswer) {
 		return peers, askAll(ctx, peers, r)
 	})
 }
@@ -30,8 +30,8 @@ func (m *Monitor) ClusterStatus(ctx context.Context) (health.Status, error) {
 	return m.status(ctx, m.askCluster)
 }
 
-func (m *Monitor) status(ctx context.Context, ask func(context.Context, []peer, request) ([]peer, []answer)) (health.Status, error) {
-	release, err := acquire(ctx, m.judging)
+func (m *Monitor) status(ctx context.Context, ask func(context.Context, []peer, request) ([]peer, []peerAnswer)) (health.Status, error) {
+	release, err := acquire(ctx, m.evaluating)
 	if err != nil {
 		return health.Status{}, err
 	}
@@ -42,14 +42,14 @@ func (m *Monitor) status(ctx context.Context, ask func(context.Context, []peer, 
 		reports = append(reports, a.reportOf(peers[i].Peer))
 	}
 	m.mu.Lock()
-	m.judged = time.Now()
+	m.lastStatusCall = time.Now()
 	m.mu.Unlock()
 	st := m.nodeStatus()
-	return m.judge(&st, m.liveStatus(m.source.Endpoints()), reports), ctx.Err()
+	return m.evaluate(&st, m.liveStatus(m.source.Endpoints()), reports), ctx.Err()
 }
 
-func (m *Monitor) judge(st *cache.Status, own liveStatus, peers []health.Report) health.Status {
-	return health.Evaluate(st, append([]health.Report{m.report(st, own)}, peers...)...)
+func (m *Monitor) evaluate(st *cache.Status, own liveStatus, peers []health.Report) health.Status {
+	return health.Evaluate(st, append([]health.Report{m.healthReport(st, own)}, peers...)...)
 }
 
 func (m *Monitor) nodeStatus() cache.Status {
@@ -66,8 +66,8 @@ func (m *Monitor) UseReasons(reasons func(*cache.Status) []cache.Reason) {
 	m.reasons = reasons
 }
 
-// report returns this node's part of the verdict.
-func (m *Monitor) report(st *cache.Status, p liveStatus) health.Report {
+// healthReport returns this node's part of the verdict.
+func (m *Monitor) healthReport(st *cache.Status, p liveStatus) health.Report {
 	m.mu.Lock()
 	reasons, clients := m.reasons, m.clients
 	m.mu.Unlock()
@@ -97,7 +97,7 @@ func (f *Finding) addTo(r *health.Report) {
 const maxProblems = 32
 
 // reportOf returns what the answer of a peer adds to the verdict.
-func (a *answer) reportOf(peer string) (r health.Report) {
+func (a *peerAnswer) reportOf(peer string) (r health.Report) {
 	switch {
 	case a.overdue:
 		r.Add(health.Lookup(health.NoAnswer).Describe(health.Problem{Subject: peer, Text: textfmt.Host(peer) + " does not answer",

@@ -9,49 +9,49 @@ type metric string
 
 // Counters are stored as rates per second, durations in seconds.
 const (
-	up        metric = "up"        // 1 while the member was recording
-	gets      metric = "gets"      // by region
-	hits      metric = "hits"      // by region
-	writes    metric = "writes"    // by region
-	lost      metric = "lost"      // by region: evicted or dropped elements
-	size      metric = "size"      // by region
-	requests  metric = "requests"  // by API
-	latency   metric = "latency"   // of requests, by histogram bucket
-	roundTrip metric = "roundtrip" // of replication, by histogram bucket
-	delay     metric = "delay"     // by peer
-	down      metric = "down"      // by peer: 1 if a link to it is missing or stalled
-	behind    metric = "behind"    // see Endpoint.unconfirmed
-	faults    metric = "faults"    // by kind
-	process   metric = "process"   // bytes that the Go runtime holds
-	sent      metric = "sent"      // bytes to peers
+	metricUp        metric = "up"        // 1 while the member was recording
+	metricGets      metric = "gets"      // by region
+	metricHits      metric = "hits"      // by region
+	metricWrites    metric = "writes"    // by region
+	metricLost      metric = "lost"      // by region: evicted or dropped elements
+	metricSize      metric = "size"      // by region
+	metricRequests  metric = "requests"  // by API
+	metricLatency   metric = "latency"   // of requests, by histogram bucket
+	metricRoundTrip metric = "roundtrip" // of replication, by histogram bucket
+	metricDelay     metric = "delay"     // by peer
+	metricDown      metric = "down"      // by peer: 1 if a link to it is missing or stalled
+	metricBehind    metric = "behind"    // see Endpoint.unconfirmed
+	metricFaults    metric = "faults"    // by kind
+	metricProcess   metric = "process"   // bytes that the Go runtime holds
+	metricSent      metric = "sent"      // bytes to peers
 )
 
-// peak reports whether an interval has the maximum of its samples instead of the mean, so
+// usesPeak reports whether an interval has the maximum of its samples instead of the mean, so
 // that a short fault stays visible at any zoom.
-func (m metric) peak() bool { return m == delay || m == down || m == behind }
+func (m metric) usesPeak() bool { return m == metricDelay || m == metricDown || m == metricBehind }
 
 func (m metric) byRegion() bool {
-	return m == gets || m == hits || m == writes || m == lost || m == size
+	return m == metricGets || m == metricHits || m == metricWrites || m == metricLost || m == metricSize
 }
 
-func (m metric) histogram() bool { return m == latency || m == roundTrip }
+func (m metric) histogram() bool { return m == metricLatency || m == metricRoundTrip }
 
 // combine merges simultaneous values of several members or labels.
 func (m metric) combine(a, b float32) float32 {
-	if m == delay || m == behind {
+	if m == metricDelay || m == metricBehind {
 		return max(a, b)
 	}
 	return a + b
 }
 
-// A key names a time series.
-type key struct {
+// A seriesKey names a time series.
+type seriesKey struct {
 	metric metric
 	label  string
 }
 
-// other is the label of everything that has no series of its own.
-const other = "(other)"
+// otherLabel is the label of everything that has no series of its own.
+const otherLabel = "(other)"
 
 // day is the retention in seconds.
 const day = 24 * 60 * 60
@@ -93,8 +93,8 @@ func (r *ring) add(at int64, v float32, peak bool) {
 	}
 }
 
-// over returns the sum or the maximum of the slots that overlap an interval.
-func (r *ring) over(from, to int64, peak bool) (v float32) {
+// aggregate returns the sum or the maximum of the slots that overlap an interval.
+func (r *ring) aggregate(from, to int64, peak bool) (v float32) {
 	for n := max(from/r.step, r.last-r.slots+1, 0); n <= min((to-1)/r.step, r.last); n++ {
 		if peak {
 			v = max(v, r.values[n%r.slots])
@@ -105,21 +105,21 @@ func (r *ring) over(from, to int64, peak bool) (v float32) {
 	return v
 }
 
-// A store holds a day of one member's series in bounded memory. A slot has the integral of a
+// A seriesStore holds a day of one member's series in bounded memory. A slot has the integral of a
 // value over time, and is divided by the recorded seconds when it is read: zeros need no
 // series and no work.
-type store struct {
+type seriesStore struct {
 	maxFine   int // labels of a metric that get the fine resolutions
 	maxSeries int // beyond this, new labels are counted as other
 
 	end     int64 // of the latest sample, Unix time
 	seconds map[resolution]*ring
-	series  map[key][]ring
+	series  map[seriesKey][]ring
 	labels  map[metric]int
 }
 
-func newStore(maxFine, maxSeries int) *store {
-	s := &store{maxFine: maxFine, maxSeries: maxSeries, seconds: map[resolution]*ring{}, series: map[key][]ring{}, labels: map[metric]int{}}
+func newStore(maxFine, maxSeries int) *seriesStore {
+	s := &seriesStore{maxFine: maxFine, maxSeries: maxSeries, seconds: map[resolution]*ring{}, series: map[seriesKey][]ring{}, labels: map[metric]int{}}
 	for _, r := range append(newRings(fine), newRings(coarse)...) {
 		s.seconds[r.resolution] = &r
 	}
@@ -127,7 +127,7 @@ func newStore(maxFine, maxSeries int) *store {
 }
 
 // add records the values of an interval. One that is not after the latest is ignored.
-func (s *store) add(at, seconds int64, values map[key]float32) {
+func (s *seriesStore) add(at, seconds int64, values map[seriesKey]float32) {
 	if at < s.end {
 		return
 	}
@@ -142,7 +142,7 @@ func (s *store) add(at, seconds int64, values map[key]float32) {
 		if v <= 0 {
 			continue
 		}
-		peak := k.metric.peak()
+		peak := k.metric.usesPeak()
 		if !peak {
 			v *= float32(seconds)
 		}
@@ -153,15 +153,15 @@ func (s *store) add(at, seconds int64, values map[key]float32) {
 	}
 }
 
-func (s *store) rings(k key) []ring {
+func (s *seriesStore) rings(k seriesKey) []ring {
 	if rings := s.series[k]; rings != nil {
 		return rings
 	}
 	// The first labels of a metric are always admitted: many regions must not keep a
 	// failing peer from being named.
 	first := s.labels[k.metric] < s.maxFine || k.metric.histogram()
-	if !first && len(s.series) >= s.maxSeries && k.label != other {
-		return s.rings(key{k.metric, other})
+	if !first && len(s.series) >= s.maxSeries && k.label != otherLabel {
+		return s.rings(seriesKey{k.metric, otherLabel})
 	}
 	of := coarse
 	if first && s.maxFine > 0 {
@@ -173,8 +173,8 @@ func (s *store) rings(k key) []ring {
 }
 
 // expire frees the series that have been zero for a day.
-func (s *store) expire(now int64) {
-	maps.DeleteFunc(s.series, func(k key, rings []ring) bool {
+func (s *seriesStore) expire(now int64) {
+	maps.DeleteFunc(s.series, func(k seriesKey, rings []ring) bool {
 		old := rings[0].last*rings[0].step < now-day
 		if old {
 			s.labels[k.metric]--
@@ -184,21 +184,21 @@ func (s *store) expire(now int64) {
 }
 
 // read returns the series that a query selects, except those that are zero throughout.
-func (s *store) read(q *query) table {
-	out := table{}
+func (s *seriesStore) read(q *query) seriesTable {
+	out := seriesTable{}
 	for k, rings := range s.series {
 		if !q.selects(k) {
 			continue
 		}
-		peak := k.metric.peak()
+		peak := k.metric.usesPeak()
 		for i := range q.Points {
 			from := q.time(i)
 			r := s.finest(rings, from)
-			v := r.over(from, from+q.Step, peak)
+			v := r.aggregate(from, from+q.Step, peak)
 			if v == 0 {
 				continue
 			}
-			if seconds := s.seconds[r.resolution].over(from, from+q.Step, false); seconds == 0 {
+			if seconds := s.seconds[r.resolution].aggregate(from, from+q.Step, false); seconds == 0 {
 				continue // older than the retention
 			} else if !peak {
 				v /= seconds
@@ -210,7 +210,7 @@ func (s *store) read(q *query) table {
 }
 
 // finest returns the first ring that reaches back to a time.
-func (s *store) finest(rings []ring, at int64) *ring {
+func (s *seriesStore) finest(rings []ring, at int64) *ring {
 	for i := range rings {
 		if r := &rings[i]; at/r.step > s.end/r.step-r.slots {
 			return r

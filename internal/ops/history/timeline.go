@@ -59,16 +59,16 @@ type Line struct {
 const NoData = -1
 
 const (
-	// settle is how many seconds timelines end before now: later intervals would lack the
+	// settleSeconds is how many seconds timelines end before now: later intervals would lack the
 	// members that have not sampled yet, and their sums would dip.
-	settle   = 1
-	maxLines = 5 // of a chart, without other
+	settleSeconds = 1
+	maxLines      = 5 // of a chart, without other
 )
 
 // newQuery chooses whole steps, so that a plot does not change shape as it moves. Large
 // clusters get fewer points, to bound the traffic.
 func newQuery(s Selection, now int64, members int) *query {
-	span, end, points := min(max(s.Span, MinSpan), MaxSpan), now-settle, int64(360)
+	span, end, points := min(max(s.Span, MinSpan), MaxSpan), now-settleSeconds, int64(360)
 	if s.End > 0 {
 		end = max(min(end, s.End), now-day)
 	}
@@ -84,7 +84,7 @@ func newQuery(s Selection, now int64, members int) *query {
 	q.Points = int((span + q.Step - 1) / q.Step)
 	q.From = ((end+q.Step-1)/q.Step - int64(q.Points)) * q.Step
 	if s.Overview {
-		q.Metrics = []metric{up, down, behind, lost, delay, gets, hits, writes, size}
+		q.Metrics = []metric{metricUp, metricDown, metricBehind, metricLost, metricDelay, metricGets, metricHits, metricWrites, metricSize}
 	}
 	return q
 }
@@ -100,7 +100,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	now := m.source.Now().Unix()
 	q := newQuery(s, now, m.clusterSize(peers))
 	out := Timeline{From: q.From, Step: q.Step, Points: q.Points, Members: []string{m.name}}
-	reports, missing := m.reports(q), map[string]error{}
+	reports, missing := m.historyReports(q), map[string]error{}
 	for _, l := range links(m.source.Endpoints()) {
 		if l.Down != "" {
 			missing[l.Peer] = errNoLink
@@ -111,12 +111,12 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 		reports, missing[peers[i].Peer] = append(reports, a.Reports...), a.err
 	}
 	// A member's own report comes first, then the newest copy.
-	slices.SortStableFunc(reports, func(a, b report) int {
+	slices.SortStableFunc(reports, func(a, b historyReport) int {
 		return cmp.Compare(cmp.Or(b.Copy, math.MaxInt64), cmp.Or(a.Copy, math.MaxInt64))
 	})
-	sum, seen := table{}, map[string]bool{}
+	sum, seen := seriesTable{}, map[string]bool{}
 	for _, r := range reports {
-		name := clip(r.Member)
+		name := clipText(r.Member)
 		if r.Copy != 0 {
 			if seen[name] {
 				continue
@@ -125,11 +125,11 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 		}
 		seen[name] = true
 		for k, values := range r.table(q.Points) {
-			if k.metric == process || k.metric == sent || k.metric == behind {
+			if k.metric == metricProcess || k.metric == metricSent || k.metric == metricBehind {
 				k.label = name
 			}
-			if k.metric == size { // a sum would count every replica, and fall when a host fails
-				sum.raise(k, values)
+			if k.metric == metricSize { // a sum would count every replica, and fall when a host fails
+				sum.mergeMax(k, values)
 			} else {
 				sum.merge(k, values)
 			}
@@ -144,40 +144,40 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	}
 	slices.Sort(out.Members)
 	nouns := health.NounsOf(m.nodeStatus())
-	out.Members, out.Events, out.Notes = slices.Compact(out.Members), withoutLateNews(mergeFindings(out.Events, nouns)), absent.notes()
-	out.Charts = charts(plotter{sum, sum.total(up, q.Points)}, s.Overview, nouns)
+	out.Members, out.Events, out.Notes = slices.Compact(out.Members), dropRepeatedPrimaryEvents(mergeFindings(out.Events, nouns)), absent.notes()
+	out.Charts = charts(plotter{sum, sum.total(metricUp, q.Points)}, s.Overview, nouns)
 	return out, nil
 }
 
 func charts(p plotter, overview bool, nouns textfmt.Nouns) []Chart {
 	out := []Chart{
-		{health.TopicMesh, "Hosts that cannot reach a peer", Count, 2, p.byLabel(down)},
-		{health.TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(behind))}},
-		{health.TopicLoss, "Evicted or dropped keys, and collisions", Rate, 1, p.byLabel(lost)},
-		{health.TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(delay)},
-		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(gets)), p.line("writes", p.sum(writes))}},
+		{health.TopicMesh, "Hosts that cannot reach a peer", Count, 2, p.byLabel(metricDown)},
+		{health.TopicAgreement, "Age of unconfirmed changes", Seconds, 1, []Line{p.line("at most", p.sum(metricBehind))}},
+		{health.TopicLoss, "Evicted or dropped keys, and collisions", Rate, 1, p.byLabel(metricLost)},
+		{health.TopicSpeed, "Replication lag by peer", Seconds, 0.1, p.byLabel(metricDelay)},
+		{"operations", "Operations", Rate, 1, []Line{p.line("reads", p.sum(metricGets)), p.line("writes", p.sum(metricWrites))}},
 		{"hits", "Hit ratio", Ratio, 1, p.hitRatio()},
-		{"size", "Keys and values by " + nouns.Region(), Bytes, 1024, p.byLabel(size)},
+		{"size", "Keys and values by " + nouns.Region(), Bytes, 1024, p.byLabel(metricSize)},
 	}
 	if overview {
 		return out
 	}
 	return append(out, []Chart{
-		{"process", "Process memory", Bytes, 1024, p.byLabel(process)},
-		{"reads", "Reads by " + nouns.Region(), Rate, 1, p.byLabel(gets)},
-		{"writes", "Writes by " + nouns.Region(), Rate, 1, p.byLabel(writes)},
-		{"requests", "Requests by API", Rate, 1, p.byLabel(requests)},
-		{"latency", "Request latency", Seconds, 1e-5, p.percentiles(latency)},
-		{"roundtrip", "Replication latency", Seconds, 1e-3, p.percentiles(roundTrip)},
-		{"sent", "Bytes sent to peers per second", Bytes, 1024, p.byLabel(sent)},
-		{"faults", "Faults", Rate, 1, p.byLabel(faults)},
+		{"process", "Process memory", Bytes, 1024, p.byLabel(metricProcess)},
+		{"reads", "Reads by " + nouns.Region(), Rate, 1, p.byLabel(metricGets)},
+		{"writes", "Writes by " + nouns.Region(), Rate, 1, p.byLabel(metricWrites)},
+		{"requests", "Requests by API", Rate, 1, p.byLabel(metricRequests)},
+		{"latency", "Request latency", Seconds, 1e-5, p.percentiles(metricLatency)},
+		{"roundtrip", "Replication latency", Seconds, 1e-3, p.percentiles(metricRoundTrip)},
+		{"sent", "Bytes sent to peers per second", Bytes, 1024, p.byLabel(metricSent)},
+		{"faults", "Faults", Rate, 1, p.byLabel(metricFaults)},
 		{"members", "Hosts reporting", Count, 2, []Line{p.line("total", p.recorded)}},
 	}...)
 }
 
 // A plotter makes lines of merged series.
 type plotter struct {
-	table
+	seriesTable
 	recorded []float32 // number of members
 }
 
@@ -195,14 +195,14 @@ func (p plotter) line(label string, values []float32) Line {
 
 func (p plotter) byLabel(m metric) (lines []Line) {
 	p.trim(m, maxLines)
-	for k, values := range p.table {
-		if k.metric == m && k.label != other {
+	for k, values := range p.seriesTable {
+		if k.metric == m && k.label != otherLabel {
 			lines = append(lines, p.line(k.label, values))
 		}
 	}
 	slices.SortFunc(lines, func(a, b Line) int { return cmp.Compare(a.Label, b.Label) })
-	if rest := p.table[key{m, other}]; rest != nil {
-		lines = append(lines, p.line(other, rest))
+	if rest := p.seriesTable[seriesKey{m, otherLabel}]; rest != nil {
+		lines = append(lines, p.line(otherLabel, rest))
 	}
 	if lines == nil {
 		return []Line{p.line("total", p.sum(m))}
@@ -211,8 +211,8 @@ func (p plotter) byLabel(m metric) (lines []Line) {
 }
 
 func (p plotter) hitRatio() []Line {
-	ratio := p.sum(hits)
-	for i, n := range p.sum(gets) {
+	ratio := p.sum(metricHits)
+	for i, n := range p.sum(metricGets) {
 		if n == 0 {
 			ratio[i] = NoData
 		} else {
@@ -228,7 +228,7 @@ func (p plotter) percentiles(m metric) []Line {
 	for i := range p.recorded {
 		var counts [buckets]float32
 		for b := range counts {
-			if row := p.table[bucketKey(m, b)]; row != nil {
+			if row := p.seriesTable[bucketKey(m, b)]; row != nil {
 				counts[b] = row[i]
 			}
 		}

@@ -87,7 +87,7 @@ func lacksKeys(st *cache.Status) bool {
 // Usage scans a region, or with "" all, on this node. If this node lacks keys, it has a peer with all keys do that.
 func (m *Monitor) Usage(ctx context.Context, region string) (*Usage, error) {
 	st := m.nodeStatus()
-	q, nouns := m.newInquiry(aboutUsage, &st, region), health.NounsOf(st)
+	q, nouns := m.newInquiry(topicUsage, &st, region), health.NounsOf(st)
 	var notes []string
 	if lacksKeys(&st) {
 		u, peer, absent := m.usageOfPeer(ctx, &st, q)
@@ -114,7 +114,7 @@ func (m *Monitor) usageOfPeer(ctx context.Context, st *cache.Status, q *inquiry)
 	defer release()
 	var copies, primary []peer
 	for _, p := range m.peers() {
-		switch h := listed(st, p.Peer); {
+		switch h := memberListEntry(st, p.Peer); {
 		case h.Primary:
 			primary = append(primary, p)
 		case h.State == cache.HostCurrent && !h.Witness:
@@ -122,8 +122,8 @@ func (m *Monitor) usageOfPeer(ctx context.Context, st *cache.Status, q *inquiry)
 		}
 	}
 	absent = absences{}
-	for _, p := range slices.Concat(first(copies, maxSources-1), primary) {
-		a := noteEarlier(askAll(ctx, []peer{p}, q.request()))[0]
+	for _, p := range slices.Concat(firstN(copies, maxSources-1), primary) {
+		a := flagOldReleases(askAll(ctx, []peer{p}, q.request()))[0]
 		if a.err == nil && a.Insight.Usage != nil {
 			return a.Insight.Usage.bounded(), p.Peer, nil
 		}
@@ -144,7 +144,7 @@ func (m *Monitor) scan(ctx context.Context, regions []Region) (*Usage, error) {
 		all += counts[i]
 	}
 	u := new(Usage)
-	var tops []branch
+	var tops []outlineBranch
 	for i, r := range regions {
 		if counts[i] > 0 {
 			tops = largestBranches(append(tops, u.addRegion(ctx, r, counts[i], max(maxScanned*counts[i]/all, minScanned))...))
@@ -159,7 +159,7 @@ func (m *Monitor) scan(ctx context.Context, regions []Region) (*Usage, error) {
 
 // addRegion scans up to limit keys of a region, and returns its prefixes of the first level. The keys come shard by
 // shard, and a key's shard follows from its hash, so the first ones stand for all.
-func (u *Usage) addRegion(ctx context.Context, r Region, keys, limit int64) []branch {
+func (u *Usage) addRegion(ctx context.Context, r Region, keys, limit int64) []outlineBranch {
 	name, tree, types, factor := r.Name(), newPrefixTree(), []Category(nil), 1.0
 	for f := range r.Footprints {
 		if tree.root.Keys == limit || ctx.Err() != nil {
@@ -176,7 +176,7 @@ func (u *Usage) addRegion(ctx context.Context, r Region, keys, limit int64) []br
 	for _, t := range types {
 		u.Types = addTo(u.Types, t.Name, t.times(factor))
 	}
-	return branch{node: tree.root, region: name, factor: factor}.below()
+	return outlineBranch{node: tree.root, region: name, factor: factor}.below()
 }
 
 func addTo(list []Category, name string, a Amount) []Category {
@@ -198,12 +198,12 @@ func (u *Usage) rank(region string, f *Footprint) {
 	at, _ := slices.BinarySearchFunc(u.Largest, key, func(a, b LargeKey) int {
 		return cmp.Or(cmp.Compare(b.Size, a.Size), bytes.Compare(a.Bytes, b.Bytes))
 	})
-	u.Largest = first(slices.Insert(u.Largest, at, key), maxRanked)
+	u.Largest = firstN(slices.Insert(u.Largest, at, key), maxRanked)
 }
 
 // bounded cuts the lists to what is shown.
 func (u *Usage) bounded() *Usage {
-	u.Regions, u.Types, u.Largest = first(u.Regions, maxRanked), first(u.Types, maxRanked), first(u.Largest, maxRanked)
-	u.Prefixes = first(u.Prefixes, maxPrefixes)
+	u.Regions, u.Types, u.Largest = firstN(u.Regions, maxRanked), firstN(u.Types, maxRanked), firstN(u.Largest, maxRanked)
+	u.Prefixes = firstN(u.Prefixes, maxPrefixes)
 	return u
 }
