@@ -18,17 +18,17 @@ type Shared struct {
 	Suspended func() time.Duration   // for how long the machine has slept, which the monotonic clock leaves out
 	origin    atomic.Pointer[origin] // nil until it is detached
 
-	mu      sync.Mutex    // guards what follows, and is held to shift the clock
-	synced  bool          // it is that of a primary, or has followed one
-	floor   time.Time     // of the newest restored write; zero without any
-	yielded time.Time     // when Yield last slowed it
-	lead    time.Duration // the least by which it was ahead of the primary's heartbeats since leading
-	leading time.Time     // zero unless it was ahead of the last heartbeat
+	mu         sync.Mutex    // guards what follows, and is held to shift the clock
+	synced     bool          // it is that of a primary, or has followed one
+	floor      time.Time     // of the newest restored write; zero without any
+	yielded    time.Time     // when Yield last slowed it
+	lead       time.Duration // the least by which it was ahead of the primary's heartbeats since leading
+	aheadSince time.Time     // zero unless it was ahead of the last heartbeat
 }
 
 // An origin is a moment from which a detached clock counts.
 type origin struct {
-	passed    time.Time     // whose monotonic reading counts
+	mono      time.Time     // whose monotonic reading counts
 	now       time.Time     // what the clock showed then, without one
 	offset    time.Duration // by how much that was ahead of the machine's
 	suspended time.Duration
@@ -50,7 +50,7 @@ func (c *Shared) read() (now time.Time, offset time.Duration) {
 		return c.Steady.read()
 	}
 	passed, wall := c.Steady.machine()
-	counted := o.now.Add(passed.Sub(o.passed))
+	counted := o.now.Add(passed.Sub(o.mono))
 	if (counted.Sub(wall) - o.offset).Abs() >= clockTolerance {
 		o = c.absorbStep(o, passed, wall)
 	}
@@ -60,13 +60,13 @@ func (c *Shared) read() (now time.Time, offset time.Duration) {
 // absorbStep returns the origin after a step of the machine's clock.
 func (c *Shared) absorbStep(old *origin, passed, wall time.Time) *origin {
 	suspended := c.Suspended()
-	next := newOrigin(passed, wall, old.now.Add(passed.Sub(old.passed)+suspended-old.suspended), suspended)
+	next := newOrigin(passed, wall, old.now.Add(passed.Sub(old.mono)+suspended-old.suspended), suspended)
 	c.origin.CompareAndSwap(old, next)
 	return next
 }
 
 func newOrigin(passed, wall, now time.Time, suspended time.Duration) *origin {
-	o := &origin{passed: passed, now: now.Round(0), suspended: suspended}
+	o := &origin{mono: passed, now: now.Round(0), suspended: suspended}
 	if offset := o.now.Sub(wall); offset.Abs() >= clockTolerance {
 		o.offset = offset.Round(time.Millisecond)
 	}
@@ -90,7 +90,7 @@ func (c *Shared) shiftLocked(by time.Duration) {
 	offset := c.Offset()
 	passed, wall := c.Steady.machine()
 	c.origin.Store(newOrigin(passed, wall, wall.Add(offset+by), c.Suspended()))
-	c.leading = time.Time{}
+	c.aheadSince = time.Time{}
 }
 
 func (c *Shared) IsDetached() bool { return c.origin.Load() != nil }
@@ -162,7 +162,7 @@ func (c *Shared) Yield(ms int64) {
 func (c *Shared) SetPrimary(company bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.synced, c.leading = true, time.Time{}
+	c.synced, c.aheadSince = true, time.Time{}
 	if company && !c.IsDetached() {
 		c.shiftLocked(0)
 	}
@@ -185,10 +185,10 @@ func (c *Shared) Follow(primary time.Time, trip time.Duration) {
 	case fits(lead) && offset != 0 && fits(lead-offset) && trip < helloTolerance: // the machine's clock is as good
 		c.shiftLocked(-offset)
 	case fits(lead):
-		c.leading = time.Time{}
-	case c.leading.IsZero():
-		c.lead, c.leading = lead, time.Now()
-	case time.Since(c.leading) < leadTimeout:
+		c.aheadSince = time.Time{}
+	case c.aheadSince.IsZero():
+		c.lead, c.aheadSince = lead, time.Now()
+	case time.Since(c.aheadSince) < leadTimeout:
 		c.lead = min(c.lead, lead)
 	default:
 		c.shiftLocked(min(0, trip/2-min(c.lead, lead)))
@@ -199,7 +199,7 @@ func (c *Shared) Follow(primary time.Time, trip time.Duration) {
 func (c *Shared) DropLead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.leading.IsZero() && c.lead > helloTolerance {
+	if !c.aheadSince.IsZero() && c.lead > helloTolerance {
 		c.shiftLocked(-c.lead)
 	}
 }

@@ -20,9 +20,9 @@ type steadyClock struct {
 
 // An anchor is a moment from which time is counted.
 type anchor struct {
-	passed time.Time // whose monotonic reading counts
-	now    time.Time // what this clock showed then, without one
-	right  bool      // that was the wall clock
+	mono        time.Time // whose monotonic reading counts
+	now         time.Time // what this clock showed then, without one
+	matchesWall bool      // that was the wall clock
 }
 
 // anchorAge is how old an anchor may be: by that the clock may go back.
@@ -45,7 +45,7 @@ func (c *steadyClock) read() (now time.Time, ahead time.Duration) {
 		c.anchor.CompareAndSwap(nil, &anchor{passed, wall.Round(0), true})
 		return wall, 0
 	}
-	since := passed.Sub(a.passed)
+	since := passed.Sub(a.mono)
 	counted := a.now.Add(since - since/100)
 	ahead = counted.Sub(wall.Round(0))
 	if ahead < MaxDifference { // a lifetime may be longer by that
@@ -66,7 +66,7 @@ func (c *steadyClock) now() time.Time {
 // millis is now in ms since 1970. Every request asks for it, so while the wall clock goes on
 // from the anchor nothing else is looked at.
 func (c *steadyClock) millis() int64 {
-	if a := c.anchor.Load(); a != nil && a.right && c.Wall == nil {
+	if a := c.anchor.Load(); a != nil && a.matchesWall && c.Wall == nil {
 		now := time.Now()
 		if since := now.UnixNano() - a.now.UnixNano(); since >= 0 && since < int64(anchorAge) {
 			return now.UnixMilli()

@@ -44,16 +44,16 @@ type Discoverer struct {
 	// solicit, and would answer each other without end.
 	answerLimit *rate.Limiter
 
-	mu    sync.Mutex // guards what follows; nothing blocks under it
-	table *table
-	pace  pace
-	ask   bool   // the next packet solicits, even if members are known
-	seq   uint32 // of the last packet sent
-	said  bool   // an announcement was sent, so a goodbye is due
-	rand  *rand.Rand
+	mu          sync.Mutex // guards what follows; nothing blocks under it
+	table       *memberTable
+	pace        announceTimer
+	solicitNext bool   // the next packet solicits, even if members are known
+	seq         uint32 // of the last packet sent
+	announced   bool   // an announcement was sent, so a goodbye is due
+	rand        *rand.Rand
 
 	foreigners map[netip.Addr]string // the cluster last logged for each sender
-	listening  []*listening
+	listening  []*listenSession
 	unanswered []string         // DNS names whose lookups have all failed, or not ended yet
 	unresolved map[string]error // DNS names whose last lookup brought no address
 }
@@ -77,9 +77,9 @@ func New(c Config) *Discoverer {
 		c.Rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	}
 	t := newTable(c.Self, c.AnnounceInterval, c.MemberTimeout)
-	t.plant(c.Static)
+	t.addStaticSeeds(c.Static)
 	return &Discoverer{
-		logLimit:    rate.NewLimiter(rate.Every(complainEvery), 1),
+		logLimit:    rate.NewLimiter(rate.Every(warnInterval), 1),
 		answerLimit: rate.NewLimiter(rate.Every(time.Second), 4),
 		cfg:         c,
 		changed:     make(chan struct{}, 1),
@@ -88,7 +88,7 @@ func New(c Config) *Discoverer {
 		table:       t,
 
 		unresolved: map[string]error{}, unanswered: slices.Clone(c.DNS),
-		pace: pace{interval: c.AnnounceInterval},
+		pace: announceTimer{interval: c.AnnounceInterval},
 		rand: c.Rand,
 	}
 }
@@ -111,26 +111,26 @@ func (d *Discoverer) Changed() <-chan struct{} { return d.changed }
 // a peer never brings back a member that left; a hello does. Loopback addresses are accepted:
 // the caller removes them if they came over a link that is not loopback.
 func (d *Discoverer) Learn(m Member) {
-	d.do(func(now time.Time) bool { return d.table.learn(now, m) })
+	d.updateTable(func(now time.Time) bool { return d.table.learn(now, m) })
 }
 
 // Bind records that dialling addr, as returned by Members or Again, led to this endpoint id.
 // If that is this endpoint itself, the address is not offered again for MemberTimeout, unless
 // another member announces it; a configured one is then offered by Again only.
 func (d *Discoverer) Bind(addr string, id cache.NodeID) {
-	d.do(func(now time.Time) bool { return d.table.bind(now, addr, id) })
+	d.updateTable(func(now time.Time) bool { return d.table.bind(now, addr, id) })
 }
 
 // Suggest has addresses count as those of Config.Static do, until the next call.
 func (d *Discoverer) Suggest(addrs []string) {
-	d.do(func(time.Time) bool { return d.table.suggest(addrs) })
+	d.updateTable(func(time.Time) bool { return d.table.suggest(addrs) })
 }
 
 // Again returns the next configured or resolved address to dial again although it has already
 // led to a member or to this endpoint, or "" if there is none. Behind a floating address, a
 // load balancer or a DNS name, another member may answer each time.
 func (d *Discoverer) Again() (addr string) {
-	d.do(func(now time.Time) bool { addr = d.table.again(now); return false })
+	d.updateTable(func(now time.Time) bool { addr = d.table.nextRedial(now); return false })
 	return addr
 }
 
@@ -198,25 +198,25 @@ func (d *Discoverer) Unanswered() string {
 // Linked records that a link with the member has come up or ended. A member with a link is
 // never dropped. The member need not be known yet.
 func (d *Discoverer) Linked(id cache.NodeID, up bool) {
-	d.do(func(now time.Time) bool { return d.table.linked(now, id, up) })
+	d.updateTable(func(now time.Time) bool { return d.table.linked(now, id, up) })
 }
 
 // Left records that the member said goodbye on a link. It is dropped at once; if the
 // configuration has its address, that remains.
 func (d *Discoverer) Left(id cache.NodeID) {
-	d.do(func(now time.Time) bool { return d.table.left(now, id) })
+	d.updateTable(func(now time.Time) bool { return d.table.left(now, id) })
 }
 
 // Ended is Left for a process that has ended without a goodbye. Unlike after a goodbye, a later
 // announcement brings the member back.
 func (d *Discoverer) Ended(id cache.NodeID) {
-	d.do(func(now time.Time) bool { return d.table.ended(now, id) })
+	d.updateTable(func(now time.Time) bool { return d.table.ended(now, id) })
 }
 
 // Retract records that no other member reports one any more. If that was the only source
 // (Peer), it is dropped until it is reported again.
 func (d *Discoverer) Retract(id cache.NodeID) {
-	d.do(func(time.Time) bool { return d.table.retract(id) })
+	d.updateTable(func(time.Time) bool { return d.table.retract(id) })
 }
 
 // Rename gives this endpoint a new id: the old one is withdrawn, and all members are
@@ -240,7 +240,7 @@ func (d *Discoverer) Rename(id cache.NodeID) {
 	d.mu.Lock()
 	d.table.depart(time.Now(), d.cfg.Self.ID, math.MaxUint32)
 	d.cfg.Self.ID, d.table.self.ID = id, id
-	d.ask = true
+	d.solicitNext = true
 	d.pace.restart(time.Now())
 	d.mu.Unlock()
 	sleep.Wake(d.wake)
@@ -271,7 +271,7 @@ func (d *Discoverer) Member(id cache.NodeID) (m Member, ok bool) {
 // Solicit asks all members, within 50 ms, to announce themselves.
 func (d *Discoverer) Solicit() {
 	d.mu.Lock()
-	d.ask = true
+	d.solicitNext = true
 	d.mu.Unlock()
 	d.Announce()
 }
@@ -279,7 +279,7 @@ func (d *Discoverer) Solicit() {
 // Announce sends an announcement within 50 ms, as an answer would be.
 func (d *Discoverer) Announce() {
 	d.mu.Lock()
-	d.pace.ask(time.Now(), d.rand.Float64())
+	d.pace.scheduleAnswer(time.Now(), d.rand.Float64())
 	d.mu.Unlock()
 	sleep.Wake(d.wake)
 }
@@ -306,8 +306,8 @@ func (d *Discoverer) Foreigners() map[netip.Addr]string {
 	return maps.Clone(d.foreigners)
 }
 
-// do applies a change to the table, logs its notes and signals Changed if necessary.
-func (d *Discoverer) do(change func(now time.Time) bool) {
+// updateTable applies a change to the table, logs its notes and signals Changed if necessary.
+func (d *Discoverer) updateTable(change func(now time.Time) bool) {
 	d.mu.Lock()
 	changed := change(time.Now())
 	notes := d.table.notes
@@ -327,7 +327,7 @@ func (d *Discoverer) HeardAt(addr string) (at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, e := range d.table.members {
-		for _, p := range e.places {
+		for _, p := range e.addrs {
 			if p.addr == addr {
 				at = later(at, p.heard)
 			}

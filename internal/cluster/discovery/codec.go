@@ -172,16 +172,16 @@ func (p *Packet) decode(b []byte) error {
 	return nil // further fields are from a later version
 }
 
-// A text is one of a packet's strings with its name and limit in bytes.
-type text struct {
+// A textField is one of a packet's strings with its name and limit in bytes.
+type textField struct {
 	name string
 	max  int
 	text *string
 }
 
 // texts lists them in wire order: only append to this list.
-func (p *Packet) texts() [5]text {
-	return [5]text{
+func (p *Packet) texts() [5]textField {
+	return [5]textField{
 		{"cluster name", maxName, &p.Cluster},
 		{"advertised host", maxHost, &p.Advertise},
 		{"host name", maxHost, &p.Host},
@@ -191,7 +191,7 @@ func (p *Packet) texts() [5]text {
 }
 
 // check protects logs and terminals from texts of unauthenticated senders.
-func (t text) check(s string) error {
+func (t textField) check(s string) error {
 	if len(s) > t.max {
 		return fmt.Errorf("the %s has %d bytes, at most %d are allowed", t.name, len(s), t.max)
 	}

@@ -115,7 +115,7 @@ func TestDNSSpread(t *testing.T) {
 		for _, l := range nodes {
 			l.Refresh()
 		}
-		passes(resolveGap + resolveBlur)
+		passes(resolveGap + resolveJitter)
 		for i, n := range all {
 			n.mu.Lock()
 			if len(n.when) == 0 {

@@ -11,16 +11,16 @@ import (
 	"lateral/beacon"
 )
 
-// An outcome is the result of a packet.
-type outcome struct {
-	changed bool   // the members or their addresses have changed
-	answer  bool   // an announcement is due as an answer
-	foreign bool   // of another cluster
-	odd     string // why the packet was rejected
+// An packetOutcome is the result of a packet.
+type packetOutcome struct {
+	changed      bool   // the members or their addresses have changed
+	answer       bool   // an announcement is due as an answer
+	foreign      bool   // of another cluster
+	rejectReason string // why the packet was rejected
 }
 
-// heard processes a packet.
-func (t *table) heard(now time.Time, from beacon.Source, p Packet) (o outcome) {
+// handlePacket processes a packet.
+func (t *memberTable) handlePacket(now time.Time, from beacon.Source, p Packet) (o packetOutcome) {
 	switch {
 	case p.ID == t.self.ID:
 		t.counts.Own++
@@ -30,7 +30,7 @@ func (t *table) heard(now time.Time, from beacon.Source, p Packet) (o outcome) {
 		o.foreign = true
 		return o
 	case p.Kind == Withdraw:
-		o.changed = t.withdrawn(now, p)
+		o.changed = t.handleWithdraw(now, p)
 		return o
 	}
 	o.answer = p.Kind == Solicit
@@ -40,15 +40,15 @@ func (t *table) heard(now time.Time, from beacon.Source, p Packet) (o outcome) {
 	addr, odd := dialAddr(from, p)
 	if odd != "" {
 		t.counts.Disbelieved++
-		o.odd = odd
+		o.rejectReason = odd
 		return o
 	}
 	if d, ok := t.gone[p.ID]; ok && p.Seq <= d.seq {
-		return outcome{} // it arrived after the member's goodbye
+		return packetOutcome{} // it arrived after the member's goodbye
 	}
-	e, fresh := t.enter(now, p.ID, Multicast)
+	e, fresh := t.findOrAdd(now, p.ID, Multicast)
 	if e == nil {
-		o.odd = "too many peers: " + strconv.Itoa(MaxMembers) + " are known, new ones are refused"
+		o.rejectReason = "too many peers: " + strconv.Itoa(MaxMembers) + " are known, new ones are refused"
 		return o
 	}
 	delete(t.gone, p.ID)
@@ -59,16 +59,16 @@ func (t *table) heard(now time.Time, from beacon.Source, p Packet) (o outcome) {
 	}
 	said := Member{Node: p.Node, Cluster: p.Cluster, Host: p.Host, Service: p.Service, Endpoint: p.Endpoint, PID: int(p.PID), Receive: true}
 	renamed := e.m.rename(said)
-	t.found(e, []string{addr}, from.Interface)
-	moved := t.claim(now, e, addr)
+	t.logFound(e, []string{addr}, from.Interface)
+	moved := t.recordAddr(now, e, addr)
 	o.changed = fresh || renamed || moved
 	o.answer = o.answer || first
 	return o
 }
 
-// withdrawn processes a goodbye by multicast. Any host can send one, so a member with a link
+// handleWithdraw processes a goodbye by multicast. Any host can send one, so a member with a link
 // is kept until the link has ended too.
-func (t *table) withdrawn(now time.Time, p Packet) (changed bool) {
+func (t *memberTable) handleWithdraw(now time.Time, p Packet) (changed bool) {
 	e := t.members[p.ID]
 	if e == nil {
 		t.depart(now, p.ID, p.Seq) // the goodbye may have overtaken an announcement
@@ -82,7 +82,7 @@ func (t *table) withdrawn(now time.Time, p Packet) (changed bool) {
 		e.leaving = true
 		return false
 	}
-	t.note(slog.LevelInfo, "peer left", "member", name(&e.m), "id", p.ID)
+	t.queueLog(slog.LevelInfo, "peer left", "member", displayName(&e.m), "id", p.ID)
 	t.remove(now, p.ID)
 	return true
 }
@@ -118,7 +118,7 @@ func (m *Member) rename(said Member) bool {
 }
 
 // learn processes what a hello or another member reported.
-func (t *table) learn(now time.Time, m Member) (changed bool) {
+func (t *memberTable) learn(now time.Time, m Member) (changed bool) {
 	if m.ID == 0 || m.ID == t.self.ID || m.Cluster != "" && m.Cluster != t.self.Cluster {
 		return false
 	}
@@ -127,20 +127,20 @@ func (t *table) learn(now time.Time, m Member) (changed bool) {
 		at = m.Heard
 	}
 	if m.Source == Peer {
-		return t.indirect(now, at, m)
+		return t.learnFromPeer(now, at, m)
 	}
 	delete(t.gone, m.ID)
-	e, fresh := t.enter(at, m.ID, Link)
+	e, fresh := t.findOrAdd(at, m.ID, Link)
 	if e == nil {
 		return false
 	}
 	e.seen, e.leaving = now, false
 	e.m.Heard = later(e.m.Heard, at)
 	changed = e.m.rename(m) || fresh
-	t.found(e, m.Addrs, "")
+	t.logFound(e, m.Addrs, "")
 	if m.Receive {
-		for _, a := range m.Addrs[:min(len(m.Addrs), maxPlaces)] {
-			if validAddr(a) && t.claim(at, e, a) {
+		for _, a := range m.Addrs[:min(len(m.Addrs), maxMemberAddrs)] {
+			if validAddr(a) && t.recordAddr(at, e, a) {
 				changed = true
 			}
 		}
@@ -148,13 +148,13 @@ func (t *table) learn(now time.Time, m Member) (changed bool) {
 	return changed
 }
 
-// indirect processes a report by another member. It only adds to what this node knows itself.
-func (t *table) indirect(now, at time.Time, m Member) (changed bool) {
+// learnFromPeer processes a report by another member. It only adds to what this node knows itself.
+func (t *memberTable) learnFromPeer(now, at time.Time, m Member) (changed bool) {
 	if _, ok := t.gone[m.ID]; ok || now.Sub(at) >= t.timeout {
 		return false
 	}
 	var addrs []string
-	for _, a := range m.Addrs[:min(len(m.Addrs), maxPlaces)] {
+	for _, a := range m.Addrs[:min(len(m.Addrs), maxMemberAddrs)] {
 		if validAddr(a) {
 			addrs = append(addrs, a)
 		}
@@ -162,20 +162,20 @@ func (t *table) indirect(now, at time.Time, m Member) (changed bool) {
 	if t.members[m.ID] == nil && len(addrs) == 0 && len(m.Addrs) > 0 {
 		return false
 	}
-	e, fresh := t.enter(at, m.ID, Peer)
+	e, fresh := t.findOrAdd(at, m.ID, Peer)
 	if e == nil {
 		return false
 	}
 	e.seen = later(e.seen, at)
 	e.m.Heard = later(e.m.Heard, at)
 	changed = fresh
-	if rank(e.m.Source) <= rank(Peer) || e.m.Host == "" {
+	if sourceRank(e.m.Source) <= sourceRank(Peer) || e.m.Host == "" {
 		changed = e.m.rename(m) || changed
 	}
-	t.found(e, addrs, "")
+	t.logFound(e, addrs, "")
 	for _, a := range addrs {
 		var added bool
-		if e.places, added = putPlace(e.places, a, at); added {
+		if e.addrs, added = putAddr(e.addrs, a, at); added {
 			changed = true
 		}
 		if _, moved := t.leadsHere(now, a); moved {

@@ -22,40 +22,40 @@ type Heard struct {
 	Packets   int
 }
 
-// A listening counts the received packets by Heard, with Packets 0, while it is active.
-type listening struct{ heard map[Heard]int }
+// A listenSession counts the received packets by Heard, with Packets 0, while it is active.
+type listenSession struct{ heard map[Heard]int }
 
 // note counts a packet. There cannot be more endpoints than members, and interfaces are few:
 // beyond that the ids are forged.
-func (l *listening) note(id cache.NodeID, from beacon.Source) {
+func (l *listenSession) note(id cache.NodeID, from beacon.Source) {
 	h := Heard{ID: id, Interface: from.Interface, Addr: from.Addr.Addr().Unmap()}
 	if _, known := l.heard[h]; known || len(l.heard) < 2*MaxMembers {
 		l.heard[h]++
 	}
 }
 
-// asksWhile is how many times a Listen solicits, at equal intervals, before the last fifth of
+// listenSolicits is how many times a Listen solicits, at equal intervals, before the last fifth of
 // its time. Several members that listen at slightly different times thus all have a chance to
 // receive more than one packet.
-const asksWhile = 4
+const listenSolicits = 4
 
 // Listen makes all members announce themselves several times, this endpoint included, and
 // returns the endpoints received from in that time, and on which interfaces; rejected packets
 // do not count. Several calls may run at once.
 func (d *Discoverer) Listen(ctx context.Context, long time.Duration) []Heard {
-	l := &listening{heard: map[Heard]int{}}
+	l := &listenSession{heard: map[Heard]int{}}
 	d.mu.Lock()
 	d.listening = append(d.listening, l)
 	d.mu.Unlock()
-	for i := range asksWhile + 1 {
-		sleep.For(ctx, long/(asksWhile+1))
-		if i < asksWhile {
+	for i := range listenSolicits + 1 {
+		sleep.For(ctx, long/(listenSolicits+1))
+		if i < listenSolicits {
 			d.Solicit()
 		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.listening = slices.DeleteFunc(d.listening, func(o *listening) bool { return o == l })
+	d.listening = slices.DeleteFunc(d.listening, func(o *listenSession) bool { return o == l })
 	out := make([]Heard, 0, len(l.heard))
 	for h, n := range l.heard {
 		h.Packets = n

@@ -13,7 +13,7 @@ import (
 var t0 = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func TestPaceBacksOff(t *testing.T) {
-	p := pace{interval: 10 * time.Second}
+	p := announceTimer{interval: 10 * time.Second}
 	p.restart(t0)
 	now := t0
 	for _, want := range []time.Duration{0, 100, 200, 400, 800, 1600, 3200, 6400, 10000, 10000} {
@@ -31,16 +31,16 @@ func TestPaceBacksOff(t *testing.T) {
 }
 
 func TestPaceOfAnswers(t *testing.T) {
-	p := pace{interval: 10 * time.Second}
+	p := announceTimer{interval: 10 * time.Second}
 	p.restart(t0)
 	p.sent(t0, 0.5)
 	for range 10 {
 		p.sent(p.due(), 0.5) // now steady
 	}
 	now := p.last.Add(time.Second)
-	steady := p.unasked
-	p.ask(now, 1)
-	p.ask(now, 0) // a second solicitation changes nothing
+	steady := p.nextRegular
+	p.scheduleAnswer(now, 1)
+	p.scheduleAnswer(now, 0) // a second solicitation changes nothing
 	if got := p.due(); got != now.Add(maxJitter) {
 		t.Errorf("answer due %v after the question", got.Sub(now))
 	}
@@ -48,7 +48,7 @@ func TestPaceOfAnswers(t *testing.T) {
 	if p.due() != steady {
 		t.Errorf("after the answer due at %v, want the steady %v", p.due(), steady)
 	}
-	p.ask(p.last, 0)
+	p.scheduleAnswer(p.last, 0)
 	if got := p.due().Sub(p.last); got != minGap {
 		t.Errorf("the next answer after %v, want %v", got, minGap)
 	}
@@ -58,7 +58,7 @@ func TestPaceOfAnswers(t *testing.T) {
 // are not postponed.
 func TestPaceIsBounded(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
-		p := pace{interval: 10 * time.Second}
+		p := announceTimer{interval: 10 * time.Second}
 		p.restart(t0)
 		now, sent := t0, 0
 		last := t0
@@ -75,7 +75,7 @@ func TestPaceIsBounded(t *testing.T) {
 				r.Fatalf("nothing for %v", now.Sub(last))
 			}
 			if rapid.Bool().Draw(r, "asked") {
-				p.ask(now, rapid.Float64Range(0, 1).Draw(r, "jitter"))
+				p.scheduleAnswer(now, rapid.Float64Range(0, 1).Draw(r, "jitter"))
 			}
 			now = now.Add(time.Duration(rapid.IntRange(1, 500).Draw(r, "ms")) * time.Millisecond)
 		}

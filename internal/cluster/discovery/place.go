@@ -12,30 +12,30 @@ import (
 	"time"
 )
 
-// maxPlaces bounds the addresses kept of one member: a host rarely has more interfaces in one
+// maxMemberAddrs bounds the addresses kept of one member: a host rarely has more interfaces in one
 // discovery group.
-const maxPlaces = 8
+const maxMemberAddrs = 8
 
 // maxAddr bounds the length of "host:port".
 const maxAddr = maxHost + 8
 
-// A place is an address at which a member can be dialled.
-type place struct {
+// A memberAddr is an address at which a member can be dialled.
+type memberAddr struct {
 	addr     string // host:port
 	heard    time.Time
 	loopback bool
 }
 
-// putPlace adds or refreshes an address; changed if it was not there. A full list drops the
+// putAddr adds or refreshes an address; changed if it was not there. A full list drops the
 // least recently heard one.
-func putPlace(list []place, addr string, now time.Time) (_ []place, changed bool) {
-	if i := slices.IndexFunc(list, func(p place) bool { return p.addr == addr }); i >= 0 {
+func putAddr(list []memberAddr, addr string, now time.Time) (_ []memberAddr, changed bool) {
+	if i := slices.IndexFunc(list, func(p memberAddr) bool { return p.addr == addr }); i >= 0 {
 		if now.After(list[i].heard) {
 			list[i].heard = now
 		}
 		return list, false
 	}
-	if len(list) >= maxPlaces {
+	if len(list) >= maxMemberAddrs {
 		i := 0
 		for j, p := range list {
 			if p.heard.Before(list[i].heard) {
@@ -44,25 +44,25 @@ func putPlace(list []place, addr string, now time.Time) (_ []place, changed bool
 		}
 		list = slices.Delete(list, i, i+1)
 	}
-	return append(list, place{addr: addr, heard: now, loopback: isLoopback(addr)}), true
+	return append(list, memberAddr{addr: addr, heard: now, loopback: isLoopback(addr)}), true
 }
 
-// agePlaces drops the addresses that were last heard long before the newest one.
-func agePlaces(list []place, timeout time.Duration) (_ []place, changed bool) {
+// expireAddrs drops the addresses that were last heard long before the newest one.
+func expireAddrs(list []memberAddr, timeout time.Duration) (_ []memberAddr, changed bool) {
 	var newest time.Time
 	for _, p := range list {
 		newest = later(newest, p.heard)
 	}
 	n := len(list)
-	list = slices.DeleteFunc(list, func(p place) bool { return newest.Sub(p.heard) >= timeout })
+	list = slices.DeleteFunc(list, func(p memberAddr) bool { return newest.Sub(p.heard) >= timeout })
 	return list, len(list) != n
 }
 
-// order sorts addresses by promise: those that work from other hosts first (unless this host
+// sortedAddrs sorts addresses by promise: those that work from other hosts first (unless this host
 // has only loopback interfaces), then the most recent.
-func order(list []place, loopback bool) []string {
+func sortedAddrs(list []memberAddr, loopback bool) []string {
 	list = slices.Clone(list)
-	slices.SortFunc(list, func(a, b place) int {
+	slices.SortFunc(list, func(a, b memberAddr) int {
 		if a.loopback != b.loopback {
 			if a.loopback == loopback {
 				return -1

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	resolveEvery = 30 * time.Second // the longest time between two rounds; the shortest is a fifth less
-	resolveGap   = time.Second      // the shortest time between two rounds
-	resolveWait  = 10 * time.Second
-	resolveBlur  = time.Second / 2 // the longest time between a failed dial and the round that it triggers
+	resolveEvery   = 30 * time.Second // the longest time between two rounds; the shortest is a fifth less
+	resolveGap     = time.Second      // the shortest time between two rounds
+	resolveTimeout = 10 * time.Second
+	resolveJitter  = time.Second / 2 // the longest time between a failed dial and the round that it triggers
 )
 
 // resolve queries DNS for every configured name repeatedly. The pauses are random, so that the
@@ -37,7 +37,7 @@ func (d *Discoverer) resolve(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-d.again:
-			sleep.For(ctx, time.Duration(chance*float64(resolveBlur)))
+			sleep.For(ctx, time.Duration(chance*float64(resolveJitter)))
 		case <-time.After(time.Duration((1-chance/5)*float64(resolveEvery)) - resolveGap):
 		}
 	}
@@ -46,7 +46,7 @@ func (d *Discoverer) resolve(ctx context.Context) {
 // resolveOne replaces the addresses of one name. If the query fails, as opposed to returning
 // that there is no such name, the previous addresses remain.
 func (d *Discoverer) resolveOne(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(ctx, resolveWait)
+	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	addrs, err := d.lookup(ctx, name)
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -61,17 +61,17 @@ func (d *Discoverer) resolveOne(ctx context.Context, name string) {
 	switch {
 	case err == nil:
 	case len(addrs) > 0: // LookupSRV returns the readable records together with an error about the others
-		d.complain("a part of the DNS answer can't be read", "name", name, "error", err)
+		d.warnLimited("a part of the DNS answer can't be read", "name", name, "error", err)
 	case errors.As(err, &dns) && dns.IsNotFound:
-		d.complain("DNS name does not exist", "name", name)
+		d.warnLimited("DNS name does not exist", "name", name)
 	default:
-		d.complain("DNS query failed; keeping the last answer", "name", name, "error", err)
+		d.warnLimited("DNS query failed; keeping the last answer", "name", name, "error", err)
 		return
 	}
 	slices.Sort(addrs)
-	d.do(func(time.Time) bool {
+	d.updateTable(func(time.Time) bool {
 		d.unanswered = slices.DeleteFunc(d.unanswered, func(other string) bool { return other == name })
-		return d.table.answered(name, slices.Compact(addrs))
+		return d.table.setDNSAnswer(name, slices.Compact(addrs))
 	})
 }
 

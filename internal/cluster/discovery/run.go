@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	lookEvery = time.Second // for members that expire and interfaces that came up
+	checkInterval = time.Second // for members that expire and interfaces that came up
 
 	// Goodbyes: three, because any may be lost, with a gap, because losses come in bursts.
 	withdraws   = 3
@@ -43,16 +43,16 @@ func (d *Discoverer) Run(ctx context.Context) error {
 	var reader, others sync.WaitGroup
 	if conn != nil {
 		reader.Go(func() {
-			if err := d.listen(ctx); err != nil {
+			if err := d.readLoop(ctx); err != nil {
 				stop(err)
 			}
 		})
-		others.Go(func() { d.speak(ctx) })
+		others.Go(func() { d.sendLoop(ctx) })
 	}
 	if len(d.cfg.DNS) > 0 {
 		others.Go(func() { d.resolve(ctx) })
 	}
-	others.Go(func() { d.watch(ctx) })
+	others.Go(func() { d.expireLoop(ctx) })
 
 	<-ctx.Done()
 	others.Wait() // no announcement after the goodbye
@@ -103,52 +103,52 @@ func (d *Discoverer) packet(k Kind, seq uint32) Packet {
 	}
 }
 
-// listen reads packets until Conn is closed.
-func (d *Discoverer) listen(ctx context.Context) error {
+// readLoop reads packets until Conn is closed.
+func (d *Discoverer) readLoop(ctx context.Context) error {
 	buf := make([]byte, maxDatagram)
 	for {
 		n, from, err := d.cfg.Conn.Read(buf)
 		switch {
 		case err == nil:
-			d.take(from, buf[:n])
+			d.handleDatagram(from, buf[:n])
 		case ctx.Err() != nil:
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return errConnClosed
 		default:
-			d.complain("datagrams can't be read", "error", err)
+			d.warnLimited("datagrams can't be read", "error", err)
 			sleep.For(ctx, readPause)
 		}
 	}
 }
 
-// speak sends packets at the times given by the pace.
-func (d *Discoverer) speak(ctx context.Context) {
+// sendLoop sends packets at the times given by the pace.
+func (d *Discoverer) sendLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	look := time.NewTicker(lookEvery)
+	look := time.NewTicker(checkInterval)
 	defer look.Stop()
 	d.mu.Lock()
 	d.pace.restart(time.Now())
-	d.ask = d.ask || d.cfg.Observe
+	d.solicitNext = d.solicitNext || d.cfg.Observe
 	d.mu.Unlock()
-	seen := d.look()
+	seen := d.checkInterfaces()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-d.wake:
 		case <-look.C:
-			if s := d.look(); !slices.Equal(s, seen) {
+			if s := d.checkInterfaces(); !slices.Equal(s, seen) {
 				// an interface came or went: start over with a solicitation
 				seen = s
 				d.mu.Lock()
-				d.ask = true
+				d.solicitNext = true
 				d.pace.restart(time.Now())
 				d.mu.Unlock()
 			}
 		case <-timer.C:
-			d.sayIfDue()
+			d.sendIfDue()
 		}
 		d.mu.Lock()
 		due := d.pace.due()
@@ -157,9 +157,9 @@ func (d *Discoverer) speak(ctx context.Context) {
 	}
 }
 
-// look returns the interfaces that are ready, and records in the table whether all of them are
+// checkInterfaces returns the interfaces that are ready, and records in the table whether all of them are
 // loopback.
-func (d *Discoverer) look() (ready []string) {
+func (d *Discoverer) checkInterfaces() (ready []string) {
 	only := true
 	for _, s := range d.cfg.Conn.Status() {
 		if s.Ready() {
@@ -173,10 +173,10 @@ func (d *Discoverer) look() (ready []string) {
 	return ready
 }
 
-// sayIfDue sends a packet if one is due: an announcement, or a solicitation while no member is
+// sendIfDue sends a packet if one is due: an announcement, or a solicitation while no member is
 // known and once after a change of interfaces. An observer solicits only once, as JCS does. An
 // endpoint that does not receive sends solicitations only.
-func (d *Discoverer) sayIfDue() {
+func (d *Discoverer) sendIfDue() {
 	d.mu.Lock()
 	now := time.Now()
 	if now.Before(d.pace.due()) {
@@ -185,11 +185,11 @@ func (d *Discoverer) sayIfDue() {
 	}
 	d.pace.sent(now, d.rand.Float64())
 	kind := Announce
-	if d.ask || d.table.lonely() && !d.cfg.Observe {
+	if d.solicitNext || d.table.noneHeard() && !d.cfg.Observe {
 		kind = Solicit
 	}
-	d.ask = false
-	d.said = d.said || d.cfg.Self.Receive
+	d.solicitNext = false
+	d.announced = d.announced || d.cfg.Self.Receive
 	d.mu.Unlock()
 	if kind == Solicit || d.cfg.Self.Receive {
 		d.send(kind)
@@ -236,15 +236,15 @@ func (d *Discoverer) send(k Kind) {
 	}
 	d.mu.Unlock()
 	if err != nil && !errors.Is(err, net.ErrClosed) {
-		d.complain("can't "+k.String()+" on every interface", "error", err)
+		d.warnLimited("can't "+k.String()+" on every interface", "error", err)
 	}
 }
 
 // goodbye withdraws this endpoint if it was announced.
 func (d *Discoverer) goodbye() {
 	d.mu.Lock()
-	said := d.said
-	d.said = false
+	said := d.announced
+	d.announced = false
 	d.mu.Unlock()
 	for i := range withdraws {
 		if !said {
@@ -257,7 +257,7 @@ func (d *Discoverer) goodbye() {
 	}
 }
 
-// watch drops members without a sign of life.
-func (d *Discoverer) watch(ctx context.Context) {
-	sleep.Every(ctx, lookEvery, func() { d.do(d.table.expire) })
+// expireLoop drops members without a sign of life.
+func (d *Discoverer) expireLoop(ctx context.Context) {
+	sleep.Every(ctx, checkInterval, func() { d.updateTable(d.table.expire) })
 }

@@ -328,7 +328,7 @@ func TestStrangePackets(t *testing.T) {
 		if n := log.count("level=WARN"); n != 1 || log.count("10.0.0.2") != 1 {
 			t.Errorf("%d warnings, want 1 that names the sender", n)
 		}
-		passes(complainEvery)
+		passes(warnInterval)
 		g.Send([]byte("\xff\xff\xff\xffLatD"))
 		synctest.Wait()
 		if log.count("unlogged=3") != 1 {
@@ -380,7 +380,7 @@ func TestInterfaceComesUpLater(t *testing.T) {
 		f.mu.Lock()
 		f.addr = host(1)
 		f.mu.Unlock()
-		passes(lookEvery + maxJitter + minGap)
+		passes(checkInterval + maxJitter + minGap)
 		a.knows("b@10.0.0.2:7")
 		other.knows("a@10.0.0.1:7")
 		end(a, other)

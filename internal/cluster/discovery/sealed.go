@@ -17,8 +17,8 @@ import (
 	"lateral/secret"
 )
 
-// unproven is the error of a packet that fails authentication, with what its sender claims. Nothing proves that.
-type unproven struct {
+// authError is the error of a packet that fails authentication, with what its sender claims. Nothing proves that.
+type authError struct {
 	error
 	ours    bool // it is of this cluster's name, or does not say
 	kind    Kind // 0 if it does not say
@@ -26,7 +26,7 @@ type unproven struct {
 	hint    string // see Config.Hint
 }
 
-func (u unproven) Unwrap() error { return u.error }
+func (u authError) Unwrap() error { return u.error }
 
 // errPlain refuses an unsealed packet when this node has a secret.
 var errPlain = errors.New("it announces itself without the cluster's secret: give it ClusterSecretFile")
@@ -92,23 +92,23 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 	case !sealed && secured && !d.cfg.AllowPlain:
 		var claim Packet
 		err = claim.decode(section)
-		return p, unproven{error: errPlain, ours: err == nil && claim.Cluster == d.cfg.Self.Cluster, kind: claim.Kind, receive: claim.Receive}
+		return p, authError{error: errPlain, ours: err == nil && claim.Cluster == d.cfg.Self.Cluster, kind: claim.Kind, receive: claim.Receive}
 	case !sealed, !secured && len(section) < sealedHead+secret.Overhead:
 		return p, p.decode(section)
 	case !secured:
-		return p, d.unopened(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this host has none: set ClusterSecretFile",
+		return p, d.unsealError(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this host has none: set ClusterSecretFile",
 			hex.EncodeToString(section[sealedHead:sealedHead+4])))
 	}
 	plain, err := d.cfg.Ring.Open(section[sealedHead:], from.Interface)
 	switch {
 	case errors.Is(err, secret.ErrAge):
-		u := d.unopened(front, flags, err)
+		u := d.unsealError(front, flags, err)
 		u.hint = d.hintOf(from, section[sealedHead:])
 		return p, u
 	case errors.As(err, new(*secret.Other)):
-		return p, d.unopened(front, flags, err)
+		return p, d.unsealError(front, flags, err)
 	case err != nil: // forged or repeated, which no member's packet is
-		return p, unproven{error: err}
+		return p, authError{error: err}
 	}
 	return p, p.decode(plain)
 }
@@ -126,18 +126,18 @@ func (d *Discoverer) hintOf(from beacon.Source, sealed []byte) string {
 	return net.JoinHostPort(cmp.Or(p.Advertise, from.Addr.Addr().Unmap().String()), strconv.Itoa(int(p.Port)))
 }
 
-// unopened is the error of a sealed packet that may be a member's. Earlier releases send neither
+// unsealError is the error of a sealed packet that may be a member's. Earlier releases send neither
 // kind nor tag.
-func (d *Discoverer) unopened(front []byte, flags byte, why error) unproven {
+func (d *Discoverer) unsealError(front []byte, flags byte, why error) authError {
 	kind := Kind(flags & flagsKind >> kindShift)
 	if kind == 0 {
-		return unproven{error: why, ours: true, receive: true}
+		return authError{error: why, ours: true, receive: true}
 	}
-	return unproven{error: why, ours: bytes.HasSuffix(front, clusterTag(d.cfg.Self.Cluster)), kind: kind, receive: flags&flagReceive != 0}
+	return authError{error: why, ours: bytes.HasSuffix(front, clusterTag(d.cfg.Self.Cluster)), kind: kind, receive: flags&flagReceive != 0}
 }
 
 // refuse reports a packet that failed authentication.
-func (d *Discoverer) refuse(from beacon.Source, u unproven) {
+func (d *Discoverer) refuse(from beacon.Source, u authError) {
 	addr := from.Addr.Addr()
 	// Named installations may share a network for good. A node without a name may have missed its invitation.
 	neighbouring := u.kind != 0 && !u.ours && d.cfg.Self.Cluster != unnamedCluster

@@ -23,22 +23,22 @@ type seed struct {
 	looked    time.Time    // when again last returned it
 }
 
-// plant adds the addresses of the configuration.
-func (t *table) plant(addrs []string) {
+// addStaticSeeds adds the addresses of the configuration.
+func (t *memberTable) addStaticSeeds(addrs []string) {
 	for _, a := range addrs {
-		if !t.planted(a) {
+		if !t.hasSeed(a) {
 			t.seeds = append(t.seeds, &seed{addr: a, source: Static})
 		}
 	}
 }
 
 // suggest replaces the suggested addresses.
-func (t *table) suggest(addrs []string) (changed bool) {
+func (t *memberTable) suggest(addrs []string) (changed bool) {
 	n := len(t.seeds)
 	t.seeds = slices.DeleteFunc(t.seeds, func(s *seed) bool { return s.suggested && !slices.Contains(addrs, s.addr) })
 	changed = len(t.seeds) != n
 	for _, a := range addrs {
-		if !t.planted(a) {
+		if !t.hasSeed(a) {
 			t.seeds = append(t.seeds, &seed{addr: a, source: Static, suggested: true})
 			changed = true
 		}
@@ -46,14 +46,14 @@ func (t *table) suggest(addrs []string) (changed bool) {
 	return changed
 }
 
-// answered replaces the addresses of a DNS name.
-func (t *table) answered(name string, addrs []string) (changed bool) {
+// setDNSAnswer replaces the addresses of a DNS name.
+func (t *memberTable) setDNSAnswer(name string, addrs []string) (changed bool) {
 	n := len(t.seeds)
 	t.seeds = slices.DeleteFunc(t.seeds, func(s *seed) bool { return s.source == DNS && s.name == name && !slices.Contains(addrs, s.addr) })
 	changed = len(t.seeds) != n
 	t.answers[name] = addrs[:min(len(addrs), maxAnswers)]
 	for _, a := range t.answers[name] {
-		if t.planted(a) {
+		if t.hasSeed(a) {
 			continue
 		}
 		s := &seed{addr: a, source: DNS, name: name}
@@ -69,11 +69,11 @@ func (t *table) answered(name string, addrs []string) (changed bool) {
 	return changed
 }
 
-func (t *table) isOwnSeed(addr string) bool {
+func (t *memberTable) isOwnSeed(addr string) bool {
 	return slices.ContainsFunc(t.seeds, func(s *seed) bool { return s.addr == addr && s.own })
 }
 
-func (t *table) linkedAt(addr string) bool {
+func (t *memberTable) linkedAt(addr string) bool {
 	for id := range t.links {
 		if e := t.members[id]; e != nil && e.has(addr) {
 			return true
@@ -82,12 +82,12 @@ func (t *table) linkedAt(addr string) bool {
 	return false
 }
 
-func (t *table) planted(addr string) bool {
+func (t *memberTable) hasSeed(addr string) bool {
 	return slices.ContainsFunc(t.seeds, func(s *seed) bool { return s.addr == addr })
 }
 
 // bind records where dialling an address led.
-func (t *table) bind(now time.Time, addr string, id cache.NodeID) (changed bool) {
+func (t *memberTable) bind(now time.Time, addr string, id cache.NodeID) (changed bool) {
 	if id == 0 {
 		return false
 	}
@@ -102,7 +102,7 @@ func (t *table) bind(now time.Time, addr string, id cache.NodeID) (changed bool)
 			source = s.source
 		}
 	}
-	e, fresh := t.enter(now, id, source)
+	e, fresh := t.findOrAdd(now, id, source)
 	if e == nil {
 		return false
 	}
@@ -110,13 +110,13 @@ func (t *table) bind(now time.Time, addr string, id cache.NodeID) (changed bool)
 	if fresh {
 		e.m.Receive = true // it was dialled
 	}
-	return t.claim(now, e, addr) || fresh
+	return t.recordAddr(now, e, addr) || fresh
 }
 
 // bindSelf records that an address leads to this endpoint. A member that was reported there
 // remains one: it may be an earlier process of this service, which the mesh finds out, or
 // share the address with this node, as behind NAT.
-func (t *table) bindSelf(now time.Time, addr string) (changed bool) {
+func (t *memberTable) bindSelf(now time.Time, addr string) (changed bool) {
 	for _, s := range t.seeds {
 		if s.addr == addr && (!s.own || s.id != 0) {
 			s.own, s.id, changed = true, 0, true
@@ -132,9 +132,9 @@ func (t *table) bindSelf(now time.Time, addr string) (changed bool) {
 	return changed
 }
 
-// again returns the least recently returned configured address among those that have led
+// nextRedial returns the least recently returned configured address among those that have led
 // somewhere, because another member may answer there now.
-func (t *table) again(now time.Time) (addr string) {
+func (t *memberTable) nextRedial(now time.Time) (addr string) {
 	var first *seed
 	for _, s := range t.seeds {
 		if (s.own || s.id != 0) && (first == nil || s.looked.Before(first.looked)) {
@@ -148,7 +148,7 @@ func (t *table) again(now time.Time) (addr string) {
 	return first.addr
 }
 
-func (t *table) unbind(id cache.NodeID) {
+func (t *memberTable) unbind(id cache.NodeID) {
 	for _, s := range t.seeds {
 		if s.id == id {
 			s.id = 0

@@ -18,9 +18,9 @@ import (
 
 const us, anna, bert, carl cache.NodeID = 1, 0xa, 0xb, 0xc
 
-func testTable(static ...string) *table {
+func testTable(static ...string) *memberTable {
 	t := newTable(Self{ID: us, Cluster: "ox", Host: "here", Port: 1, Receive: true}, 10*time.Second, 180*time.Second)
-	t.plant(static)
+	t.addStaticSeeds(static)
 	return t
 }
 
@@ -50,7 +50,7 @@ func mention(id cache.NodeID, heard time.Time, addrs ...string) Member {
 }
 
 // show prints members as "a@addr,addr(source flags)".
-func show(t *table, now time.Time) string {
+func show(t *memberTable, now time.Time) string {
 	var list []string
 	for _, m := range t.list(now) {
 		id := "-"
@@ -76,43 +76,43 @@ func show(t *table, now time.Time) string {
 type step struct {
 	at   float64 // seconds
 	what string
-	do   func(t *table, now time.Time) (changed bool)
+	do   func(t *memberTable, now time.Time) (changed bool)
 	want string
 	poke bool // do reports a change
 }
 
-func hears(src string, p Packet) func(*table, time.Time) bool {
-	return func(t *table, now time.Time) bool { return t.heard(now, from(src), p).changed }
+func hears(src string, p Packet) func(*memberTable, time.Time) bool {
+	return func(t *memberTable, now time.Time) bool { return t.handlePacket(now, from(src), p).changed }
 }
 
-func learns(m Member) func(*table, time.Time) bool {
-	return func(t *table, now time.Time) bool { return t.learn(now, m) }
+func learns(m Member) func(*memberTable, time.Time) bool {
+	return func(t *memberTable, now time.Time) bool { return t.learn(now, m) }
 }
 
-func binds(addr string, id cache.NodeID) func(*table, time.Time) bool {
-	return func(t *table, now time.Time) bool { return t.bind(now, addr, id) }
+func binds(addr string, id cache.NodeID) func(*memberTable, time.Time) bool {
+	return func(t *memberTable, now time.Time) bool { return t.bind(now, addr, id) }
 }
 
-func link(id cache.NodeID, up bool) func(*table, time.Time) bool {
-	return func(t *table, now time.Time) bool { return t.linked(now, id, up) }
+func link(id cache.NodeID, up bool) func(*memberTable, time.Time) bool {
+	return func(t *memberTable, now time.Time) bool { return t.linked(now, id, up) }
 }
 
-func leaves(id cache.NodeID) func(*table, time.Time) bool {
-	return func(t *table, now time.Time) bool { return t.left(now, id) }
+func leaves(id cache.NodeID) func(*memberTable, time.Time) bool {
+	return func(t *memberTable, now time.Time) bool { return t.left(now, id) }
 }
 
-func ends(id cache.NodeID) func(*table, time.Time) bool {
-	return func(t *table, now time.Time) bool { return t.ended(now, id) }
+func ends(id cache.NodeID) func(*memberTable, time.Time) bool {
+	return func(t *memberTable, now time.Time) bool { return t.ended(now, id) }
 }
 
-func retracts(id cache.NodeID) func(*table, time.Time) bool {
-	return func(t *table, _ time.Time) bool { return t.retract(id) }
+func retracts(id cache.NodeID) func(*memberTable, time.Time) bool {
+	return func(t *memberTable, _ time.Time) bool { return t.retract(id) }
 }
 
-func expires(t *table, now time.Time) bool { return t.expire(now) }
+func expires(t *memberTable, now time.Time) bool { return t.expire(now) }
 
-func answers(addrs ...string) func(*table, time.Time) bool {
-	return func(t *table, _ time.Time) bool { return t.answered("name:1", addrs) }
+func answers(addrs ...string) func(*memberTable, time.Time) bool {
+	return func(t *memberTable, _ time.Time) bool { return t.setDNSAnswer("name:1", addrs) }
 }
 
 func TestTable(t *testing.T) {
@@ -281,7 +281,7 @@ func TestTable(t *testing.T) {
 // Packets, dials and the end of a link are handled by different goroutines. In every order, the
 // life of a member is two lines in the log.
 func TestFoundAndLeftAreLoggedOnce(t *testing.T) {
-	type event = func(*table, time.Time) bool
+	type event = func(*memberTable, time.Time) bool
 	packet := func(k Kind, seq uint32) event { return hears("10.0.0.1", says(k, anna, 7, seq)) }
 	dial := []event{binds("10.0.0.1:7", anna), learns(hello(anna, "10.0.0.1:7")), link(anna, true)}
 	goodbye := []event{link(anna, false), leaves(anna)}
@@ -348,9 +348,9 @@ func TestWhoIsBelieved(t *testing.T) {
 		{"mapped IPv4", from("[::ffff:10.0.0.1]"), says(Announce, anna, 7, 1), "a@10.0.0.1:7(multicast)", "", Counts{}},
 	} {
 		tab := testTable()
-		o := tab.heard(t0, c.from, c.p)
-		if got := show(tab, t0); got != c.want || !strings.Contains(o.odd, c.odd) || c.odd == "" && o.odd != "" || tab.counts != c.n {
-			t.Errorf("%s: %q, %q, %+v; want %q, %q, %+v", c.name, got, o.odd, tab.counts, c.want, c.odd, c.n)
+		o := tab.handlePacket(t0, c.from, c.p)
+		if got := show(tab, t0); got != c.want || !strings.Contains(o.rejectReason, c.odd) || c.odd == "" && o.rejectReason != "" || tab.counts != c.n {
+			t.Errorf("%s: %q, %q, %+v; want %q, %q, %+v", c.name, got, o.rejectReason, tab.counts, c.want, c.odd, c.n)
 		}
 	}
 }
@@ -370,7 +370,7 @@ func TestWhenToAnswer(t *testing.T) {
 		{"our own", says(Solicit, us, 7, 1), false},
 		{"a goodbye", says(Withdraw, anna, 7, 4), false},
 	} {
-		if o := tab.heard(t0, from("10.0.0.1"), c.p); o.answer != c.want {
+		if o := tab.handlePacket(t0, from("10.0.0.1"), c.p); o.answer != c.want {
 			t.Errorf("%s: answer %v", c.what, o.answer)
 		}
 	}
@@ -380,11 +380,11 @@ func TestNumberOfMembersIsBounded(t *testing.T) {
 	tab := testTable()
 	for i := range MaxMembers + 10 {
 		a := netip.AddrFrom4([4]byte{10, 1, byte(i >> 8), byte(i)})
-		o := tab.heard(t0, from(a.String()), says(Announce, cache.NodeID(100+i), 7, 1))
-		if refused := o.odd != ""; refused != (i >= MaxMembers) {
-			t.Fatalf("member %d: %q", i, o.odd)
+		o := tab.handlePacket(t0, from(a.String()), says(Announce, cache.NodeID(100+i), 7, 1))
+		if refused := o.rejectReason != ""; refused != (i >= MaxMembers) {
+			t.Fatalf("member %d: %q", i, o.rejectReason)
 		}
-		tab.heard(t0, from("10.3.0.1"), says(Withdraw, cache.NodeID(50_000+i), 7, 1))
+		tab.handlePacket(t0, from("10.3.0.1"), says(Withdraw, cache.NodeID(50_000+i), 7, 1))
 		tab.notes = nil
 	}
 	tab.learn(t0, mention(anna, t0, "10.2.0.1:7"))
@@ -393,11 +393,11 @@ func TestNumberOfMembersIsBounded(t *testing.T) {
 	if len(tab.members) != MaxMembers || len(tab.gone) > MaxMembers || tab.counts.Refused == 0 {
 		t.Errorf("%d members, %d gone, %d refused", len(tab.members), len(tab.gone), tab.counts.Refused)
 	}
-	for i := range 3 * maxPlaces {
-		tab.heard(t0.Add(time.Duration(i)), from(fmt.Sprintf("10.4.0.%d", i)), says(Announce, 100, 7, 2))
+	for i := range 3 * maxMemberAddrs {
+		tab.handlePacket(t0.Add(time.Duration(i)), from(fmt.Sprintf("10.4.0.%d", i)), says(Announce, 100, 7, 2))
 	}
-	if n := len(tab.members[100].places); n != maxPlaces {
-		t.Errorf("%d addresses of one member, want %d", n, maxPlaces)
+	if n := len(tab.members[100].addrs); n != maxMemberAddrs {
+		t.Errorf("%d addresses of one member, want %d", n, maxMemberAddrs)
 	}
 }
 
@@ -417,9 +417,9 @@ func TestTableInvariants(t *testing.T) {
 			addr := fmt.Sprintf("%s:%d", host, port)
 			switch rapid.IntRange(0, 8).Draw(r, "what") {
 			case 0, 1:
-				tab.heard(now, from(host), says(Announce, max(id, us), port, uint32(rapid.IntRange(1, 9).Draw(r, "seq"))))
+				tab.handlePacket(now, from(host), says(Announce, max(id, us), port, uint32(rapid.IntRange(1, 9).Draw(r, "seq"))))
 			case 2:
-				tab.heard(now, from(host), says(Withdraw, max(id, us), port, uint32(rapid.IntRange(1, 9).Draw(r, "seq"))))
+				tab.handlePacket(now, from(host), says(Withdraw, max(id, us), port, uint32(rapid.IntRange(1, 9).Draw(r, "seq"))))
 			case 3:
 				tab.learn(now, hello(id, addr))
 			case 4:
@@ -431,7 +431,7 @@ func TestTableInvariants(t *testing.T) {
 			case 7:
 				tab.left(now, id)
 			case 8:
-				tab.answered("name:1", rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"10.0.0.2:7", "10.0.0.2:8"}), 0, 2, rapid.ID).Draw(r, "answer"))
+				tab.setDNSAnswer("name:1", rapid.SliceOfNDistinct(rapid.SampledFrom([]string{"10.0.0.2:7", "10.0.0.2:8"}), 0, 2, rapid.ID).Draw(r, "answer"))
 			}
 			tab.expire(now)
 			checkTable(r, tab, now)
@@ -446,7 +446,7 @@ func TestTableInvariants(t *testing.T) {
 	})
 }
 
-func checkTable(r *rapid.T, tab *table, now time.Time) {
+func checkTable(r *rapid.T, tab *memberTable, now time.Time) {
 	owner := map[string]bool{}
 	ids := map[cache.NodeID]bool{}
 	for _, m := range tab.list(now) {

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	complainEvery = 10 * time.Second // the shortest time between two log lines about received packets
+	warnInterval  = 10 * time.Second // the shortest time between two log lines about received packets
 	maxForeigners = 256              // senders of other clusters that are remembered as logged
 )
 
-// take processes one datagram.
-func (d *Discoverer) take(from beacon.Source, b []byte) {
+// handleDatagram processes one datagram.
+func (d *Discoverer) handleDatagram(from beacon.Source, b []byte) {
 	p, err := Packet{}, error(ErrAlien)
 	if !d.cfg.Observe {
 		p, err = d.decode(from, b)
@@ -26,9 +26,9 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 	if errors.Is(err, errTwin) {
 		return
 	}
-	var o outcome
-	var u unproven
-	d.do(func(now time.Time) bool {
+	var o packetOutcome
+	var u authError
+	d.updateTable(func(now time.Time) bool {
 		c := &d.table.counts
 		c.Packets++
 		switch {
@@ -42,7 +42,7 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 		case err != nil:
 			c.Undecodable++
 		default:
-			o = d.table.heard(now, from, p)
+			o = d.table.handlePacket(now, from, p)
 			for _, l := range d.listening {
 				if !o.foreign {
 					l.note(p.ID, from)
@@ -50,7 +50,7 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 			}
 		}
 		if o.answer && d.cfg.Self.Receive {
-			d.pace.ask(now, d.rand.Float64())
+			d.pace.scheduleAnswer(now, d.rand.Float64())
 		}
 		if o.foreign {
 			d.noteForeignLocked(from, p)
@@ -69,9 +69,9 @@ func (d *Discoverer) take(from beacon.Source, b []byte) {
 	case errors.As(err, &u):
 		d.refuse(from, u)
 	case err != nil:
-		d.complain("unreadable packet", "from", from.Addr, "interface", from.Interface, "bytes", len(b), "error", err)
-	case o.odd != "":
-		d.complain("packet rejected", "from", from.Addr, "interface", from.Interface, "host", p.Host, "service", p.Service, "error", o.odd)
+		d.warnLimited("unreadable packet", "from", from.Addr, "interface", from.Interface, "bytes", len(b), "error", err)
+	case o.rejectReason != "":
+		d.warnLimited("packet rejected", "from", from.Addr, "interface", from.Interface, "host", p.Host, "service", p.Service, "error", o.rejectReason)
 	}
 }
 
@@ -85,12 +85,12 @@ func (d *Discoverer) noteForeignLocked(from beacon.Source, p Packet) {
 		return
 	}
 	d.foreigners[addr] = p.Cluster
-	d.table.note(slog.LevelInfo, "another cluster shares the group; it is ignored", "cluster", p.Cluster, "ours", d.cfg.Self.Cluster,
+	d.table.queueLog(slog.LevelInfo, "another cluster shares the group; it is ignored", "cluster", p.Cluster, "ours", d.cfg.Self.Cluster,
 		"from", from.Addr, "host", p.Host, "service", p.Service)
 }
 
-// complain logs a warning. If another was logged just before, it only counts the new one.
-func (d *Discoverer) complain(text string, args ...any) {
+// warnLimited logs a warning. If another was logged just before, it only counts the new one.
+func (d *Discoverer) warnLimited(text string, args ...any) {
 	if !d.logLimit.Allow() {
 		d.unlogged.Add(1)
 		return

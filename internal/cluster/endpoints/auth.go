@@ -36,13 +36,13 @@ type authenticator struct {
 	e         *Endpoint
 	Ring      *secret.Ring    // nil: announcements are plain
 	Record    rotation.Record // at the start
-	Guard     guard           // nil: links are plain
+	Guard     linkGuard       // nil: links are plain
 	strangers secret.Strangers
-	often     *rate.Limiter // of log lines that strangers can cause
+	logLimit  *rate.Limiter // of log lines that strangers can cause
 }
 
-// A guard proves links: *secret.Ring or *secret.PKI.
-type guard interface {
+// A linkGuard proves links: *secret.Ring or *secret.PKI.
+type linkGuard interface {
 	Client(ctx context.Context, raw net.Conn) (net.Conn, error)
 	Server(ctx context.Context, raw net.Conn) (net.Conn, error)
 	Run(ctx context.Context, log *slog.Logger) error
@@ -50,7 +50,7 @@ type guard interface {
 
 // OpenAuthenticator reads the files that the ccf names.
 func (e *Endpoint) OpenAuthenticator() (*authenticator, error) {
-	s := &authenticator{e: e, often: rate.NewLimiter(rate.Every(10*time.Second), 10)}
+	s := &authenticator{e: e, logLimit: rate.NewLimiter(rate.Every(10*time.Second), 10)}
 	c, now := e.Config, e.Process.Wall
 	if c.ClusterSecretFile != "" {
 		r, err := secret.OpenRing(c.ClusterSecretFile, now)
@@ -81,7 +81,7 @@ func (e *Endpoint) OpenAuthenticator() (*authenticator, error) {
 func (s *authenticator) Run(ctx context.Context) error {
 	log := s.e.Process.Log.With("endpoint", s.e.Name)
 	g, ctx := errgroup.WithContext(ctx)
-	if s.Ring != nil && s.Guard != guard(s.Ring) {
+	if s.Ring != nil && s.Guard != linkGuard(s.Ring) {
 		g.Go(func() error { return s.Ring.Run(ctx, log) })
 	}
 	if s.Guard != nil {
@@ -124,7 +124,7 @@ func (s *authenticator) status() (st cache.Security) {
 	st.CertFile = c.CertFile
 	if p, ok := s.Guard.(*secret.PKI); ok {
 		ends, now := p.Ends(), s.e.Process.Wall()
-		st.Ends, st.Expired = ending(c.CertFile, ends, now), !ends.After(now)
+		st.Ends, st.Expired = expiryWarning(c.CertFile, ends, now), !ends.After(now)
 	}
 	st.Strangers = s.strangers.List(time.Now())
 	switch a, ok := s.listens(); {
@@ -141,15 +141,15 @@ func (s *authenticator) status() (st cache.Security) {
 	return st
 }
 
-// endingTime is how long before its end a certificate is spoken of.
-const endingTime = 7 * 24 * time.Hour
+// certWarnPeriod is how long before its end a certificate is spoken of.
+const certWarnPeriod = 7 * 24 * time.Hour
 
-// ending says that a certificate has ended, or will soon.
-func ending(file string, ends, now time.Time) string {
+// expiryWarning says that a certificate has ended, or will soon.
+func expiryWarning(file string, ends, now time.Time) string {
 	switch left := ends.Sub(now); {
 	case left <= 0:
 		return fmt.Sprintf("the certificate %s has expired, at %s: links that are up go on, no new ones are made; put a new one in its place, it is read again by itself", file, ends.UTC().Format(time.RFC3339))
-	case left < endingTime:
+	case left < certWarnPeriod:
 		return fmt.Sprintf("the certificate %s is good until %s only: put a new one in its place, it is read again by itself", file, ends.UTC().Format(time.RFC3339))
 	}
 	return ""
@@ -226,7 +226,7 @@ func (s *authenticator) mention(addr netip.Addr, why error) {
 }
 
 func (s *authenticator) log(addr netip.Addr, why error, fresh bool) {
-	if fresh && s.often.Allow() {
+	if fresh && s.logLimit.Allow() {
 		s.e.Process.Log.Warn(cache.Stranger{Addr: addr.Unmap().String(), Why: why.Error()}.String(), "endpoint", s.e.Name)
 	}
 }

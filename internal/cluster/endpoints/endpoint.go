@@ -38,7 +38,7 @@ type Endpoint struct {
 	Discoverer *discovery.Discoverer
 	Doubt      *mesh.OutageTracker // since when something may have been missed
 	Auth       *authenticator
-	survey     surveying
+	survey     sharedSurvey
 	Rejections rejections
 	Linkings   atomic.Uint64 // links that began to come up
 }

@@ -131,7 +131,7 @@ func (e *Endpoint) Apart() (why string, served bool) {
 	if why, served := e.rejected(); why != "" && e.Mesh.MemberList().Lonely() {
 		return why, served
 	}
-	if !e.Mesh.MemberList().Lonely() || (len(e.Discoverer.Members()) > 0 && !e.unnamed()) {
+	if !e.Mesh.MemberList().Lonely() || (len(e.Discoverer.Members()) > 0 && !e.serversUnresolved()) {
 		return "", false
 	}
 	addrs, unresolved := e.Discoverer.Configured()
@@ -145,7 +145,7 @@ func (e *Endpoint) Apart() (why string, served bool) {
 	case len(addrs) > 0 && All(addrs, func(a string) bool { return e.Mesh.Dialer().Led(a) == mesh.ToSelfOnly }):
 		return fmt.Sprintf("the only listed peer, %s, leads to this service itself, by an address that is not its own: that of a load balancer, or of a Service of Kubernetes "+
 			"which is not headless (set clusterIP: None); list addresses of the hosts themselves", strings.Join(addrs, ", ")), false
-	case len(addrs) > 0 && e.unnamed():
+	case len(addrs) > 0 && e.serversUnresolved():
 		return fmt.Sprintf("no peer is known, as no name in TcpServers has an address: %s", strings.Join(addrs, ", ")), waited
 	case len(addrs) == 0 && len(e.Config.DnsPeers) == 0 && !e.Group.IsValid():
 		for _, f := range e.Process.CCF.Findings {
@@ -157,8 +157,8 @@ func (e *Endpoint) Apart() (why string, served bool) {
 	return "", false
 }
 
-// unnamed reports whether no configured address could be resolved.
-func (e *Endpoint) unnamed() bool {
+// serversUnresolved reports whether no configured address could be resolved.
+func (e *Endpoint) serversUnresolved() bool {
 	return len(e.Config.TcpServers) > 0 && All(e.Config.TcpServers, func(a string) bool { return e.Mesh.Dialer().Led(a) == mesh.ToNoName })
 }
 

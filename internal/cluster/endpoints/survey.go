@@ -22,28 +22,28 @@ const (
 	// different times, by what a question takes to travel, and each asks several
 	// times in it.
 	surveyTime = 2 * time.Second
-	// dialTime is how long a connection may take: a first packet that is lost is
+	// surveyDialTimeout is how long a connection may take: a first packet that is lost is
 	// sent again after a second.
-	dialTime = 1500 * time.Millisecond
+	surveyDialTimeout = 1500 * time.Millisecond
 	// maxDialled bounds the addresses dialled in one survey, and dialAtOnce how
 	// many at one time.
 	maxDialled = 512
 	dialAtOnce = 32
 )
 
-// A surveying is one endpoint's part of a survey. Callers that ask while one is made share it:
+// A sharedSurvey is one endpoint's part of a survey. Callers that ask while one is made share it:
 // however many ask, what is sent and dialled is that of one.
-type surveying struct {
-	mu   sync.Mutex // guards now
-	now  chan struct{}
-	last cache.Surveyed // of the one whose now is closed
+type sharedSurvey struct {
+	mu      sync.Mutex // guards now
+	running chan struct{}
+	last    cache.Surveyed // of the one whose now is closed
 }
 
 // Surveyed is this endpoint's own part.
 func (e *Endpoint) Surveyed(ctx context.Context) cache.Surveyed {
 	s := &e.survey
 	s.mu.Lock()
-	if now := s.now; now != nil {
+	if now := s.running; now != nil {
 		s.mu.Unlock()
 		select {
 		case <-now:
@@ -54,18 +54,18 @@ func (e *Endpoint) Surveyed(ctx context.Context) cache.Surveyed {
 		return s.last
 	}
 	now := make(chan struct{})
-	s.now = now
+	s.running = now
 	s.mu.Unlock()
-	word := e.lookAround(e.Process.Life) // others may wait for it, too: it does not end with the first caller
+	word := e.runSurvey(e.Process.Life) // others may wait for it, too: it does not end with the first caller
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.last, s.now = word, nil
+	s.last, s.running = word, nil
 	close(now)
 	return word
 }
 
-// lookAround listens and dials.
-func (e *Endpoint) lookAround(ctx context.Context) (out cache.Surveyed) {
+// runSurvey listens and dials.
+func (e *Endpoint) runSurvey(ctx context.Context) (out cache.Surveyed) {
 	out.Party = cache.Party{Host: e.Process.Host, Service: e.Process.Service, Endpoint: e.Name, PID: e.Process.PID}
 	out.Receive = e.Config.Receive
 	if e.Listener != nil {
@@ -121,7 +121,7 @@ func (e *Endpoint) dialAll(ctx context.Context) []cache.SurveyedDial {
 }
 
 func (e *Endpoint) dialOne(ctx, measuring context.Context, d *cache.SurveyedDial) {
-	ctx, cancel := context.WithTimeout(ctx, dialTime)
+	ctx, cancel := context.WithTimeout(ctx, surveyDialTimeout)
 	defer cancel()
 	begin := time.Now()
 	conn, err := e.Process.Network.Dial(ctx, d.Addr)
@@ -136,7 +136,7 @@ func (e *Endpoint) dialOne(ctx, measuring context.Context, d *cache.SurveyedDial
 	defer conn.Close()
 	d.Local = netconn.IP(conn.LocalAddr().String()).String()
 	if d.ID != "" && e.Owner.MayDial(measuring, d.Addr) == nil {
-		e.measure(measuring, conn, d)
+		e.measureMTU(measuring, conn, d)
 	}
 }
 
@@ -154,17 +154,17 @@ func dialFailure(err error) cache.DialFailure {
 }
 
 const (
-	// fullTime is how long a packet of full size may take: TCP sends one that
+	// fullProbeTimeout is how long a packet of full size may take: TCP sends one that
 	// is lost again after some 200 ms and after some 600.
-	fullTime = 800 * time.Millisecond
-	// stepTime is that of each smaller one, of which one only is not acknowledged.
-	stepTime = 300 * time.Millisecond
+	fullProbeTimeout = 800 * time.Millisecond
+	// stepProbeTimeout is that of each smaller one, of which one only is not acknowledged.
+	stepProbeTimeout = 300 * time.Millisecond
 )
 
-// measure finds how large packets may be that get to a member, with a
+// measureMTU finds how large packets may be that get to a member, with a
 // connection that was made for it, and another one where full ones do not.
 // Where not even a small one does, or time is over, nothing is claimed.
-func (e *Endpoint) measure(ctx context.Context, conn net.Conn, d *cache.SurveyedDial) {
+func (e *Endpoint) measureMTU(ctx context.Context, conn net.Conn, d *cache.SurveyedDial) {
 	c, ok := conn.(*net.TCPConn)
 	if !ok {
 		return // no real network
@@ -174,7 +174,7 @@ func (e *Endpoint) measure(ctx context.Context, conn net.Conn, d *cache.Surveyed
 		return
 	}
 	least := slices.Min(sysinfo.PacketSizes) // first, so that the other end knows what this is
-	switch n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, []int{least, full}, fullTime); {
+	switch n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, []int{least, full}, fullProbeTimeout); {
 	case n == full:
 		d.Fits = full
 		return
@@ -198,7 +198,7 @@ func (e *Endpoint) measure(ctx context.Context, conn net.Conn, d *cache.Surveyed
 		}
 	}
 	slices.Reverse(sizes) // the smallest first, and at last the full one once more
-	n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, sizes, stepTime)
+	n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, sizes, stepProbeTimeout)
 	c.SetLinger(0)
 	if err != nil || n == 0 {
 		return

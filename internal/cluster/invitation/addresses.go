@@ -21,8 +21,8 @@ import (
 	"lateral/secret"
 )
 
-// maxOwn keeps the line short on a host with many addresses.
-const maxOwn = 4
+// maxOwnAddresses keeps the line short on a host with many addresses.
+const maxOwnAddresses = 4
 
 // hostOnly matches the interfaces of local containers and virtual machines, which other hosts do not reach.
 var hostOnly = regexp.MustCompile(`^(docker|br-|veth|virbr|cni|podman|lx[cd]br|flannel|cali|kube-)`)
@@ -43,7 +43,7 @@ func OwnAddresses(interfaces []sysinfo.Interface, port int) []string {
 	rank := map[bool]int{true: 0, false: 1}
 	slices.SortStableFunc(list, func(a, b netip.Addr) int { return cmp.Compare(rank[a.IsPrivate()], rank[b.IsPrivate()]) })
 	var out []string
-	for _, a := range list[:min(len(list), maxOwn)] {
+	for _, a := range list[:min(len(list), maxOwnAddresses)] {
 		out = append(out, netip.AddrPortFrom(a, uint16(port)).String())
 	}
 	return out
@@ -52,12 +52,12 @@ func OwnAddresses(interfaces []sysinfo.Interface, port int) []string {
 // ErrRefused is wrapped by the error of Reach if a node answers, but does not share the secret.
 var ErrRefused = errors.New("it does not accept the invitation")
 
-// reachTime bounds a connection with its handshake.
-const reachTime = 3 * time.Second
+// reachTimeout bounds a connection with its handshake.
+const reachTimeout = 3 * time.Second
 
 // Reach returns the addresses at which a node proves that it has the secret. If there are none, the error says why.
 func (v Invitation) Reach(ctx context.Context) (answering []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, reachTime)
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	ring := secret.NewRing(nil, v.Secret)
 	errs := make([]error, len(v.Addresses))
@@ -90,11 +90,11 @@ func (v Invitation) Keys(ctx context.Context, addresses []string) int64 {
 }
 
 func (v Invitation) keysAt(ctx context.Context, address string) int64 {
-	ctx, cancel := context.WithTimeout(ctx, reachTime)
+	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	keys := int64(-1)
 	handshake(ctx, secret.NewRing(nil, v.Secret), address, func(conn net.Conn) {
-		conn.SetDeadline(time.Now().Add(reachTime))
+		conn.SetDeadline(time.Now().Add(reachTimeout))
 		io.WriteString(conn, netconn.KeysQuestion)
 		binary.Read(conn, binary.BigEndian, &keys)
 	})

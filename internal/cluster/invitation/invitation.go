@@ -68,7 +68,7 @@ func (v Invitation) Text() string {
 // multicast stands in place of addresses, so that an invitation that is cut off is not a valid one.
 const multicast = "multicast"
 
-var word = regexp.MustCompile(`(?i)` + scheme + `([^\s'"\x60]*)`)
+var invitationPattern = regexp.MustCompile(`(?i)` + scheme + `([^\s'"\x60]*)`)
 
 // Parse finds the invitation in a text, which may be the whole line that lateral invite has
 // printed, in any encoding. Errors never quote the secret.
@@ -77,7 +77,7 @@ func Parse(text string) (Invitation, error) {
 		return Invitation{}, fmt.Errorf("%w: the text has more than %d bytes", ErrNone, maxText)
 	}
 	decoded, _ := textfmt.Decode([]byte(text))
-	found := word.FindStringSubmatch(string(decoded))
+	found := invitationPattern.FindStringSubmatch(string(decoded))
 	if found == nil {
 		return Invitation{}, ErrNone
 	}

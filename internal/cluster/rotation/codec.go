@@ -33,7 +33,7 @@ func messageOf(s *state) message {
 	if s.phase == 0 {
 		return message{}
 	}
-	m := message{Generation: s.generation, Phase: s.phase, Secrets: []string{s.fresh.Text()}}
+	m := message{Generation: s.generation, Phase: s.phase, Secrets: []string{s.newSecret.Text()}}
 	for _, old := range s.old {
 		m.Secrets = append(m.Secrets, old.Text())
 	}
@@ -68,7 +68,7 @@ func decode(text []byte) (m message, s state, err error) {
 		}
 		all = append(all, list[0])
 	}
-	s.fresh, s.old = all[0], all[1:]
+	s.newSecret, s.old = all[0], all[1:]
 	return m, s, nil
 }
 

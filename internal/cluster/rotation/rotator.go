@@ -47,24 +47,24 @@ type Rotator struct {
 	config  Config
 	mesh    *mesh.Mesh
 	stateOf func(*mesh.Link) *linkState
-	poke    chan struct{}
+	wake    chan struct{}
 	begins  chan chan error // requests of Begin
 
-	own atomic.Pointer[standing] // only run replaces it
+	own atomic.Pointer[localState] // only run replaces it
 
 	// reached has the new secret that each peer has reported, by the peer's name. It outlasts the links, which the end of a
 	// rotation closes.
 	reached sync.Map
 }
 
-// A standing is what this host has stored, and why it has stored nothing later.
-type standing struct {
+// A localState is what this host has stored, and why it has stored nothing later.
+type localState struct {
 	Record
 	problem string
 }
 
-// A report is the last frame of a peer.
-type report struct {
+// A peerReport is the last frame of a peer.
+type peerReport struct {
 	state
 	problem  string
 	volatile bool
@@ -72,12 +72,12 @@ type report struct {
 
 type linkState struct {
 	mu       sync.Mutex // guards received
-	received report
+	received peerReport
 
 	sent string // the last frame; it belongs to run
 }
 
-func (s *linkState) report() report {
+func (s *linkState) report() peerReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.received
@@ -85,11 +85,11 @@ func (s *linkState) report() report {
 
 // New registers rotations with a mesh that is not running yet, and whose Config has Rotates.
 func New(m *mesh.Mesh, c Config) *Rotator {
-	r := &Rotator{config: c, mesh: m, poke: make(chan struct{}, 1), begins: make(chan chan error)}
-	r.own.Store(&standing{Record: c.Record})
+	r := &Rotator{config: c, mesh: m, wake: make(chan struct{}, 1), begins: make(chan chan error)}
+	r.own.Store(&localState{Record: c.Record})
 	r.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return new(linkState) })
 	m.Handle(mesh.Frame{Type: frameSecret, Name: "secret", Needs: role.Witness, Receive: r.receive})
-	m.On.LinkUp.Add(func(l *mesh.Link) { sleep.Wake(r.poke) })
+	m.On.LinkUp.Add(func(l *mesh.Link) { sleep.Wake(r.wake) })
 	m.AddTask(r.run)
 	return r
 }
@@ -100,13 +100,13 @@ func (r *Rotator) receive(l *mesh.Link, p *mesh.Payload) error {
 		return mesh.ProtocolErrorf("a secret frame: %v", err)
 	}
 	if s.isPending() {
-		r.reached.Store(nameOf(l), s.fresh)
+		r.reached.Store(nameOf(l), s.newSecret)
 	}
 	peer := r.stateOf(l)
 	peer.mu.Lock()
-	peer.received = report{s, mesh.Clean(m.Problem, mesh.MaxReason), m.Volatile}
+	peer.received = peerReport{s, mesh.Clean(m.Problem, mesh.MaxReason), m.Volatile}
 	peer.mu.Unlock()
-	sleep.Wake(r.poke)
+	sleep.Wake(r.wake)
 	return nil
 }
 
@@ -130,7 +130,7 @@ func (r *Rotator) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-r.poke:
+		case <-r.wake:
 		case <-due:
 		case answer := <-r.begins:
 			r.catchUp()
@@ -189,7 +189,7 @@ func (r *Rotator) adopt(s state) error {
 		}
 	}
 	r.config.Ring.Override(next.Resolve)
-	r.own.Store(&standing{Record: next})
+	r.own.Store(&localState{Record: next})
 	r.mesh.Config().Logger.Info("the cluster's secrets have changed", "fingerprints", r.config.Ring.Fingerprints())
 	return nil
 }
@@ -198,7 +198,7 @@ func (r *Rotator) noteFailure(err error) {
 	own := r.own.Load()
 	if err != nil && err.Error() != own.problem {
 		r.mesh.Config().Logger.Error("the rotation of the secret waits; it is tried again", "error", err)
-		r.own.Store(&standing{own.Record, err.Error()})
+		r.own.Store(&localState{own.Record, err.Error()})
 	}
 }
 
@@ -264,7 +264,7 @@ func (r *Rotator) begin() error {
 			return errors.New(textfmt.Host(nameOf(l)) + " cannot take a new secret: " + cannotRotate)
 		}
 	}
-	return r.adopt(state{generation: own.generation + 1, phase: offered, fresh: secret.New(), old: r.config.Ring.Secrets()})
+	return r.adopt(state{generation: own.generation + 1, phase: offered, newSecret: secret.New(), old: r.config.Ring.Secrets()})
 }
 
 // ForInvitations returns the valid secrets, first the one that outlasts a pending rotation.
@@ -283,7 +283,7 @@ func (r *Rotator) holdersOf(fresh secret.Secret) []string {
 		}
 	}
 	for _, l := range r.links() {
-		if r.stateOf(l).report().fresh == fresh {
+		if r.stateOf(l).report().newSecret == fresh {
 			names = append(names, nameOf(l))
 		}
 	}
@@ -300,7 +300,7 @@ func (r *Rotator) Status() *cache.Rotation {
 	hosts, _ := r.config.Others()
 	st := &cache.Rotation{Pending: own.isPending(), Problem: problem, Awaited: r.awaited(&own.state, hosts)}
 	if own.phase != 0 {
-		st.Fingerprint, st.Reached = own.fresh.Fingerprint(), r.holdersOf(own.fresh)
+		st.Fingerprint, st.Reached = own.newSecret.Fingerprint(), r.holdersOf(own.newSecret)
 	}
 	if r.config.Save == nil {
 		st.Volatile = append(st.Volatile, r.ownName())

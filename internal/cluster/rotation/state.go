@@ -22,23 +22,23 @@ const (
 type state struct {
 	generation uint64
 	phase      phase
-	fresh      secret.Secret
+	newSecret  secret.Secret
 	old        []secret.Secret // the first was in use; empty once it has ended
 }
 
 func (s *state) isPending() bool { return s.phase == offered || s.phase == active }
 
 func (s *state) compare(other *state) int {
-	return cmp.Or(cmp.Compare(s.generation, other.generation), cmp.Compare(s.phase, other.phase), cmp.Compare(s.fresh.Text(), other.fresh.Text()))
+	return cmp.Or(cmp.Compare(s.generation, other.generation), cmp.Compare(s.phase, other.phase), cmp.Compare(s.newSecret.Text(), other.newSecret.Text()))
 }
 
 // valid returns the secrets of the phase, the one for sending first.
 func (s *state) valid() []secret.Secret {
 	switch s.phase {
 	case offered:
-		return append(slices.Clone(s.old), s.fresh)
+		return append(slices.Clone(s.old), s.newSecret)
 	case active, ended:
-		return append([]secret.Secret{s.fresh}, s.old...)
+		return append([]secret.Secret{s.newSecret}, s.old...)
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 func TestSecretsInForce(t *testing.T) {
 	old, fresh, byHand := secret.New(), secret.New(), secret.New()
 	list := func(s ...secret.Secret) []secret.Secret { return s }
-	first := state{generation: 1, phase: offered, fresh: fresh, old: list(old)}
+	first := state{generation: 1, phase: offered, newSecret: fresh, old: list(old)}
 	atOffer := Record{}.with(first, list(old))
 	atTurn := atOffer.with(first.next(), list(old))
 	atEnd := atTurn.with(first.next().next(), list(old))
@@ -43,17 +43,17 @@ func TestConfiguredSecretOutlastsManyRotations(t *testing.T) {
 	configured := []secret.Secret{secret.New()}
 	var r Record
 	for range maxCovered + 2 {
-		s := state{generation: r.generation + 1, phase: offered, fresh: secret.New(), old: r.Resolve(configured)}
+		s := state{generation: r.generation + 1, phase: offered, newSecret: secret.New(), old: r.Resolve(configured)}
 		r = r.with(s, configured).with(s.next().next(), configured)
 	}
-	if got := r.Resolve(configured); len(r.covered) != maxCovered || !slices.Equal(got, []secret.Secret{r.fresh}) {
+	if got := r.Resolve(configured); len(r.covered) != maxCovered || !slices.Equal(got, []secret.Secret{r.newSecret}) {
 		t.Errorf("%v in force, %d covered", got, len(r.covered))
 	}
 }
 
 func FuzzRecord(f *testing.F) {
 	old := []secret.Secret{secret.New()}
-	s := state{generation: 1, phase: offered, fresh: secret.New(), old: old}
+	s := state{generation: 1, phase: offered, newSecret: secret.New(), old: old}
 	for _, s := range []state{s, s.next().next()} {
 		f.Add(new(Record{}.with(s, old)).encode())
 	}
