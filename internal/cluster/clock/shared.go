@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package clock has the time by which lifetimes end. It does not go back with the machine's clock, and the hosts of
-// a database share it.
+// Package clock provides the time against which TTLs expire. Unlike the machine's wall clock, it
+// does not jump when that clock is set back, and all hosts of a database share it.
 package clock
 
 import (
@@ -10,40 +10,46 @@ import (
 	"time"
 )
 
-// A Shared is the clock of a node. While the node is the only host of its cluster, or has no order, it is the
-// steadyClock. With other hosts it is detached from the machine's: it counts the time that passes, and follows the
-// primary's. So no step of a machine's clock, and no change of primary, ends a lifetime early.
+// A Shared is a node's clock. While the node is the only host of its cluster, or has no replicated
+// database, the clock is simply the steadyClock. Once there are other hosts, it is "detached" from
+// the machine's clock: it counts elapsed time, and follows the primary's clock. So neither a jump
+// in a machine's clock nor a failover makes a key expire early.
 type Shared struct {
-	Steady    steadyClock
-	Suspended func() time.Duration   // for how long the machine has slept, which the monotonic clock leaves out
-	origin    atomic.Pointer[origin] // nil until it is detached
+	Steady steadyClock
+	// returns the total time that the machine was suspended, which the monotonic clock omits
+	Suspended func() time.Duration
+	origin    atomic.Pointer[origin] // nil until the clock is detached
 
-	mu         sync.Mutex    // guards what follows, and is held to shift the clock
-	synced     bool          // it is that of a primary, or has followed one
-	floor      time.Time     // of the newest restored write; zero without any
-	yielded    time.Time     // when Yield last slowed it
-	lead       time.Duration // the least by which it was ahead of the primary's heartbeats since leading
-	aheadSince time.Time     // zero unless it was ahead of the last heartbeat
+	mu      sync.Mutex    // guards the fields below, and is held while shifting the clock
+	synced  bool          // this node is or was the primary, or has followed a primary's clock
+	floor   time.Time     // time of the newest write restored from disk; zero if there is none
+	yielded time.Time     // when Yield last adjusted the clock
+	lead    time.Duration // the smallest lead over the primary's heartbeats since aheadSince
+	// since when the clock has been ahead of the primary's heartbeats; zero if it is not
+	aheadSince time.Time
 }
 
-// An origin is a moment from which a detached clock counts.
+// An origin is the reference point from which a detached clock counts.
 type origin struct {
-	mono      time.Time     // whose monotonic reading counts
-	now       time.Time     // what the clock showed then, without one
-	offset    time.Duration // by how much that was ahead of the machine's
+	mono      time.Time     // the monotonic clock at that point
+	now       time.Time     // this clock's time at that point, without a monotonic reading
+	offset    time.Duration // how far now was ahead of the machine's wall clock
 	suspended time.Duration
 }
 
 const (
-	// clockTolerance is the difference below which two clocks count as equal, so that hosts with NTP use their own.
+	// clockTolerance is the difference below which two clocks count as equal, so that hosts with
+	// NTP simply use their own clocks.
 	clockTolerance = 20 * time.Millisecond
-	// helloTolerance is the same for the time in a hello, which may have waited for a busy host.
+	// helloTolerance is the tolerance for the time in a hello message, which a busy host may have
+	// delayed.
 	helloTolerance = 500 * time.Millisecond
-	// leadTimeout is for how long heartbeats must be behind to set the clock back, as they may just be late.
+	// leadTimeout is how long the primary's heartbeats must be behind before the clock is set back.
+	// A few heartbeats may simply have arrived late.
 	leadTimeout = 3 * time.Second
 )
 
-// read returns what the clock shows, and by how much that is ahead of the machine's.
+// read returns the current time, and how far it is ahead of the machine's wall clock.
 func (c *Shared) read() (now time.Time, offset time.Duration) {
 	o := c.origin.Load()
 	if o == nil {
@@ -57,7 +63,8 @@ func (c *Shared) read() (now time.Time, offset time.Duration) {
 	return wall.Add(o.offset), o.offset
 }
 
-// absorbStep returns the origin after a step of the machine's clock.
+// absorbStep computes a new origin after the machine's wall clock has jumped, so that this clock
+// does not jump with it. Time during which the machine was suspended does count as elapsed.
 func (c *Shared) absorbStep(old *origin, passed, wall time.Time) *origin {
 	suspended := c.Suspended()
 	next := newOrigin(passed, wall, old.now.Add(passed.Sub(old.mono)+suspended-old.suspended), suspended)
@@ -85,7 +92,7 @@ func (c *Shared) Millis() int64 {
 	return c.Now().UnixMilli()
 }
 
-// shiftLocked moves the clock, and detaches it.
+// shiftLocked moves the clock by the given amount, and detaches it.
 func (c *Shared) shiftLocked(by time.Duration) {
 	offset := c.Offset()
 	passed, wall := c.Steady.machine()
@@ -95,13 +102,13 @@ func (c *Shared) shiftLocked(by time.Duration) {
 
 func (c *Shared) IsDetached() bool { return c.origin.Load() != nil }
 
-// Offset is that of mesh.SharedClock.
+// Offset returns how far the clock is ahead of the machine's wall clock.
 func (c *Shared) Offset() time.Duration {
 	_, offset := c.read()
 	return offset
 }
 
-// Synced is that of mesh.SharedClock.
+// Synced reports whether the clock shows the time of a primary.
 func (c *Shared) Synced() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,7 +122,8 @@ func (c *Shared) Resume(offset time.Duration) {
 	c.shiftLocked(offset - c.Offset())
 }
 
-// NotBefore is given the time of the newest restored write, before which a resumed clock cannot be.
+// NotBefore takes the time of the newest write that was restored from disk. It advances the clock
+// to that time if the clock is behind by more than helloTolerance.
 func (c *Shared) NotBefore(floor time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -125,14 +133,19 @@ func (c *Shared) NotBefore(floor time.Time) {
 	}
 }
 
-// Meet is that of mesh.SharedClock. A node that starts takes the time of a running cluster. If all hosts have
-// stopped, none knows for how long, and the earliest possible time ends no lifetime early.
+// Meet adjusts the clock to the time in a peer's hello: ms, in Unix milliseconds, which may be up
+// to age old. It has no effect once this clock is synced.
+//
+// A starting node adopts the time of a running cluster, which a synced peer has. If all hosts were
+// stopped, none knows for how long. They then choose the earliest plausible time, which makes no
+// key expire early.
 func (c *Shared) Meet(ms int64, age time.Duration, synced bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	theirs := time.UnixMilli(ms)
 	by := theirs.Sub(c.Now())
-	if by < 0 { // a late hello is no slow clock
+	// allow for the hello's delay before concluding that the peer's clock is behind
+	if by < 0 {
 		by = min(by+age, 0)
 	}
 	switch {
@@ -144,8 +157,10 @@ func (c *Shared) Meet(ms int64, age time.Duration, synced bool) {
 	}
 }
 
-// Yield is that of mesh.SharedClock. Such a node cannot link beyond MaxClockSkew. If it agrees with this machine,
-// the clock approaches both as the steadyClock would: forward at once, and back by a hundredth of the time.
+// Yield takes the time of a peer that does not use a shared clock, and that cannot link if the
+// clocks differ by more than MaxClockSkew. If the peer agrees with this machine's wall clock, the
+// shared clock converges on that time as a steadyClock would: it jumps forward immediately, or
+// falls back by 1% of the elapsed time.
 func (c *Shared) Yield(ms int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -158,7 +173,8 @@ func (c *Shared) Yield(ms int64) {
 	c.yielded = time.Now()
 }
 
-// SetPrimary is called while the node is the primary. company says that its view has other hosts.
+// SetPrimary is called while the node is the primary. company reports that its view contains other
+// hosts, which detaches the clock.
 func (c *Shared) SetPrimary(company bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -168,7 +184,8 @@ func (c *Shared) SetPrimary(company bool) {
 	}
 }
 
-// Follow takes in the time of a heartbeat of the primary, which has been under way for up to a round trip.
+// Follow adjusts the clock to primary, the time in a heartbeat from the primary. The heartbeat may
+// have been in transit for up to trip, the round-trip time.
 func (c *Shared) Follow(primary time.Time, trip time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -181,12 +198,15 @@ func (c *Shared) Follow(primary time.Time, trip time.Duration) {
 	fits := func(lead time.Duration) bool { return -clockTolerance < lead && lead < trip+clockTolerance }
 	switch {
 	case lead <= -clockTolerance:
+		// This clock is behind, which a delay cannot explain, so catch up immediately.
 		c.shiftLocked(-lead)
-	case fits(lead) && offset != 0 && fits(lead-offset) && trip < helloTolerance: // the machine's clock is as good
+	// the machine's clock is just as accurate, so use it
+	case fits(lead) && offset != 0 && fits(lead-offset) && trip < helloTolerance:
 		c.shiftLocked(-offset)
 	case fits(lead):
 		c.aheadSince = time.Time{}
 	case c.aheadSince.IsZero():
+		// This clock seems to be ahead. Observe that for leadTimeout before setting it back.
 		c.lead, c.aheadSince = lead, time.Now()
 	case time.Since(c.aheadSince) < leadTimeout:
 		c.lead = min(c.lead, lead)
@@ -195,7 +215,8 @@ func (c *Shared) Follow(primary time.Time, trip time.Duration) {
 	}
 }
 
-// DropLead sets the clock back without waiting for leadTimeout, when the node gives up its own history.
+// DropLead sets the clock back to the primary's time without waiting for leadTimeout. It is called
+// when the node discards its own history.
 func (c *Shared) DropLead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -7,25 +7,27 @@ import (
 	"time"
 )
 
-// A steadyClock is the machine's wall clock, but does not go back with it: when that is set back, time goes
-// on here as it has passed, so that lifetimes and locks end when they should. It waits for the
-// wall clock by a hundredth of the time that passes, and follows it where they differ by less than a second.
+// A steadyClock follows the machine's wall clock, except when that clock is set back. It then keeps
+// counting elapsed time, so that TTLs and locks expire when they should. It runs 1% slow to let the
+// wall clock catch up, and follows the wall clock again once they differ by less than a second.
 //
-// If the wall clock was ahead before, and is right now, this one is ahead of those of the peers, and they
-// refuse the node (MaxClockSkew). What they tell of theirs decides then, see Heard.
+// If the wall clock was wrong before it was set back, the steadyClock stays ahead of the peers'
+// clocks, and they reject the node (MaxClockSkew). Heard corrects that from the times that the
+// peers report.
 type steadyClock struct {
 	Wall   func() time.Time // nil: time.Now
 	anchor atomic.Pointer[anchor]
 }
 
-// An anchor is a moment from which time is counted.
+// An anchor is the reference point from which a steadyClock counts.
 type anchor struct {
-	mono        time.Time // whose monotonic reading counts
-	now         time.Time // what this clock showed then, without one
-	matchesWall bool      // that was the wall clock
+	mono        time.Time // the monotonic clock at that point
+	now         time.Time // the steadyClock's time at that point, without a monotonic reading
+	matchesWall bool      // now was equal to the wall clock
 }
 
-// anchorAge is how old an anchor may be: by that the clock may go back.
+// anchorAge is how often the anchor is renewed. millis may miss a backward jump of the wall clock
+// that is smaller than this.
 const anchorAge = 100 * time.Millisecond
 
 // machine reads the monotonic clock and the wall clock.
@@ -37,7 +39,7 @@ func (c *steadyClock) machine() (passed, wall time.Time) {
 	return passed, c.Wall()
 }
 
-// read returns what the clock shows, and by how much that is ahead of the wall clock.
+// read returns the current time, and how far it is ahead of the wall clock.
 func (c *steadyClock) read() (now time.Time, ahead time.Duration) {
 	passed, wall := c.machine()
 	a := c.anchor.Load()
@@ -48,7 +50,7 @@ func (c *steadyClock) read() (now time.Time, ahead time.Duration) {
 	since := passed.Sub(a.mono)
 	counted := a.now.Add(since - since/100)
 	ahead = counted.Sub(wall.Round(0))
-	if ahead < MaxDifference { // a lifetime may be longer by that
+	if ahead < MaxDifference { // follow a small backward step, which may prolong a TTL by that much
 		ahead = 0
 	}
 	now = wall.Add(ahead)
@@ -63,8 +65,9 @@ func (c *steadyClock) now() time.Time {
 	return now
 }
 
-// millis is now in ms since 1970. Every request asks for it, so while the wall clock goes on
-// from the anchor nothing else is looked at.
+// millis returns the current time in Unix milliseconds. Every request calls it, so it has a fast
+// path: while the wall clock is within anchorAge after the anchor, the wall clock is returned
+// directly.
 func (c *steadyClock) millis() int64 {
 	if a := c.anchor.Load(); a != nil && a.matchesWall && c.Wall == nil {
 		now := time.Now()
@@ -75,8 +78,8 @@ func (c *steadyClock) millis() int64 {
 	return c.now().UnixMilli()
 }
 
-// Heard takes in what a peer's clock shows (ms since 1970), of which there may be a link or not. If
-// that is with the wall clock, this one goes back to it.
+// Heard takes a peer's time, in Unix milliseconds, whether or not the peer is linked. If this clock
+// is ahead and the peer agrees with the wall clock, this clock is reset to the wall clock.
 func (c *steadyClock) Heard(peer int64) {
 	now, ahead := c.read()
 	wall := now.Add(-ahead)
@@ -85,5 +88,5 @@ func (c *steadyClock) Heard(peer int64) {
 	}
 }
 
-// MaxDifference is by how much the clocks of two members may differ.
+// MaxDifference is how much the clocks of two members may differ.
 const MaxDifference = time.Second

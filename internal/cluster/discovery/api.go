@@ -23,39 +23,39 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// The defaults of Config. MemberTimeout is that of JCS (UDPDiscoveryService: 180 s).
+// Defaults for Config. The member timeout matches JCS (UDPDiscoveryService: 180 s).
 const (
 	DefaultAnnounceInterval = 10 * time.Second
 	DefaultMemberTimeout    = 180 * time.Second
 )
 
-// A Discoverer knows the members of one discovery group and cluster. Its methods may be called
-// by several goroutines at once, before, during and after Run; they never block on the
-// network.
+// A Discoverer tracks the members of one cluster in one discovery group. Its methods are safe for
+// concurrent use before, during and after Run, and never block on the network.
 type Discoverer struct {
 	cfg     Config
 	changed chan struct{} // capacity 1: Members has changed
-	wake    chan struct{} // capacity 1: a packet may be due earlier
+	wake    chan struct{} // capacity 1: a packet may be due earlier than planned
 	again   chan struct{} // capacity 1: DNS is to be queried again
 
-	logLimit *rate.Limiter // of log lines that unauthenticated senders can cause
+	logLimit *rate.Limiter // limits log lines that unauthenticated senders can cause
 	unlogged atomic.Int64
-	// answerLimit bounds the answers to rejected members. Two nodes that reject each other both
-	// solicit, and would answer each other without end.
+	// answerLimit limits the answers to rejected members. Two nodes that reject each other both
+	// keep soliciting, and would otherwise answer each other endlessly.
 	answerLimit *rate.Limiter
 
-	mu          sync.Mutex // guards what follows; nothing blocks under it
+	mu          sync.Mutex // guards the fields below; never held while blocking
 	table       *memberTable
 	pace        announceTimer
-	solicitNext bool   // the next packet solicits, even if members are known
-	seq         uint32 // of the last packet sent
-	announced   bool   // an announcement was sent, so a goodbye is due
+	solicitNext bool   // the next packet is a solicitation, even if members are known
+	seq         uint32 // sequence number of the last packet sent
+	announced   bool   // an announcement was sent, so a withdrawal is needed at exit
 	rand        *rand.Rand
 
 	foreigners map[netip.Addr]string // the cluster last logged for each sender
 	listening  []*listenSession
-	unanswered []string         // DNS names whose lookups have all failed, or not ended yet
-	unresolved map[string]error // DNS names whose last lookup brought no address
+	// DNS names that have had no answer yet, because lookups failed or are pending
+	unanswered []string
+	unresolved map[string]error // DNS names whose last lookup returned no address
 }
 
 // New returns a Discoverer that does nothing until Run; Members already lists the static
@@ -101,34 +101,39 @@ func (d *Discoverer) Members() []Member {
 	return d.table.list(time.Now())
 }
 
-// Changed is signalled after every change of the members or their addresses. It has capacity
-// for one signal, for one reader.
+// Changed returns a channel that is signaled after each change to the members or their addresses.
+// It buffers one signal, and is meant for a single reader.
 func (d *Discoverer) Changed() <-chan struct{} { return d.changed }
 
-// Learn adds what a hello (Source Link) or another member (Source Peer) reported about a
-// member: ID, names and Addrs. Heard, if not zero, is when the report was valid; for Peer that
-// is when the other member received it, by the local clock (send ages, not times). A report by
-// a peer never brings back a member that left; a hello does. Loopback addresses are accepted:
-// the caller removes them if they came over a link that is not loopback.
+// Learn records a member's ID, names and addresses, as reported by its own hello (Source Link) or
+// by another member (Source Peer). A hello brings back a member that has left, but a peer's report
+// does not.
+//
+// m.Heard, if not zero, is when the report was valid. For Source Peer, that is when the reporting
+// member received the information, converted to the local clock, so peers should exchange ages
+// rather than times. Learn accepts loopback addresses: the caller must remove them if they arrived
+// over a link that is not loopback.
 func (d *Discoverer) Learn(m Member) {
 	d.updateTable(func(now time.Time) bool { return d.table.learn(now, m) })
 }
 
-// Bind records that dialling addr, as returned by Members or Again, led to this endpoint id.
-// If that is this endpoint itself, the address is not offered again for MemberTimeout, unless
-// another member announces it; a configured one is then offered by Again only.
+// Bind records that dialing addr, as returned by Members or Again, reached the endpoint id. If id
+// is this endpoint itself, the address is not offered again for MemberTimeout, unless another
+// member announces it. A configured address that leads to this endpoint is offered only by Again.
 func (d *Discoverer) Bind(addr string, id cache.NodeID) {
 	d.updateTable(func(now time.Time) bool { return d.table.bind(now, addr, id) })
 }
 
-// Suggest has addresses count as those of Config.Static do, until the next call.
+// Suggest adds addrs as if they were in Config.Static. Each call replaces the addresses of the
+// previous call.
 func (d *Discoverer) Suggest(addrs []string) {
 	d.updateTable(func(time.Time) bool { return d.table.suggest(addrs) })
 }
 
-// Again returns the next configured or resolved address to dial again although it has already
-// led to a member or to this endpoint, or "" if there is none. Behind a floating address, a
-// load balancer or a DNS name, another member may answer each time.
+// Again returns the next configured or resolved address to redial, among the addresses that have
+// already led to a member or to this endpoint. It returns "" if there is none. Redialing is useful
+// because a floating address, a load balancer or a DNS name may lead to a different member each
+// time.
 func (d *Discoverer) Again() (addr string) {
 	d.updateTable(func(now time.Time) bool { addr = d.table.nextRedial(now); return false })
 	return addr
@@ -145,12 +150,14 @@ func (d *Discoverer) Configured() (addrs []string, unresolved map[string]error) 
 	return addrs, maps.Clone(d.unresolved)
 }
 
-// Behind reports whether a name of Config.DNS leads to this endpoint, and whether it leads to some node and all others
-// among them are linked. IPv4 or IPv6 suffices for that, since a network may carry only one of them.
+// Behind examines the addresses of name, which is one of Config.DNS. own reports that one of them
+// leads to this endpoint. complete reports that there is at least one address, and that each leads
+// to this endpoint or to a linked member. It is enough if that holds for IPv4 or for IPv6, since a
+// network may carry only one of them.
 func (d *Discoverer) Behind(name string) (own, complete bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	unlinked := map[bool]int{} // by whether the address is of IPv6
+	unlinked := map[bool]int{} // number of unlinked addresses; true counts IPv6, false IPv4
 	for _, addr := range d.table.answers[name] {
 		isOwn := d.table.isOwnSeed(addr)
 		own = own || isOwn
@@ -170,8 +177,9 @@ func (d *Discoverer) LinkedAt(addr string) bool {
 	return d.table.linkedAt(addr)
 }
 
-// Resolved returns the IP addresses of the names of Config.DNS. It returns none unless one of them leads to this
-// endpoint, since the names may otherwise stand for only a few of the members.
+// Resolved returns the IP addresses to which the names in Config.DNS resolve. It returns nil unless
+// one of them leads to this endpoint, because otherwise the names may cover only some of the
+// members.
 func (d *Discoverer) Resolved() (ips []string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -188,39 +196,39 @@ func (d *Discoverer) Resolved() (ips []string) {
 	return ips
 }
 
-// Unanswered returns a DNS name about which no server has answered yet, or "".
+// Unanswered returns a DNS name for which no server has answered yet, or "" if there is none.
 func (d *Discoverer) Unanswered() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return cmp.Or(d.unanswered...)
 }
 
-// Linked records that a link with the member has come up or ended. A member with a link is
-// never dropped. The member need not be known yet.
+// Linked records that a link to the member id has come up or gone down. A linked member does not
+// expire. The member need not be known yet.
 func (d *Discoverer) Linked(id cache.NodeID, up bool) {
 	d.updateTable(func(now time.Time) bool { return d.table.linked(now, id, up) })
 }
 
-// Left records that the member said goodbye on a link. It is dropped at once; if the
-// configuration has its address, that remains.
+// Left records that the member id said goodbye on a link. The member is dropped immediately. Its
+// address remains if it came from the configuration.
 func (d *Discoverer) Left(id cache.NodeID) {
 	d.updateTable(func(now time.Time) bool { return d.table.left(now, id) })
 }
 
-// Ended is Left for a process that has ended without a goodbye. Unlike after a goodbye, a later
-// announcement brings the member back.
+// Ended drops the member id, whose process has exited without saying goodbye. A later announcement
+// brings the member back.
 func (d *Discoverer) Ended(id cache.NodeID) {
 	d.updateTable(func(now time.Time) bool { return d.table.ended(now, id) })
 }
 
-// Retract records that no other member reports one any more. If that was the only source
-// (Peer), it is dropped until it is reported again.
+// Retract records that no peer reports the member id any longer. If peers' reports were the only
+// source for it, the member is dropped until it is reported again.
 func (d *Discoverer) Retract(id cache.NodeID) {
 	d.updateTable(func(time.Time) bool { return d.table.retract(id) })
 }
 
-// Rename gives this endpoint a new id: the old one is withdrawn, and all members are
-// solicited, as at the start.
+// Rename gives this endpoint a new ID. It withdraws the old ID, and solicits all members as at
+// startup.
 func (d *Discoverer) Rename(id cache.NodeID) {
 	for i := range withdraws {
 		if d.cfg.Conn == nil || !d.cfg.Self.Receive {
@@ -233,7 +241,9 @@ func (d *Discoverer) Rename(id cache.NodeID) {
 		d.seq++
 		p := d.packet(Withdraw, d.seq)
 		d.mu.Unlock()
-		if b, err := d.encode(p, nil); err == nil { // not to Java nodes: they know this node by its address
+		// Omit the JCS message, because Java nodes identify this node by its address, which does
+		// not change.
+		if b, err := d.encode(p, nil); err == nil {
 			d.cfg.Conn.Send(b)
 		}
 	}
@@ -249,8 +259,7 @@ func (d *Discoverer) Rename(id cache.NodeID) {
 // Port returns the announced TCP port.
 func (d *Discoverer) Port() int { return d.cfg.Self.Port }
 
-// Knows reports whether an endpoint with that id has announced itself, even if it has left
-// since.
+// Knows reports whether id is this endpoint, a known member, or a member that has recently left.
 func (d *Discoverer) Knows(id cache.NodeID) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -276,7 +285,7 @@ func (d *Discoverer) Solicit() {
 	d.Announce()
 }
 
-// Announce sends an announcement within 50 ms, as an answer would be.
+// Announce sends an announcement within 50 ms.
 func (d *Discoverer) Announce() {
 	d.mu.Lock()
 	d.pace.scheduleAnswer(time.Now(), d.rand.Float64())
@@ -284,11 +293,12 @@ func (d *Discoverer) Announce() {
 	sleep.Wake(d.wake)
 }
 
-// Refresh queries DNS again soon, for example after a failed dial; at most once a second.
+// Refresh requests a new DNS lookup soon, for example after a failed dial. Lookups run at most once
+// a second.
 func (d *Discoverer) Refresh() { sleep.Wake(d.again) }
 
-// Reconsider signals Changed as if Members differed, for a reader that now interprets the same
-// members differently.
+// Reconsider signals Changed although the members are unchanged, so that the reader evaluates them
+// again.
 func (d *Discoverer) Reconsider() { sleep.Wake(d.changed) }
 
 // Heard returns the packet counters.
@@ -298,15 +308,16 @@ func (d *Discoverer) Heard() Counts {
 	return d.table.counts
 }
 
-// Foreigners returns the other clusters in this group, by the address of their last sender; at
-// most maxForeigners.
+// Foreigners returns the other clusters that use this discovery group. It maps each sender's
+// address to its cluster name, for at most maxForeigners senders.
 func (d *Discoverer) Foreigners() map[netip.Addr]string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return maps.Clone(d.foreigners)
 }
 
-// updateTable applies a change to the table, logs its notes and signals Changed if necessary.
+// updateTable calls change with d.mu held, and then writes the log lines that change has queued. It
+// signals Changed if change returns true.
 func (d *Discoverer) updateTable(change func(now time.Time) bool) {
 	d.mu.Lock()
 	changed := change(time.Now())
@@ -321,8 +332,8 @@ func (d *Discoverer) updateTable(change func(now time.Time) bool) {
 	}
 }
 
-// HeardAt returns when a member was last known to listen at an address, by a packet, a hello
-// or another member; zero if no member is known there.
+// HeardAt returns the last time that a packet, hello or peer report placed a member at addr. It
+// returns the zero time if no member is known there.
 func (d *Discoverer) HeardAt(addr string) (at time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -16,21 +16,23 @@ const (
 	version = 1
 	magic   = "LatD" // ends every datagram that has a Lateral section
 
-	footerSize = 8    // length of the section, magic
-	fixedSize  = 29   // of a section, before its texts
-	maxSection = 1024 // with a footer well below the 1232 bytes that every IPv6 path carries unfragmented
+	footerSize = 8  // length of the section, magic
+	fixedSize  = 29 // size of a section's fixed fields, before its strings
+	// even with the footer, well below the 1232 bytes that every IPv6 path carries unfragmented
+	maxSection = 1024
 
 	maxName = 128 // bytes of a cluster, service or endpoint name
 	maxHost = 253 // bytes of a host name: the limit of DNS
 
-	maxDatagram = 64 << 10 // what UDP can carry; JCS lists its regions before the section
+	// the most that UDP can carry; the JCS message, which lists regions, can be large
+	maxDatagram = 64 << 10
 )
 
 // The flags of a section.
 const (
 	flagReceive = 1 << 0         // listens and wants changes
 	flagTwin    = 1 << 1         // the packet is sent both sealed and plain
-	flagsKind   = 3 << kindShift // before a seal: the kind
+	flagsKind   = 3 << kindShift // in the outer flags of a sealed section: the Kind
 	kindShift   = 2
 	flagSealed  = 1 << 7 // the rest is sealed with the cluster's secret
 )
@@ -38,14 +40,15 @@ const (
 // A Kind is the kind of a discovery packet.
 type Kind uint8
 
-// The kinds (JCS: UDPDiscoveryMessage.BroadcastType). Wire numbers: only append.
+// The packet kinds, which correspond to UDPDiscoveryMessage.BroadcastType in JCS. The values are
+// part of the wire format, so only append to the list.
 const (
 	Announce Kind = iota + 1 // the sender is there (PASSIVE)
 	Solicit                  // the sender is there and asks all others to announce themselves (REQUEST)
 	Withdraw                 // the sender leaves (REMOVE)
 )
 
-// String names the kind.
+// String returns the name of the kind.
 func (k Kind) String() string {
 	switch k {
 	case Announce:
@@ -65,12 +68,12 @@ type Packet struct {
 	Port     uint16 // TCP
 	ID, Node cache.NodeID
 	PID      uint32
-	Seq      uint32 // counts the packets of this ID, from 1
+	Seq      uint32 // sequence number of the sender's packets, starting at 1
 
 	Cluster, Advertise, Host, Service, Endpoint string
 }
 
-// Reasons why a datagram cannot be read. Malformed covers truncated and damaged ones.
+// Errors for datagrams that cannot be decoded. ErrMalformed covers truncated and damaged datagrams.
 var (
 	ErrAlien     = errors.New("no Lateral section")
 	ErrMalformed = errors.New("malformed section")
@@ -90,13 +93,13 @@ func (p Packet) Append(buf, jcs []byte) ([]byte, error) {
 	return footer(buf, start), nil
 }
 
-// footer ends a datagram whose section began at start.
+// footer appends the footer for the section that begins at buf[start].
 func footer(buf []byte, start int) []byte {
 	buf = binary.BigEndian.AppendUint32(buf, uint32(len(buf)-start))
 	return append(buf, magic...)
 }
 
-// section appends only the section.
+// section appends the encoded section, without a footer.
 func (p Packet) section(buf []byte) ([]byte, error) {
 	for _, t := range p.texts() {
 		if err := t.check(*t.text); err != nil {
@@ -120,7 +123,7 @@ func (p Packet) section(buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// split finds the section; jcs is everything before it.
+// split uses the footer to divide a datagram into the JCS message and the Lateral section.
 func split(datagram []byte) (jcs, section []byte, err error) {
 	end := len(datagram) - footerSize
 	if end < 0 || string(datagram[end+4:]) != magic {
@@ -157,6 +160,7 @@ func (p *Packet) decode(b []byte) error {
 	if p.ID == 0 {
 		return fmt.Errorf("%w: no id", ErrMalformed)
 	}
+	// The fixed fields are followed by length-prefixed strings.
 	b = b[fixedSize:]
 	for _, t := range p.texts() {
 		if len(b) == 0 || int(b[0]) > len(b)-1 {
@@ -169,17 +173,18 @@ func (p *Packet) decode(b []byte) error {
 		*t.text = text
 		b = b[1+b[0]:]
 	}
-	return nil // further fields are from a later version
+	return nil // ignore any further fields, which come from a later version
 }
 
-// A textField is one of a packet's strings with its name and limit in bytes.
+// A textField describes one of a packet's strings: its name for errors, and its size limit in
+// bytes.
 type textField struct {
 	name string
 	max  int
 	text *string
 }
 
-// texts lists them in wire order: only append to this list.
+// texts returns the packet's strings in wire order. Only append to this list.
 func (p *Packet) texts() [5]textField {
 	return [5]textField{
 		{"cluster name", maxName, &p.Cluster},
@@ -190,7 +195,8 @@ func (p *Packet) texts() [5]textField {
 	}
 }
 
-// check protects logs and terminals from texts of unauthenticated senders.
+// check validates the length and characters of s. This protects logs and terminals from strings
+// that unauthenticated senders control.
 func (t textField) check(s string) error {
 	if len(s) > t.max {
 		return fmt.Errorf("the %s has %d bytes, at most %d are allowed", t.name, len(s), t.max)

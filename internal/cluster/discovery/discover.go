@@ -31,36 +31,38 @@ type Member struct {
 	Cluster, Host, Service, Endpoint string
 
 	PID int
-	// Addrs are where to dial it, most promising first: "ip:port", or for a static or
-	// advertised address also "name:port", to be resolved at each dial. Empty if it can't be
-	// dialled (Receive is false, or only its link is known).
+	// Addrs lists where to dial the member, best first. An entry is "ip:port". A static or
+	// advertised address may also be "name:port", which is resolved at each dial. Addrs is empty if
+	// the member cannot be dialed, because Receive is false or only its link is known.
 	Addrs   []string
-	Source  string    // how it was found: multicast before static, dns, link, peer
+	Source  string    // how it was found; by precedence: multicast, static, dns, link, peer
 	Heard   time.Time // last packet, hello or report; zero while only an address is known
 	Receive bool      // it listens and wants changes
-	Static  bool      // its address is from the configuration or DNS: not dropped while that is so
-	Stale   bool      // no sign of life for several announce intervals
-	Self    bool      // one of its reported addresses leads to this endpoint, and is not among Addrs
+	// its address is from the configuration or DNS, and is kept while it is listed there
+	Static bool
+	Stale  bool // no sign of life for several announce intervals
+	// one of its reported addresses leads to this endpoint, and was omitted from Addrs
+	Self bool
 }
 
 // Self describes this endpoint.
 type Self struct {
-	ID, Node cache.NodeID // of this endpoint and of the process; ID is not 0
+	ID, Node cache.NodeID // IDs of this endpoint and of its process; ID must not be 0
 
 	Cluster, Host, Service, Endpoint string
 
 	PID int
 	// Port is the TCP port on which it listens, 0 with Receive=false.
 	Port int
-	// AdvertiseHost is the address or name that others should dial; with "" (usual) they use
-	// the packet's source.
+	// AdvertiseHost is the address or name that other members should dial. If it is empty, as is
+	// usual, they use the packet's source address.
 	AdvertiseHost string
 	// Receive is false for an endpoint that does not listen: it solicits and receives
 	// announcements, but announces nothing.
 	Receive bool
 }
 
-// A Resolver looks up names; *net.Resolver is one.
+// A Resolver looks up DNS names. *net.Resolver implements it.
 type Resolver interface {
 	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
 	LookupSRV(ctx context.Context, service, proto, name string) (cname string, addrs []*net.SRV, err error)
@@ -72,7 +74,8 @@ type Config struct {
 	// Conn carries the announcements; nil means that no datagram is sent or received. Run
 	// closes it at the end.
 	Conn beacon.Conn
-	// Static are "host:port" addresses of some members, from which the others become known.
+	// Static lists "host:port" addresses of some members. The remaining members are learned from
+	// them.
 	Static []string
 	// DNS are names to query repeatedly: "name:port" for its addresses, or
 	// "_service._proto.domain" for SRV.
@@ -86,38 +89,41 @@ type Config struct {
 	// Refuse is called with the sender and the reason when a packet fails authentication; may
 	// be nil.
 	Refuse func(addr netip.Addr, why error)
-	// Rejected is called as well if that sender claims to be a receiving member of this cluster,
-	// and with a nil reason if it says goodbye; may be nil.
+	// Rejected is called when a packet fails authentication and its sender claims to be a receiving
+	// member of this cluster. why is nil if that packet is a withdrawal. Rejected may be nil.
 	Rejected func(addr netip.Addr, why error)
-	// AllowPlain makes an endpoint with a Ring send each packet plain as well, and accept plain
-	// ones.
+	// AllowPlain makes an endpoint with a Ring also send each packet unsealed, and accept unsealed
+	// packets.
 	AllowPlain bool
-	// Hint is called in place of Refuse with the listener of a sender whose packet is authentic, but has a wrong time.
-	// Only a link can tell a wrong clock from a replay. It must not block, and may be nil.
+	// Hint is called instead of Refuse when a packet is authentic but its timestamp is out of
+	// range. addr is where the sender listens, so that the caller can dial it: only a link can
+	// distinguish a wrong clock from a replayed packet. Hint must not block, and may be nil.
 	Hint func(addr string)
 
-	// Also returns the equivalent messages for other systems (JCS): those to put before the
-	// Lateral section, one datagram each, and those to send separately.
+	// Also returns the JCS messages that correspond to a packet of kind k. Each message in front is
+	// sent in its own datagram, followed by a Lateral section. The messages in alone are sent
+	// without a section.
 	Also func(k Kind) (front, alone [][]byte)
-	// Observe makes this endpoint take part as a Java node: it sends only what Also returns,
-	// without a Lateral section, passes every datagram to Alien, and has no members.
+	// Observe makes this endpoint behave like a Java node. It sends only the messages from Also,
+	// without a Lateral section, passes every received datagram to Alien, and finds no members by
+	// multicast.
 	Observe bool
-	// Alien is called with datagrams without a Lateral section, which may be from JCS. nil
-	// ignores them. b is valid until it returns.
+	// Alien, if not nil, is called with each datagram that has no Lateral section, such as a JCS
+	// announcement. b is valid only during the call.
 	Alien func(from beacon.Source, b []byte)
 
 	AnnounceInterval time.Duration // steady period, ±10 %; 0 means 10 s
 	MemberTimeout    time.Duration // a member without a sign of life for longer is dropped; 0 means 180 s
 
 	Log  *slog.Logger // nil means slog.Default()
-	Rand *rand.Rand   // jitter; used by Run alone; nil means a random seed
+	Rand *rand.Rand   // source of jitter; used only by Run; nil means a random seed
 }
 
-// Counts are the packets of a Discoverer since it was created.
+// Counts holds the packet counters of a Discoverer, since its creation.
 type Counts struct {
 	Packets     uint64 // received, in total
 	Own         uint64 // this endpoint's own, looped back
-	Foreign     uint64 // of another cluster
+	Foreign     uint64 // from another cluster
 	Alien       uint64 // without a Lateral section: from JCS, or something else
 	Undecodable uint64 // truncated, damaged, or of a later version
 	Unproven    uint64 // sealed with another secret, forged, replayed or too old; or only one of the two sides has a secret

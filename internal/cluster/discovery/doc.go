@@ -1,14 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package discovery finds members from announcements, static lists and DNS, and announces this
-// endpoint.
+// Package discovery finds the other members of a cluster through multicast announcements, static
+// address lists and DNS, and announces this endpoint to them. It only tracks members and their
+// addresses; package mesh connects to them.
+//
+// A good reading order is:
+//
+//   - discover.go: the configuration and the Member type.
+//   - api.go: the Discoverer and its methods.
+//   - run.go: the goroutines that send and receive packets.
+//   - hear.go: how packets and reports update the member table.
+//   - table.go: the member table, and the expiry of its entries.
 //
 // # The datagram
 //
-// The same datagram serves Lateral and JCS nodes. It starts with the message for JCS
-// (Config.Also; may be empty), followed by the Lateral section and a footer, by which the
-// section is found from the end. JCS reads one object from the start and ignores what follows
-// (tried with 1.3.3.5 and 3.2.1). All numbers are big-endian.
+// The same datagram serves Lateral and JCS nodes. It starts with the message for JCS (Config.Also),
+// which may be empty. The Lateral section follows, and then a footer that lets a reader find the
+// section from the end. JCS reads one object from the start and ignores the rest (tested with
+// 1.3.3.5 and 3.2.1). All numbers are big-endian.
 //
 //	JCS message   any length, may be empty
 //	section       see below
@@ -50,39 +59,44 @@
 //	00 00 00 37              55 bytes of section
 //	4c 61 74 44              "LatD"
 //
-// With a cluster secret a section is sealed: version 1, flags with bit 7, and then the
-// whole section as above, sealed as described in lateral/secret, 60 bytes longer. Such a node
-// accepts no other packets; forged, replayed, outdated ones and those with another secret are
-// counted and reported (Config.Refuse), and make no member.
+// With a cluster secret, the section is sealed (encrypted and authenticated). It then consists of
+// the version 1, flags with bit 7 set, and the whole section above, sealed as described in
+// lateral/secret, which adds 60 bytes. A node with a secret accepts no other packets. Packets that
+// are forged, replayed, too old or sealed with another secret are counted and reported
+// (Config.Refuse), and do not add a member.
 //
-// So that a node which cannot open the seal can tell that it is cut off from its own cluster,
-// those flags repeat bit 0 and have the kind in bits 2 and 3, and the section follows a tag: the
-// first 4 bytes of the SHA-256 of "lateral cluster " and the cluster's name. With kind 0 there is
-// no tag. A rejected solicitation from the same cluster is answered, about once a second.
+// A node that cannot open the seal should still be able to detect that it is locked out of its own
+// cluster. So the outer flags repeat bit 0, and carry the kind in bits 2 and 3. The section is also
+// preceded by a tag: the first 4 bytes of the SHA-256 of "lateral cluster " followed by the
+// cluster's name. If the kind is 0, there is no tag. A rejected solicitation from the same cluster
+// is answered, about once a second.
 //
-// While a secret is being added (Config.AllowPlain), each packet is sent sealed and plain, both
-// with bit 1. A receiver ignores the form that it does not use itself.
+// While a secret is being added to a cluster (Config.AllowPlain), each packet is sent twice, sealed
+// and plain, both with bit 1 set. A receiver ignores the form that it does not use itself.
 //
 // # Timing
 //
-// The first packet is sent at once and solicits announcements; all members answer within 50
-// ms. Packets keep soliciting until a member is known. The pauses between them are 100 ms, 200
-// ms, 400 ms … up to the steady 10 s, each ±10 %, so that a lost packet costs little. A
-// solicitation, and a member not known before, are answered by an announcement; there are at
-// most ten packets a second. After a change of the interfaces this sequence starts again. At
-// the end of Run the goodbye is sent three times.
+// The first packet is sent immediately, and solicits announcements. All members answer within 50
+// ms. Packets keep soliciting until a member is known. The interval between packets doubles from
+// 100 ms up to the steady 10 s, each ±10%, so that an early lost packet causes little delay. A
+// solicitation, or a packet from a new member, is answered with an announcement. At most ten
+// packets are sent per second. The sequence restarts when the network interfaces change. When Run
+// ends, it sends a withdrawal three times.
 //
-// # Addresses and lifetimes
+// # Addresses and expiry
 //
-// A member is dialled at the source address of its packet and the port announced in it, never
-// at a loopback address unless the packet arrived over loopback. An address does not identify
-// a member: several may share one or use it in turn, and each remains a member. A member is
-// dropped after 180 s without a packet, report or link; if its address is from the
-// configuration or DNS, the address remains. Reports by other members only add information,
-// and do not bring back a member that left. After a goodbye on a link, no packet does either.
+// A member is dialed at the source address of its packet and the port announced in it. A loopback
+// address is used only if the packet arrived over loopback. An address does not identify a member:
+// several members may share an address or use it in turn, and each remains a member.
 //
-// # Limits of protection
+// A member is dropped after 180 s without a packet, report or link. If its address came from the
+// configuration or DNS, the address remains. Reports from other members only add information, and
+// do not bring back a member that has left. After a member has said goodbye on a link, its packets
+// do not bring it back either.
 //
-// Without a cluster secret (Config.Ring) any host on the segment can announce members, and
-// withdraw those that have no link. Memory is bounded (MaxMembers) whatever is sent.
+// # Security limits
+//
+// Without a cluster secret (Config.Ring), any host on the network segment can announce members, and
+// withdraw members that have no link. Memory use is bounded (MaxMembers) regardless of what is
+// received.
 package discovery

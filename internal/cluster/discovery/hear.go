@@ -11,15 +11,15 @@ import (
 	"lateral/beacon"
 )
 
-// An packetOutcome is the result of a packet.
+// A packetOutcome is the result of processing a packet.
 type packetOutcome struct {
 	changed      bool   // the members or their addresses have changed
-	answer       bool   // an announcement is due as an answer
-	foreign      bool   // of another cluster
+	answer       bool   // an announcement should be sent in reply
+	foreign      bool   // the packet is from another cluster
 	rejectReason string // why the packet was rejected
 }
 
-// handlePacket processes a packet.
+// handlePacket updates the table with a decoded packet.
 func (t *memberTable) handlePacket(now time.Time, from beacon.Source, p Packet) (o packetOutcome) {
 	switch {
 	case p.ID == t.self.ID:
@@ -35,7 +35,7 @@ func (t *memberTable) handlePacket(now time.Time, from beacon.Source, p Packet) 
 	}
 	o.answer = p.Kind == Solicit
 	if !p.Receive {
-		return o // it solicits, but cannot be dialled
+		return o // the sender solicits, but cannot be dialed
 	}
 	addr, odd := dialAddr(from, p)
 	if odd != "" {
@@ -44,13 +44,14 @@ func (t *memberTable) handlePacket(now time.Time, from beacon.Source, p Packet) 
 		return o
 	}
 	if d, ok := t.gone[p.ID]; ok && p.Seq <= d.seq {
-		return packetOutcome{} // it arrived after the member's goodbye
+		return packetOutcome{} // the packet was sent before the member's withdrawal, and arrived late
 	}
 	e, fresh := t.findOrAdd(now, p.ID, Multicast)
 	if e == nil {
 		o.rejectReason = "too many peers: " + strconv.Itoa(MaxMembers) + " are known, new ones are refused"
 		return o
 	}
+	// Record the sign of life. A packet that is newer than a withdrawal cancels the withdrawal.
 	delete(t.gone, p.ID)
 	first := e.packet.IsZero()
 	e.seen, e.packet, e.m.Heard = now, now, now
@@ -62,16 +63,17 @@ func (t *memberTable) handlePacket(now time.Time, from beacon.Source, p Packet) 
 	t.logFound(e, []string{addr}, from.Interface)
 	moved := t.recordAddr(now, e, addr)
 	o.changed = fresh || renamed || moved
+	// Answer a new member's first packet, so that it learns of this endpoint quickly.
 	o.answer = o.answer || first
 	return o
 }
 
-// handleWithdraw processes a goodbye by multicast. Any host can send one, so a member with a link
-// is kept until the link has ended too.
+// handleWithdraw processes a multicast withdrawal. Any host can send such a packet, so a linked
+// member is kept until its link has closed too.
 func (t *memberTable) handleWithdraw(now time.Time, p Packet) (changed bool) {
 	e := t.members[p.ID]
 	if e == nil {
-		t.depart(now, p.ID, p.Seq) // the goodbye may have overtaken an announcement
+		t.depart(now, p.ID, p.Seq) // the withdrawal may have overtaken an announcement
 		return false
 	}
 	if p.Seq < e.seq {
@@ -87,7 +89,8 @@ func (t *memberTable) handleWithdraw(now time.Time, p Packet) (changed bool) {
 	return true
 }
 
-// dialAddr returns where the sender of a packet can be dialled, or the reason why it cannot.
+// dialAddr returns the address at which the sender of p can be dialed, or else the reason why it
+// cannot be dialed.
 func dialAddr(from beacon.Source, p Packet) (addr, odd string) {
 	if p.Port == 0 {
 		return "", "it announces no port"
@@ -108,7 +111,7 @@ func dialAddr(from beacon.Source, p Packet) (addr, odd string) {
 	return addr, ""
 }
 
-// rename updates the names and reports whether any has changed.
+// rename copies the descriptive fields of said into m, and reports whether any changed.
 func (m *Member) rename(said Member) bool {
 	old := *m
 	m.Node, m.Cluster, m.Host, m.Service, m.Endpoint = said.Node, said.Cluster, said.Host, said.Service, said.Endpoint
@@ -117,7 +120,7 @@ func (m *Member) rename(said Member) bool {
 		old.Endpoint != m.Endpoint || old.PID != m.PID || old.Receive != m.Receive
 }
 
-// learn processes what a hello or another member reported.
+// learn records a member as described by its own hello or by another member's report.
 func (t *memberTable) learn(now time.Time, m Member) (changed bool) {
 	if m.ID == 0 || m.ID == t.self.ID || m.Cluster != "" && m.Cluster != t.self.Cluster {
 		return false
@@ -129,6 +132,7 @@ func (t *memberTable) learn(now time.Time, m Member) (changed bool) {
 	if m.Source == Peer {
 		return t.learnFromPeer(now, at, m)
 	}
+	// A hello comes from the member itself, so it overrides an earlier departure.
 	delete(t.gone, m.ID)
 	e, fresh := t.findOrAdd(at, m.ID, Link)
 	if e == nil {
@@ -148,8 +152,10 @@ func (t *memberTable) learn(now time.Time, m Member) (changed bool) {
 	return changed
 }
 
-// learnFromPeer processes a report by another member. It only adds to what this node knows itself.
+// learnFromPeer processes another member's report about m, which was valid at the time at. A report
+// only adds to what this node knows directly.
 func (t *memberTable) learnFromPeer(now, at time.Time, m Member) (changed bool) {
+	// Ignore reports about members that have left, and reports that are too old.
 	if _, ok := t.gone[m.ID]; ok || now.Sub(at) >= t.timeout {
 		return false
 	}
@@ -169,6 +175,7 @@ func (t *memberTable) learnFromPeer(now, at time.Time, m Member) (changed bool) 
 	e.seen = later(e.seen, at)
 	e.m.Heard = later(e.m.Heard, at)
 	changed = fresh
+	// Take the names from the report only if there is no better source.
 	if sourceRank(e.m.Source) <= sourceRank(Peer) || e.m.Host == "" {
 		changed = e.m.rename(m) || changed
 	}
@@ -181,6 +188,7 @@ func (t *memberTable) learnFromPeer(now, at time.Time, m Member) (changed bool) 
 		if _, moved := t.leadsHere(now, a); moved {
 			changed = true
 		}
+		// Assign a configured address to this member only if it has not led anywhere yet.
 		for _, s := range t.seeds {
 			if s.addr == a && s.id == 0 && !s.own {
 				s.id, changed = m.ID, true

@@ -22,11 +22,12 @@ type Heard struct {
 	Packets   int
 }
 
-// A listenSession counts the received packets by Heard, with Packets 0, while it is active.
+// A listenSession counts the packets received during one call of Listen. The Packets field of its
+// keys is always 0.
 type listenSession struct{ heard map[Heard]int }
 
-// note counts a packet. There cannot be more endpoints than members, and interfaces are few:
-// beyond that the ids are forged.
+// note counts a packet. It limits the number of distinct senders to twice MaxMembers: real
+// endpoints and interfaces are fewer, so more would mean forged IDs.
 func (l *listenSession) note(id cache.NodeID, from beacon.Source) {
 	h := Heard{ID: id, Interface: from.Interface, Addr: from.Addr.Addr().Unmap()}
 	if _, known := l.heard[h]; known || len(l.heard) < 2*MaxMembers {
@@ -34,14 +35,14 @@ func (l *listenSession) note(id cache.NodeID, from beacon.Source) {
 	}
 }
 
-// listenSolicits is how many times a Listen solicits, at equal intervals, before the last fifth of
-// its time. Several members that listen at slightly different times thus all have a chance to
+// listenSolicits is how many solicitations Listen sends, at equal intervals, leaving the last fifth
+// of its time for answers. Members that start listening at slightly different times can then each
 // receive more than one packet.
 const listenSolicits = 4
 
-// Listen makes all members announce themselves several times, this endpoint included, and
-// returns the endpoints received from in that time, and on which interfaces; rejected packets
-// do not count. Several calls may run at once.
+// Listen asks all members, including this endpoint, to announce themselves several times during the
+// period long. It returns the endpoints that it heard, and on which interfaces. Packets that fail
+// authentication or come from another cluster are not counted. Calls may run concurrently.
 func (d *Discoverer) Listen(ctx context.Context, long time.Duration) []Heard {
 	l := &listenSession{heard: map[Heard]int{}}
 	d.mu.Lock()

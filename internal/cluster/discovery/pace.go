@@ -5,28 +5,30 @@ package discovery
 import "time"
 
 const (
-	firstStep = 100 * time.Millisecond // between the first two packets; doubles from there to the steady period
-	minGap    = 100 * time.Millisecond // between any two packets: at most ten a second
-	maxJitter = 50 * time.Millisecond  // before an answer, so that not all members answer at once
+	// interval between the first two packets; it doubles up to the steady period
+	firstStep = 100 * time.Millisecond
+	minGap    = 100 * time.Millisecond // minimum interval between packets, which allows ten per second
+	// longest random delay of an answer, so that members do not all answer at once
+	maxJitter = 50 * time.Millisecond
 )
 
-// A announceTimer decides when the next packet is due. It has no side effects: time and a random number
-// from 0 to 1 are arguments.
+// An announceTimer decides when the next packet is due. It is deterministic: its methods take the
+// time, and a random number between 0 and 1, as arguments.
 type announceTimer struct {
 	interval    time.Duration // the steady period
-	step        time.Duration // until the next regular packet, before jitter
+	step        time.Duration // the next interval between regular packets, before jitter
 	nextRegular time.Time     // when the next regular packet is due
-	answer      time.Time     // when an answer is due; zero: none is
+	answer      time.Time     // when an answer is due; zero if none is pending
 	last        time.Time     // time of the last packet
 }
 
-// restart makes a packet due now, and the following ones soon.
+// restart makes a packet due now, and resets the interval to its shortest value.
 func (p *announceTimer) restart(now time.Time) {
 	p.step = min(firstStep, p.interval)
 	p.nextRegular = now
 }
 
-// scheduleAnswer makes a packet due shortly.
+// scheduleAnswer makes a packet due within maxJitter, unless an answer is already pending.
 func (p *announceTimer) scheduleAnswer(now time.Time, chance float64) {
 	if p.answer.IsZero() {
 		p.answer = now.Add(time.Duration(chance * float64(maxJitter)))
@@ -45,8 +47,8 @@ func (p *announceTimer) due() time.Time {
 	return t
 }
 
-// sent records that a packet has been sent. It answers all pending solicitations. A regular
-// packet that was not yet due stays due, so that many answers do not postpone it for ever.
+// sent records that a packet was sent, which answers all pending solicitations. An answer does not
+// reschedule the next regular packet, so that frequent answers cannot postpone it forever.
 func (p *announceTimer) sent(now time.Time, chance float64) {
 	p.last, p.answer = now, time.Time{}
 	if now.Before(p.nextRegular) {

@@ -12,22 +12,23 @@ import (
 	"time"
 )
 
-// maxMemberAddrs bounds the addresses kept of one member: a host rarely has more interfaces in one
-// discovery group.
+// maxMemberAddrs limits the addresses kept per member. A host rarely has more interfaces than this
+// in one discovery group.
 const maxMemberAddrs = 8
 
-// maxAddr bounds the length of "host:port".
+// maxAddr limits the length of "host:port": the longest host name, plus brackets, a colon and five
+// digits.
 const maxAddr = maxHost + 8
 
-// A memberAddr is an address at which a member can be dialled.
+// A memberAddr is an address at which a member can be dialed.
 type memberAddr struct {
 	addr     string // host:port
 	heard    time.Time
 	loopback bool
 }
 
-// putAddr adds or refreshes an address; changed if it was not there. A full list drops the
-// least recently heard one.
+// putAddr adds addr to list or refreshes its time, and reports whether it is new. If the list is
+// full, the least recently heard address is dropped.
 func putAddr(list []memberAddr, addr string, now time.Time) (_ []memberAddr, changed bool) {
 	if i := slices.IndexFunc(list, func(p memberAddr) bool { return p.addr == addr }); i >= 0 {
 		if now.After(list[i].heard) {
@@ -47,7 +48,7 @@ func putAddr(list []memberAddr, addr string, now time.Time) (_ []memberAddr, cha
 	return append(list, memberAddr{addr: addr, heard: now, loopback: isLoopback(addr)}), true
 }
 
-// expireAddrs drops the addresses that were last heard long before the newest one.
+// expireAddrs drops the addresses that were last heard at least timeout before the newest address.
 func expireAddrs(list []memberAddr, timeout time.Duration) (_ []memberAddr, changed bool) {
 	var newest time.Time
 	for _, p := range list {
@@ -58,8 +59,9 @@ func expireAddrs(list []memberAddr, timeout time.Duration) (_ []memberAddr, chan
 	return list, len(list) != n
 }
 
-// sortedAddrs sorts addresses by promise: those that work from other hosts first (unless this host
-// has only loopback interfaces), then the most recent.
+// sortedAddrs returns the addresses in the order in which to dial them. Loopback addresses come
+// last, or first if loopback is set because this host has no other interfaces. Within each class,
+// the most recently heard address comes first.
 func sortedAddrs(list []memberAddr, loopback bool) []string {
 	list = slices.Clone(list)
 	slices.SortFunc(list, func(a, b memberAddr) int {
@@ -91,8 +93,7 @@ func validAddr(addr string) bool {
 	return err == nil && n > 0 && validHost(host)
 }
 
-// validHost reports whether a host could be dialled: an address of one host, or a possible
-// name.
+// validHost reports whether host is a unicast IP address or a plausible host name.
 func validHost(host string) bool {
 	if a, err := netip.ParseAddr(host); err == nil {
 		return !a.IsUnspecified() && !a.IsMulticast()

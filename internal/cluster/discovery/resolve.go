@@ -15,15 +15,16 @@ import (
 )
 
 const (
-	resolveEvery   = 30 * time.Second // the longest time between two rounds; the shortest is a fifth less
-	resolveGap     = time.Second      // the shortest time between two rounds
+	// the longest interval between rounds of lookups; jitter shortens it by up to a fifth
+	resolveEvery   = 30 * time.Second
+	resolveGap     = time.Second // the minimum interval between rounds
 	resolveTimeout = 10 * time.Second
-	resolveJitter  = time.Second / 2 // the longest time between a failed dial and the round that it triggers
+	resolveJitter  = time.Second / 2 // the longest random delay of a round that Refresh has requested
 )
 
-// resolve queries DNS for every configured name repeatedly. The pauses are random, so that the
-// nodes of a cluster do not query at the same moment after a common start or the loss of a
-// member that all of them dialled.
+// resolve repeatedly looks up all configured DNS names. The intervals are randomized, so that the
+// nodes of a cluster do not query in lockstep after starting together, or after all failing to dial
+// the same member.
 func (d *Discoverer) resolve(ctx context.Context) {
 	for {
 		for _, name := range d.cfg.DNS {
@@ -43,8 +44,8 @@ func (d *Discoverer) resolve(ctx context.Context) {
 	}
 }
 
-// resolveOne replaces the addresses of one name. If the query fails, as opposed to returning
-// that there is no such name, the previous addresses remain.
+// resolveOne looks up name and replaces its addresses. If the query fails, the previous addresses
+// are kept. An answer that the name does not exist removes them.
 func (d *Discoverer) resolveOne(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
@@ -60,7 +61,8 @@ func (d *Discoverer) resolveOne(ctx context.Context, name string) {
 	var dns *net.DNSError
 	switch {
 	case err == nil:
-	case len(addrs) > 0: // LookupSRV returns the readable records together with an error about the others
+	// LookupSRV can return the valid records together with an error about invalid records
+	case len(addrs) > 0:
 		d.warnLimited("a part of the DNS answer can't be read", "name", name, "error", err)
 	case errors.As(err, &dns) && dns.IsNotFound:
 		d.warnLimited("DNS name does not exist", "name", name)
@@ -79,7 +81,7 @@ func (d *Discoverer) lookup(ctx context.Context, name string) (addrs []string, e
 	if isSRV(name) {
 		_, list, err := d.cfg.Resolver.LookupSRV(ctx, "", "", name)
 		for _, s := range list {
-			// the target is resolved when it is dialled
+			// The target is resolved later, each time it is dialed.
 			a := net.JoinHostPort(strings.TrimSuffix(s.Target, "."), strconv.Itoa(int(s.Port)))
 			if validAddr(a) {
 				addrs = append(addrs, a)
@@ -100,5 +102,5 @@ func (d *Discoverer) lookup(ctx context.Context, name string) (addrs []string, e
 	return addrs, err
 }
 
-// isSRV reports whether a name is of the kind that has SRV records (RFC 2782).
+// isSRV reports whether name has the form of an SRV record name (RFC 2782).
 func isSRV(name string) bool { return strings.HasPrefix(name, "_") }

@@ -15,21 +15,23 @@ import (
 )
 
 const (
-	checkInterval = time.Second // for members that expire and interfaces that came up
+	checkInterval = time.Second // how often to check for expired members and changed interfaces
 
-	// Goodbyes: three, because any may be lost, with a gap, because losses come in bursts.
+	// A withdrawal is sent three times because any packet may be lost, and with gaps because losses
+	// come in bursts.
 	withdraws   = 3
 	withdrawGap = 10 * time.Millisecond
 
-	readPause = 100 * time.Millisecond // after a failed read
+	readPause = 100 * time.Millisecond // pause after a failed read
 )
 
 var errConnClosed = errors.New("discover: the datagram socket was closed: announcements are neither received nor sent")
 
-// Run sends announcements, listens and resolves until ctx ends, then says goodbye, closes Conn
-// and returns nil. It fails at once if this endpoint cannot be announced (names too long, no
-// id) or if the configuration has an address that can't be dialled, and later if Conn was
-// closed by another. It is called once.
+// Run sends announcements, receives packets and resolves DNS names until ctx is canceled. It then
+// sends a withdrawal, closes Conn and returns nil. Run must be called only once.
+//
+// Run fails immediately if this endpoint cannot be announced (a name is too long, or it has no ID),
+// or if a configured address is invalid. It fails later if something else closes Conn.
 func (d *Discoverer) Run(ctx context.Context) error {
 	conn := d.cfg.Conn
 	if conn != nil {
@@ -55,7 +57,8 @@ func (d *Discoverer) Run(ctx context.Context) error {
 	others.Go(func() { d.expireLoop(ctx) })
 
 	<-ctx.Done()
-	others.Wait() // no announcement after the goodbye
+	// Stop the sender first, so that no announcement follows the withdrawal.
+	others.Wait()
 	if conn != nil {
 		d.goodbye()
 		conn.Close()
@@ -67,7 +70,7 @@ func (d *Discoverer) Run(ctx context.Context) error {
 	return nil
 }
 
-// check returns an error for a configuration with which Run would be useless.
+// check validates the configuration before Run starts.
 func (d *Discoverer) check() error {
 	s := d.cfg.Self
 	if s.ID == 0 {
@@ -103,7 +106,7 @@ func (d *Discoverer) packet(k Kind, seq uint32) Packet {
 	}
 }
 
-// readLoop reads packets until Conn is closed.
+// readLoop reads and handles datagrams until Conn is closed.
 func (d *Discoverer) readLoop(ctx context.Context) error {
 	buf := make([]byte, maxDatagram)
 	for {
@@ -122,7 +125,7 @@ func (d *Discoverer) readLoop(ctx context.Context) error {
 	}
 }
 
-// sendLoop sends packets at the times given by the pace.
+// sendLoop sends packets at the times that d.pace chooses.
 func (d *Discoverer) sendLoop(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -140,7 +143,7 @@ func (d *Discoverer) sendLoop(ctx context.Context) {
 		case <-d.wake:
 		case <-look.C:
 			if s := d.checkInterfaces(); !slices.Equal(s, seen) {
-				// an interface came or went: start over with a solicitation
+				// An interface was added or removed, so start over with a solicitation.
 				seen = s
 				d.mu.Lock()
 				d.solicitNext = true
@@ -157,8 +160,8 @@ func (d *Discoverer) sendLoop(ctx context.Context) {
 	}
 }
 
-// checkInterfaces returns the interfaces that are ready, and records in the table whether all of them are
-// loopback.
+// checkInterfaces returns the interfaces that are ready, and records in the table whether they are
+// all loopback interfaces.
 func (d *Discoverer) checkInterfaces() (ready []string) {
 	only := true
 	for _, s := range d.cfg.Conn.Status() {
@@ -173,9 +176,10 @@ func (d *Discoverer) checkInterfaces() (ready []string) {
 	return ready
 }
 
-// sendIfDue sends a packet if one is due: an announcement, or a solicitation while no member is
-// known and once after a change of interfaces. An observer solicits only once, as JCS does. An
-// endpoint that does not receive sends solicitations only.
+// sendIfDue sends a packet if one is due. The packet is a solicitation while no member has been
+// heard, and once after the interfaces change. Otherwise it is an announcement. An observer does
+// not repeat its solicitation while it is alone, which matches JCS. An endpoint that does not
+// receive sends only solicitations.
 func (d *Discoverer) sendIfDue() {
 	d.mu.Lock()
 	now := time.Now()
@@ -196,6 +200,7 @@ func (d *Discoverer) sendIfDue() {
 	}
 }
 
+// send sends a packet of kind k, together with the corresponding JCS messages.
 func (d *Discoverer) send(k Kind) {
 	var front, alone [][]byte
 	if d.cfg.Also != nil {
@@ -204,6 +209,7 @@ func (d *Discoverer) send(k Kind) {
 	if len(front) == 0 && !d.cfg.Observe {
 		front = [][]byte{nil}
 	}
+	// Each JCS message in front gets its own datagram and Lateral section.
 	var errs []error
 	for _, jcs := range front {
 		d.mu.Lock()
@@ -218,9 +224,10 @@ func (d *Discoverer) send(k Kind) {
 			err = d.cfg.Conn.Send(b)
 		}
 		errs = append(errs, err)
+		// While a secret is being added, also send an unsealed copy.
 		if d.cfg.Ring != nil && d.cfg.AllowPlain && !d.cfg.Observe {
 			twin, err := plainTwin(p)
-			if err == nil { // otherwise encode has failed too
+			if err == nil { // on an error, encode has already failed in the same way
 				alone = append(slices.Clip(alone), twin)
 			}
 		}
@@ -240,7 +247,7 @@ func (d *Discoverer) send(k Kind) {
 	}
 }
 
-// goodbye withdraws this endpoint if it was announced.
+// goodbye sends withdrawals, if this endpoint has ever announced itself.
 func (d *Discoverer) goodbye() {
 	d.mu.Lock()
 	said := d.announced
@@ -257,7 +264,7 @@ func (d *Discoverer) goodbye() {
 	}
 }
 
-// expireLoop drops members without a sign of life.
+// expireLoop periodically drops members that have shown no sign of life.
 func (d *Discoverer) expireLoop(ctx context.Context) {
 	sleep.Every(ctx, checkInterval, func() { d.updateTable(d.table.expire) })
 }

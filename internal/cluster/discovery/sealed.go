@@ -17,32 +17,35 @@ import (
 	"lateral/secret"
 )
 
-// authError is the error of a packet that fails authentication, with what its sender claims. Nothing proves that.
+// An authError reports a packet that failed authentication. Its fields hold what the sender claims,
+// none of which is verified.
 type authError struct {
 	error
-	ours    bool // it is of this cluster's name, or does not say
-	kind    Kind // 0 if it does not say
+	ours    bool // the packet claims this cluster's name, or gives no name
+	kind    Kind // 0 if the packet does not reveal its kind
 	receive bool
 	hint    string // see Config.Hint
 }
 
 func (u authError) Unwrap() error { return u.error }
 
-// errPlain refuses an unsealed packet when this node has a secret.
+// errPlain rejects an unsealed packet when this node has a secret.
 var errPlain = errors.New("it announces itself without the cluster's secret: give it ClusterSecretFile")
 
-// errTwin marks the form of a packet that this node cannot use, if it was also sent in the other.
+// errTwin marks a packet that was sent both sealed and plain, and that arrived in the form that
+// this node does not use. Such a packet is ignored.
 var errTwin = errors.New("it is sent both sealed and plain")
 
 const (
 	sealedHead = 2 // length of the unsealed head: version and flags
-	tagSize    = 4 // of the tag before a sealed section
+	tagSize    = 4 // size of the cluster tag that precedes a sealed section
 )
 
 // unnamedCluster is the cluster of nodes without a ClusterName.
 const unnamedCluster = "default"
 
-// clusterTag lets a node without the secret tell its own cluster from others in the group.
+// clusterTag returns a short hash of the cluster's name. It lets a node without the secret
+// distinguish its own cluster from other clusters in the group.
 func clusterTag(cluster string) []byte {
 	sum := sha256.Sum256([]byte("lateral cluster " + cluster))
 	return sum[:tagSize]
@@ -65,7 +68,7 @@ func (d *Discoverer) encode(p Packet, jcs []byte) ([]byte, error) {
 	return footer(d.cfg.Ring.Seal(buf, plain), len(jcs)+tagSize), nil
 }
 
-// plainTwin returns a sealed packet once more, for members that do not have the secret yet.
+// plainTwin returns an unsealed copy of a packet, for members that do not have the secret yet.
 func plainTwin(p Packet) ([]byte, error) {
 	b, err := p.Append(nil, nil)
 	if err != nil {
@@ -90,6 +93,7 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 	case flags&flagTwin != 0 && sealed != secured:
 		return p, errTwin
 	case !sealed && secured && !d.cfg.AllowPlain:
+		// Reject the plain packet, but decode it to report what its sender claims.
 		var claim Packet
 		err = claim.decode(section)
 		return p, authError{error: errPlain, ours: err == nil && claim.Cluster == d.cfg.Self.Cluster, kind: claim.Kind, receive: claim.Receive}
@@ -99,6 +103,8 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 		return p, d.unsealError(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this host has none: set ClusterSecretFile",
 			hex.EncodeToString(section[sealedHead:sealedHead+4])))
 	}
+	// The packet is sealed and this node has a secret. A wrong time or another secret may come from
+	// a real member.
 	plain, err := d.cfg.Ring.Open(section[sealedHead:], from.Interface)
 	switch {
 	case errors.Is(err, secret.ErrAge):
@@ -107,13 +113,14 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 		return p, u
 	case errors.As(err, new(*secret.Other)):
 		return p, d.unsealError(front, flags, err)
-	case err != nil: // forged or repeated, which no member's packet is
+	case err != nil: // forged or replayed, so not from a real member
 		return p, authError{error: err}
 	}
 	return p, p.decode(plain)
 }
 
-// hintOf returns where the sender of a packet with a wrong time listens, or "".
+// hintOf returns the listening address of the sender of an authentic packet whose timestamp is out
+// of range. It returns "" if that sender should not be dialed.
 func (d *Discoverer) hintOf(from beacon.Source, sealed []byte) string {
 	if d.cfg.Hint == nil {
 		return ""
@@ -126,8 +133,9 @@ func (d *Discoverer) hintOf(from beacon.Source, sealed []byte) string {
 	return net.JoinHostPort(cmp.Or(p.Advertise, from.Addr.Addr().Unmap().String()), strconv.Itoa(int(p.Port)))
 }
 
-// unsealError is the error of a sealed packet that may be a member's. Earlier releases send neither
-// kind nor tag.
+// unsealError returns the error for a sealed packet that this node cannot accept, but that may come
+// from a real member. Earlier releases send neither kind nor tag, so their packets are assumed to
+// belong to this cluster.
 func (d *Discoverer) unsealError(front []byte, flags byte, why error) authError {
 	kind := Kind(flags & flagsKind >> kindShift)
 	if kind == 0 {
@@ -139,7 +147,9 @@ func (d *Discoverer) unsealError(front []byte, flags byte, why error) authError 
 // refuse reports a packet that failed authentication.
 func (d *Discoverer) refuse(from beacon.Source, u authError) {
 	addr := from.Addr.Addr()
-	// Named installations may share a network for good. A node without a name may have missed its invitation.
+	// Named clusters may share a network permanently, so another cluster's packets are not
+	// reported. A node without a cluster name does report them, because it may have missed its
+	// invitation to that cluster.
 	neighbouring := u.kind != 0 && !u.ours && d.cfg.Self.Cluster != unnamedCluster
 	if u.hint != "" {
 		d.cfg.Hint(u.hint)

@@ -9,21 +9,21 @@ import (
 	"lateral/cache"
 )
 
-// maxAnswers bounds the addresses kept per DNS name.
+// maxAnswers limits the addresses kept per DNS name, so that a huge answer cannot exhaust memory.
 const maxAnswers = 1024
 
 // A seed is an address from the configuration or from DNS.
 type seed struct {
 	addr      string
 	source    string       // Static, DNS
-	name      string       // DNS: the name that was looked up
-	id        cache.NodeID // the member that answered at it; 0: unknown
-	own       bool         // it led to this endpoint
-	suggested bool         // by Suggest, which may take it back
-	looked    time.Time    // when again last returned it
+	name      string       // for DNS, the name that was looked up
+	id        cache.NodeID // the member that last answered at this address; 0 if unknown
+	own       bool         // the address led to this endpoint
+	suggested bool         // added by Suggest, whose next call may remove it
+	looked    time.Time    // when nextRedial last returned this address
 }
 
-// addStaticSeeds adds the addresses of the configuration.
+// addStaticSeeds adds the configured addresses, without duplicates.
 func (t *memberTable) addStaticSeeds(addrs []string) {
 	for _, a := range addrs {
 		if !t.hasSeed(a) {
@@ -46,7 +46,7 @@ func (t *memberTable) suggest(addrs []string) (changed bool) {
 	return changed
 }
 
-// setDNSAnswer replaces the addresses of a DNS name.
+// setDNSAnswer replaces the seeds for a DNS name with addrs.
 func (t *memberTable) setDNSAnswer(name string, addrs []string) (changed bool) {
 	n := len(t.seeds)
 	t.seeds = slices.DeleteFunc(t.seeds, func(s *seed) bool { return s.source == DNS && s.name == name && !slices.Contains(addrs, s.addr) })
@@ -86,7 +86,7 @@ func (t *memberTable) hasSeed(addr string) bool {
 	return slices.ContainsFunc(t.seeds, func(s *seed) bool { return s.addr == addr })
 }
 
-// bind records where dialling an address led.
+// bind records that dialing addr reached the endpoint id.
 func (t *memberTable) bind(now time.Time, addr string, id cache.NodeID) (changed bool) {
 	if id == 0 {
 		return false
@@ -108,14 +108,14 @@ func (t *memberTable) bind(now time.Time, addr string, id cache.NodeID) (changed
 	}
 	e.seen = now
 	if fresh {
-		e.m.Receive = true // it was dialled
+		e.m.Receive = true // it accepted a connection, so it listens
 	}
 	return t.recordAddr(now, e, addr) || fresh
 }
 
-// bindSelf records that an address leads to this endpoint. A member that was reported there
-// remains one: it may be an earlier process of this service, which the mesh finds out, or
-// share the address with this node, as behind NAT.
+// bindSelf records that addr leads to this endpoint. A member that was reported at addr stays a
+// member. It may be an earlier process of this service, which the mesh detects, or it may share the
+// address with this node, as happens behind NAT.
 func (t *memberTable) bindSelf(now time.Time, addr string) (changed bool) {
 	for _, s := range t.seeds {
 		if s.addr == addr && (!s.own || s.id != 0) {
@@ -132,8 +132,8 @@ func (t *memberTable) bindSelf(now time.Time, addr string) (changed bool) {
 	return changed
 }
 
-// nextRedial returns the least recently returned configured address among those that have led
-// somewhere, because another member may answer there now.
+// nextRedial returns the seeds that have already led to a member or to this endpoint, one per call
+// in round-robin order. A different member may answer there by now.
 func (t *memberTable) nextRedial(now time.Time) (addr string) {
 	var first *seed
 	for _, s := range t.seeds {

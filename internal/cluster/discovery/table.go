@@ -14,16 +14,16 @@ import (
 	"lateral/cache"
 )
 
-// MaxMembers bounds the members known by id. The mesh is meant for some hundreds; more are
-// probably forged.
+// MaxMembers limits the number of members that are known by ID. The mesh is designed for a few
+// hundred, so more are probably forged.
 const MaxMembers = 4096
 
 // staleAfter is the time without a sign of life, in announce intervals, after which a member
 // counts as stale: three packets in a row were lost.
 const staleAfter = 3.5
 
-// A memberTable holds what is known of each member, from which source and since when. It does no
-// I/O, and the time is an argument.
+// A memberTable holds what is known about each member, from which source, and since when. It does
+// no I/O, and its methods take the current time as an argument.
 type memberTable struct {
 	self     Self
 	interval time.Duration
@@ -31,34 +31,36 @@ type memberTable struct {
 	loopback bool // this host has only loopback interfaces, so loopback addresses are preferred
 
 	members map[cache.NodeID]*memberEntry
-	links   map[cache.NodeID]bool      // those with a live link
-	gone    map[cache.NodeID]departure // members that old packets and reports must not bring back
-	own     map[string]time.Time       // addresses that led to this endpoint, and when
-	seeds   []*seed                    // in the order of the configuration
-	answers map[string][]string        // the addresses of each DNS name; several names may share a seed
+	links   map[cache.NodeID]bool // the members that have a live link
+	// members that have left, and that late packets and reports must not bring back
+	gone    map[cache.NodeID]departure
+	own     map[string]time.Time // addresses that led to this endpoint, and when
+	seeds   []*seed              // in the order of the configuration
+	answers map[string][]string  // the addresses of each DNS name; several names may share a seed
 
 	counts Counts
-	notes  []logLine // to be logged after the lock is released
+	notes  []logLine // log lines to write after the lock is released
 }
 
-// An memberEntry is what is known of one member.
+// A memberEntry holds what is known about one member.
 type memberEntry struct {
 	m       Member // without Addrs, Static and Stale
 	addrs   []memberAddr
 	seen    time.Time // last sign of life: packet, hello, report, end of a link
 	packet  time.Time // last packet; zero if none was received by multicast
-	seq     uint32    // highest received
+	seq     uint32    // highest packet sequence number received
 	leaving bool      // it withdrew, but its link is still up
-	logged  bool      // as found; a dial enters a member before its name is known
+	// "peer found" has been logged; a dial adds a member before its name is known
+	logged bool
 }
 
 // A departure records that a member has left.
 type departure struct {
 	at  time.Time
-	seq uint32 // a packet with a higher number shows that it is still there
+	seq uint32 // only a packet with a higher sequence number brings the member back
 }
 
-// A logLine is a line for the log.
+// A logLine is a log message that is queued while the lock is held.
 type logLine struct {
 	level slog.Level
 	text  string
@@ -80,7 +82,8 @@ func (t *memberTable) queueLog(level slog.Level, text string, args ...any) {
 	t.notes = append(t.notes, logLine{level, "discover: " + text, args})
 }
 
-// findOrAdd finds or creates the entry of an id; nil if the table is full.
+// findOrAdd returns the entry for id, and creates it if necessary, in which case fresh is true. It
+// returns nil if the table is full.
 func (t *memberTable) findOrAdd(now time.Time, id cache.NodeID, source string) (e *memberEntry, fresh bool) {
 	if e := t.members[id]; e != nil {
 		if sourceRank(source) > sourceRank(e.m.Source) {
@@ -97,7 +100,7 @@ func (t *memberTable) findOrAdd(now time.Time, id cache.NodeID, source string) (
 	return e, true
 }
 
-// logFound logs a member once, with the interface on which its packet arrived.
+// logFound logs the discovery of a member, once. on is the interface on which its packet arrived.
 func (t *memberTable) logFound(e *memberEntry, addrs []string, on string) {
 	if e.logged {
 		return
@@ -106,16 +109,16 @@ func (t *memberTable) logFound(e *memberEntry, addrs []string, on string) {
 	t.queueLog(slog.LevelInfo, "peer found", "member", displayName(&e.m), "id", e.m.ID, "addr", strings.Join(addrs, " "), "by", e.m.Source, "interface", on)
 }
 
-// sourceRank orders the sources: how a member was found is more informative than a later hello on a
-// link.
+// sourceRank returns the precedence of a source; higher wins. The way in which a member was first
+// found ranks above a later hello on a link, because it is more informative.
 func sourceRank(source string) int {
 	return slices.Index([]string{Peer, Link, DNS, Static, Multicast}, source)
 }
 
-// recordAddr records that a member was reached, or is reported, at an address. Other members keep
-// the same address: it may lead to several in turn (a floating address, a load balancer,
-// containers behind NAT), or be reassigned. A configured address belongs to the member that it
-// led to last.
+// recordAddr records that the member e was reached or reported at addr. Other members keep the same
+// address, because it may lead to several members in turn (a floating address, a load balancer,
+// containers behind NAT), or be reassigned. A configured address belongs to the member that it last
+// led to.
 func (t *memberTable) recordAddr(now time.Time, e *memberEntry, addr string) (changed bool) {
 	e.addrs, changed = putAddr(e.addrs, addr, now)
 	own, moved := t.leadsHere(now, addr)
@@ -131,8 +134,9 @@ func (t *memberTable) recordAddr(now time.Time, e *memberEntry, addr string) (ch
 	return changed
 }
 
-// leadsHere reports whether an address has led to this endpoint. That is dropped when a member
-// is reported there some time later, because the address may have moved.
+// leadsHere is called when a member is reported at addr, and reports whether addr is known to lead
+// to this endpoint. If that knowledge is at least one announce interval old, it is dropped and
+// moved is true, because the address may have been reassigned.
 func (t *memberTable) leadsHere(now time.Time, addr string) (own, moved bool) {
 	at, own := t.own[addr]
 	if own && now.Sub(at) >= t.interval {
@@ -184,8 +188,9 @@ func (t *memberTable) linked(now time.Time, id cache.NodeID, up bool) (changed b
 	return false
 }
 
-// left handles a goodbye on a link. No packet brings that id back, whatever its number: datagrams
-// are not ordered with the link, and a node announces itself until its links have ended.
+// left handles a goodbye on a link. No later packet brings the member back, whatever its sequence
+// number: datagrams are not ordered with the link, and a node keeps announcing itself until its
+// links have closed.
 func (t *memberTable) left(now time.Time, id cache.NodeID) (changed bool) {
 	if e := t.members[id]; e != nil {
 		t.queueLog(slog.LevelInfo, "peer left", "member", displayName(&e.m), "id", id)
@@ -194,7 +199,8 @@ func (t *memberTable) left(now time.Time, id cache.NodeID) (changed bool) {
 	return t.ended(now, id)
 }
 
-// ended records that a member's process has ended. That may be wrong, so a later packet counts.
+// ended drops a member whose process is believed to have exited. That belief may be wrong, so a
+// newer packet brings the member back.
 func (t *memberTable) ended(now time.Time, id cache.NodeID) (changed bool) {
 	_, changed = t.members[id]
 	t.remove(now, id)
@@ -241,7 +247,7 @@ func (t *memberTable) expire(now time.Time) (changed bool) {
 	return changed
 }
 
-// noneHeard reports whether no member is known from packets.
+// noneHeard reports whether no current member has been heard by multicast.
 func (t *memberTable) noneHeard() bool {
 	for _, e := range t.members {
 		if !e.packet.IsZero() {
@@ -264,7 +270,7 @@ func (t *memberTable) list(now time.Time) []Member {
 	}
 	slices.SortFunc(list, func(a, b Member) int {
 		if c := strings.Compare(a.Host, b.Host); c != 0 {
-			return c // of most pairs
+			return c // the host decides most comparisons, so skip the rest
 		}
 		return cmp.Or(strings.Compare(a.Service, b.Service),
 			strings.Compare(a.Endpoint, b.Endpoint), cmp.Compare(a.ID, b.ID), slices.Compare(a.Addrs, b.Addrs))
@@ -272,7 +278,7 @@ func (t *memberTable) list(now time.Time) []Member {
 	return list
 }
 
-// member returns an entry in its public form.
+// member converts an entry to a Member, with its addresses in dialing order.
 func (t *memberTable) member(now time.Time, e *memberEntry) Member {
 	m := e.m
 	m.Addrs = slices.DeleteFunc(sortedAddrs(e.addrs, t.loopback), func(a string) bool {
@@ -296,8 +302,9 @@ func (t *memberTable) member(now time.Time, e *memberEntry) Member {
 	return m
 }
 
-// stale judges members that were found by multicast by their packets, and others by any sign
-// of life unless they have a link.
+// stale reports whether a member has been silent for staleAfter intervals. For a member that was
+// heard by multicast, only packets count. For other members any sign of life counts, and a live
+// link keeps them fresh.
 func (t *memberTable) stale(now time.Time, e *memberEntry) bool {
 	limit := time.Duration(staleAfter * float64(t.interval))
 	if e.packet.IsZero() {
@@ -306,7 +313,7 @@ func (t *memberTable) stale(now time.Time, e *memberEntry) bool {
 	return now.Sub(e.packet) > limit
 }
 
-// displayName returns a member's name as shown to people.
+// displayName returns a member's name for logs: host/service.endpoint.
 func displayName(m *Member) string {
 	return fmt.Sprintf("%s/%s.%s", m.Host, m.Service, m.Endpoint)
 }

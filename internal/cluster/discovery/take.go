@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	warnInterval  = 10 * time.Second // the shortest time between two log lines about received packets
-	maxForeigners = 256              // senders of other clusters that are remembered as logged
+	warnInterval  = 10 * time.Second // minimum interval between rate-limited warnings
+	maxForeigners = 256              // limits the memory that senders from other clusters can occupy
 )
 
-// handleDatagram processes one datagram.
+// handleDatagram decodes one received datagram, and updates the table and the counters.
 func (d *Discoverer) handleDatagram(from beacon.Source, b []byte) {
 	p, err := Packet{}, error(ErrAlien)
 	if !d.cfg.Observe {
@@ -36,7 +36,9 @@ func (d *Discoverer) handleDatagram(from beacon.Source, b []byte) {
 			c.Alien++
 		case errors.As(err, &u):
 			c.Unproven++
-			if u.ours && u.kind == Solicit { // it must learn that it is not alone
+			// Answer even though the packet is rejected, so that its sender learns that it is not
+			// alone.
+			if u.ours && u.kind == Solicit {
 				o.answer = d.answerLimit.AllowN(now, 1)
 			}
 		case err != nil:
@@ -60,9 +62,10 @@ func (d *Discoverer) handleDatagram(from beacon.Source, b []byte) {
 	if o.answer {
 		sleep.Wake(d.wake)
 	}
+	// Run callbacks and write warnings only now that the lock is released.
 	switch {
 	case errors.Is(err, ErrAlien):
-		// JCS nodes share the group, so this is normal
+		// This is normal, because JCS nodes share the multicast group.
 		if d.cfg.Alien != nil {
 			d.cfg.Alien(from, b)
 		}
@@ -89,7 +92,8 @@ func (d *Discoverer) noteForeignLocked(from beacon.Source, p Packet) {
 		"from", from.Addr, "host", p.Host, "service", p.Service)
 }
 
-// warnLimited logs a warning. If another was logged just before, it only counts the new one.
+// warnLimited logs a warning, at most once per warnInterval. It counts the warnings that it
+// suppresses, and reports the count with the next warning.
 func (d *Discoverer) warnLimited(text string, args ...any) {
 	if !d.logLimit.Allow() {
 		d.unlogged.Add(1)

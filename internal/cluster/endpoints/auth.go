@@ -29,26 +29,26 @@ import (
 	"lateral/secret"
 )
 
-// A authenticator is how an endpoint tells members from others: by the cluster's
-// secret, by certificates of the operator's own, by both (then the secret
-// seals announcements, and certificates prove links), or not at all.
+// An authenticator decides which nodes may join through an endpoint. It uses the cluster secret,
+// the operator's own certificates, both, or neither. With both, the secret seals announcements and
+// the certificates authenticate links.
 type authenticator struct {
 	e         *Endpoint
-	Ring      *secret.Ring    // nil: announcements are plain
-	Record    rotation.Record // at the start
-	Guard     linkGuard       // nil: links are plain
+	Ring      *secret.Ring    // nil if announcements are not sealed
+	Record    rotation.Record // the state of secret rotation that was loaded at startup
+	Guard     linkGuard       // nil if links are not authenticated
 	strangers secret.Strangers
-	logLimit  *rate.Limiter // of log lines that strangers can cause
+	logLimit  *rate.Limiter // limits log lines that unauthenticated hosts can cause
 }
 
-// A linkGuard proves links: *secret.Ring or *secret.PKI.
+// A linkGuard authenticates links with TLS. It is a *secret.Ring or a *secret.PKI.
 type linkGuard interface {
 	Client(ctx context.Context, raw net.Conn) (net.Conn, error)
 	Server(ctx context.Context, raw net.Conn) (net.Conn, error)
 	Run(ctx context.Context, log *slog.Logger) error
 }
 
-// OpenAuthenticator reads the files that the ccf names.
+// OpenAuthenticator loads the secrets and certificates that the endpoint's configuration specifies.
 func (e *Endpoint) OpenAuthenticator() (*authenticator, error) {
 	s := &authenticator{e: e, logLimit: rate.NewLimiter(rate.Every(10*time.Second), 10)}
 	c, now := e.Config, e.Process.Wall
@@ -77,7 +77,7 @@ func (e *Endpoint) OpenAuthenticator() (*authenticator, error) {
 	return s, s.applyRotation()
 }
 
-// Run keeps to the files as they change, until ctx ends.
+// Run reloads the secret and certificate files when they change, until ctx is canceled.
 func (s *authenticator) Run(ctx context.Context) error {
 	log := s.e.Process.Log.With("endpoint", s.e.Name)
 	g, ctx := errgroup.WithContext(ctx)
@@ -93,7 +93,7 @@ func (s *authenticator) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// LogStart logs at the start which nodes may join.
+// LogStart logs at startup how the endpoint is secured.
 func (s *authenticator) LogStart() {
 	st := s.status()
 	log := s.e.Process.Log.With("endpoint", s.e.Name)
@@ -115,7 +115,7 @@ func (s *authenticator) LogStart() {
 	}
 }
 
-// status tells which nodes may join, and which were refused.
+// status reports how the endpoint is secured, and which hosts it has rejected.
 func (s *authenticator) status() (st cache.Security) {
 	c := s.e.Config
 	if s.Ring != nil {
@@ -128,7 +128,8 @@ func (s *authenticator) status() (st cache.Security) {
 	}
 	st.Strangers = s.strangers.List(time.Now())
 	switch a, ok := s.listens(); {
-	case c.ListenOnly: // nothing of the cluster can be read or changed through it
+	// a listen-only endpoint gives no access to the cluster's data, so it needs no warning
+	case c.ListenOnly:
 	case s.Guard == nil && ok && !a.IP.IsLoopback():
 		st.Open = fmt.Sprintf("no cluster secret: anyone who reaches TCP %s can join, and read, change and remove all keys; "+
 			"traffic is not encrypted. Create a secret, copy its file to all hosts and set ClusterSecretFile; %s", a, addingAdvice)
@@ -141,10 +142,11 @@ func (s *authenticator) status() (st cache.Security) {
 	return st
 }
 
-// certWarnPeriod is how long before its end a certificate is spoken of.
+// certWarnPeriod is how long before a certificate expires that the status starts to warn.
 const certWarnPeriod = 7 * 24 * time.Hour
 
-// expiryWarning says that a certificate has ended, or will soon.
+// expiryWarning returns a warning if a certificate has expired or will expire soon, and otherwise
+// "".
 func expiryWarning(file string, ends, now time.Time) string {
 	switch left := ends.Sub(now); {
 	case left <= 0:
@@ -163,7 +165,7 @@ func (s *authenticator) listens() (*net.TCPAddr, bool) {
 	return a, ok
 }
 
-// Refuse notes and logs that a node or client was refused.
+// Refuse records and logs that a node or client failed authentication.
 func (s *authenticator) Refuse(addr netip.Addr, why error) {
 	if errors.Is(why, secret.ErrTheyRefuse) {
 		s.mention(addr, why)
@@ -172,8 +174,9 @@ func (s *authenticator) Refuse(addr netip.Addr, why error) {
 	s.log(addr, why, s.strangers.Refuse(addr, why.Error(), time.Now()))
 }
 
-// RefuseLink is refuse for a connection to the mesh's port. Only a node that lists this one as
-// its peer, or has found it by name, has a reason to open one.
+// RefuseLink records that an incoming connection to the mesh port was rejected. Unless the cause
+// was overload, the sender also counts as a rejected member: only a node that lists this node as a
+// peer, or has found it by name, has a reason to connect.
 func (s *authenticator) RefuseLink(addr netip.Addr, why error) {
 	s.Refuse(addr, why)
 	s.e.Owner.RefusedDial(addr, why)
@@ -182,7 +185,7 @@ func (s *authenticator) RefuseLink(addr netip.Addr, why error) {
 	}
 }
 
-// ForgetLinked removes the addresses of a linked peer from the list of refused ones.
+// ForgetLinked removes the addresses of a newly linked peer from the list of rejected hosts.
 func (s *authenticator) ForgetLinked(l *mesh.Link) {
 	for _, text := range append(l.Addrs(), l.RemoteAddr().String()) {
 		addr, err := netip.ParseAddrPort(text)
@@ -192,18 +195,21 @@ func (s *authenticator) ForgetLinked(l *mesh.Link) {
 	}
 }
 
-// Optional reports whether the endpoint authenticates, but also links with nodes that do not.
+// Optional reports whether the endpoint authenticates its links where it can, but also accepts
+// unauthenticated nodes.
 func (s *authenticator) Optional() bool {
 	return s.Guard != nil && s.e.Config.AllowUnauthenticatedPeers
 }
 
-// mayGoPlain reports whether a dial that failed with err is to be repeated without TLS. A peer
-// with another secret answers with TLS, and so is never dialled that way.
+// mayGoPlain reports whether a dial that failed with err should be retried without TLS. That
+// requires a peer that did not answer with TLS at all. A peer with a different secret does answer
+// with TLS, and so is never dialed in plain text.
 func (s *authenticator) mayGoPlain(err error) bool {
 	return s.Optional() && errors.As(err, new(tls.RecordHeaderError))
 }
 
-// optionalText says what is left to do while a secret is being added.
+// optionalText tells the operator what remains to be done while a secret is being added to the
+// cluster.
 func (s *authenticator) optionalText() string {
 	text := fmt.Sprintf("%s: AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; ", s.e.Config.Where["AllowUnauthenticatedPeers"])
 	if plain := s.e.Mesh.MemberList().PlainLinks(); len(plain) > 0 {
@@ -219,8 +225,9 @@ func (s *authenticator) remind(ctx context.Context, log *slog.Logger) {
 	sleep.Every(ctx, remindEvery, func() { log.Warn(s.optionalText()) })
 }
 
-// mention is refuse for what is found out by dialling, and for what the other
-// side has said: what it did here tells more.
+// mention records and logs an authentication failure that this node found by dialing, or that the
+// other side reported. It ranks below a failure recorded by Refuse, because an incoming attempt is
+// more informative.
 func (s *authenticator) mention(addr netip.Addr, why error) {
 	s.log(addr, why, s.strangers.Mention(addr, why.Error(), errors.Is(why, secret.ErrTheyRefuse), time.Now()))
 }
@@ -231,7 +238,9 @@ func (s *authenticator) log(addr netip.Addr, why error, fresh bool) {
 	}
 }
 
-// client proves this node on a connection that it dialled.
+// client runs the TLS handshake on a connection that this node has dialed. raw and err are the
+// results of the dial, and are returned unchanged if the dial failed or links are not
+// authenticated.
 func (s *authenticator) client(ctx context.Context, raw net.Conn, err error) (net.Conn, error) {
 	if err != nil || s.Guard == nil {
 		return raw, err
@@ -256,13 +265,15 @@ func (s *authenticator) javaFrom() string {
 	return fmt.Sprint(s.e.Config.AllowJCSFrom)
 }
 
-// SecretFile returns the file in which an endpoint keeps a rotated secret. It stands beside the data directory,
-// because a host that sets its data aside must still link with its cluster.
+// SecretFile returns the path of the file in which an endpoint stores a rotated secret. The file is
+// outside the data directory, because a host that moves its data to a backup directory must still
+// be able to link with its cluster.
 func SecretFile(stateDir, service, endpoint string) string {
 	return filepath.Join(stateDir, local.FileName(service)+"."+local.FileName(endpoint)+".secret")
 }
 
-// ReadRotation returns the zero Record if there is no such file.
+// ReadRotation reads the stored state of secret rotation from path. It returns the zero Record if
+// the file does not exist.
 func ReadRotation(fsys vfs.FS, path string) (record rotation.Record, err error) {
 	text, err := vfs.ReadFile(fsys, path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -277,7 +288,8 @@ func ReadRotation(fsys vfs.FS, path string) (record rotation.Record, err error) 
 	return record, nil
 }
 
-// SecretFile is "" without a state directory.
+// SecretFile returns the path of this endpoint's rotated secret, or "" if there is no state
+// directory.
 func (e *Endpoint) SecretFile() string {
 	if e.Process.StateDir == "" {
 		return ""
@@ -285,7 +297,7 @@ func (e *Endpoint) SecretFile() string {
 	return SecretFile(e.Process.StateDir, e.Process.Service, e.Name)
 }
 
-// applyRotation puts a rotated secret in the place of the configured one.
+// applyRotation loads the stored rotation, and makes its secrets override the configured secrets.
 func (s *authenticator) applyRotation() (err error) {
 	if path := s.e.SecretFile(); s.Ring != nil && path != "" {
 		s.Record, err = ReadRotation(s.e.Process.FS, path)
@@ -294,7 +306,8 @@ func (s *authenticator) applyRotation() (err error) {
 	return err
 }
 
-// Rotates is false while a link may be plain, since the secret would cross it.
+// Rotates reports whether the endpoint takes part in secret rotation. It does not while links may
+// be unencrypted, since the new secret would be sent over them.
 func (e *Endpoint) Rotates() bool {
 	return e.Auth.Ring != nil && !e.Auth.Optional() && !e.Config.ListenOnly && !e.Config.Standalone
 }

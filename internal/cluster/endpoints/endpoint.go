@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package endpoints has the network side of a lateral auxiliary: its sockets (endpoint.go), which nodes may join (auth.go), why
-// it may be apart from its cluster (rejected.go), and its part in a survey of the network (survey.go).
+// Package endpoints implements the network side of a lateral auxiliary: its sockets (endpoint.go),
+// authentication of peers (auth.go), diagnosis of why it may be separated from its cluster
+// (rejected.go), and its part in a network survey (survey.go).
 package endpoints
 
 import (
@@ -24,36 +25,38 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// An Endpoint is the network side of one lateral auxiliary. It knows no region and no database.
+// An Endpoint holds the listener, discovery and mesh of one lateral auxiliary. It knows nothing
+// about regions or databases.
 type Endpoint struct {
 	Owner      Owner
 	Process    *local.Process
 	Name       string
 	Config     *ccf.Lateral
 	Mesh       *mesh.Mesh
-	Group      netip.AddrPort // invalid without discovery
+	Group      netip.AddrPort // the multicast group; invalid without discovery
 	Listener   net.Listener   // nil with Receive=false or Standalone=true
 	Conn       beacon.Conn    // nil without discovery
 	RunConn    func(context.Context) error
 	Discoverer *discovery.Discoverer
-	Doubt      *mesh.OutageTracker // since when something may have been missed
+	Doubt      *mesh.OutageTracker // tracks since when changes from peers may have been missed
 	Auth       *authenticator
 	survey     sharedSurvey
 	Rejections rejections
-	Linkings   atomic.Uint64 // links that began to come up
+	Linkings   atomic.Uint64 // counts the links that have started to come up
 }
 
-// An Owner answers what depends on Java nodes, or on the list of hosts.
+// An Owner provides the decisions that an Endpoint cannot make itself, because they depend on Java
+// nodes or on the list of hosts.
 type Owner interface {
-	// MayDial returns nil if the mesh may send its own first bytes to an address.
+	// MayDial returns nil if the mesh may send Lateral's protocol to addr.
 	MayDial(ctx context.Context, addr string) error
 	// JavaNode reports whether a member has turned out to be a Java node.
 	JavaNode(addrs []string) bool
-	// RefusedAt is given an address at which a dial has reached a process, and has then been refused.
+	// RefusedAt is called when a dial has reached a process at addr, but authentication failed.
 	RefusedAt(addr string)
-	// RefusedDial is given the source of a link that this endpoint has refused.
+	// RefusedDial is called when this endpoint has rejected an incoming link.
 	RefusedDial(from netip.Addr, why error)
-	// Faults returns what is wrong with the mesh of the whole node.
+	// Faults returns the mesh problems of the whole node.
 	Faults() []cache.Fault
 }
 
@@ -61,7 +64,8 @@ func (e *Endpoint) Cluster() string { return ClusterOf(e.Config) }
 
 func ClusterOf(c *ccf.Lateral) string { return cmp.Or(c.ClusterName, "default") }
 
-// OpenSockets opens the listener and the group, and returns the listener's port.
+// OpenSockets opens the TCP listener and joins the multicast group, as configured. It returns the
+// listener's port.
 func (e *Endpoint) OpenSockets() (port int, err error) {
 	if e.Config.Receive && !e.Config.Standalone {
 		e.Listener, err = e.Process.Network.Listen(e.Config.TcpListenerHost, e.Config.TcpListenerPort)
@@ -98,8 +102,8 @@ func (e *Endpoint) CloseSockets() {
 	}
 }
 
-// portError explains a listener that could not be opened: the port, where it is configured,
-// and the process that has it.
+// portError explains why the listener could not be opened. The message gives the port, where it is
+// configured, and the process that is using it.
 func portError(l *ccf.Lateral, err error) error {
 	if dns := (*net.DNSError)(nil); errors.As(err, &dns) || errors.Is(err, syscall.EADDRNOTAVAIL) {
 		return fmt.Errorf("%s: TcpListenerHost %s is not an address of this host: %w", l.Where["TcpListenerHost"], l.TcpListenerHost, err)
@@ -116,7 +120,7 @@ func portError(l *ccf.Lateral, err error) error {
 		l.Where["TcpListenerPort"], l.TcpListenerPort, err, owner)
 }
 
-// Dial is how the mesh reaches a peer.
+// Dial connects to a peer for the mesh, and authenticates the connection if that is configured.
 func (e *Endpoint) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err := e.Owner.MayDial(ctx, addr); err != nil {
 		return nil, err
@@ -129,9 +133,9 @@ func (e *Endpoint) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return conn, err
 }
 
-// Advertise is the host that peers are told to dial: without it they take the
-// address that our links come from, which is another's where a listener is
-// bound to one of several addresses of a machine.
+// Advertise returns the host that peers should dial, or "" to let them use this node's source
+// address. A listener that is bound to one specific address advertises it, because outgoing
+// connections may come from another address of the machine.
 func (e *Endpoint) Advertise() string {
 	if a, err := netip.ParseAddr(e.Config.TcpListenerHost); e.Config.AdvertiseHost == "" && err == nil && !a.IsUnspecified() {
 		return a.String()
@@ -139,7 +143,7 @@ func (e *Endpoint) Advertise() string {
 	return e.Config.AdvertiseHost
 }
 
-// Status adds what discovery knows to what the mesh says.
+// Status returns the mesh's status, with discovery and security information added.
 func (e *Endpoint) Status() cache.EndpointStatus {
 	st := e.Mesh.Status()
 	st.Discovery, st.Standalone = e.discovery(), e.Config.Standalone
@@ -159,7 +163,7 @@ func (e *Endpoint) Status() cache.EndpointStatus {
 	return st
 }
 
-// discovery says in words how members are found, and what is in the way.
+// discovery describes how the endpoint finds members, and any problems with that.
 func (e *Endpoint) discovery() string {
 	var parts []string
 	if e.Conn != nil {

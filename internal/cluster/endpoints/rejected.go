@@ -19,24 +19,26 @@ import (
 )
 
 const (
-	// rejectedHold bounds how long a node that starts beside rejected members is not ready. Any
-	// host can pose as one, so it must not keep a node from serving for good.
+	// rejectedHold limits how long a starting node stays unready because it has met members with
+	// different credentials. Any host can pose as such a member, so this must not keep the node
+	// from serving forever.
 	rejectedHold = 30 * time.Second
-	// Members answer a starting node at once. Their rejection holds the node back if it comes within
-	// answerTime, or within lateAnswerTime before the node was first reported ready.
+	// Members answer a starting node immediately. A rejection keeps the node unready if it happens
+	// within answerTime of the start, or within lateAnswerTime if the node has not been reported
+	// ready yet.
 	answerTime     = time.Second
 	lateAnswerTime = 3 * time.Second
-	// maxRejected bounds the addresses that are remembered.
+	// maxRejected limits the addresses that are remembered, since any host can add one.
 	maxRejected = 64
 )
 
-// rejections are the members of this cluster's name with which no link is possible, because the
-// two sides do not have the same secret or certificates. The zero value is ready.
+// rejections records the members that claim this cluster's name but cannot be linked, because the
+// two sides have different secrets or certificates. The zero value is ready to use.
 type rejections struct {
 	mu      sync.Mutex // guards what follows
 	byAddr  map[netip.Addr]rejection
-	atStart bool // one was met before the node could serve
-	started bool // the start is over, and no rejection holds the node back any more
+	atStart bool // a rejection happened before the node began to serve
+	started bool // startup is over, so rejections no longer keep the node unready
 }
 
 type rejection struct {
@@ -44,8 +46,8 @@ type rejection struct {
 	advice string
 }
 
-// Reject notes a member that this endpoint rejects or that rejects it. With a nil reason the
-// member has left.
+// Reject records an authentication failure with the member at addr, in either direction. A nil why
+// means that the member has left.
 func (e *Endpoint) Reject(addr netip.Addr, why error) {
 	r := &e.Rejections
 	r.mu.Lock()
@@ -56,7 +58,7 @@ func (e *Endpoint) Reject(addr netip.Addr, why error) {
 		return
 	}
 	if r.byAddr == nil || len(r.byAddr) >= maxRejected {
-		r.byAddr = map[netip.Addr]rejection{} // those that remain are heard again
+		r.byAddr = map[netip.Addr]rejection{} // members that are still there will be recorded again
 	}
 	r.byAddr[addr] = rejection{cache.Stranger{Addr: addr.String(), Why: why.Error(), Last: time.Now()}, adviceFor(why)}
 	if !r.started && time.Since(e.Process.Started) < lateAnswerTime {
@@ -64,21 +66,23 @@ func (e *Endpoint) Reject(addr netip.Addr, why error) {
 	}
 }
 
-// Linked ends the start: the node has reached its cluster. It also forgets the rejections, as a
-// member may have been rejected over TLS just before it was linked without.
+// Linked records that the node has reached its cluster, which ends the startup phase. It also
+// clears the rejections, because a member may have been rejected over TLS just before it was linked
+// without TLS.
 func (r *rejections) Linked() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.byAddr, r.atStart, r.started = nil, false, true
 }
 
-// rejected says why an endpoint without a link is cut off from its cluster, or returns "". It is
-// served unless it has only just started.
+// rejected explains how authentication failures separate this endpoint from its cluster, or returns
+// "" if there was no recent failure. served reports that the node may serve clients anyway, which
+// it may except shortly after its start.
 func (e *Endpoint) rejected() (why string, served bool) {
 	r := &e.Rejections
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Members announce themselves at least once in AnnounceInterval, and a packet may be lost.
+	// Members announce themselves at least once per AnnounceInterval. Allow for lost packets.
 	recent := max(3*e.Config.AnnounceInterval, rejectedHold)
 	var first rejection
 	for _, s := range r.byAddr {
@@ -105,22 +109,25 @@ func adviceFor(rejection error) string {
 	return addingAdvice
 }
 
-// rejoiningAdvice is read on both hosts, and neither knows which of them has the secret that the operator wants.
+// rejoiningAdvice is worded to suit both hosts, since neither knows which of them has the secret
+// that the operator wants.
 const rejoiningAdvice = "if one of the two was reinstalled or has missed a change of the secret, " +
 	"run lateral invite on the one that has the data, and paste its line on the other"
 
-// addingAdvice follows every advice to set a secret, as a restart with nothing but the secret
-// cuts a node off from the others.
+// addingAdvice accompanies every recommendation to set a secret, because restarting one node with
+// only the secret added would separate it from the others.
 const addingAdvice = "to add a secret to a running cluster without losing its data, set AllowUnauthenticatedPeers=true with it, " +
 	`and remove that when all hosts have the secret (docs/jcs/security.md, "Adding a secret to a running cluster")`
 
-// Nameless is for how long a node without a link is not ready as the names of its peers have
-// no address. Longer would wait for ever where DNS lists a member only once it is ready, as a
-// Service of Kubernetes does without publishNotReadyAddresses, and have no host serve while DNS fails.
+// Nameless is how long a node without links stays unready while the DNS names of its peers do not
+// resolve. The wait must be limited. DNS may list a member only once it is ready, as a Kubernetes
+// Service does without publishNotReadyAddresses, and a DNS outage must not keep all hosts from
+// serving.
 const Nameless = 30 * time.Second
 
-// Apart says why this endpoint may be apart from other members, although it misses none that it
-// knows of; "" if nothing speaks for that. served: the node may be given work all the same.
+// Apart explains why this endpoint may be separated from other members, even though no member that
+// it knows is missing. It returns "" if nothing suggests that. served reports that the node may be
+// given work anyway.
 func (e *Endpoint) Apart() (why string, served bool) {
 	if e.Config.ListenOnly {
 		return "", false
@@ -134,6 +141,7 @@ func (e *Endpoint) Apart() (why string, served bool) {
 	if !e.Mesh.MemberList().Lonely() || (len(e.Discoverer.Members()) > 0 && !e.serversUnresolved()) {
 		return "", false
 	}
+	// The node has no link and no usable peer. Look for a cause in the configured addresses.
 	addrs, unresolved := e.Discoverer.Configured()
 	waited := time.Since(e.Process.Started) >= Nameless
 	for _, name := range slices.Sorted(maps.Keys(unresolved)) {
@@ -157,7 +165,7 @@ func (e *Endpoint) Apart() (why string, served bool) {
 	return "", false
 }
 
-// serversUnresolved reports whether no configured address could be resolved.
+// serversUnresolved reports whether TcpServers is set, and none of its names could be resolved.
 func (e *Endpoint) serversUnresolved() bool {
 	return len(e.Config.TcpServers) > 0 && All(e.Config.TcpServers, func(a string) bool { return e.Mesh.Dialer().Led(a) == mesh.ToNoName })
 }

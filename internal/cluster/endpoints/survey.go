@@ -18,28 +18,30 @@ import (
 )
 
 const (
-	// surveyTime is how long an endpoint listens in a survey. Members begin at
-	// different times, by what a question takes to travel, and each asks several
-	// times in it.
+	// surveyTime is how long an endpoint listens during a network survey. Members start at slightly
+	// different times, since the request takes time to reach them, so each solicits several times
+	// within this period.
 	surveyTime = 2 * time.Second
-	// surveyDialTimeout is how long a connection may take: a first packet that is lost is
-	// sent again after a second.
+	// surveyDialTimeout limits a connection attempt. It allows for one lost SYN, which TCP
+	// retransmits after a second.
 	surveyDialTimeout = 1500 * time.Millisecond
-	// maxDialled bounds the addresses dialled in one survey, and dialAtOnce how
-	// many at one time.
+	// maxDialled limits the addresses dialed in one survey, and dialAtOnce limits the concurrent
+	// dials.
 	maxDialled = 512
 	dialAtOnce = 32
 )
 
-// A sharedSurvey is one endpoint's part of a survey. Callers that ask while one is made share it:
-// however many ask, what is sent and dialled is that of one.
+// A sharedSurvey lets concurrent callers share one run of an endpoint's network survey, so that
+// more callers cause no more traffic.
 type sharedSurvey struct {
-	mu      sync.Mutex // guards now
+	mu sync.Mutex // guards running and last
+	// running is closed when the current run finishes. It is nil if no run is in progress.
 	running chan struct{}
-	last    cache.Surveyed // of the one whose now is closed
+	last    cache.Surveyed // result of the last finished run
 }
 
-// Surveyed is this endpoint's own part.
+// Surveyed runs this endpoint's part of a network survey, or waits for the run in progress, and
+// returns the result.
 func (e *Endpoint) Surveyed(ctx context.Context) cache.Surveyed {
 	s := &e.survey
 	s.mu.Lock()
@@ -56,7 +58,9 @@ func (e *Endpoint) Surveyed(ctx context.Context) cache.Surveyed {
 	now := make(chan struct{})
 	s.running = now
 	s.mu.Unlock()
-	word := e.runSurvey(e.Process.Life) // others may wait for it, too: it does not end with the first caller
+	// Do not use ctx: other callers may be waiting for this run, so it must outlive the first
+	// caller.
+	word := e.runSurvey(e.Process.Life)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last, s.running = word, nil
@@ -64,7 +68,7 @@ func (e *Endpoint) Surveyed(ctx context.Context) cache.Surveyed {
 	return word
 }
 
-// runSurvey listens and dials.
+// runSurvey listens for multicast announcements and, at the same time, dials all members.
 func (e *Endpoint) runSurvey(ctx context.Context) (out cache.Surveyed) {
 	out.Party = cache.Party{Host: e.Process.Host, Service: e.Process.Service, Endpoint: e.Name, PID: e.Process.PID}
 	out.Receive = e.Config.Receive
@@ -90,8 +94,7 @@ func (e *Endpoint) runSurvey(ctx context.Context) (out cache.Surveyed) {
 	return out
 }
 
-// dialAll connects to every member at each of its addresses, measures the way
-// and hangs up.
+// dialAll connects to every member at each of its addresses, measures the path, and disconnects.
 func (e *Endpoint) dialAll(ctx context.Context) []cache.SurveyedDial {
 	var all []cache.SurveyedDial
 	for _, m := range e.Discoverer.Members() {
@@ -105,7 +108,9 @@ func (e *Endpoint) dialAll(ctx context.Context) []cache.SurveyedDial {
 			}
 		}
 	}
-	measuring, cancel := context.WithTimeout(ctx, surveyTime) // of the rest nothing is known
+	// Limit the total time for MTU measurements. Paths that are not measured by then are reported
+	// without a size.
+	measuring, cancel := context.WithTimeout(ctx, surveyTime)
 	defer cancel()
 	room := make(chan struct{}, dialAtOnce)
 	var each sync.WaitGroup
@@ -129,7 +134,7 @@ func (e *Endpoint) dialOne(ctx, measuring context.Context, d *cache.SurveyedDial
 	if err != nil {
 		d.How, d.Why = dialFailure(err), err.Error()
 		if op := (*net.OpError)(nil); errors.As(err, &op) && op.Err != nil {
-			d.Why = op.Err.Error() // without the addresses
+			d.Why = op.Err.Error() // omit the addresses from the message
 		}
 		return
 	}
@@ -154,26 +159,29 @@ func dialFailure(err error) cache.DialFailure {
 }
 
 const (
-	// fullProbeTimeout is how long a packet of full size may take: TCP sends one that
-	// is lost again after some 200 ms and after some 600.
+	// fullProbeTimeout is how long to wait for a full-size packet to be acknowledged. TCP
+	// retransmits a lost packet after about 200 ms, and again after about 600 ms.
 	fullProbeTimeout = 800 * time.Millisecond
-	// stepProbeTimeout is that of each smaller one, of which one only is not acknowledged.
+	// stepProbeTimeout is how long to wait for each size in the stepwise search. Only the first
+	// size that is too large has to time out.
 	stepProbeTimeout = 300 * time.Millisecond
 )
 
-// measureMTU finds how large packets may be that get to a member, with a
-// connection that was made for it, and another one where full ones do not.
-// Where not even a small one does, or time is over, nothing is claimed.
+// measureMTU finds the largest packet size that reaches a member, and stores it in d. conn must
+// have been opened for this purpose. If full-size packets are lost, measureMTU opens a second
+// connection to try smaller sizes. It reports no size if even a small packet is lost, or if time
+// runs out.
 func (e *Endpoint) measureMTU(ctx context.Context, conn net.Conn, d *cache.SurveyedDial) {
 	c, ok := conn.(*net.TCPConn)
 	if !ok {
-		return // no real network
+		return // a simulated network has no MTU
 	}
 	full, err := sysinfo.PacketOf(c)
 	if err != nil {
 		return
 	}
-	least := slices.Min(sysinfo.PacketSizes) // first, so that the other end knows what this is
+	// Send the smallest size first, so that the other end recognizes the connection as a probe.
+	least := slices.Min(sysinfo.PacketSizes)
 	switch n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, []int{least, full}, fullProbeTimeout); {
 	case n == full:
 		d.Fits = full
@@ -181,7 +189,9 @@ func (e *Endpoint) measureMTU(ctx context.Context, conn net.Conn, d *cache.Surve
 	case n == 0 || err != nil:
 		return
 	}
-	c.SetLinger(0) // what is not acknowledged holds up the goodbye
+	// The first connection is stuck behind unacknowledged data, which would delay a normal close,
+	// so reset it.
+	c.SetLinger(0)
 	again, err := e.Process.Network.Dial(ctx, d.Addr)
 	if err != nil {
 		return
@@ -197,7 +207,8 @@ func (e *Endpoint) measureMTU(ctx context.Context, conn net.Conn, d *cache.Surve
 			sizes = append(sizes, n)
 		}
 	}
-	slices.Reverse(sizes) // the smallest first, and at last the full one once more
+	// Try the smallest size first, and the full size again at the end.
+	slices.Reverse(sizes)
 	n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, sizes, stepProbeTimeout)
 	c.SetLinger(0)
 	if err != nil || n == 0 {

@@ -21,13 +21,15 @@ import (
 	"lateral/secret"
 )
 
-// maxOwnAddresses keeps the line short on a host with many addresses.
+// maxOwnAddresses keeps the invitation short on a host with many addresses.
 const maxOwnAddresses = 4
 
-// hostOnly matches the interfaces of local containers and virtual machines, which other hosts do not reach.
+// hostOnly matches the interfaces of local containers and virtual machines, which other hosts
+// cannot reach.
 var hostOnly = regexp.MustCompile(`^(docker|br-|veth|virbr|cni|podman|lx[cd]br|flannel|cali|kube-)`)
 
-// OwnAddresses returns those at which other hosts are likely to reach a port: IPv4 before IPv6, and private before public.
+// OwnAddresses returns the addresses at which other hosts are likely to reach port on this host,
+// private addresses first. It returns IPv6 addresses only if there is no IPv4 address.
 func OwnAddresses(interfaces []sysinfo.Interface, port int) []string {
 	var list []netip.Addr
 	for _, i := range interfaces {
@@ -52,10 +54,11 @@ func OwnAddresses(interfaces []sysinfo.Interface, port int) []string {
 // ErrRefused is wrapped by the error of Reach if a node answers, but does not share the secret.
 var ErrRefused = errors.New("it does not accept the invitation")
 
-// reachTimeout bounds a connection with its handshake.
+// reachTimeout limits the time for connecting and for the TLS handshake.
 const reachTimeout = 3 * time.Second
 
-// Reach returns the addresses at which a node proves that it has the secret. If there are none, the error says why.
+// Reach dials all addresses of the invitation, and returns the addresses at which a node proves
+// that it has the secret. If there are none, the error says why.
 func (v Invitation) Reach(ctx context.Context) (answering []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
@@ -77,7 +80,9 @@ func (v Invitation) Reach(ctx context.Context) (answering []string, err error) {
 	return nil, errors.Join(errs...)
 }
 
-// Keys returns the number of keys of the first node that has some. It is -1 if none has a copy, or gives an answer.
+// Keys asks the nodes at addresses, in order, how many keys they hold, and returns the first count
+// that is not zero. It returns 0 if all that answer with a count are empty, and -1 if no node that
+// holds data answers.
 func (v Invitation) Keys(ctx context.Context, addresses []string) int64 {
 	most := int64(-1)
 	for _, address := range addresses {
@@ -113,7 +118,9 @@ func handshake(ctx context.Context, ring *secret.Ring, address string, use func(
 		use(conn)
 		conn.Close()
 		return nil
-	case ctx.Err() != nil, netconn.Interrupted(err): // as when that host restarts for its own lateral join
+	// A timeout or broken connection is not a refusal. The other host may be restarting for its own
+	// lateral join.
+	case ctx.Err() != nil, netconn.Interrupted(err):
 		return fmt.Errorf("%s: %w", address, err)
 	}
 	return fmt.Errorf("%s: %w: %w", address, ErrRefused, err)

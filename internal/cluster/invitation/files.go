@@ -9,21 +9,24 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// The comments by which a cache.ccf shows that a command has written it. Files of earlier releases have the same.
+// Marker comments that show that a lateral command has edited a cache.ccf. Files from earlier
+// releases contain the same text.
 const (
-	// EnteredComment stands above the lines of lateral invite and lateral join.
+	// EnteredComment precedes the lines that lateral invite and lateral join write.
 	EnteredComment = `# The cluster of this host. "lateral invite" prints the line that adds another.`
-	// LeftComment stands above the line that keeps a host alone after lateral leave. invite and join remove both.
+	// LeftComment precedes the line that keeps a host standalone after lateral leave. lateral
+	// invite and lateral join remove both the comment and the line.
 	LeftComment = `# This host has left its cluster. "lateral invite" and "lateral join" remove the next line.`
 )
 
-// HasComment reports whether a cache.ccf, in any encoding, has one of these comments.
+// HasComment reports whether the contents of a cache.ccf, in any text encoding, contain comment.
 func HasComment(file []byte, comment string) bool {
 	text, _ := textfmt.Decode(file)
 	return bytes.Contains(text, []byte(comment))
 }
 
-// GrantFile returns the file beside a cache.ccf by which lateral invite and lateral join let the next start
-// found a cluster. The commands cannot know the state directory of that start, so the server moves the
-// right there, and then removes or empties the file.
+// GrantFile returns the path of a marker file in the directory of the cache.ccf at config. lateral
+// invite and lateral join create the file to allow the next start to found a cluster. They cannot
+// know which state directory that start will use, so the server moves the permission there, and
+// then removes or empties the file.
 func GrantFile(config string) string { return filepath.Join(filepath.Dir(config), ".founder") }

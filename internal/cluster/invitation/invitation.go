@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package invitation is the one word by which a host joins a cluster:
+// Package invitation creates and parses the string with which a host joins a cluster:
 //
 //	lateral://NAME:SECRET@HOST:PORT,HOST:PORT
 //
-// It has the cluster's name, its secret, and addresses of its hosts. Without addresses the
-// nodes find each other by multicast alone. An invitation is as private as the secret, and is valid
-// for as long as that is.
+// An invitation contains the cluster's name, its secret, and addresses of its hosts. Without
+// addresses, the nodes find each other only by multicast. An invitation must be kept as private as
+// the secret, and is valid for as long as the secret is.
 package invitation
 
 import (
@@ -29,13 +29,13 @@ import (
 const (
 	scheme = "lateral://"
 
-	// DefaultPort is that of the built-in endpoint.
+	// DefaultPort is the TCP port of the built-in endpoint.
 	DefaultPort = 7462
 	// MaxAddresses bounds the addresses of an invitation.
 	MaxAddresses = 16
 
-	maxText = 16 << 10 // of the text around an invitation
-	maxName = 128      // what an announcement can carry
+	maxText = 16 << 10 // limits the input in which Parse looks for an invitation
+	maxName = 128      // the longest cluster name that an announcement can carry
 )
 
 // An Invitation is all that a node needs to join a cluster.
@@ -45,10 +45,11 @@ type Invitation struct {
 	Addresses []string // host:port
 }
 
-// ErrNone is the error for a text that does not even begin like an invitation.
+// ErrNone reports that a text contains nothing that looks like an invitation.
 var ErrNone = errors.New("there is no invitation, which begins with " + scheme)
 
-// New returns the invitation to a cluster with a new secret. An empty name is made up.
+// New returns an invitation with a newly generated secret. If cluster is empty, it also generates a
+// name.
 func New(cluster string, addresses []string) Invitation {
 	if cluster == "" {
 		cluster = "cluster-" + strings.ToLower(rand.Text()[:8])
@@ -56,7 +57,7 @@ func New(cluster string, addresses []string) Invitation {
 	return Invitation{Cluster: cluster, Secret: secret.New(), Addresses: addresses}
 }
 
-// Text returns the invitation with its secret.
+// Text returns the invitation as a string, including the secret.
 func (v Invitation) Text() string {
 	text := scheme + url.QueryEscape(v.Cluster) + ":" + v.Secret.Text() + "@"
 	if len(v.Addresses) == 0 {
@@ -65,7 +66,8 @@ func (v Invitation) Text() string {
 	return text + strings.Join(v.Addresses, ",")
 }
 
-// multicast stands in place of addresses, so that an invitation that is cut off is not a valid one.
+// multicast replaces an empty address list, so that a truncated invitation is not mistaken for an
+// invitation without addresses.
 const multicast = "multicast"
 
 var invitationPattern = regexp.MustCompile(`(?i)` + scheme + `([^\s'"\x60]*)`)
@@ -105,7 +107,7 @@ func Parse(text string) (Invitation, error) {
 	return v, nil
 }
 
-// Read is Parse for an argument: the invitation itself, or @FILE.
+// Read parses a command-line argument that is either an invitation or @FILE.
 func Read(argument string) (Invitation, error) {
 	path, isFile := strings.CutPrefix(argument, "@")
 	if !isFile {
@@ -123,7 +125,7 @@ func Read(argument string) (Invitation, error) {
 	return v, nil
 }
 
-// From is Parse for all that r has.
+// From reads r and parses the invitation in it.
 func From(r io.Reader) (Invitation, error) {
 	text, err := io.ReadAll(io.LimitReader(r, maxText+1))
 	if err != nil {
@@ -132,7 +134,8 @@ func From(r io.Reader) (Invitation, error) {
 	return Parse(string(text))
 }
 
-// A name must mean the same in a cache.ccf as here, so it has no escape, variable, quote or comment.
+// validName matches the allowed cluster names. A name must mean the same in a cache.ccf as in an
+// invitation, so it may contain no escapes, variables, quotes or comments.
 var validName = regexp.MustCompile(`^[\w.+/:@-]+( [\w.+/:@-]+)*$`)
 
 // CheckName returns an error for a cluster name that an invitation cannot carry.
@@ -145,7 +148,8 @@ func CheckName(name string) error {
 
 var hostName = regexp.MustCompile(`^\w([\w.-]{0,251}\w)?\.?$`)
 
-// Addresses returns a list as host:port. An entry without a port gets that one, unless it is 0.
+// Addresses validates list and normalizes each entry to host:port. An entry without a port gets
+// port, or is an error if port is 0.
 func Addresses(list []string, port int) ([]string, error) {
 	if len(list) > MaxAddresses {
 		return nil, fmt.Errorf("there are more than %d addresses", MaxAddresses)
@@ -177,8 +181,9 @@ func isHost(text string) bool {
 // A Setting is an attribute of an endpoint in a cache.ccf.
 type Setting struct{ Key, Value string }
 
-// Peers returns the settings by which a node finds the cluster. A name may stand for several
-// nodes, and for others tomorrow, so it is resolved again and again.
+// Peers returns the settings with which a node finds the cluster. Host names are also listed in
+// DnsPeers, so that they are resolved repeatedly: a name may refer to several nodes, and to
+// different nodes over time.
 func (v Invitation) Peers() (list []Setting) {
 	var literal, names []string
 	for _, address := range v.Addresses {
@@ -197,13 +202,13 @@ func (v Invitation) Peers() (list []Setting) {
 	return list
 }
 
-// A Role is how a host differs from an ordinary one.
+// A Role holds the options that make a host differ from an ordinary host.
 type Role struct {
 	Witness, Light, Ephemeral bool
 	TakeoverAfter             string
 }
 
-// Settings returns those of the role, where they are not the default.
+// Settings returns the role's settings that differ from the defaults.
 func (r Role) Settings() (list []Setting) {
 	if r.Witness {
 		list = append(list, Setting{"Witness", "true"})
@@ -220,8 +225,8 @@ func (r Role) Settings() (list []Setting) {
 	return list
 }
 
-// Port returns that of the first address, which a joining node takes for itself too: then one
-// firewall rule fits all hosts.
+// Port returns the port of the first address, or DefaultPort if there is none. A joining node
+// listens on the same port, so that one firewall rule fits all hosts.
 func (v Invitation) Port() int {
 	if len(v.Addresses) == 0 {
 		return DefaultPort
@@ -231,15 +236,15 @@ func (v Invitation) Port() int {
 	return port
 }
 
-// Regions are the lines of a cache.ccf that a host has unless it brings a file of its own.
+// Regions is the region configuration of a host that has no cache.ccf of its own.
 const Regions = `jcs.default.cacheattributes.Mode=ordered
 jcs.default.cacheattributes.Persist=true
 `
 
-// Endpoint begins the keys of the built-in endpoint.
+// Endpoint is the prefix of the built-in endpoint's ccf keys.
 const Endpoint = "jcs.auxiliary.LTCP.attributes."
 
-// Overrides returns the keys that make the built-in endpoint a part of the cluster.
+// Overrides returns the ccf keys and values that make the built-in endpoint join the cluster.
 func (v Invitation) Overrides() map[string]string {
 	keys := map[string]string{Endpoint + "ClusterName": v.Cluster, Endpoint + "ClusterSecret": v.Secret.Text()}
 	for _, s := range v.Peers() {

@@ -28,15 +28,16 @@ func Persists(c *ccf.Config) bool {
 	return c.Default.Persist || slices.ContainsFunc(c.Regions, persists) || slices.ContainsFunc(c.OnDemand, persists)
 }
 
-// DataDir is where the regions with Persist are kept.
+// DataDir returns the directory in which this node stores its regions with Persist.
 func (n *Process) DataDir() string { return DataDir(n.StateDir, n.Service) }
 
-// DataDir is where a service keeps its regions with Persist.
+// DataDir returns the directory in which a service stores its regions with Persist.
 func DataDir(stateDir, service string) string {
 	return filepath.Join(stateDir, FileName(service)+".data")
 }
 
-// LockDataDir makes DataDir and locks it until UnlockDataDir, if a region needs it.
+// LockDataDir creates the data directory and locks it until UnlockDataDir is called. It does
+// nothing if no region has Persist.
 func (n *Process) LockDataDir() (err error) {
 	if !Persists(n.CCF) {
 		return nil
@@ -61,7 +62,8 @@ func (n *Process) LockDataDir() (err error) {
 	return nil
 }
 
-// makePrivate closes a directory to other users. A copy, or the fsGroup of a volume in Kubernetes, leaves it open.
+// makePrivate removes other users' access to dir. Copying a directory, or the fsGroup of a
+// Kubernetes volume, can leave it accessible.
 func (n *Process) makePrivate(dir string) error {
 	if _, real := n.FS.(vfs.OS); !real || runtime.GOOS == "windows" {
 		return nil
@@ -84,7 +86,8 @@ func (n *Process) UnlockDataDir() {
 	}
 }
 
-// FileSystemOf returns the machine's, unless the network is that of a simulated host with a disk.
+// FileSystemOf returns the simulated disk if network belongs to a simulated host that has one, and
+// otherwise the real file system.
 func FileSystemOf(network Network) vfs.FS {
 	if host, ok := network.(interface{ FS() vfs.FS }); ok {
 		return host.FS()
@@ -92,7 +95,8 @@ func FileSystemOf(network Network) vfs.FS {
 	return vfs.OS{}
 }
 
-// FileName makes a name of a file of any name; different ones of different.
+// FileName escapes name for use as a file name. Different names give different results. A very long
+// name is truncated, and a hash of the full name is appended.
 func FileName(name string) string {
 	f := strings.ReplaceAll(url.QueryEscape(name), ".", "%2E")
 	if len(f) > 200 {

@@ -21,22 +21,22 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// A Network is where a node's sockets come from. The machine's own is the
-// default; tests use one in memory.
+// A Network creates a node's sockets. The default is Machine, and tests use an in-memory network.
 type Network interface {
 	// Listen opens a TCP listener on host:port; host "" is every address.
 	Listen(host string, port int) (net.Listener, error)
 	// Dial connects to "host:port", resolving names anew each time.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
-	// Multicast opens a discovery group. run, if not nil, is to be run for as
-	// long as the group is used.
+	// Multicast joins a discovery group. If run is not nil, the caller must run it for as long as
+	// the group is in use.
 	Multicast(c beacon.Config) (conn beacon.Conn, run func(context.Context) error, err error)
 }
 
-// A PromptNetwork is a Network on which members are found sooner than within the usual second.
+// A PromptNetwork is a Network on which discovery takes less than the usual second.
 type PromptNetwork interface{ DiscoveryTime() time.Duration }
 
-// A TierNetwork is a Network that may have the servers of the cluster's tier too. Otherwise the dialer is nil.
+// A TierNetwork is a Network that can also connect to the servers of the cluster's backing tier.
+// TierDialer returns nil if the network has no such servers.
 type TierNetwork interface {
 	TierDialer() func(ctx context.Context, addr string) (net.Conn, error)
 }
@@ -53,7 +53,8 @@ func (Machine) Listen(h string, port int) (net.Listener, error) {
 }
 
 func (Machine) Dial(ctx context.Context, addr string) (net.Conn, error) {
-	// Liveness is ours: heartbeats notice in seconds what keep-alive does in minutes.
+	// Disable TCP keep-alive. The mesh's heartbeats detect a dead peer in seconds rather than
+	// minutes.
 	d := net.Dialer{KeepAlive: -1}
 	return d.DialContext(ctx, "tcp", addr)
 }
@@ -70,21 +71,21 @@ func (Machine) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) er
 	return b, b.Run, nil
 }
 
-// ProbeOpening begins a connection by which another member measures how large packets may be:
-// it needs only the acknowledgements of this host's kernel. It comes before TLS, and from any
-// address.
+// ProbeOpening is the prefix of a connection that another member opens to measure the path MTU. The
+// probe needs only TCP acknowledgements from this host's kernel. It is recognized before TLS, and
+// accepted from any address.
 const ProbeOpening = "LTR?"
 
-// A probeListener discards connections that measure packet sizes.
+// A probeListener is a listener whose connections silently discard MTU probes.
 type probeListener struct {
 	net.Listener
 	listenerID string
 }
 
-// ListenerID is that of mesh.IdentifiedListener.
+// ListenerID implements mesh.IdentifiedListener.
 func (d probeListener) ListenerID() string { return d.listenerID }
 
-// Accept is that of net.Listener.
+// Accept implements net.Listener.
 func (d probeListener) Accept() (net.Conn, error) {
 	c, err := d.Listener.Accept()
 	if tcp, ok := c.(*net.TCPConn); ok {
@@ -93,14 +94,15 @@ func (d probeListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// A probedConn is a connection that was accepted. To its reader, one that only measures looks
-// like one that was closed without a byte.
+// A probedConn is an accepted connection that may turn out to be an MTU probe. To its reader, a
+// probe looks like a connection that was closed without sending anything.
 type probedConn struct {
 	*net.TCPConn
-	begun bool // something was read
+	begun bool // the first bytes have been read and checked
 }
 
-// Unwrap is that of rawsock.Wrapper.
+// Unwrap implements rawsock.Wrapper. It returns nil until the first bytes have been checked for
+// ProbeOpening.
 func (v *probedConn) Unwrap() net.Conn {
 	if !v.begun {
 		return nil
@@ -108,7 +110,7 @@ func (v *probedConn) Unwrap() net.Conn {
 	return v.TCPConn
 }
 
-// Read is that of net.Conn.
+// Read implements net.Conn.
 func (v *probedConn) Read(p []byte) (int, error) {
 	n, err := v.TCPConn.Read(p)
 	if v.begun || n == 0 {
@@ -118,13 +120,14 @@ func (v *probedConn) Read(p []byte) (int, error) {
 	if n < len(ProbeOpening) || string(p[:len(ProbeOpening)]) != ProbeOpening {
 		return n, err
 	}
-	io.CopyN(io.Discard, v.TCPConn, maxProbe) // to its end: a close before that throws away what is on the way
+	// Drain the probe, because closing early would discard packets that are still in flight.
+	io.CopyN(io.Discard, v.TCPConn, maxProbe)
 	return 0, io.EOF
 }
 
-// socketID names a listening socket so that no two open ones have the same name,
-// whatever the hosts are called and whatever addresses they have: by the boot of the
-// kernel, the network namespace, address and port. "" is where the system does not tell.
+// socketID returns an ID that no other open listening socket has, even if hosts share names or
+// addresses. It hashes the kernel's boot ID, the network namespace, the address and the port. It
+// returns "" on systems that do not provide these.
 func socketID(addr net.Addr) string {
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	namespace, err2 := os.Readlink("/proc/self/ns/net")
@@ -143,7 +146,8 @@ func (n *Process) HasIP(ip string) bool {
 	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") }) || net.ParseIP(ip).IsLoopback()
 }
 
-// SuspensionOf returns clock.Shared.Suspended. A simulated host may have its own.
+// SuspensionOf returns the function to use as clock.Shared.Suspended: the simulated host's, if
+// network provides one, and otherwise the machine's.
 func SuspensionOf(network Network) func() time.Duration {
 	if simulated, ok := network.(interface{ Suspended() time.Duration }); ok {
 		return simulated.Suspended
@@ -151,5 +155,6 @@ func SuspensionOf(network Network) func() time.Duration {
 	return sysinfo.Suspended
 }
 
-// maxProbe bounds what is thrown away of such a connection, in bytes. How long it may last its reader says (OpenTimeOut).
+// maxProbe limits how many bytes of a probe are drained, since any host can send one. The reader's
+// deadline (OpenTimeOut) limits the time.
 const maxProbe = 256 << 10

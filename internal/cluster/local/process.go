@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package local has what all parts of a node know of their own process: its name, configuration, clock, network, memory
-// limit and data directory. A part that is given a Process needs no pointer to the node.
+// Package local holds what all parts of a node need to know about their own process: its name,
+// configuration, clock, network, memory limit and data directory. A component that is given a
+// Process needs no pointer to the node.
 package local
 
 import (
@@ -21,7 +22,8 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A Process is what all parts of a node have in common. The node sets its fields before it opens any part.
+// A Process holds the state that all parts of a node share. The node sets its fields before it
+// opens any component.
 type Process struct {
 	Service, Host string
 	PID           int
@@ -29,7 +31,7 @@ type Process struct {
 	CCF           *ccf.Config
 	Network       Network
 	Log           *slog.Logger
-	Wall          func() time.Time // of time
+	Wall          func() time.Time // returns the wall clock on which Time is based
 	Time          clock.Shared
 	Clock         cache.Clock
 	Limiter       limits.Limiter
@@ -39,21 +41,23 @@ type Process struct {
 	Startup       startup
 	Stopping      atomic.Bool // sessions are being handed over
 	Closed        atomic.Bool
-	Life          context.Context // of everything that the node runs; set by start
-	Done          chan struct{}   // closed when every goroutine of the node has ended
+	Life          context.Context // the context of everything that the node runs; set when the node starts
+	Done          chan struct{}   // closed when every goroutine of the node has exited
 
-	Disks, Remotes Tasks         // they outlive Life, to write what is queued
-	Linkings       atomic.Uint64 // links of all endpoints that began to come up
+	Disks, Remotes Tasks         // these tasks outlive Life, so that they can write what is queued
+	Linkings       atomic.Uint64 // counts the links, on all endpoints, that have started to come up
 
-	// Awake is when housekeeping last ran (ms), unless it had not run for long before that: a process that
-	// was stopped, or a machine that was suspended, has not yet noticed which links have gone meanwhile.
+	// Awake is when housekeeping last ran, in Unix milliseconds. It is not updated by the first run
+	// after a long gap, because a process that was paused, or a machine that was suspended, has not
+	// yet noticed which links it lost in the meantime.
 	Awake atomic.Int64
 }
 
-// Now is the wall clock in milliseconds.
+// Now returns the time on the node's clock, in Unix milliseconds.
 func (n *Process) Now() int64 { return n.Time.Millis() }
 
-// Ahead returns by how many ms Now is ahead of the machine's clock, by which its clients state absolute times.
+// Ahead returns how many milliseconds Now is ahead of the machine's clock, which local clients use
+// for absolute times. It returns 0 for a difference below mesh.ClockGuard.
 func (n *Process) Ahead() int64 {
 	offset := n.Time.Offset()
 	if offset.Abs() < mesh.ClockGuard {
@@ -62,10 +66,10 @@ func (n *Process) Ahead() int64 {
 	return offset.Milliseconds()
 }
 
-// A startup is the reading of the files.
+// A startup tracks the loading of the node's files.
 type startup struct {
 	Done chan struct{}
-	Err  error // valid when done is closed
+	Err  error // valid once Done is closed
 }
 
 // ReadsFiles reports whether the node is still reading its files.
@@ -78,13 +82,15 @@ func (n *Process) ReadsFiles() bool {
 	}
 }
 
-// AwaitFiles returns when the files have been read, with the error of that.
+// AwaitFiles waits until the node has loaded its files, and returns any error from loading them.
 func (n *Process) AwaitFiles() error {
 	<-n.Startup.Done
 	return n.Startup.Err
 }
 
-// DatabasesOf also works on a node without a listener, which may be the primary.
+// DatabasesOf returns the numbers of the Redis databases that map to region, and whether any
+// database does. It uses only the configuration, so it also works on a node without a Redis
+// listener, which may be the primary.
 func (n *Process) DatabasesOf(region string) (numbers []int, used bool) {
 	var names []string
 	for _, d := range n.CCF.Databases {

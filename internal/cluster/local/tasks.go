@@ -7,7 +7,8 @@ import (
 	"sync"
 )
 
-// Tasks are the goroutines of one kind of tier, until the node has left its cluster.
+// Tasks is a group of goroutines that serve one kind of tier, such as disks. They keep running
+// until the node has left its cluster.
 type Tasks struct {
 	Life context.Context
 	Stop context.CancelFunc
@@ -17,7 +18,7 @@ type Tasks struct {
 	runs  sync.WaitGroup
 }
 
-// Run runs a function; false if the node has ended.
+// Run starts do on a new goroutine. It returns false without doing so if End has been called.
 func (ts *Tasks) Run(do func()) bool {
 	ts.mu.Lock()
 	defer ts.mu.Unlock()
@@ -28,7 +29,7 @@ func (ts *Tasks) Run(do func()) bool {
 	return true
 }
 
-// End ends all, and returns when they have ended.
+// End cancels all tasks, and waits for them to return.
 func (ts *Tasks) End() {
 	ts.mu.Lock()
 	ts.ended = true
@@ -37,7 +38,8 @@ func (ts *Tasks) End() {
 	ts.runs.Wait()
 }
 
-// Start gives each task a goroutine until stop, unless the node has ended.
+// Start runs each function in list on its own goroutine, unless End has been called. Calling stop
+// cancels their context.
 func (ts *Tasks) Start(list ...func(context.Context)) (stop context.CancelFunc) {
 	life, stop := context.WithCancel(ts.Life)
 	for _, task := range list {

@@ -10,25 +10,29 @@ import (
 	"time"
 )
 
-// Limits of wrong passwords.
+// Limits on password guessing.
 const (
-	// MaxGuesses different passwords per host may be wrong in a GuessWindow, which is too few for a dictionary.
+	// MaxGuesses is how many different wrong passwords a host may try per GuessWindow, which is too
+	// few for a dictionary attack.
 	MaxGuesses  = 10
 	GuessWindow = time.Minute
-	// MaxGuessers hosts are remembered. If there are more in one window, it is a distributed attack, and all
-	// other hosts have to wait.
+	// MaxGuessers is how many hosts with wrong passwords are tracked per window. More are treated
+	// as a distributed attack, and all other hosts must then wait for the next window.
 	MaxGuessers = 1024
 )
 
-// Guesses has the wrong passwords of the current window by host. A repetition is no further guess, so a program
-// with an old password locks out no other on its host. The zero value is ready to use.
+// Guesses limits password guessing, by recording each host's wrong passwords in the current window.
+// Repeating the same wrong password counts only once, so a program with an outdated password does
+// not lock out other programs on its host. The zero value is ready to use.
 type Guesses struct {
 	mu    sync.Mutex // guards the fields below
 	began time.Time
 	wrong map[netip.Prefix][][sha256.Size]byte
 }
 
-// Try records the hash of a password from an address, and reports whether that may learn if it is right.
+// Try records a login attempt from addr, with the hash of the password and whether it was right. It
+// returns false if the host is over its limit, in which case the client must not learn whether the
+// password was right.
 func (g *Guesses) Try(addr string, sum [sha256.Size]byte, right bool, now time.Time) (answered bool) {
 	host := networkOf(addr)
 	g.mu.Lock()
@@ -46,15 +50,15 @@ func (g *Guesses) Try(addr string, sum [sha256.Size]byte, right bool, now time.T
 	return true
 }
 
-// networkOf returns the network for which the attempts of an address are counted: the address
-// itself, or its 64-bit network, of which an IPv6 host can use all addresses. All clients of
-// unix sockets count as one.
+// networkOf returns the prefix under which attempts from addr are counted. For IPv4 that is the
+// address itself. For IPv6 it is the /64 network, because one host can use all of its addresses.
+// All Unix socket clients share one prefix.
 func networkOf(addr string) netip.Prefix {
 	ip := IP(addr)
 	bits := 64
 	if ip.Is4() {
 		bits = 32
 	}
-	p, _ := ip.Prefix(bits) // the address has that many bits
+	p, _ := ip.Prefix(bits) // cannot fail, since bits suits the address family
 	return p
 }

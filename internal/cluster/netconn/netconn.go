@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package netconn has what all listeners need before they know their client: its
-// address, the first bytes of a Lateral node, and a limit on open connections.
+// Package netconn provides what all listeners need before they have identified a client: address
+// parsing, the first bytes that identify a Lateral node, and limits on open connections and on
+// password guessing.
 package netconn
 
 import (
@@ -14,17 +15,17 @@ import (
 	"slices"
 )
 
-// Magic opens every connection of the mesh, and is a node's answer to a probe. A
-// Java object stream starts with AC ED 00 05, a JCS 3 frame with a far smaller
-// length, TLS with 16 03: four bytes tell them apart on one port.
+// Magic is the first four bytes of every mesh connection, and a node's answer to a probe. It lets
+// several protocols share one port: a Java object stream starts with AC ED 00 05, a JCS 3 frame
+// with a far smaller length, and TLS with 16 03.
 const Magic = "LTR1"
 
-// KeysQuestion takes the place of Magic under TLS when lateral join asks whether a cluster is empty. The answer is
-// the node's number of keys in 8 bytes, big-endian, or -1 from a witness.
+// KeysQuestion is sent instead of Magic, inside TLS, when lateral join asks whether a cluster is
+// empty. The answer is the node's number of keys as 8 big-endian bytes, or -1 from a witness.
 const KeysQuestion = "LTR#"
 
-// IP returns the address in "host:port" in one form per host: IPv4 is not mapped
-// and IPv6 has no zone. It returns the zero Addr for names and unix sockets.
+// IP returns the IP address in "host:port" in canonical form: IPv4 is unmapped, and IPv6 has no
+// zone. It returns the zero Addr for host names and Unix sockets.
 func IP(addr string) netip.Addr {
 	a, _ := netip.ParseAddrPort(addr)
 	return a.Addr().Unmap().WithZone("")
@@ -33,13 +34,13 @@ func IP(addr string) netip.Addr {
 // RemoteIP returns the IP of the other end of a connection.
 func RemoteIP(c net.Conn) netip.Addr { return IP(c.RemoteAddr().String()) }
 
-// Interrupted reports whether a handshake failed because its connection or its time ended, as when
-// a member is killed. That says nothing about the other side's credentials.
+// Interrupted reports whether a handshake failed because the connection broke or timed out, for
+// example because the peer was killed. Such an error says nothing about the peer's credentials.
 func Interrupted(err error) bool {
 	if op := (*net.OpError)(nil); errors.As(err, &op) {
-		return op.Op != "local error" && op.Op != "remote error" // the alerts of crypto/tls
+		return op.Op != "local error" && op.Op != "remote error" // crypto/tls uses these two values for TLS alerts
 	}
-	if call := (*os.SyscallError)(nil); errors.As(err, &call) { // of a socket from rawsock.UnderTLS
+	if call := (*os.SyscallError)(nil); errors.As(err, &call) { // returned by sockets from rawsock.UnderTLS
 		return true
 	}
 	ends := []error{io.EOF, io.ErrUnexpectedEOF, net.ErrClosed, os.ErrDeadlineExceeded, context.DeadlineExceeded, context.Canceled}

@@ -8,16 +8,16 @@ import (
 	"sync"
 )
 
-// Limits bound a Set.
+// Limits holds the connection limits of a Set.
 type Limits struct {
 	Total     int
-	PerIP     int  // beyond it a host displaces only its own connections
-	CountKept bool // kept connections count towards PerIP, not only towards Total
+	PerIP     int  // a host at this limit can evict only its own connections
+	CountKept bool // connections marked by Keep count towards PerIP as well as Total
 }
 
-// A Set limits connections by evicting the oldest that has not authenticated. Real
-// clients authenticate within a round trip, so idle connections cannot lock them
-// out. The zero value is ready, and safe for concurrent use.
+// A Set limits the number of open connections by evicting the oldest connection that has not
+// authenticated. Real clients authenticate within a round trip, so idle connections cannot lock
+// them out. The zero value is ready to use, and is safe for concurrent use.
 type Set[C comparable] struct {
 	mu    sync.Mutex
 	conns []entry[C] // oldest first
@@ -29,8 +29,9 @@ type entry[C comparable] struct {
 	kept bool
 }
 
-// Add adds c and returns the connection that the caller must close: none (the
-// zero C), an evicted one, or c itself if kept connections fill the limit.
+// Add adds c, and returns a connection that the caller must close, or the zero C if there is none.
+// The result is an evicted connection, or c itself if a limit is reached and nothing can be
+// evicted.
 func (s *Set[C]) Add(c C, from netip.Addr, l Limits) (drop C) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,7 +64,7 @@ func (s *Set[C]) Keep(c C) bool {
 	return i >= 0
 }
 
-// Remove frees the place of c, if it has one.
+// Remove removes c from the set, if it is present.
 func (s *Set[C]) Remove(c C) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,23 +10,24 @@ import (
 	"lateral/secret"
 )
 
-// A message is a state as a frame or a file has it.
+// A message is the JSON form of a rotation's state, used both in frames and in the file.
 type message struct {
 	Generation uint64   `json:"generation,omitempty"`
 	Phase      phase    `json:"phase,omitempty"`
-	Secrets    []string `json:"secrets,omitempty"` // the new one, and then the old ones
+	Secrets    []string `json:"secrets,omitempty"` // the new secret, followed by the old secrets
 
-	Covered []string `json:"covered,omitempty"` // only in a file
+	Covered []string `json:"covered,omitempty"` // Record.covered; only in the file
 
-	// Only in a frame.
-	Problem  string `json:"problem,omitempty"`  // why the sender cannot store a later state
-	Volatile bool   `json:"volatile,omitempty"` // it has no file
+	// The remaining fields appear only in frames.
+	Problem  string `json:"problem,omitempty"`  // why the sender cannot store a newer state
+	Volatile bool   `json:"volatile,omitempty"` // the sender has no file in which to store the state
 }
 
 // The limits of a message.
 const (
-	maxSecrets    = 16      // all of a file of secrets, beside those of a rotation
-	maxGeneration = 1 << 53 // so that the next one does not overflow
+	// enough for all secrets of a secret file, plus the secrets of a rotation
+	maxSecrets    = 16
+	maxGeneration = 1 << 53 // keeps the next generation from overflowing
 )
 
 func messageOf(s *state) message {
@@ -41,13 +42,13 @@ func messageOf(s *state) message {
 }
 
 func (m message) encode() []byte {
-	text, _ := json.Marshal(m) // none of its types can fail
+	text, _ := json.Marshal(m) // these field types cannot fail to marshal
 	return text
 }
 
 var errMalformed = errors.New("it is no state of a rotation")
 
-// decode has errors that never quote the text.
+// decode parses and validates a message. Its errors never quote the input, which contains secrets.
 func decode(text []byte) (m message, s state, err error) {
 	err = json.Unmarshal(text, &m)
 	if err != nil || m.Phase < 0 || m.Phase > ended || m.Generation > maxGeneration || len(m.Secrets) > maxSecrets {
@@ -78,7 +79,7 @@ func (r *Record) encode() []byte {
 	return append(m.encode(), '\n')
 }
 
-// DecodeRecord reads the file of a host.
+// DecodeRecord parses the file in which a host stores its Record.
 func DecodeRecord(file []byte) (Record, error) {
 	m, s, err := decode(file)
 	if err == nil && s.phase == 0 {

@@ -1,30 +1,35 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rotation replaces the cluster's secret over its links.
+// Package rotation replaces the secret of a running cluster, and distributes the new secret over
+// the cluster's links.
 //
-// Any listed host begins a rotation, which then passes three phases. Each host stores a phase before it acts on it
-// and reports it. The primary begins the next one when all listed hosts and all linked peers have reported the last,
-// so any two hosts can link at any moment, and a host that is off only delays the end.
+// Any host in the cluster's host list can begin a rotation, which has three phases. Each host
+// stores a phase on disk before it acts on it or reports it. The primary starts the next phase once
+// all listed hosts and all linked peers have reported the current phase. So any two hosts can link
+// at any moment, and a host that is down only delays the completion.
 //
-//	phase     sends with   accepts
-//	offered   the old one  both
-//	active    the new one  both
-//	ended     the new one  the new one; links that the old one has authenticated are made again
+//	phase     sends with       accepts
+//	offered   the old secret   both secrets
+//	active    the new secret   both secrets
+//	ended     the new secret   the new secret; links that used the old secret are reconnected
 //
-// States have one order, and each host adopts the latest that it hears of. Of two rotations that begin at once only
-// the later can advance, because the host that began it never reports the other.
+// Rotation states are totally ordered, and each host adopts the highest state that it receives. If
+// two rotations begin at the same time, only the higher can advance, because the host that began it
+// never reports the lower.
 //
-// A removed host and a link without TLS are sent nothing.
+// Nothing is sent to a removed host, or over a link without TLS.
 //
 // # The configured secret
 //
-// The files and variables of a host stay as they are: the service may not be able to write them, and configuration
-// management would put them back. Its Record says which of those secrets have been replaced. One that the Record does
-// not know is the operator's, and counts; so lateral keygen and lateral join work as without a rotation.
+// A rotation does not change a host's configuration files or environment variables. The service may
+// be unable to write them, and configuration management would revert them. Instead, the host's
+// Record lists the configured secrets that have been replaced. A configured secret that the Record
+// does not list was set by the operator, and is valid. So lateral keygen and lateral join work the
+// same with or without rotations.
 //
 // # Format
 //
-//	80 secret    JSON, see type message; only to peers with rotates in their hello
+//	80 secret    JSON, see type message; sent only to peers whose hello has "rotates"
 //
-// The file of a Record has the same JSON.
+// A Record is stored in a file as the same JSON.
 package rotation

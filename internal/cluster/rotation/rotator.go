@@ -21,18 +21,20 @@ import (
 )
 
 const (
-	frameSecret mesh.FrameType = 80 // the sender's state of the rotation
+	frameSecret mesh.FrameType = 80 // carries the sender's rotation state
 
-	// reconcileInterval is how often a pending rotation looks at the list of hosts, and a failed write is repeated.
+	// reconcileInterval is how often a pending rotation rechecks the host list, and how often a
+	// failed write is retried.
 	reconcileInterval = 250 * time.Millisecond
 )
 
 // Config connects a Rotator with its node.
 type Config struct {
-	Ring   *secret.Ring // Record.Resolve is its override already
+	Ring   *secret.Ring // must already have Record.Resolve as its override
 	Record Record
-	Save   func(file []byte) error // nil if the node has no state directory
-	// Others returns the listed hosts but this one. leads says that this is the primary, whose list is the latest.
+	Save   func(file []byte) error // stores the encoded Record; nil if the node has no state directory
+	// Others returns the other hosts in the cluster's host list. leads reports that this host is
+	// the primary, whose list is the most recent.
 	Others func() (hosts []Host, leads bool)
 }
 
@@ -42,28 +44,29 @@ type Host struct {
 	Process cache.NodeID
 }
 
-// A Rotator is one endpoint's part in rotations. Its methods may be called concurrently.
+// A Rotator runs secret rotation for one endpoint. It is safe for concurrent use.
 type Rotator struct {
 	config  Config
 	mesh    *mesh.Mesh
 	stateOf func(*mesh.Link) *linkState
 	wake    chan struct{}
-	begins  chan chan error // requests of Begin
+	begins  chan chan error // carries requests from Begin to run
 
 	own atomic.Pointer[localState] // only run replaces it
 
-	// reached has the new secret that each peer has reported, by the peer's name. It outlasts the links, which the end of a
-	// rotation closes.
+	// reached maps each peer's name to the new secret that it has reported. It is kept apart from
+	// the links, because the end of a rotation closes them.
 	reached sync.Map
 }
 
-// A localState is what this host has stored, and why it has stored nothing later.
+// A localState holds the Record that this host has stored, and the error that keeps it from storing
+// a newer Record, if any.
 type localState struct {
 	Record
 	problem string
 }
 
-// A peerReport is the last frame of a peer.
+// A peerReport is the content of the last frame received from a peer.
 type peerReport struct {
 	state
 	problem  string
@@ -74,7 +77,7 @@ type linkState struct {
 	mu       sync.Mutex // guards received
 	received peerReport
 
-	sent string // the last frame; it belongs to run
+	sent string // the last frame sent; used only by run
 }
 
 func (s *linkState) report() peerReport {
@@ -83,7 +86,8 @@ func (s *linkState) report() peerReport {
 	return s.received
 }
 
-// New registers rotations with a mesh that is not running yet, and whose Config has Rotates.
+// New creates a Rotator and registers it with m. The mesh must not be running yet, and its Config
+// must have Rotates set.
 func New(m *mesh.Mesh, c Config) *Rotator {
 	r := &Rotator{config: c, mesh: m, wake: make(chan struct{}, 1), begins: make(chan chan error)}
 	r.own.Store(&localState{Record: c.Record})
@@ -110,7 +114,8 @@ func (r *Rotator) receive(l *mesh.Link, p *mesh.Payload) error {
 	return nil
 }
 
-// record returns the zero Record once the operator has replaced the secrets by hand.
+// record returns this host's Record, or the zero Record if the operator has since replaced all
+// configured secrets by hand.
 func (r *Rotator) record() Record {
 	if own := r.own.Load(); own.appliesTo(r.config.Ring.Configured()) {
 		return own.Record
@@ -118,12 +123,13 @@ func (r *Rotator) record() Record {
 	return Record{}
 }
 
-// links returns those whose peers may have the secret.
+// links returns the links whose peers are allowed to receive the secret.
 func (r *Rotator) links() []*mesh.Link {
 	return slices.DeleteFunc(r.mesh.MemberList().Links(), func(l *mesh.Link) bool { return !l.Permits(frameSecret) })
 }
 
-// run makes all changes, one at a time, because each waits for the disk.
+// run makes all changes to the rotation state. They run one at a time on this goroutine, because
+// each waits for the disk.
 func (r *Rotator) run(ctx context.Context) error {
 	var due <-chan time.Time
 	for {
@@ -146,7 +152,9 @@ func (r *Rotator) run(ctx context.Context) error {
 	}
 }
 
-// catchUp adopts the latest state of the peers. One without a secret of this host was left over by lateral keygen.
+// catchUp adopts the highest state that any peer has reported, if it is higher than this host's. It
+// ignores a state that has no secret in common with this host, which is left over from before a
+// lateral keygen.
 func (r *Rotator) catchUp() {
 	own, inForce := r.record(), r.config.Ring.Secrets()
 	latest := own.state
@@ -162,6 +170,8 @@ func (r *Rotator) catchUp() {
 	}
 }
 
+// advance moves a pending rotation to its next phase if this host is the primary and all hosts have
+// reported the current phase.
 func (r *Rotator) advance() {
 	for {
 		own := r.record()
@@ -180,7 +190,7 @@ func (r *Rotator) advance() {
 	}
 }
 
-// adopt stores a state, and then puts it in force.
+// adopt stores s on disk, and then starts using its secrets.
 func (r *Rotator) adopt(s state) error {
 	next := r.record().with(s, r.config.Ring.Configured())
 	if r.config.Save != nil {
@@ -202,7 +212,8 @@ func (r *Rotator) noteFailure(err error) {
 	}
 }
 
-// announce sends nothing before the first rotation.
+// announce sends this host's state to each peer that has not been sent it yet. It sends nothing
+// before the first rotation.
 func (r *Rotator) announce() {
 	own, problem := r.record(), r.own.Load().problem
 	if own.phase == 0 && problem == "" {
@@ -219,7 +230,8 @@ func (r *Rotator) announce() {
 	}
 }
 
-// awaited returns the listed hosts and the linked peers that have not reported a state.
+// awaited returns the listed hosts that are not linked, and the linked peers that have not yet
+// reported the state s.
 func (r *Rotator) awaited(s *state, hosts []Host) (list []cache.AwaitedHost) {
 	links := r.links()
 	for _, h := range hosts {
@@ -243,7 +255,8 @@ const cannotRotate = "it runs an earlier release, or allows unauthenticated peer
 
 func nameOf(l *mesh.Link) string { return l.Party().Host + "/" + l.Party().Service }
 
-// Begin makes a new secret, unless a rotation is pending. Only a listed host may call it.
+// Begin starts a rotation to a newly generated secret. It does nothing if a rotation is already
+// pending. Only a host in the cluster's host list may call it.
 func (r *Rotator) Begin(ctx context.Context) error {
 	answer := make(chan error, 1)
 	select {
@@ -267,14 +280,16 @@ func (r *Rotator) begin() error {
 	return r.adopt(state{generation: own.generation + 1, phase: offered, newSecret: secret.New(), old: r.config.Ring.Secrets()})
 }
 
-// ForInvitations returns the valid secrets, first the one that outlasts a pending rotation.
+// ForInvitations returns the valid secrets. The first is the secret that will remain valid after a
+// pending rotation.
 func (r *Rotator) ForInvitations() []secret.Secret {
 	return r.record().ForInvitations(r.config.Ring.Configured())
 }
 
 func (r *Rotator) ownName() string { return r.mesh.Config().Host + "/" + r.mesh.Config().Service }
 
-// holdersOf returns this node, and the peers that have reported its new secret.
+// holdersOf returns the names of this node and of the peers that have reported fresh as their new
+// secret.
 func (r *Rotator) holdersOf(fresh secret.Secret) []string {
 	names := []string{r.ownName()}
 	for name, reported := range r.reached.Range {
@@ -291,7 +306,7 @@ func (r *Rotator) holdersOf(fresh secret.Secret) []string {
 	return slices.Compact(names)
 }
 
-// Status returns nil before the first rotation.
+// Status returns the progress of the latest rotation, or nil if there has been none.
 func (r *Rotator) Status() *cache.Rotation {
 	own, problem := r.record(), r.own.Load().problem
 	if own.phase == 0 && problem == "" {

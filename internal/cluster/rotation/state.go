@@ -9,7 +9,8 @@ import (
 	"lateral/secret"
 )
 
-// A phase is how far a rotation has come. These are wire numbers.
+// A phase is a stage of a rotation; see the package comment. The values are part of the wire
+// format.
 type phase int
 
 const (
@@ -18,12 +19,14 @@ const (
 	ended
 )
 
-// A state is the latest rotation that a host knows of. The zero value is none.
+// A state describes the latest rotation that a host knows of. The zero value means that there has
+// been none.
 type state struct {
 	generation uint64
 	phase      phase
 	newSecret  secret.Secret
-	old        []secret.Secret // the first was in use; empty once it has ended
+	// the secrets being replaced, with the sending secret first; empty once the rotation has ended
+	old []secret.Secret
 }
 
 func (s *state) isPending() bool { return s.phase == offered || s.phase == active }
@@ -32,7 +35,7 @@ func (s *state) compare(other *state) int {
 	return cmp.Or(cmp.Compare(s.generation, other.generation), cmp.Compare(s.phase, other.phase), cmp.Compare(s.newSecret.Text(), other.newSecret.Text()))
 }
 
-// valid returns the secrets of the phase, the one for sending first.
+// valid returns the secrets that are accepted in the current phase. The first is used for sending.
 func (s *state) valid() []secret.Secret {
 	switch s.phase {
 	case offered:
@@ -43,7 +46,7 @@ func (s *state) valid() []secret.Secret {
 	return nil
 }
 
-// next returns the following phase of a pending rotation.
+// next returns the state with a pending rotation advanced by one phase.
 func (s state) next() state {
 	s.phase++
 	if s.phase == ended {
@@ -52,23 +55,27 @@ func (s state) next() state {
 	return s
 }
 
-// A Record is what a host stores. The zero value leaves the configured secrets in force.
+// A Record is the rotation state that a host stores. With the zero value, the configured secrets
+// apply unchanged.
 type Record struct {
 	state
-	covered []string // the fingerprints of the secrets about which state decides, the latest last
+	covered []string // fingerprints of the secrets whose validity state decides, newest last
 }
 
-// maxCovered bounds them. A stored invitation is recognised for over a hundred rotations.
+// maxCovered limits the fingerprints in a Record. It is enough to recognize the secret of a stored
+// invitation for over a hundred rotations.
 const maxCovered = 256
 
 func (r *Record) covers(s secret.Secret) bool { return slices.Contains(r.covered, s.Fingerprint()) }
 
-// appliesTo is false if the operator has replaced all configured secrets.
+// appliesTo reports whether the Record covers any of the configured secrets. It covers none once
+// the operator has replaced them all.
 func (r *Record) appliesTo(configured []secret.Secret) bool {
 	return slices.ContainsFunc(configured, r.covers)
 }
 
-// Resolve returns the secrets in force on a host with some configured ones, the one for sending first.
+// Resolve returns the secrets that are valid on a host with the given configured secrets. The first
+// is used for sending.
 func (r Record) Resolve(configured []secret.Secret) []secret.Secret {
 	if !r.appliesTo(configured) {
 		return configured
@@ -80,7 +87,8 @@ func (r Record) Resolve(configured []secret.Secret) []secret.Secret {
 	return slices.Concat(added, r.valid())
 }
 
-// ForInvitations is Resolve with the secret first that outlasts a pending rotation.
+// ForInvitations returns the valid secrets, ordered as if a pending rotation were already active.
+// The first therefore remains valid after the rotation.
 func (r Record) ForInvitations(configured []secret.Secret) []secret.Secret {
 	if r.phase == offered {
 		r.phase = active
@@ -88,7 +96,8 @@ func (r Record) ForInvitations(configured []secret.Secret) []secret.Secret {
 	return r.Resolve(configured)
 }
 
-// with returns the record of a host that has adopted a state. A pending rotation replaces all configured secrets.
+// with returns the Record that results from adopting s. If s is pending, it supersedes all
+// configured secrets.
 func (r Record) with(s state, configured []secret.Secret) Record {
 	replaced := slices.DeleteFunc(slices.Clone(configured), func(c secret.Secret) bool { return !s.isPending() && !r.covers(c) })
 	covered := slices.Clone(r.covered)
