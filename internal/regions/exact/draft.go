@@ -8,20 +8,26 @@ import (
 	"lateral/cache"
 )
 
-// A writeBuffer is a state with uncommitted changes. Writing to a clone would copy a path of each tree
-// twice per batch, once here and once when the batch is applied. So changes of single keys are kept
-// in a map over the committed state, which does not change during a batch, and only a command that
-// walks over the keys makes a clone.
+// A writeBuffer holds uncommitted changes on top of a state.
+//
+// Writing to a clone of the state would copy a path of each B-tree twice per batch: once here, and
+// once when the batch is applied. So changes to single keys are kept in a map that overlays the
+// committed state, which does not change during a batch. Only a command that iterates over the keys
+// makes a clone.
 type writeBuffer struct {
-	base      *state
-	shared    *sync.Mutex               // guards base if that is the committed state, else nil
-	changed   map[string]*cache.Element // nil: removed
+	base   *state
+	shared *sync.Mutex // guards base if base is the committed state; otherwise nil
+	// uncommitted changes by key; a nil element means that the key was removed
+	changed map[string]*cache.Element
+	// count, bytes and lastStamp are the number of keys, their size and the largest Stamp.Time,
+	// with the changes included.
 	count     int
 	bytes     int64
 	lastStamp uint64
 }
 
-// newWriteBuffer is called with shared held, if there is one.
+// newWriteBuffer returns an empty buffer on top of base. If shared is not nil, the caller must hold
+// it.
 func newWriteBuffer(base *state, shared *sync.Mutex) writeBuffer {
 	return writeBuffer{base: base, shared: shared, count: base.byHash.Len(), bytes: base.bytes, lastStamp: base.lastStamp}
 }
@@ -37,7 +43,8 @@ func (d *writeBuffer) get(key string) *cache.Element {
 	return d.base.get(key)
 }
 
-// replace puts e in place of old, which is what get returns for its key. One of them may be nil.
+// replace replaces old with e. old must be what get returns for the key. It is nil for an
+// insertion, and e is nil for a removal.
 func (d *writeBuffer) replace(old, e *cache.Element) {
 	if d.changed == nil {
 		d.changed = map[string]*cache.Element{}
@@ -53,7 +60,8 @@ func (d *writeBuffer) replace(old, e *cache.Element) {
 	}
 }
 
-// materialize returns a private state with all changes.
+// materialize applies the buffered changes to a private clone of the state and returns the clone,
+// for callers that need to iterate.
 func (d *writeBuffer) materialize() *state {
 	if d.shared != nil {
 		d.shared.Lock()
@@ -67,7 +75,8 @@ func (d *writeBuffer) materialize() *state {
 	return d.base
 }
 
-// removeMany is state.remove.
+// removeMany removes all keys, or the keys with a group, tag or prefix, and returns how many it
+// removed.
 func (d *writeBuffer) removeMany(op cache.Op, name string) int {
 	n := d.materialize().remove(op, name)
 	*d = newWriteBuffer(d.base, nil)

@@ -13,11 +13,13 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Fields of a hash expire by an effect that has only the time of the leader's batch. Every member removes
-// the same fields for it, so its size does not depend on their number.
+// Extensions are the features of package collection that earlier releases cannot apply: TTLs on
+// hash fields, and consumer groups. Members that run such a release cannot join a region that
+// contains extensions; see consensus.Extensible.
 //
-// A region with extensions (package collection) is closed to members of earlier releases; see
-// consensus.Extensible.
+// Hash fields expire through an effect that contains only the time of the leader's batch. Every
+// member removes the fields that are due at that time, so the size of the effect does not depend on
+// the number of fields.
 
 func collectionOf(e *cache.Element) *collection.Collection {
 	if e == nil || e.Value.Form != cache.FormCollection {
@@ -32,7 +34,8 @@ func isExtended(e *cache.Element) bool {
 	return c != nil && c.Extended()
 }
 
-// indexExtensions follows the replacement of an element. Either may be nil.
+// indexExtensions updates the count of extended elements and the index of field expiry times after
+// e has replaced old. Either element may be nil.
 func (s *state) indexExtensions(old, e *cache.Element) {
 	if isExtended(old) {
 		s.extended--
@@ -49,7 +52,8 @@ func (s *state) indexExtensions(old, e *cache.Element) {
 	}
 }
 
-// withoutExpired returns a hash less the fields that have expired at a time; nil if none is left.
+// withoutExpired returns the hash e without the fields that have expired at now, or nil if no field
+// is left.
 func withoutExpired(e *cache.Element, now int64) *cache.Element {
 	c := collectionOf(e)
 	if c.Over(now) {
@@ -60,7 +64,8 @@ func withoutExpired(e *cache.Element, now int64) *cache.Element {
 	return &next
 }
 
-// expireFields removes those of a hash that are due, and returns what is left of it, or nil.
+// expireFields removes the expired fields of the hash e and records the effect. It returns the
+// remaining hash, or nil if no field is left.
 func (tx *Tx) expireFields(e *cache.Element) *cache.Element {
 	at := cache.Value{Bytes: borrow.String(binary.AppendUvarint(nil, uint64(tx.now)))}
 	tx.effects = appendEffect(tx.effects, effectFieldsExpired, cache.Remove, cache.Element{Key: e.Key, Value: at, Stamp: e.Stamp})
@@ -69,7 +74,8 @@ func (tx *Tx) expireFields(e *cache.Element) *cache.Element {
 	return next
 }
 
-// applyFieldsExpired replays what expireFields has recorded.
+// applyFieldsExpired applies an effectFieldsExpired, which removes the fields of a hash that are
+// due at the time in the effect's value. It returns the event for listeners.
 func (s *state) applyFieldsExpired(effect *cache.Element) (cache.Event, error) {
 	r := valuecodec.Reader{Rest: effect.Value.Bytes}
 	now, old := int64(r.Uvarint()), s.get(effect.Key)
@@ -86,7 +92,8 @@ func (s *state) applyFieldsExpired(effect *cache.Element) (cache.Event, error) {
 	return cache.Event{Kind: cache.Written, Op: cache.Expire, Element: *next, Found: true, Origin: cache.FromLateral}, nil
 }
 
-// checkExtension refuses a write that gives a key its first extension while a member could not apply that.
+// checkExtension rejects a write that adds the first extension to a key while some process runs a
+// release that could not apply it.
 func (tx *Tx) checkExtension(e, old *cache.Element) error {
 	if !isExtended(e) || isExtended(old) || tx.r.Outdated() == "" {
 		return nil
@@ -107,7 +114,8 @@ func (m stateMachine) SetOutdated(name string) {
 	}
 }
 
-// Outdated names a process that cannot hold extensions, or returns "". It is current on the leader, during a batch.
+// Outdated returns the name of a process whose release does not support extensions, or "" if there
+// is none. The result is up to date on the leader while it executes a batch.
 func (r *Region) Outdated() string {
 	if name := r.outdated.Load(); name != nil {
 		return *name
@@ -115,7 +123,8 @@ func (r *Region) Outdated() string {
 	return ""
 }
 
-// FieldStats counts the hashes with a field that expires, and the fields that have expired.
+// FieldStats returns the number of hashes that have a field with a TTL, and the number of fields
+// that have expired so far.
 func (r *Region) FieldStats() (hashes int, expired uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,8 +8,9 @@ import (
 	"lateral/cache"
 )
 
-// Snapshot returns the elements that this member has applied so far, also those that have expired. It takes
-// constant time, and later writes do not change the result. The caller must not change the elements.
+// Snapshot returns the elements that this member has applied so far, including expired elements
+// that are not yet removed. It takes constant time, and later writes do not change the result. The
+// caller must not modify the elements.
 func (r *Region) Snapshot() iter.Seq[*cache.Element] {
 	s := r.clone()
 	return func(yield func(*cache.Element) bool) {

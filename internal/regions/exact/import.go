@@ -15,33 +15,38 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A region that had another mode gets its contents by an import, in parts of one log entry each.
-// From the first part to the last the state has an element under importKey, whose value names the
-// attempt. The first part of an attempt empties the state, and the other parts need its name there.
-// So an attempt can be repeated by any member, and no late part changes what clients have written.
+// A region that is converted from another mode gets its contents by an import, which is sent in
+// parts that each fit in one log entry.
+//
+// While an import is in progress, the state has a marker under importKey, whose value is the random
+// ID of the attempt. The first part of an attempt clears the state and writes the marker. Later
+// parts are accepted only if the marker has their ID, and the last part removes it. So any member
+// can restart an import, and a delayed part cannot overwrite what clients have written.
 const (
-	importKey   = "\x00\x00import" // in no group, and no key of a Redis client
-	importBytes = 256 << 10        // of a part, unless one element is larger
+	importKey   = "\x00\x00import" // belongs to no JCS group, and cannot be the key of a Redis client
+	importBytes = 256 << 10        // size limit of a part, unless a single element is larger
 )
 
 var errImportOver = errors.New("the region is in use, or another import has begun")
 
-// InUse reports whether this member's copy has been written, and not just by an unfinished import.
+// InUse reports whether this member's state has ever been written. An unfinished import does not
+// count.
 func (r *Region) InUse() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state.lastStamp != 0 && r.state.get(importKey) == nil
 }
 
-// Importing reports whether this member's copy holds an unfinished import.
+// Importing reports whether this member's state contains an unfinished import.
 func (r *Region) Importing() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state.get(importKey) != nil
 }
 
-// Import makes elements the first contents of the region, and fails if it is in use already. Their
-// lifetimes count from the import. No member may serve clients until the region is InUse.
+// Import stores elements as the initial contents of the region. It fails if the region is already
+// in use. The TTLs of the elements count from the time of the import. No member may serve clients
+// until InUse reports true.
 func (r *Region) Import(ctx context.Context, elements iter.Seq[cache.Element]) error {
 	attempt, first := strconv.FormatUint(rand.Uint64(), 16), true
 	var part []byte
@@ -70,7 +75,7 @@ func encodeImport(first, last bool, attempt string, elements []byte) []byte {
 	return appendKind(append(request, elements...), requestImport, true)
 }
 
-// importPart executes a request of Import, within Atomically.
+// importPart executes one part of an import on the leader. It must be called within Atomically.
 func (tx *Tx) importPart(request string) error {
 	r := valuecodec.Reader{Rest: request}
 	first, last, attempt := r.Byte() != 0, r.Byte() != 0, r.Text()
@@ -79,12 +84,14 @@ func (tx *Tx) importPart(request string) error {
 	case r.Bad != "":
 		return commandcodec.ReadError(&r)
 	case first && (mark != nil || tx.state.lastStamp == 0):
+		// Start a new attempt. The region is unused, or contains only an unfinished import.
 		tx.logRemoval(cache.RemoveAll, "")
 		tx.state.removeMany(cache.RemoveAll, "")
 	case mark == nil || mark.Value.Bytes != attempt:
 		return errImportOver
 	default:
-		tx.remove(mark) // it must not count towards the limits
+		// Remove the marker for now, so that it does not count towards the region's limits.
+		tx.remove(mark)
 	}
 	for r.Rest != "" {
 		e := commandcodec.ReadElement(&r)
@@ -96,6 +103,7 @@ func (tx *Tx) importPart(request string) error {
 		}
 	}
 	if !last {
+		// More parts will follow, so leave the marker with this attempt's ID.
 		e := cache.Element{Key: importKey, Value: cache.Value{Bytes: attempt}, Attr: &cache.DefaultAttributes, Stamp: tx.stamp()}
 		tx.store(effectPlain, nil, e, e.Value)
 	}

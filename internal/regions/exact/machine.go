@@ -11,18 +11,21 @@ import (
 	"lateral/internal/regions/exact/consensus"
 )
 
-// stateMachine and batch are a Region and a Tx as package consensus uses them.
+// stateMachine adapts a Region to consensus.Machine, and txBatch adapts a Tx to consensus.Batch.
 type (
 	stateMachine struct{ *Region }
 	txBatch      struct{ *Tx }
 )
 
-// scratchBytes is the room for the effects of a batch that needs no allocation.
+// scratchBytes is the size of the reusable buffer for the effects of a batch. Larger batches
+// allocate.
 const scratchBytes = 64 << 10
 
-// expireBytes bounds the effects of expiry at the start of a batch.
+// expireBytes limits the size of the expiry effects that Begin adds to one batch.
 const expireBytes = 64 << 10
 
+// Begin starts a batch on the leader. The batch first removes expired keys and hash fields, up to
+// expireBytes of effects.
 func (m stateMachine) Begin(now int64) consensus.Batch {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -64,11 +67,12 @@ func (m stateMachine) Apply(effects []byte) error {
 	return err
 }
 
-// The last byte of a request says what it is, that of a reply whether it is an error.
+// The last byte of a request holds its kind. The last byte of a reply says whether the reply is an
+// error.
 const (
 	requestCommand = iota
 	requestHandler
-	requestSlow   // a flag
+	requestSlow   // a flag bit, combined with a kind
 	requestImport = 4
 )
 
@@ -76,14 +80,15 @@ func (stateMachine) Slow(request []byte) bool {
 	return len(request) > 0 && request[len(request)-1]&requestSlow != 0
 }
 
-// slowBytes is the size from which any request counts as slow.
+// slowBytes is the size from which a request of any kind is marked as slow.
 const slowBytes = 64 << 10
 
 func appendKind(request []byte, kind byte, slow bool) []byte {
 	return append(request, kind|requestSlow*commandcodec.Flag(slow || len(request) >= slowBytes))
 }
 
-// ErrNoHandler means that nothing was done, and that Call would repeat the request.
+// ErrNoHandler reports that the leader has no Handler. The request was not executed and can be
+// retried, which Call does.
 var ErrNoHandler = errors.New("the leader does not serve RESP; one that does takes over")
 
 func (b txBatch) Execute(request []byte) (reply []byte, wrote bool) {

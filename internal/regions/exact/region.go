@@ -19,36 +19,40 @@ import (
 	"lateral/internal/regions/exact/consensus"
 )
 
-// Config describes a region. The limits and attributes of the leader count.
+// Config describes a region. If members differ in their limits or attributes, the leader's apply.
 type Config struct {
 	Name       string
-	MaxObjects int   // < 0 is unbounded
-	MaxBytes   int64 // of keys and values
+	MaxObjects int   // negative means unlimited
+	MaxBytes   int64 // limit on the total size of keys and values
 	Attr       *cache.Attributes
 	LocalReads bool
 
-	Check  func(cache.Command) error // the limits of keys and values
-	Notify func(cache.Event)         // of committed changes; must not block or call back
-	// Wrote gets the key of each put and removal that this member commits as the leader, under the same rule. It may be nil.
+	Check func(cache.Command) error // validates a command against the limits for keys and values
+	// called for each committed change; must not block or call into the Region
+	Notify func(cache.Event)
+	// Wrote, if not nil, is called with the key of each put and removal that this member commits as
+	// the leader. It must not block or call into the Region.
 	Wrote func(key string)
 
-	// Weigh estimates the heap of a key and its value. Grown is called with each change of the sum,
-	// and must not block or call back. Both may be nil.
+	// Weigh estimates the heap memory of a key and its value, in bytes. Grown is called with each
+	// change in the region's total, and must not block or call into the Region. Both may be nil.
 	Weigh func(*cache.Element) int64
 	Grown func(bytes int64)
-	// Room is called while a copy of the region arrives, with what that adds to the sum so far. An error
-	// ends the transfer, and the member stays out of the group until it tries again. It may be nil.
+	// Room, if not nil, checks that there is enough free memory while a snapshot is being loaded.
+	// bytes is how much more the partly loaded state weighs than the current state. An error aborts
+	// the transfer, and the member stays outside the group until it retries.
 	Room func(bytes int64) error
 
-	Group     consensus.Config // without Machine
+	Group     consensus.Config // New fills in Group.Machine
 	Transport consensus.Transport
 	Log       *slog.Logger
 }
 
-// A Handler executes a request of Region.Call on the leader, within Tx.Atomically.
+// A Handler executes a request that was passed to Region.Call. It runs on the leader, and makes its
+// writes within Tx.Atomically.
 type Handler func(tx *Tx, request []byte) (reply []byte)
 
-// A Region is one member's part of an exact region. Its methods may be called concurrently.
+// A Region is one member's replica of an exact region. It is safe for concurrent use.
 type Region struct {
 	Group *consensus.Group
 
@@ -57,17 +61,18 @@ type Region struct {
 	handler      atomic.Pointer[Handler]
 	outdated     atomic.Pointer[string] // see Outdated
 	hits, misses atomic.Uint64
-	refusedBytes atomic.Int64 // the bytes that the last write beyond MaxBytes needed
-	scratch      []byte       // for the effects of the current batch
+	refusedBytes atomic.Int64 // how many more bytes the last write rejected for MaxBytes needed
+	scratch      []byte       // reusable buffer for the effects of the current batch
 
-	mu      sync.Mutex // guards the fields below
-	state   *state
-	stats   cache.Stats
-	leads   bool // as of the last batch
+	mu    sync.Mutex // guards the fields below
+	state *state
+	stats cache.Stats
+	leads bool // whether this member was the leader when it applied the last batch
+	// waiters holds the channels that Changes has registered, by key.
 	waiters map[string][]chan struct{}
 }
 
-// New returns an empty region. Its Group must be opened and run.
+// New returns an empty region. The caller must call Open and Run on its Group.
 func New(c Config) *Region {
 	r := &Region{c: c, scratch: make([]byte, scratchBytes), state: newState(), waiters: map[string][]chan struct{}{}}
 	r.name = c.Group.Host + "/" + c.Group.Service
@@ -86,19 +91,21 @@ func (r *Region) clone() *state {
 	return r.state.clone()
 }
 
-// Local returns this member's copy, which may be stale, for one read.
+// Local returns a Tx for a single read of this member's own state, which may be stale.
 func (r *Region) Local() *Tx {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return &Tx{r: r, state: newWriteBuffer(r.state, &r.mu), now: r.Group.Now(), local: true}
 }
 
-// ReadsLocally reports whether reads are to use Local: the settings say so, and there is a copy.
+// ReadsLocally reports whether reads should use Local: Config.LocalReads is set, and this member
+// has received the region's data.
 func (r *Region) ReadsLocally() bool {
 	return r.c.LocalReads && !r.c.Group.Witness && r.Group.Now() != 0
 }
 
-// Do carries out a command.
+// Do executes a command. Reads that may be stale are served from this member's state. Other
+// commands are sent to the leader.
 func (r *Region) Do(ctx context.Context, c *cache.Command) (rep cache.Reply, err error) {
 	switch reads := c.Op == cache.Get || c.Op == cache.Keys || c.Op == cache.GetMatching; {
 	case r.c.Group.Witness:
@@ -129,7 +136,7 @@ func (r *Region) send(ctx context.Context, c *cache.Command) (cache.Reply, error
 	return commandcodec.DecodeReply(string(reply))
 }
 
-// scans reports whether a command looks at every element.
+// scans reports whether c has to visit every element of the region.
 func scans(c *cache.Command) bool {
 	return c.Op == cache.Keys || c.Op == cache.GetMatching || c.Op == cache.RemoveGroup || c.Op == cache.RemoveTag || c.Op == cache.Remove && cache.IsPrefix(c.Key)
 }
@@ -141,8 +148,9 @@ func (r *Region) request(ctx context.Context, request []byte) (reply []byte, err
 	return r.Result(r.Group.Do(ctx, request))
 }
 
-// Submit is one attempt of Call without waiting; see consensus.Group.Submit. The arguments of
-// done are for Result.
+// Submit sends a request to the leader's Handler without waiting for the reply, and does not retry
+// after ErrNoHandler. The callback done should decode its arguments with Result. See also
+// consensus.Group.Submit.
 func (r *Region) Submit(request []byte, slow bool, done func([]byte, error)) {
 	if request = appendKind(request, requestHandler, slow); len(request) > MaxWrite {
 		done(nil, errTooLarge)
@@ -151,7 +159,7 @@ func (r *Region) Submit(request []byte, slow bool, done func([]byte, error)) {
 	}
 }
 
-// Result decodes a reply of the group.
+// Result decodes a raw reply from the Raft group into a payload or an error.
 func (r *Region) Result(reply []byte, err error) ([]byte, error) {
 	if err == nil {
 		reply, err = wireErrors.Split(reply)
@@ -162,17 +170,20 @@ func (r *Region) Result(reply []byte, err error) ([]byte, error) {
 	return reply, nil
 }
 
-// Handle sets the handler. Members without one, such as Go programs that embed a node, pass the
-// leadership to a member with one.
+// Handle sets the Handler, and marks this member as a preferred leader. Members without a Handler,
+// such as Go programs that embed a node, transfer the leadership to a member that has one.
 func (r *Region) Handle(h Handler) {
 	r.handler.Store(&h)
 	r.Group.Prefer()
 }
 
-// Call has the leader's handler execute a request, which it keeps. The reply must not be changed.
-// With slow the leader does not execute it in the goroutine of a link or an event loop.
+// Call executes request in the leader's Handler and returns the reply. Call takes ownership of
+// request, and the caller must not modify the reply. Set slow for a request that may take long, so
+// that the leader does not execute it on the goroutine of a link or an event loop.
 func (r *Region) Call(ctx context.Context, request []byte, slow bool) (reply []byte, err error) {
 	request = appendKind(request, requestHandler, slow)
+	// A leader without a Handler is about to transfer the leadership, so retry for about five
+	// seconds.
 	for range 100 {
 		if reply, err = r.request(ctx, request); !errors.Is(err, ErrNoHandler) {
 			break
@@ -182,8 +193,8 @@ func (r *Region) Call(ctx context.Context, request []byte, slow bool) (reply []b
 	return reply, err
 }
 
-// Changes returns a channel that receives when this member has applied a change to one of the
-// keys, until stop is called.
+// Changes returns a channel that is signaled whenever this member applies a change to one of keys.
+// Call stop to unsubscribe.
 func (r *Region) Changes(keys ...string) (changed <-chan struct{}, stop func()) {
 	ch := make(chan struct{}, 1)
 	r.mu.Lock()
@@ -202,6 +213,8 @@ func (r *Region) Changes(keys ...string) (changed <-chan struct{}, stop func()) 
 	}
 }
 
+// notifyLocked counts a committed change, passes it to Config.Notify, and wakes the callers of
+// Changes that it may affect.
 func (r *Region) notifyLocked(e cache.Event) {
 	switch {
 	case e.Kind == cache.Expired:
@@ -218,6 +231,7 @@ func (r *Region) notifyLocked(e cache.Event) {
 	}
 	r.c.Notify(e)
 	wake(r.waiters[e.Element.Key])
+	// A loaded snapshot (cache.Missed) or a bulk removal may have changed any key.
 	if e.Kind == cache.Missed || e.Kind == cache.Removed && (e.Op != cache.Remove || cache.IsPrefix(e.Element.Key)) {
 		for _, waiters := range r.waiters {
 			wake(waiters)
@@ -243,34 +257,37 @@ func (r *Region) reportGrowth(bytes int64) {
 	}
 }
 
-// Memory returns the sum of the weights of the elements.
+// Memory returns the estimated heap memory of all elements, in bytes.
 func (r *Region) Memory() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state.weight
 }
 
-// Expiring counts the elements that have a lifetime.
+// Expiring returns the number of elements that have an expiry time.
 func (r *Region) Expiring() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.state.byExpiry.Len()
 }
 
-// Count adds to the counters of reads.
+// Count adds to the region's hit and miss counters.
 func (r *Region) Count(hits, misses uint64) {
 	r.hits.Add(hits)
 	r.misses.Add(misses)
 }
 
-// Describe fills in size, counters and group. A write counts on the leader, and as received elsewhere.
+// Describe fills in the region's size, counters and Raft status. A write counts as a put or removal
+// on the leader, and as received on the other members.
 func (r *Region) Describe(st *cache.RegionStatus) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	st.Elements, st.Bytes, st.Stats, st.Exact = r.state.byHash.Len(), r.state.bytes, r.stats, new(r.Group.Status())
 	st.Stats.Hits, st.Stats.Misses = r.hits.Load(), r.misses.Load()
 	st.Mode, st.Policy, st.MaxObjects = coherence.Exact.String(), "none", r.c.MaxObjects
-	needed := min(r.refusedBytes.Load(), r.c.MaxBytes/4) // a region with room is not full because of one outsized write
+	// Cap the size of the last rejected write, so that one oversized write does not make a mostly
+	// empty region look full.
+	needed := min(r.refusedBytes.Load(), r.c.MaxBytes/4)
 	switch {
 	case r.c.MaxObjects >= 0 && st.Elements >= r.c.MaxObjects:
 		st.Full = fmt.Sprintf("it has %d keys (MaxObjects)", st.Elements)
@@ -279,5 +296,6 @@ func (r *Region) Describe(st *cache.RegionStatus) {
 	}
 }
 
-// wireErrors are the errors that keep their identity on the way. Wire numbers: only append.
+// wireErrors lists the errors that errors.Is still recognizes after they have been sent to another
+// member. Their positions are part of the wire format, so only append to the list.
 var wireErrors = commandcodec.Errors{ErrNoHandler, cache.ErrFull, cache.ErrTooLarge}

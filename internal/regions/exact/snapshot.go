@@ -13,15 +13,16 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A snapshot is state.lastStamp and then effects that build the state. A large collection, such as a
-// job queue, takes several effects, so that no piece has to hold it.
+// A snapshot consists of state.lastStamp, followed by effects that rebuild the state. A large
+// collection, such as a job queue, is split into several effects, so that no single piece of the
+// snapshot has to hold all of it.
 
-// A snapshotCursor is a position in a state that no longer changes.
+// A snapshotCursor encodes a clone of the state piece by piece, and remembers how far it has got.
 type snapshotCursor struct {
 	state   *state
 	begun   bool
-	at      indexEntry // the next element
-	member  int        // the position in it, if it is a collection
+	at      indexEntry // the next element to encode
+	member  int        // position within that element, if it is a collection
 	scratch []byte
 	garbage gcPacer
 }
@@ -47,7 +48,8 @@ func (c *snapshotCursor) appendPiece(b []byte) (_ []byte, more bool) {
 	return b, more
 }
 
-// appendElement appends an element, or about room bytes of a collection.
+// appendElement appends the effect that stores e. For a collection it appends only the next slice,
+// of about maxBytes, and advances c.member.
 func (c *snapshotCursor) appendElement(b []byte, e cache.Element, maxBytes int) []byte {
 	held, ok := e.Value.Held.(*collection.Collection)
 	if !ok {
@@ -64,7 +66,7 @@ func (c *snapshotCursor) appendElement(b []byte, e cache.Element, maxBytes int) 
 	return appendEffect(b, kind, cache.Put, e)
 }
 
-// A snapshotLoader builds the state that replaces that of a region.
+// A snapshotLoader builds a new state from a snapshot. Commit replaces the region's state with it.
 type snapshotLoader struct {
 	r       *Region
 	state   *state
@@ -102,7 +104,8 @@ func (l *snapshotLoader) Commit() {
 	l.r.notifyLocked(cache.Event{Kind: cache.Missed})
 }
 
-// diskState is a Region as its files use it. They leave no garbage behind, and so need no pacer.
+// diskState adapts a Region to consensus.Stored, for the snapshots in its files. Reading and
+// writing files produces no garbage, so the gcPacer is turned off.
 type diskState struct{ m stateMachine }
 
 func (s diskState) Snapshot() consensus.Source {
@@ -115,7 +118,8 @@ func (s diskState) Load() consensus.Loader {
 	return l
 }
 
-// elementOverhead is about what an element takes in a snapshot beside its key and value.
+// elementOverhead is the approximate size of an element in a snapshot, not counting its key and
+// value.
 const elementOverhead = 16
 
 func (s diskState) Size() int64 {
@@ -124,18 +128,22 @@ func (s diskState) Size() int64 {
 	return s.m.state.bytes + elementOverhead*int64(s.m.state.byHash.Len())
 }
 
-// A gcPacer collects the garbage of a transfer early. A link leaves a copy of each frame behind, and
-// the runtime would let these grow to the size of the heap.
+// A gcPacer triggers early garbage collections during a snapshot transfer. A link leaves a copy of
+// each frame as garbage, and the runtime would otherwise let that garbage grow as large as the live
+// heap.
 type gcPacer struct {
 	bytes int64
 	off   bool
 }
 
-// minGarbage spares small regions any extra collection.
+// minGarbage is the minimum number of bytes transferred between two forced collections, so small
+// regions cause none.
 const minGarbage = 4 << 20
 
-// add counts transferred bytes, and starts a collection for each 32nd of the state, as a leaf is one more copy.
-// On a busy machine the transfer outruns a collection, so several times that may gather.
+// add counts transferred bytes, and starts a collection each time 1/32 of the state's size has been
+// transferred. The fraction is small because the bytes are copied more than once, and because on a
+// busy machine the transfer outruns the collector, so several times that amount of garbage can
+// accumulate.
 func (p *gcPacer) add(bytes int, stateBytes int64) {
 	p.bytes += int64(bytes)
 	if !p.off && p.bytes >= max(minGarbage, stateBytes/32) {

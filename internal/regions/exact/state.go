@@ -16,22 +16,30 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A state is the elements of a region. Its trees are copied on write, so a clone costs O(1).
+// A state holds the elements of a region. Its B-trees are copy-on-write, so cloning it takes
+// constant time.
 type state struct {
-	byHash        *btree.BTreeG[indexEntry]
-	byExpiry      *btree.BTreeG[indexEntry] // of the elements that expire
-	byFieldExpiry *btree.BTreeG[indexEntry] // of the hashes with a field that expires, by the first
-	bytes         int64
-	weight        int64                      // an estimate of the heap that the elements take
-	weigh         func(*cache.Element) int64 // nil in a clone, which is not weighed
-	lastStamp     uint64                     // the largest Stamp.Time given out
-	previous      *state                     // the state that this one is about to replace, or nil
+	// byHash holds all elements, ordered by hashOf their key.
+	byHash   *btree.BTreeG[indexEntry]
+	byExpiry *btree.BTreeG[indexEntry] // the elements that expire, ordered by expiry time
+	// the hashes that have fields with a TTL, ordered by their earliest field expiry
+	byFieldExpiry *btree.BTreeG[indexEntry]
+	// bytes is the total size of keys and values.
+	bytes     int64
+	weight    int64                      // estimated heap memory of the elements, in bytes
+	weigh     func(*cache.Element) int64 // nil in a clone, which does not track weight
+	lastStamp uint64                     // the largest Stamp.Time issued so far
+	// while a snapshot is being loaded, the state that it will replace; otherwise nil
+	previous *state
 
-	extended        int  // elements with an extension
-	extendedTouched bool // one of them was written or removed by the last call of apply
+	extended int // number of elements that use an extension (see extensions.go)
+	// whether the last call of apply wrote or removed an element with an extension
+	extendedTouched bool
 	expiredFields   uint64
 }
 
+// An indexEntry is an item in one of the state's B-trees. order is the hash of the key or an expiry
+// time, depending on the tree.
 type indexEntry struct {
 	order uint64
 	key   string
@@ -46,16 +54,18 @@ func newState() *state {
 	return &state{byHash: tree(), byExpiry: tree(), byFieldExpiry: tree()}
 }
 
-// clone counts as a write to s.
+// clone returns a copy-on-write copy of s. Copying a B-tree modifies the original, so the caller
+// needs exclusive access to s.
 func (s *state) clone() *state {
 	return &state{byHash: s.byHash.Copy(), byExpiry: s.byExpiry.Copy(), byFieldExpiry: s.byFieldExpiry.Copy(), extended: s.extended, bytes: s.bytes, lastStamp: s.lastStamp}
 }
 
-// hashOf is also the cursor of a scan, whose lower 19 bits belong to the caller. It is the same on
-// all members, so a scan survives a change of the leader.
+// hashOf returns the position of key in state.byHash, which also serves as the cursor of a scan.
+// The low 19 bits are zero, and are reserved for the caller of the scan. The hash is the same on
+// all members, so a scan survives a change of leader.
 func hashOf(key string) uint64 { return xxh3.HashString(key) >> 19 << 19 }
 
-// get returns an element, expired or not, or nil.
+// get returns the element stored under key, even if it has expired, or nil.
 func (s *state) get(key string) *cache.Element {
 	e, _ := s.byHash.Get(indexEntry{order: hashOf(key), key: key})
 	return e.Element
@@ -68,7 +78,8 @@ func sizeOf(e *cache.Element) int64 {
 	return int64(len(e.Key) + e.Value.Size())
 }
 
-// ElementWeight is the heap of an element apart from its key and value, with its places in the trees.
+// ElementWeight is the heap memory, in bytes, that an element needs in addition to its key and
+// value. It includes the element's entries in the B-trees.
 const ElementWeight = 200
 
 func (s *state) weightOf(e *cache.Element) int64 {
@@ -78,7 +89,7 @@ func (s *state) weightOf(e *cache.Element) int64 {
 	return ElementWeight + s.weigh(e)
 }
 
-// set stores an element, or with nil removes it, and reports whether there was one.
+// set stores e under key, or removes the key if e is nil. It reports whether the key existed.
 func (s *state) set(key string, e *cache.Element) (found bool) {
 	old := indexEntry{hashOf(key), key, e}
 	if e == nil {
@@ -107,7 +118,8 @@ func expiryEntry(e *cache.Element) (indexEntry, bool) {
 	return indexEntry{uint64(at), e.Key, e}, ok
 }
 
-// remove carries out any kind of removal, and counts the elements.
+// remove removes a single key, a prefix, a group, a tag or all keys, depending on op and name. It
+// returns the number of elements removed.
 func (s *state) remove(op cache.Op, name string) (n int) {
 	switch {
 	case op == cache.RemoveAll:
@@ -141,16 +153,22 @@ func removalCovers(op cache.Op, name string, e *cache.Element) bool {
 	return !grouped && strings.HasPrefix(e.Key, name)
 }
 
-// An effect is a record of package changelog, with a tag in place of the region's number: its
-// version above kindBits, and one of these. A member stops at a tag that it does not know. A
-// release that writes a new one raises needsVersion of package consensus, which keeps older members out.
+// An effect is a changelog record in which a tag takes the place of the region number. The low
+// kindBits of the tag hold one of the kinds below, and the remaining bits hold effectVersion.
+//
+// A member stops applying the log at a tag that it does not know. A release that writes a new tag
+// must therefore raise needsVersion in package consensus, which keeps older members out of the
+// group.
 const (
-	effectPlain         = iota // a put of a whole value, or a removal
-	effectDelta                // a put whose value is merged into the collection
-	effectTTL                  // a put that keeps the value
-	effectTouch                // the same, without an event
-	effectExpired              // a removal
-	effectFieldsExpired        // a removal of the fields that are due at the time in its value; see extensions.go
+	effectPlain = iota // a put of a whole value, or a removal
+	effectDelta        // a put whose value is merged into the existing collection
+	effectTTL          // a put that keeps the existing value and changes its TTL
+	// a put that keeps the existing value and records an access; it causes no event
+	effectTouch
+	effectExpired // the removal of an expired key
+	// the removal of the hash fields that are due at the time in the effect's value; see
+	// extensions.go
+	effectFieldsExpired
 )
 
 const (
@@ -158,7 +176,8 @@ const (
 	kindBits      = 4
 )
 
-// kindOf returns the kind in the tag of an effect.
+// kindOf extracts the kind from an effect's tag. It fails if the version is unknown, or if the kind
+// is not valid for op.
 func kindOf(tag uint64, op cache.Op) (uint64, error) {
 	version, kind := tag>>kindBits, tag&(1<<kindBits-1)
 	if version != effectVersion {
@@ -174,7 +193,7 @@ func kindOf(tag uint64, op cache.Op) (uint64, error) {
 	return kind, nil
 }
 
-// writerID is the Stamp.Node of all elements.
+// writerID is the Stamp.Node of every element, regardless of which member was the leader.
 const writerID = 1
 
 func appendEffect(b []byte, kind uint64, op cache.Op, e cache.Element) []byte {
@@ -184,7 +203,8 @@ func appendEffect(b []byte, kind uint64, op cache.Op, e cache.Element) []byte {
 
 var errEncoding = errors.New("malformed data of an exact region")
 
-// apply replays effects. attr is shared by the elements that have equal attributes.
+// apply applies encoded effects to s, and passes the resulting events to notify unless it is nil.
+// Elements whose attributes equal attr share that pointer.
 func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.Event)) error {
 	s.extendedTouched = false
 	for effects != "" {
@@ -196,6 +216,7 @@ func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.
 		if err != nil {
 			return err
 		}
+		// Clone the key, so that the state does not keep a reference to the input buffer.
 		effects, c.Element.Key = rest, strings.Clone(c.Element.Key)
 		event := cache.Event{Kind: cache.Removed, Op: c.Op, Element: c.Element, Origin: cache.FromLateral}
 		if kind == effectFieldsExpired {
@@ -216,6 +237,7 @@ func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.
 		if kind == effectExpired {
 			event.Kind = cache.Expired
 		}
+		// A touch only records an access, so listeners are not notified.
 		if notify != nil && kind != effectTouch {
 			notify(event)
 		}
@@ -223,8 +245,10 @@ func (s *state) apply(effects string, attr *cache.Attributes, notify func(cache.
 	return nil
 }
 
+// valueAfter returns the value that e.Key has after a put effect of the given kind.
 func (s *state) valueAfter(kind uint64, e *cache.Element) (cache.Value, error) {
 	var old cache.Value
+	// All kinds except effectPlain build on the existing value.
 	if kind != effectPlain {
 		held := s.get(e.Key)
 		if held == nil {
@@ -237,6 +261,8 @@ func (s *state) valueAfter(kind uint64, e *cache.Element) (cache.Value, error) {
 	if e.Value.Form != cache.FormCollection {
 		return cache.Value{Bytes: s.shareOrClone(e.Key, e.Value.Bytes), Form: e.Value.Form}, nil
 	}
+	// A collection is encoded as a delta. Merge it into the existing collection, or into an empty
+	// one for effectPlain.
 	delta, err := collection.Decode(e.Value.Bytes)
 	if err != nil {
 		return old, err
@@ -248,8 +274,9 @@ func (s *state) valueAfter(kind uint64, e *cache.Element) (cache.Value, error) {
 	return onto.Merge(delta, 0).Value(), nil
 }
 
-// shareOrClone returns the bytes of a value for storing. A member that fell behind has most of them
-// already, and would otherwise hold them twice while it loads a snapshot.
+// shareOrClone returns a copy of value that is safe to store. While a snapshot is being loaded, it
+// reuses the bytes of the previous state if they are equal. A member that fell behind already has
+// most values, and would otherwise hold them twice.
 func (s *state) shareOrClone(key, value string) string {
 	if s.previous != nil {
 		if e := s.previous.get(key); e != nil && e.Value.Bytes == value {

@@ -12,42 +12,45 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A Tx is a private view of a region at one time of the group's clock. On the leader its writes
-// become one log entry.
+// A Tx is a private view of a region at a fixed time on the group's clock. On the leader, all its
+// writes become one Raft log entry.
 type Tx struct {
 	r           *Region
 	state       writeBuffer
 	now         int64
 	effects     []byte
-	local       bool  // it is never committed
+	local       bool  // the Tx serves a local read, and is never committed
 	atomicStart int   // length of effects when Atomically began
 	aborted     error // see Abort
 	moving      bool  // see AllowMoves
 }
 
-// MaxWrite bounds a request, and what one command, transaction or script writes, in bytes.
+// MaxWrite is the size limit, in bytes, for a request and for the writes of one command,
+// transaction or script.
 const MaxWrite = 16 << 20
 
-// Now returns the time by which lifetimes are judged, in ms.
+// Now returns the time against which the Tx checks expiry, in milliseconds on the group's clock.
 func (tx *Tx) Now() int64 { return tx.now }
 
-// Ahead returns by how many ms Now is ahead of this host's wall clock.
+// Ahead returns how many milliseconds Now is ahead of this host's wall clock.
 func (tx *Tx) Ahead() int64 { return tx.now - tx.r.c.Group.Wall() }
 
-// Len counts the elements.
+// Len returns the number of elements.
 func (tx *Tx) Len() int { return tx.state.count }
 
-// Written returns the size of the writes so far.
+// Written returns the size of the effects recorded so far, in bytes.
 func (tx *Tx) Written() int { return len(tx.effects) }
 
-// Abort makes the running Atomically fail. It returns the first reason given.
+// Abort makes the current call of Atomically fail with err. If it is called more than once, the
+// first error is kept. It returns that error.
 func (tx *Tx) Abort(err error) error {
 	tx.aborted = cmp.Or(tx.aborted, err)
 	return tx.aborted
 }
 
-// Atomically calls f and takes its writes back if it aborts or exceeds a limit. The same holds if
-// it panics: the request would be repeated, and stop one leader after the other.
+// Atomically calls f, and rolls back f's writes if f calls Abort, exceeds a limit or panics. A
+// panic becomes an error, because otherwise the request would be retried and would stop one leader
+// after another.
 func (tx *Tx) Atomically(f func()) (err error) {
 	tx.atomicStart, tx.aborted = len(tx.effects), nil
 	tx.moving = false
@@ -57,6 +60,7 @@ func (tx *Tx) Atomically(f func()) (err error) {
 			tx.Abort(fmt.Errorf("internal error: %v", v))
 		}
 		if err, tx.aborted = tx.aborted, nil; err != nil && len(tx.effects) > tx.atomicStart && !tx.local {
+			// Roll back by replaying the batch's earlier effects on a clone of the committed state.
 			before := tx.r.clone()
 			if err := before.apply(string(tx.effects[:tx.atomicStart]), tx.r.c.Attr, nil); err != nil {
 				panic(err)
@@ -68,8 +72,8 @@ func (tx *Tx) Atomically(f func()) (err error) {
 	return nil
 }
 
-// stampsPerMilli keeps fencing tokens below 2^53, where Lua and JavaScript have exact integers,
-// until the year 2109.
+// stampsPerMilli is the number of stamps that can be issued per millisecond. The limit keeps
+// fencing tokens below 2^53 until the year 2109, so that Lua and JavaScript represent them exactly.
 const stampsPerMilli = 2048
 
 func (tx *Tx) stamp() cache.Stamp {
@@ -81,7 +85,8 @@ func (tx *Tx) stamp() cache.Stamp {
 	return s
 }
 
-// Fence returns the fencing token of a write. It grows with every write of a region.
+// Fence returns the fencing token of the write with stamp s. Tokens increase with every write to a
+// region.
 func Fence(s cache.Stamp) int64 { return s.UnixMilli()*stampsPerMilli + int64(uint16(s.Time)) }
 
 func (tx *Tx) expired(e *cache.Element) bool {
@@ -92,7 +97,8 @@ func (tx *Tx) isLive(e *cache.Element) bool {
 	return !tx.expired(e) && !collection.Over(&e.Value, tx.now)
 }
 
-// getLive returns nil for a key that is absent or expired. A hash has no expired fields.
+// getLive returns the element stored under key, or nil if the key is absent or expired. It removes
+// an expired key or expired hash fields as it finds them.
 func (tx *Tx) getLive(key string) *cache.Element {
 	e := tx.state.get(key)
 	if e != nil && tx.expired(e) {
@@ -110,7 +116,8 @@ func (tx *Tx) expire(e *cache.Element) {
 	tx.state.replace(e, nil)
 }
 
-// Get returns a live element and counts as an access to it.
+// Get returns the element stored under key unless it has expired. On the leader, it also restarts
+// the element's idle timeout.
 func (tx *Tx) Get(key string) (cache.Element, bool) {
 	e := tx.getLive(key)
 	if e == nil {
@@ -122,7 +129,8 @@ func (tx *Tx) Get(key string) (cache.Element, bool) {
 	return *e, true
 }
 
-// store writes an element over old, which may be nil; sent is the value of its effect.
+// store replaces old, which may be nil, with e, and records an effect of the given kind. sent is
+// the value in the effect: the whole value, a delta, or empty.
 func (tx *Tx) store(kind uint64, old *cache.Element, e cache.Element, sent cache.Value) {
 	e.Accessed = tx.now
 	effect := e
@@ -131,7 +139,8 @@ func (tx *Tx) store(kind uint64, old *cache.Element, e cache.Element, sent cache
 	tx.state.replace(old, &e)
 }
 
-// Scan returns about n keys from a cursor on, and the next cursor, 0 at the end.
+// Scan returns about n keys, starting at the cursor from. It also returns the next cursor, which is
+// 0 when the scan is complete.
 func (tx *Tx) Scan(from uint64, n int) (keys []string, next uint64) {
 	tx.state.materialize().byHash.Ascend(indexEntry{order: from}, func(e indexEntry) bool {
 		if len(keys) >= max(n, 1) && e.order != from {
@@ -146,7 +155,7 @@ func (tx *Tx) Scan(from uint64, n int) (keys []string, next uint64) {
 	return keys, next
 }
 
-// Do carries out a command.
+// Do executes a command within the transaction.
 func (tx *Tx) Do(c cache.Command) (rep cache.Reply, err error) {
 	if err := cmp.Or(tx.aborted, tx.r.c.Check(c)); err != nil {
 		return rep, err
@@ -173,15 +182,20 @@ func (tx *Tx) Do(c cache.Command) (rep cache.Reply, err error) {
 
 var errTooLarge = fmt.Errorf("%w: a command, transaction or script in an exact region may send and write %d MiB", cache.ErrTooLarge, MaxWrite>>20)
 
+// write executes a command that changes a single key. old is the key's live element, or nil.
 func (tx *Tx) write(c *cache.Command, old *cache.Element) (rep cache.Reply, err error) {
 	if old != nil {
 		rep = cache.Reply{Found: true, Element: *old, Stamp: old.Stamp}
 	}
+	// A conditional write does nothing if the key has changed since the caller saw it, or, for
+	// PutIfAbsent, if the key exists.
 	if rep.Conflict = c.Seen != nil && *c.Seen != rep.Stamp; rep.Conflict || c.Op == cache.PutIfAbsent && rep.Found {
 		return rep, nil
 	}
 	attr := cmp.Or(c.Attr, tx.r.c.Attr)
-	if attr.LifeFrom > max(tx.state.lastStamp, cache.OwnLife) { // from another clock, which stamps must not follow
+	// A LifeFrom later than any stamp issued here comes from another clock. Drop it, or it would
+	// advance this region's stamps.
+	if attr.LifeFrom > max(tx.state.lastStamp, cache.OwnLife) {
 		attr = new(*attr)
 		attr.LifeFrom = 0
 	}
@@ -220,21 +234,24 @@ func (tx *Tx) remove(e *cache.Element) cache.Stamp {
 	return tx.logRemoval(cache.Remove, e.Key)
 }
 
-// The reserve of AllowMoves: a part of MaxObjects and MaxBytes, and at least room for one move.
+// AllowMoves raises MaxObjects and MaxBytes by 1/moveReservePart. So that at least one move fits,
+// it also adds minMoveKeys keys and MaxWrite bytes.
 const (
 	moveReservePart = 8
 	minMoveKeys     = 16
 )
 
-// AllowMoves lets the following writes exceed the region's limits by a reserve, or with false ends
-// that. It is for commands that shrink or move data: a move writes before it removes, and its
-// destination may be a new key. A full queue could not be drained otherwise.
+// AllowMoves sets whether the following writes may exceed the region's limits by a reserve. It is
+// meant for commands that shrink or move data: a move writes before it removes, and its destination
+// may be a new key. Without the reserve, a full queue could not be drained.
 func (tx *Tx) AllowMoves(allow bool) { tx.moving = allow }
 
+// put replaces old, which may be nil, with e. It aborts the transaction if the region is full.
 func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 	if held := collectionOf(old); held != nil {
 		e.Value = held.KeepingTTLs(e.Value)
 	}
+	// For a collection, compute a delta, so that the log need not carry the whole value.
 	var delta *collection.Delta
 	if e.Value.Form == cache.FormCollection {
 		if e.Value, delta, err = applyEdit(&e, old); err != nil {
@@ -244,6 +261,8 @@ func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 			return err
 		}
 	}
+	// Enforce the region's limits. A write that does not grow the region is allowed even when it is
+	// full.
 	var moreKeys, moreBytes int64
 	if tx.moving {
 		moreKeys = int64(tx.r.c.MaxObjects)/moveReservePart + minMoveKeys
@@ -263,7 +282,8 @@ func (tx *Tx) put(e cache.Element, old *cache.Element) (err error) {
 	return nil
 }
 
-// applyEdit returns the result of a write to a collection, and its delta if it continues the old one.
+// applyEdit returns the value that results from writing the collection in e. If the write modifies
+// the collection in old, it also returns the change as a delta. Otherwise the delta is nil.
 func applyEdit(e, old *cache.Element) (cache.Value, *collection.Delta, error) {
 	edit, ok := e.Value.Held.(*collection.Edit)
 	if !ok {

@@ -1,91 +1,111 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package consensus runs a self-assembling Raft group, in memory or with a disk, on go.etcd.io/raft.
+// Package consensus runs a Raft group that forms itself and manages its own membership. It is built
+// on go.etcd.io/raft, and keeps its state in memory or, optionally, on disk.
 //
-// A member (member.go) is deterministic: it is driven by ticks, messages and requests, and has no
-// goroutine, socket or clock of its own. Group runs one on real time; the tests run many in a
-// simulator.
+// The logic is in the type member, which is deterministic. It is driven by ticks, messages and
+// requests, and has no goroutine, socket or clock of its own. Group runs a member in real time, and
+// the tests run many members in a simulator. In addition to Raft's messages, members regularly send
+// each other announcements, which describe their state (peers.go).
+//
+// A good reading order is:
+//
+//   - group.go: the API, and the loop that runs a member.
+//   - member.go: a member's state, and how it handles ticks and messages.
+//   - requests.go: how a request is forwarded, executed and answered.
+//   - founding.go: how the first group is formed.
+//   - voters.go: how the leader changes the membership.
 //
 // # A request
 //
-//  1. Its origin sends it to the leader, with the term and a number that is new for each attempt.
-//  2. When its whole log is applied, the leader executes all queued requests of its term on a
-//     scratch copy of the state, and proposes their effects as one entry. Requests need not be
-//     deterministic: by log matching the entry commits on top of that state or not at all.
-//  3. The entry has the replies of the requests that wrote, so origins find them when they apply
-//     it, even if the leader has failed. Other replies go with the entry too or, if they are large,
-//     after its commit, which proves that they were not read from a stale state.
-//  4. An origin that applies an entry of a later term knows that its unanswered requests had no
-//     effect, and sends them again. If it skips entries by a snapshot it cannot know that.
+// The origin of a request is the member to which it was submitted. The origin sends the request to
+// the leader, with the current term and a number that is new for each attempt.
+//
+// When its whole log is applied, the leader executes the queued requests of its term on a scratch
+// copy of the state, and proposes their effects as one entry. Requests need not be deterministic:
+// by Raft's log matching property, the entry commits on top of exactly that state or not at all.
+//
+// The entry contains the replies to the requests that wrote, so origins find their replies when
+// they apply it, even if the leader has failed. Small replies to reads also travel in the entry.
+// Large replies are sent after the commit, which proves that they were not read from a stale state.
+//
+// When an origin applies an entry of a later term, it knows that its unanswered requests had no
+// effect, and sends them again. If it skips entries by loading a snapshot, it cannot know their
+// outcome.
 //
 // The transport may lose, delay and reorder messages, but must not duplicate them.
 //
 // # Identity
 //
-// A member that loses its state takes a new id, and Raft sees a crash without a restart. The upper
-// 48 bits of an id are the Addr of the process that made it. With a Disk the next process resumes
-// the state and claims the id; messages then name the process, and beacons say which id it holds.
+// A member that loses its state takes a new Raft ID, so Raft sees a node that crashed and never
+// came back. The upper 48 bits of an ID are the Addr of the process that created it. With a Disk,
+// the next process resumes the state and claims the ID. Its messages then identify the process, and
+// its announcements say which ID it holds.
 //
-// A restarted process votes only when the others have accepted it. They accept one process for each
-// member, and none with older files than they have seen. Behind a partition a clone looks like a restart,
-// so a member with another host name, state directory or IP address waits until the original can have no
-// majority. Two clones cannot be recognised: one that has the original's address too and is cut off from
-// it, and one of the only voter that starts without reaching it.
+// A restarted process votes only after the other members have accepted it. They accept one process
+// per member, and no process whose files are older than they have seen. Behind a network partition
+// a clone looks like a restart, so a member with a different host name, state directory or IP
+// address waits until the original cannot have a majority. Two kinds of clone cannot be detected: a
+// clone that also has the original's address and is partitioned from it, and a clone of the only
+// voter that starts without reaching the original.
 //
-// Without a Disk, a restarted service finds its former id in SERVICE.ids and confirms that it has ended,
-// so the survivor of exactly two voters goes on with its own copy, if Founders is unset or 2. The names
-// of the last group are in SERVICE.members; a service without Persist that cannot write to its state
-// directory keeps that file in the runtime directory, and warns. A firewall that rejects connections
-// hides listed peers from a founder.
+// Without a Disk, a restarted service finds its former ID in the file SERVICE.ids and confirms that
+// the old process has exited. The survivor of exactly two voters then continues with its own data,
+// if Founders is unset or 2. The names of the last group's members are in SERVICE.members. A
+// service without Persist that cannot write to its state directory keeps that file in the runtime
+// directory, and logs a warning. A firewall that rejects connections hides configured peers from a
+// founder.
 //
-// At most one witness votes. It keeps the last 4 to 8 MiB of the log, and more for a voter that lags.
-// When all other members have restarted without a Disk, the state starts empty.
+// At most one witness votes. It keeps the last 4 to 8 MiB of the log, and more for a lagging voter.
+// If all other members have restarted without a Disk, the state starts empty.
 //
-// A member that could not read the leader's log stays outside, and asks for an upgrade. One of a release
-// without versions sends and gets its copy in one piece. When one of a release without a Disk joins
-// members that have resumed from their files, the leader forms the group again and sends each a new copy.
+// A member that is too old to read the leader's log stays outside the group, and asks for an
+// upgrade. A member from a release without protocol versions sends and receives snapshots as a
+// single message. When a member from a release without Disk support joins members that have resumed
+// from their files, the leader forms the group again and sends each member a new snapshot.
 //
 // # Founding
 //
-// Without Founders, processes found a group when they are on two hosts or number three, are linked with every
-// peer that they know except for addresses that refuse connections, and include all members of their previous group.
-// A standalone process founds one alone. When two groups meet, one that was never written to gives way; otherwise both
-// refuse commands until one is recovered.
+// Founding is the creation of a group's first configuration. If Founders is unset, processes found
+// a group when they are on at least two hosts or number at least three, are linked with every peer
+// that they know (except addresses that refuse connections), and include all members of their
+// previous group. A standalone process founds a group alone. When two groups meet, a group that was
+// never written to dissolves and joins the other. If both have writes, both reject commands until
+// an operator recovers one of them.
 //
 // # The group's clock
 //
-// Each entry has a time. A leader continues from the last entry of its predecessor by its own
-// monotonic clock, counted from when it applied that entry. So the clock never runs faster than
-// real time, and only the first leader reads a wall clock. A member that resumes from a disk adds
-// what its wall clock has advanced since its last write, until it applies a new entry.
+// Each entry has a timestamp. A new leader continues from the timestamp of its predecessor's last
+// entry, and adds the monotonic time since it applied that entry. So the clock never runs faster
+// than real time, and only the first leader reads a wall clock. A member that resumes from disk
+// adds the wall time that has passed since its last write, until it applies a new entry.
 //
-// # Files
+// # Other files
 //
-//	founding.go    the first group
-//	recovery.go    its replacement, and a meeting of two groups
-//	voters.go      membership
-//	leave.go       a clean stop
-//	forget.go      members that an operator or their successor declares dead
-//	store.go       writes to the disk, and a disk that is full or slow
-//	resume.go      a start from the disk
-//	seats.go       which process holds an id; copied files
-//	readiness.go   lag, and when a member may be given work
-//	snapshot_*.go  the copy that a new member gets
-//	relay.go       the way around a broken link
-//	witness.go     a voter without data
-//	version.go     groups of different releases
+//   - recovery.go: replacing a group that has lost its majority, and resolving two groups that
+//     meet.
+//   - leave.go: graceful shutdown.
+//   - forget.go: members that an operator or a restarted process declares dead.
+//   - store.go: writing to disk, and handling a full or slow disk.
+//   - resume.go: starting from the files on disk.
+//   - seats.go: which process holds a Raft ID, and detection of copied files.
+//   - readiness.go: lag, and when a member may be given work.
+//   - snapshot_send.go and snapshot_receive.go: snapshot transfers.
+//   - relay.go: routing around a broken link.
+//   - witness.go: voters without data.
+//   - version.go: groups with members of different releases.
+//   - traffic.go, outbox.go and drive.go: optimizations that save messages and thread wake-ups.
 //
-// traffic.go, outbox.go and drive.go spare messages and wake-ups.
+// # Operational limits
 //
-// # Bounds in operation
-//
-//   - A member is unready while it is more than about 1.5 s behind, or its disk takes over 2 s for a write. A torn
-//     last write is cut off, since it was never acknowledged.
-//   - A stop waits while a successor is being sent the data. If that has not advanced for 10 s, a service without a
-//     Disk ends with status 1.
-//   - A new member's copy starts again after 256 MiB of writes. Beside those, a join costs less than half the data
-//     again in memory.
-//   - A member that cannot apply an entry turns unready, and gets a new copy after 15 s. If all fail so, a recovery
-//     keeps what was written before that entry.
-//   - A member that neither sent a command nor is needed for its majority receives it up to 5 ms later.
+//   - A member is unready while it is more than about 1.5 s behind, or while its disk takes over 2
+//     s for a write. A torn last write is discarded, since it was never acknowledged.
+//   - A shutdown waits while a successor is being sent the data. If the transfer makes no progress
+//     for 10 s, a service without a Disk exits with status 1.
+//   - A new member's snapshot transfer starts over after 256 MiB of concurrent writes. Apart from
+//     those writes, a join needs less than half the size of the data in additional memory.
+//   - A member that cannot apply an entry becomes unready, and receives a new snapshot after 15 s.
+//     If all members fail in this way, a recovery keeps what was written before that entry.
+//   - A member that neither sent a command nor is needed for its majority receives it up to 5 ms
+//     later.
 package consensus

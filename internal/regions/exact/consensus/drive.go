@@ -11,11 +11,13 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// Waking another thread costs more than most steps of a member. So the goroutine that brings an
-// event runs the member itself, unless another one is doing so (flat combining). Ticks and work
-// that may take long are left to Run, as they would delay the caller's link or event loop.
+// Waking another thread costs more than most steps of a member. So the goroutine that delivers an
+// event runs the member itself, unless another goroutine is already running it (flat combining).
+// Ticks and potentially slow work are left to Run, because they would delay the caller's link or
+// event loop.
 
-// An event has one of its fields set.
+// An event is an input for the member: a message, a request or a function to run. Exactly one field
+// is set.
 type event struct {
 	message *message
 	call    *pendingRequest
@@ -23,13 +25,16 @@ type event struct {
 }
 
 const (
-	maxPending  = 256 << 20 // bytes of queued messages beyond which others are dropped
-	inlineBytes = 256 << 10 // of queued messages beyond which only Run handles them
-	inlineSteps = 4         // after which a caller leaves the rest to Run
-	fewRequests = 16        // in a step; more keep the processor busy without Config.Expect
+	maxPending  = 256 << 20 // bytes of queued messages beyond which new messages are dropped
+	inlineBytes = 256 << 10 // bytes of queued messages beyond which only Run processes them
+	inlineSteps = 4         // steps that Drive takes before it leaves the rest to Run
+	// a step with more requests than this keeps the CPU busy without Config.Expect
+	fewRequests = 16
 )
 
-// enqueue must be followed by Drive or poke. size is that of messages.
+// enqueue adds events to the inbox. size is their size in bytes if they are messages, and otherwise 0.
+// Messages are dropped if the inbox is full. The caller must then call Drive or wakeRun. enqueue
+// returns an error if the member has stopped.
 func (g *Group) enqueue(size int, events ...event) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -41,13 +46,15 @@ func (g *Group) enqueue(size int, events ...event) error {
 
 func (g *Group) wakeRun() { sleep.Wake(g.wake) }
 
-// Drive passes on what was submitted. It does not block, and may call the done of any request.
+// Drive processes queued events, such as submitted requests, on the calling goroutine. It does not
+// block, and may call the done callback of any request.
 func (g *Group) Drive() {
 	for range inlineSteps {
 		g.mu.Lock()
 		idle := len(g.inbox) == 0
 		g.mu.Unlock()
-		if idle || !g.stepMu.TryLock() { // its holder looks at the inbox after the release
+		// If another goroutine holds stepMu, it checks the inbox again after unlocking.
+		if idle || !g.stepMu.TryLock() {
 			return
 		}
 		finished := g.stepLocked(true, false)
@@ -58,7 +65,8 @@ func (g *Group) Drive() {
 	g.wakeRun()
 }
 
-// takeInboxLocked moves the inbox to events.
+// takeInboxLocked moves the inbox to g.events. It returns false if the member has stopped, or if
+// inline is set and the work has to be left to Run.
 func (g *Group) takeInboxLocked(inline bool) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -69,7 +77,8 @@ func (g *Group) takeInboxLocked(inline bool) bool {
 	return true
 }
 
-// stepLocked handles the inbox, and returns false if it has left work to Run. A violated invariant
+// stepLocked processes the inbox, and a tick if tick is set. inline is true if the caller is not
+// Run. stepLocked returns false if it has left work for Run. A panic from a violated invariant
 // stops this member, but not the process and its other regions.
 func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 	defer func() {
@@ -83,6 +92,8 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 		return false
 	}
 	m, conf := g.m, g.m.conf
+	// Postpone slow requests in the first pass, so that pending messages are sent before those
+	// requests run.
 	m.quickOnly, m.postponed, m.requests.moved = true, false, 0
 	for _, e := range g.events {
 		switch {
@@ -101,7 +112,9 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 		m.advance()
 		g.publishStatus()
 		g.busy.Store(new(m.busyMessages()))
-	} else if m.conf != conf { // WAIT counts the voters of the status
+	} else if m.conf != conf {
+		// WAIT counts the voters in the status, so publish a membership change without waiting for
+		// a tick.
 		g.publishStatus()
 	}
 	if g.out.flush(); m.postponed && !inline {
@@ -109,7 +122,7 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 		m.advance()
 		g.out.flush()
 	}
-	// A goroutine in Do may have just been woken, and needs this processor.
+	// Skip Expect while a goroutine waits in Do: it may have just been woken, and needs this CPU.
 	if n := m.requests.moved; n > 0 && n <= fewRequests && m.Expect != nil && g.awaiting.Load() == 0 {
 		m.Expect()
 	}
@@ -120,7 +133,7 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 	return !m.postponed
 }
 
-// stopLocked ends the member and fails its requests.
+// stopLocked stops the member with err, and fails all its outstanding requests.
 func (g *Group) stopLocked(err error) {
 	g.mu.Lock()
 	if g.err != nil {

@@ -9,11 +9,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// An operator can confirm at any member that an unreachable one has ended for good. Beacons carry
-// that to the leader, which then removes it even if fewer than minVoters remain. The process that
-// follows a crashed one confirms the end of that one's id, which lets the other of two voters go on.
+// An operator can tell any member that an unreachable member is permanently gone. Announcements
+// carry this to the leader, which then removes the member even if fewer than minVoters remain.
+//
+// A process that restarts after a crash makes a similar statement about its predecessor's ID
+// (Config.Ended). That lets the survivor of a group of two voters continue.
 
-// forget marks the unreachable members that have a name, and returns their ids.
+// forget marks the unreachable members with the given name as permanently gone, and returns their
+// IDs.
 func (m *member) forget(name string) (ids []uint64) {
 	for _, id := range slices.Concat(m.conf.GetVoters(), m.conf.GetLearners()) {
 		if m.nameOf(id) == name && m.forgettable(id) {
@@ -28,7 +31,8 @@ func (m *member) forgettable(id uint64) bool {
 	return id != m.id && m.inGroup(id) && !m.reachable(m.peer(id))
 }
 
-// mergeForgotten adopts what peers were told, and drops members that are removed or back.
+// mergeForgotten adds the IDs that peers have been told to forget to m.forgotten. It drops the IDs
+// of members that have been removed from the group or are reachable again.
 func (m *member) mergeForgotten() {
 	all := slices.Clone(m.forgotten)
 	for _, p := range m.peers {
@@ -40,8 +44,9 @@ func (m *member) mergeForgotten() {
 	m.forgotten = slices.DeleteFunc(slices.Compact(all), func(id uint64) bool { return !m.forgettable(id) })
 }
 
-// recordID has the id stored for the next process. Once its group works, the end of the predecessor
-// is of no more use.
+// recordID passes this member's ID to Config.Enter, which stores it for the next process. Once the
+// group works, recordID also stops announcing that the predecessor has exited, since that is no
+// longer needed.
 func (m *member) recordID() {
 	if m.connected() {
 		m.Ended = 0
@@ -52,7 +57,8 @@ func (m *member) recordID() {
 	}
 }
 
-// hasEnded reports whether an operator or the next process of a member has said that it has.
+// hasEnded reports whether the member id is known to be gone, either from an operator or from the
+// process that replaced it.
 func (m *member) hasEnded(id uint64) bool {
 	if slices.Contains(m.forgotten, id) {
 		return true
@@ -61,8 +67,9 @@ func (m *member) hasEnded(id uint64) bool {
 	return m.forgettable(id) && m.findPeer(succeeds) != nil
 }
 
-// survivesPartner reports whether this member is one of two voters and the other has ended. Every
-// committed entry is then in its log, and the other can commit none, so a recovery loses nothing.
+// survivesPartner reports whether this member is one of exactly two voters, and the other voter is
+// known to be gone. Every committed entry is then in this member's log, and the other voter can
+// commit no more, so an automatic recovery loses nothing.
 func (m *member) survivesPartner() bool {
 	voters := m.conf.GetVoters()
 	if !m.votes(m.id) || !slices.ContainsFunc(voters, m.hasEnded) {
@@ -81,7 +88,8 @@ func (m *member) survivesPartner() bool {
 	return err == nil && m.rivalPeer() == nil && m.findPeer(holdsOtherData) == nil
 }
 
-// mayExcludeSelf reports whether an entry, if it was committed, allows a majority without this member.
+// mayExcludeSelf reports whether e is a membership change that, if it was committed, allows a
+// majority without this member.
 func (m *member) mayExcludeSelf(e *pb.Entry) bool {
 	if !isConfChange(e) {
 		return false

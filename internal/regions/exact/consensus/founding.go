@@ -12,14 +12,16 @@ import (
 	"lateral/cache"
 )
 
-// tryFound starts the first group when enough processes are linked, none of them is in a group, and
-// all have announced the same set of ids. That set is the initial Raft configuration, and its hash
-// names the group. An id enters one group only, so of two attempts by the same processes at most
-// one gets a majority; the other is abandoned, as it has no data.
+// tryFound founds (bootstraps) the first group once enough processes are linked, none of them is in
+// a group, and all have announced the same set of IDs. That set is the initial Raft configuration,
+// and its hash is the group's ID. A Raft ID joins only one group, so of two attempts by the same
+// processes at most one gets a majority. The other attempt has no data, and is abandoned.
 //
-// Empty processes cannot see a group behind a partition. Therefore each waits for the members that
-// its predecessor knew (see remember), or else for Founders processes. A second group needs processes
-// that have no such record and know of no other, which no rule can tell from a new cluster. See also rival.
+// Processes without data cannot see a group behind a network partition. So each process waits for
+// the members that its predecessor knew (see rememberMembers), or else for Config.Founders
+// processes. A second group can only be founded by processes that have no such record and know of
+// no other process, which is indistinguishable from a new cluster. rivalPeer detects when two
+// groups meet.
 func (m *member) tryFound() {
 	ids, view := m.founders(), uint64(0)
 	if ids != nil {
@@ -38,7 +40,8 @@ func (m *member) tryFound() {
 	}
 }
 
-// candidates returns the linked processes that can found a group, this one too, ordered by id.
+// candidates returns the linked processes that could found a group, including this process, ordered
+// by ID.
 func (m *member) candidates() []*peer {
 	return slices.DeleteFunc(slices.Clone(m.peers), func(p *peer) bool {
 		linked := p.id == m.id || slices.Contains(m.linked, p.addr())
@@ -46,7 +49,8 @@ func (m *member) candidates() []*peer {
 	})
 }
 
-// founders returns the sorted ids with which a group may be founded now, or nil.
+// founders returns the sorted IDs of the processes that may found a group now, or nil if founding
+// has to wait.
 func (m *member) founders() (ids []uint64) {
 	all := m.candidates()
 	if len(all) <= len(m.linked) {
@@ -61,14 +65,17 @@ func (m *member) founders() (ids []uint64) {
 	return ids
 }
 
-// foundingObstacle says why some candidates may not found a group, "" if they may.
+// foundingObstacle explains why the candidates in all may not found a group yet. why is "" if they
+// may.
 func (m *member) foundingObstacle(all []*peer) (why, advice string) {
 	need := m.Founders
 	for _, p := range all {
 		need = max(need, p.Founders)
 	}
 	needsCompany := m.Founders == 0 && !m.Standalone
-	if needsCompany && m.Remember == nil { // without a record, two of three members could restart and found a group
+	// Without a record of former members, two of three members could restart and found a second
+	// group.
+	if needsCompany && m.Remember == nil {
 		need = max(need, minVoters)
 	}
 	absent := slices.DeleteFunc(slices.Clone(m.Former), func(name string) bool {
@@ -92,10 +99,13 @@ func (m *member) foundingObstacle(all []*peer) (why, advice string) {
 	return "", ""
 }
 
-// rememberMembers keeps Former up to date: the names of the group's other members, and of those that are
-// about to join. A name is dropped only while the group has a leader. So while a group exists, the
-// list of each former member names a current member, or a former one that left later. Founding needs
-// all processes that any founder lists, and hence a current member, which prevents it.
+// rememberMembers keeps m.Former up to date with the names of the group's other members and of the
+// processes that are about to join, and passes changes to Config.Remember.
+//
+// A name is dropped only while the group has a leader. So as long as a group exists, the list of
+// each former member contains a current member, or a former member that left later. Founding a new
+// group needs every process that any founder lists. It therefore needs a current member, which
+// refuses because it is already in a group.
 func (m *member) rememberMembers() {
 	if m.raft == nil {
 		return
@@ -114,6 +124,7 @@ func (m *member) rememberMembers() {
 			names = append(names, p.name())
 		}
 	}
+	// Keep the old names while there is no working leader, or while some member's name is unknown.
 	if !complete {
 		names = append(names, m.Former...)
 	}

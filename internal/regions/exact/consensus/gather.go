@@ -4,24 +4,29 @@ package consensus
 
 import "time"
 
-// A batch costs a sync on most voters, whatever its size. Clients that wait for each answer fall
-// into groups, of which one is in the batch while the others queue. So a member with a disk holds
-// the queue back until the clients that it has just answered have sent their next requests.
+// A batch costs a disk sync on a majority of the voters, regardless of its size. Clients that wait
+// for each reply tend to split into cohorts: one cohort is in the current batch while the others
+// queue. To merge the cohorts into larger batches, a member with a disk briefly delays its queue
+// until the clients that it has just answered have sent their next requests.
 
 const (
-	maxBatchDelay      = 2 * time.Millisecond // the longest wait
-	batchDelayPause    = 16                   // batches without a wait, after one that was in vain
-	minDelayedRequests = 4                    // requests, below which a wait saves too little
+	maxBatchDelay      = 2 * time.Millisecond // the longest that a batch is delayed
+	batchDelayPause    = 16                   // number of batches that are not delayed after a delay has timed out
+	minDelayedRequests = 4                    // with fewer requests than this, a delay saves too little
 )
 
-// A batchDelay is the wait for more requests.
+// A batchDelay is the state of a wait for more requests to batch.
 type batchDelay struct {
-	want  int // 0: no wait
+	want int // queue length that ends the wait; 0 if not waiting
+	// until is the monotonic time at which the wait times out.
 	until time.Duration
+	// pause is the number of batches left that skip the wait.
 	pause int
 }
 
-// startBatchDelay begins a wait, when some requests have been answered and others are queued.
+// startBatchDelay starts waiting for the next requests of the clients that were just answered, if
+// that is worthwhile. answered is the number of requests just completed, and queued the number
+// already waiting.
 func (m *member) startBatchDelay(g *batchDelay, answered, queued int) {
 	switch {
 	case m.store == nil, answered == 0:
@@ -33,7 +38,8 @@ func (m *member) startBatchDelay(g *batchDelay, answered, queued int) {
 	}
 }
 
-// delaysBatch reports whether a wait goes on.
+// delaysBatch reports whether the batch should keep waiting for more requests. The wait ends when
+// enough are queued or when it times out.
 func (m *member) delaysBatch(g *batchDelay, queued int) bool {
 	if queued < g.want {
 		if m.monotonic() < g.until {

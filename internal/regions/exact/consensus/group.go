@@ -15,31 +15,33 @@ import (
 	"lateral/cache"
 )
 
-// A Group runs a member on real time. Its methods may be called concurrently.
+// A Group runs this process's member of a Raft group in real time. It is safe for concurrent use.
 type Group struct {
 	log       *slog.Logger
 	started   time.Time
 	clock     atomic.Int64 // the member's groupClock
-	awaiting  atomic.Int64 // goroutines in await
+	awaiting  atomic.Int64 // number of goroutines blocked in await
 	status    atomic.Pointer[cache.ExactStatus]
 	unready   atomic.Pointer[string]
 	progress  atomic.Uint64
-	busy      atomic.Pointer[[]message] // for keepAlive, replaced at each tick
+	busy      atomic.Pointer[[]message] // the messages that keepAlive sends; replaced at each tick
 	wake      chan struct{}
 	alarm     *time.Timer   // see environment.wakeAfter
 	left      chan struct{} // closed when Leave may return
 	closeLeft func()
 	done      chan struct{} // closed when the member has stopped
 
-	stepMu sync.Mutex // guards the next four fields; taken before mu
+	// held while the member runs; guards the next four fields; taken before mu
+	stepMu sync.Mutex
 	m      *member
-	events []event // being handled
+	events []event // the events that the current step is processing
 	out    outbox
+	// logged records what has been logged, so that each change is logged once.
 	logged struct {
 		failure *failure
-		disk    string // its problem
-		existed bool   // a group has worked here before
-		group   uint64 // the last that worked
+		disk    string // the last disk problem
+		existed bool   // this service has been in a working group before
+		group   uint64 // ID of the last working group
 	}
 
 	mu      sync.Mutex // guards the fields below
@@ -49,11 +51,13 @@ type Group struct {
 }
 
 const (
+	// See the fields of the same names in environment.
 	keepLog     = 4 << 20
 	loggedReads = 512
 )
 
-// New returns a member that is in no group yet. Run must be called, and with a Disk first Open.
+// New returns a member that is not in a group yet. The caller must call Run, and must call Open
+// first if c.Disk is set.
 func New(c Config, t Transport, log *slog.Logger) *Group {
 	g := &Group{out: outbox{transport: t}, log: log, started: time.Now(), wake: make(chan struct{}, 1), left: make(chan struct{}), done: make(chan struct{})}
 	g.closeLeft = sync.OnceFunc(func() { close(g.left) })
@@ -68,7 +72,8 @@ func New(c Config, t Transport, log *slog.Logger) *Group {
 	return g
 }
 
-// Open reads the files of the Disk, if there is one, into the Machine. Unless it fails, Close must follow.
+// Open loads the Raft state and the Machine from the files of Config.Disk, if that is set. If Open
+// succeeds, the caller must call Close.
 func (g *Group) Open() (err error) {
 	g.stepMu.Lock()
 	defer g.stepMu.Unlock()
@@ -86,7 +91,8 @@ func (g *Group) Open() (err error) {
 	return nil
 }
 
-// Close writes what is queued for the disk, and closes the files. Run must have returned, if it was called.
+// Close writes pending updates to disk and closes the files. If Run was called, it must have
+// returned.
 func (g *Group) Close() {
 	g.stepMu.Lock()
 	defer g.stepMu.Unlock()
@@ -95,7 +101,8 @@ func (g *Group) Close() {
 	}
 }
 
-// offload is that of the environment.
+// offload implements environment.offload. It runs work on a new goroutine, and queues the function
+// that work returns as an event.
 func (g *Group) offload(work func(context.Context) (then func())) {
 	ctx := g.out.ctx
 	g.out.streams.Go(func() {
@@ -104,7 +111,7 @@ func (g *Group) offload(work func(context.Context) (then func())) {
 	})
 }
 
-// Run serves until ctx ends or the member fails.
+// Run drives the member's ticks, timers and slow work until ctx is canceled or the member fails.
 func (g *Group) Run(ctx context.Context) {
 	defer g.out.streams.Wait()
 	g.out.streams.Go(g.keepAlive)
@@ -124,7 +131,8 @@ func (g *Group) Run(ctx context.Context) {
 		case <-held.C:
 		case <-g.alarm.C:
 		case <-g.wake:
-			runtime.Gosched() // clients that are about to add a request go first
+			// Yield, so that clients that are about to submit a request get it into this step.
+			runtime.Gosched()
 		}
 		g.stepMu.Lock()
 		if ctx.Err() != nil {
@@ -136,8 +144,9 @@ func (g *Group) Run(ctx context.Context) {
 	}
 }
 
-// keepAlive stands in for the heartbeats while the leader executes a slow request. Otherwise the
-// request would cause an election, be repeated, and cause the next.
+// keepAlive sends kindBusy messages in place of heartbeats while the leader is blocked in a slow
+// request. Otherwise the request would trigger an election, be retried on the new leader, and
+// trigger the next election.
 func (g *Group) keepAlive() {
 	const every = 2 // ticks
 	ticker := time.NewTicker(every * tickInterval)
@@ -149,6 +158,7 @@ func (g *Group) keepAlive() {
 			return
 		case <-ticker.C:
 		}
+		// Each tick replaces g.busy, so an unchanged pointer means that the member is blocked.
 		if now := g.busy.Load(); now != last || now == nil {
 			last, stalled = now, 0
 		} else if stalled < requestTicks {
@@ -168,7 +178,8 @@ func (m *member) busyMessages() (all []message) {
 	return all
 }
 
-// publishStatus updates the status, and logs what has changed.
+// publishStatus updates the values that Status, Unready and Progress return, and logs what has
+// changed.
 func (g *Group) publishStatus() {
 	st := g.m.status()
 	g.unready.Store(new(g.m.unready()))
@@ -186,7 +197,7 @@ func (g *Group) publishStatus() {
 	}
 }
 
-// logDisk logs the beginning and the end of a problem.
+// logDisk logs when a disk problem starts and when it clears.
 func (g *Group) logDisk(disk *cache.ExactDisk) {
 	if disk == nil || (disk.Problem == "") == (g.logged.disk == "") {
 		return
@@ -199,7 +210,8 @@ func (g *Group) logDisk(disk *cache.ExactDisk) {
 	}
 }
 
-// logLosses logs notices, a failure, and a group that is founded where another has been.
+// logLosses logs the member's pending notices and any new failure. It also warns when an empty
+// group was founded in place of an earlier group, whose data is lost.
 func (g *Group) logLosses() {
 	m, logged := g.m, &g.logged
 	for _, n := range m.notices {
@@ -219,7 +231,8 @@ func (g *Group) logLosses() {
 	logged.group, logged.existed = m.group, true
 }
 
-// Receive takes a packet of another process and keeps its bytes. It does not block.
+// Receive handles a packet from another process. It retains packet, so the caller must not reuse
+// it. It does not block.
 func (g *Group) Receive(from Addr, packet []byte) error {
 	var space [8]event
 	events, err := decodePacket(space[:0], from, packet)
@@ -228,16 +241,18 @@ func (g *Group) Receive(from Addr, packet []byte) error {
 	return err
 }
 
-// Submit is Do without waiting. Drive must follow, once for any number of requests. done is called
-// once, by any goroutine, and must not block.
+// Submit queues a request for the leader without waiting for the reply. The caller must then call
+// Drive, once for any number of requests. done is called exactly once, from any goroutine, and must
+// not block.
 func (g *Group) Submit(request []byte, done func(reply []byte, err error)) {
 	if err := g.enqueue(0, event{call: &pendingRequest{request: request, done: done}}); err != nil {
 		done(nil, err)
 	}
 }
 
-// Do has the leader execute a request, at most once, and returns the reply after the commit.
-// Neither may be changed afterwards. Unless an error wraps cache.ErrInDoubt, nothing was done.
+// Do executes request on the leader, at most once, and returns the reply after the commit. The
+// caller must not modify the request or the reply afterwards. If an error wraps cache.ErrInDoubt,
+// the request may have been executed. After any other error it had no effect.
 func (g *Group) Do(ctx context.Context, request []byte) ([]byte, error) {
 	return g.await(ctx, func(done func([]byte, error)) event {
 		return event{call: &pendingRequest{request: request, done: done, canceled: ctx.Done()}}
@@ -269,8 +284,8 @@ func (g *Group) await(ctx context.Context, begin func(done func([]byte, error)) 
 	}
 }
 
-// Recover returns what may be lost by going on from this member's data without a majority, and
-// with confirm does so.
+// Recover describes what may be lost if the group is restarted from this member's data without a
+// majority. If confirm is set, it also performs that recovery.
 func (g *Group) Recover(ctx context.Context, confirm bool) (risk string, err error) {
 	text, err := g.await(ctx, func(done func([]byte, error)) event {
 		return event{run: func() {
@@ -287,14 +302,15 @@ func (g *Group) Recover(ctx context.Context, confirm bool) (risk string, err err
 	return string(text), err
 }
 
-// Prefer makes this member lead rather than one that has not called it.
+// Prefer marks this member as a preferred leader. The group moves the leadership from other members
+// to a preferred member.
 func (g *Group) Prefer() {
 	g.enqueue(0, event{run: func() { g.m.preferred = true }})
 	g.wakeRun()
 }
 
-// Forget says that the unreachable members with a name, host/service, have ended for good. It
-// returns their ids.
+// Forget declares that the unreachable members with the given name (host/service) are permanently
+// gone. It returns their IDs.
 func (g *Group) Forget(ctx context.Context, name string) ([]uint64, error) {
 	var ids []uint64
 	_, err := g.await(ctx, func(done func([]byte, error)) event {
@@ -309,9 +325,10 @@ func (g *Group) Forget(ctx context.Context, name string) ([]uint64, error) {
 	return ids, nil
 }
 
-// Leave hands over data, leadership and vote, so that the end of this process is no failure. It
-// waits for as long as a successor makes progress. last says that there was none, and that the
-// region ends with this member. An error wraps cache.ErrNotReplicated.
+// Leave hands this member's data, leadership and vote over to other members, so that the process
+// can exit without causing a failure. It waits for as long as a successor makes progress. last
+// reports that there was no successor, so the region stops with this member. An error wraps
+// cache.ErrNotReplicated.
 func (g *Group) Leave() (last bool, err error) {
 	g.enqueue(0, event{run: g.m.leave})
 	g.wakeRun()
@@ -323,15 +340,18 @@ func (g *Group) Leave() (last bool, err error) {
 	}
 }
 
-// Unready says why this member should not be given work, "" if it may. It costs one atomic load,
-// and can change in both directions.
+// Unready returns the reason why this member should not be given work, or "" if it is ready. It
+// costs one atomic load. A ready member can become unready again.
 func (g *Group) Unready() string { return *g.unready.Load() }
 
-// Progress returns a number that grows while this member catches up, or another one from it.
+// Progress returns a counter that increases while this member is catching up, or while another
+// member is catching up from it.
 func (g *Group) Progress() uint64 { return g.progress.Load() }
 
-// Now estimates the group's clock; 0 before the first entry.
+// Now estimates the time on the group's clock, in milliseconds. It returns 0 before the first
+// entry.
 func (g *Group) Now() int64 { return groupClock(g.clock.Load()).at(time.Since(g.started)) }
 
-// Status returns the state at the last tick or change of the membership. Its slices must not be changed.
+// Status returns the status as of the last tick or membership change. The caller must not modify
+// its slices.
 func (g *Group) Status() cache.ExactStatus { return *g.status.Load() }

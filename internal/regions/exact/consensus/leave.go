@@ -11,35 +11,42 @@ import (
 	"lateral/cache"
 )
 
-// A member that leaves takes no new requests, waits for the answers to the others, and then
-// announces that it leaves. The leader removes it; a leader first passes the leadership on, for
-// which a successor may have to catch up. The member ends when its removal is committed, when no
-// other is left, or when nothing has advanced for stallTicks. Members with disks that stop together
-// keep their votes, so that any majority of them can start again.
+// A member that is told to leave accepts no new requests, waits for the replies to its outstanding
+// requests, and then announces that it is leaving. The leader removes it from the group. A leaving
+// leader first transfers the leadership, for which a successor may have to catch up.
+//
+// The member is done when its removal is committed, when no other member is left, or when the
+// handover has made no progress for stallTicks. Members with disks that all stop together keep
+// their votes, so that any majority of them can restart the group.
 
 const (
+	// stallTicks is how long a leaving member waits for a handover that makes no progress.
 	stallTicks = 200
-	// graceTicks bounds how long the last member waits for others that leave too, or are starting.
+	// graceTicks limits how long the last member waits for other processes that are also leaving,
+	// or are starting.
 	graceTicks = 40
-	// maxSuccessors keeps a process that crashes again and again from prolonging the wait for ever.
+	// maxSuccessors limits how many successors count as progress, so that a process in a crash loop
+	// cannot prolong the wait forever.
 	maxSuccessors = 16
-	// togetherTicks is how long a leader waits with the removal of a member with a disk, in case all stop.
+	// togetherTicks is how long the leader delays the removal of a leaving member that has a disk,
+	// in case all members are stopping.
 	togetherTicks = 4
 )
 
 // A departure is the state of a member that has been told to leave.
 type departure struct {
-	announcedAt int // tick
-	advancedAt  int // tick
+	announcedAt int // tick at which the member announced that it is leaving
+	advancedAt  int // tick at which the handover last made progress
 	voters      []uint64
 	successors  []successor
 
 	done bool
-	last bool  // no other member with a copy stays
+	last bool  // no other member with the data remains
 	err  error // why the handover has failed
 }
 
-// A successor is a process that was there to take over, with the best progress that it has shown.
+// A successor is a process that could take over from a leaving member. received is the most
+// snapshot parts that it has reported, and gap is the fewest entries that it has been behind.
 type successor struct {
 	addr          Addr
 	received, gap uint64
@@ -54,7 +61,8 @@ func (m *member) leave() {
 // left reports whether a leaving member has nothing more to wait for.
 func (m *member) left() bool { return m.departure != nil && m.departure.done }
 
-// beginDeparture waits for the member's own requests: once it is removed it would not get their answers.
+// beginDeparture marks the member as leaving once its own requests have completed. After its
+// removal from the group it would no longer receive their replies.
 func (m *member) beginDeparture() {
 	d := m.departure
 	if d == nil || m.leaving {
@@ -67,12 +75,15 @@ func (m *member) beginDeparture() {
 		return
 	}
 	m.leaving, d.announcedAt, d.advancedAt, d.voters = true, m.ticks, m.ticks, m.conf.GetVoters()
-	if m.leader == 0 { // a majority that was lost long ago is not waited for
+	// Count the stall from the last contact with a leader, so as not to wait for a majority that
+	// was lost long ago.
+	if m.leader == 0 {
 		d.advancedAt = m.leaderHeard
 	}
 }
 
-// tickDeparture is called at each tick, after the beacon.
+// tickDeparture decides whether a leaving member is done. It is called at each tick, after the
+// announcement has been sent.
 func (m *member) tickDeparture() {
 	d := m.departure
 	if !m.leaving || d.done {
@@ -85,13 +96,16 @@ func (m *member) tickDeparture() {
 	}
 	stalled := m.ticks - d.advancedAt
 	switch {
-	case m.applied == 0 && m.failure == nil: // it has no copy, and is not promoted without one
+	// The member has no data, and without data it is not promoted to voter.
+	case m.applied == 0 && m.failure == nil:
 		d.done = true
 	case m.isReleased():
 		d.done = true
-	case m.idClaim != nil: // the group, if it works, does so without this member
+	// The member has not reclaimed its Raft ID, so the group does not depend on it.
+	case m.idClaim != nil:
 		d.done = true
 	case !m.hasSuccessor():
+		// No process can take over. Allow a grace period in case one is starting.
 		d.last = m.isLast() || m.stopsTogether() || m.ticks-d.announcedAt > graceTicks
 		d.done = d.last
 	case !m.votes(m.id) && m.leader == 0 && m.otherDataHolder() != nil:
@@ -101,7 +115,7 @@ func (m *member) tickDeparture() {
 	}
 }
 
-// isReleased reports whether the group goes on without this member.
+// isReleased reports whether this member has been removed from the group.
 func (m *member) isReleased() bool {
 	if m.raft == nil {
 		return false
@@ -110,7 +124,8 @@ func (m *member) isReleased() bool {
 	return !m.inGroup(m.id) && last == m.applied || slices.ContainsFunc(m.peers, m.dismissedBy)
 }
 
-// dismissedBy reports whether a leader has removed this member, which the log need not tell it.
+// dismissedBy reports whether p is the leader and has removed this member. A removed member does
+// not always receive the log entry with its removal.
 func (m *member) dismissedBy(p *peer) bool {
 	if p.Leader != p.id || p.group != m.group || p.LastTerm < m.term {
 		return false
@@ -118,10 +133,13 @@ func (m *member) dismissedBy(p *peer) bool {
 	if m.bothSupport(p, versionStanding) {
 		return slices.Contains(p.Released, m.id)
 	}
-	return p.heard-m.leaderHeard > quorumTicks // its beacons come without heartbeats
+	// An older leader does not list removed members. Infer the removal from announcements that
+	// arrive without heartbeats.
+	return p.heard-m.leaderHeard > quorumTicks
 }
 
-// releasedPeers returns the leaving processes that are no members. The leader adds none that leaves.
+// releasedPeers returns the leaving processes that are not in the group and may therefore exit. The
+// leader never adds a leaving process to the group.
 func (m *member) releasedPeers() (ids []uint64) {
 	if slices.ContainsFunc(m.unapplied(), isConfChange) {
 		return nil
@@ -154,8 +172,9 @@ func (m *member) noteSuccessors() {
 	}
 }
 
-// hasSuccessor reports whether the region is meant to go on: a process has been seen that does not
-// leave, or a member has lost its link and is not known to have ended.
+// hasSuccessor reports whether the region is expected to continue after this member leaves. That is
+// so if a process has been seen that can take over, or if such a member has lost its link and is
+// not known to be gone.
 func (m *member) hasSuccessor() bool {
 	if slices.ContainsFunc(m.departure.successors, func(s successor) bool { return m.mayTakeOver(m.peerAt(s.addr)) }) {
 		return true
@@ -165,8 +184,9 @@ func (m *member) hasSuccessor() bool {
 	})
 }
 
-// isLast reports whether a member without a successor can end at once. Members that leave together
-// are removed one by one, so that the last still has a majority if a process starts meanwhile.
+// isLast reports whether a member without a successor can exit immediately. Members that leave
+// together are removed one at a time, so that the last member still has a majority if a new process
+// starts in the meantime.
 func (m *member) isLast() bool {
 	if m.unlinked != "" {
 		return false
@@ -174,7 +194,8 @@ func (m *member) isLast() bool {
 	return m.findPeer(func(p *peer) bool { return !p.Witness && m.inGroup(p.id) }) == nil
 }
 
-// stopsTogether reports whether all voters with a copy have a disk, and leave or are unreachable.
+// stopsTogether reports whether the whole group is shutting down with its data on disk: every voter
+// except a witness has a disk, and is leaving or unreachable.
 func (m *member) stopsTogether() bool {
 	if m.store == nil {
 		return false
@@ -189,7 +210,9 @@ func (m *member) otherDataHolder() *peer {
 	return m.findPeer(func(p *peer) bool { return p.HasData && !p.Failed && (p.group == m.group || m.failure != nil) })
 }
 
-// handoverAdvances reports whether the voters have changed or a successor has come closer.
+// handoverAdvances reports whether the handover has made progress since the last call: the voters
+// have changed, a successor has caught up further, or a single-message snapshot is still being
+// sent.
 func (m *member) handoverAdvances() (advances bool) {
 	d := m.departure
 	if voters := m.conf.GetVoters(); !slices.Equal(voters, d.voters) {
@@ -212,9 +235,11 @@ func (m *member) handoverAdvances() (advances bool) {
 	})
 }
 
-// handoverError says what the end of this member costs, or returns nil if that is nothing.
+// handoverError describes what is put at risk if this member exits after a stalled handover. It
+// returns nil if nothing is.
 func (m *member) handoverError() error {
-	if !m.hasData || m.hasFiles { // with files it comes back as it is
+	// A member with files loses nothing, because it can restart from them.
+	if !m.hasData || m.hasFiles {
 		return nil
 	}
 	why := cmp.Or(m.problem(), m.pendingMembers(), "its successor has disappeared")

@@ -12,23 +12,25 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// memoryLog is the log. It makes snapshots on demand and keeps none.
+// memoryLog is the in-memory Raft log. It creates snapshots on demand instead of storing them.
 type memoryLog struct {
 	*raft.MemoryStorage
 	m         *member
-	segments  []segment // of the applied entries, the oldest first
+	segments  []segment // the applied entries, oldest segment first
 	openBytes int       // bytes of the applied entries after the last segment
 }
 
-// A segment is entries that are dropped together.
+// A segment is a run of applied entries that compaction drops together.
 type segment struct {
 	last  uint64
 	bytes int
 }
 
-// Snapshot returns the header only; see sendSnapshot.
+// Snapshot returns only the snapshot's metadata. sendSnapshot transfers the data.
 func (s *memoryLog) Snapshot() (*pb.Snapshot, error) {
-	if s.m.Witness && s.m.clock != 0 { // before the first batch every state is empty
+	// A witness has no data to send, except before the first batch, when every member's state is
+	// empty.
+	if s.m.Witness && s.m.clock != 0 {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return s.m.snapshotHeader(), nil
@@ -38,7 +40,7 @@ func (m *member) snapshotHeader() *pb.Snapshot {
 	return &pb.Snapshot{Metadata: &pb.SnapshotMetadata{Index: new(m.applied), Term: new(m.appliedTerm), ConfState: proto.CloneOf(m.conf)}}
 }
 
-// firstIndex returns the index of the oldest entry.
+// firstIndex returns the index of the oldest entry in the log.
 func (m *member) firstIndex() (index uint64) {
 	if m.raft != nil {
 		index, _ = m.log.FirstIndex()
@@ -46,7 +48,7 @@ func (m *member) firstIndex() (index uint64) {
 	return index
 }
 
-// lastEntry returns the term and the index of the last entry.
+// lastEntry returns the term and index of the newest entry in the log.
 func (m *member) lastEntry() (term, index uint64) {
 	if m.raft != nil {
 		index, _ = m.log.LastIndex()
@@ -55,9 +57,12 @@ func (m *member) lastEntry() (term, index uint64) {
 	return term, index
 }
 
-// learnCommits commits the entries that peers have applied and that are in this log, while there is
-// no leader to do so. Otherwise candidates could wait for the vote of a member that knows of its
-// demotion: it refuses them if its log is longer, and cannot be elected itself.
+// learnCommits advances the commit index while there is no leader to do so. An entry in this log is
+// committed if a peer has announced that it applied the entry.
+//
+// Without this, an election could deadlock. Candidates that have not applied a voter's demotion
+// still need its vote. That voter rejects them if its log is longer, and cannot be elected itself
+// because it knows that it was demoted.
 func (m *member) learnCommits() {
 	for _, p := range m.peers {
 		st := m.raft.BasicStatus()
@@ -65,7 +70,8 @@ func (m *member) learnCommits() {
 			continue
 		}
 		if term, err := m.log.Term(p.Applied); err == nil && term == p.AppliedTerm {
-			// Package raft takes a commit index only from a leader's message.
+			// Package raft accepts a commit index only from a leader's message, so simulate such a
+			// message and then forget its sender as leader.
 			m.raft.Step(&pb.Message{Type: new(pb.MsgApp), From: new(m.id), To: new(m.id), Term: new(st.GetTerm()), Index: new(p.Applied), LogTerm: new(term), Commit: new(p.Applied)})
 			m.raft.ForgetLeader()
 		}
@@ -98,14 +104,19 @@ func hasEffects(e *pb.Entry) bool {
 	return len(r.Rest) > 0
 }
 
-// entryOverhead is about the memory of an entry without its data.
+// entryOverhead is the approximate memory of a log entry without its data, in bytes.
 const entryOverhead = 160
 
+// apply applies one committed entry, and completes the requests whose replies it contains.
 func (m *member) apply(e *pb.Entry) error {
 	if e.GetTerm() > m.appliedTerm {
+		// No more entries of earlier terms can commit, so requests that are still unanswered had no
+		// effect.
 		m.retrySent()
 	}
-	if isConfChange(e) { // Raft may ask for a snapshot within this call, so conf and applied change after it
+	// Raft may request a snapshot from within ApplyConfChange, so update conf and applied only
+	// after that call.
+	if isConfChange(e) {
 		change := &pb.ConfChange{}
 		must(proto.Unmarshal(e.GetData(), change))
 		m.conf = m.raft.ApplyConfChange(change)
@@ -125,6 +136,8 @@ func (m *member) apply(e *pb.Entry) error {
 	}
 	m.noteExtended()
 	m.completeRequests(replies)
+	// If this member proposed the entry, send the replies that were waiting for its commit.
+	// Otherwise set the local estimate of the group's clock to the entry's time.
 	if own := m.requests.proposed; own.index == m.applied && own.term == m.appliedTerm {
 		m.requests.proposed = proposal{}
 		m.sendReplies(own.reads)
@@ -137,13 +150,15 @@ func (m *member) apply(e *pb.Entry) error {
 	return nil
 }
 
-// appliesLate reports whether a batch has waited through a time without a leader, and this member's
-// clock has counted that time from the clock of the same leader.
+// appliesLate reports whether the timestamp of batch e is stale, and so must not set the clock
+// back. That is so if e was loaded from disk, or if e was delayed by an election while this
+// member's clock kept running from an earlier batch of the same term.
 func (m *member) appliesLate(e *pb.Entry) bool {
 	return e.GetIndex() <= m.loaded || (e.GetTerm() == m.clockTerm && e.GetTerm() < m.term)
 }
 
-// applyBatch returns replies that are valid until its next call.
+// applyBatch applies the effects in e to the Machine, and returns the batch's time and replies. The
+// replies are valid until the next call.
 func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item, err error) {
 	r := newReader(e.GetData())
 	clear(m.requests.applied)
@@ -159,11 +174,13 @@ func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item, err error) 
 	return now, replies, nil
 }
 
-// keepFactor times keepLog bounds the log that is kept for a member that catches up. One that
-// falls further behind is slower than the writes, and more would not help it.
+// keepFactor times keepLog is the most log that is retained for a member that is catching up. A
+// member that falls further behind is slower than the incoming writes, so more log would not help
+// it.
 const keepFactor = 64
 
-// compact drops old entries, except the last segment and those that a member still needs.
+// compact drops old segments from the in-memory log. It keeps the newest segment, and segments that
+// another member still needs.
 func (m *member) compact() {
 	s := m.log
 	if s.openBytes >= m.keepLog {
@@ -186,8 +203,8 @@ func (s *memoryLog) keptAfter(oldest segment) (bytes int) {
 	return bytes - oldest.bytes
 }
 
-// followerNeeds reports whether the leader has entries up to an index with which a member is
-// catching up, or will once it has its snapshot.
+// followerNeeds reports whether this member is the leader and a follower still needs entries up to
+// index, either now or after it has received its snapshot.
 func (m *member) followerNeeds(index uint64) (needs bool) {
 	if !m.leads() {
 		return false

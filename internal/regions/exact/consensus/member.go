@@ -15,38 +15,41 @@ import (
 	"lateral/cache"
 )
 
-// A Machine is the replicated state. Times are those of the group's clock, in ms.
+// A Machine is the replicated state machine. All times are milliseconds on the group's clock.
 type Machine interface {
 	// Begin starts a batch on a scratch copy of the state.
 	Begin(now int64) Batch
-	// Due reports whether a batch without requests would have effects.
+	// Due reports whether a batch is needed even without requests, for example to expire keys.
 	Due(now int64) bool
 	// Slow reports whether the execution of a request may take long.
 	Slow(request []byte) bool
-	// Apply fails for effects that it does not know, and never guesses at their meaning.
+	// Apply applies the effects of a committed batch. It must fail for effects that it does not
+	// recognize, rather than guess their meaning.
 	Apply(effects []byte) error
 	// Snapshot captures the state.
 	Snapshot() Source
-	// Load begins an empty state beside the present one.
+	// Load returns a Loader that builds a new state from scratch. The current state stays in use
+	// until Loader.Commit.
 	Load() Loader
 }
 
-// A Source appends the next piece of a snapshot, of about PieceBytes where it can, and reports
-// whether more follow. It may be called by any goroutine.
+// A Source appends the next piece of a snapshot to b, and reports whether more pieces follow. A
+// piece should be about PieceBytes long where possible. A Source may be called from any goroutine.
 type Source func(b []byte) (_ []byte, more bool)
 
-// PieceBytes is the size at which a Source ends a piece. With its last element it usually fits one part.
+// PieceBytes is the size at which a Source should end a piece. It leaves some slack, so that a
+// piece usually fits in one message even though its last element exceeds the limit.
 const PieceBytes = partBytes - 2<<10
 
 // A Loader builds a state from a snapshot.
 type Loader interface {
-	// Add takes the next piece, or several joined. It does not keep the bytes.
+	// Add loads the next piece, or several concatenated pieces. It does not retain the slice.
 	Add(pieces []byte) error
 	// Commit replaces the state of the Machine.
 	Commit()
 }
 
-// A Batch executes requests in order, each on the result of the earlier ones.
+// A Batch executes requests in order. Each request sees the writes of the earlier requests.
 type Batch interface {
 	Execute(request []byte) (reply []byte, wrote bool)
 	Effects() []byte // valid until the next Begin
@@ -55,6 +58,8 @@ type Batch interface {
 // An Addr identifies a process.
 type Addr uint64
 
+// incarnationBits is the number of low bits in a Raft ID that distinguish the successive IDs of one
+// process. The remaining bits hold its Addr.
 const incarnationBits = 16
 
 // AddrOf returns the address of a node.
@@ -66,73 +71,81 @@ func addrOf(id uint64) Addr { return Addr(id >> incarnationBits) }
 type Config struct {
 	Addr          Addr
 	Host, Service string
-	Founders      int  // processes that the first group needs; 0: see founding.go
-	Standalone    bool // no other process can link with it, so it founds a group alone
-	Witness       bool // see witness.go
-	Machine       Machine
-	Wall          func() int64 // ms since 1970
-	// Peers returns the linked processes that take part, and the name of one that is known and
-	// has no link, if any.
+	// number of processes needed to found the first group; 0 selects the rules in founding.go
+	Founders   int
+	Standalone bool // no other process can link with it, so it founds a group alone
+	Witness    bool // the member votes but holds no data; see witness.go
+	Machine    Machine
+	Wall       func() int64 // returns the wall clock, in Unix milliseconds
+	// Peers returns the linked processes that take part in the group. unlinked is the name of a
+	// known process that has no link, or "" if there is none.
 	Peers func() (linked []Addr, unlinked string)
-	// Remember stores names for the next process with this host and service, which gets them as
-	// Former. It must not block. It is nil if there is no place for them.
+	// Remember stores the names of the other members. The next process with this host and service
+	// receives them as Former. Remember must not block. It is nil if there is nowhere to store the
+	// names.
 	Remember func(names []string)
 	Former   []string
 	// Existed says that an earlier process with this host and service was in a group.
 	Existed bool
-	// Enter stores the id with which this member is in a group. The next process with this host and
-	// service gets it as Ended, if it is certain that this one has. It must not block, and may be nil.
+	// Enter, if not nil, stores this member's Raft ID once it is in a group. The next process with
+	// this host and service receives the ID as Ended, provided that this process has certainly
+	// exited. Enter must not block.
 	Enter func(id uint64)
 	Ended uint64
 	Disk  *Disk // nil: all state is in memory
-	// Expect, if not nil, is called when a few clients wait for each answer, so that the next packet
-	// or request is due within microseconds. It must not block.
+	// Expect, if not nil, hints that the next packet or request is due within microseconds. It is
+	// called when a small number of clients each wait for one reply at a time. It must not block.
 	Expect func()
 }
 
-// environment is what differs between Group and the simulator.
+// environment holds the dependencies and settings of a member that differ between Group and the
+// simulator.
 type environment struct {
-	send       func(to Addr, m *message)
-	sendUrgent func() // sends what send has gathered, before the step ends
+	send func(to Addr, m *message)
+	// sends the urgent messages that send has buffered, without waiting for the end of the step
+	sendUrgent func()
 	monotonic  func() time.Duration
-	wakeAfter  func(time.Duration) // has advance called, in place of an earlier such wish
-	// offload runs work that waits for the disk, and then its result as an event of the member.
+	wakeAfter  func(time.Duration) // schedules a call of advance, replacing any call scheduled earlier
+	// offload runs work, which may block on the disk, in the background. The function that work
+	// returns then runs as an event of the member.
 	offload func(work func(context.Context) (then func()))
 	rand    *rand.Rand
 	keepLog int // bytes of applied entries kept for members that lag
-	// Replies of reads below this size go into the entry, which spares their origin a round trip.
+	// loggedReads is the size in bytes below which the reply to a read is included in the log
+	// entry. That saves the requesting member a round trip.
 	loggedReads    int
 	version, needs int // see version.go
 }
 
 const tickInterval = 50 * time.Millisecond
 
-// Timeouts count ticks, so a process that was paused does not take all others for dead.
+// Timeouts are counted in ticks, so that a process that was paused does not conclude that all its
+// peers are dead.
 const (
-	leaderTicks       = 6   // of silence, after which a follower would vote for another member
-	quorumTicks       = 10  // in which a leader must hear from a majority
-	announcementTicks = 8   // between beacons
-	reachTicks        = 20  // of silence, after which a peer is unreachable
-	settleTicks       = 20  // for which founders must have seen the same peers
-	timeoutTicks      = 30  // without a leader, after which requests are refused at once
-	replaceTicks      = 40  // of silence, after which a voter is replaced
-	snapshotTicks     = 200 // after which a whole snapshot that was written and is not confirmed is sent again
-	abandonTicks      = 60  // without a leader, after which a group without data is given up
-	requestTicks      = 100 // after which a request fails
-	dropTicks         = 300 // of silence, after which a learner is removed
+	leaderTicks       = 6   // silence after which a follower would vote for another member
+	quorumTicks       = 10  // period in which a leader must hear from a majority
+	announcementTicks = 8   // interval between announcements
+	reachTicks        = 20  // silence after which a peer is unreachable
+	settleTicks       = 20  // how long founders must have seen the same set of peers
+	timeoutTicks      = 30  // time without a leader after which requests are rejected immediately
+	replaceTicks      = 40  // silence after which a voter is replaced
+	snapshotTicks     = 200 // time after which an unconfirmed single-message snapshot is sent again
+	abandonTicks      = 60  // time without a leader after which a group without data is abandoned
+	requestTicks      = 100 // time after which a request fails
+	dropTicks         = 300 // silence after which a learner is removed
 )
 
-// A member is one process's part in the group. It is not safe for concurrent use.
+// A member holds one process's state in the Raft group. It is not safe for concurrent use.
 type member struct {
 	Config
 	environment
 	id        uint64
 	ticks     int
-	preferred bool       // as leader
-	leaving   bool       // peers are told so
+	preferred bool       // this member is a preferred leader; see Group.Prefer
+	leaving   bool       // this member announces that it is leaving
 	departure *departure // nil unless it has been told to leave
-	quickOnly bool       // slow requests are not to be executed now
-	postponed bool       // there was one
+	quickOnly bool       // slow requests must not be executed in the current pass
+	postponed bool       // a slow request was postponed because of quickOnly
 
 	peers     []*peer // ordered by address
 	linked    []Addr
@@ -141,57 +154,62 @@ type member struct {
 	detours   []relayRoute
 	requests  requestState
 
-	leaderNear    int    // tick until which a newcomer expects a leader
-	received      uint64 // parts of snapshots
-	progress      uint64 // grows while a member catches up, here or from here
+	leaderNear    int    // tick until which a new member expects a leader to appear
+	received      uint64 // number of snapshot parts received
+	progress      uint64 // see Group.Progress
 	transferCount uint64
 
 	store   *diskStore // nil without a disk
-	places  []string   // of the process that last wrote to it
-	blocked string     // diskObstacle at the last tick
-	entered uint64     // the last id given to Enter
-	notices []notice   // not logged yet
+	places  []string   // Disk.Places of the process that last wrote the files
+	blocked string     // result of diskObstacle at the last tick
+	entered uint64     // the last ID passed to Config.Enter
+	notices []notice   // messages that Group has yet to log
 
 	raftState
 }
 
-// raftState is what a member loses with its id.
+// raftState is the part of a member's state that is reset when it takes a new Raft ID.
 type raftState struct {
-	foundingHash      uint64 // see beacon.View
+	// hash of the IDs with which this member could found a group, or 0; see tryFound
+	foundingHash      uint64
 	foundingHashSince int
 
+	// group is the ID of this member's group, or 0. replaces lists the earlier groups that
+	// recoveries have superseded.
 	group     uint64
 	replaces  []uint64
 	raft      *raft.RawNode // nil outside a group
 	log       *memoryLog
 	conf      *pb.ConfState
-	hasData   bool // a batch has been in the log
-	written   bool // one with effects
+	hasData   bool // the log has contained a batch
+	written   bool // the log has contained a batch with effects
 	founder   bool
 	failure   *failure // see recovery.go
 	forgotten []uint64 // see forget.go
 	arrival   incomingSnapshot
-	transfers []*snapshotTransfer // of the leader
+	transfers []*snapshotTransfer // outgoing snapshots; used only by the leader
 	lag
 	onDisk
-	memberRecords map[uint64]memberRecord // of the other members
-	resumed       bool                    // from the files of a predecessor
-	idClaim       *idClaim                // nil once it holds its seat
+	memberRecords map[uint64]memberRecord // what is known about the other members, by Raft ID
+	resumed       bool                    // the state was loaded from the files of an earlier process
+	idClaim       *idClaim                // not nil while a restarted process has yet to reclaim its Raft ID
 
 	leader, term         uint64
 	applied, appliedTerm uint64
-	extendedAt           uint64 // the last applied entry that touched extended data, or 0; see Extensible
-	clock                groupClock
-	clockTerm            uint64 // of the last applied batch
-	loaded               uint64 // the last index that is from a predecessor's files
-	clockDue             bool   // no batch has counted the time for which the group was stopped
+	// index of the last applied entry that touched extended data, or 0; see Extensible
+	extendedAt uint64
+	clock      groupClock
+	clockTerm  uint64 // term of the last applied batch
+	// index of the last entry that was loaded from an earlier process's files
+	loaded   uint64
+	clockDue bool // a batch is needed to add the group's downtime to its clock
 
-	leaderHeard  int // tick
-	leadsSince   int // tick
-	served       int // last tick at which requests could be sent
+	leaderHeard  int // tick of the last contact with a leader
+	leadsSince   int // tick at which the leader or this member's role last changed
+	served       int // last tick at which this member was connected to a working leader
 	campaignAt   int
 	lastAck      ack
-	reconcileDue bool // the leader has to look at the membership
+	reconcileDue bool // the leader must check whether the membership needs a change
 	transferAt   int  // earliest tick of the next transfer of leadership
 }
 
@@ -209,7 +227,7 @@ func (m *member) now() int64 { return m.clock.at(m.monotonic()) }
 
 func (m *member) setClock(ms int64) { m.clock = m.clockAt(ms) }
 
-// clockAt returns the clock that shows a time now.
+// clockAt returns a groupClock whose current reading is ms.
 func (m *member) clockAt(ms int64) groupClock {
 	return groupClock(time.Duration(ms)*time.Millisecond - m.monotonic())
 }
@@ -221,7 +239,8 @@ func newMember(c Config, env environment) *member {
 	return &member{Config: c, environment: env, id: uint64(c.Addr)<<incarnationBits | 1}
 }
 
-// must stops the member at a violated invariant, as package raft does; see Group.Run.
+// must panics on a violated invariant, as package raft does. Group.stepLocked recovers the panic
+// and stops the member.
 func must(err error) {
 	if err != nil {
 		panic(err)
@@ -234,7 +253,8 @@ var discardLogger = func() raft.Logger {
 	return &raft.DefaultLogger{Logger: l}
 }()
 
-// start enters a group. Without voters the member waits for the leader's snapshot.
+// start makes this member part of group. voters is the initial configuration of a newly founded
+// group. If it is empty, the member joins an existing group and waits for the leader's snapshot.
 func (m *member) start(group uint64, voters []uint64) {
 	m.group, m.foundingHash, m.conf = group, 0, &pb.ConfState{Voters: voters}
 	m.log = &memoryLog{MemoryStorage: raft.NewMemoryStorage(), m: m}
@@ -263,6 +283,7 @@ func (m *member) startRaft() {
 
 func (m *member) leads() bool { return m.leader == m.id }
 
+// tick advances the member's timers and does its periodic work.
 func (m *member) tick() {
 	m.ticks++
 	m.linked, m.unlinked = m.Peers()
@@ -273,6 +294,7 @@ func (m *member) tick() {
 	}
 	m.mergeForgotten()
 	m.dropStaleArrival()
+	// Do the work of the member's current role: outside a group, leader, or follower.
 	switch {
 	case m.raft == nil:
 		m.tryFound()
@@ -295,6 +317,7 @@ func (m *member) tick() {
 	default:
 		m.tickElection()
 	}
+	// Update the state that peers and clients see, and time out requests.
 	m.blocked = m.diskObstacle()
 	m.measureLag()
 	m.beginDeparture()
@@ -305,7 +328,8 @@ func (m *member) tick() {
 	m.expireRequests()
 }
 
-// shouldAbandonGroup reports whether this member gives up a group that has neither data nor a leader.
+// shouldAbandonGroup reports whether this member has no data, and has had no leader for
+// abandonTicks.
 func (m *member) shouldAbandonGroup() bool {
 	if m.hasData {
 		return false
@@ -313,7 +337,8 @@ func (m *member) shouldAbandonGroup() bool {
 	return m.ticks-m.leaderHeard > abandonTicks
 }
 
-// tickElection is the election timer. That of package raft cannot be seeded, so only leaders tick it.
+// tickElection runs the election timer. The timer in package raft cannot be seeded for
+// deterministic tests, so only leaders call RawNode.Tick.
 func (m *member) tickElection() {
 	if m.leader != 0 && m.ticks-m.leaderHeard >= leaderTicks {
 		m.raft.ForgetLeader()
@@ -321,6 +346,7 @@ func (m *member) tickElection() {
 	if m.ticks >= m.campaignAt && !m.awaitsDisk() {
 		m.learnCommits()
 		m.raft.Campaign() // without effect on a learner
+		// Back off more the longer there has been no leader.
 		slow := min((m.ticks-m.leaderHeard)/8, quorumTicks)
 		m.campaignAt = m.ticks + 1 + slow + m.rand.IntN(4+slow)
 	}
@@ -330,6 +356,7 @@ func (m *member) postponeElection() {
 	m.leaderHeard, m.campaignAt = m.ticks, m.ticks+leaderTicks+1+m.rand.IntN(4)
 }
 
+// receive handles a message from another process.
 func (m *member) receive(msg *message) {
 	switch {
 	case msg.kind == kindAnnouncement:
@@ -343,10 +370,12 @@ func (m *member) receive(msg *message) {
 	case msg.to != m.id, m.idClaim != nil:
 		return
 	}
+	// Ignore a process that does not hold the Raft ID that it uses.
 	from, holds := m.sender(msg)
 	if !holds {
 		return
 	}
+	// A Raft message to a process outside any group means that a leader has added it.
 	if m.raft == nil && msg.kind == kindRaft && m.mayJoin() {
 		m.start(msg.group, nil)
 	}
@@ -355,7 +384,7 @@ func (m *member) receive(msg *message) {
 	}
 }
 
-// dispatch handles a message of a member of the group.
+// dispatch handles a message from a member of this group, according to its kind.
 func (m *member) dispatch(from uint64, msg *message) {
 	switch msg.kind {
 	case kindRaft:
@@ -380,7 +409,9 @@ func (m *member) dispatch(from uint64, msg *message) {
 
 func (m *member) receiveRaft(in *pb.Message) {
 	if in.GetType() == pb.MsgTimeoutNow {
-		m.advance() // Raft ignores the handover while a change of the membership is not applied
+		// Raft ignores a leadership transfer while a membership change is unapplied, so apply
+		// committed entries first.
+		m.advance()
 		if m.raft == nil {
 			return
 		}
@@ -389,7 +420,8 @@ func (m *member) receiveRaft(in *pb.Message) {
 		m.giveUpRaftID(slog.LevelWarn, "its files lack entries that it had acknowledged")
 		return
 	}
-	m.raft.Step(in) // fails only for answers of members that were removed
+	// Step fails only for responses from removed members, so the error is ignored.
+	m.raft.Step(in)
 	switch in.GetType() {
 	case pb.MsgApp, pb.MsgHeartbeat:
 		if in.GetTerm() >= m.term {
@@ -406,6 +438,8 @@ func (m *member) receiveRaft(in *pb.Message) {
 	}
 }
 
+// post sends msg to the member with Raft ID to, through a relay if necessary. A message to this
+// member itself is handled immediately.
 func (m *member) post(to uint64, msg *message) {
 	msg.from, msg.to, msg.group = m.process(), to, m.group
 	if to == m.id {
@@ -420,7 +454,7 @@ func (m *member) post(to uint64, msg *message) {
 	}
 }
 
-// advance does the work that ticks, messages and requests have caused.
+// advance does all the work that ticks, messages and requests have made pending.
 func (m *member) advance() {
 	for {
 		m.handleReady()
@@ -440,6 +474,8 @@ func (m *member) handleReady() {
 	}
 }
 
+// processReady handles one raft.Ready. It stores the snapshot and entries, sends the messages, and
+// applies the committed entries.
 func (m *member) processReady(rd raft.Ready) error {
 	if rd.SoftState != nil {
 		m.leader, m.leadsSince = rd.Lead, m.ticks
@@ -457,14 +493,17 @@ func (m *member) processReady(rd raft.Ready) error {
 	}
 	must(m.log.Append(rd.Entries))
 	m.noteEntries(rd.Entries)
-	var applied []*pb.Message // tell Raft, with a disk, what Advance does without
+	// With a disk, Raft uses asynchronous storage writes, and these messages take the place of
+	// Advance.
+	var applied []*pb.Message
 	if m.store != nil {
 		applied = m.persist(&rd)
 	}
 	for _, out := range rd.Messages {
 		m.postRaft(out)
 	}
-	if len(rd.Entries) > 0 { // peers work on while this member applies
+	// Send now, so that peers can work while this member applies entries.
+	if len(rd.Entries) > 0 {
 		m.forward()
 		m.sendUrgent()
 	}
@@ -481,7 +520,7 @@ func (m *member) processReady(rd raft.Ready) error {
 	return nil
 }
 
-// noteEntries follows each append to the log.
+// noteEntries updates hasData, written and loaded. It must be called after each append to the log.
 func (m *member) noteEntries(entries []*pb.Entry) {
 	for _, e := range entries {
 		m.hasData = m.hasData || isBatch(e)

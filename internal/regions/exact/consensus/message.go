@@ -15,20 +15,22 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Wire numbers: only append.
+// Message kinds. The values are part of the wire format, so only append to the list.
 const (
-	kindAnnouncement = iota + 1 // JSON
-	kindRaft                    // length and protobuf; the state of a snapshot follows
-	kindRequests                // items
-	kindReplies                 // items
-	kindBusy                    // no items; see Group.keepAlive
-	kindPart                    // a part of a snapshot
-	kindReceipt                 // the answer to one
-	kindRelay                   // another message; see relay.go
-	kindCommitted               // items; see reportCommitted
+	kindAnnouncement = iota + 1 // an announcement, as JSON
+	// a length-prefixed Raft protobuf, followed by the data of a single-message snapshot, if any
+	kindRaft
+	kindRequests  // requests for the leader, as items
+	kindReplies   // replies from the leader, as items
+	kindBusy      // an empty list of items; see Group.keepAlive
+	kindPart      // a part of a snapshot
+	kindReceipt   // the acknowledgement of a snapshot part
+	kindRelay     // a nested message; see relay.go
+	kindCommitted // replies as items; see reportCommitted
 )
 
-// A message begins with kind, from, to and group. All numbers are uvarints.
+// A message is what members send to each other. Its encoding starts with kind, from, to and group,
+// and the rest depends on kind. All numbers are uvarints.
 type message struct {
 	kind, from, to, group uint64
 
@@ -39,27 +41,31 @@ type message struct {
 	part         *snapshotPart
 	inner        *message
 
-	// Not encoded.
-	addr     Addr          // of the receiver; only keepAlive needs it
-	lazy     bool          // an append for which no request waits
+	// The remaining fields are not encoded.
+	addr     Addr          // address of the receiver; used only by keepAlive
+	lazy     bool          // a Raft append that no request is waiting for, and that may be delayed
 	extended bool          // see extend
-	delivery *atomic.Int32 // of a whole snapshot, which is streamed
+	delivery *atomic.Int32 // receives the outcome of streaming a single-message snapshot
 }
 
-// A snapshotPart belongs to a snapshot. In a receipt its number is that of the part that is due.
+// A snapshotPart is one numbered chunk of a snapshot, or the receipt that acknowledges a chunk. In
+// a receipt, number is the next part that the receiver expects.
 type snapshotPart struct {
 	term, transfer, round, number, kind uint64
 	data                                []byte
 }
 
-// Kinds of parts and of receipts. Wire numbers: only append.
+// Kinds of snapshot parts and receipts. The values are part of the wire format, so only append to
+// the list.
 const (
 	partEndsPiece = iota
-	partContinued // the piece goes on in the next part
-	partLast      // the group's clock, whether there was a write, and Raft's message
-	partProbe     // no data; its number is that of the next part to be sent
+	partContinued // the piece continues in the next part
+	// holds the group's clock, whether the group has had a write, and Raft's MsgSnap
+	partLast
+	// asks for a receipt; it has no data, and carries the number of the next unsent part
+	partProbe
 	receiptTaken
-	receiptMissing // a later part has arrived
+	receiptMissing // a later part arrived before the expected part
 	receiptAborted
 )
 
@@ -119,7 +125,7 @@ func (m *message) append(b []byte) []byte {
 	return appendItems(b, m.items)
 }
 
-// appendRaft appends a message after its length.
+// appendRaft appends m with a length prefix.
 func appendRaft(b []byte, m *pb.Message) []byte {
 	b = appendNumbers(b, uint64(proto.Size(m)))
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, m)
@@ -127,7 +133,8 @@ func appendRaft(b []byte, m *pb.Message) []byte {
 	return b
 }
 
-// decodeRaft copies the entries, so the log does not keep a whole packet in memory.
+// decodeRaft decodes a Raft message. It copies the entries, so that the log does not keep a whole
+// packet in memory.
 func decodeRaft(b []byte) (*pb.Message, error) {
 	m := &pb.Message{}
 	return m, proto.Unmarshal(b, m)
@@ -135,7 +142,7 @@ func decodeRaft(b []byte) (*pb.Message, error) {
 
 var errMalformed = errors.New("malformed message")
 
-// decode returns a message that refers to b.
+// decode decodes a message. The result aliases b.
 func decode(b []byte) (*message, error) { return decodeNested(b, false) }
 
 func decodeNested(b []byte, relayed bool) (*message, error) {
@@ -170,7 +177,7 @@ func decodeNested(b []byte, relayed bool) (*message, error) {
 	return m, errors.Join(r.err(), err)
 }
 
-// A reader takes the fields of a message or of a log entry off the front of Rest.
+// A reader decodes the fields of a message or log entry from the front of Rest.
 type reader struct{ valuecodec.ReaderOf[[]byte] }
 
 func newReader(b []byte) *reader { return &reader{valuecodec.ReaderOf[[]byte]{Rest: b}} }
@@ -182,10 +189,11 @@ func (r *reader) err() error {
 	return nil
 }
 
-// bytes reads a part of the input. Appending to it does not overwrite what follows.
+// bytes reads a length-prefixed slice of the input. Its capacity is clipped, so appending to it
+// cannot overwrite the input that follows.
 func (r *reader) bytes() []byte { return slices.Clip(r.Take(r.Uvarint64())) }
 
-// items appends to a slice.
+// items decodes a list of items and appends them to the given slice.
 func (r *reader) items(items []item) []item {
 	n := r.Uvarint64()
 	items = slices.Grow(items, int(min(n, 256)))

@@ -12,13 +12,15 @@ import (
 
 // A Transport delivers packets to Group.Receive of other processes, at most once each.
 type Transport interface {
-	// Send copies a packet without blocking. It returns false if that needs Stream.
+	// Send queues a copy of packet without blocking. It returns false if the packet has to be sent
+	// with Stream instead.
 	Send(to Addr, packet []byte) bool
 	// Stream sends a packet of any size, and blocks until it is written or lost.
 	Stream(ctx context.Context, to Addr, packet []byte) (written bool)
 }
 
-// A packet is messages, each after its length.
+// lengthBytes is the size of a message's length prefix. A packet is a sequence of length-prefixed
+// messages.
 const lengthBytes = 4
 
 func appendToPacket(b []byte, msg *message) []byte {
@@ -28,7 +30,7 @@ func appendToPacket(b []byte, msg *message) []byte {
 	return b
 }
 
-// decodePacket returns messages that refer to b.
+// decodePacket appends an event for each message in the packet b. The messages alias b.
 func decodePacket(events []event, from Addr, b []byte) ([]event, error) {
 	for len(b) > 0 {
 		if len(b) < lengthBytes || uint64(binary.BigEndian.Uint32(b)) > uint64(len(b)-lengthBytes) {
@@ -44,32 +46,36 @@ func decodePacket(events []event, from Addr, b []byte) ([]event, error) {
 	return events, nil
 }
 
-// An outbox gathers the messages of a step in one packet per peer.
+// An outbox batches the messages of a step into one packet per peer.
 type outbox struct {
 	transport Transport
-	ctx       context.Context // of Run
-	packets   []packet        // beyond its length are buffers for reuse
-	timer     *time.Timer     // for a flush
-	due       time.Time       // of the timer
+	ctx       context.Context // the context passed to Run
+	packets   []packet        // the spare capacity of this slice holds buffers for reuse
+	timer     *time.Timer     // wakes Run to flush delayed packets
+	due       time.Time       // when timer fires
 	streams   sync.WaitGroup
-	streaming sync.Map // addresses to which a packet without items is being streamed
+	// set of addresses to which a snapshot or a packet without items is being streamed
+	streaming sync.Map
 }
 
+// A packet holds the unsent messages for one peer.
 type packet struct {
-	to     Addr
-	data   []byte
-	held   *message // a lazy append that follows data, and may still be extended
-	size   int      // of its entries
+	to   Addr
+	data []byte
+	// a lazy append that is not yet encoded into data, so that later appends can be merged into it
+	held   *message
+	size   int // bytes of the entries in held
 	urgent bool
-	since  time.Time // of the first flush that held it
-	items  bool      // it has requests or replies, which nothing repeats
+	since  time.Time // time of the first flush that delayed this packet
+	items  bool      // the packet has requests or replies, which are never retransmitted
 }
 
 const (
-	holdTime    = 4 * time.Millisecond // after which a flush sends a lazy message
-	packetBytes = 64 << 10             // from which a packet is sent at once
+	holdTime    = 4 * time.Millisecond // how long flush delays a lazy message
+	packetBytes = 64 << 10             // size from which a packet is sent immediately
 )
 
+// add buffers msg in the packet for the peer to.
 func (o *outbox) add(to Addr, msg *message) {
 	if msg.delivery != nil {
 		o.streamSnapshot(to, msg)
@@ -82,6 +88,7 @@ func (o *outbox) add(to Addr, msg *message) {
 	}
 	p := &o.packets[i]
 	p.to, p.urgent, p.items = to, p.urgent || !msg.lazy, p.items || msg.hasItems()
+	// Merge consecutive appends where possible.
 	if p.held == nil || !p.held.extend(msg) {
 		p.encodeHeld()
 		p.held = msg
@@ -107,7 +114,7 @@ func (p *packet) encodeHeld() {
 	}
 }
 
-// sendUrgent sends the urgent packets.
+// sendUrgent sends the packets that contain a message that is not lazy.
 func (o *outbox) sendUrgent() {
 	for i := len(o.packets) - 1; i >= 0; i-- {
 		if o.packets[i].urgent {
@@ -116,8 +123,11 @@ func (o *outbox) sendUrgent() {
 	}
 }
 
-// flush ends a step. The timer is set a little later than a held packet is due: under load another
-// step comes first and postpones it, so that no thread is woken.
+// flush is called at the end of a step. It sends urgent packets, and packets that have been delayed
+// for holdTime.
+//
+// The timer for the remaining packets is set slightly later than they are due. Under load, another
+// step then sends them first and resets the timer, so no thread has to be woken.
 func (o *outbox) flush() {
 	if o.sendUrgent(); len(o.packets) == 0 {
 		return
@@ -154,7 +164,9 @@ func (o *outbox) send(i int) {
 }
 
 func (o *outbox) stream(to Addr, items bool, data []byte) {
-	if !items { // Raft repeats what is not confirmed, so copies would pile up
+	// Stream one such packet at a time. Raft retransmits unacknowledged messages, so duplicates
+	// would pile up.
+	if !items {
 		if _, busy := o.streaming.LoadOrStore(to, true); busy {
 			return
 		}
@@ -167,7 +179,8 @@ func (o *outbox) stream(to Addr, items bool, data []byte) {
 	})
 }
 
-// streamSnapshot sends a whole snapshot, and reports the outcome to the leader.
+// streamSnapshot sends a single-message snapshot in the background, and stores the outcome in
+// msg.delivery.
 func (o *outbox) streamSnapshot(to Addr, msg *message) {
 	if _, busy := o.streaming.LoadOrStore(to, true); busy {
 		msg.delivery.Store(deliveryLost)

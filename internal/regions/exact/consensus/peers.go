@@ -11,38 +11,41 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// A announcement is what a member tells all linked peers, regularly and when its standing changes.
+// An announcement describes a member's state. A member sends one to all linked peers at regular
+// intervals, and whenever its memberFlags or memberLists change.
 type announcement struct {
 	memberFlags
 	Version     int               `json:"version,omitempty"` // see version.go
 	Needs       int               `json:"needs,omitempty"`
-	Tick        int               `json:"tick"` // orders the beacons of a process
+	Tick        int               `json:"tick"` // orders the announcements of a process
 	Host        string            `json:"host"`
 	Service     string            `json:"service"`
 	Founders    int               `json:"founders"`
 	Witness     bool              `json:"witness,omitempty"`
-	Obstacle    string            `json:"obstacle,omitempty"` // to founding a group
-	Replaces    []uint64          `json:"replaces,omitempty"` // groups that recoveries have ended
+	Obstacle    string            `json:"obstacle,omitempty"` // why the sender cannot found a group
+	Replaces    []uint64          `json:"replaces,omitempty"` // groups that recoveries have superseded
 	Applied     uint64            `json:"applied"`
 	AppliedTerm uint64            `json:"applied_term"`
 	FirstIndex  uint64            `json:"first_index"`
 	LastTerm    uint64            `json:"last_term"`
 	LastIndex   uint64            `json:"last_index"`
-	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // from the leader
-	Received    uint64            `json:"received,omitempty"` // parts of snapshots
-	RaftID      uint64            `json:"seat,omitempty"`     // its id, if that is a predecessor's; see seats.go
-	Revision    uint64            `json:"revision,omitempty"` // of its files
-	Ended       uint64            `json:"ended,omitempty"`    // a predecessor's id that nothing resumes
+	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // entries that each member is behind; set by the leader
+	Received    uint64            `json:"received,omitempty"` // number of snapshot parts received
+	// the sender's Raft ID, if inherited from an earlier process; see seats.go
+	RaftID   uint64 `json:"seat,omitempty"`
+	Revision uint64 `json:"revision,omitempty"` // revision of the sender's files
+	Ended    uint64 `json:"ended,omitempty"`    // Raft ID of a predecessor that has exited and will not be resumed
 	memberLists
 }
 
-// memberLists are part of a beacon; a change of them is announced at once.
+// memberLists holds the lists in an announcement. A change to any of them is announced at the next
+// tick.
 type memberLists struct {
-	Hears     []Addr   `json:"hears,omitempty"`     // see relay.go
+	Hears     []Addr   `json:"hears,omitempty"`     // processes that the sender hears directly; see relay.go
 	Forgotten []uint64 `json:"forgotten,omitempty"` // see forget.go
-	Spare     []uint64 `json:"spare,omitempty"`     // from the leader: learners whose votes are not wanted
-	Released  []uint64 `json:"released,omitempty"`  // from the leader: processes that may end
-	Accepts   []Addr   `json:"accepts,omitempty"`   // see seats.go
+	Spare     []uint64 `json:"spare,omitempty"`     // set by the leader: learners that are not needed as voters
+	Released  []uint64 `json:"released,omitempty"`  // set by the leader: leaving processes that may exit
+	Accepts   []Addr   `json:"accepts,omitempty"`   // restarted processes whose ID claim the sender accepts; see seats.go
 	Refuses   []Addr   `json:"refuses,omitempty"`
 }
 
@@ -53,35 +56,40 @@ func (r *memberLists) equal(o *memberLists) bool {
 	return slices.Equal(r.Hears, o.Hears) && slices.Equal(r.Forgotten, o.Forgotten) && slices.Equal(r.Spare, o.Spare) && slices.Equal(r.Released, o.Released)
 }
 
+// memberFlags holds the comparable fields of an announcement. A change to any of them is announced
+// at the next tick.
 type memberFlags struct {
-	// View is the hash of the ids with which the member is ready to found a group, or 0.
+	// View is the hash of the IDs with which the member is ready to found a group, or 0.
 	View      uint64 `json:"view,omitempty"`
 	Leader    uint64 `json:"leader,omitempty"`
 	Links     int    `json:"links"`
 	HasData   bool   `json:"has_data,omitempty"`
 	Preferred bool   `json:"preferred,omitempty"`
 	Leaving   bool   `json:"leaving,omitempty"`
-	Current   bool   `json:"current,omitempty"`  // see readiness.go
-	Ready     bool   `json:"ready,omitempty"`    // it is current, and votes unless no vote was wanted
-	Written   bool   `json:"written,omitempty"`  // its log has had a batch with effects
-	Electing  bool   `json:"electing,omitempty"` // it reaches a majority and has no leader
-	Failed    bool   `json:"failed,omitempty"`   // see failure
-	Claiming  bool   `json:"claiming,omitempty"` // see seats.go
-	Durable   bool   `json:"durable,omitempty"`  // it has a disk
-	Disk      string `json:"disk,omitempty"`     // what is wrong with that
+	Current   bool   `json:"current,omitempty"`  // the member is in sync with the leader; see readiness.go
+	Ready     bool   `json:"ready,omitempty"`    // the member is in sync, and is a voter unless it was not needed as one
+	Written   bool   `json:"written,omitempty"`  // the member's log has contained a batch with effects
+	Electing  bool   `json:"electing,omitempty"` // the member reaches a majority but has no leader
+	Failed    bool   `json:"failed,omitempty"`   // see the type failure
+	Claiming  bool   `json:"claiming,omitempty"` // the member is reclaiming its Raft ID; see seats.go
+	Durable   bool   `json:"durable,omitempty"`  // the member has a disk
+	Disk      string `json:"disk,omitempty"`     // description of the disk's problem, if any
 	DiskFails bool   `json:"disk_fails,omitempty"`
 }
 
-// A peer is a process as its last beacon describes it. A member is among its own peers.
+// A peer is a process as described by its latest announcement. A member's list of peers includes
+// the member itself.
 type peer struct {
 	*announcement
-	process   uint64 // the id from which its messages come
-	id, group uint64 // id is its seat, or none of Raft's while it is not accepted
-	direct    bool   // a beacon has come without a relay
+	process uint64 // the sender ID in the process's messages
+	// id is the process's Raft ID, or a placeholder while it has not been accepted
+	id, group uint64
+	direct    bool // an announcement has arrived without a relay
 
-	// Ticks.
+	// The remaining fields are tick numbers. met is the first announcement from the peer, and heard
+	// is the latest.
 	met, heard, heardDirectly int
-	answered                  int // a heartbeat
+	answered                  int // the latest response to a heartbeat
 	leavingSince, behindSince int
 }
 
@@ -110,6 +118,7 @@ func (m *member) electing() bool {
 	return up > len(m.conf.GetVoters())/2
 }
 
+// announce sends an announcement to all peers, if one is due or this member's state has changed.
 func (m *member) announce() {
 	now, lists := m.currentFlags(), memberLists{Hears: m.relayable(), Forgotten: m.forgotten}
 	lists.Accepts, lists.Refuses = m.claimVerdicts()
@@ -136,6 +145,7 @@ func (m *member) announce() {
 		b.Obstacle, _ = m.foundingObstacle(m.candidates())
 	}
 	m.announced = *b
+	// The member is its own peer, so it also handles its own announcement.
 	m.handleAnnouncement(m.process(), m.group, b)
 	msg := &message{kind: kindAnnouncement, from: m.process(), group: m.group, announcement: b}
 	for _, to := range m.linked {
@@ -144,10 +154,12 @@ func (m *member) announce() {
 	for _, way := range m.detours {
 		m.sendThrough(way.via, way.to, msg)
 	}
+	// Drop peers that have long been silent and are not in the group.
 	m.peers = slices.DeleteFunc(m.peers, func(p *peer) bool { return m.ticks-p.heard > dropTicks && !m.inGroup(p.id) })
 }
 
-// lags returns how many committed entries the members lack, for those that lack any.
+// lags returns how many committed entries each member is missing. Members that miss none are
+// omitted.
 func (m *member) lags() (lags map[uint64]uint64) {
 	m.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
 		if p.Match < m.applied {
@@ -160,6 +172,8 @@ func (m *member) lags() (lags map[uint64]uint64) {
 	return lags
 }
 
+// handleAnnouncement records the announcement b from a process, unless a newer announcement has
+// already arrived.
 func (m *member) handleAnnouncement(process, group uint64, b *announcement) {
 	i, known := m.search(addrOf(process))
 	if !known {
@@ -175,6 +189,8 @@ func (m *member) handleAnnouncement(process, group uint64, b *announcement) {
 		p.announcement, p.process, p.group, p.heard = b, process, group, m.ticks
 		m.assignRaftID(p)
 	}
+	// Learn which groups this group has replaced, or start over if a recovery has replaced this
+	// group.
 	switch {
 	case m.raft == nil:
 	case group == m.group && len(m.replaces) == 0:
@@ -188,7 +204,7 @@ func (m *member) search(a Addr) (int, bool) {
 	return slices.BinarySearchFunc(m.peers, a, func(p *peer, a Addr) int { return cmp.Compare(p.addr(), a) })
 }
 
-// peerAt returns nil for a process that is unknown.
+// peerAt returns the peer with address a, or nil if it is unknown.
 func (m *member) peerAt(a Addr) *peer {
 	if i, ok := m.search(a); ok {
 		return m.peers[i]
@@ -196,7 +212,8 @@ func (m *member) peerAt(a Addr) *peer {
 	return nil
 }
 
-// peer returns nil for an id that is unknown or that its process has given up.
+// peer returns the peer that holds the Raft ID id. It returns nil if the ID is unknown, or if its
+// process has discarded it.
 func (m *member) peer(id uint64) *peer {
 	if i, ok := m.search(addrOf(id)); ok && m.peers[i].id == id {
 		return m.peers[i]
@@ -215,7 +232,8 @@ func (m *member) reachable(p *peer) bool {
 	return m.heardWithin(p, reachTicks) && (p.id == m.id || m.hasRoute(p.addr()))
 }
 
-// findPeer returns the first reachable other peer that matches, or nil.
+// findPeer returns the first reachable peer, other than this member, that satisfies matches. It
+// returns nil if there is none.
 func (m *member) findPeer(matches func(*peer) bool) *peer {
 	for _, p := range m.peers {
 		if matches(p) && m.reachable(p) && p.id != m.id {

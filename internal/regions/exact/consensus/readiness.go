@@ -8,41 +8,46 @@ import (
 	"strings"
 )
 
-// Lag is measured in time, since a number of entries says nothing without their size and the
-// link. A member takes the leader's applied index as its target, and the next when it has reached
-// that. It is current if that takes it less than currentTicks, and stays so up to lagTicks.
+// Lag is measured in time, because a number of entries means little without their size and the
+// speed of the link. A member takes the leader's applied index as its target, and takes a new
+// target once it has reached the old one. It becomes current (in sync) when it reaches a target
+// within currentTicks, and stays current until a target takes longer than lagTicks.
 
 const (
 	currentTicks = 10
 	lagTicks     = 30
-	// startTicks is how long a new process is unready while it waits for members that it knows of.
+	// startTicks is how long a new process reports itself unready while it waits for members that
+	// it knows of.
 	startTicks = 100
 )
 
-// lag is what a member knows of its distance from the leader.
+// lag tracks how far a member is behind the leader.
 type lag struct {
 	current  bool
 	target   uint64
-	targetAt int  // tick
-	admitted bool // it has been current, and a voter unless none was wanted
+	targetAt int  // tick at which target was set
+	admitted bool // the member has been current, and was then a voter or not needed as one
 }
 
 func (m *member) caughtUp() bool {
 	return m.current || m.leads()
 }
 
-// measureLag is called at each tick.
+// measureLag updates whether this member is in sync with the leader. It is called at each tick.
 func (m *member) measureLag() {
 	leader := m.peer(m.leader)
 	switch {
 	case m.leads():
 		m.current = true
 	case leader == nil || leader.group != m.group:
+		// Without a leader there is nothing to measure against. Keep the last result for the length
+		// of an election.
 		m.current = m.current && m.ticks-m.leaderHeard <= timeoutTicks
 		m.target, m.targetAt = 0, m.ticks
 	case m.applied == 0 || m.arrival.loader != nil:
 		m.current = false
 	case m.applied >= m.target:
+		// The target is reached, so take the leader's latest applied index as the next target.
 		inTime := m.target != 0 && m.ticks-m.targetAt <= currentTicks
 		m.current = m.current || inTime || m.applied >= leader.Applied
 		m.target, m.targetAt = leader.Applied, m.ticks
@@ -57,8 +62,9 @@ func (m *member) measureLag() {
 	}
 }
 
-// promisesLeader reports whether a peer's group has a leader or is about to. The age of the beacon
-// does not count while the link lasts, so that a stalled leader does not make a newcomer ready.
+// promisesLeader reports whether the group of p has a leader or is electing one. The age of p's
+// announcement is ignored while p can still be routed to, so that a stalled leader does not make a
+// new member report itself ready.
 func (m *member) promisesLeader(p *peer) bool {
 	if m.group != 0 && p.group != m.group {
 		return false
@@ -66,7 +72,7 @@ func (m *member) promisesLeader(p *peer) bool {
 	return (p.Leader != 0 || p.Electing) && p.id != m.id && m.hasRoute(p.addr())
 }
 
-// isSpare reports whether the leader has no use for the vote of a learner.
+// isSpare reports whether id is a learner that the leader does not need as a voter.
 func (m *member) isSpare(id uint64) bool {
 	leader := m.peer(m.leader)
 	if m.bothSupport(leader, versionStanding) {
@@ -75,7 +81,7 @@ func (m *member) isSpare(id uint64) bool {
 	return m.inGroup(id) && !slices.Contains(m.chooseVoters(func(*peer) bool { return true }), id)
 }
 
-// catchingUp reports whether the group works, and this member cannot use it yet.
+// catchingUp reports whether the group is working but this member cannot serve requests yet.
 func (m *member) catchingUp() bool {
 	switch {
 	case m.serves(), m.rivalPeer() != nil, m.failure != nil, m.newerLeader() != nil, m.blocked != "":
@@ -103,8 +109,9 @@ func (m *member) joining() bool {
 	return m.foundingHash != 0 && m.ticks-m.foundingHashSince <= settleTicks+timeoutTicks || m.ticks <= settleTicks
 }
 
-// unready says why this member should not be given work, "" if it may. The lack of a majority is
-// no reason: processes that are started one after the other would wait for each other.
+// unready returns the reason why this member should not be given work, or "" if it is ready. A
+// missing majority does not make it unready, because processes that are started one after another
+// would then wait for each other.
 func (m *member) unready() string {
 	switch {
 	case m.diskProblem() != "":
@@ -117,7 +124,8 @@ func (m *member) unready() string {
 	return ""
 }
 
-// expectsMembers reports whether a new process knows of others, from which it may hear at any moment.
+// expectsMembers reports whether this process has just started, is in no group, and knows of other
+// processes that it has not heard from yet.
 func (m *member) expectsMembers() bool {
 	if m.raft != nil || m.ticks > startTicks {
 		return false
@@ -128,7 +136,7 @@ func (m *member) expectsMembers() bool {
 	return unheard || m.unlinked != "" || m.unknownLinks() > 0
 }
 
-// unknownLinks counts the linked processes that have sent no beacon.
+// unknownLinks returns the number of linked processes that have not sent an announcement.
 func (m *member) unknownLinks() (n int) {
 	for _, a := range m.linked {
 		if m.peerAt(a) == nil {
@@ -138,7 +146,8 @@ func (m *member) unknownLinks() (n int) {
 	return n
 }
 
-// pendingMembers names the members of a working group that lag or have yet to become voters, "" if there are none.
+// pendingMembers returns a status message that lists the members of a working group that are
+// lagging or have yet to become voters. It returns "" if there are none.
 func (m *member) pendingMembers() string {
 	if !m.serves() {
 		return ""

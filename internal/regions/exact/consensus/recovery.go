@@ -9,16 +9,18 @@ import (
 	"slices"
 )
 
-// rivalPeer returns a member of another working group. No request is accepted while there is one.
+// rivalPeer returns a reachable member of a different group that has a leader (a split brain), or
+// nil. No request is accepted while such a peer exists.
 func (m *member) rivalPeer() *peer {
 	return m.findPeer(func(p *peer) bool {
 		return p.group != m.group && m.group != 0 && p.Leader != 0 && !slices.Contains(m.replaces, p.group)
 	})
 }
 
-// yieldsToOtherGroup reports whether this member gives up a group that has never written for another one:
-// for any with data, and of two without for the one with the smaller id. No acknowledged write is
-// lost, as a majority has it in its log and stays.
+// yieldsToOtherGroup reports whether this member should leave its group to join another group that
+// it has found. Only a group that has never been written to yields. It yields to any group with
+// writes, and of two groups without writes, the group with the smaller ID wins. No acknowledged
+// write is lost, because a majority would have it in its log, and those members stay.
 func (m *member) yieldsToOtherGroup() bool {
 	if m.written {
 		return false
@@ -36,13 +38,14 @@ func (m *member) yieldsToOtherGroup() bool {
 	return m.findPeer(func(p *peer) bool { return p.group == m.group && m.holdsWrites(p) }) == nil
 }
 
-// holdsWrites reports whether a peer's copy may have been written to.
+// holdsWrites reports whether the state of p may contain writes.
 func (m *member) holdsWrites(p *peer) bool {
 	return p.HasData && (p.Written || !m.bothSupport(p, versionStanding))
 }
 
-// A failure is an entry or a snapshot that a member could not apply. The member leaves its group
-// and keeps its state. If the group goes on, it is sent a snapshot; otherwise it can be recovered.
+// A failure records that a member could not apply an entry or snapshot. The member leaves its group
+// but keeps its data. If the group keeps working, the member later receives a snapshot. Otherwise
+// an operator can recover the region from the member's data.
 type failure struct {
 	err  error
 	tick int
@@ -55,17 +58,19 @@ func (m *member) fail(err error) {
 	m.failure = &failure{err, m.ticks}
 }
 
-// mayJoin reports whether a member outside a group follows a leader's call.
+// mayJoin reports whether this member, which is outside any group, may join the group of a leader
+// that contacts it.
 func (m *member) mayJoin() bool {
 	return m.newerLeader() == nil && (m.failure == nil || m.ticks-m.failure.tick > dropTicks)
 }
 
-// reset makes this a new, empty member.
+// reset discards this member's Raft ID and data, so that it starts over as a new member.
 func (m *member) reset() {
 	m.renewIdentity()
 	m.Machine.Load().Commit()
 }
 
+// renewIdentity leaves the group and takes a new Raft ID. It does not change the Machine.
 func (m *member) renewIdentity() {
 	m.failSent("this member has left its group")
 	m.requests.queue, m.requests.proposed = nil, proposal{}
@@ -73,10 +78,12 @@ func (m *member) renewIdentity() {
 	m.raftState = raftState{served: m.served}
 }
 
-// maxReplaces bounds the predecessors that a group remembers.
+// maxReplaces limits how many superseded groups a group remembers, since the list is part of every
+// announcement.
 const maxReplaces = 32
 
-// recoverable returns what a recovery at this member may lose, or why it is refused.
+// recoverable describes what a recovery at this member may lose, or returns an error if recovery is
+// not allowed here.
 func (m *member) recoverable() (risk string, err error) {
 	if m.Witness {
 		return "", ErrWitness
@@ -90,6 +97,7 @@ func (m *member) recoverable() (risk string, err error) {
 	if m.ticks-m.served <= timeoutTicks {
 		return "", errors.New("an election may be under way; try again in two seconds")
 	}
+	// Refuse if a reachable peer has better data to recover from.
 	term, index := m.lastEntry()
 	if p := m.findPeer(func(p *peer) bool {
 		if p.Failed && m.hasData {
@@ -100,6 +108,7 @@ func (m *member) recoverable() (risk string, err error) {
 		return "", fmt.Errorf("%s has newer data than this member; recover there", p.name())
 	}
 	const split = "; if unreachable members still run and have a majority, both sides grant the same locks until they meet, and then their side is discarded"
+	// A witness with a longer log may have acknowledged writes that this member lacks.
 	if p := m.witnessAhead(); p != nil {
 		if up, _ := m.reachableVoters(); up > len(m.conf.GetVoters())/2 && p.FirstIndex <= m.applied+1 {
 			return "", fmt.Errorf("the witness %s is passing on newer writes; the region goes on by itself", p.name())
@@ -115,11 +124,12 @@ func (m *member) recoverable() (risk string, err error) {
 	return fmt.Sprintf("writes after log entry %d that only %s received are lost, locks too%s", index, m.missingVoters(), split), nil
 }
 
-// recover founds a group of this member alone, with its data. Members of the groups that it
-// replaces drop theirs and join.
+// recover founds a new group that has this member's data, and this member as its only voter.
+// Members of the groups that it replaces discard their data and join the new group.
 func (m *member) recover() {
 	m.failSent("the group was recovered")
 	m.applyTail()
+	// The new group replaces this member's group and the group of every known peer.
 	ended := slices.Clone(m.replaces)
 	end := func(group uint64) {
 		if group != 0 && !slices.Contains(ended, group) {
@@ -137,14 +147,16 @@ func (m *member) recover() {
 	m.raft.Campaign()
 }
 
-// applyTail applies the entries that are not known to be committed: the lost leader may have answered them.
+// applyTail applies the entries that are not known to be committed, because the lost leader may
+// have acknowledged them to clients.
 func (m *member) applyTail() {
 	for _, e := range m.unapplied() {
 		if !isBatch(e) {
 			continue
 		}
 		now, _, err := m.applyBatch(e)
-		if err != nil { // then no member has applied it
+		// If the entry cannot be applied, then no member has applied it.
+		if err != nil {
 			break
 		}
 		if now > m.now() {

@@ -4,19 +4,19 @@ package consensus
 
 import "slices"
 
-// Two members that cannot talk to each other send their messages through a third that both
-// reach. A message is relayed once at most, and takes one way only, so it is never duplicated.
-// Beacons also go the direct way, which shows when that works again.
+// Two members that cannot reach each other directly send their messages through a third member that
+// both can reach. A message is relayed at most once and takes only one route, so it is never
+// duplicated. Announcements are also sent directly, to detect when the direct link works again.
 
-// A relayRoute leads to a process through another.
+// A relayRoute says that messages for the process to are sent through the process via.
 type relayRoute struct{ to, via Addr }
 
-// hearsDirectly reports whether the beacons of a peer arrive without a relay.
+// hearsDirectly reports whether announcements from p are arriving without a relay.
 func (m *member) hearsDirectly(p *peer) bool {
 	return p.direct && m.ticks-p.heardDirectly <= reachTicks && slices.Contains(m.linked, p.addr())
 }
 
-// relayable returns the processes to which this member can pass messages on.
+// relayable returns the processes to which this member can relay messages.
 func (m *member) relayable() (all []Addr) {
 	for _, p := range m.peers {
 		if m.bothSupport(p, versionRelay) && m.hearsDirectly(p) {
@@ -30,7 +30,8 @@ func (m *member) talksDirectly(p *peer) bool {
 	return m.hearsDirectly(p) && slices.Contains(p.Hears, m.Addr)
 }
 
-// route chooses the detours for the next tick.
+// route recomputes the relay routes for the next tick. It prefers relays that are in sync and not
+// leaving.
 func (m *member) route() {
 	m.detours = m.detours[:0]
 	m.routeThrough(func(via *peer) bool { return via.Current && !via.Leaving })
@@ -57,7 +58,8 @@ func (m *member) needsDetour(to, via Addr) bool {
 	p := m.peerAt(to)
 	isNew := p == nil || m.ticks-p.met <= reachTicks
 	switch {
-	case isNew && slices.Contains(m.linked, to): // the first beacons may be under way
+	// The link is new, so the first announcements may still be in flight.
+	case isNew && slices.Contains(m.linked, to):
 		return false
 	case !m.heardWithin(p, reachTicks):
 		return true
@@ -83,7 +85,8 @@ func (m *member) sendThrough(via, to Addr, msg *message) {
 	m.send(via, &message{kind: kindRelay, from: m.process(), to: uint64(to) << incarnationBits, inner: msg, delivery: msg.delivery})
 }
 
-// receiveRelayed takes a message that has come through a third member, or passes it on.
+// receiveRelayed handles a relay message. It forwards the inner message if that is for another
+// process, and otherwise processes it.
 func (m *member) receiveRelayed(msg *message) {
 	to := addrOf(msg.to)
 	switch {

@@ -11,41 +11,47 @@ import (
 	"lateral/cache"
 )
 
-// A pendingRequest is a request at its origin.
+// A pendingRequest tracks a request at its origin, the member to which it was submitted.
 type pendingRequest struct {
 	request   []byte
-	done      func(reply []byte, err error) // nil once it is answered
+	done      func(reply []byte, err error) // nil once the request has completed
 	canceled  <-chan struct{}               // closed if the caller no longer waits
-	deadline  int                           // tick
+	deadline  int                           // tick at which the request times out
 	attempt   uint64
-	committed *item // its reply, if the leader has sent that ahead of the entry
+	committed *item // the reply, if the leader has sent it ahead of the log entry
 }
 
+// requestState holds a member's own requests and, on the leader, the requests waiting to be
+// executed.
 type requestState struct {
-	unsent, sent []*pendingRequest // sent is ordered by attempt, and all of it is of appliedTerm
+	// sent is ordered by attempt, and all its requests were sent in appliedTerm
+	unsent, sent []*pendingRequest
 	attempts     uint64
-	// awaitingAppend holds further requests back until the leader's next entry or heartbeat. They could
-	// not be executed before that entry is acknowledged, and share a packet with the acknowledgement.
+	// awaitingAppend delays further requests until the leader's next append or heartbeat. The
+	// leader could not execute them before that append is acknowledged, so they can share a packet
+	// with the acknowledgement.
 	awaitingAppend bool
-	moved          int        // the most requests that this step has sent, executed or applied at once
-	applied        []item     // the replies in the last entry
-	unsentDelay    batchDelay // of a follower's unsent requests
-	busyTerm       uint64     // the term whose leader was executing a slow request when it was last heard
+	// the largest number of requests sent, executed or applied at once in this step
+	moved       int
+	applied     []item     // the replies in the last applied entry
+	unsentDelay batchDelay // on a follower, the wait for more unsent requests
+	// the term whose leader was executing a slow request when last heard from, or 0
+	busyTerm uint64
 
-	// Of the leader.
+	// The remaining fields are used only by the leader.
 	queue      []item
-	queueDelay batchDelay // of the queue
+	queueDelay batchDelay // the wait for more requests in queue
 	proposed   proposal
-	logged     []item   // room for the replies of a batch
+	logged     []item   // reusable buffer for the replies that go into a log entry
 	reached    []uint64 // the members that have been sent the proposed entry
 }
 
-// A proposal is the batch that awaits its commit.
+// A proposal is the batch that the leader has proposed and that is not yet applied.
 type proposal struct {
 	term, index       uint64
-	size              int      // in requests
-	reads             []item   // replies that are not in the entry
-	awaited, deciding []uint64 // see traffic.go
+	size              int      // number of requests
+	reads             []item   // replies that are not in the entry, and are sent after its commit
+	awaited, deciding []uint64 // results of urgentReceivers and decidingVoters
 }
 
 // batchBytes is the size at which a batch takes no more requests.
@@ -73,7 +79,8 @@ func (c *pendingRequest) finish(reply []byte, err error) {
 
 func (c *pendingRequest) finished() bool { return c.done == nil }
 
-// abandon ends a request that was sent, with its reply if that is known.
+// abandon stops waiting for a request that was sent. It completes the request with its reply if the
+// leader has already reported one, and otherwise with err.
 func (c *pendingRequest) abandon(err error) {
 	if c.committed != nil {
 		c.finish(c.committed.data, nil)
@@ -82,11 +89,12 @@ func (c *pendingRequest) abandon(err error) {
 	}
 }
 
-// serves reports whether requests can be sent. Their replies come with the log, so a member that
-// lags would not get them in time.
+// serves reports whether this member can send requests to the leader. Replies arrive through the
+// log, so a lagging member would not receive them in time.
 func (m *member) serves() bool { return m.connected() && m.caughtUp() }
 
-// connected reports whether this member follows a leader that executes requests.
+// connected reports whether this member has a leader that executes requests, and has applied an
+// entry of the current term. It is false while a disk failure or a rival group blocks requests.
 func (m *member) connected() bool {
 	if m.executor() == 0 || m.blocked != "" {
 		return false
@@ -97,7 +105,8 @@ func (m *member) connected() bool {
 	return m.rivalPeer() == nil
 }
 
-// forward sends requests to the leader, or refuses them if none is to be expected soon.
+// forward sends the unsent requests to the leader. If there is no leader and none is expected soon,
+// it rejects them.
 func (m *member) forward() {
 	r := &m.requests
 	if !m.connected() {
@@ -107,19 +116,23 @@ func (m *member) forward() {
 		return
 	}
 	m.served = m.ticks
+	// Keep the requests back while this member lags, or while they can be batched with later
+	// requests.
 	if len(r.unsent) == 0 || !m.caughtUp() || r.awaitingAppend && len(r.sent) > 0 && !m.leads() {
 		return
 	}
 	if !m.leads() && m.delaysBatch(&r.unsentDelay, len(r.unsent)) {
 		return
 	}
-	// Without a disk, waiting for the next requests of clients that were just answered gains 10 to 20 % of throughput
-	// with 8 to 16 of them, and costs milliseconds when they do not come.
+	// A member without a disk does not wait for the next requests of clients that were just
+	// answered. Waiting would gain 10 to 20% of throughput with 8 to 16 clients, but costs
+	// milliseconds when the requests do not come.
 	r.awaitingAppend, r.moved = true, max(r.moved, len(r.sent)+len(r.unsent))
 	items, size := r.queue, 0
 	if !m.leads() {
 		items = make([]item, 0, len(r.unsent))
 	}
+	// Give each request a new attempt number, and skip requests whose caller has stopped waiting.
 	for i, c := range r.unsent {
 		select {
 		case <-c.canceled:
@@ -179,8 +192,9 @@ func (m *member) failSent(why string) {
 
 var errLeaderLost = fmt.Errorf("%w: the leader was lost during a long command, which may have been this one", cache.ErrNoMajority)
 
-// retrySent is called when the term of the sent requests can have no more entries. A request that
-// may have ended the leader's process is not repeated, as it would end the next too.
+// retrySent queues the sent requests again once their term can commit no more entries. If the
+// leader was lost while it was busy, slow requests fail instead: such a request may have crashed
+// the leader, and would crash the next leader too.
 func (m *member) retrySent() {
 	r := &m.requests
 	for _, c := range r.sent {
@@ -203,8 +217,8 @@ func (m *member) sentCall(reply *item) *pendingRequest {
 	return m.requests.sent[i]
 }
 
-// reportCommitted sends the replies of a committed entry to origins that are too far behind to
-// have been sent the entry.
+// reportCommitted sends the replies in a committed entry directly to origins that are too far
+// behind to have been sent the entry.
 func (m *member) reportCommitted(replies []item) {
 	var late []item
 	for _, r := range replies {
@@ -215,8 +229,9 @@ func (m *member) reportCommitted(replies []item) {
 	m.sendToOrigins(kindCommitted, late)
 }
 
-// noteCommitted keeps replies in case their entry does not come in time. A client that is answered
-// from the entry finds its write in the local copy.
+// noteCommitted saves replies as a fallback in case their log entry does not arrive in time.
+// Answering from the entry is preferred, because the client then finds its write in this member's
+// state.
 func (m *member) noteCommitted(replies []item) {
 	for i := range replies {
 		if c := m.sentCall(&replies[i]); c != nil {
@@ -225,6 +240,7 @@ func (m *member) noteCommitted(replies []item) {
 	}
 }
 
+// completeRequests finishes this member's requests that have a reply in replies.
 func (m *member) completeRequests(replies []item) {
 	r := &m.requests
 	r.moved = max(r.moved, len(replies))
@@ -240,7 +256,7 @@ func (m *member) completeRequests(replies []item) {
 	}
 }
 
-// sendReplies sends replies to their origins.
+// sendReplies sends each reply to the member where its request was submitted.
 func (m *member) sendReplies(replies []item) { m.sendToOrigins(kindReplies, replies) }
 
 func (m *member) sendToOrigins(kind uint64, replies []item) {
@@ -254,15 +270,18 @@ func (m *member) sendToOrigins(kind uint64, replies []item) {
 	}
 }
 
-// proposeNext proposes the next entry, if there is one, and reports whether it has.
+// proposeNext lets the leader take its next step: a membership change, a leadership transfer or a
+// batch of requests. It reports whether it took a step.
 func (m *member) proposeNext() bool {
 	r := &m.requests
 	if !m.leads() {
-		r.queue = nil // the origins repeat them in the next term
+		// The origins send these requests again in the next term.
+		r.queue = nil
 		return false
 	}
-	// A batch must see the effects of all earlier entries. Executing on uncommitted ones would allow
-	// two in flight, which is no faster on loopback.
+	// A batch must see the effects of all earlier entries, so wait until they are applied.
+	// Executing on top of uncommitted entries would allow two batches in flight, but that is no
+	// faster on loopback.
 	_, last := m.lastEntry()
 	pending := last != m.applied
 	if pending {
@@ -271,6 +290,8 @@ func (m *member) proposeNext() bool {
 	if m.raft.BasicStatus().LeadTransferee != 0 {
 		return false
 	}
+	// due means that a batch is needed even without requests, to advance the clock or to expire
+	// keys.
 	due := m.clockDue && !m.Witness
 	if m.reconcileDue && !due {
 		if m.reconcileDue = false; m.reconcile() {
@@ -278,6 +299,7 @@ func (m *member) proposeNext() bool {
 		}
 		due = !m.Witness && m.Machine.Due(m.now())
 	}
+	// Drop requests from other terms, which their origins retry. A witness executes nothing.
 	r.queue = slices.DeleteFunc(r.queue, func(q item) bool {
 		return q.term != m.term || m.Witness
 	})
@@ -295,8 +317,11 @@ func (m *member) proposeNext() bool {
 	return true
 }
 
+// execute runs queued requests as one batch, and proposes an entry with the batch's time, replies
+// and effects.
 func (m *member) execute() {
 	if m.clock == 0 {
+		// Only the first batch of a group takes its time from the wall clock.
 		m.setClock(m.Wall())
 	}
 	m.clockDue = false
@@ -308,12 +333,15 @@ func (m *member) execute() {
 	for _, q := range r.queue {
 		var wrote bool
 		q.data, wrote = batch.Execute(q.data)
+		// The reply to a write goes into the entry, so that it survives the leader. So does a small
+		// reply to another member's read, which saves a message.
 		inEntry := wrote || (q.origin != m.id && len(q.data) < m.loggedReads)
 		if inEntry {
 			logged = append(logged, q)
 		} else {
 			reads = append(reads, q)
 		}
+		// End the batch when it is large or has run for a whole tick.
 		if size += len(q.data); size+len(batch.Effects()) >= batchBytes || m.now()-now >= tickInterval.Milliseconds() {
 			break
 		}

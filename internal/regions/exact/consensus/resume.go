@@ -15,14 +15,15 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A Disk is where a member keeps Raft's state.
+// A Disk says where a member persists its Raft state.
 type Disk struct {
 	FS  vfs.FS
-	Dir string // used by no other member
-	// State, if not nil, takes the place of the Machine for the snapshots in the files.
+	Dir string // must not be shared with another member
+	// State, if not nil, is used instead of the Machine to write and load the snapshots on disk.
 	State Stored
-	// Places, if not nil, returns names of this process that a successor has too, and that no copy on
-	// another machine has while this one runs. It must not block. They may be unknown without a link.
+	// Places, if not nil, returns strings that identify where this process runs. A restarted
+	// process must get the same strings, and a clone on another machine must get none of them while
+	// this process runs. The result may be empty while there is no link. Places must not block.
 	Places func() []string
 }
 
@@ -30,7 +31,7 @@ type Disk struct {
 type Stored interface {
 	Snapshot() Source
 	Load() Loader
-	// Size returns a number that is about proportional to the size of a snapshot.
+	// Size returns a number that is roughly proportional to the size of a snapshot.
 	Size() int64
 }
 
@@ -45,7 +46,8 @@ func (m *member) stored() Stored {
 	return m.Disk.State
 }
 
-// A diskNote is what the files have beside Raft's state and that of the Machine.
+// A diskNote is the metadata that the files hold in addition to the Raft state and the Machine's
+// state.
 type diskNote struct {
 	ID       uint64                  `json:"id"`
 	Group    uint64                  `json:"group"`
@@ -53,7 +55,7 @@ type diskNote struct {
 	Witness  bool                    `json:"witness,omitempty"`
 	HasData  bool                    `json:"has_data,omitempty"`
 	Written  bool                    `json:"written,omitempty"`
-	Released bool                    `json:"released,omitempty"` // the group went on without this member
+	Released bool                    `json:"released,omitempty"` // this member left, and was removed from the group
 	Places   []string                `json:"places,omitempty"`
 	RaftIDs  map[uint64]memberRecord `json:"seats,omitempty"`
 }
@@ -75,8 +77,9 @@ func (m *member) placesNow() []string {
 	return m.Disk.Places()
 }
 
-// open reads the files, if the member has a disk. It is then what its predecessor was, and
-// claims its seat. Damaged files make it a failed member, with what could be read.
+// open loads the member's files, if it has a disk. The member then has the state of the previous
+// process, and starts to claim its Raft ID. If the files are damaged, the member starts in the
+// failed state with whatever data could be read.
 func (m *member) open() error {
 	if m.Disk == nil {
 		return nil
@@ -99,6 +102,8 @@ func (m *member) open() error {
 		return fmt.Errorf("%s: %w", m.Disk.Dir, err)
 	}
 	m.store.revision, m.store.durable = state.Revision, state.Revision
+	// Resume only if the files contain a member, and that member had the same role: witness or data
+	// holder.
 	switch {
 	case state.Note == nil:
 	case n.Witness != m.Witness:
@@ -114,6 +119,7 @@ func (m *member) open() error {
 	return nil
 }
 
+// resume restores the member from the contents of its files, and starts Raft.
 func (m *member) resume(n *diskNote, state *raftlog.State) {
 	m.id, m.group, m.replaces = n.ID, n.Group, n.Replaces
 	m.hasData, m.written = n.HasData, n.Written
@@ -122,6 +128,8 @@ func (m *member) resume(n *diskNote, state *raftlog.State) {
 	m.resumed, m.hasFiles = true, true
 	m.store.note, m.store.baseSize = state.Note, m.stored().Size()
 
+	// Rebuild the in-memory log. It can begin before the snapshot, because a witness keeps applied
+	// entries.
 	m.conf, m.applied, m.appliedTerm = state.Snapshot.GetConfState(), state.Snapshot.GetIndex(), state.Snapshot.GetTerm()
 	m.term, m.hard = state.Term, &pb.HardState{Term: new(state.Term), Vote: new(state.Vote), Commit: new(max(state.Commit, m.applied))}
 	m.log = &memoryLog{MemoryStorage: raft.NewMemoryStorage(), m: m}
@@ -135,24 +143,27 @@ func (m *member) resume(n *diskNote, state *raftlog.State) {
 		m.log.openBytes += len(e.GetData()) + entryOverhead
 	}
 
+	// Advance the group's clock by the wall time that has passed since the last write.
 	if state.Clock != 0 {
-		passed := max(m.Wall()-state.Wall-1, 0) // both are rounded down
+		passed := max(m.Wall()-state.Wall-1, 0) // subtract 1 ms because both times are rounded down
 		m.setClock(state.Clock + passed)
 		m.lastBatch, m.loaded, m.clockDue = m.clock, state.LastIndex(), true
 	}
 	m.startRaft()
-	m.handleReady() // applies what is known to be committed
+	m.handleReady() // applies the entries that are known to be committed
 }
 
-// salvage keeps all that is left of damaged files for a recovery. The member may have forgotten
-// votes and acknowledgements, so it must not use their id again.
+// salvage keeps the readable part of damaged files for a recovery. The member may have lost votes
+// and acknowledgements, so it must not use its Raft ID again.
 func (m *member) salvage(damage error) {
 	if m.raft != nil {
 		m.applyTail()
 		m.Ended = m.id
 	}
 	m.fail(damage)
-	m.failure.tick -= dropTicks + 1 // nothing suggests that a copy would fail too
+	// Backdate the failure, so that the member may rejoin immediately. Damaged files do not suggest
+	// that a snapshot from the leader would fail too.
+	m.failure.tick -= dropTicks + 1
 	m.store.damage = damage.Error()
 }
 

@@ -15,34 +15,43 @@ import (
 	"lateral/internal/regions/exact/raftlog"
 )
 
-// A seat is an id of Raft. The process that made it holds it first, and then each that resumes from
-// its files. Files can be copied, so a process has to claim the seat, and takes no part in Raft
-// until others have accepted it. Each member accepts one process for a seat: none while the holder
-// is reachable, and none with an older revision of the files than it has seen. A process that is
-// refused, or finds the holder itself, joins as a new member.
+// A Raft ID is first held by the process that created it, and later by each process that resumes
+// from the same files. Files can be copied, so a restarted process has to claim the ID, and takes
+// no part in Raft until other members have accepted the claim.
 //
-// A revision grows with each update that Raft relies on, and to the next generation when a claim
-// succeeds, which outdates all other copies.
+// Each member accepts one process per ID. It accepts no claim while the current holder is
+// reachable, and no claim from a process whose files have an older revision than it has seen. A
+// process that is refused, or that finds the holder still running, joins as a new member.
 //
-// A member that is cut off from the holder cannot tell a copy from a restart. So a process that
-// does not run where the files were written needs so many voters that the holder has no majority left.
+// The revision of the files increases with each update that Raft relies on. A successful claim
+// advances it to the next generation, which makes all other copies of the files outdated.
+//
+// A member that is partitioned from the holder cannot distinguish a copy from a restart. So a
+// process that does not run where its files were written must be accepted by enough voters that the
+// holder cannot have a majority.
 
+// generationShift is the position of the generation within a revision. The lower bits count
+// updates.
 const generationShift = 40
 
-// memberRecord is what a member knows of another one.
+// A memberRecord holds the name of another member, and the latest revision of its files that this
+// member has seen.
 type memberRecord struct {
 	Name     string `json:"name"`
 	Revision uint64 `json:"revision,omitempty"`
 }
 
-// A idClaim is the state of a process that has resumed and does not hold its seat yet.
+// An idClaim is the state of a process that has resumed from its files but does not hold its Raft
+// ID yet.
 type idClaim struct {
-	released bool   // see note
-	revision uint64 // that has to be durable, once the claim has succeeded
-	led      int    // ticks in which the group had a leader
+	released bool // see diskNote.Released
+	// once the claim is accepted, the revision that must reach the disk; 0 until then
+	revision uint64
+	led      int // number of ticks during which the group had a leader
 }
 
-// process returns the id by which messages leave this member. It has the Addr of the process.
+// process returns the sender ID for this member's messages. It always contains the Addr of this
+// process, which an inherited Raft ID does not.
 func (m *member) process() uint64 {
 	if addrOf(m.id) == m.Addr {
 		return m.id
@@ -50,7 +59,7 @@ func (m *member) process() uint64 {
 	return uint64(m.Addr)<<incarnationBits | 1
 }
 
-// addrFor returns the process that holds a seat.
+// addrFor returns the address of the process that holds the Raft ID id.
 func (m *member) addrFor(id uint64) Addr {
 	if p := m.peer(id); p != nil {
 		return p.addr()
@@ -58,19 +67,20 @@ func (m *member) addrFor(id uint64) Addr {
 	return addrOf(id)
 }
 
-// wantedRaftID returns the seat that a peer holds or claims.
+// wantedRaftID returns the Raft ID that p holds or claims.
 func (p *peer) wantedRaftID() uint64 { return cmp.Or(p.RaftID, p.process) }
 
 func (p *peer) holdsRaftID() bool { return p.id == p.wantedRaftID() }
 
-// revokeRaftID gives a peer an id that no member has.
+// revokeRaftID gives p a placeholder ID that no Raft member has.
 func (p *peer) revokeRaftID() { p.id = uint64(p.addr()) << incarnationBits }
 
 func (m *member) hasOldFiles(p *peer) bool {
 	return p.Revision < m.memberRecords[p.wantedRaftID()].Revision
 }
 
-// assignRaftID follows each beacon.
+// assignRaftID decides, after each announcement from p, whether this member accepts p as the holder
+// of the Raft ID that p wants.
 func (m *member) assignRaftID(p *peer) {
 	id := p.wantedRaftID()
 	if p.addr() == m.Addr {
@@ -78,12 +88,16 @@ func (m *member) assignRaftID(p *peer) {
 		return
 	}
 	p.revokeRaftID()
+	// Refuse if the ID is in use by this member or by a reachable process, or if p's files are
+	// outdated.
 	holder := m.peer(id)
 	taken := id == m.id || m.reachable(holder)
 	if taken || m.hasOldFiles(p) {
 		return
 	}
 	if holder != nil {
+		// The previous holder is unreachable. Take the ID from it, and cancel snapshots that were
+		// being sent to it.
 		holder.revokeRaftID()
 		for _, t := range m.transfers {
 			t.failed = t.failed || t.to == id
@@ -98,18 +112,19 @@ func (m *member) assignRaftID(p *peer) {
 	}
 }
 
-// sender returns the seat from which a message has come, and whether its process holds that.
+// sender returns the Raft ID of the sender of msg, and whether the sending process holds that ID.
 func (m *member) sender(msg *message) (id uint64, holds bool) {
 	p := m.peerAt(addrOf(msg.from))
 	if p != nil && p.process == msg.from {
 		id, holds = p.id, p.holdsRaftID() && !p.Claiming
-	} else { // its beacon is under way
+	} else { // the sender's announcement has not arrived yet
 		id, holds = msg.from, m.peer(msg.from) == nil
 	}
 	return id, holds && (msg.kind != kindRaft || msg.raft.GetFrom() == id)
 }
 
-// claimVerdicts returns the processes of this group with claims that this member accepts, and those that it refuses for good.
+// claimVerdicts returns the processes of this group whose ID claims this member accepts, and the
+// processes that it permanently refuses because their files are outdated.
 func (m *member) claimVerdicts() (accepts, refuses []Addr) {
 	for _, p := range m.peers {
 		switch {
@@ -123,7 +138,8 @@ func (m *member) claimVerdicts() (accepts, refuses []Addr) {
 	return accepts, refuses
 }
 
-// guardRaftID is called at each tick of a member of a group, and may make it a new one.
+// guardRaftID checks that this member is still entitled to its Raft ID, and makes it a new member
+// if not. It is called at each tick while the member is in a group.
 func (m *member) guardRaftID() {
 	maps.DeleteFunc(m.memberRecords, func(id uint64, _ memberRecord) bool { return !m.inGroup(id) })
 	if m.store == nil {
@@ -141,8 +157,10 @@ func (m *member) guardRaftID() {
 	}
 }
 
-// yieldsTo reports whether another process has this member's seat, and the better right to it. Of
-// two that hold it, the one of the earlier generation is the original.
+// yieldsTo reports whether p wants this member's Raft ID and has the stronger right to it. A holder
+// beats a claimant, and of two claimants the newer files win. Of two holders, a holder with a
+// leader wins, and then the earlier generation, which is the original. The lower address breaks
+// ties.
 func (m *member) yieldsTo(p *peer) bool {
 	if p.wantedRaftID() != m.id {
 		return false
@@ -158,7 +176,8 @@ func (m *member) yieldsTo(p *peer) bool {
 	return cmp.Or(order, cmp.Compare(m.Addr, p.addr())) > 0
 }
 
-// giveUpRaftID makes this a new member. Its files stay until it has a copy from the group.
+// giveUpRaftID discards this member's Raft ID and state, so that it joins as a new member. Its
+// files stay until it has received a snapshot from the group.
 func (m *member) giveUpRaftID(level slog.Level, why string) {
 	if m.store.setAside {
 		why += "; its files in " + m.Disk.Dir + " will be set aside"
@@ -168,7 +187,8 @@ func (m *member) giveUpRaftID(level slog.Level, why string) {
 	m.reset()
 }
 
-// lacksAcknowledged reports whether a heartbeat commits entries that the files should have had.
+// lacksAcknowledged reports whether in is a heartbeat whose commit index is beyond the end of a log
+// that was loaded from disk. The files have then lost entries that this member had acknowledged.
 func (m *member) lacksAcknowledged(in *pb.Message) bool {
 	if !m.resumed || in.GetType() != pb.MsgHeartbeat {
 		return false
@@ -177,7 +197,8 @@ func (m *member) lacksAcknowledged(in *pb.Message) bool {
 	return in.GetCommit() > last
 }
 
-// tickClaim is called at each tick of a claim.
+// tickClaim advances this member's claim to its Raft ID. It is called at each tick until the claim
+// is settled.
 func (m *member) tickClaim() {
 	c, s := m.idClaim, m.store
 	if m.findPeer(func(p *peer) bool { return p.group == m.group && p.Leader != 0 }) != nil {
@@ -186,9 +207,12 @@ func (m *member) tickClaim() {
 	successor := m.findPeer(func(p *peer) bool { return p.group != m.group && p.Leader != 0 && m.holdsWrites(p) })
 	switch {
 	case c.revision != 0:
+		// The claim was accepted. It takes effect once the new generation is on disk.
 		if s.durable >= c.revision {
 			m.idClaim = nil
-			m.requests.attempts = c.revision // the log may still bring replies to those of the predecessors
+			// Skip past the attempt numbers of earlier processes, because the log may still deliver
+			// replies to their requests.
+			m.requests.attempts = c.revision
 			m.leaderHeard, m.campaignAt = m.ticks, m.ticks+2+m.rand.IntN(leaderTicks)
 		}
 	case c.released && successor != nil:
@@ -197,6 +221,8 @@ func (m *member) tickClaim() {
 	case c.led > 0 && m.oldPeer() != nil:
 		m.giveUpRaftID(slog.LevelInfo, "a member is of an earlier release")
 	case m.claimObstacle() == "":
+		// The claim is accepted. Write the next generation, which makes other copies of the files
+		// outdated.
 		c.revision = (s.revision>>generationShift + 1) << generationShift
 		s.revision, s.note = c.revision, m.encodeNote()
 		m.queueUpdate(raftlog.Update{Note: s.note})
@@ -205,14 +231,18 @@ func (m *member) tickClaim() {
 	}
 }
 
-// claimObstacle says why the claim cannot succeed yet, "" if it can.
+// claimObstacle explains why the claim to the Raft ID cannot succeed yet. It returns "" if the
+// claim can succeed.
 func (m *member) claimObstacle() string {
 	why, _ := m.diagnoseClaim()
 	return why
 }
 
+// diagnoseClaim explains why the claim to the Raft ID cannot succeed yet, with advice for the
+// operator. why is "" if the claim can succeed.
 func (m *member) diagnoseClaim() (why, advice string) {
 	accepts := func(p *peer) bool { return p.group == m.group && slices.Contains(p.Accepts, m.Addr) }
+	// unsure counts the other voters that have not accepted the claim.
 	voters, unsure := m.conf.GetVoters(), 0
 	for _, id := range voters {
 		if p := m.peer(id); id != m.id && !(m.reachable(p) && accepts(p)) {
@@ -234,25 +264,30 @@ func (m *member) diagnoseClaim() (why, advice string) {
 		return fmt.Sprintf("this member has restarted, and waits for %s, where later writes may be; "+
 			"if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
 	case unsure >= len(voters)/2 && !m.samePlace():
+		// The files may be a copy, and the original could still form a majority with the voters
+		// that have not accepted.
 		return fmt.Sprintf("this member's files were written under another name, path or address, so it waits for %s, "+
 			"with which their first owner may still work; if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
 	}
 	return "", ""
 }
 
-// oldPeer returns a process that takes a seat for an address, and so cannot reach a resumed member.
+// oldPeer returns a reachable process of an earlier release that derives a member's address from
+// its Raft ID, and so cannot reach a resumed member. It returns nil if there is none.
 func (m *member) oldPeer() *peer {
 	return m.findPeer(func(p *peer) bool { return !m.bothSupport(p, versionRaftIDs) && !p.Leaving })
 }
 
-// shedRaftIDs is the leader's step towards a group that an old peer can join. It removes the other
-// voters, after which a recovery loses nothing and gives all members new ids. due is false if there is no need.
+// shedRaftIDs takes the leader's next step towards a group without inherited Raft IDs, so that an
+// oldPeer can join. It removes the other voters one at a time. It then runs a recovery, which loses
+// nothing and gives all members new IDs. due reports whether this procedure applies, and stepped
+// whether a step was taken.
 func (m *member) shedRaftIDs() (due, stepped bool) {
 	resumed := func(p *peer) bool { return p.RaftID != 0 && !p.Claiming && m.inGroup(p.id) && m.reachable(p) }
 	if m.oldPeer() == nil || !slices.ContainsFunc(m.peers, resumed) {
 		return false, false
 	}
-	if m.Witness || m.leaving || m.extended() { // with extended data the old peer stays outside anyway
+	if m.Witness || m.leaving || m.extended() { // with extended data the old peer could not join anyway
 		return false, false
 	}
 	follows := func(p *peer) bool { return m.reachable(p) && m.bothSupport(p, versionRaftIDs) }

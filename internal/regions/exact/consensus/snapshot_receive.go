@@ -9,24 +9,25 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// An incomingSnapshot is the last transfer that a member has seen. The new state is built beside the
-// present one, which Raft may still rely on if the transfer fails.
+// An incomingSnapshot is the state of the latest snapshot transfer to this member. The new state is
+// built alongside the current state, which Raft still relies on if the transfer fails.
 type incomingSnapshot struct {
 	term, transfer uint64
-	next           uint64 // the number of the part that is due
-	piece          []byte // the beginning of one that has several parts
+	next           uint64 // number of the next expected part
+	piece          []byte // the data received so far of a piece that spans several parts
 	loader         Loader // nil once the transfer has ended
 	aborted        bool
-	heard          int // tick
+	heard          int // tick at which the latest part arrived
 
-	// From the last part.
+	// The group's clock and its written flag, from the final part.
 	now     int64
 	written bool
 }
 
-// receivePart takes a part of a snapshot and answers it.
+// receivePart handles a part of a snapshot, and replies with a receipt.
 func (m *member) receivePart(from uint64, p *snapshotPart) {
 	a := &m.arrival
+	// Ignore parts of an older transfer, and start over for a newer transfer.
 	order := cmp.Or(cmp.Compare(p.term, a.term), cmp.Compare(p.transfer, a.transfer))
 	if order < 0 || p.term < m.term {
 		return
@@ -39,6 +40,7 @@ func (m *member) receivePart(from uint64, p *snapshotPart) {
 	if from == m.leader {
 		m.postponeElection()
 	}
+	// Parts are accepted only in order. The receipt tells the sender which part is expected next.
 	due := p.number == a.next
 	if due && p.kind != partProbe && a.loader != nil {
 		if err := m.takePart(p); err != nil {
@@ -78,7 +80,8 @@ func (m *member) takePart(p *snapshotPart) error {
 	return a.loader.Add(piece)
 }
 
-// install passes the last part to Raft, which calls for restore unless the snapshot is outdated.
+// install handles the final part of a snapshot, and passes its MsgSnap to Raft. Unless the snapshot
+// is outdated, that leads to a call of restore.
 func (m *member) install(last []byte) error {
 	r, a := newReader(last), &m.arrival
 	a.now, a.written = int64(r.Uvarint64()), r.Uvarint64() != 0
@@ -92,7 +95,8 @@ func (m *member) install(last []byte) error {
 	return nil
 }
 
-// dropStaleArrival frees the state of a transfer that its sender has given up.
+// dropStaleArrival frees a partly received snapshot whose sender has lost the leadership or stopped
+// sending.
 func (m *member) dropStaleArrival() {
 	a := &m.arrival
 	if a.loader != nil && (a.term < m.term || m.ticks-a.heard > dropTicks) {
@@ -100,7 +104,8 @@ func (m *member) dropStaleArrival() {
 	}
 }
 
-// restore replaces the state by a snapshot that Raft has accepted. One without data has come in parts.
+// restore replaces the member's state with a snapshot that Raft has accepted. If s has no data, the
+// data has already arrived in parts.
 func (m *member) restore(s *pb.Snapshot) error {
 	loader, now, written := m.arrival.loader, m.arrival.now, m.arrival.written
 	if len(s.GetData()) > 0 {
@@ -122,6 +127,7 @@ func (m *member) restore(s *pb.Snapshot) error {
 	m.conf = meta.GetConfState()
 	must(m.log.ApplySnapshot(m.snapshotHeader()))
 	m.log.segments, m.log.openBytes = nil, 0
+	// The skipped entries may have held replies, so the outcome of the sent requests is unknown.
 	m.failSent("this member fell behind and was sent a snapshot")
 	return nil
 }

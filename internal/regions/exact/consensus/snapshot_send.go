@@ -13,42 +13,45 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// A snapshot travels in numbered parts, which the leader encodes as the receiver acknowledges
-// earlier ones. So neither side holds it in one piece, and few bytes queue ahead of a heartbeat.
-// The last part is Raft's own message. A part that is lost is sent again with its successors. A
-// transfer takes as long as it takes: it ends with the receiver's answer, or with the link.
+// A snapshot is sent in numbered parts, which the leader encodes as the receiver acknowledges
+// earlier parts. So neither side holds the whole encoded snapshot, and few bytes queue ahead of a
+// heartbeat. The final part carries Raft's MsgSnap. A lost part is retransmitted together with all
+// later parts. A transfer has no timeout: it ends when the receiver completes or aborts it, or when
+// the link is lost.
 
 const (
-	partBytes  = 16 << 10 // on a link of 1 Mbit/s one delays a heartbeat by less than an election timeout
-	minWindow  = 2        // parts without an acknowledgement
-	maxWindow  = 128      // enough for 1 Gbit/s at 16 ms
-	probeTicks = 4        // without an acknowledgement, after which the leader asks what is missing
-	// queueTime is how much longer than the quickest a part may take before the window shrinks.
+	// at 1 Mbit/s, a part of this size delays a heartbeat by less than an election timeout
+	partBytes  = 16 << 10
+	minWindow  = 2   // the window is the number of unacknowledged parts allowed
+	maxWindow  = 128 // enough for 1 Gbit/s at 16 ms
+	probeTicks = 4   // time without a receipt after which the leader asks what is missing
+	// queueTime is how far a part's round trip may exceed the fastest round trip before the window
+	// shrinks.
 	queueTime = 40 * time.Millisecond
 )
 
-// A snapshotTransfer is a snapshot on its way to one member.
+// A snapshotTransfer is the leader's state for sending a snapshot to one member.
 type snapshotTransfer struct {
 	to, number uint64
-	header     *pb.Message // Raft's, without data
+	header     *pb.Message // Raft's MsgSnap, without data
 	hasData    bool
 	written    bool
 	failed     bool
 
-	source Source // nil after its last piece
+	source Source // nil once it has produced its last piece
 	piece  []byte // the buffer of the current piece
-	rest   []byte // what no part has taken of it
-	sealed bool   // the last part exists
+	rest   []byte // the unsent remainder of piece
+	sealed bool   // the final part has been created
 
-	flight   []sentPart // not acknowledged, in order
-	spare    [][]byte   // buffers of acknowledged parts
-	acked    uint64     // the number of flight[0]
-	round    uint64     // counts the repetitions
+	flight   []sentPart // unacknowledged parts, in order
+	spare    [][]byte   // buffers of acknowledged parts, for reuse
+	acked    uint64     // the part number of flight[0]
+	round    uint64     // counts retransmissions
 	window   int
 	quickest time.Duration
-	askAt    int // tick
+	askAt    int // tick at which to send the next probe
 
-	whole *wholeSnapshot // for a receiver of version 0
+	whole *wholeSnapshot // set if the receiver has protocol version 0, and cannot receive parts
 }
 
 type sentPart struct {
@@ -57,7 +60,7 @@ type sentPart struct {
 	at   time.Duration
 }
 
-// A wholeSnapshot is one message with all of the state.
+// A wholeSnapshot tracks a snapshot that is sent as a single message.
 type wholeSnapshot struct {
 	delivery  atomic.Int32 // set by the transport
 	writtenAt int          // tick at which the leader saw deliveryWritten
@@ -91,7 +94,8 @@ func (m *member) sendSnapshot(out *pb.Message) {
 	}
 }
 
-// sendWhole leaves the encoding to the outbox, where it does not delay heartbeats.
+// sendWhole sends the snapshot as a single message. The outbox encodes it in the background, so
+// that heartbeats are not delayed.
 func (m *member) sendWhole(t *snapshotTransfer) {
 	now, source := m.now(), t.source
 	t.source, t.whole = nil, &wholeSnapshot{}
@@ -105,7 +109,7 @@ func (m *member) sendWhole(t *snapshotTransfer) {
 	m.post(t.to, &message{kind: kindRaft, raft: t.header, state: encode, delivery: &t.whole.delivery})
 }
 
-// sendParts fills the window.
+// sendParts sends new parts until the window is full or the snapshot is complete.
 func (m *member) sendParts(t *snapshotTransfer) {
 	for len(t.flight) < t.window && !t.sealed {
 		t.flight = append(t.flight, m.nextPart(t))
@@ -114,12 +118,14 @@ func (m *member) sendParts(t *snapshotTransfer) {
 	t.askAt = m.ticks + probeTicks
 }
 
+// nextPart encodes the next part of the snapshot.
 func (m *member) nextPart(t *snapshotTransfer) sentPart {
 	var b []byte
 	if n := len(t.spare); n > 0 {
 		b, t.spare = t.spare[n-1][:0], t.spare[:n-1]
 	}
 	if len(t.rest) == 0 && t.source == nil {
+		// All data has been sent, so create the final part.
 		var now int64
 		if t.hasData {
 			now = m.now()
@@ -135,6 +141,7 @@ func (m *member) nextPart(t *snapshotTransfer) sentPart {
 			t.source = nil
 		}
 	}
+	// A piece that is larger than partBytes is split across several parts.
 	n, kind := len(t.rest), uint64(partEndsPiece)
 	if n > partBytes {
 		n, kind = partBytes, partContinued
@@ -153,7 +160,7 @@ func (t *snapshotTransfer) part(kind uint64, i int, data []byte) *snapshotPart {
 	return &snapshotPart{term: t.header.GetTerm(), transfer: t.number, round: t.round, number: t.acked + uint64(i), kind: kind, data: data}
 }
 
-// receiveReceipt takes the receiver's answer to a part.
+// receiveReceipt handles the receiver's acknowledgement of snapshot parts.
 func (m *member) receiveReceipt(from uint64, r *snapshotPart) {
 	i := slices.IndexFunc(m.transfers, func(t *snapshotTransfer) bool { return t.to == from && t.number == r.transfer })
 	if i < 0 || m.transfers[i].failed {
@@ -164,6 +171,7 @@ func (m *member) receiveReceipt(from uint64, r *snapshotPart) {
 		t.failed = true
 		return
 	}
+	// Receipts are cumulative: all parts before r.number have arrived.
 	for t.acked < r.number {
 		t.adjustWindow(m.monotonic() - t.flight[0].at)
 		t.spare, t.flight = append(t.spare, t.flight[0].data), t.flight[1:]
@@ -175,6 +183,8 @@ func (m *member) receiveReceipt(from uint64, r *snapshotPart) {
 		m.raft.ReportSnapshot(t.to, raft.SnapshotFinish)
 		return
 	}
+	// Retransmit all unacknowledged parts. The round number keeps further receipts for the same
+	// loss from causing more retransmissions.
 	if r.kind == receiptMissing && r.round == t.round {
 		t.round++
 		for i := range t.flight {
@@ -184,7 +194,8 @@ func (m *member) receiveReceipt(from uint64, r *snapshotPart) {
 	m.sendParts(t)
 }
 
-// adjustWindow keeps the link busy and its queue short.
+// adjustWindow grows or shrinks the window according to a part's round-trip time, to keep the link
+// busy and its queue short.
 func (t *snapshotTransfer) adjustWindow(took time.Duration) {
 	if t.quickest == 0 || took < t.quickest {
 		t.quickest = max(took, 1)
@@ -196,7 +207,8 @@ func (t *snapshotTransfer) adjustWindow(took time.Duration) {
 	}
 }
 
-// tickTransfers is the leader's work on snapshots at each tick.
+// tickTransfers drops snapshot transfers that Raft no longer waits for, reports failed transfers to
+// Raft, and probes receivers that have not responded. The leader calls it at each tick.
 func (m *member) tickTransfers() {
 	if len(m.transfers) == 0 {
 		return
@@ -221,12 +233,14 @@ func (m *member) tickTransfers() {
 	m.transfers = slices.DeleteFunc(m.transfers, func(t *snapshotTransfer) bool { return t.failed })
 }
 
-// linkEnded reports whether a member has no link, and was not dialled again at once.
+// linkEnded reports whether there is no route to the member id, and it has been silent for longer
+// than a quick reconnect would take.
 func (m *member) linkEnded(id uint64) bool {
 	return !m.hasRoute(m.addrFor(id)) && !m.heardWithin(m.peer(id), replaceTicks)
 }
 
-// wholeIsLost reports whether a receiver of version 0, which sends no receipts, will not get its snapshot.
+// wholeIsLost reports whether a single-message snapshot has to be considered lost. Its receiver has
+// protocol version 0, and sends no receipts.
 func (m *member) wholeIsLost(t *snapshotTransfer) bool {
 	if t.whole == nil {
 		return false
@@ -240,6 +254,8 @@ func (m *member) wholeIsLost(t *snapshotTransfer) bool {
 	if t.whole.writtenAt == 0 {
 		t.whole.writtenAt = m.ticks
 	}
-	p := m.peer(t.to) // it sends no beacons while it decodes
+	// The receiver sends no announcements while it decodes, so measure the timeout up to its latest
+	// announcement.
+	p := m.peer(t.to)
 	return p == nil || p.heard-t.whole.writtenAt > snapshotTicks
 }

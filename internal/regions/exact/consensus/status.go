@@ -12,7 +12,7 @@ import (
 	"lateral/cache"
 )
 
-// problem says why requests cannot be sent, "" if they can.
+// problem explains why this member cannot send requests to a leader. It returns "" if it can.
 func (m *member) problem() string {
 	why, _ := m.diagnose()
 	return why
@@ -23,6 +23,8 @@ func (m *member) diagnose() (why, advice string) {
 	if m.serves() {
 		return "", ""
 	}
+	// Report the most specific cause. Start with problems of this member, and conflicts between
+	// groups.
 	if m.failure != nil {
 		return fmt.Sprintf("%v; this member waits for a copy from another; if no member works, recover the region", m.failure.err), cache.AdviceRecover
 	}
@@ -46,6 +48,7 @@ func (m *member) diagnose() (why, advice string) {
 		why, advice = m.diagnoseClaim()
 		return cmp.Or(why, "this member has restarted, and is taking its place in the group"), cmp.Or(advice, cache.AdviceOther)
 	}
+	// Then check whether a leader exists but cannot be used yet, or a majority is missing.
 	if m.isWitness(m.leader) {
 		return fmt.Sprintf("the witness %s leads, and no member with a copy has caught up with it; if that lasts and %s ended, recover the region", m.nameOf(m.leader), m.missingVoters()), cache.AdviceRecover
 	}
@@ -67,6 +70,7 @@ func (m *member) diagnose() (why, advice string) {
 		}
 		return "a leader is being elected", cache.AdviceOther
 	}
+	// This member knows no voters, so it is waiting to join or to found a group.
 	switch p := m.findPeer(func(p *peer) bool { return p.HasData }); {
 	case m.catchingUp():
 		return "this member is joining a group and waits for its leader", cache.AdviceOther
@@ -79,7 +83,7 @@ func (m *member) diagnose() (why, advice string) {
 		return why, advice
 	}
 	if p := m.findPeer(func(p *peer) bool { return p.Obstacle != "" }); p != nil {
-		return fmt.Sprintf("%s cannot found the group: %.500s", p.name(), p.Obstacle), "" // the protocol carries no advice
+		return fmt.Sprintf("%s cannot found the group: %.500s", p.name(), p.Obstacle), "" // announcements carry no advice
 	}
 	return "the group is founded when all its processes are linked with each other", cache.AdviceOther
 }
@@ -99,7 +103,7 @@ func (m *member) knownName(id uint64) (string, bool) {
 	return s.Name, ok
 }
 
-// remedy says what brings a lost majority back.
+// remedy returns advice on how to restore a lost majority.
 func (m *member) remedy() string {
 	if m.store != nil || (len(m.conf.GetVoters()) == 2 && m.Enter != nil) {
 		return "start them, or if they have ended for good, recover the region"
@@ -138,6 +142,8 @@ func (m *member) status() cache.ExactStatus {
 	if m.leader != 0 {
 		st.Leader = m.nameOf(m.leader)
 	}
+	// Work out how many voters and hosts can fail. Assume that the hosts with the most voters fail
+	// first.
 	up, byHost := m.reachableVoters()
 	spare := max(0, up-len(m.conf.GetVoters())/2-1)
 	st.SurvivesVoters = spare
@@ -146,6 +152,7 @@ func (m *member) status() cache.ExactStatus {
 			st.SurvivesHosts++
 		}
 	}
+	// Warn about setups that work but are fragile or inconsistent.
 	if st.Problem == "" && st.SurvivesHosts == 0 {
 		st.Warnings = append(st.Warnings, "the loss of one host can stop the region; it takes running processes on three hosts to survive that, of which one may have Witness=true and no data")
 	}

@@ -15,59 +15,66 @@ import (
 	"lateral/internal/regions/exact/raftlog"
 )
 
-// A member with a disk runs Raft with asynchronous storage writes. Its log in memory changes at once,
-// and each change is queued for the disk with the messages that depend on it: acknowledgements,
-// its own among them, and votes. One write is under way at a time, and takes all that has gathered.
-// A write that fails is repeated, and its messages wait.
+// A member with a disk runs Raft with asynchronous storage writes. The in-memory log changes
+// immediately. Each change is queued for the disk together with the messages that must wait until
+// it is durable: votes and acknowledgements, including the member's acknowledgement to itself. Only
+// one write is in progress at a time, and it takes everything that has been queued. A failed write
+// is retried, and its messages keep waiting.
 
 const (
-	slowTicks       = 40  // without progress of a write, after which the disk counts as slow
-	rewriteTicks    = 10  // after which a failed write is repeated
-	resnapshotTicks = 60  // the same, if it has a snapshot
-	recompactTicks  = 200 // after which a failed compaction is repeated
-	maxHeldMessages = 256 // for other members, per write; Raft repeats what is not answered
+	slowTicks       = 40  // time without write progress after which the disk counts as slow
+	rewriteTicks    = 10  // delay before a failed write is retried
+	resnapshotTicks = 60  // delay before a failed write that includes a snapshot is retried
+	recompactTicks  = 200 // delay before a failed compaction is retried
+	// messages to other members that wait for one update; more are dropped, and Raft retries
+	maxHeldMessages = 256
 )
 
-// A diskStore is the way from a member to its files.
+// A diskStore queues a member's updates and writes them to its files.
 type diskStore struct {
 	files *raftlog.Log
-	queue []raftlog.Update // not durable yet, the oldest first
-	held  []heldMessages   // one for each of queue
+	queue []raftlog.Update // updates that are not durable yet, oldest first
+	held  []heldMessages   // held[i] waits for queue[i] to become durable
 
-	revision uint64 // of the last queued update; see seats.go
+	revision uint64 // revision of the last queued update; see seats.go
 	durable  uint64 // the revision on the disk
-	note     []byte // the last that was queued
-	commit   uint64 // the same
-	sealed   bool   // the last queued update has nothing that Raft relies on
-	damage   string // that the files had at the start
-	setAside bool   // the files are kept when they are replaced
+	note     []byte // the last queued diskNote, encoded
+	commit   uint64 // the last queued commit index
+	// the last queued update contains nothing that Raft relies on; see sealLog
+	sealed   bool
+	damage   string // describes damage that was found in the files at startup
+	setAside bool   // keep the old files as a backup when they are replaced
 
 	writing    int // how many updates of queue are being written
 	progress   uint64
-	advancedAt int // tick
-	retryAt    int // tick
+	advancedAt int // tick at which the current write last made progress
+	retryAt    int // earliest tick at which to retry a failed write
 	slow       bool
-	err        error // of the last write
+	err        error // error of the last write
 
 	compacting bool
-	compactAt  int   // tick
-	compactErr error // of the last compaction
-	baseSize   int64 // of the Machine, at the last snapshot
+	compactAt  int   // earliest tick of the next compaction
+	compactErr error // error of the last compaction
+	baseSize   int64 // Stored.Size at the last snapshot
 }
 
 type heldMessages struct {
-	raft     *raft.RawNode // they are void when the member has another
+	// the node that produced the messages; they are dropped if it has been replaced
+	raft     *raft.RawNode
 	messages []*pb.Message
 }
 
-// onDisk is what a member knows of the files of its present id.
+// onDisk describes the files that belong to the member's current Raft ID.
 type onDisk struct {
-	hasFiles  bool // there are some. A learner has none before its first snapshot.
-	hard      *pb.HardState
-	lastBatch groupClock // according to the last batch in the log, applied or not
+	hasFiles bool // false for a learner until it receives its first snapshot
+	hard     *pb.HardState
+	// the group's clock according to the last batch in the log, applied or not
+	lastBatch groupClock
 }
 
-// persist queues what a Ready has for the disk, and takes its messages for the storage.
+// persist queues the snapshot, entries and hard state of rd for the disk. It removes the messages
+// from rd that must wait for that write. It returns the messages to deliver once the committed
+// entries have been applied.
 func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 	mustSync := len(rd.Entries) > 0
 	if !raft.IsEmptyHardState(rd.HardState) {
@@ -90,6 +97,7 @@ func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 		m.store.revision++
 		m.queueUpdate(raftlog.Update{Entries: rd.Entries})
 	}
+	// Separate the messages that depend on the write from the messages that can be sent now.
 	var dependent []*pb.Message
 	rd.Messages = slices.DeleteFunc(rd.Messages, func(out *pb.Message) bool {
 		switch out.GetType() {
@@ -97,7 +105,9 @@ func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 			dependent = append(dependent, out.Responses...)
 		case pb.MsgStorageApply:
 			applied = out.Responses
-		case pb.MsgVote: // the others can elect a candidate, which must not run in that term again
+		// A candidate can be elected by the others alone, so its term must be durable first.
+		// Otherwise it could campaign in the same term again after a restart.
+		case pb.MsgVote:
 			dependent = append(dependent, out)
 		default:
 			return false
@@ -108,7 +118,7 @@ func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 	return applied
 }
 
-// sendWhenDurable delivers messages when all that is queued is durable.
+// sendWhenDurable delivers messages once all queued updates are durable.
 func (m *member) sendWhenDurable(messages []*pb.Message) {
 	s := m.store
 	i := len(s.held) - 1
@@ -133,7 +143,7 @@ func (m *member) deliver(messages []*pb.Message) {
 	}
 }
 
-// queueUpdate completes an update, and queues it.
+// queueUpdate adds the current hard state, revision and clocks to u, and queues it for the disk.
 func (m *member) queueUpdate(u raftlog.Update) {
 	s := m.store
 	u.Mark = raftlog.Mark{Term: m.hard.GetTerm(), Vote: m.hard.GetVote(), Commit: m.hard.GetCommit(), Revision: s.revision,
@@ -142,12 +152,14 @@ func (m *member) queueUpdate(u raftlog.Update) {
 	s.queue, s.held = append(s.queue, u), append(s.held, heldMessages{raft: m.raft})
 }
 
-// queueSnapshot queues a snapshot of the applied state. Unless it replaces the files, it only compacts them.
+// queueSnapshot queues a snapshot of the applied state for the disk. If replaces is set, the
+// snapshot supersedes the existing files. Otherwise it only compacts them.
 func (m *member) queueSnapshot(replaces bool) {
 	s := m.store
 	base := &raftlog.Base{Source: m.stored().Snapshot(), Replaces: replaces, SetsAside: s.setAside}
 	base.Position = raftlog.Position{Snapshot: m.snapshotHeader().Metadata, PriorIndex: m.applied, PriorTerm: m.appliedTerm}
-	if m.Witness { // it may be the only member that has applied entries
+	// A witness keeps its applied entries, because it may be the only member that has them.
+	if m.Witness {
 		base.PriorIndex = m.firstIndex() - 1
 		base.PriorTerm, _ = m.log.Term(base.PriorIndex)
 	}
@@ -159,7 +171,7 @@ func (m *member) queueSnapshot(replaces bool) {
 	m.queueUpdate(raftlog.Update{Note: s.note, Entries: m.entriesAfter(base.PriorIndex), Base: base})
 }
 
-// flush starts a write, if there is something to write.
+// flush starts writing the queued updates, unless a write is in progress or a retry is not due yet.
 func (m *member) flush() {
 	s := m.store
 	if s == nil || s.writing > 0 || len(s.queue) == 0 || m.ticks < s.retryAt {
@@ -181,8 +193,8 @@ func (m *member) flush() {
 
 func replacesFiles(u raftlog.Update) bool { return u.Base != nil && u.Base.Replaces }
 
-// requeueSnapshot follows a failed write of a snapshot; its Source cannot be read again. A new one takes
-// the place of all that is queued.
+// requeueSnapshot replaces all queued updates with a new snapshot. It is needed after a snapshot
+// write has failed, because a Source cannot be read twice.
 func (m *member) requeueSnapshot() {
 	s := m.store
 	var waiting []*pb.Message
@@ -196,7 +208,8 @@ func (m *member) requeueSnapshot() {
 		}
 	}
 	s.queue, s.held = nil, nil
-	if !m.hasFiles { // the queue was that of an earlier id
+	// The queued updates belonged to an earlier Raft ID, so there is nothing to write.
+	if !m.hasFiles {
 		s.err, s.revision = nil, s.durable
 		return
 	}
@@ -204,7 +217,8 @@ func (m *member) requeueSnapshot() {
 	m.sendWhenDurable(waiting)
 }
 
-// finishWrite ends a write.
+// finishWrite handles the result of a disk write. On success, the first n queued updates are
+// durable, and the messages that waited for them are delivered.
 func (m *member) finishWrite(n int, compaction *raftlog.Compaction, err error) {
 	s := m.store
 	s.writing, s.err, s.slow = 0, err, m.ticks-s.advancedAt > slowTicks
@@ -216,7 +230,8 @@ func (m *member) finishWrite(n int, compaction *raftlog.Compaction, err error) {
 		return
 	}
 	for i, held := range s.held[:n] {
-		if base := s.queue[i].Base; base != nil && !base.Replaces && compaction == nil { // it was overtaken
+		// The compaction was superseded by a later update, and will not run.
+		if base := s.queue[i].Base; base != nil && !base.Replaces && compaction == nil {
 			s.compacting = false
 		}
 		if held.raft == m.raft {
@@ -241,7 +256,8 @@ func (m *member) finishCompaction(err error) {
 	}
 }
 
-// tickStore is called at each tick, when Raft has no Ready.
+// tickStore detects a slow disk, and starts a compaction or seals the log when that is due. It is
+// called at each tick, when Raft has no pending Ready.
 func (m *member) tickStore() {
 	s := m.store
 	if s == nil {
@@ -263,8 +279,9 @@ func (m *member) tickStore() {
 	}
 }
 
-// compactionDue reports whether the files have twice the size of a new snapshot. With that
-// snapshot they have three times its size.
+// compactionDue reports whether the files have grown to more than twice the estimated size of a new
+// snapshot, plus keepLog. While that snapshot is being written, disk usage therefore peaks at about
+// three times its size.
 func (m *member) compactionDue() bool {
 	s := m.store
 	hasBase := func(u raftlog.Update) bool { return u.Base != nil }
@@ -282,8 +299,9 @@ func (m *member) compactionDue() bool {
 	return snapshot+logs > 2*needed+int64(m.keepLog)
 }
 
-// sealLog writes a changed note, and follows the last update of a busy time with one that may be
-// lost: damage to the last record cannot be told from a torn write.
+// sealLog queues the diskNote if it has changed. After a burst of writes, it also queues an update
+// that is safe to lose. Damage to the last record cannot be distinguished from a torn write, so the
+// last record should not be one that Raft relies on.
 func (m *member) sealLog() {
 	s := m.store
 	var u raftlog.Update
@@ -297,8 +315,9 @@ func (m *member) sealLog() {
 	}
 }
 
-// closeStore writes what is queued, when no write is under way or can begin. Nothing in the queue
-// was acknowledged, so it is dropped if the last write has failed or its outcome is unknown.
+// closeStore writes the queued updates and closes the files. No write may be running or able to
+// start. Nothing in the queue has been acknowledged, so the queue is dropped if the last write
+// failed or its outcome is unknown.
 func (m *member) closeStore() error {
 	s := m.store
 	if s == nil {
@@ -321,10 +340,12 @@ func (m *member) closeStore() error {
 	return nil
 }
 
-// awaitsDisk reports whether something that Raft relies on is not durable yet. A campaign would wait for it too.
+// awaitsDisk reports whether an update that Raft relies on is not durable yet. A campaign would
+// have to wait for that update too.
 func (m *member) awaitsDisk() bool { return m.store != nil && m.store.durable != m.store.revision }
 
-// diskProblem says why this member cannot acknowledge writes in time, "" if it can.
+// diskProblem explains why this member's disk keeps it from acknowledging writes in time. It
+// returns "" if the disk is healthy.
 func (m *member) diskProblem() string {
 	switch s := m.store; {
 	case s == nil:
@@ -336,7 +357,8 @@ func (m *member) diskProblem() string {
 	return ""
 }
 
-// diskObstacle says which failing disk keeps this member from carrying out requests, "" if none does.
+// diskObstacle describes a failing disk, here or at a voter that the majority needs, that keeps
+// this member from serving requests. It returns "" if there is none.
 func (m *member) diskObstacle() string {
 	const advice = "; no acknowledged write is lost, and the region goes on when the disk works"
 	if m.store != nil && m.store.err != nil {
@@ -349,7 +371,7 @@ func (m *member) diskObstacle() string {
 	return fmt.Sprintf("the majority needs %s, and %.500s%s", failing.name(), failing.Disk, advice)
 }
 
-// hasMajority reports whether most voters are reachable and match.
+// hasMajority reports whether a majority of the voters is reachable and satisfies matches.
 func (m *member) hasMajority(matches func(*peer) bool) bool {
 	up := 0
 	for _, id := range m.conf.GetVoters() {
@@ -360,8 +382,9 @@ func (m *member) hasMajority(matches func(*peer) bool) bool {
 	return up > len(m.conf.GetVoters())/2
 }
 
-// transferOnDiskProblem passes the leadership on while this member's disk holds up the group. A leader applies
-// only what is on its own disk, and so never gets to review.
+// transferOnDiskProblem transfers the leadership away while this member's disk is slow or failing.
+// reconcile cannot do this: it runs only when the whole log is applied, and a leader applies only
+// what is on its own disk.
 func (m *member) transferOnDiskProblem() {
 	if m.diskProblem() == "" || m.ticks < m.transferAt {
 		return
@@ -383,7 +406,7 @@ func (m *member) transferOnDiskProblem() {
 	}
 }
 
-// A notice is an event for the log of the program.
+// A notice is a message that the member wants Group to write to the program's log.
 type notice struct {
 	level slog.Level
 	text  string

@@ -11,10 +11,12 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// Among three voters package raft sends eight messages for an entry, and a follower learns of the
-// commit by the third in a row. This file reduces that to an append and its acknowledgement.
+// With three voters, package raft sends eight messages per entry, and a follower learns of the
+// commit only from the third message in sequence. This file reduces that to an append and its
+// acknowledgement.
 
-// postRaft sends a message of package raft. Dropping or delaying one is always safe.
+// postRaft sends a message from package raft, and drops, trims or delays it where that saves
+// traffic. Raft tolerates lost and delayed messages.
 func (m *member) postRaft(out *pb.Message) {
 	msg, to := &message{kind: kindRaft, raft: out}, out.GetTo()
 	switch own := &m.requests.proposed; out.GetType() {
@@ -32,9 +34,12 @@ func (m *member) postRaft(out *pb.Message) {
 		if len(out.Entries) > 0 && out.GetIndex()+uint64(len(out.Entries)) == own.index {
 			m.requests.reached = append(m.requests.reached, to)
 		}
+		// If this follower and the leader form a majority, the follower's acceptance commits the
+		// entry. So the append can already carry the new commit index.
 		decides := slices.Contains(own.deciding, to)
 		if decides && out.GetIndex()+uint64(len(out.Entries)) == own.index {
-			if len(out.Entries) == 0 && out.GetCommit() == own.index { // the notice of a commit that it knows
+			// The follower already knows of this commit, so the notification is redundant.
+			if len(out.Entries) == 0 && out.GetCommit() == own.index {
 				return
 			}
 			out.Commit = new(own.index)
@@ -47,11 +52,12 @@ func (m *member) postRaft(out *pb.Message) {
 	m.post(to, msg)
 }
 
-// probeBytes is the size from which an append does not serve as a probe.
+// probeBytes is the size from which an append is too large to be used as a probe.
 const probeBytes = 4 << 10
 
-// isLargeProbe reports whether an append is large and its receiver's position unknown. Raft repeats
-// it for every answer to a heartbeat, which would flood a slow link. An empty one finds the position too.
+// isLargeProbe reports whether out is a large append to a follower whose log position is unknown.
+// Raft resends such a probe for every heartbeat response, which would flood a slow link. An append
+// without entries finds the position just as well.
 func (m *member) isLargeProbe(out *pb.Message) (probe bool) {
 	size := 0
 	for _, e := range out.Entries {
@@ -66,9 +72,10 @@ func (m *member) isLargeProbe(out *pb.Message) (probe bool) {
 	return probe
 }
 
-// extend makes a lazy append carry the next one too, if that continues it. The receiver then runs
-// Raft once for many entries. The leader could have sent the result itself, and the larger commit
-// index holds for it, since accepting it accepts both.
+// extend merges next into the lazy append m if next directly continues it, and reports whether it
+// did. The receiver then runs Raft once for many entries. This is safe because the leader could
+// have sent the merged message itself. The larger commit index is valid for it, since accepting it
+// means accepting both appends.
 func (m *message) extend(next *message) bool {
 	a, b := m.raft, next.raft
 	if !m.lazy || b.GetType() != pb.MsgApp || m.from != next.from || m.to != next.to {
@@ -84,7 +91,8 @@ func (m *message) extend(next *message) bool {
 	if end < b.GetIndex() {
 		return false
 	}
-	if !m.extended { // the slice is part of Raft's log
+	// The slice belongs to Raft's log. Clip it, so that append makes a copy.
+	if !m.extended {
 		m.extended = true
 		a.Entries = slices.Clip(a.Entries)
 	}
@@ -94,10 +102,12 @@ func (m *message) extend(next *message) bool {
 	return true
 }
 
-// decidingVoters returns the members of which each is a majority together with the leader. An entry is
-// committed once a majority has accepted it in its own term (Raft paper, 5.4.2), and a follower
-// reads the commit index only of an append that it accepts. So the append can announce the commit,
-// unless the leader's own copy has yet to reach a disk.
+// decidingVoters returns the voters that each form a majority together with the leader, so that an
+// append to them can announce its own commit.
+//
+// An entry is committed once a majority has accepted it in its own term (Raft paper, section
+// 5.4.2), and a follower reads the commit index only from an append that it accepts. This does not
+// work with a disk, because the leader's own copy may not be durable yet.
 func (m *member) decidingVoters() []uint64 {
 	if m.store != nil {
 		return nil
@@ -109,8 +119,8 @@ func (m *member) decidingVoters() []uint64 {
 	return nil
 }
 
-// urgentReceivers returns the members that need the entry of some requests at once: their origins, and
-// the voters that are furthest ahead, up to a majority.
+// urgentReceivers returns the members that need the entry for requests without delay: the origins
+// of the requests, and enough of the most up-to-date voters to form a majority.
 func (m *member) urgentReceivers(requests []item) []uint64 {
 	ids, lacking := append(make([]uint64, 0, 4), m.id), len(m.conf.GetVoters())/2
 	for _, q := range requests {
@@ -142,8 +152,9 @@ type ack struct {
 	tick        int
 }
 
-// repeatsAck reports whether a message was already sent in this tick. Raft answers each notice of a
-// commit with its last acknowledgement, which is a quarter of all messages.
+// repeatsAck reports whether out is an acknowledgement that was already sent in this tick. Raft
+// answers each commit notification by repeating its last acknowledgement, which accounts for a
+// quarter of all messages.
 func (m *member) repeatsAck(out *pb.Message) bool {
 	if out.GetType() != pb.MsgAppResp || out.GetReject() {
 		return false

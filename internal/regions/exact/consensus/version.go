@@ -2,29 +2,35 @@
 
 package consensus
 
-// Each beacon has the version of its sender, and the oldest version that can follow the entries
-// which the sender writes as leader. A kind of message goes only to peers of a version that has it, and
-// a field of a beacon counts only if its sender's version sets it. A member that is too old for a
-// group is not admitted, and says so. Effects have a version of their own; see Machine.Apply.
+// Each announcement carries the sender's protocol version, and the oldest version that can apply
+// the entries that the sender writes as leader. A message kind is sent only to peers whose version
+// supports it, and an announcement field is trusted only if the sender's version sets it. A member
+// that is too old for a group is not admitted, and reports that in its status. Effects are
+// versioned separately; see Machine.Apply.
 const (
 	version = 1
-	// needsVersion grows when a leader writes entries or effects that older members cannot apply.
+	// needsVersion must be raised when a leader writes entries or effects that older members cannot
+	// apply.
 	needsVersion = 0
 
 	versionParts     = 1 // kindPart, kindReceipt
-	versionRelay     = 1 // kindRelay, beacon.Hears
+	versionRelay     = 1 // kindRelay, memberLists.Hears
 	versionCommitted = 1 // kindCommitted
 	versionStanding  = 1 // Current, Ready, Written, Electing, Spare, Released, Received, Forgotten
-	versionExtended  = 1 // the effects of an Extensible that is extended
-	versionRaftIDs   = 1 // Seat, Revision, Claiming, Accepts, Refuses, Ended, Durable, Disk, DiskFails
+	versionExtended  = 1 // effects that touch the extended data of an Extensible
+	// RaftID, Revision, Claiming, Accepts, Refuses, Ended, Durable, Disk, DiskFails
+	versionRaftIDs = 1
 )
 
-// An Extensible is a Machine with optional data that members before versionExtended cannot apply. It creates
-// none while there is such a process, and none is admitted while the state or the log has any.
+// An Extensible is a Machine with optional "extended" data that members older than versionExtended
+// cannot apply. The Machine creates no extended data while an older process is present. In turn, no
+// older process is admitted while the state or the log contains extended data.
 type Extensible interface {
-	// Extended reports whether the state has such data, and whether the last call of Apply has touched any.
+	// Extended reports whether the state contains extended data, and whether the last call of Apply
+	// touched any.
 	Extended() (state, effects bool)
-	// SetOutdated precedes each batch, with the name of such a process or "".
+	// SetOutdated is called before each batch with the name of a process that is older than
+	// versionExtended, or "" if there is none.
 	SetOutdated(name string)
 }
 
@@ -37,7 +43,7 @@ func (m *member) extended() bool {
 	return state
 }
 
-// noteExtended follows the application of a batch.
+// noteExtended records the index of the batch that was just applied, if it touched extended data.
 func (m *member) noteExtended() {
 	if machine, ok := m.Machine.(Extensible); ok {
 		if _, effects := machine.Extended(); effects {
@@ -46,14 +52,15 @@ func (m *member) noteExtended() {
 	}
 }
 
-// reportOutdated precedes the execution of a batch.
+// reportOutdated calls Extensible.SetOutdated before a batch is executed.
 func (m *member) reportOutdated() {
 	if machine, ok := m.Machine.(Extensible); ok {
 		machine.SetOutdated(m.outdated())
 	}
 }
 
-// minPeerVersion returns the oldest version that this member admits as leader.
+// minPeerVersion returns the oldest protocol version that this member admits to the group as
+// leader.
 func (m *member) minPeerVersion() int {
 	if m.logIsExtended() || m.extended() {
 		return max(m.needs, versionExtended)
@@ -63,7 +70,8 @@ func (m *member) minPeerVersion() int {
 
 func (m *member) logIsExtended() bool { return m.extendedAt != 0 && m.extendedAt >= m.firstIndex() }
 
-// outdated returns the name of a member or a reachable process before versionExtended, or "".
+// outdated returns the name of a member or reachable process that is older than versionExtended, or
+// "" if there is none.
 func (m *member) outdated() string {
 	for _, p := range m.peers {
 		if p.Version < versionExtended && (m.inGroup(p.id) || m.reachable(p)) {
@@ -73,7 +81,8 @@ func (m *member) outdated() string {
 	return ""
 }
 
-// dropExtendedLog lets an outdated process join by a snapshot once only the log keeps it out.
+// dropExtendedLog compacts the log when extended data remains only in old entries, and an outdated
+// process is present. That process can then join by a snapshot.
 func (m *member) dropExtendedLog() {
 	if !m.logIsExtended() || m.extended() || m.outdated() == "" {
 		return
@@ -82,12 +91,14 @@ func (m *member) dropExtendedLog() {
 	m.log.segments, m.log.openBytes = nil, 0
 }
 
-// bothSupport reports whether both this member and a peer, which may be nil, have a version.
+// bothSupport reports whether both this member and p have at least the protocol version since. It
+// returns false if p is nil.
 func (m *member) bothSupport(p *peer, since int) bool {
 	return p != nil && min(m.version, p.Version) >= since
 }
 
-// newerLeader returns a leader that writes entries of a later version than this member applies, or nil.
+// newerLeader returns a leader whose entries need a newer protocol version than this member has, or
+// nil.
 func (m *member) newerLeader() *peer {
 	return m.findPeer(func(p *peer) bool { return p.Leader == p.id && p.Needs > m.version })
 }

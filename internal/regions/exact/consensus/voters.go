@@ -9,16 +9,18 @@ import (
 )
 
 const (
-	minVoters   = 3 // failures never shrink the group below this: a lost voter may come back
-	maxVoters   = 7
-	maxLag      = 64 // entries that a member of version 0 may lack when it is promoted
-	answerTicks = 3  // within which a voter that keeps up has answered a heartbeat
+	// failures never shrink the group below this size, because a lost voter may come back
+	minVoters = 3
+	maxVoters = 7
+	// a member with protocol version 0 is promoted only if it is fewer entries behind than this
+	maxLag      = 64
+	answerTicks = 3 // a responsive voter has answered a heartbeat within this time
 )
 
-// reconcile takes one step towards the wanted membership, and reports whether there was one. The
-// leader calls it when its whole log is applied, so changes never overlap. Dead voters go first
-// and live ones last, as no step may lower the number of failures that the group survives by more
-// than it must.
+// reconcile takes one step towards the desired membership, and reports whether it took a step. The
+// leader calls it only when its whole log is applied, so changes never overlap. Dead voters are
+// removed first and live voters last, so that no step reduces the group's fault tolerance more than
+// necessary.
 func (m *member) reconcile() bool {
 	if due, stepped := m.shedRaftIDs(); due {
 		return stepped
@@ -30,6 +32,7 @@ func (m *member) reconcile() bool {
 	if len(wanted) == 0 && (m.Witness || m.stopsTogether()) {
 		return false
 	}
+	// Remove dead voters, then promote learners, then retire live voters that are no longer wanted.
 	unwanted := slices.DeleteFunc(slices.Clone(m.conf.GetVoters()), func(id uint64) bool { return id == m.id || slices.Contains(wanted, id) })
 	promote := slices.IndexFunc(wanted, func(id uint64) bool { return !m.votes(id) })
 	for _, id := range unwanted {
@@ -45,9 +48,13 @@ func (m *member) reconcile() bool {
 			return m.proposeConfChange(how, id)
 		}
 	}
+	// No membership change is possible now. Move the leadership to the best candidate, if that is
+	// another member.
 	return len(wanted) > 0 && m.passLeadership(wanted[0])
 }
 
+// reconcileLearners adds one new process as a learner, or removes one learner that is gone or no
+// longer eligible. It reports whether it proposed a change.
 func (m *member) reconcileLearners() bool {
 	m.dropExtendedLog()
 	for _, p := range m.peers {
@@ -74,11 +81,13 @@ func (m *member) eligible(p *peer) bool {
 	return p.group == 0 || p.group == m.group
 }
 
-// removeFirst reports whether an unwanted voter is removed before any other change.
+// removeFirst reports whether the unwanted voter id should be removed before any learner is
+// promoted. replaced says that a learner is ready for promotion.
 func (m *member) removeFirst(id uint64, replaced bool) bool {
 	p := m.peer(id)
 	if m.reachable(p) {
-		return p.Leaving && p.Witness && replaced // its successor may be a witness too
+		// A leaving witness goes first, because its replacement may be a witness too.
+		return p.Leaving && p.Witness && replaced
 	}
 	if replaced || len(m.conf.GetVoters()) > minVoters || p != nil && p.Leaving {
 		return true
@@ -90,14 +99,15 @@ func (m *member) voterLeaves() bool {
 	return slices.ContainsFunc(m.peers, func(p *peer) bool { return p.Leaving && m.votes(p.id) && m.reachable(p) })
 }
 
-// retirement says how a reachable voter that is not wanted loses its vote, if it can now.
+// retirement returns the change that takes the vote from the reachable but unwanted voter id:
+// removal, or demotion to learner. ok is false if the change should not be made now.
 func (m *member) retirement(id uint64, wanted []uint64) (_ pb.ConfChangeType, ok bool) {
 	p := m.peer(id)
 	if !m.reachable(p) {
 		return 0, false
 	}
-	// A voter that has just crashed counts as reachable for a while. So those that remain must have
-	// answered since the reason for this step arose.
+	// A voter that has just crashed still counts as reachable for a while. So require a majority of
+	// the remaining voters to have answered a heartbeat since the reason for this change arose.
 	since := max(m.ticks-answerTicks, p.leavingSince)
 	proven := func(o *peer) bool {
 		return m.reachable(o) && (o.id == m.id || o.answered > since && m.keepsUp(o))
@@ -111,7 +121,9 @@ func (m *member) retirement(id uint64, wanted []uint64) (_ pb.ConfChangeType, ok
 	case len(m.conf.GetVoters()) > minVoters, p.Witness && slices.ContainsFunc(wanted, m.isWitness):
 		return pb.ConfChangeAddLearnerNode, true
 	}
-	return pb.ConfChangeAddLearnerNode, m.voterLeaves() && m.staysBehind(p) // it would be needed for every commit
+	// Demote a lagging voter while another voter is leaving. Otherwise every commit would have to
+	// wait for the lagging voter.
+	return pb.ConfChangeAddLearnerNode, m.voterLeaves() && m.staysBehind(p)
 }
 
 func (m *member) passLeadership(to uint64) bool {
@@ -138,7 +150,7 @@ func (m *member) keepsMajorityWithout(voter uint64, counts func(*peer) bool) boo
 	return up > (len(m.conf.GetVoters())-1)/2
 }
 
-// keepsUp reports whether a member follows this leader closely.
+// keepsUp reports whether p is closely following this leader's log.
 func (m *member) keepsUp(p *peer) bool {
 	lag := m.lags()[p.id]
 	if m.bothSupport(p, versionStanding) {
@@ -147,7 +159,8 @@ func (m *member) keepsUp(p *peer) bool {
 	return lag < min(maxLag, m.applied)
 }
 
-// staysBehind reports whether a voter has lagged for so long under this leader that it is replaced.
+// staysBehind reports whether the voter p has lagged for so long under this leader that it should
+// be replaced.
 func (m *member) staysBehind(p *peer) bool {
 	if !m.leads() || !m.bothSupport(p, versionStanding) || p.Current {
 		return false
@@ -159,8 +172,9 @@ func (m *member) wantedVoters() []uint64 {
 	return m.chooseVoters(func(p *peer) bool { return m.keepsUp(p) })
 }
 
-// spareLearners returns those that have caught up and are not needed as voters. That is open
-// while a voter does not answer, as it may have crashed.
+// spareLearners returns the learners that have caught up but are not needed as voters. It returns
+// nil while a wanted voter is unresponsive, because that voter may have crashed and need a
+// replacement.
 func (m *member) spareLearners() (ids []uint64) {
 	if len(m.conf.GetLearners()) == 0 {
 		return nil
@@ -179,8 +193,9 @@ func (m *member) spareLearners() (ids []uint64) {
 
 func (m *member) responsive(p *peer) bool { return p.id == m.id || m.ticks-p.answered <= answerTicks }
 
-// chooseVoters chooses the voters, the best leader first: an odd number on different hosts, or
-// three on fewer hosts. Present voters are kept where possible.
+// chooseVoters returns the desired voters, with the best candidate for leader first. It picks an
+// odd number of voters on different hosts, or up to three if there are fewer than three hosts.
+// Current voters are kept where possible.
 func (m *member) chooseVoters(promotable func(*peer) bool) []uint64 {
 	var fit []*peer
 	for _, p := range m.peers {
@@ -195,10 +210,13 @@ func (m *member) chooseVoters(promotable func(*peer) bool) []uint64 {
 		}
 	}
 	slices.SortStableFunc(fit, func(a, b *peer) int { return m.rank(b) - m.rank(a) })
-	if len(fit) > 1 { // only the leader needs to be a preferred member
+	// Only the leader needs to be a preferred member. For the other positions, favor current
+	// voters.
+	if len(fit) > 1 {
 		slices.SortStableFunc(fit[1:], func(a, b *peer) int { return m.rank(b)&rankVoter - m.rank(a)&rankVoter })
 	}
 	fit = lastAndOnlyWitness(fit)
+	// Take one member per host first, so that the loss of a host costs as few votes as possible.
 	var spread, others []uint64
 	for i, p := range fit {
 		sharesHost := slices.ContainsFunc(fit[:i], func(o *peer) bool { return o.Host == p.Host })
@@ -219,13 +237,15 @@ func (m *member) mayStayVoter(p *peer) bool {
 	return m.reachable(p) || !m.restarted(p)
 }
 
-// restarted reports whether another process has the name of an unreachable one.
+// restarted reports whether another reachable process has the same host and service as the
+// unreachable peer p.
 func (m *member) restarted(p *peer) bool {
 	return m.findPeer(func(o *peer) bool { return o.Host == p.Host && o.Service == p.Service }) != nil
 }
 
-// canSucceedLeader reports whether a leader that has to pass the leadership on can choose a member. One
-// that has just crashed counts as reachable for a while.
+// canSucceedLeader reports whether p is fit to become the leader. A leader that must step down,
+// because it is leaving or is a witness, also requires p to be responsive and in sync: a member
+// that has just crashed still counts as reachable for a while.
 func (m *member) canSucceedLeader(p *peer) bool {
 	if p.Disk != "" {
 		return false
@@ -236,9 +256,11 @@ func (m *member) canSucceedLeader(p *peer) bool {
 	return m.responsive(p) && m.keepsUp(p)
 }
 
+// rankVoter is the bit of a rank that is set for current voters.
 const rankVoter = 1
 
-// rank orders candidates for the leadership.
+// rank scores p as a candidate for leader. Higher is better, and the criteria are listed from most
+// to least important.
 func (m *member) rank(p *peer) (rank int) {
 	for _, has := range [...]bool{!p.Witness, m.reachable(p), m.canSucceedLeader(p), p.Preferred, p.id == m.leader, m.votes(p.id)} {
 		rank = rank<<1 | int(bit(has))

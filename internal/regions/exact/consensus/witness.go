@@ -12,11 +12,12 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// A witness is an ordinary Raft member with an empty state machine. It keeps the end of the log,
-// because it may be the only survivor that has a committed entry. It then wins the election,
-// passes the entries on, and hands the leadership over. It executes nothing and has no state to send.
+// A witness is an ordinary Raft member with an empty state machine. It keeps the tail of the log,
+// because it may be the only survivor that has a committed entry. In that case it wins the
+// election, replicates the entries, and transfers the leadership. It executes no requests, and has
+// no state to send as a snapshot.
 
-// ErrWitness is the answer of a witness to every request.
+// ErrWitness is the error that a witness returns for every request.
 var ErrWitness = fmt.Errorf("%w: this process is a witness and has no data; use another member", errors.ErrUnsupported)
 
 type noState struct{ Machine }
@@ -34,7 +35,8 @@ func (m *member) isWitness(id uint64) bool {
 
 func (m *member) hasCopy(id uint64) bool { return !m.isWitness(id) }
 
-// executor returns the leader, or 0 if there is none or it is a witness.
+// executor returns the ID of the leader if it can execute requests, or 0 if there is no leader or
+// the leader is a witness.
 func (m *member) executor() uint64 {
 	if m.isWitness(m.leader) {
 		return 0
@@ -42,8 +44,9 @@ func (m *member) executor() uint64 {
 	return m.leader
 }
 
-// transferFromWitness is for a leading witness that cannot commit, and so never gets to review: the majority
-// may need a voter that only a member with a copy can send a snapshot.
+// transferFromWitness transfers the leadership away from a witness that cannot commit, and
+// therefore never runs reconcile. The majority may depend on a voter that needs a snapshot, which
+// only a member with data can send.
 func (m *member) transferFromWitness() {
 	_, last := m.lastEntry()
 	if !m.Witness || last == m.applied || m.ticks < m.transferAt {
@@ -61,7 +64,8 @@ func (m *member) transferFromWitness() {
 	}
 }
 
-// witnessKeepsLogFor reports whether a witness has entries up to an index with which a voter can catch up.
+// witnessKeepsLogFor reports whether this member is a witness, and a lagging voter can still catch
+// up from its entries up to index.
 func (m *member) witnessKeepsLogFor(index uint64) bool {
 	return m.Witness && slices.ContainsFunc(m.peers, func(p *peer) bool {
 		return !p.Witness && m.votes(p.id) && p.LastIndex < index && p.LastIndex+1 >= m.firstIndex()
@@ -74,7 +78,8 @@ func (m *member) witnessAhead() *peer {
 	return m.findPeer(func(p *peer) bool { return p.Witness && p.group == m.group && p.LastIndex > last })
 }
 
-// witnessOutlivedGroup reports whether all other members have restarted around a witness, so that no copy is left.
+// witnessOutlivedGroup reports whether this member is a witness without a leader, and all members
+// that held the data have restarted, so that no replica is left.
 func (m *member) witnessOutlivedGroup() bool {
 	return m.Witness && m.ticks-m.leaderHeard > abandonTicks && !slices.ContainsFunc(m.peers, func(p *peer) bool {
 		hasCopy := !p.Witness && (p.group == m.group || m.inGroup(p.id))
@@ -82,8 +87,9 @@ func (m *member) witnessOutlivedGroup() bool {
 	})
 }
 
-// lastAndOnlyWitness leaves at most one witness among candidates for voters, as the last: every
-// majority must have a copy. It returns nil if none has a copy.
+// lastAndOnlyWitness removes all but one witness from the voter candidates in fit, and moves that
+// witness to the end. Every majority must include a member with data. The result is empty if all
+// candidates are witnesses.
 func lastAndOnlyWitness(fit []*peer) []*peer {
 	var witness *peer
 	fit = slices.DeleteFunc(fit, func(p *peer) bool {
