@@ -16,18 +16,20 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// limits of what a store holds. Tombstones have their own limits, so that they never evict an
-// element; the oldest beyond these are dropped, and contents.forgot records up to when.
+// limits holds the capacity limits for one transaction. Tombstones have separate limits, so that
+// they never evict an element. The oldest tombstones beyond these limits are dropped, and
+// storeStats.forgot records the newest one dropped.
 type limits struct {
-	elements int   // without tombstones; < 0: unlimited
-	bytes    int64 // of their keys and records; ≤ 0: unlimited
+	elements int // not counting tombstones; negative means unlimited
+	// size of the elements' keys and records; zero or negative means unlimited
+	bytes int64
 
 	tombstones     int
-	tombstoneBytes int64 // of keys and records, including range tombstones
+	tombstoneBytes int64 // size of the tombstones' keys and records, including range tombstones
 
 	protection Protection
-	restart    bool  // the search for unprotected elements begins with the oldest
-	now        int64 // ms
+	restart    bool  // restart the search for unprotected elements at the oldest element
+	now        int64 // Unix milliseconds
 }
 
 func (l *limits) exceededBy(c *storeStats) bool {
@@ -35,8 +37,8 @@ func (l *limits) exceededBy(c *storeStats) bool {
 }
 
 const (
-	minTombstones = 1 << 16 // the limit is that of elements if it is higher
-	maxTombstones = 1 << 20 // if elements are unlimited
+	minTombstones = 1 << 16 // the tombstone limit, unless MaxElements is higher
+	maxTombstones = 1 << 20 // the tombstone limit if the number of elements is unlimited
 )
 
 func limitsOf(c *Config) limits {
@@ -47,26 +49,27 @@ func limitsOf(c *Config) limits {
 	return l
 }
 
-// A writeBatch is what one transaction writes.
+// A writeBatch holds the changes that one transaction writes.
 type writeBatch struct {
 	notes         map[string]*queuedChange
-	floors        floors // range tombstones, older than the notes
-	droppedFloors floors // range tombstones that need not be kept any more
-	forgot        uint64 // see store.forgot
-	seq           uint64 // of the last note in it
+	floors        floors // new range tombstones; applied before notes
+	droppedFloors floors // stored range tombstones that are to be deleted
+	forgot        uint64 // see storeStats.forgot
+	seq           uint64 // sequence number of the last change in the batch
 }
 
 func (b *writeBatch) size() int { return len(b.notes) + len(b.floors) + len(b.droppedFloors) }
 
 func (b *writeBatch) forget(s cache.Stamp) { b.forgot = max(b.forgot, s.Time) }
 
-// txResult is the result of a transaction, for the counters and for the set of known keys.
+// A txResult describes what a transaction changed. It is used to update the counters and the set of
+// known keys.
 type txResult struct {
 	written, removed, evicted uint64
-	keys                      map[string]bool // whether they exist now
+	keys                      map[string]bool // for each changed key, whether it now has a record
 }
 
-// txWriter is a transaction in progress.
+// A txWriter holds the state of a write transaction in progress.
 type txWriter struct {
 	*boltStore // a copy, so that a failed transaction changes nothing
 	ch         txResult
@@ -74,11 +77,12 @@ type txWriter struct {
 	els        *bbolt.Bucket
 
 	protection Protection
-	visible    bool // the file shows the transaction, even if its last sync has failed
+	visible    bool // readers see the transaction, even if its final sync failed
 }
 
-// apply writes a batch. all are the other range tombstones in force, with byStamp only. After an
-// error it returns the changes that the file shows nevertheless, which are usually none.
+// apply writes b in one transaction, and then evicts down to the limits l. all holds every range
+// tombstone in force, and is used only with byStamp. After an error, apply returns the changes that
+// are nevertheless visible in the file, which are usually none.
 func (s *boltStore) apply(b *writeBatch, all floors, byStamp bool, l limits) (txResult, error) {
 	w := &txWriter{protection: l.protection}
 	err := s.runTx(w, func(tx *bbolt.Tx) error {
@@ -104,9 +108,11 @@ func (s *boltStore) apply(b *writeBatch, all floors, byStamp bool, l limits) (tx
 	return w.ch, err
 }
 
-// runTx runs a transaction with w on a copy of the store, which replaces the original once the
-// transaction is visible. That can be so despite an error: if only the sync of bbolt's meta page
-// fails, the page cache has that page, and the next transaction builds on it.
+// runTx runs do in a write transaction. w works on a copy of the store's statistics, which replaces
+// the original once the transaction is visible.
+//
+// A transaction can be visible despite an error: if only the sync of bbolt's meta page fails, that
+// page is still in the page cache, and the next transaction builds on it.
 func (s *boltStore) runTx(w *txWriter, do func(tx *bbolt.Tx) error) error {
 	var id int
 	err := s.update(func(tx *bbolt.Tx) error {
@@ -135,24 +141,24 @@ func (s *boltStore) runTx(w *txWriter, do func(tx *bbolt.Tx) error) error {
 	return err
 }
 
-// isLatest reports whether readers see the transaction with an id.
+// isLatest reports whether readers see the transaction with the given ID as the latest.
 func (s *boltStore) isLatest(id int) (latest bool) {
-	s.view(func(tx *bbolt.Tx) error { // a file that cannot be read shows no transaction
+	s.view(func(tx *bbolt.Tx) error { // an error leaves latest false
 		latest = tx.ID() == id
 		return nil
 	})
 	return latest
 }
 
-// dense is how full pages are made if no keys are expected between existing ones; otherwise
-// bbolt leaves half of each free.
+// dense is the bbolt fill factor for a bucket in which no keys are expected between existing keys.
+// By default, bbolt leaves half of each page free.
 const dense = 0.9
 
-// tuneFillPercent makes pages dense in a tree that a batch only extends at its end: that of the elements
-// when a node writes its memory in the order of keys, that of the order when it evicts the
-// oldest.
+// tuneFillPercent packs pages densely in each bucket to which b only appends. That happens in the
+// elements bucket when a node writes out its memory in key order, and in the order bucket when
+// memory evicts its oldest elements.
 //
-// It must precede the deletions of its transaction: bbolt's Cursor.Last does not return if a
+// It must be called before the transaction deletes anything: bbolt's Cursor.Last never returns if a
 // bucket has several leaves and all of them are empty.
 func (w *txWriter) tuneFillPercent(b *writeBatch, keys []string) {
 	if len(keys) == 0 {
@@ -175,7 +181,8 @@ func (w *txWriter) tuneFillPercent(b *writeBatch, keys []string) {
 	}
 }
 
-// lookup returns the record of a key.
+// lookup returns the stored record for key, with its decoded element and checksum. record is nil if
+// there is none.
 func (w *txWriter) lookup(key string) (e cache.Element, record []byte, sum uint64, err error) {
 	if record = w.els.Get([]byte(key)); record == nil {
 		return e, nil, 0, nil
@@ -184,7 +191,7 @@ func (w *txWriter) lookup(key string) (e cache.Element, record []byte, sum uint6
 	return e, record, sum, err
 }
 
-// applyChange merges a note with the record of its key.
+// applyChange applies the queued change n to the stored record of its key.
 func (w *txWriter) applyChange(n *queuedChange, all floors, byStamp bool) error {
 	e := &n.e
 	old, record, sum, err := w.lookup(e.Key)
@@ -194,6 +201,7 @@ func (w *txWriter) applyChange(n *queuedChange, all floors, byStamp bool) error 
 	there := record != nil
 	newer := !there || e.Stamp.Compare(old.Stamp) > 0
 	switch {
+	// The change only deletes the stored record, and leaves no tombstone.
 	case n.kind == supersede && there && newer, n.kind == forget && there && e.Stamp.Compare(old.Stamp) >= 0,
 		n.kind == remove && there && !byStamp:
 		w.ch.removed++
@@ -201,13 +209,16 @@ func (w *txWriter) applyChange(n *queuedChange, all floors, byStamp bool) error 
 	case n.kind == supersede || n.kind == forget || n.kind == remove && !byStamp:
 		return nil
 	case byStamp && newer && n.kind == put && all.covers(e, true):
+		// A range tombstone covers the new version, so do not store its value.
 		if there {
 			err = w.delete(&old, record, sum)
 		}
 		return errors.Join(err, w.leaveTombstone(e, all))
+	// This case and the next rewrite a record despite an equal stamp: its TTL or access time has
+	// advanced, or a late change was merged into a collection.
 	case there && old.State == cache.Live && e.Stamp == old.Stamp && e.State == cache.Live && (e.LaterLife(&old) || e.Accessed > old.Accessed && !e.Attr.Eternal && e.Attr.MaxIdle > 0):
 	case there && remerged(e, &old):
-	case !newer: // the record is newer: nothing is written
+	case !newer: // the stored record is at least as new
 		return nil
 	}
 	if there {
@@ -223,9 +234,9 @@ func (w *txWriter) applyChange(n *queuedChange, all floors, byStamp bool) error 
 	return w.put(e)
 }
 
-// leaveTombstone replaces an element that a range tombstone covers by a tombstone with the element's
-// stamp, so that no older version comes back, which may lack the tag, for example. The
-// tombstone keeps the tags, as in memory, because a removal by tag applies to them.
+// leaveTombstone stores a tombstone with the stamp of e, which a range tombstone covers. That keeps
+// an older version from coming back, such as a version without the removed tag. The tombstone keeps
+// the element's tags, as it does in memory, because a removal by tag also applies to tombstones.
 func (w *txWriter) leaveTombstone(e *cache.Element, fs floors) error {
 	if fs.coveredByRemoveAll(e) {
 		return nil
@@ -300,7 +311,8 @@ func (w *txWriter) dropOne(l limits) (dropped bool, err error) {
 	return true, err
 }
 
-// dropOldest deletes the oldest element or the oldest tombstone, and returns its stamp.
+// dropOldest deletes the oldest element if live is set, and otherwise the oldest tombstone. It
+// returns the deleted record's stamp.
 func (w *txWriter) dropOldest(live bool) (cache.Stamp, error) {
 	from := w.oldestOf(live)
 	c := w.order.Cursor()
@@ -322,7 +334,8 @@ func (w *txWriter) dropOldest(live bool) (cache.Stamp, error) {
 	return cache.Stamp{}, fmt.Errorf("%w: fewer records than were counted", ErrHarmed)
 }
 
-// sweep deletes what range tombstones cover. With byStamp it stores the range tombstones too.
+// sweep deletes the records that the range tombstones in fs cover. With byStamp, it also stores the
+// range tombstones in the bucket kept.
 func (w *txWriter) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
 	tagged := false
 	for k, s := range fs {
@@ -340,6 +353,7 @@ func (w *txWriter) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
 		}
 	}
 	if tagged && w.tags > 0 {
+		// A tag can be on any key, so scan the whole bucket, once for all tags.
 		return w.sweepRange("", fs, byStamp)
 	}
 	return nil
@@ -374,14 +388,15 @@ func (w *txWriter) sweepRange(prefix string, fs floors, byStamp bool) error {
 	return nil
 }
 
-// coveredByRemoveAll reports whether the removal of everything covers the element: it then needs no
-// tombstone.
+// coveredByRemoveAll reports whether a RemoveAll in f covers e, in which case e needs no tombstone
+// of its own.
 func (f floors) coveredByRemoveAll(e *cache.Element) bool {
 	s, ok := f[floor{op: cache.RemoveAll}]
 	return ok && e.Stamp.Compare(s) <= 0
 }
 
-// keepFloor merges a range tombstone into the stored ones.
+// keepFloor stores the range tombstone k with stamp s, unless it is already stored with a stamp at
+// least as new.
 func (w *txWriter) keepFloor(kept *bbolt.Bucket, k floor, s cache.Stamp) error {
 	e := cache.Element{Key: cache.FloorKey(k.op, k.name), Stamp: s, State: cache.Floor}
 	key := []byte(e.Key)
@@ -401,7 +416,8 @@ func (w *txWriter) keepFloor(kept *bbolt.Bucket, k floor, s cache.Stamp) error {
 	return kept.Put(key, record)
 }
 
-// forgetFloors deletes range tombstones unless they have been renewed since the decision.
+// forgetFloors deletes the given range tombstones from the file. It skips any whose stored stamp
+// has changed since the deletion was queued.
 func (w *txWriter) forgetFloors(kept *bbolt.Bucket, over floors) error {
 	for k, s := range over {
 		key := cache.FloorKey(k.op, k.name)

@@ -8,11 +8,14 @@ import (
 	"path/filepath"
 )
 
-// A disk that fails gives up its file, since that lacks later removals. With a Protection the file may have the only copy
-// of an element, so it stays in use: the changes wait in memory until they can be written, and a deleted file is written again.
+// Normally a Disk discards its file after a write error, because the file lacks later removals.
+// With a Protection, the file may hold the only copy of an element, so it stays in use. The Disk is
+// then "blocked": changes wait in memory until they can be written. If the file is deleted while
+// open, it is written to its path again.
 
-// block follows a batch that could not be written. It stays in Disk.writing, where readers find it. If only the
-// last sync has failed, the file shows the batch already. ch then has its changes, which the retry will not report again.
+// block records that a batch could not be written. The batch stays in d.writing, where readers find
+// it. If only the final sync failed, the batch is already visible in the file. ch then holds its
+// changes, which the retry will not report again.
 func (d *Disk) block(s *boltStore, ch txResult, cause error) {
 	d.mu.Lock()
 	if d.store == s {
@@ -21,7 +24,8 @@ func (d *Disk) block(s *boltStore, ch txResult, cause error) {
 	before := d.downReason
 	d.blocked, d.downReason, d.fault = true, cause.Error(), faultOf(cause)
 	d.count.failures++
-	d.settleLocked(d.done) // Flush gives up, and the writer does not count as stalled
+	// Wake the callers of Flush so that they fail, and reset the stall timer.
+	d.settleLocked(d.done)
 	d.mu.Unlock()
 	if before != cause.Error() {
 		d.c.Log.Error("disk: cannot write; its keys stay readable, and changes wait in memory", "region", d.c.Region, "dir", d.c.Dir, "error", cause)
@@ -34,7 +38,7 @@ func (d *Disk) isBlocked() bool {
 	return d.blocked
 }
 
-// unblock tries that batch again, and then the queue.
+// unblock retries the batch that failed. If that succeeds, it also writes the queue.
 func (d *Disk) unblock() {
 	if !d.isBlocked() {
 		return
@@ -46,21 +50,23 @@ func (d *Disk) unblock() {
 	}
 }
 
-// rewrite puts the contents of an open file at its path again. The next check repeats it after a failure.
+// rewrite recreates a deleted or replaced file from the copy that is still open. If it fails, the
+// next check tries again.
 func (d *Disk) rewrite(cause error) {
 	d.c.Log.Error("disk: the file is written again", "region", d.c.Region, "dir", d.c.Dir, "error", cause)
 	d.mu.Lock()
 	d.fault = faultOf(cause)
 	d.count.failures++
 	d.mu.Unlock()
-	os.MkdirAll(d.c.Dir, 0o700) // pack reports the consequence
+	os.MkdirAll(d.c.Dir, 0o700) // if this fails, compact logs the resulting error
 	d.compact(context.Background())
 	d.stateMu.Lock()
 	defer d.stateMu.Unlock()
 	d.writeOrRemoveState()
 }
 
-// writeOrRemoveState needs marking. Without a state file the next start takes the previous run for one that was not alone.
+// writeOrRemoveState writes the state file, or removes it if the write fails. Without a state file,
+// the next start safely assumes that this run had peers. The caller must hold stateMu.
 func (d *Disk) writeOrRemoveState() {
 	if err := d.writeState(d.alone); err != nil {
 		d.c.Log.Warn("disk: state not written", "region", d.c.Region, "error", err)
@@ -68,7 +74,7 @@ func (d *Disk) writeOrRemoveState() {
 	}
 }
 
-// noteLoss follows the end of a store whose elements are gone.
+// noteLoss calls Config.Lost if protected elements may have been lost with the store.
 func (d *Disk) noteLoss() {
 	if d.c.Lost != nil && d.protection() != ProtectNone {
 		d.c.Lost()

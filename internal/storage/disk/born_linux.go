@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// creationTime returns when a file was created, which no copy preserves; zero if the file system
-// does not record it.
+// creationTime returns the birth time of f, which copying a file does not preserve. It returns the
+// zero time if the file system does not record it.
 func creationTime(f *os.File) time.Time {
 	var st unix.Statx_t
 	if err := unix.Statx(int(f.Fd()), "", unix.AT_EMPTY_PATH, unix.STATX_BTIME, &st); err != nil || st.Mask&unix.STATX_BTIME == 0 {

@@ -23,22 +23,28 @@ import (
 
 // Config configures a Disk.
 type Config struct {
-	Dir    string // of this region only; made if it does not exist
+	Dir    string // used by this region only; created if it does not exist
 	Region string
 	Trust  Trust
-	// ByStamp is for replicated regions: tombstones are stored, too.
+	// ByStamp is set for replicated regions. Removals are then stored as tombstones, and ordered by
+	// their stamps.
 	ByStamp   bool
-	Retention time.Duration // ByStamp: how long tombstones are kept
+	Retention time.Duration // how long tombstones are kept, with ByStamp
 
-	MaxElements    int   // < 0 is unlimited
-	MaxBytes       int64 // of their keys and records; the file may take three times that; ≤ 0 is unlimited
-	MaxQueued      int   // elements that may be queued
-	PackAtRemovals int   // compact the file after so many removals; ≤ 0: when half of it is free
-	PackAtEnd      bool  // compact the file on closing if a quarter of it is free
-	Clear          bool  // start empty
+	MaxElements int // negative means unlimited
+	// limit on keys and records; the file may be three times as large; zero or negative means
+	// unlimited
+	MaxBytes  int64
+	MaxQueued int // capacity of the queue, in elements
+	// if positive, compact after this many removals; the file is also compacted when half of it is
+	// free
+	PackAtRemovals int
+	PackAtEnd      bool // compact the file on closing if a quarter of it is free
+	Clear          bool // start empty
 
-	Protection func() Protection // at present; it takes no lock, and may be nil
-	Lost       func()            // is called when protected elements are gone with a corrupt file; likewise
+	Protection func() Protection // returns the current protection; must not take locks; may be nil
+	// called when protected elements are lost with a failed file; must not take locks; may be nil
+	Lost func()
 
 	Now func() time.Time // nil: time.Now
 	Log *slog.Logger     // nil: slog.Default()
@@ -46,56 +52,60 @@ type Config struct {
 	unsynced bool // only for tests: writes are not synced
 }
 
-// A Disk is one region on disk. Its methods may be called concurrently.
+// A Disk stores one region on disk. It is safe for concurrent use.
 //
-// Lock order: the lock of an element of the region, then files, then mu.
+// The lock order is: the region's lock for an element, then files, then mu.
 type Disk struct {
 	c       Config
 	limits  limits
 	wake    chan struct{}
-	recheck chan chan struct{} // see Mend
+	recheck chan chan struct{} // see Repair
 
 	abandoned atomic.Bool // see Abandon
 
 	files sync.RWMutex // held shared to read the store, exclusively to replace it
 	mu    sync.Mutex   // guards the fields below
 
-	store      *boltStore // nil: there is none at present, see why
+	store      *boltStore // nil while no file is usable; downReason says why
 	downReason string
-	fault      fault               // the last one, also when the disk works again
+	fault      fault               // the most recent fault, kept after the disk has recovered
 	restarts   uint64              // see Anew
 	known      map[uint64]struct{} // hashes of the keys in the store
-	floors     floors              // ByStamp: all stored range tombstones
+	floors     floors              // all stored range tombstones, with ByStamp
 	queue      *writeBatch
 	queued     int64       // bytes in the queue
-	queueLimit int         // elements that may be queued
-	writing    *writeBatch // by Run, nil if none
-	blocked    bool        // that batch has failed, and is tried again; see why
-	wiping     bool        // everything in the store and in writing is void
-	seq        uint64      // of the last note
-	done       uint64      // up to which everything is synced to disk
-	settled    chan struct{}
-	progress   writerProgress
-	fullness   fullness
-	count      counters
-	seen       storeCounts     // of the store, after the last batch
-	removals   int             // since the last compaction
-	changed    map[string]bool // by key, since compaction began; nil: none is running
-	cleared    int             // how often the store was emptied
+	queueLimit int         // capacity of the queue, in elements
+	writing    *writeBatch // the batch that Run is writing, or nil
+	blocked    bool        // writing has failed and will be retried; downReason says why
+	// a wipe is pending, so the contents of store and writing must be ignored
+	wiping bool
+	seq    uint64 // sequence number of the last queued change
+	done   uint64 // all changes up to this sequence number are synced or discarded
+	// settled is closed and replaced each time done is updated.
+	settled  chan struct{}
+	progress writerProgress
+	fullness fullness
+	count    counters
+	seen     storeCounts // the store's counts after the last batch
+	removals int         // removals and evictions since the last compaction
+	// keys changed since the running compaction began; nil if none is running
+	changed map[string]bool
+	cleared int // number of times that the store was emptied
 
-	stateMu   sync.Mutex // held exclusively to change alone and the file that records it; taken before files
+	stateMu sync.Mutex // guards alone and the state file; taken before files
+	// alone is true while no peer is linked.
 	alone     bool
-	until     int64 // of the previous run's state; 0: not known
+	until     int64 // runState.Until of the previous run; 0 if unknown
 	last      runState
-	runID     string // the name of this run
-	prevRunID string // the name of the previous run, until the file has this one's
+	runID     string // random ID of this run
+	prevRunID string // ID of the previous run, until runID has been written to the file
 }
 
 type counters struct {
 	hits, misses, expired, written, removed, evicted, lost, wiped, corrupt, compactions, failures, unproven uint64
 }
 
-// storeCounts are the counts of a store.
+// storeCounts holds the number of elements and tombstones in a store, and their size.
 type storeCounts struct {
 	live, dead int
 	bytes      uint64
@@ -107,9 +117,9 @@ const (
 	unproven     = ".unproven"
 )
 
-// Open opens the files of a region, and uses what is in them if Trust permits it. It always
-// returns a Disk: if the files cannot be opened it stores nothing, Status says why, and Run
-// tries again.
+// Open opens the files of a region, and uses their contents if c.Trust allows it. It always returns
+// a Disk. If the files cannot be opened, the Disk stores nothing, Status reports why, and Run
+// retries.
 func Open(c Config) *Disk {
 	if c.Now == nil {
 		c.Now = time.Now
@@ -144,18 +154,22 @@ func ignoreMissing(err error) error {
 	return err
 }
 
-// open opens the file, whose lock excludes other processes. A corrupt file is quarantined and
-// replaced. wipe empties the file, aside first keeps its contents under another name.
+// open opens the bbolt file, whose lock excludes other processes. A corrupt file is quarantined and
+// replaced. If aside is set, existing contents are moved to elements.db.unproven. Otherwise, if
+// wipe is set, they are deleted.
 func (d *Disk) open(wipe, aside bool) error {
 	s, o, err := openStore(d.file(""), d.c.unsynced)
 	if errors.Is(err, ErrHarmed) {
 		d.quarantine(err)
 		s, o, err = openStore(d.file(""), d.c.unsynced)
-		wipe = true // the new file lacks the removals that the corrupt one had
+		// Use clear to record that earlier removals are unknown, because their tombstones were in
+		// the corrupt file.
+		wipe = true
 	}
 	if err == nil {
-		os.Remove(d.file(compactSuffix)) // of a process that was killed during compaction
+		os.Remove(d.file(compactSuffix)) // left over if a process was killed during compaction
 	}
+	// Detect files that were copied or restored from a backup, and so may lack later removals.
 	if err == nil && !wipe && s.live+s.dead > 0 && (d.last.copied || !d.last.matchesRun(s.runID)) {
 		d.c.Log.Warn("disk: the files are a copy, such as a backup, and lack later changes",
 			"region", d.c.Region, "file", d.file(""), "from", time.UnixMilli(d.last.Until).UTC())
@@ -174,6 +188,8 @@ func (d *Disk) open(wipe, aside bool) error {
 	if err != nil {
 		return err
 	}
+	// Record this run's ID in the state file and then in the store. The state file keeps the
+	// previous ID too, in case of a crash between the two writes.
 	d.stateMu.Lock()
 	defer d.stateMu.Unlock()
 	d.prevRunID = s.runID
@@ -201,15 +217,15 @@ func (d *Disk) open(wipe, aside bool) error {
 	return nil
 }
 
-// setAside keeps the contents of a previous run, which are not trusted, under another name,
-// and begins an empty file.
+// setAside renames a file whose contents are not trusted to elements.db.unproven, and opens an
+// empty file.
 func (d *Disk) setAside(s *boltStore) (*boltStore, *storeIndex, error) {
 	d.count.unproven++
 	d.c.Log.Warn("disk: previous contents not used, as peers may have removed elements since",
 		"region", d.c.Region, "file", d.file(unproven), "elements", s.live)
 	err := os.Rename(d.file(""), d.file(unproven))
 	s.close()
-	if err != nil { // some systems do not rename open files
+	if err != nil { // some systems cannot rename an open file
 		err = os.Rename(d.file(""), d.file(unproven))
 	}
 	if err != nil {
@@ -232,8 +248,8 @@ func (d *Disk) quarantine(cause error) {
 		"file", d.file(badSuffix), "error", errors.Join(cause, err))
 }
 
-// fail closes the store: further changes are not stored, and the next store starts empty, as
-// it lacks them.
+// fail closes the store after an error, and drops the queued changes. Later changes are not stored
+// either, so the next store must start empty.
 func (d *Disk) fail(cause error) {
 	d.files.Lock()
 	d.mu.Lock()
@@ -261,7 +277,8 @@ func (d *Disk) fail(cause error) {
 // errDown is returned by Flush while there is no store.
 var errDown = errors.New("the disk does not work")
 
-// settleLocked records up to which note everything is synced to disk, or given up.
+// settleLocked records that all changes up to seq are synced or discarded, and wakes the callers of
+// Flush.
 func (d *Disk) settleLocked(seq uint64) {
 	d.done = seq
 	d.progress.waited = 0
@@ -269,7 +286,8 @@ func (d *Disk) settleLocked(seq uint64) {
 	d.settled = make(chan struct{})
 }
 
-// Fetch looks a key up, first in the queue. It reads a page or two, and waits for no writer.
+// Fetch returns the live element for key, from the queue or else from the file. It reads a page or
+// two, and does not wait for the writer.
 func (d *Disk) Fetch(_ context.Context, _, key string) (cache.Element, bool, error) {
 	e, state := d.Look(key)
 	d.mu.Lock()
@@ -285,12 +303,14 @@ func (d *Disk) Fetch(_ context.Context, _, key string) (cache.Element, bool, err
 	return cache.Element{}, false, nil
 }
 
-// Look is Fetch for diagnosis: it counts nothing, and also returns what is not served:
-// KnownExpired, and KnownTombstone for a removal. KnownAbsent: there is nothing.
+// Look returns what the disk knows about key, without counting a hit or miss. The state is
+// KnownLive, KnownExpired, KnownTombstone for a removal, or KnownAbsent if there is no record.
 func (d *Disk) Look(key string) (e cache.Element, state cache.KnownState) {
 	d.mu.Lock()
 	n, void := d.queuedLocked(key)
-	var removing floors // a batch may be finished, and its range tombstones forgotten, during the read
+	// Capture the pending range tombstones now. Their batch may finish and be dropped while the
+	// file is being read.
+	var removing floors
 	if d.writing != nil {
 		removing = d.writing.floors
 	}
@@ -302,7 +322,8 @@ func (d *Disk) Look(key string) (e cache.Element, state cache.KnownState) {
 		e, found, live = n.e, n.kind != supersede, n.kind == put
 	}
 	if known && !void && (n == nil || n.kind != remove || d.c.ByStamp) {
-		// The queued element may be older than the stored one, and will then be refused.
+		// The queued version may be older than the stored version. The writer will then discard it,
+		// so prefer the stored version.
 		if there, ok := d.read(key); ok && (n == nil || n.olderThan(there.Stamp)) {
 			e, found, live, stored = there, true, there.State == cache.Live, true
 		}
@@ -323,8 +344,8 @@ func (d *Disk) Look(key string) (e cache.Element, state cache.KnownState) {
 	return e, cache.KnownLive
 }
 
-// read looks up an element or a tombstone in the store. A corrupt store is closed at once, and
-// nothing of it is served.
+// read looks up the element or tombstone for key in the file. If the file turns out to be corrupt,
+// read closes it immediately, so that none of its contents are served.
 func (d *Disk) read(key string) (e cache.Element, found bool) {
 	d.files.RLock()
 	s := d.currentStore()
@@ -347,7 +368,8 @@ func (d *Disk) currentStore() *boltStore {
 	return d.store
 }
 
-// dropCorruptStore closes a corrupt store, unless that has been done. Run then begins another.
+// dropCorruptStore closes and quarantines the corrupt store s, unless that has already been done.
+// Run then opens a new store.
 func (d *Disk) dropCorruptStore(s *boltStore, cause error) {
 	d.files.Lock()
 	d.mu.Lock()
@@ -363,10 +385,11 @@ func (d *Disk) dropCorruptStore(s *boltStore, cause error) {
 		d.quarantine(cause)
 	}
 	d.files.Unlock()
-	sleep.Wake(d.wake) // Run opens another
+	sleep.Wake(d.wake)
 }
 
-// isExpired reports whether an element or all its fields have expired, or a tombstone is older than the retention.
+// isExpired reports whether the element e or all its fields have expired. For a tombstone, it
+// reports whether the retention has passed.
 func (d *Disk) isExpired(e *cache.Element, now int64) bool {
 	if e.State != cache.Live {
 		return d.c.ByStamp && d.pastRetention(e.Stamp, now)
@@ -381,7 +404,7 @@ func (d *Disk) coveredLocked(e *cache.Element) bool {
 		d.writing != nil && d.writing.floors.covers(e, d.c.ByStamp)
 }
 
-// writeState writes the state file; marking must be held.
+// writeState writes the state file. The caller must hold stateMu.
 func (d *Disk) writeState(alone bool) error {
 	return runState{Region: d.c.Region, Alone: alone, Until: d.c.Now().UnixMilli(), Life: d.runID, Before: d.prevRunID}.write(d.c.Dir, d.c.unsynced)
 }
@@ -395,8 +418,8 @@ func (d *Disk) Wipe() {
 	sleep.Wake(d.wake)
 }
 
-// Alone reports whether any peer is linked. It must be called before a link is used; the state
-// is synced to disk when it returns.
+// Alone records whether this node has no linked peer. It must be called with false before a link is
+// used. The state is synced to disk when it returns.
 func (d *Disk) Alone(alone bool) {
 	d.stateMu.Lock()
 	defer d.stateMu.Unlock()

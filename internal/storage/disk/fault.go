@@ -9,11 +9,10 @@ import (
 	"syscall"
 )
 
-// errGone is about an open file that is no longer at its path, so that the next start would
-// not find it.
+// errGone reports that the open file is no longer at its path, so the next start would not find it.
 var errGone = errors.New("its file was deleted or replaced while it was open")
 
-// checkPath returns an error if the path does not lead to the open file.
+// checkPath returns an error if the store's path no longer refers to the open file.
 func (s *boltStore) checkPath() error {
 	mine, err := s.file.Stat()
 	if err != nil {
@@ -27,9 +26,9 @@ func (s *boltStore) checkPath() error {
 	return errGone
 }
 
-// A fault is a reason why a disk did not work.
+// A fault describes a disk failure.
 type fault struct {
-	cause string // one of a few words, for metrics
+	cause string // a label from a small fixed set, for metrics
 	text  string
 }
 

@@ -8,19 +8,21 @@ import (
 	"lateral/cache"
 )
 
-// floors are range tombstones by operation and name, with the newest stamp of each.
+// floors is a set of range tombstones, with the newest stamp of each.
 type floors map[floor]cache.Stamp
 
+// A floor identifies a range tombstone: the removal of a prefix, group, tag or everything, up to
+// some stamp.
 type floor struct {
 	op   cache.Op
 	name string
 }
 
-// maxFloors limits their number. Beyond it the oldest are dropped; if as many are queued the
-// disk starts empty.
+// maxFloors limits the number of range tombstones. Beyond it, the oldest are dropped. If more than
+// this are queued, the disk is emptied.
 const maxFloors = 1 << 16
 
-// floorOf returns the range tombstone of a change.
+// floorOf returns the range tombstone for c, or false if c affects only a single key.
 func floorOf(c *cache.Change) (floor, bool) {
 	switch {
 	case c.Op == cache.RemoveAll:
@@ -68,7 +70,7 @@ func (f floors) covers(e *cache.Element, byStamp bool) bool {
 	return false
 }
 
-// keyPrefix returns the common prefix of the keys that a range tombstone can cover.
+// keyPrefix returns the prefix shared by all keys that k can cover.
 func (k floor) keyPrefix() string {
 	switch k.op {
 	case cache.Remove:

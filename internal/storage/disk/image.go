@@ -15,18 +15,22 @@ import (
 	"lateral/cache"
 )
 
-// An Snapshot is what a disk held at one moment. It begins as a transaction of the store and a copy of the
-// queue. An open transaction keeps the store from growing, so Detach copies its records to a file at once,
-// and a slow reader of the image holds up no writer.
+// A Snapshot holds the contents of a Disk at one moment. It starts as a read transaction on the
+// store and a copy of the queue. An open transaction keeps the store from growing, so Detach
+// promptly copies the records to a temporary file. A slow reader of the snapshot then does not
+// block the writer.
 type Snapshot struct {
-	state  *Disk           // has only what decides between the queue and the store
-	tx     *bbolt.Tx       // until Detach; nil if the disk had no store
-	file   *os.File        // from Detach on: the length of a key and of its record (4 bytes each), then both
-	stored map[string]bool // keys of the queue for which the store has a newer version
+	state *Disk     // a partial copy of the Disk, with the queue and range tombstones
+	tx    *bbolt.Tx // open until Detach; nil if the disk had no store
+	// created by Detach; each entry is a key length and a record length (4 bytes each), then the
+	// key and the record
+	file   *os.File
+	stored map[string]bool // queued keys for which the store has a newer version
 	err    error
 }
 
-// Snapshot returns what the disk holds now. Detach must follow soon, and Close at the end.
+// Snapshot captures the current contents of the disk. The caller must call Detach soon, and Close
+// when done.
 func (d *Disk) Snapshot() *Snapshot {
 	d.files.RLock()
 	defer d.files.RUnlock()
@@ -50,7 +54,8 @@ func (b *writeBatch) clone() *writeBatch {
 	return &writeBatch{notes: maps.Clone(b.notes), floors: maps.Clone(b.floors)}
 }
 
-// Detach ends the image's use of the store. It needs as much space beside that as the live records have.
+// Detach copies the snapshot's records to a temporary file, and ends its transaction on the store.
+// It needs as much free disk space as the live records take.
 func (m *Snapshot) Detach() error {
 	if m.tx == nil {
 		return m.err
@@ -60,7 +65,9 @@ func (m *Snapshot) Detach() error {
 	if m.err != nil {
 		return m.err
 	}
-	os.Remove(m.file.Name()) // so that a crash leaves nothing; Close tries again where an open file cannot be removed
+	// Unlink the file now, so that a crash leaves nothing behind. On systems that cannot remove an
+	// open file, Close tries again.
+	os.Remove(m.file.Name())
 	m.err = guard(m.copyRecords)
 	return m.err
 }
@@ -86,7 +93,8 @@ func (m *Snapshot) copyRecords() error {
 	return out.Flush()
 }
 
-// isVisible reports whether Look would have returned a stored element as live, lifetimes aside.
+// isVisible reports whether the stored element e belongs in the snapshot: it is live, and no queued
+// change or range tombstone overrides it. Expiry is checked later, in Each.
 func (m *Snapshot) isVisible(e *cache.Element) bool {
 	if n, _ := m.state.queuedLocked(e.Key); n != nil {
 		deleted := n.kind == remove && !m.state.c.ByStamp
@@ -98,7 +106,7 @@ func (m *Snapshot) isVisible(e *cache.Element) bool {
 	return e.State == cache.Live && !m.state.coveredLocked(e)
 }
 
-// Each yields the elements that are live at a time, each once, until yield returns false.
+// Each calls yield once for each element that is live at now, until yield returns false.
 func (m *Snapshot) Each(now int64, yield func(*cache.Element) bool) error {
 	for key := range m.queuedKeys() {
 		n, _ := m.state.queuedLocked(key)
@@ -159,7 +167,7 @@ func (m *Snapshot) endTransaction() {
 	}
 }
 
-// Close releases the image.
+// Close releases the snapshot's transaction and temporary file.
 func (m *Snapshot) Close() {
 	m.endTransaction()
 	if m.file != nil {

@@ -18,23 +18,27 @@ import (
 // reader is active.
 const listChunk = 1000
 
-// A Dated is a key with the time of its version, ms since 1970.
+// A Dated is a key with the time of its version, in Unix milliseconds.
 type Dated struct {
 	At  int64
 	Key string
 }
 
-// Since returns keys on disk, queued ones included, whose versions are not older than a time
-// (ms since 1970): the n oldest, and all others with the same millisecond as the last one.
-// next is the time to continue from, math.MaxInt64 at the end. Look reports which are served.
-// A key that is written again gets a later time, so a caller that continues misses none.
+// Since lists the stored and queued keys whose versions are from the time from (Unix milliseconds)
+// or later. It returns the n oldest, plus any others from the same millisecond as the last of them.
+// next is the time to continue from, or math.MaxInt64 at the end.
+//
+// The result may include removed or expired keys; use Look to check. A key that is written again
+// gets a later time, so a caller that pages through the list misses no key.
 func (d *Disk) Since(from int64, n int) (keys []Dated, next int64) {
 	d.mu.Lock()
 	keys = appendSince(keys, d.queue, from)
 	if d.writing != nil {
 		keys = appendSince(keys, d.writing, from)
 	}
-	d.mu.Unlock() // the queue first: what it holds now may be in the store a moment later
+	// The queue is read before the store, so that a key that moves from the queue to the store is
+	// not missed.
+	d.mu.Unlock()
 	d.files.RLock()
 	s, err := d.currentStore(), error(nil)
 	next = math.MaxInt64
@@ -67,8 +71,8 @@ func appendSince(keys []Dated, b *writeBatch, from int64) []Dated {
 	return keys
 }
 
-// since appends the n oldest keys from a time on, and the others with the same millisecond as
-// the last one. There may be more from next on.
+// since appends the n oldest stored keys from the time from onwards, plus any others from the same
+// millisecond as the last of them. next is the time at which further keys begin.
 func (s *boltStore) since(keys []Dated, from int64, n int) (_ []Dated, next int64, err error) {
 	next = math.MaxInt64
 	err = s.view(func(tx *bbolt.Tx) error {
@@ -91,11 +95,12 @@ func (s *boltStore) since(keys []Dated, from int64, n int) (_ []Dated, next int6
 	return keys, next, err
 }
 
-// Each yields what Look would find for every key that begins with one of some prefixes, in no
-// order and some possibly twice, until yield returns false. Elements that are added or removed
-// meanwhile may be included or not. It reads the complete records, some MB at a time; yield
-// may call back.
+// Each calls yield for every live element whose key begins with one of prefixes, until yield
+// returns false. The order is unspecified, and an element may be yielded twice. Elements that are
+// added or removed concurrently may or may not be included. Each reads whole records, a few MB at a
+// time. yield may call methods of d.
 func (d *Disk) Each(prefixes []string, yield func(e *cache.Element) bool) {
+	// Handle queued keys first, and skip them in the scan of the file below.
 	seen := map[string]bool{}
 	d.mu.Lock()
 	for _, b := range []*writeBatch{d.queue, d.writing} {
@@ -128,7 +133,8 @@ func (d *Disk) Each(prefixes []string, yield func(e *cache.Element) bool) {
 	}
 }
 
-// readChunk reads live elements after a key, and returns the key after which to continue.
+// readChunk reads the next chunk of live elements with the given prefix, starting after the key
+// after. It returns the key to continue after, or "" at the end.
 func (d *Disk) readChunk(prefix, after string) (found []cache.Element, last string) {
 	d.files.RLock()
 	s, err := d.currentStore(), error(nil)
@@ -144,6 +150,7 @@ func (d *Disk) readChunk(prefix, after string) (found []cache.Element, last stri
 		return nil, ""
 	}
 	now := d.c.Now().UnixMilli()
+	// Filter out dead records. A key with a queued change has to be looked up again.
 	var again []string
 	d.mu.Lock()
 	found = slices.DeleteFunc(found, func(e cache.Element) bool {

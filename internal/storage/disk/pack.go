@@ -15,14 +15,15 @@ import (
 
 const (
 	compactSuffix   = ".new"
-	minCompactBytes = 16 << 20 // bytes: smaller files are not compacted
-	compactChunk    = 2_000    // records copied before the queue is written again
-	maxChanged      = 1 << 18  // keys changed during a compaction; beyond that it is abandoned
+	minCompactBytes = 16 << 20 // smaller files are not compacted for their free space
+	compactChunk    = 2_000    // records copied between two writes of the queue
+	maxChanged      = 1 << 18  // a compaction is abandoned if more keys than this change while it runs
 )
 
 var errBusy = errors.New("too many changes during compaction")
 
-// freeFraction returns the fraction of the file that is unused.
+// freeFraction returns the fraction of the file that is unused, or 0 if the file is smaller than
+// minCompactBytes.
 func (d *Disk) freeFraction() float64 {
 	s := d.currentStore()
 	if s == nil {
@@ -45,9 +46,9 @@ func (d *Disk) maybeCompact(ctx context.Context) {
 	}
 }
 
-// compact compacts the file: it copies live records into a new one, which then replaces it.
-// Meanwhile reads use the old file, and so do writes, between two parts of the copy; what they
-// change is copied again at the end.
+// compact copies the records into a new file, which then replaces the old file. Reads keep using
+// the old file meanwhile. So do writes, which run between chunks of the copy. The keys that they
+// change are copied again at the end.
 func (d *Disk) compact(ctx context.Context) {
 	s := d.currentStore()
 	if s == nil {
@@ -90,6 +91,7 @@ func (d *Disk) compactInto(ctx context.Context, s *boltStore, path string, clear
 	if err := to.Update(buckets); err != nil {
 		return err
 	}
+	// Copy in chunks, and write the queue after each chunk so that it does not overflow.
 	for at, more := "", true; more; more = at != "" {
 		if at, err = copyPart(s, to, at); err != nil {
 			return err
@@ -106,6 +108,8 @@ func (d *Disk) compactInto(ctx context.Context, s *boltStore, path string, clear
 			return err
 		}
 	}
+	// Catch up with the concurrent changes, and make the new file durable before it replaces the
+	// old file.
 	if err := d.copyRest(s, to); err != nil {
 		return err
 	}
@@ -120,7 +124,7 @@ func (d *Disk) compactInto(ctx context.Context, s *boltStore, path string, clear
 func copyPart(s *boltStore, to *bbolt.DB, after string) (last string, err error) {
 	err = to.Update(func(tx *bbolt.Tx) (err error) {
 		els, order := tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
-		els.FillPercent = dense // in the order of keys
+		els.FillPercent = dense // keys are inserted in order
 		last, err = s.each("", after, compactChunk, func(e *cache.Element, record []byte, _ uint64) error {
 			return errors.Join(els.Put([]byte(e.Key), record), order.Put(orderKey(e), []byte(e.Key)))
 		})
@@ -129,11 +133,12 @@ func copyPart(s *boltStore, to *bbolt.DB, after string) (last string, err error)
 	return last, err
 }
 
-// copyRest copies what was changed meanwhile, the range tombstones and the sum.
+// copyRest completes a compaction. It copies the keys that changed during the compaction, the range
+// tombstones and the metadata.
 func (d *Disk) copyRest(s *boltStore, to *bbolt.DB) error {
 	return to.Update(func(tx *bbolt.Tx) error {
 		els, order := tx.Bucket(bucketElements), tx.Bucket(bucketOrder)
-		for key := range d.changed { // only this goroutine changes it
+		for key := range d.changed { // no lock is needed, since only this goroutine modifies d.changed
 			k := []byte(key)
 			if b := els.Get(k); b != nil {
 				e, _, err := decode(key, b, nil)
@@ -168,7 +173,9 @@ func (d *Disk) swap(s *boltStore, path string) error {
 	}
 	s.close()
 	err := os.Rename(path, s.path)
-	if err == nil && !s.unsynced { // otherwise the old file could come back after a power loss, without later acknowledged writes
+	// Sync the rename. Otherwise a power loss could bring back the old file, which lacks later
+	// acknowledged writes.
+	if err == nil && !s.unsynced {
 		err = vfs.OS{}.SyncDir(d.c.Dir)
 	}
 	oerr := guard(func() error {

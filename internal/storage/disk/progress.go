@@ -9,20 +9,22 @@ import (
 )
 
 const (
-	// stallTime is how long changes may wait without any batch being finished.
+	// stallTime is how long changes may wait without any batch finishing before the writer counts
+	// as stalled.
 	stallTime = 30 * time.Second
 	// renameTime is how long Abandon waits for the file system.
 	renameTime = 2 * time.Second
 )
 
-// writerProgress is what Tick has seen of the writer.
+// writerProgress is the state that Tick uses to detect a stalled writer.
 type writerProgress struct {
-	waited time.Duration // by queued changes, since the last batch was finished
-	logged bool          // the current stall is in the log
+	waited time.Duration // how long changes have been waiting since the last batch finished
+	logged bool          // the current stall has been logged
 }
 
-// Tick is called at a fixed interval, by another goroutine than Run's. It logs when the writer
-// stalls and when it continues. It counts intervals, so that a paused process is no stall.
+// Tick logs when the writer stalls and when it continues. It must be called at a fixed interval,
+// from a goroutine other than Run's. It adds up intervals instead of reading a clock, so that a
+// paused process does not look like a stall.
 func (d *Disk) Tick(interval time.Duration) {
 	d.mu.Lock()
 	if d.unwrittenLocked() {
@@ -40,7 +42,8 @@ func (d *Disk) Tick(interval time.Duration) {
 	}
 }
 
-// Stalled says for how long the writer has made no progress, or returns "" if it works.
+// Stalled returns a message that says how long the writer has made no progress, or "" if it is not
+// stalled.
 func (d *Disk) Stalled() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -56,8 +59,9 @@ func (d *Disk) stalledLocked() string {
 
 func (d *Disk) unwrittenLocked() bool { return d.store != nil && d.done < d.seq }
 
-// Abandon is called when the node ends although Run has not returned. A file that lacks queued
-// changes is set aside, as the next start would restore elements that were removed.
+// Abandon is called when the node exits although Run has not returned. If the file lacks queued
+// changes, Abandon renames it to elements.db.unproven, because the next start would otherwise
+// restore elements that were removed.
 func (d *Disk) Abandon() {
 	d.abandoned.Store(true)
 	d.mu.Lock()
@@ -70,6 +74,7 @@ func (d *Disk) Abandon() {
 	if !unwritten {
 		return
 	}
+	// The file system may be hanging, so limit the wait for the rename.
 	renamed := make(chan error, 1)
 	go func() { renamed <- os.Rename(d.file(""), d.file(unproven)) }()
 	err := os.ErrDeadlineExceeded

@@ -10,18 +10,19 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A Protection says which elements a Disk never drops, neither at its limits nor from a full queue. It takes them beyond
-// both, so its owner has to refuse writes while it is Full, and to slow them down while it is Crowded.
+// A Protection selects the elements that a Disk never drops, whether it is over its limits or its
+// queue is full. The Disk accepts such elements beyond both limits, so its owner must reject writes
+// while Full reports true, and slow them down while Crowded does.
 type Protection uint8
 
-// The protections.
+// The protection levels.
 const (
 	ProtectNone      Protection = iota
-	ProtectPermanent            // those without a lifetime
+	ProtectPermanent            // elements without a TTL or idle timeout
 	ProtectAll
 )
 
-// Covers reports whether an element with some attributes is protected.
+// Covers reports whether an element with the attributes a is protected.
 func (p Protection) Covers(a *cache.Attributes) bool {
 	permanent := a == nil || a.Eternal || (a.MaxLife <= 0 && a.MaxIdle <= 0)
 	return p == ProtectAll || (p == ProtectPermanent && permanent)
@@ -34,25 +35,27 @@ func (d *Disk) protection() Protection {
 	return d.c.Protection()
 }
 
-// Takes reports whether an element with that key would be stored now.
+// Takes reports whether an element with the given key could be stored now.
 func (d *Disk) Takes(key string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.store != nil && !d.blocked && storable(key)
 }
 
-// fullness is the outcome of the last search for elements to drop. Disk.mu guards it.
+// fullness is the result of the last search for elements to evict. It is guarded by Disk.mu.
 type fullness struct {
 	full       bool
-	protection Protection // under which it was made
-	restarted  time.Time  // when a search last began with the oldest element
-	due        bool       // the next batch is to begin there
+	protection Protection // the protection in force during that search
+	restarted  time.Time  // when a search last started from the oldest element
+	due        bool       // the next batch must search from the oldest element again
 }
 
-// searchAgainAfter is for the protected elements that have expired meanwhile.
+// searchAgainAfter is how often a full disk is searched again, since protected elements may have
+// expired in the meantime.
 const searchAgainAfter = 10 * time.Second
 
-// Full reports whether the disk is beyond its limits and can drop nothing, its queue is far beyond its own, or it has no file.
+// Full reports whether the disk cannot take more writes: it is over its limits with nothing to
+// evict, its queue is far over its limit, or it has no open file.
 func (d *Disk) Full() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -64,7 +67,7 @@ func (d *Disk) Full() bool {
 	return d.store == nil || f.full || d.queued > 2*maxQueued || len(d.queue.notes) > d.queueLimit+maxExtraQueued
 }
 
-// nextLimitsLocked returns those for the next batch.
+// nextLimitsLocked returns the limits for the next batch.
 func (d *Disk) nextLimitsLocked() limits {
 	l, f := d.limits, &d.fullness
 	l.protection, l.now = d.protection(), d.c.Now().UnixMilli()
@@ -75,7 +78,8 @@ func (d *Disk) nextLimitsLocked() limits {
 	return l
 }
 
-// dropUnprotected deletes the oldest element that may be dropped, and reports whether there was one.
+// dropUnprotected deletes the oldest element that is unprotected or expired, and reports whether it
+// found one.
 func (w *txWriter) dropUnprotected(l limits) (dropped bool, err error) {
 	c := w.order.Cursor()
 	for at, key := c.Seek([]byte(w.oldestUnprotected)); at != nil; at, key = c.Next() {

@@ -14,26 +14,30 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A changeKind says what a note does.
+// A changeKind says what a queuedChange does to the stored record.
 type changeKind uint8
 
 const (
-	put       changeKind = iota // store this version
-	remove                      // the element was removed
-	supersede                   // versions older than the stamp are void: memory has the newer one
-	forget                      // the same, including the version with the stamp: it has expired, or was dropped on this node only
+	put    changeKind = iota // store this version
+	remove                   // the element was removed
+	// delete versions older than the stamp; the newer version is only in memory
+	supersede
+	// delete versions up to and including the stamp; it has expired, or was dropped on this node
+	// only
+	forget
 )
 
-// A queuedChange is the newest unwritten change of a key.
+// A queuedChange is the newest unwritten change to a key.
 type queuedChange struct {
 	e    cache.Element
 	kind changeKind
-	// expired marks a forget for a stored record that has expired. Memory may hold the same version
-	// with a later lifetime, so any other note takes its place.
+	// expired marks a forget that was queued because the stored record has expired. Memory may hold
+	// the same version with a longer TTL, so a put of that version overrides the forget.
 	expired bool
 }
 
-// maxExtraQueued is how many removals the queue accepts beyond its limit.
+// maxExtraQueued is how many removals the queue accepts beyond its capacity. It bounds the queue's
+// memory, since removals cannot simply be dropped.
 const maxExtraQueued = 1 << 16
 
 // maxQueued limits the bytes of keys and values in the queue.
@@ -47,13 +51,14 @@ func (d *Disk) Note(c cache.Change) {
 		if c.Op == cache.Put && c.Element.State == cache.Live {
 			d.count.lost++
 		}
-		return // the next store starts empty
+		return // the next store starts empty, so removals need not be kept
 	}
 	d.seq++
 	if members, ok := c.Element.Value.Held.(*collection.Collection); ok {
 		d.queue.forget(cache.Stamp{Time: members.Purged()})
 		if members.Size() > cache.MaxValue && members.Len() == 0 {
-			c.Element.Value = cache.Value{} // too large for a record: a removal of the key
+			// The empty collection is too large for a record, so store a plain removal of the key.
+			c.Element.Value = cache.Value{}
 		}
 	}
 	if k, ok := floorOf(&c); ok {
@@ -64,8 +69,9 @@ func (d *Disk) Note(c cache.Change) {
 	sleep.Wake(d.wake)
 }
 
-// kindOf translates the conventions of package region: a removal in state Forgotten applies to
-// this node only, and a put in that state has a value that must not go to disk.
+// kindOf returns the kind of the change c. By the conventions of package region, a removal in the
+// state Forgotten applies to this node only, and a put in that state has a value that must not be
+// written to disk.
 func kindOf(c *cache.Change) changeKind {
 	switch {
 	case c.Op == cache.Put && c.Element.State == cache.Live:
@@ -78,14 +84,17 @@ func kindOf(c *cache.Change) changeKind {
 	return remove
 }
 
+// noteLocked adds n to the queue, merging it with any queued change to the same key.
 func (d *Disk) noteLocked(n *queuedChange) {
-	if !storable(n.e.Key) { // so no version is on disk either that could come back
+	// Such a key was never stored, so there is no older version to delete.
+	if !storable(n.e.Key) {
 		if n.kind == put {
 			d.count.lost++
 		}
 		return
 	}
 	old := d.queue.notes[n.e.Key]
+	// A change that only deletes is pointless if the key is not on disk.
 	if old == nil && (n.kind == supersede || n.kind == forget || n.kind == remove && !d.c.ByStamp) && !d.mayBeStoredLocked(n.e.Key) {
 		return
 	}
@@ -98,6 +107,7 @@ func (d *Disk) noteLocked(n *queuedChange) {
 		}
 		d.queued -= weight(old)
 	}
+	// If the queue is full, drop the value, but still delete any older version on disk.
 	protection := d.protection()
 	noRoom := (old == nil && len(d.queue.notes) >= d.queueLimit) || d.queued+weight(n) > maxQueued
 	if n.kind == put && noRoom && !protection.Covers(n.e.Attr) {
@@ -107,8 +117,9 @@ func (d *Disk) noteLocked(n *queuedChange) {
 			return
 		}
 	}
+	// If the queue cannot even take deletions, the only safe choice is to empty the disk.
 	if old == nil && len(d.queue.notes) >= d.queueLimit+maxExtraQueued && protection == ProtectNone {
-		if n.kind == remove && !d.mayBeStoredLocked(n.e.Key) { // only its tombstone is lost
+		if n.kind == remove && !d.mayBeStoredLocked(n.e.Key) { // the key is not on disk, so only its tombstone is lost
 			d.queue.forget(n.e.Stamp)
 		} else {
 			d.wipeLocked()
@@ -119,16 +130,16 @@ func (d *Disk) noteLocked(n *queuedChange) {
 	d.queued += weight(n)
 }
 
-// Limits of the queue when a node writes all of its memory to disk, see Last.
+// Queue limits for writing all of a node's memory to disk at shutdown; see Last.
 const (
 	lastElements = 1 << 18
-	LastBytes    = maxQueued / 2 // of keys and values
+	LastBytes    = maxQueued / 2 // bytes of keys and values
 )
 
-// Last is called when the node stops and is about to write all of its memory to disk. It
-// returns how many elements may be noted between two calls of Flush, if they have LastBytes at
-// most. That is more than MaxQueued if that is small, since every batch causes writes all over
-// the file, and there are hardly any other changes at that time.
+// Last prepares the queue for shutdown, when the node writes all of its memory to disk. It returns
+// how many elements may be queued between two calls of Flush, provided that they total at most
+// LastBytes. The result can exceed MaxQueued: large batches are cheaper, since every batch causes
+// writes all over the file, and there are hardly any other changes at that time.
 func (d *Disk) Last() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -136,7 +147,7 @@ func (d *Disk) Last() int {
 	return d.queueLimit / 2
 }
 
-// Crowded reports whether half of the room for queued elements is taken.
+// Crowded reports whether the queue is at least half full, by elements or by bytes.
 func (d *Disk) Crowded() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -149,7 +160,7 @@ func storable(key string) bool { return key != "" && len(key) <= bbolt.MaxKeySiz
 
 func weight(n *queuedChange) int64 { return int64(len(n.e.Key) + n.e.Value.Size()) }
 
-// mayBeStoredLocked reports whether a version of the key may be on disk, or is being written.
+// mayBeStoredLocked reports whether a version of key may be on disk or is being written.
 func (d *Disk) mayBeStoredLocked(key string) bool {
 	if d.writing != nil && d.writing.notes[key] != nil {
 		return true
@@ -158,7 +169,8 @@ func (d *Disk) mayBeStoredLocked(key string) bool {
 	return ok && !d.wiping
 }
 
-// merge combines two notes of a key, of which the second came later.
+// merge returns which of two changes to the same key should stay in the queue. n was queued after
+// old. In general the newer stamp wins.
 func merge(old, n *queuedChange, byStamp bool) *queuedChange {
 	c := n.e.Stamp.Compare(old.e.Stamp)
 	switch {
@@ -181,14 +193,18 @@ func merge(old, n *queuedChange, byStamp bool) *queuedChange {
 }
 
 func (d *Disk) noteFloorLocked(k floor, e *cache.Element) {
-	if d.c.ByStamp && (e.State == cache.Forgotten || !storable(cache.FloorKey(k.op, k.name))) { // it applies to this node only, or cannot be stored: everything it covers has to be deleted
+	// The removal applies to this node only, or its name cannot be stored as a key. It cannot
+	// become a range tombstone, so empty the disk to delete everything that it covers.
+	if d.c.ByStamp && (e.State == cache.Forgotten || !storable(cache.FloorKey(k.op, k.name))) {
 		d.wipeLocked()
 		return
 	}
 	one := floors{k: e.Stamp}
 	if !d.c.ByStamp {
 		for key, n := range d.queue.notes {
-			if one.covers(&n.e, false) { // the version on disk may have other tags
+			// Queue a removal of the key itself, because the version on disk may have different
+			// tags and escape the range tombstone.
+			if one.covers(&n.e, false) {
 				d.queued -= weight(n)
 				delete(d.queue.notes, key)
 				d.noteLocked(&queuedChange{e: cache.Element{Key: key, Stamp: n.e.Stamp}, kind: remove})
@@ -205,8 +221,8 @@ func (d *Disk) noteFloorLocked(k floor, e *cache.Element) {
 	}
 }
 
-// boundFloorsLocked drops the oldest range tombstones if there are too many. What they cover
-// has been deleted, or will be by the queue.
+// boundFloorsLocked drops the oldest range tombstones if there are too many. The records that they
+// cover are already deleted, or will be when the queue is written.
 func (d *Disk) boundFloorsLocked() {
 	if len(d.floors) <= maxFloors {
 		return
@@ -237,9 +253,9 @@ func newBatch() *writeBatch {
 	return &writeBatch{notes: map[string]*queuedChange{}, floors: floors{}, droppedFloors: floors{}}
 }
 
-// queuedLocked returns the unwritten note of a key, nil if there is none. void reports that
-// the contents of the store do not count. An element covered by a range tombstone is returned
-// as removed.
+// queuedLocked returns the unwritten change for key, or nil. A queued put that a range tombstone
+// covers is returned as a removal. void reports that a wipe is pending, so the contents of the
+// store must be ignored.
 func (d *Disk) queuedLocked(key string) (n *queuedChange, void bool) {
 	n = d.queue.notes[key]
 	fs := floors(nil)
@@ -252,7 +268,7 @@ func (d *Disk) queuedLocked(key string) (n *queuedChange, void bool) {
 	return n, d.wiping
 }
 
-// olderThan reports whether a version on disk is newer than the note.
+// olderThan reports whether a stored version with stamp s takes precedence over n.
 func (n *queuedChange) olderThan(s cache.Stamp) bool {
 	c := n.e.Stamp.Compare(s)
 	return c < 0 || c == 0 && n.kind == supersede

@@ -10,19 +10,21 @@ import (
 	"lateral/cache"
 )
 
-// maxAhead is by how much stamps may be ahead of this node's clock: as far as peers accept it
-// by default (MaxClockSkew).
+// maxAhead is how far stamps may be ahead of this node's clock. It matches what peers accept by
+// default (MaxClockSkew).
 const maxAhead = 500 * time.Millisecond
 
 func (d *Disk) isAheadOfClock(ms int64) bool {
 	return ms > d.c.Now().UnixMilli()+maxAhead.Milliseconds()
 }
 
-// backdate dates back records whose stamps are ahead of the clock, which is now behind that of
-// the previous run, or was ahead then. Otherwise no removal or write of this run would win
-// against them until the clock has caught up; and if the node advanced its own stamps beyond
-// them, peers would refuse them. The newest record gets the current time, the others keep
-// their distance from it, so that their order and their remaining lifetimes stay the same.
+// backdate moves stamps that are ahead of the clock into the past. Such stamps exist if the clock
+// was set back, or was ahead during the previous run.
+//
+// Without this, no write or removal could win against these records until the clock had caught up.
+// And if the node advanced its own stamps past them, peers would reject its writes. The newest
+// record gets the current time, and the other shifted records keep their distance from it, which
+// preserves their relative order and remaining TTLs.
 func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 	latest := cache.Stamp{Time: s.latest}.UnixMilli()
 	if !d.isAheadOfClock(latest) {
@@ -30,7 +32,7 @@ func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 	}
 	now := d.c.Now().UnixMilli()
 	by, limit := latest-now, now+maxAhead.Milliseconds()
-	d.until = 0 // that was by the clock of the previous run
+	d.until = 0 // it was measured with the previous run's clock
 	d.c.Log.Warn("disk: elements ahead of the clock dated back", "region", d.c.Region, "file", d.file(""),
 		"by", time.Duration(by)*time.Millisecond)
 	shift := func(s *cache.Stamp) bool {
@@ -40,6 +42,7 @@ func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 		s.Time -= cache.StampAt(by, 0).Time
 		return true
 	}
+	// Rewrite the affected records, one chunk per transaction.
 	for at, more := "", true; more; more = at != "" {
 		var keys []string
 		next, err := s.each("", at, listChunk, func(e *cache.Element, _ []byte, _ uint64) error {
@@ -60,6 +63,7 @@ func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 			return err
 		}
 	}
+	// Then shift the range tombstones.
 	w := &txWriter{}
 	err := s.runTx(w, func(tx *bbolt.Tx) error {
 		kept := tx.Bucket(bucketFloors)
@@ -76,7 +80,9 @@ func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 			}
 			o.floors[k] = stamp
 		}
-		w.forgot = cache.StampAt(now, 0).Time // peers may have versions from between the old and the new stamp of a removal
+		// Treat earlier removals as forgotten, because peers may hold versions that lie between a
+		// removal's new and old stamp.
+		w.forgot = cache.StampAt(now, 0).Time
 		w.latest = w.forgot
 		return nil
 	})

@@ -23,13 +23,14 @@ func checksum(key string, body []byte) uint64 {
 	return xxh3.HashSeed(body, xxh3.HashString(key))
 }
 
-// encode returns the record of an element in state Live, Tombstone or Floor.
+// encode returns the record for e, whose state must be Live, Tombstone or Floor.
 func encode(e *cache.Element) []byte {
 	c := cache.Change{Op: cache.Put, Element: *e}
 	if e.State != cache.Live {
 		c.Op, c.Element.Value = cache.Remove, cache.Value{}
 	}
-	if isCollection(e) { // an empty one, too: its tombstones say what was removed
+	// Store even an empty collection, because its tombstones record which members were removed.
+	if isCollection(e) {
 		c.Element.Value = e.Value.Encoded()
 	}
 	b := make([]byte, sumBytes, sumBytes+len(e.Key)+len(c.Element.Value.Bytes)+64)
@@ -38,7 +39,8 @@ func encode(e *cache.Element) []byte {
 	return b
 }
 
-// decode decodes a record and copies it. attr is reused if it is equal.
+// decode verifies and decodes the record b, which is stored under key. The result does not alias b.
+// It shares attr if its attributes are equal.
 func decode(key string, b []byte, attr *cache.Attributes) (e cache.Element, sum uint64, err error) {
 	if len(b) < sumBytes {
 		return e, 0, fmt.Errorf("%w: a record of %d bytes", ErrHarmed, len(b))
@@ -66,14 +68,15 @@ func decode(key string, b []byte, attr *cache.Attributes) (e cache.Element, sum 
 	return e, sum, nil
 }
 
-// orderKey is the key of a record in the order by age.
+// orderKey returns the key of e in bucketOrder, which sorts records by stamp.
 func orderKey(e *cache.Element) []byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 24), e.Stamp.Time)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Stamp.Node))
 	return binary.BigEndian.AppendUint64(b, xxh3.HashString(e.Key))
 }
 
-// totals are the sums over all records that a file stores.
+// totals holds the number of records in a file, their size in bytes, and the sum of their
+// checksums.
 type totals struct {
 	count, bytes, sum uint64
 }
@@ -98,6 +101,7 @@ func (t *totals) encode() []byte {
 
 func isCollection(e *cache.Element) bool { return e.Value.Form == cache.FormCollection }
 
-// remerged reports whether e is old with a late change merged in, which leaves the stamp of a
-// collection as it is. The region notes them in order, so the later note has more.
+// remerged reports whether e is the collection old with a late change merged in, which does not
+// change a collection's stamp. The region reports such changes in order, so e is the more complete
+// version.
 func remerged(e, old *cache.Element) bool { return isCollection(e) && e.Stamp == old.Stamp }

@@ -17,20 +17,20 @@ import (
 )
 
 const (
-	retryEvery  = 5 * time.Second  // while there is no store
-	expireEvery = 30 * time.Second // a part of the store is searched for expired elements
-	// batchDelay is how long a small batch waits for more changes, as each batch is synced to
-	// disk.
+	retryEvery  = 5 * time.Second  // how often the file is checked, and reopened after a failure
+	expireEvery = 30 * time.Second // how often a part of the store is scanned for expired elements
+	// batchDelay is how long the writer waits for more changes before it writes a batch, since each
+	// batch costs a sync.
 	batchDelay = 5 * time.Millisecond
 )
 
-// Run writes queued changes until ctx ends; then it writes the rest and closes the files. It
-// returns nil: problems with the disk are in Status.
+// Run writes queued changes until ctx is canceled. It then writes the remaining changes and closes
+// the files. It always returns nil; Status reports disk problems.
 func (d *Disk) Run(ctx context.Context) error {
 	retry, expire := time.NewTicker(retryEvery), time.NewTicker(expireEvery)
 	defer retry.Stop()
 	defer expire.Stop()
-	at := "" // key up to which the store was searched
+	at := "" // the key at which the expiry scan continues
 	for {
 		select {
 		case <-ctx.Done():
@@ -38,7 +38,7 @@ func (d *Disk) Run(ctx context.Context) error {
 			return nil
 		case <-d.wake:
 			sleep.For(ctx, batchDelay)
-			if !d.isBlocked() { // else check tries it
+			if !d.isBlocked() { // while blocked, only check retries the write
 				d.write()
 				d.maybeCompact(ctx)
 			}
@@ -53,7 +53,8 @@ func (d *Disk) Run(ctx context.Context) error {
 	}
 }
 
-// write writes the queue.
+// write writes the queued changes as one batch. If there is no store, it tries to reopen the file
+// instead.
 func (d *Disk) write() {
 	s := d.currentStore()
 	if s == nil {
@@ -61,12 +62,14 @@ func (d *Disk) write() {
 		return
 	}
 	protects := d.protection() != ProtectNone
-	if err := s.checkPath(); err != nil && !protects { // a new file is begun a little later: whatever deletes files may still be running
+	// Do not create a new file right away, because whatever deleted the file may still be running.
+	if err := s.checkPath(); err != nil && !protects {
 		d.fail(err)
 		return
 	}
 	d.mu.Lock()
 	wiping := d.wiping
+	// Take the queue as the next batch, unless a failed batch has to be retried first.
 	if !d.blocked || wiping {
 		d.queue.seq = d.seq
 		d.writing, d.queue, d.queued = d.queue, newBatch(), 0
@@ -78,6 +81,7 @@ func (d *Disk) write() {
 			return
 		}
 		if d.c.ByStamp {
+			// The wipe also deleted the stored range tombstones, so write them again.
 			b.floors = all
 		}
 	}
@@ -99,12 +103,12 @@ func (d *Disk) write() {
 	}
 }
 
-// discardStore deletes a store that cannot be written: it lacks later removals, so the next start
-// must not find it.
+// discardStore deletes a store that cannot be written. The file lacks later removals, so the next
+// start must not find it.
 func (d *Disk) discardStore(err error) {
-	rerr := ignoreMissing(os.Remove(d.file(""))) // while its lock is held
+	rerr := ignoreMissing(os.Remove(d.file(""))) // remove the file while its lock is still held
 	d.fail(err)
-	if rerr != nil { // some systems do not delete open files
+	if rerr != nil { // some systems cannot delete an open file
 		rerr = ignoreMissing(os.Remove(d.file("")))
 	}
 	if rerr == nil && !d.c.unsynced {
@@ -118,7 +122,7 @@ func (d *Disk) discardStore(err error) {
 func (d *Disk) finishBatch(s *boltStore, b *writeBatch, ch txResult) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.store != s { // it was closed meanwhile
+	if d.store != s { // the store was closed in the meantime
 		return
 	}
 	d.noteChangeLocked(ch)
@@ -146,8 +150,8 @@ func (d *Disk) noteChangeLocked(ch txResult) {
 	d.removals += int(ch.removed + ch.evicted)
 }
 
-// wipe empties the store, or returns nil if it cannot. There are no readers meanwhile, as all
-// of it is void.
+// wipe empties the store and returns it, or returns nil on failure. Readers ignore the store
+// meanwhile, because d.wiping is set.
 func (d *Disk) wipe(s *boltStore, forgot uint64) *boltStore {
 	_, err := s.clear(forgot)
 	switch {
@@ -155,7 +159,7 @@ func (d *Disk) wipe(s *boltStore, forgot uint64) *boltStore {
 		d.mu.Lock()
 		d.restarts++
 		d.known, d.wiping, d.removals = map[uint64]struct{}{}, false, 0
-		d.cleared++ // what was copied of it so far is void
+		d.cleared++ // aborts a running compaction
 		d.mu.Unlock()
 		return s
 	case isCorrupt(err):
@@ -167,7 +171,7 @@ func (d *Disk) wipe(s *boltStore, forgot uint64) *boltStore {
 	return nil
 }
 
-// Repair checks at once whether the file is in place, and tries again if the disk does not work.
+// Repair checks immediately that the file is still in place, and retries if the disk has failed.
 // Otherwise that happens every few seconds, and before each write.
 func (d *Disk) Repair(ctx context.Context) {
 	done := make(chan struct{})
@@ -181,8 +185,8 @@ func (d *Disk) Repair(ctx context.Context) {
 	}
 }
 
-// check closes a file that was deleted or replaced while it was open, and begins a new one if
-// there is none.
+// check handles a file that was deleted or replaced while open, retries a blocked batch, and opens
+// a new file if none is open.
 func (d *Disk) check() {
 	if s := d.currentStore(); s != nil {
 		switch err := s.checkPath(); {
@@ -197,8 +201,9 @@ func (d *Disk) check() {
 	d.reopen()
 }
 
-// reopen opens the files again if none are open. They start empty, as they lack later removals.
-// A file that has replaced this one is kept under another name.
+// reopen opens the files again if no store is open. The store starts empty, because the old
+// contents lack later removals. If another file has been put in place of the store's file, it is
+// kept as elements.db.unproven.
 func (d *Disk) reopen() {
 	if d.currentStore() != nil || d.abandoned.Load() {
 		return
@@ -220,8 +225,8 @@ func (d *Disk) reopen() {
 	d.c.Log.Info("disk: works again", "region", d.c.Region, "dir", d.c.Dir)
 }
 
-// Flush returns when all earlier changes are synced to disk, when ctx ends, or with an error
-// if the disk does not work.
+// Flush waits until all earlier changes are synced to disk. It returns an error if ctx is canceled
+// or the disk has failed.
 func (d *Disk) Flush(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -275,11 +280,12 @@ func (d *Disk) shutdown() {
 // Close closes a Disk whose Run was not called.
 func (d *Disk) Close() { d.shutdown() }
 
-// maxExpireScan is how many records one call of expire reads.
+// maxExpireScan is how many records one call of expire reads, so that the scan does not delay the
+// writer for long.
 const maxExpireScan = 20_000
 
-// expire searches a part of the store for expired elements, and for tombstones that need not
-// be kept any more, and returns where to continue.
+// expire scans the next part of the store, after the key from, and queues the deletion of expired
+// elements and of tombstones past their retention. It returns the key at which to continue.
 func (d *Disk) expire(from string) string {
 	s := d.currentStore()
 	if s == nil {
@@ -311,18 +317,19 @@ func (d *Disk) expire(from string) string {
 
 func (d *Disk) collect(gone *[]cache.Element, e *cache.Element, now int64) {
 	if e.State == cache.Live && d.isExpired(e, now) || e.State == cache.Tombstone && d.pastRetention(e.Stamp, now) {
-		*gone = append(*gone, cache.Element{Key: e.Key, Stamp: e.Stamp}) // without the value: there may be many
+		*gone = append(*gone, cache.Element{Key: e.Key, Stamp: e.Stamp}) // omit the value to save memory
 	}
 }
 
-// pastRetention reports whether a tombstone is older than the retention, allowing for differences between clocks.
+// pastRetention reports whether a tombstone with stamp s is older than Config.Retention, plus 2%
+// for clock differences.
 func (d *Disk) pastRetention(s cache.Stamp, now int64) bool {
 	return now-s.UnixMilli() > (d.c.Retention + d.c.Retention/50).Milliseconds()
 }
 
-// Anew returns how often since Open the disk has started without the contents of memory, and
-// how many values were not stored: with DiskUsagePattern=UPDATE the region then has to write
-// its elements again.
+// Anew returns how many times since Open the disk has restarted empty, and how many values it
+// failed to store. With DiskUsagePattern=UPDATE, the region then has to write its elements to disk
+// again.
 func (d *Disk) Anew() (times, lost uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -13,44 +13,44 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// Trust says under which condition the contents of a previous run are used.
+// Trust says when the contents that a previous run left on disk may be used.
 type Trust uint8
 
 const (
-	// TrustAll: always. For regions that no other node holds, whose elements only this node
-	// can remove, or if the operator says so.
+	// TrustAll always uses the contents. It is for regions that no other node holds, whose elements
+	// only this node can remove, or for when the operator asks for it.
 	TrustAll Trust = iota
-	// TrustAlone: if no peer was linked when the previous run ended. A linked peer may have
-	// removed something since, and have purged the tombstone by now: peers keep one until
-	// every known member has it, and a process that has ended is not a member.
+	// TrustAlone uses the contents only if no peer was linked when the previous run ended. A linked
+	// peer may since have removed an element and purged its tombstone: peers keep a tombstone only
+	// until every known member has it, and an exited process is not a member.
 	TrustAlone
-	// TrustNone: never. Removals by peers that this node missed were sent once, and left no
-	// tombstones.
+	// TrustNone never uses the contents. It is for regions in which peers send a removal only once
+	// and keep no tombstone, so this node may have missed removals.
 	TrustNone
 )
 
-// runState is what the directory records about the previous run.
+// runState is the content of state.json, which describes the previous run.
 type runState struct {
 	Format int    `json:"format"`
 	Region string `json:"region"`
-	// Alone: no peer was linked. The value on disk is false before a link is used.
+	// Alone is true if no peer was linked. It is set to false on disk before a link is used.
 	Alone bool `json:"alone"`
-	// Until is a time (ms since 1970) up to which the previous run knew of every removal, if
-	// it was alone.
+	// Until is the time (Unix milliseconds) up to which the run knew of every removal, provided
+	// that it was alone.
 	Until int64 `json:"until"`
 
-	// Life is the name of the previous run, which is also in elements.db, and Before that of
-	// the run before it: the file may still have that name if a start was interrupted.
+	// Life is the ID of the run, which is also stored in elements.db. Before is the ID of the run
+	// before it, which elements.db still has if the start was interrupted.
 	Life   string `json:"life,omitempty"`
 	Before string `json:"before,omitempty"`
-	// Written is when the state file was written (ms since 1970), by the clock of its file
+	// Written is when the state file was written (Unix milliseconds), by the clock of its file
 	// system.
 	Written int64 `json:"written,omitempty"`
 
-	copied bool // it was created later than that, so it is a copy
+	copied bool // the file was created or modified after Written, so it is a copy
 }
 
-// matchesRun reports whether elements.db, which has the given name of a run, belongs to this state.
+// matchesRun reports whether an elements.db with the run ID life belongs to this state file.
 func (s *runState) matchesRun(life string) bool {
 	return s.Life == "" || life == s.Life || life == s.Before
 }
@@ -61,8 +61,8 @@ const (
 	maxState  = 8 << 10
 )
 
-// readState returns the last state; if it is missing or invalid, the previous run counts as
-// unknown and not alone.
+// readState reads the state file. If the file is missing or invalid, it returns the zero runState,
+// so the previous run counts as unknown and not alone.
 func readState(dir, region string) runState {
 	f, err := os.Open(filepath.Join(dir, stateFile))
 	if err != nil {
@@ -81,10 +81,10 @@ func readState(dir, region string) runState {
 	return s
 }
 
-// timeGranularity is the lowest precision of times in file systems.
+// timeGranularity is the coarsest timestamp resolution of any file system.
 const timeGranularity = 2 * time.Second
 
-// write replaces the file; it is synced to disk when it returns.
+// write atomically replaces the state file, and syncs it to disk.
 func (s runState) write(dir string, unsynced bool) error {
 	f, err := os.CreateTemp(dir, stateFile+".*")
 	if err != nil {
@@ -100,7 +100,9 @@ func (s runState) write(dir string, unsynced bool) error {
 			_, err = f.Write(b)
 		}
 	}
-	if err == nil { // a busy disk may have taken long
+	// Reset the modification time to Written. The write may have been slow, and a later time would
+	// make the file look like a copy.
+	if err == nil {
 		err = os.Chtimes(f.Name(), i.ModTime(), i.ModTime())
 	}
 	if err == nil && !unsynced {

@@ -30,21 +30,22 @@ func (d *Disk) Status() cache.DiskStatus {
 	return st
 }
 
-// A Life is what Restore reports of the previous run; times are those of stamps.
+// A Life describes the previous run, as reported by Restore. Its fields are in the units of
+// Stamp.Time.
 type Life struct {
-	// Latest is that of the newest element or tombstone on disk; 0: there is none.
+	// Latest is the time of the newest element or tombstone on disk, or 0 if there is none.
 	Latest uint64
-	// Until is the time up to which that run knew of every removal; 0: not known, as its clock
-	// was ahead of this one's.
+	// Until is the time up to which the previous run knew of every removal. It is 0 if that is
+	// unknown, for example because that run's clock was ahead of the current clock.
 	Until uint64
-	// Forgot is that of the newest removal whose tombstone is not on disk any more, or was not
+	// Forgot is the time of the newest removal whose tombstone is no longer on disk, or was not
 	// passed to visit.
 	Forgot uint64
 }
 
-// Restore passes trusted elements of the previous run to visit: range tombstones first, then
-// the n newest elements (n < 0: all) and, if there are fewer, the newest tombstones, beginning
-// with the oldest of them. It must be called before Run.
+// Restore passes the trusted contents from the previous run to visit. It passes the range
+// tombstones first, and then the n newest elements (all if n < 0), oldest first. If there are fewer
+// than n elements, the newest tombstones make up the difference. Restore must be called before Run.
 func (d *Disk) Restore(n int, visit func(e cache.Element)) (l Life) {
 	s := d.currentStore()
 	if s == nil {
@@ -52,7 +53,7 @@ func (d *Disk) Restore(n int, visit func(e cache.Element)) (l Life) {
 	}
 	l.Forgot = s.forgot
 	if s.live+s.dead == 0 {
-		l.Forgot = max(l.Forgot, s.latest) // of range tombstones
+		l.Forgot = max(l.Forgot, s.latest) // the file has at most range tombstones, which are not passed to visit
 		return l
 	}
 	l.Latest, l.Until = s.latest, cache.StampAt(d.until, 0).Time

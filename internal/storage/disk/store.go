@@ -32,44 +32,47 @@ var (
 	metaLife       = []byte("life")
 )
 
-// errLocked is about a file that another process has locked.
+// errLocked reports that another process has locked the file.
 var errLocked = errors.New("another process has the file open: each service needs its own DiskPath or name")
 
 // lockTimeout is how long to wait for another process to release the file.
 const lockTimeout = 200 * time.Millisecond
 
-// boltStore is an open file. Only the goroutine of Disk.Run changes it; any may read.
+// A boltStore is an open elements.db. Only the goroutine of Disk.Run modifies it, but any goroutine
+// may read it.
 type boltStore struct {
 	db   *bbolt.DB
-	file *os.File // that of db
+	file *os.File // the file underlying db
 	path string
 
 	unsynced bool
-	runID    string // the name of the last run that had it open
+	runID    string // ID of the last run that had the file open
 
 	storeStats
 }
 
-// storeStats are the sums over the records of a file.
+// storeStats holds counts and positions that are derived from the records of a file.
 type storeStats struct {
-	total     totals // of e and f
-	live      int    // elements in e other than tombstones
-	liveBytes int64  // of their keys and records
-	dead      int
-	tags      int // live elements with tags
+	total     totals // covers bucketElements and bucketFloors
+	live      int    // number of elements, not counting tombstones
+	liveBytes int64  // size of the elements' keys and records
+	// dead is the number of tombstones.
+	dead int
+	tags int // number of elements that have tags
 
-	// forgot is the time (Stamp.Time) of the newest removal whose tombstone is not kept any
-	// more.
+	// forgot is the Stamp.Time of the newest removal whose tombstone is no longer stored.
 	forgot uint64
 	// latest is the time of the newest stamp when the file was opened.
 	latest uint64
-	// There is no element, and no tombstone, before these places in the order by age.
+	// oldestLive and oldestDead are lower bounds for the order keys of the oldest element and the
+	// oldest tombstone.
 	oldestLive, oldestDead string
-	// Before this place the last search has found only protected elements.
+	// oldestUnprotected is the order key before which the last search found only protected
+	// elements.
 	oldestUnprotected string
 }
 
-// maxOrderKey is after every place in the order by age.
+// maxOrderKey sorts after every key in bucketOrder.
 const maxOrderKey = "\xff"
 
 func noContents() storeStats { return storeStats{oldestLive: maxOrderKey, oldestDead: maxOrderKey} }
@@ -81,14 +84,14 @@ func (c *storeStats) oldestOf(live bool) *string {
 	return &c.oldestDead
 }
 
-// storeIndex is the result of reading a whole file.
+// A storeIndex is the in-memory index that is built by reading a whole file.
 type storeIndex struct {
-	known  map[uint64]struct{} // hashes of the keys in e
+	known  map[uint64]struct{} // hashes of the keys in bucketElements
 	floors floors
 }
 
-// openStore opens or creates a file, and reads all of it. An error that wraps ErrHarmed is
-// about its contents, every other about access to it.
+// openStore opens or creates a file, and reads and verifies all of it. An error wraps ErrHarmed if
+// the contents are corrupt. Other errors mean that the file could not be accessed.
 func openStore(path string, unsynced bool) (*boltStore, *storeIndex, error) {
 	s := &boltStore{path: path, unsynced: unsynced, storeStats: noContents()}
 	var o *storeIndex
@@ -115,11 +118,15 @@ func openStore(path string, unsynced bool) (*boltStore, *storeIndex, error) {
 	}
 	if s.db == nil || errors.Is(err, ErrHarmed) {
 		s.abandon()
-	} else { // the lock lasts as long as the memory mapping: no further attempt could succeed
+	} else {
+		// Close the store properly. The file lock lasts as long as the memory mapping, and would
+		// block every further attempt.
 		s.close()
 	}
 	if errors.Is(missing, fs.ErrNotExist) && !isCorrupt(err) && !errors.Is(err, errLocked) {
-		os.Remove(path) // the sync of its first pages may have failed, and the next attempt must not build on them
+		// Remove the newly created file. The sync of its first pages may have failed, and the next
+		// attempt must not build on them.
+		os.Remove(path)
 	}
 	if isCorrupt(err) && !errors.Is(err, ErrHarmed) {
 		err = fmt.Errorf("%w: %w", ErrHarmed, err)
@@ -128,9 +135,10 @@ func openStore(path string, unsynced bool) (*boltStore, *storeIndex, error) {
 }
 
 // discardUnusedEnd turns the part of the file that bbolt has not allocated yet into a hole. A
-// transaction whose sync has failed may have left pages of it in the page cache, and some kernels
-// do not store such pages even if they are written again (see package vfs). Truncation also drops
-// pages that are mapped. Where a mapped file cannot be truncated, nothing happens.
+// transaction whose sync failed may have left pages of that part in the page cache, and some
+// kernels never persist such pages even if they are written again (see package vfs). Truncation
+// drops the pages even if they are mapped. On systems that cannot truncate a mapped file, the
+// function has no effect.
 func (s *boltStore) discardUnusedEnd() {
 	s.view(func(tx *bbolt.Tx) error {
 		info, err := s.file.Stat()
@@ -153,8 +161,8 @@ func (s *boltStore) options() *bbolt.Options {
 		}}
 }
 
-// clear empties the store. Removals up to forgot, and those that it had, then count as
-// forgotten.
+// clear empties the store. It advances s.forgot to cover the argument forgot and every element and
+// tombstone that the store held.
 func (s *boltStore) clear(forgot uint64) (*storeIndex, error) {
 	forgot = max(forgot, s.forgot)
 	err := s.update(func(tx *bbolt.Tx) error {
@@ -179,7 +187,7 @@ func (s *boltStore) clear(forgot uint64) (*storeIndex, error) {
 	return &storeIndex{known: map[uint64]struct{}{}, floors: floors{}}, err
 }
 
-// setRunID records which run has the file open, as the state does.
+// setRunID records in the file which run has it open. The same ID is in state.json.
 func (s *boltStore) setRunID(life string) error {
 	err := s.update(func(tx *bbolt.Tx) error { return tx.Bucket(bucketMeta).Put(metaLife, []byte(life)) })
 	if err == nil {
@@ -197,8 +205,9 @@ func buckets(tx *bbolt.Tx) error {
 	return nil
 }
 
-// isCorrupt reports whether an error is about the contents of a file, that is, not about access
-// to it. "File too large" and a negative offset are caused by a corrupt list of free pages.
+// isCorrupt reports whether err is caused by the contents of a file, rather than by a failure to
+// access it. "File too large" and negative offsets count as corruption, because a corrupt free list
+// causes them.
 func isCorrupt(err error) bool {
 	errno := syscall.Errno(0)
 	switch {
@@ -210,8 +219,8 @@ func isCorrupt(err error) bool {
 	return !errors.As(err, &errno)
 }
 
-// guard converts a panic, or a fault of a mapped file, into an error: bbolt does not check
-// what it reads.
+// guard calls f, and converts a panic or a fault in the mapped file into an error. bbolt does not
+// validate what it reads.
 func guard(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
@@ -222,33 +231,33 @@ func guard(f func() error) (err error) {
 	return f()
 }
 
-// view reads in a transaction, under guard.
+// view runs f in a read transaction, and converts panics to errors.
 func (s *boltStore) view(f func(*bbolt.Tx) error) error {
 	return guard(func() error { return s.db.View(f) })
 }
 
-// update writes in a transaction, under guard.
+// update runs f in a write transaction, and converts panics to errors.
 func (s *boltStore) update(f func(*bbolt.Tx) error) error {
 	return guard(func() error { return s.db.Update(f) })
 }
 
 func (s *boltStore) close() { guard(s.db.Close) }
 
-// abandon closes a file after bbolt may have panicked: its locks may be held for ever. The
-// memory mapping stays, so that no reader faults.
+// abandon closes the file without calling bbolt, which may have panicked and left its locks held.
+// The memory mapping stays, so that concurrent readers do not fault.
 func (s *boltStore) abandon() {
 	if s.file != nil {
 		s.file.Close()
 	}
 }
 
-// probeInterval: every probed-th record is also looked up by its key when all are read. The branch
-// pages that lead to records have no checksum; if one is corrupt, all records of a page, some
-// 20 of 100 bytes, cannot be found.
+// probeInterval makes readAll look up every eighth record by its key as well. The branch pages that
+// lead to the records have no checksum. A corrupt branch page makes at least a whole leaf
+// unreachable, which is about 20 records of 100 bytes.
 const probeInterval = 8
 
-// readAll compares every record with its checksum, and the sums over all records with the
-// stored ones.
+// readAll verifies the checksum of every record, and compares the totals with the stored totals. It
+// also computes the store's statistics and index.
 func (s *boltStore) readAll() (*storeIndex, error) {
 	o := &storeIndex{known: map[uint64]struct{}{}, floors: floors{}}
 	var attr *cache.Attributes
@@ -290,6 +299,8 @@ func (s *boltStore) readAll() (*storeIndex, error) {
 			s.forgot = binary.BigEndian.Uint64(b)
 		}
 		s.runID = string(tx.Bucket(bucketMeta).Get(metaLife))
+		// Matching totals show that no record is missing, duplicated or outdated. A new file has no
+		// stored totals yet.
 		said := tx.Bucket(bucketMeta).Get(metaSum)
 		if said == nil && s.total == (totals{}) {
 			return nil
@@ -302,7 +313,8 @@ func (s *boltStore) readAll() (*storeIndex, error) {
 	return o, err
 }
 
-// count adds a record to the sums, or removes it if by is -1.
+// count updates the statistics for a record of the given size. by is 1 for an added record, and -1
+// for a deleted record.
 func (s *boltStore) count(e *cache.Element, by, bytes int) {
 	live := e.State == cache.Live
 	if oldest, at := s.oldestOf(live), string(orderKey(e)); by > 0 && at < *oldest {
@@ -319,7 +331,8 @@ func (s *boltStore) count(e *cache.Element, by, bytes int) {
 	}
 }
 
-// record returns a copy of the record of a key, nil if there is none.
+// record returns the decoded element for key and a copy of its record. record is nil if the key is
+// not stored.
 func (s *boltStore) record(key string) (e cache.Element, record []byte, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		if record = bytes.Clone(tx.Bucket(bucketElements).Get([]byte(key))); record == nil {
@@ -340,13 +353,13 @@ func (s *boltStore) size() int64 {
 	return i.Size()
 }
 
-// partBytes limits the bytes of records that are read at once, apart from the last one: they
-// are in memory then, and may be of any size.
+// partBytes limits how many bytes of records each reads in one call, since callers hold them in
+// memory. The last record may exceed the limit.
 const partBytes = 4 << 20
 
-// each passes up to n records, of about partBytes, of elements whose keys begin with a prefix
-// and come after a given one, and returns the last key, "" if there are no more. The bytes are
-// valid during the call only.
+// each calls visit for the records whose keys begin with prefix and sort after the key after. It
+// stops after n records or about partBytes, and returns the last key visited, or "" if there are no
+// more. The record bytes belong to the read transaction, and are valid only during the call.
 func (s *boltStore) each(prefix, after string, n int, visit func(e *cache.Element, record []byte, sum uint64) error) (last string, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		c, left := tx.Bucket(bucketElements).Cursor(), partBytes
@@ -378,9 +391,9 @@ func (s *boltStore) each(prefix, after string, n int, visit func(e *cache.Elemen
 	return last, err
 }
 
-// newest passes the n newest elements and, if there are fewer, the newest tombstones; the
-// oldest of all first. missed is the time of the newest tombstone that was omitted, 0 if there
-// is none.
+// newest calls visit for the n newest elements, oldest first. If there are fewer than n elements,
+// the newest tombstones make up the difference. missed is the time of the newest omitted tombstone,
+// or 0 if none was omitted.
 func (s *boltStore) newest(n int, visit func(e *cache.Element)) (missed uint64, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		c, els := tx.Bucket(bucketOrder).Cursor(), tx.Bucket(bucketElements)
@@ -388,7 +401,8 @@ func (s *boltStore) newest(n int, visit func(e *cache.Element)) (missed uint64, 
 			record := els.Get(key)
 			return len(record) > sumBytes && changelog.OpOf(record[sumBytes:]) == cache.Put
 		}
-		// from is the first element, and the first tombstone, to be passed.
+		// Walk backwards to find the oldest element and the oldest tombstone to visit. Both maps
+		// use true for elements and false for tombstones.
 		from := map[bool][]byte{}
 		left := map[bool]int{true: min(n, s.live)}
 		left[false] = min(n-left[true], s.dead)
@@ -409,6 +423,7 @@ func (s *boltStore) newest(n int, visit func(e *cache.Element)) (missed uint64, 
 				}
 			}
 		}
+		// Then walk forwards from the older of the two positions.
 		for at, key := c.Seek(slices.MinFunc([][]byte{from[true], from[false]}, bytes.Compare)); at != nil; at, key = c.Next() {
 			if bytes.Compare(at, from[isLive(key)]) < 0 {
 				continue

@@ -16,27 +16,32 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// A region is changed to or from Mode=exact host by host. Meanwhile only the nodes with the old
-// mode serve it, so that there is one set of contents and no lock is granted in both modes.
+// modeChange holds the state of a region that is being converted to or from Mode=exact. The
+// conversion happens one host at a time. Until it is complete, only the nodes with the old mode
+// serve the region, so that there is one set of contents and no lock is granted in both modes. A
+// Raft group is active (in force) once its contents are the region's contents.
 //
-// To exact: a node whose group is not in force yet, and that meets peers with another mode, keeps a
-// carrier. That is an ordinary replica, so the mesh fills it, counts it for Acks and hands it over
-// at a stop. When the last such peer has left, the leader imports its carrier into the group.
+// Converting to exact: a node whose group is not active yet, and that meets peers with another
+// mode, keeps a TempReplica. That is an ordinary replica, so the mesh fills it, counts it for Acks,
+// and hands it over at shutdown. When the last peer with the old mode has left, the Raft leader
+// imports its TempReplica into the group.
 //
-// From exact: a node with another mode refuses its clients while a peer's group is in force. The
-// last member with a copy writes it to a carrier when it stops, and hands that over.
+// Converting from exact: a node with another mode rejects its clients while a peer's group is
+// active. The last member that has the data copies it to a TempReplica at shutdown, and hands that
+// over.
 //
-// The same rules make a single node with a wrong mode refuse its own clients, and no others.
+// By the same rules, a single node that is configured with the wrong mode rejects its own clients,
+// and does not affect other nodes.
 type modeChange struct {
-	active      atomic.Bool // the group's contents are the region's; it never becomes false again
+	active      atomic.Bool // the Raft group holds the region's contents; never reset to false
 	TempReplica atomic.Pointer[TempReplica]
 	failure     atomic.Pointer[string] // why the last import failed
-	exporting   atomic.Bool            // the contents were exported
+	exporting   atomic.Bool            // the contents are being handed over to nodes with another mode
 
-	mu sync.Mutex // held to create or drop the carrier
+	mu sync.Mutex // held while creating or dropping TempReplica
 }
 
-// A TempReplica is the ordinary replica that holds the contents during a change.
+// A TempReplica is an ordinary replicated region that holds the contents during a mode change.
 type TempReplica struct {
 	Replica     mesh.Region
 	Region      *region.Region
@@ -44,15 +49,18 @@ type TempReplica struct {
 }
 
 const (
-	// changePoll is how often a group that is not in force is checked.
+	// changePoll is how often a group that is not active yet is checked.
 	changePoll = 50 * time.Millisecond
-	// importQuiet is how long a carrier must be unchanged before its import. After a crash of the
-	// last node with the old mode, the carriers still exchange its last writes.
+	// importQuiet is how long a TempReplica must be unchanged before it is imported. After a crash
+	// of the last node with the old mode, the temporary replicas still exchange that node's last
+	// writes.
 	importQuiet = 500 * time.Millisecond
 	// importRetry is the pause after a failed import.
 	importRetry = 5 * time.Second
 )
 
+// ModeRefusal explains why a mode change keeps this node from serving the region. It returns "" if
+// none does.
 func (x *Region) ModeRefusal() string {
 	c := &x.Change
 	if c.exporting.Load() {
@@ -76,14 +84,14 @@ func (x *Region) ModeRefusal() string {
 	return ""
 }
 
-// checkMode closes the region to clients if it must not answer them any more.
+// checkMode starts rejecting clients if a mode change requires that.
 func (x *Region) checkMode() {
 	if x.ModeRefusal() != "" {
 		x.refusing.Store(true)
 	}
 }
 
-// InForce names the exact regions of the endpoint whose groups are in force.
+// InForce returns the names of the exact regions on endpoint e whose Raft groups are active.
 func (s *Set) InForce(e *endpoints.Endpoint) (names []string) {
 	for _, x := range s.List {
 		if x.Endpoint == e && x.Change.active.Load() {
@@ -93,8 +101,9 @@ func (s *Set) InForce(e *endpoints.Endpoint) (names []string) {
 	return names
 }
 
-// Carry returns the carrier, which it creates if necessary. It returns nil if the contents of
-// another mode do not count.
+// Carry returns the region's TempReplica, and creates it if necessary. It returns nil if contents
+// from another mode are not wanted, because this node is a witness or the Raft group already holds
+// the region's contents.
 func (x *Region) Carry() *TempReplica {
 	c := &x.Change
 	if tempReplica := c.TempReplica.Load(); tempReplica != nil || c.active.Load() {
@@ -103,7 +112,7 @@ func (x *Region) Carry() *TempReplica {
 	if x.witness {
 		return nil
 	}
-	if x.state.InUse() || len(x.Endpoint.Mesh.Holders(x.name).InForce) > 0 { // the group's contents are served
+	if x.state.InUse() || len(x.Endpoint.Mesh.Holders(x.name).InForce) > 0 { // the Raft group already serves the region
 		return nil
 	}
 	c.mu.Lock()
@@ -115,8 +124,9 @@ func (x *Region) Carry() *TempReplica {
 	return c.TempReplica.Load()
 }
 
-// newTempReplica has no limits: it must not evict what a node with a larger limit serves. If the
-// contents do not fit the exact region, the import says so.
+// newTempReplica creates a TempReplica without size limits, because it must not evict keys that a
+// node with a larger limit serves. If the contents do not fit in the exact region, the import
+// reports that.
 func (x *Region) newTempReplica() *TempReplica {
 	c, _ := x.process.CCF.Region(x.name)
 	c.Mode = ccf.ModeReplicate
@@ -124,15 +134,17 @@ func (x *Region) newTempReplica() *TempReplica {
 	c.Acks = int(cache.LinkedAcks)
 	c.UseShrinker, c.Persist = false, false
 	tempReplica, err := x.set.OpenTempReplica(&c)
-	if err != nil { // the name is checked, and there is no disk or server
+	// This is not expected: the name was validated, and the replica uses no disk or server.
+	if err != nil {
 		x.process.Log.Error("the contents of a region cannot be kept while its mode is changed", "region", x.name, "error", err)
 		return nil
 	}
 	return tempReplica
 }
 
-// activateWhenReady returns when the group is in force, which without other modes is when it first
-// has a majority, or when ctx ends.
+// activateWhenReady polls until the Raft group can be activated, importing the TempReplica first if
+// there is one. If no peer has another mode, the group is activated as soon as it has a majority.
+// The function also returns when ctx is canceled.
 func (x *Region) activateWhenReady(ctx context.Context) {
 	tick := time.NewTicker(changePoll)
 	defer tick.Stop()
@@ -143,6 +155,8 @@ func (x *Region) activateWhenReady(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+		// Keep a temporary replica while any peer has the old mode, or has a temporary replica
+		// itself.
 		h := x.Endpoint.Mesh.Holders(x.name)
 		if len(h.Inexact) > 0 || h.Carrying {
 			x.Carry()
@@ -156,6 +170,8 @@ func (x *Region) activateWhenReady(ctx context.Context) {
 		if tempReplica == nil {
 			continue
 		}
+		// Only the leader imports, and only once its temporary replica is complete and has stopped
+		// changing.
 		leads := st.Problem == "" && st.Leader == x.process.Host+"/"+x.process.Service
 		if !quiet.elapsed(tempReplica, leads && x.tempReplicaComplete(h, tempReplica)) {
 			continue
@@ -170,7 +186,7 @@ func (x *Region) activateWhenReady(ctx context.Context) {
 	}
 }
 
-// tempReplicaComplete reports whether a carrier has the final contents of the other mode.
+// tempReplicaComplete reports whether tempReplica has the final contents from the old mode.
 func (x *Region) tempReplicaComplete(h mesh.Holders, tempReplica *TempReplica) bool {
 	if len(h.Inexact) > 0 || x.process.Stopping.Load() {
 		return false
@@ -178,7 +194,7 @@ func (x *Region) tempReplicaComplete(h mesh.Holders, tempReplica *TempReplica) b
 	return x.Endpoint.Mesh.Supervisor().Unready(tempReplica.Replica) == "" && x.Endpoint.Mesh.Dialer().Unlinked(false) == ""
 }
 
-// A quietTimer measures for how long a carrier has been ready for its import, and unchanged.
+// A quietTimer measures how long a TempReplica has been both ready for import and unchanged.
 type quietTimer struct {
 	since time.Time
 	sum   string
@@ -192,7 +208,7 @@ func (q *quietTimer) elapsed(tempReplica *TempReplica, ready bool) bool {
 	return time.Since(q.since) >= importQuiet
 }
 
-// activate drops the carrier, and notifies the peers.
+// activate marks the Raft group as active, drops the TempReplica, and notifies the peers.
 func (x *Region) activate() {
 	c := &x.Change
 	c.mu.Lock()
@@ -203,14 +219,16 @@ func (x *Region) activate() {
 	c.active.Store(true)
 	tempReplica := c.TempReplica.Swap(nil)
 	if tempReplica != nil {
-		tempReplica.Region.DropAll(x.process.Now()) // links keep a pointer to it
+		// Links still point to the replica, so free its contents explicitly.
+		tempReplica.Region.DropAll(x.process.Now())
 		x.process.Log.Info("region is served with Mode=exact", "region", x.name, "elements", x.Len())
 	}
 	x.Endpoint.Mesh.RegionsChanged()
 }
 
-// tempReplicaUnready says why a carrier lacks elements. The node must not be ready before it has them,
-// or a rolling restart would go on to the next host.
+// tempReplicaUnready explains why the TempReplica is incomplete, or returns "". The node must not
+// report itself ready before the replica is complete, or a rolling restart would move on to the
+// next host too early.
 func (x *Region) tempReplicaUnready() string {
 	tempReplica := x.Change.TempReplica.Load()
 	if tempReplica == nil || x.Change.exporting.Load() {

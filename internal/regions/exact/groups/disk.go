@@ -13,11 +13,12 @@ import (
 
 func (s *Set) exactDir() string { return filepath.Join(s.Process.DataDir(), "exact") }
 
-// dir is where an exact region with Persist has its files.
+// dir returns the directory for the region's Raft files, which is used if Persist is set.
 func (x *Region) dir() string { return filepath.Join(x.set.exactDir(), local.FileName(x.name)) }
 
-// diskPlaces is that of consensus.Disk. A cloned machine has the host name and the path of its original,
-// but two machines that reach the same peers do not have one address.
+// diskPlaces implements consensus.Disk.Places. It combines the host name and the directory with the
+// local address of each link. A cloned machine has the same host name and path as the original, but
+// two machines that reach the same peers have different addresses.
 func (x *Region) diskPlaces() (places []string) {
 	dir, _ := filepath.Abs(x.dir())
 	for _, l := range *x.links.Load() {
@@ -28,13 +29,14 @@ func (x *Region) diskPlaces() (places []string) {
 	return slices.Compact(places)
 }
 
-// setUnusedExactAside keeps the files of a region that has lost Persist or Mode=exact from coming
-// back with that setting: they would lack all that is written until then.
+// setUnusedExactAside renames the files of regions that no longer have Persist or Mode=exact. If
+// the setting were restored later, the files would otherwise be loaded although they lack all
+// writes made in between.
 func (s *Set) setUnusedExactAside() {
 	if s.Process.StateDir == "" {
 		return
 	}
-	names, _ := s.Process.FS.ReadDir(s.exactDir()) // usually there is none
+	names, _ := s.Process.FS.ReadDir(s.exactDir()) // the directory usually does not exist
 	for _, name := range names {
 		inUse := func(x *Region) bool { return x.persists && local.FileName(x.name) == name }
 		if !slices.ContainsFunc(s.List, inUse) {

@@ -24,19 +24,22 @@ import (
 // This file runs the Raft groups of the node's exact regions: it carries their messages over the
 // mesh, and starts and stops them with the node.
 
-// A Set is the exact regions of a node.
+// A Set holds the exact regions of a node.
 type Set struct {
-	Process    *local.Process
-	List       []*Region   // by name; complete when the node is open, as exact regions are declared
+	Process *local.Process
+	// sorted by name; complete once the node is open, since exact regions must be declared
+	List       []*Region
 	memberList *memberList // nil without a state directory or exact regions
 
-	AwaitLoaded     func(context.Context, *Region) error // waits until a region may answer clients
-	WhySeparated    func() string                        // why a new node may be cut off from its cluster, or ""
-	CommonAhead     func() int64                         // by how many ms the node's clock is ahead of the time that all hosts use
+	AwaitLoaded  func(context.Context, *Region) error // waits until a region may answer clients
+	WhySeparated func() string                        // why a new node may be partitioned from its cluster, or ""
+	// milliseconds by which the node's clock is ahead of the time that all hosts use
+	CommonAhead     func() int64
 	OpenTempReplica func(*ccf.Region) (*TempReplica, error)
 }
 
-// Names lists the endpoint's exact regions for its hello, which is made before they exist.
+// Names returns the names of the exact regions on endpoint e. It reads the configuration, because
+// the endpoint's hello message is built before the regions are opened.
 func Names(e *endpoints.Endpoint) (names []string) {
 	for _, r := range e.Process.CCF.Regions {
 		if coherence.Mode(r.Mode).Consensus() && slices.Contains(r.Auxiliaries, e.Name) {
@@ -46,6 +49,7 @@ func Names(e *endpoints.Endpoint) (names []string) {
 	return names
 }
 
+// peers implements consensus.Config.Peers. It also refreshes the links that Send and Stream use.
 func (x *Region) peers() (linked []consensus.Addr, unlinked string) {
 	links := x.Endpoint.Mesh.MemberList().ExactLinks(x.name)
 	x.links.Store(&links)
@@ -55,7 +59,8 @@ func (x *Region) peers() (linked []consensus.Addr, unlinked string) {
 	if x.leaving.Load() {
 		return linked, x.Endpoint.Mesh.Dialer().Unlinked(false)
 	}
-	if x.Group.Status().Group != "" { // only founders and leavers need to know
+	// Unlinked peers matter only while founding or leaving a group.
+	if x.Group.Status().Group != "" {
 		return linked, ""
 	}
 	if x.automatic {
@@ -73,7 +78,7 @@ func (x *Region) link(to consensus.Addr) (mesh.ExactLink, bool) {
 	return mesh.ExactLink{}, false
 }
 
-// Send and Stream are those of consensus.Transport.
+// Send implements consensus.Transport. A message for a peer without a link is dropped.
 func (x *Region) Send(to consensus.Addr, message []byte) bool {
 	l, ok := x.link(to)
 	return !ok || l.Send(message)
@@ -84,7 +89,7 @@ func (x *Region) Stream(ctx context.Context, to consensus.Addr, message []byte) 
 	return ok && l.Stream(ctx, message)
 }
 
-// Run runs the groups, and puts each in force, until ctx ends.
+// Run runs the Raft groups until ctx is canceled, and activates each group when it is ready.
 func (s *Set) Run(ctx context.Context) {
 	s.setUnusedExactAside()
 	var all sync.WaitGroup
@@ -100,7 +105,7 @@ func (s *Set) Run(ctx context.Context) {
 	all.Wait()
 }
 
-// Close releases the files of the exact regions, if they have ended or have never run.
+// Close closes the files of the exact regions. Run must have returned, or never have been called.
 func (s *Set) Close() {
 	for _, x := range s.List {
 		x.Group.Close()
@@ -113,8 +118,8 @@ func (s *Set) Close() {
 	}
 }
 
-// Leave hands all exact regions over. It waits for as long as their successors make
-// progress; an error wraps cache.ErrNotReplicated.
+// Leave hands all exact regions over to other nodes. It waits for as long as the successors make
+// progress. An error wraps cache.ErrNotReplicated.
 func (s *Set) Leave() error {
 	exported := s.exportExact()
 	regions := s.List
@@ -138,7 +143,9 @@ func (x *Region) leave(log *slog.Logger) error {
 	if x.persists {
 		return nil
 	}
-	if !last || keys == 0 || x.Change.TempReplica.Load() != nil { // a carrier is handed over next
+	// Nothing is lost if another member remains, the region is empty, or a TempReplica is handed
+	// over next.
+	if !last || keys == 0 || x.Change.TempReplica.Load() != nil {
 		return nil
 	}
 	missing := slices.ContainsFunc(x.Group.Status().Members, func(m cache.ExactMember) bool { return !m.Reachable && !m.Witness })
@@ -150,7 +157,7 @@ func (x *Region) leave(log *slog.Logger) error {
 	return nil
 }
 
-// Progress sums the progress of the groups.
+// Progress returns the sum of the progress counters of all groups.
 func (s *Set) Progress() (sum uint64) {
 	for _, x := range s.List {
 		sum += x.Group.Progress()
@@ -158,9 +165,9 @@ func (s *Set) Progress() (sum uint64) {
 	return sum
 }
 
-// Forget notifies the groups of exact regions of members that have ended for good: the one
-// that an operator has named, and those that the meshes have found by that name. It returns gone,
-// or if that is empty the members that only a group still counted.
+// Forget tells all Raft groups that some members are permanently gone. member is the name that the
+// operator gave, and gone lists the members that the meshes found under that name. Forget returns
+// gone, or, if gone is empty, the members that only the Raft groups still knew.
 func (s *Set) Forget(member string, gone []cache.SilentMember) []cache.SilentMember {
 	names := []string{member}
 	for _, s := range gone {
@@ -170,7 +177,7 @@ func (s *Set) Forget(member string, gone []cache.SilentMember) []cache.SilentMem
 	for _, x := range s.List {
 		for _, name := range names {
 			name = strings.TrimSuffix(name, "."+x.Endpoint.Name)
-			ids, _ := x.Group.Forget(s.Process.Life, name) // fails only if the member has stopped
+			ids, _ := x.Group.Forget(s.Process.Life, name) // fails only if this node's member has stopped
 			for _, id := range ids {
 				counted = append(counted, cache.SilentMember{Endpoint: x.Endpoint.Name, Name: name + "." + x.Endpoint.Name, ID: cache.NodeID(id).String()})
 			}

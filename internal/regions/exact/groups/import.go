@@ -14,7 +14,8 @@ import (
 	"lateral/internal/transfer/bulk"
 )
 
-// An exact region has no marker and evicts nothing, and its writes wait for the group by themselves.
+// The methods in this file support bulk imports. An exact region stores no import marker and evicts
+// nothing. It needs no pacing, because each write already waits for the Raft group.
 
 func (x *Region) Marked() bool         { return false }
 func (x *Region) Evictable() int64     { return 0 }
@@ -36,7 +37,7 @@ func (x *Region) MaxBytes() int64 {
 func (x *Region) OwnLimit() int64 { return 0 }
 
 func (x *Region) SizeOf(key string, v cache.Value, _, _ bool) (bulk.Size, error) {
-	const framing = 4 << 10 // more than a write takes beside its key and value
+	const framing = 4 << 10 // upper bound on the size of a write apart from its key and value
 	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: exact.ElementWeight + store.Weight(key, &v)}
 	if size.Bytes+framing > exact.MaxWrite {
 		return size, fmt.Errorf("%w: one write to the exact region %s may have %d MiB", cache.ErrTooLarge, x.name, exact.MaxWrite>>20)
@@ -44,7 +45,8 @@ func (x *Region) SizeOf(key string, v cache.Value, _, _ bool) (bulk.Size, error)
 	return size, nil
 }
 
-// SettleImport reads the group's clock by a removal that finds nothing, and is stamped all the same.
+// SettleImport returns a current version from the group's clock. It obtains the version by removing
+// a group that has no keys, since even that removal gets a stamp.
 func (x *Region) SettleImport(ctx context.Context) (version uint64, err error) {
 	reply, err := x.Execute(context.WithoutCancel(ctx), cache.Command{Op: cache.RemoveGroup, Region: x.name, Key: store.ImportMarker}, false)
 	return reply.Stamp.Time, err

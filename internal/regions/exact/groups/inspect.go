@@ -14,14 +14,14 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// What operators see of an exact region comes from this member's copy.
+// The inspection methods in this file read this member's own state, which may be stale.
 
 func (x *Region) Peek(_ int64, key string) (cache.Element, bool) {
 	return x.state.Local().Get(key)
 }
 
 func (x *Region) Footprints(yield func(store.Footprint) bool) {
-	const step = 1024 // keys for which the copy is locked
+	const step = 1024 // keys per scan
 	for cursor, more := uint64(0), true; more; more = cursor != 0 {
 		var keys []string
 		copied := x.state.Local()
@@ -48,11 +48,12 @@ type exactSnapshot struct {
 	elements iter.Seq[*cache.Element]
 }
 
-// catchUpTime is how long an image of an exact region waits for the leader.
+// catchUpTime is how long NewSnapshot waits for the leader.
 const catchUpTime = 3 * time.Second
 
-// NewSnapshot first reads through the leader, which brings this member's copy up to date. Without a majority it
-// takes the copy as it is, since that is when a backup is needed most.
+// NewSnapshot prepares a snapshot of the region. It first does a read through the leader, which
+// brings this member's state up to date. Without a majority it uses the local state and returns a
+// caveat, since that is when a backup is needed most.
 func (x *Region) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error) {
 	if x.witness {
 		return nil, "", errors.New("this node is a witness, and holds no keys; use another")

@@ -16,7 +16,7 @@ import (
 
 var errModeReturned = errors.New("a node with another mode has joined")
 
-// importFrom makes the elements of a carrier the contents of the group.
+// importFrom imports the elements of tempReplica into the Raft group.
 func (x *Region) importFrom(ctx context.Context, tempReplica *TempReplica) error {
 	var keys []string
 	tempReplica.Replica.Each(func(e cache.Element) bool {
@@ -36,17 +36,20 @@ func (x *Region) importFrom(ctx context.Context, tempReplica *TempReplica) error
 			}
 		}
 		if len(x.Endpoint.Mesh.Holders(x.name).Inexact) > 0 {
-			cancel(errModeReturned) // before the last part
+			cancel(errModeReturned) // cancels the import before its last part is sent
 		}
 	})
 	if errors.Is(context.Cause(ctx), errModeReturned) || x.state.InUse() {
-		return nil // it starts over when that node has left, or was finished by another member
+		// Neither case is a failure: the import restarts when that node has left, or another member
+		// has already finished it.
+		return nil
 	}
 	return err
 }
 
-// exportExact is called when the node stops. It copies each exact region whose other members have
-// all changed to Mode=replicate into a carrier, which is then handed over like any replica.
+// exportExact is called when the node stops. For each exact region whose other members have all
+// switched to Mode=replicate, it copies the contents into a TempReplica, which is then handed over
+// like any other replica.
 func (s *Set) exportExact() error {
 	var errs []error
 	for _, x := range s.List {
@@ -60,13 +63,14 @@ func (s *Set) exportExact() error {
 	return errors.Join(errs...)
 }
 
+// export stops serving the region, and copies its contents into a new TempReplica.
 func (x *Region) export() error {
 	x.Change.mu.Lock()
 	defer x.Change.mu.Unlock()
 	x.Change.exporting.Store(true)
 	x.checkMode()
-	// A read through the log follows the commands that are under way. Without a majority it fails,
-	// and then so do they.
+	// Wait for commands in flight by sending a read through the Raft log behind them. Without a
+	// majority the read fails, and so do those commands.
 	x.state.Do(x.process.Life, &cache.Command{Op: cache.Touch, Key: "export"})
 	tempReplica := x.newTempReplica()
 	if tempReplica == nil {
@@ -89,7 +93,7 @@ func (x *Region) export() error {
 	return nil
 }
 
-// putAsNewWrite stores an element of another region as a write of this node.
+// putAsNewWrite stores an element from another region as a new write by this node.
 func (m *TempReplica) putAsNewWrite(now int64, e cache.Element) error {
 	if e.Value.Form == cache.FormCollection {
 		whole, err := collection.Of(e.Value, e.Stamp)
@@ -105,8 +109,9 @@ func (m *TempReplica) putAsNewWrite(now int64, e cache.Element) error {
 	return nil
 }
 
-// convertForTransfer returns an element for a put into a region with another clock: with the lifetime that is
-// left at now, and without the versions of its fields. there is the time on that clock, 0 if it has none yet.
+// convertForTransfer prepares e to be written to a region that has a different clock. The result
+// has the TTL that remains at now, and its hash fields carry no versions. there is the current time
+// on the destination's clock, or 0 if that clock has not started.
 func convertForTransfer(e cache.Element, now, there int64) cache.Element {
 	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasTTLs() && there != 0 {
 		e.Value = c.Postponed(there - now).Value()
@@ -122,7 +127,7 @@ func convertForTransfer(e cache.Element, now, there int64) cache.Element {
 		return e
 	}
 	h, err := fields.Decode(e.Value.Bytes, e.Stamp)
-	if err == nil { // otherwise it stays as unreadable as it was
+	if err == nil { // a hash that cannot be decoded is copied unchanged
 		h.Renew()
 		e.Value = h.Value()
 	}

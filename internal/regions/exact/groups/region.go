@@ -1,7 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package groups runs the exact regions of a node. region.go passes each command to package exact, group.go carries
-// Raft's messages over the mesh, and change.go and move.go change a region to or from that mode.
+// Package groups connects the regions with Mode=exact to the rest of a node. Each such region is
+// replicated by its own Raft group.
+//
+// region.go passes commands to package exact. group.go starts and stops the groups, and carries
+// their messages over the mesh. change.go and move.go convert a region to or from Mode=exact.
+// roster.go records the members of each group across restarts.
 package groups
 
 import (
@@ -28,9 +32,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Region is the engine of a region with Mode=exact. Its elements are in package exact, and
-// the mesh only carries the messages of its Raft group (group.go). The change log and syncs
-// see the region only while its mode is changed (change.go).
+// A Region is the engine of a region with Mode=exact. Package exact stores its elements, and the
+// mesh only carries the messages of its Raft group (group.go). The mesh's change log and syncs are
+// involved only during a mode change (change.go).
 type Region struct {
 	// These fields do not change after Open.
 	set       *Set
@@ -38,11 +42,11 @@ type Region struct {
 	Endpoint  *endpoints.Endpoint // carries the group's messages
 	name      string
 	attr      *cache.Attributes
-	automatic bool // Founders is not set
+	automatic bool // Founders is not set, so the founding rules are automatic
 	witness   bool // this member votes, and holds no elements
-	persists  bool // Raft's state is on the disk (disk.go)
+	persists  bool // the Raft state is stored on disk (disk.go)
 	state     *exact.Region
-	Group     *consensus.Group // that of state
+	Group     *consensus.Group // the same as state.Group
 
 	watchers store.Watchers
 	sampler  store.Sampler
@@ -50,11 +54,13 @@ type Region struct {
 	Change   modeChange
 
 	links    atomic.Pointer[[]mesh.ExactLink] // as of the last call of peers; never nil
-	leaving  atomic.Bool                      // the node is stopping, and leaves the group
-	held     atomic.Bool                      // by an import
-	refusing atomic.Bool                      // clients are refused until refusalReason returns ""
+	leaving  atomic.Bool                      // the node is stopping and leaving the group
+	held     atomic.Bool                      // a bulk import keeps clients out
+	refusing atomic.Bool                      // clients are rejected until refusalReason returns ""
 }
 
+// Open creates the exact region c, loads its files if it has Persist, and adds it to the set. The
+// region uses the first endpoint in candidates that is configured for it.
 func (s *Set) Open(c *ccf.Region, candidates []*endpoints.Endpoint) (*Region, error) {
 	i := slices.IndexFunc(candidates, func(e *endpoints.Endpoint) bool { return slices.Contains(Names(e), c.Name) })
 	if i < 0 {
@@ -72,7 +78,8 @@ func (s *Set) Open(c *ccf.Region, candidates []*endpoints.Endpoint) (*Region, er
 	}
 	if c.Persist {
 		group.Disk = &consensus.Disk{FS: s.Process.FS, Dir: x.dir(), Places: x.diskPlaces}
-		group.Expect = nil // a sync lasts longer than a poll
+		// Do not poll for the next message, because a disk sync takes longer than the poll lasts.
+		group.Expect = nil
 	}
 	x.state = exact.New(exact.Config{
 		Name:       c.Name,
@@ -99,7 +106,8 @@ func (s *Set) Open(c *ccf.Region, candidates []*endpoints.Endpoint) (*Region, er
 	return x, nil
 }
 
-// groupConfig also opens the node's roster, if this is its first exact region.
+// groupConfig returns the configuration of the region's Raft group. For the node's first exact
+// region, it also opens the member list file.
 func (x *Region) groupConfig(founders int) (consensus.Config, error) {
 	n := x.process
 	c := consensus.Config{
@@ -116,7 +124,9 @@ func (x *Region) groupConfig(founders int) (consensus.Config, error) {
 	if n.StateDir != "" && x.set.memberList == nil {
 		var err error
 		x.set.memberList, err = openMemberList(n.FS, n.StateDir, n.Service, n.Log)
-		if err != nil && x.automatic { // with Founders the record only serves to warn of a loss
+		// If Founders is set, the file is only used to warn about lost data, so the region can run
+		// without it.
+		if err != nil && x.automatic {
 			return c, err
 		}
 	}
@@ -149,14 +159,15 @@ func (x *Region) Execute(ctx context.Context, c cache.Command, await bool) (cach
 		}
 	}
 	rep, err := x.execute(ctx, &c)
-	if err == nil && store.Writes(c.Op) && c.Op != cache.Take { // the caller of a take must get the element
+	// Skip the check for Take: the element is already removed, so the caller must receive it.
+	if err == nil && store.Writes(c.Op) && c.Op != cache.Take {
 		err = x.checkAcks(c.Acks)
 	}
 	return rep, err
 }
 
-// checkAcks returns an error if a caller asks for more peers than a committed write is known to have
-// reached, which are the others of a majority.
+// checkAcks returns an error if the caller asks for more acknowledgements than a Raft commit
+// guarantees. A commit reaches a majority of the voters, which is voters/2 peers.
 func (x *Region) checkAcks(want cache.Acks) error {
 	if want <= 0 && want != cache.AllAcks {
 		return nil
@@ -186,7 +197,7 @@ func (x *Region) execute(ctx context.Context, c *cache.Command) (cache.Reply, er
 	return x.state.Do(ctx, c)
 }
 
-// Every get is a Find, which also sees the write of a token.
+// Every get goes through Find, so that it also sees the write that a token refers to.
 
 func (x *Region) Asks() bool     { return true }
 func (x *Region) Timeless() bool { return true }
@@ -210,8 +221,9 @@ func (x *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uin
 	return x.Scan(now, from, n)
 }
 
-// Every write goes through the Raft log, and returns when a majority has it. So no two writes are
-// concurrent, no key has to be held, and nothing is left to send or to wait for.
+// Every write goes through the Raft log, and returns once a majority has it. So writes are never
+// concurrent, no key needs locking, and nothing remains to be sent or awaited afterwards. That
+// makes most of the following methods trivial.
 
 func (x *Region) PutText(key, value string) bool          { return false }
 func (x *Region) Writable() bool                          { return !x.process.Closed.Load() }
@@ -247,7 +259,8 @@ func (x *Region) Changes(key string) (changed <-chan struct{}, stop func(), err 
 	return changed, stop, nil
 }
 
-// Acked returns at once how many other members hold every answered write, at least.
+// Acked returns, without waiting, the minimum number of other members that hold every acknowledged
+// write.
 func (x *Region) Acked(context.Context, int) int {
 	voters, copies := 0, 0
 	for _, member := range x.Group.Status().Members {
@@ -262,7 +275,8 @@ func (x *Region) Acked(context.Context, int) int {
 	return max(min(voters/2, copies-1), 0)
 }
 
-// Loaded asks the group every time, which costs one atomic load: a member can fall behind again.
+// Loaded reports whether the region may serve clients. The result is not cached, because a member
+// can fall behind again. Asking the group costs one atomic load.
 func (x *Region) Loaded(int64) bool {
 	return !x.refusing.Load() && !x.held.Load() && x.Group.Unready() == ""
 }
@@ -295,7 +309,9 @@ func (x *Region) Unready() string { return cmp.Or(x.tempReplicaUnready(), x.Grou
 
 func (x *Region) Unwritable() string {
 	st := x.Group.Status()
-	if st.Joining { // the node is unready, and the group works
+	// While this member is joining, the node reports itself unready instead, and the group may be
+	// working.
+	if st.Joining {
 		return ""
 	}
 	return st.Problem
@@ -312,7 +328,8 @@ func (x *Region) Counters() cache.RegionStatus {
 	return st
 }
 
-// memberListWarning says why the roster may fail to prevent a second group, or returns "".
+// memberListWarning returns a warning if the member list file may fail to prevent a second group
+// from being founded, and otherwise "".
 func (x *Region) memberListWarning(members int) string {
 	r := x.set.memberList
 	if r == nil || !x.automatic {
@@ -347,8 +364,8 @@ func (x *Region) SampleWrites() (stop func() (keys []string, weight int)) {
 	return x.writes.Start()
 }
 
-// The copies are equal by construction, nothing is evicted, and Java nodes do not share the
-// region. So there is no digest.
+// An exact region has no digest: its replicas are identical by construction, nothing is evicted,
+// and Java nodes do not share it.
 
 func (x *Region) Checksum() string                    { return "" }
 func (x *Region) DescribeReplica(*cache.RegionStatus) {}
@@ -369,7 +386,8 @@ func (x *Region) Verify(context.Context, bool) ([]cache.RegionVerdict, error) {
 	return nil, x.unsupported("comparing replicas")
 }
 
-// unsupported is the error of what compares or fills the copies of single members.
+// unsupported returns the error for an operation that compares or fills individual replicas, which
+// an exact region does not allow.
 func (x *Region) unsupported(what string) error {
 	return fmt.Errorf("%w: %s in region %s, which has Mode=exact", errors.ErrUnsupported, what, x.name)
 }

@@ -22,20 +22,21 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A memberList is the file with the other members of this service's exact regions. It keeps the
-// service from founding a second group after a restart behind a partition, and tells a
-// founding after a loss from the first.
+// A memberList is the file that records the other members of each of this service's exact regions.
+// It keeps the service from founding a second group when it restarts behind a network partition. It
+// also distinguishes a group that is founded after data loss from the first group.
 type memberList struct {
 	fs       vfs.FS
 	ids      *idFile
 	path     string
-	volatile bool // the file does not outlast a reboot
+	volatile bool // the file is on an in-memory file system, and will not survive a reboot
 	log      *slog.Logger
 	changed  chan struct{}
 
-	mu      sync.Mutex // guards the fields below
+	mu sync.Mutex // guards the fields below
+	// members maps each region to the names of its other members.
 	members map[string][]string
-	failed  error // of the last write
+	failed  error // error of the last write
 }
 
 func openMemberList(fsys vfs.FS, dir, service string, log *slog.Logger) (*memberList, error) {
@@ -60,7 +61,8 @@ func openMemberList(fsys vfs.FS, dir, service string, log *slog.Logger) (*member
 	return r, nil
 }
 
-// set does not wait for the disk, which could delay a heartbeat.
+// set records the members of a region. run writes the file later, because waiting for the disk here
+// could delay a heartbeat.
 func (r *memberList) set(region string, names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -68,7 +70,7 @@ func (r *memberList) set(region string, names []string) {
 	sleep.Wake(r.changed)
 }
 
-// setID does not wait for the disk either.
+// setID records this service's Raft ID in a region's group. It does not wait for the disk.
 func (r *memberList) setID(region string, id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -76,9 +78,10 @@ func (r *memberList) setID(region string, id uint64) {
 	sleep.Wake(r.changed)
 }
 
-// run writes each change, and repeats a write that has failed, until ctx ends.
+// run writes the files after each change, and retries failed writes, until ctx is canceled.
 func (r *memberList) run(ctx context.Context) {
 	var retry <-chan time.Time
+	// After cancellation, still write a change that is pending.
 	for ctx.Err() == nil || len(r.changed) > 0 {
 		select {
 		case <-r.changed:
@@ -110,16 +113,20 @@ func (r *memberList) problem() error {
 	return r.failed
 }
 
-// An idFile has the id of this service in each group. A process that holds its lock knows that the
-// one that wrote it has ended, and can confirm that to the other of two voters.
+// An idFile records this service's Raft ID in each group. A process that acquires the file's lock
+// knows that the process that wrote the file has exited. In a group of two voters, it can confirm
+// that to the other voter.
 type idFile struct {
-	fs       vfs.FS
-	path     string
-	lock     io.Closer         // nil until the file exists, and while another process has this name
-	byRegion map[string]uint64 // guarded by roster.mu
+	fs   vfs.FS
+	path string
+	// nil until the file exists, and while another process with the same service name holds the
+	// lock
+	lock     io.Closer
+	byRegion map[string]uint64 // guarded by memberList.mu
 }
 
-// openIDFile cannot fail: without the ids a crash needs an operator, and nothing is lost.
+// openIDFile reads the IDs of the previous process. It ignores errors: without the IDs, recovery
+// from a crash needs an operator, but no data is lost.
 func openIDFile(fsys vfs.FS, path string) *idFile {
 	f := &idFile{fs: fsys, path: path, byRegion: map[string]uint64{}}
 	text, err := vfs.ReadFile(fsys, path)

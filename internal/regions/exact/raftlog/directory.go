@@ -27,7 +27,7 @@ const (
 	suffixSetAside   = ".old"
 )
 
-// A fileName is that of a file of this package.
+// A fileName is the parsed name of a log or snapshot file, such as 7.log or 8.snap~.
 type fileName struct {
 	number       uint64
 	kind, suffix string
@@ -50,13 +50,15 @@ func parseName(text string) (fileName, bool) {
 	return fileName{}, false
 }
 
-// A directory is shared by the writer of the log and that of a snapshot.
+// A directory manages the files of one member. The log writer and a concurrent snapshot writer
+// share it.
 type directory struct {
 	fs  vfs.FS
 	dir string
 
-	mu    sync.Mutex
-	sizes map[fileName]int64 // of the files that make the state, without spare zeros
+	mu sync.Mutex
+	// sizes of the files of the current state, without preallocated zeros; guarded by mu
+	sizes map[fileName]int64
 }
 
 func (d *directory) path(n fileName) string { return filepath.Join(d.dir, n.String()) }
@@ -81,7 +83,7 @@ func (d *directory) create(n fileName) (*recordWriter, error) {
 	return newRecordWriter(file), nil
 }
 
-// publish gives a file its name.
+// publish renames an unfinished file to its final name, and syncs the directory.
 func (d *directory) publish(n fileName) error {
 	if err := d.fs.Rename(d.path(n.with(suffixUnfinished)), d.path(n)); err != nil {
 		return err
@@ -89,8 +91,9 @@ func (d *directory) publish(n fileName) error {
 	return d.fs.SyncDir(d.dir)
 }
 
-// removeBefore removes the files before a number, or with keep sets them aside. One that stays is
-// ignored, and tried again the next time.
+// removeBefore deletes the files numbered below before. If keep is set, it renames finished files
+// with suffixSetAside instead. Errors are ignored: a leftover file is harmless, and the next call
+// tries again.
 func (d *directory) removeBefore(before uint64, keep bool) {
 	names, _ := d.list()
 	for _, n := range names {
@@ -111,7 +114,8 @@ func (d *directory) removeBefore(before uint64, keep bool) {
 	}
 }
 
-// addSuffix gives the files that make the state a suffix, and returns how many there were.
+// addSuffix appends suffix to the name of every file that has no suffix, and returns how many files
+// it renamed.
 func (d *directory) addSuffix(suffix string) (marked int, err error) {
 	names, err := d.list()
 	if err != nil {
@@ -138,7 +142,8 @@ func (d *directory) setSize(n fileName, size int64) {
 	d.sizes[n] = size
 }
 
-// Size returns the bytes of the snapshot and of the logs. It may be called by any goroutine.
+// Size returns the sizes of the snapshot and of the logs, in bytes. It may be called from any
+// goroutine.
 func (d *directory) Size() (snapshot, logs int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -152,7 +157,8 @@ func (d *directory) Size() (snapshot, logs int64) {
 	return snapshot, logs
 }
 
-// SetAside keeps the state in a directory from being opened again, and reports whether there was one.
+// SetAside renames the files in dir with the suffix ".old", so that Open ignores them. It reports
+// whether there were any.
 func SetAside(fsys vfs.FS, dir string) (found bool, err error) {
 	marked, err := (&directory{fs: fsys, dir: dir}).addSuffix(suffixSetAside)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -9,32 +9,36 @@ import (
 	"sync/atomic"
 )
 
-// A Log is the files of one member. One goroutine at a time may call Write or Close.
+// A Log writes the files of one member. Write and Close must not be called concurrently.
 type Log struct {
 	directory
 	progress atomic.Uint64
-	highest  uint64   // no file has a larger number
-	tail     *tailLog // nil until there is a state
-	record   []byte   // a buffer
+	highest  uint64   // the highest file number in use
+	tail     *tailLog // nil until a state has been loaded or written
+	record   []byte   // reusable buffer for encoding a record
 }
 
-// A tailLog is the last log.
+// A tailLog is the newest log file, to which records are appended.
 type tailLog struct {
-	*recordWriter // without a file once it is closed
+	*recordWriter // its file is nil once the log is closed
 	number        uint64
 	salt          [saltBytes]byte
-	records       uint64 // that are durable, after the header
+	records       uint64 // number of durable records, not counting the header
 }
 
 const saltBytes = 8
 
-// Progress returns a number that grows while Write does its work. It may be called by any goroutine.
+// Progress returns a counter that increases while Write is making progress. It may be called from
+// any goroutine.
 func (l *Log) Progress() uint64 { return l.progress.Load() }
 
-// Write makes some of the updates durable, from the first on, and returns how many. After an error
-// that is none, and the call can be repeated, with a new Base in place of one that Replaces. If the last of them has a Base that replaces nothing,
-// the caller completes the compaction.
+// Write makes a prefix of updates durable, and returns its length n. If the last of these updates
+// has a Base without Replaces, Write also returns a Compaction, which the caller must run.
+//
+// After an error n is 0, and the call may be repeated. A Base with Replaces must then be
+// substituted by a new Base, because its Source has been consumed.
 func (l *Log) Write(updates []Update) (n int, c *Compaction, err error) {
+	// A replacing snapshot makes all earlier updates irrelevant, so skip to the last such snapshot.
 	for i, u := range slices.Backward(updates) {
 		if u.Base != nil && u.Base.Replaces {
 			return writeResult(i+1, nil, l.replace(u))
@@ -43,6 +47,7 @@ func (l *Log) Write(updates []Update) (n int, c *Compaction, err error) {
 	if l.tail == nil {
 		return 0, nil, errors.New("an update has no base")
 	}
+	// A compaction starts a new log file, so its update is written alone.
 	if base := updates[0].Base; base != nil {
 		err = l.continueLog(updates[:1])
 		return writeResult(1, &Compaction{&l.directory, l.tail.number, base}, err)
@@ -50,6 +55,7 @@ func (l *Log) Write(updates []Update) (n int, c *Compaction, err error) {
 	if i := slices.IndexFunc(updates, func(u Update) bool { return u.Base != nil }); i > 0 {
 		updates = updates[:i]
 	}
+	// The file is closed if an earlier write failed. Continue in a new file.
 	if l.tail.file == nil {
 		return writeResult(len(updates), nil, l.continueLog(updates))
 	}
@@ -63,7 +69,7 @@ func writeResult(n int, c *Compaction, err error) (int, *Compaction, error) {
 	return n, c, nil
 }
 
-// append writes one record.
+// append writes updates to t as one record, and syncs the file.
 func (l *Log) append(t *tailLog, updates []Update) error {
 	record := appendNumbers(append(l.record[:0], t.salt[:]...), t.records+1)
 	for i := range updates {
@@ -87,7 +93,8 @@ func (l *Log) append(t *tailLog, updates []Update) error {
 	return nil
 }
 
-// close gives the spare zeros back. Nothing depends on its success.
+// close truncates the preallocated zeros and closes the file. Errors are ignored, because
+// correctness does not depend on either step.
 func (t *tailLog) close() {
 	if t != nil && t.file != nil {
 		t.file.Truncate(t.offset)
@@ -100,7 +107,9 @@ func (l *Log) continueLog(updates []Update) error {
 	return l.startLog(l.tail.number+1, l.tail.records, updates)
 }
 
-// startLog starts a log. It continues the one before it, unless that has no records that count.
+// startLog creates the log file with the given number, writes updates to it, and makes it the tail.
+// continues is the number of valid records in the previous log, or 0 if the new log replaces all
+// earlier files.
 func (l *Log) startLog(number, continues uint64, updates []Update) error {
 	l.tail.close()
 	n := fileName{number, kindLog, ""}
@@ -115,7 +124,7 @@ func (l *Log) startLog(number, continues uint64, updates []Update) error {
 		l.fs.Remove(l.path(n.with(suffixUnfinished)))
 		return err
 	}
-	t.close() // Windows renames no open file
+	t.close() // Windows cannot rename an open file
 	l.highest = max(l.highest, number)
 	err = l.publish(n)
 	if err == nil {
@@ -127,7 +136,7 @@ func (l *Log) startLog(number, continues uint64, updates []Update) error {
 	return err
 }
 
-// replace makes an update the whole state.
+// replace writes u, with its snapshot, as the complete new state, and retires the earlier files.
 func (l *Log) replace(u Update) error {
 	snapshot := fileName{l.highest + 1, kindSnapshot, ""}
 	size, err := l.writeSnapshot(snapshot, u.Base, func() bool { return l.progress.Add(1) > 0 })
@@ -135,6 +144,8 @@ func (l *Log) replace(u Update) error {
 		err = l.fs.SyncDir(l.dir)
 	}
 	if err == nil {
+		// Publishing the new log commits the replacement. If the process crashes right after that,
+		// Open finishes renaming the snapshot.
 		err = l.startLog(snapshot.number, 0, []Update{u})
 	}
 	if err == nil {
@@ -148,5 +159,5 @@ func (l *Log) replace(u Update) error {
 	return nil
 }
 
-// Close writes nothing.
+// Close closes the log file. It writes no updates.
 func (l *Log) Close() { l.tail.close() }

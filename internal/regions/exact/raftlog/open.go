@@ -13,9 +13,12 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// Open reads a directory, which it creates if necessary, and cuts a torn tail off. The state is nil
-// if there is none. add takes the pieces of the snapshot, and must not keep them. Damage is no
-// error, and is found again by each Open until an update has replaced the state.
+// Open loads the state in dir, creating the directory if necessary, and truncates a torn tail. The
+// returned State is nil if there are no files. Open passes each piece of the snapshot to add, which
+// must not retain it.
+//
+// Damaged files are reported in State.Damage, not as an error. Every later Open reports the damage
+// again, until an update has replaced the state.
 func Open(fsys vfs.FS, dir string, add func(piece []byte) error) (*Log, *State, error) {
 	l := &Log{directory: directory{fs: fsys, dir: dir, sizes: map[fileName]int64{}}}
 	if err := fsys.MkdirAll(dir); err != nil {
@@ -32,12 +35,14 @@ func Open(fsys vfs.FS, dir string, add func(piece []byte) error) (*Log, *State, 
 	}
 	if err == nil {
 		l.removeBefore(names[0].number, false)
-		return l, s, fsys.SyncDir(dir) // a process that was killed may have left names that are not durable
+		// Sync the directory, because a killed process may have left renames that are not durable.
+		return l, s, fsys.SyncDir(dir)
 	}
 	l.Close()
 	if _, found := errors.AsType[*damageError](err); !found {
 		return nil, nil, err
 	}
+	// The files are damaged. Keep them under another name, and return what could be read.
 	l.tail = nil
 	clear(l.sizes)
 	s.Damage = fmt.Errorf("%w; the files in %s are kept with the suffix %s", err, dir, suffixDamaged)
@@ -45,7 +50,7 @@ func Open(fsys vfs.FS, dir string, add func(piece []byte) error) (*Log, *State, 
 	return l, s, err
 }
 
-// currentFiles returns the files from the newest snapshot on, and removes those that are unfinished.
+// currentFiles returns the newest snapshot and the files after it. It deletes unfinished files.
 func (l *Log) currentFiles() ([]fileName, error) {
 	names, err := l.list()
 	if err != nil || len(names) == 0 {
@@ -54,6 +59,8 @@ func (l *Log) currentFiles() ([]fileName, error) {
 	l.highest = names[len(names)-1].number
 	var current []fileName
 	for _, n := range names {
+		// Complete a replacement that was interrupted after its log was published, but before its
+		// snapshot was.
 		if n.suffix == suffixUnfinished && n.kind == kindSnapshot && l.isReplacementLog(n.number) {
 			n = n.with("")
 			if err := l.publish(n); err != nil {
@@ -64,7 +71,7 @@ func (l *Log) currentFiles() ([]fileName, error) {
 		case n.suffix == suffixUnfinished:
 			l.fs.Remove(l.path(n))
 		case n.suffix == suffixSetAside:
-			current = nil // damaged files before it were replaced
+			current = nil // any damaged files before this file have been replaced
 		case n.kind == kindSnapshot:
 			current = slices.DeleteFunc(current, func(o fileName) bool { return o.number < n.number })
 			current = slices.Insert(current, 0, n)
@@ -75,13 +82,15 @@ func (l *Log) currentFiles() ([]fileName, error) {
 	return current, nil
 }
 
-// isReplacementLog reports whether there is a log of a number that continues no other.
+// isReplacementLog reports whether the log with the given number exists and replaces the earlier
+// files, rather than continuing them.
 func (l *Log) isReplacementLog(number uint64) bool {
 	continues, err := l.continuedRecords(fileName{number, kindLog, ""})
 	return err == nil && continues == 0
 }
 
-// continuedRecords returns how many records of the log before another one count.
+// continuedRecords reads from the header of the log next how many records of the previous log are
+// valid.
 func (l *Log) continuedRecords(next fileName) (uint64, error) {
 	r, err := l.read(next, os.O_RDONLY)
 	if err != nil {
@@ -132,7 +141,8 @@ func (l *Log) load(s *State, names []fileName, add func([]byte) error) (err erro
 	return nil
 }
 
-// readLog replays a log. The last one becomes the tail.
+// readLog replays the log n into s. later lists the logs that follow it. If there are none, n
+// becomes the tail.
 func (l *Log) readLog(s *State, n fileName, later []fileName) error {
 	r, err := l.read(n, os.O_RDONLY)
 	if err != nil {
@@ -148,11 +158,14 @@ func (l *Log) readLog(s *State, n fileName, later []fileName) error {
 	header.Uvarint64()
 	copy(t.salt[:], header.Rest)
 
-	var counts uint64 // 0: all
+	// The next log says how many records of this log are valid. 0 means that all are read.
+	var counts uint64
 	var unreadable error
 	if len(later) > 0 {
 		counts, unreadable = l.continuedRecords(later[0])
 	}
+	// Replay records up to the first that is incomplete, or that has the wrong salt or sequence
+	// number.
 	for counts == 0 || t.records < counts {
 		record, ok := r.next()
 		updates, due := bytes.CutPrefix(record, appendNumbers(t.salt[:], t.records+1))
@@ -179,12 +192,14 @@ func (l *Log) readLog(s *State, n fileName, later []fileName) error {
 	return nil
 }
 
-// resumeTail makes the last log ready for more records, unless it is damaged.
+// resumeTail prepares the last log for appending, and truncates a torn tail. It fails if the log is
+// damaged.
 func (l *Log) resumeTail(t *tailLog, n fileName, r *recordReader) error {
 	rest := make([]byte, max(r.size-t.offset, 0))
 	if read, err := r.file.ReadAt(rest, t.offset); read < len(rest) {
 		return err
 	}
+	// A later record after the bad record shows that the bad record is not a torn write.
 	if t.hasLaterRecord(rest) {
 		return r.damaged("record %d, at byte %d, fails its checksum", t.records+1, t.offset)
 	}
@@ -195,8 +210,9 @@ func (l *Log) resumeTail(t *tailLog, n fileName, r *recordReader) error {
 		return err
 	}
 	l.tail = t
-	// The last record may be only in the page cache: its process may have been killed before the sync, or the sync may
-	// have failed. After a failed sync the kernel takes the pages for clean, so they have to be written again.
+	// The last record may exist only in the page cache: the process may have been killed before the
+	// sync, or the sync may have failed. After a failed sync the kernel treats the pages as clean,
+	// so they must be written again.
 	if err := t.rewriteSkipped(); err != nil {
 		return err
 	}
@@ -214,7 +230,8 @@ func (l *Log) reopen(t *tailLog, n fileName) error {
 	return err
 }
 
-// hasLaterRecord reports whether bytes have the beginning of a record after the one that is due.
+// hasLaterRecord reports whether rest contains the start of a record whose sequence number is
+// higher than the next expected number.
 func (t *tailLog) hasLaterRecord(rest []byte) bool {
 	for {
 		_, after, found := bytes.Cut(rest, t.salt[:])

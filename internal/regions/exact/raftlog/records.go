@@ -21,31 +21,34 @@ const (
 	snapshotMagic = "lateral raft snapshot\n"
 )
 
-// A record is read only as far as the file has it, so no length in a file needs a limit.
+// Lengths read from a file need no limit, because a record is never read beyond the end of the
+// file.
 const (
-	// maxBuffer keeps one large record from holding its memory for good.
+	// maxBuffer is the largest buffer that is kept for reuse, so that one large record does not pin
+	// its memory forever.
 	maxBuffer = 4 << 20
-	// maxSpare bounds the zeros that are written ahead. A sync that does not change the size of its
-	// file spares the file system a commit of its own journal.
+	// maxSpare limits the zeros that are preallocated at the end of a log. A sync that does not
+	// change the file's size saves the file system a commit of its own journal.
 	maxSpare = 1 << 20
 )
 
-// ErrVersion means that a later release has written a file.
+// ErrVersion reports a file in an unknown format, written by a later release.
 var ErrVersion = errors.New("unknown format")
 
-// A damageError is a file whose content is wrong, as opposed to one that cannot be read now.
+// A damageError reports a file with invalid contents, as opposed to an I/O error that may be
+// temporary.
 type damageError struct{ file, what string }
 
 func (d *damageError) Error() string { return d.file + " is damaged: " + d.what }
 
-// A recordWriter frames records, and writes them to a file on demand.
+// A recordWriter frames records in memory, and writes them to a file when write is called.
 type recordWriter struct {
 	file    vfs.File
 	journal *journal.Writer
-	framed  bytes.Buffer // not written yet
-	offset  int64        // of framed in the file
-	size    int64        // of the file
-	skipped []byte       // the framed bytes of the last record that skip has passed over
+	framed  bytes.Buffer // framed records that are not written yet
+	offset  int64        // file offset at which framed will be written
+	size    int64        // file size, including preallocated zeros
+	skipped []byte       // the framed bytes of the last record passed to skip
 }
 
 func newRecordWriter(file vfs.File) *recordWriter {
@@ -54,14 +57,14 @@ func newRecordWriter(file vfs.File) *recordWriter {
 	return w
 }
 
-// add cannot fail, as the journal writes to memory.
+// add frames a record. It cannot fail, because the journal writes to memory.
 func (w *recordWriter) add(record []byte) {
 	part, _ := w.journal.Next()
 	part.Write(record)
 	w.journal.Flush()
 }
 
-// skip passes over a record that the file has already.
+// skip advances the writer past a record that is already in the file.
 func (w *recordWriter) skip(record []byte) {
 	w.add(record)
 	w.offset += int64(w.framed.Len())
@@ -69,7 +72,7 @@ func (w *recordWriter) skip(record []byte) {
 	w.framed.Reset()
 }
 
-// rewriteSkipped writes the last skipped record again, in its place.
+// rewriteSkipped writes the last skipped record again, at the same offset.
 func (w *recordWriter) rewriteSkipped() error {
 	start := w.offset - int64(len(w.skipped))
 	vfs.DropCacheFrom(w.file, start)
@@ -78,7 +81,8 @@ func (w *recordWriter) rewriteSkipped() error {
 	return err
 }
 
-// write writes the added records. If the file has to grow, spare zeros follow them.
+// write writes the added records to the file. If that extends the file, it also appends spare zero
+// bytes.
 func (w *recordWriter) write(spare int) error {
 	end := w.offset + int64(w.framed.Len())
 	if end > w.size {
@@ -96,7 +100,7 @@ func (w *recordWriter) write(spare int) error {
 	return nil
 }
 
-// A recordReader yields the records of a file up to the first that is not whole.
+// A recordReader reads the records of a file, up to the first incomplete or corrupt record.
 type recordReader struct {
 	name    string
 	file    vfs.File
@@ -104,7 +108,7 @@ type recordReader struct {
 	source  *io.SectionReader
 	journal *journal.Reader
 	record  bytes.Buffer
-	failure error // of the file system
+	failure error // an I/O error from the file system, if any
 }
 
 func newRecordReader(name string, file vfs.File) (*recordReader, error) {
@@ -114,7 +118,8 @@ func newRecordReader(name string, file vfs.File) (*recordReader, error) {
 	return r, err
 }
 
-// Read is called by the journal, whose errors do not tell a failure from a bad record.
+// Read implements io.Reader for the journal. It remembers I/O errors, because the journal's errors
+// do not distinguish them from corrupt records.
 func (r *recordReader) Read(p []byte) (int, error) {
 	n, err := r.source.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -123,7 +128,7 @@ func (r *recordReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// next returns a record that is valid until the next call.
+// next returns the next record, which is valid until the following call.
 func (r *recordReader) next() (record []byte, ok bool) {
 	part, err := r.journal.Next()
 	if err == nil {
@@ -133,7 +138,8 @@ func (r *recordReader) next() (record []byte, ok bool) {
 	return r.record.Bytes(), err == nil
 }
 
-// damaged returns the error for a record that is missing or wrong.
+// damaged returns the error for a missing or invalid record: the I/O error that caused it, or else
+// a damageError.
 func (r *recordReader) damaged(format string, args ...any) error {
 	if r.failure != nil {
 		return r.failure
@@ -145,7 +151,8 @@ func appendHeader(magic string, number uint64) []byte {
 	return appendNumbers([]byte(magic), formatVersion, number)
 }
 
-// header reads the first record, and returns it with the fields after those of appendHeader.
+// header reads and validates the first record of a file. rest is positioned after the fields that
+// appendHeader writes.
 func (r *recordReader) header(magic string, number uint64) (record []byte, rest *fields, err error) {
 	record, ok := r.next()
 	after, found := bytes.CutPrefix(record, []byte(magic))
@@ -163,7 +170,7 @@ func (r *recordReader) header(magic string, number uint64) (record []byte, rest 
 	return record, rest, nil
 }
 
-// fields reads the content of a record.
+// fields decodes the fields of a record.
 type fields = valuecodec.ReaderOf[[]byte]
 
 func appendNumbers(b []byte, numbers ...uint64) []byte {

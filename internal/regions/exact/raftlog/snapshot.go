@@ -11,7 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// After its header a snapshot has records that begin with one of these and their number.
+// Record kinds in a snapshot file. Each record after the header begins with its kind and its
+// sequence number.
 const (
 	recordPiece = iota + 1
 	recordEnd
@@ -19,18 +20,20 @@ const (
 
 const (
 	writeBytes = 256 << 10
-	// syncBytes bounds what a sync of the log has to wait for, on file systems with one journal.
+	// syncBytes is how much of a snapshot is written between syncs. On file systems with a single
+	// journal, that limits how much data a sync of the log has to wait for.
 	syncBytes = 4 << 20
 )
 
-// A Compaction is a snapshot that has yet to be written. The state is complete without it.
+// A Compaction is a snapshot that has yet to be written. The state on disk is complete without it.
 type Compaction struct {
 	d      *directory
 	number uint64
 	base   *Base
 }
 
-// Run writes the snapshot and removes the files before it. The Log may be written meanwhile.
+// Run writes the snapshot and deletes the files that it supersedes. It may run concurrently with
+// Log.Write.
 func (c *Compaction) Run(ctx context.Context) error {
 	n := fileName{c.number, kindSnapshot, ""}
 	size, err := c.d.writeSnapshot(n, c.base, func() bool { return ctx.Err() == nil })
@@ -45,7 +48,8 @@ func (c *Compaction) Run(ctx context.Context) error {
 	return nil
 }
 
-// writeSnapshot leaves the file synced and unfinished. goOn is called for each piece.
+// writeSnapshot writes and syncs a snapshot file, but leaves it under its unfinished name. It calls
+// keepGoing before each piece, and aborts if the result is false.
 func (d *directory) writeSnapshot(n fileName, base *Base, keepGoing func() bool) (size int64, err error) {
 	if base.spent {
 		return 0, errors.New("a snapshot cannot be written twice")
@@ -95,7 +99,7 @@ func writePieces(w *recordWriter, source func([]byte) ([]byte, bool), keepGoing 
 	return w.file.Sync()
 }
 
-// readSnapshot passes the pieces to add.
+// readSnapshot reads the snapshot n, passes each piece to add, and returns the snapshot's position.
 func (d *directory) readSnapshot(n fileName, add func(piece []byte) error) (Position, error) {
 	r, err := d.read(n, os.O_RDONLY)
 	if err != nil {

@@ -8,49 +8,55 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// A Mark is the part of the state that every update has.
+// A Mark holds the fields that are stored with every update.
 type Mark struct {
 	Term, Vote, Commit uint64 // Raft's HardState
-	Revision           uint64 // of the member's choice
-	Clock, Wall        int64  // two clocks at one moment
+	Revision           uint64 // chosen by the caller
+	Clock, Wall        int64  // the group's clock and the wall clock, read at the same moment
 }
 
-// An Update changes the state. Nothing in it may change until Write has returned.
+// An Update is a change to the stored state. The caller must not modify it until Write has
+// returned.
 type Update struct {
 	Mark
-	Note    []byte      // replaces the last, unless it is empty
-	Entries []*pb.Entry // replace those from their first index on
-	// Base, if not nil, lets everything before this update go. Note is then set, and Entries are all that count.
+	Note    []byte      // if not empty, replaces the stored note
+	Entries []*pb.Entry // replace the stored entries from the first entry's index onwards
+	// Base, if not nil, is a snapshot that allows all earlier updates to be discarded. Note must
+	// then be set, and Entries must hold all entries that are to be kept.
 	Base *Base
 }
 
-// A Base is the state of the machine at one index.
+// A Base is a snapshot of the state machine at one log index.
 type Base struct {
 	Position
-	// Source appends the next piece of the state. It is nil if there are none, and is read once.
+	// Source appends the next piece of the snapshot. It is nil if there are no pieces, and can be
+	// consumed only once.
 	Source func(b []byte) (_ []byte, more bool)
-	// Replaces says that the earlier updates do not lead to this state.
+	// Replaces says that this state does not follow from the earlier updates, as with a snapshot
+	// received from the leader.
 	Replaces bool
-	// SetsAside keeps the files that are replaced, with the suffix ".old".
+	// SetsAside keeps the replaced files, with the suffix ".old", instead of deleting them.
 	SetsAside bool
 
-	spent bool // Source has been read from
+	spent bool // Source has been consumed
 }
 
 // A Position says where a snapshot belongs in the log.
 type Position struct {
 	Snapshot *pb.SnapshotMetadata
-	// The entry before the first that is kept, which is at most that of the snapshot.
+	// PriorIndex and PriorTerm identify the entry just before the first retained entry. PriorIndex
+	// is at most the snapshot's index.
 	PriorIndex, PriorTerm uint64
 }
 
-// State is what Open has found.
+// State is the stored state that Open has loaded.
 type State struct {
-	Position // without a Snapshot if that is damaged
+	Position // Snapshot is nil if the snapshot is damaged
 	Mark
 	Note    []byte
 	Entries []*pb.Entry
-	// Damage names a damaged file. The other fields are then the state at some earlier time, or empty.
+	// Damage, if not nil, describes a damaged file. The other fields then hold an earlier state, or
+	// are empty.
 	Damage error
 }
 
@@ -87,7 +93,8 @@ func (s *State) replay(record []byte) bool {
 	return true
 }
 
-// add reports whether an entry follows or replaces one of the log.
+// add appends e to the log, replacing any entries at or after its index. It returns false if e
+// would leave a gap, or is not after PriorIndex.
 func (s *State) add(e *pb.Entry) bool {
 	if e.GetIndex() <= s.PriorIndex || e.GetIndex() > s.LastIndex()+1 {
 		return false
@@ -96,5 +103,5 @@ func (s *State) add(e *pb.Entry) bool {
 	return true
 }
 
-// LastIndex returns the index at which the log ends.
+// LastIndex returns the index of the last entry.
 func (s *State) LastIndex() uint64 { return s.PriorIndex + uint64(len(s.Entries)) }
