@@ -6,10 +6,10 @@
 //
 // A good reading order is:
 //
-//   - discover.go: the configuration and the Member type.
-//   - api.go: the Discoverer and its methods.
+//   - config.go: the configuration and the Member type.
+//   - discoverer.go: the Discoverer and its methods.
 //   - run.go: the goroutines that send and receive packets.
-//   - hear.go: how packets and reports update the member table.
+//   - table_update.go: how packets and reports update the member table.
 //   - table.go: the member table, and the expiry of its entries.
 //
 // # The datagram

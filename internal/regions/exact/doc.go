@@ -10,7 +10,7 @@
 //
 //   - region.go: Region.Do encodes the command, and the Raft group sends it to the leader.
 //   - machine.go: the leader begins a batch, removes expired keys, and executes the command.
-//   - tx.go: the Tx changes a write buffer (draft.go), and records the effects.
+//   - tx.go: the Tx changes a write buffer (write_buffer.go), and records the effects.
 //   - state.go: once a majority has the batch, every member applies its effects.
 //
 // Region.Call takes the same path with a request that is opaque to this package. The leader passes

@@ -86,15 +86,15 @@
 //     meet.
 //   - leave.go: graceful shutdown.
 //   - forget.go: members that an operator or a restarted process declares dead.
-//   - store.go: writing to disk, and handling a full or slow disk.
-//   - resume.go: starting from the files on disk.
-//   - seats.go: which process holds a Raft ID, and detection of copied files.
+//   - disk_store.go: writing to disk, and handling a full or slow disk.
+//   - disk_resume.go: starting from the files on disk.
+//   - raft_ids.go: which process holds a Raft ID, and detection of copied files.
 //   - readiness.go: lag, and when a member may be given work.
 //   - snapshot_send.go and snapshot_receive.go: snapshot transfers.
 //   - relay.go: routing around a broken link.
 //   - witness.go: voters without data.
 //   - version.go: groups with members of different releases.
-//   - traffic.go, outbox.go and drive.go: optimizations that save messages and thread wake-ups.
+//   - raft_traffic.go, outbox.go and event_loop.go: optimizations that save messages and thread wake-ups.
 //
 // # Operational limits
 //

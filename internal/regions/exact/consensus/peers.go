@@ -31,7 +31,7 @@ type announcement struct {
 	LastIndex   uint64            `json:"last_index"`
 	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // entries that each member is behind; set by the leader
 	Received    uint64            `json:"received,omitempty"` // number of snapshot parts received
-	// the sender's Raft ID, if inherited from an earlier process; see seats.go
+	// the sender's Raft ID, if inherited from an earlier process; see raft_ids.go
 	RaftID   uint64 `json:"seat,omitempty"`
 	Revision uint64 `json:"revision,omitempty"` // revision of the sender's files
 	Ended    uint64 `json:"ended,omitempty"`    // Raft ID of a predecessor that has exited and will not be resumed
@@ -45,7 +45,7 @@ type memberLists struct {
 	Forgotten []uint64 `json:"forgotten,omitempty"` // see forget.go
 	Spare     []uint64 `json:"spare,omitempty"`     // set by the leader: learners that are not needed as voters
 	Released  []uint64 `json:"released,omitempty"`  // set by the leader: leaving processes that may exit
-	Accepts   []Addr   `json:"accepts,omitempty"`   // restarted processes whose ID claim the sender accepts; see seats.go
+	Accepts   []Addr   `json:"accepts,omitempty"`   // restarted processes whose ID claim the sender accepts; see raft_ids.go
 	Refuses   []Addr   `json:"refuses,omitempty"`
 }
 
@@ -71,7 +71,7 @@ type memberFlags struct {
 	Written   bool   `json:"written,omitempty"`  // the member's log has contained a batch with effects
 	Electing  bool   `json:"electing,omitempty"` // the member reaches a majority but has no leader
 	Failed    bool   `json:"failed,omitempty"`   // see the type failure
-	Claiming  bool   `json:"claiming,omitempty"` // the member is reclaiming its Raft ID; see seats.go
+	Claiming  bool   `json:"claiming,omitempty"` // the member is reclaiming its Raft ID; see raft_ids.go
 	Durable   bool   `json:"durable,omitempty"`  // the member has a disk
 	Disk      string `json:"disk,omitempty"`     // description of the disk's problem, if any
 	DiskFails bool   `json:"disk_fails,omitempty"`

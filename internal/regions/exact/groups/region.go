@@ -4,8 +4,8 @@
 // replicated by its own Raft group.
 //
 // region.go passes commands to package exact. group.go starts and stops the groups, and carries
-// their messages over the mesh. change.go and move.go convert a region to or from Mode=exact.
-// roster.go records the members of each group across restarts.
+// their messages over the mesh. mode_change.go and mode_transfer.go convert a region to or from Mode=exact.
+// member_list.go records the members of each group across restarts.
 package groups
 
 import (
@@ -34,7 +34,7 @@ import (
 
 // A Region is the engine of a region with Mode=exact. Package exact stores its elements, and the
 // mesh only carries the messages of its Raft group (group.go). The mesh's change log and syncs are
-// involved only during a mode change (change.go).
+// involved only during a mode change (mode_change.go).
 type Region struct {
 	// These fields do not change after Open.
 	set       *Set

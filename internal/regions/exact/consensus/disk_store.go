@@ -36,7 +36,7 @@ type diskStore struct {
 	queue []raftlog.Update // updates that are not durable yet, oldest first
 	held  []heldMessages   // held[i] waits for queue[i] to become durable
 
-	revision uint64 // revision of the last queued update; see seats.go
+	revision uint64 // revision of the last queued update; see raft_ids.go
 	durable  uint64 // the revision on the disk
 	note     []byte // the last queued diskNote, encoded
 	commit   uint64 // the last queued commit index
