@@ -83,8 +83,8 @@ type Config struct {
 	// Resolver looks them up; nil means net.DefaultResolver.
 	Resolver Resolver
 
-	// Ring seals sent packets and opens received ones; nil: packets are sent unencrypted, and
-	// sealed ones are ignored.
+	// Ring seals outgoing packets and opens incoming packets. If it is nil, packets are sent
+	// unencrypted, and sealed packets are ignored.
 	Ring *secret.Ring
 	// Refuse is called with the sender and the reason when a packet fails authentication; may
 	// be nil.
@@ -126,8 +126,11 @@ type Counts struct {
 	Foreign     uint64 // from another cluster
 	Alien       uint64 // without a Lateral section: from JCS, or something else
 	Undecodable uint64 // truncated, damaged, or of a later version
-	Unproven    uint64 // sealed with another secret, forged, replayed or too old; or only one of the two sides has a secret
-	Disbelieved uint64 // with an impossible address: loopback from another host, no port
+	// failed authentication: wrong secret, forged, replayed or too old, or only one side has a
+	// secret
+	Unproven uint64
+	// rejected for an unusable address, such as loopback from another host, or no port
+	Disbelieved uint64
 	Refused     uint64 // new members beyond MaxMembers
 	Sent        uint64 // announce, solicit and withdraw packets
 	Failed      uint64 // sends that failed on some interface

@@ -226,8 +226,8 @@ func (s *authenticator) remind(ctx context.Context, log *slog.Logger) {
 }
 
 // mention records and logs an authentication failure that this node found by dialing, or that the
-// other side reported. It ranks below a failure recorded by Refuse, because an incoming attempt is
-// more informative.
+// other side reported. It usually keeps a reason that was recorded recently for addr, such as the
+// more informative reason from an incoming attempt; see secret.Strangers.Mention.
 func (s *authenticator) mention(addr netip.Addr, why error) {
 	s.log(addr, why, s.strangers.Mention(addr, why.Error(), errors.Is(why, secret.ErrTheyRefuse), time.Now()))
 }

@@ -84,7 +84,9 @@ func (e *Endpoint) OpenSockets() (port int, err error) {
 
 func (e *Endpoint) openGroup() (err error) {
 	e.Group = netip.AddrPortFrom(e.Config.UdpDiscoveryAddr, uint16(e.Config.UdpDiscoveryPort))
-	source, _ := netip.ParseAddr(e.Config.TcpListenerHost) // invalid: the interface's own
+	// If TcpListenerHost is not an IP address, source stays invalid, and each interface uses its
+	// own address.
+	source, _ := netip.ParseAddr(e.Config.TcpListenerHost)
 	e.Conn, e.RunConn, err = e.Process.Network.Multicast(beacon.Config{Group: e.Group, Interfaces: e.Config.Interface,
 		Source: source, TTL: e.Config.UdpTTL, Log: e.Process.Log.With("endpoint", e.Name)})
 	if err != nil {

@@ -80,8 +80,8 @@ func (v Invitation) Reach(ctx context.Context) (answering []string, err error) {
 	return nil, errors.Join(errs...)
 }
 
-// Keys asks the nodes at addresses, in order, how many keys they hold, and returns the first count
-// that is not zero. It returns 0 if all that answer with a count are empty, and -1 if no node that
+// Keys asks the nodes at addresses, in order, how many keys they hold, and returns the first
+// positive count. It returns 0 if all nodes that report a count are empty, and -1 if no node that
 // holds data answers.
 func (v Invitation) Keys(ctx context.Context, addresses []string) int64 {
 	most := int64(-1)

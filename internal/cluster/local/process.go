@@ -31,7 +31,7 @@ type Process struct {
 	CCF           *ccf.Config
 	Network       Network
 	Log           *slog.Logger
-	Wall          func() time.Time // returns the wall clock on which Time is based
+	Wall          func() time.Time // returns the time on the node's clock; the same as Time.Now
 	Time          clock.Shared
 	Clock         cache.Clock
 	Limiter       limits.Limiter

@@ -62,8 +62,8 @@ func (b *writeBatch) size() int { return len(b.notes) + len(b.floors) + len(b.dr
 
 func (b *writeBatch) forget(s cache.Stamp) { b.forgot = max(b.forgot, s.Time) }
 
-// A txResult describes what a transaction changed. It is used to update the counters and the set of
-// known keys.
+// A txResult describes what a transaction changed, so that the Disk can update its counters and its
+// set of known keys.
 type txResult struct {
 	written, removed, evicted uint64
 	keys                      map[string]bool // for each changed key, whether it now has a record

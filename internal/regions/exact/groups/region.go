@@ -124,7 +124,7 @@ func (x *Region) groupConfig(founders int) (consensus.Config, error) {
 	if n.StateDir != "" && x.set.memberList == nil {
 		var err error
 		x.set.memberList, err = openMemberList(n.FS, n.StateDir, n.Service, n.Log)
-		// If Founders is set, the file is only used to warn about lost data, so the region can run
+		// If Founders is set, the file only serves to warn about lost data, so the region can run
 		// without it.
 		if err != nil && x.automatic {
 			return c, err
