@@ -32,8 +32,8 @@ type Subject struct {
 // Run runs the suite. open makes an auxiliary with nothing in it.
 func Run(t *testing.T, open func(t *testing.T) Subject) {
 	for name, test := range map[string]func(t *testing.T, s *suite){
-		"put, newer, removed": versions, "what elements consist of": elements, "many removed at once": many,
-		"late arrivals": late, "many callers": callers,
+		"put, newer, removed": testVersions, "what elements consist of": testElements, "many removed at once": testBulkRemoval,
+		"late arrivals": testLateWrites, "many callers": testConcurrentCallers,
 	} {
 		for _, how := range []string{"fresh", "reopened"} {
 			t.Run(name+"/"+how, func(t *testing.T) {
@@ -41,7 +41,7 @@ func Run(t *testing.T, open func(t *testing.T) Subject) {
 				if s.Base == 0 {
 					s.Base = time.Now().UnixMilli() - 60_000
 				}
-				s.again = how == "reopened" && s.Reopen != nil
+				s.reopens = how == "reopened" && s.Reopen != nil
 				test(t, s)
 			})
 		}
@@ -50,15 +50,15 @@ func Run(t *testing.T, open func(t *testing.T) Subject) {
 
 type suite struct {
 	Subject
-	t     *testing.T
-	again bool // it is opened again before it is asked
+	t       *testing.T
+	reopens bool // it is opened again before it is asked
 }
 
 // settle has everything arrive, and the auxiliary opened again if it is to be.
 func (s *suite) settle() {
 	s.t.Helper()
 	s.Settle()
-	if s.again {
+	if s.reopens {
 		base := s.Base
 		s.Subject = s.Reopen()
 		s.Base = base
@@ -78,8 +78,8 @@ func (s *suite) remove(op cache.Op, key string, ms int) {
 	s.Note(cache.Change{Op: op, Region: Region, Element: cache.Element{Key: key, Stamp: s.stamp(ms), State: cache.Tombstone}})
 }
 
-// see checks what a key has; "" is nothing.
-func (s *suite) see(key, want string) cache.Element {
+// expectValue checks what a key has; "" is nothing.
+func (s *suite) expectValue(key, want string) cache.Element {
 	s.t.Helper()
 	e, ok, err := s.Fetch(s.t.Context(), Region, key)
 	if err != nil || ok != (want != "") || e.Value.Bytes != want || ok && (e.Key != key || e.State != cache.Live) {
@@ -88,24 +88,24 @@ func (s *suite) see(key, want string) cache.Element {
 	return e
 }
 
-func versions(_ *testing.T, s *suite) {
-	s.see("never", "")
+func testVersions(_ *testing.T, s *suite) {
+	s.expectValue("never", "")
 	s.put("k", "1", 1)
 	s.put("k2", "1", 2)
 	s.settle()
-	s.see("k", "1")
-	s.see("never", "")
+	s.expectValue("k", "1")
+	s.expectValue("never", "")
 	s.put("k", "2", 3)
 	s.remove(cache.Remove, "k2", 4)
 	s.settle()
-	s.see("k", "2")
-	s.see("k2", "")
+	s.expectValue("k", "2")
+	s.expectValue("k2", "")
 	s.put("k2", "again", 5)
 	s.settle()
-	s.see("k2", "again")
+	s.expectValue("k2", "again")
 }
 
-func elements(t *testing.T, s *suite) {
+func testElements(t *testing.T, s *suite) {
 	tags, err := cache.JoinTags("b", "a")
 	if err != nil {
 		t.Fatal(err)
@@ -120,18 +120,18 @@ func elements(t *testing.T, s *suite) {
 	s.Note(cache.Change{Op: cache.Put, Region: Region, Element: cache.Element{Key: "java", Value: cache.Value{Bytes: "\xac\xed", Form: cache.FormJava}, Attr: &cache.DefaultAttributes, Stamp: s.stamp(91)}})
 	s.settle()
 	for i, k := range keys {
-		e := s.see(k, "v"+k)
+		e := s.expectValue(k, "v"+k)
 		if e.Attr == nil || *e.Attr != lives || e.Stamp != s.stamp(i+1) {
 			t.Errorf("%q: %+v, %s", k, e.Attr, e.Stamp)
 		}
 	}
-	s.see("big", big)
-	if e := s.see("java", "\xac\xed"); e.Value.Form != cache.FormJava {
+	s.expectValue("big", big)
+	if e := s.expectValue("java", "\xac\xed"); e.Value.Form != cache.FormJava {
 		t.Errorf("its form is %d", e.Value.Form)
 	}
 }
 
-func many(t *testing.T, s *suite) {
+func testBulkRemoval(t *testing.T, s *suite) {
 	tag, err := cache.JoinTags("red")
 	if err != nil {
 		t.Fatal(err)
@@ -157,29 +157,29 @@ func many(t *testing.T, s *suite) {
 		s.remove(c.op, c.key, 100*(i+1)+50)
 		s.settle()
 		for k, key := range keys {
-			s.see(key, map[bool]string{false: "v"}[strings.Contains(c.gone, fmt.Sprint(k))])
+			s.expectValue(key, map[bool]string{false: "v"}[strings.Contains(c.gone, fmt.Sprint(k))])
 		}
 	}
 	fill(900)
 	s.settle()
 	for _, key := range keys {
-		s.see(key, "v") // newer than all of that
+		s.expectValue(key, "v") // newer than all of that
 	}
 }
 
-// late: what is older and comes later changes nothing.
-func late(_ *testing.T, s *suite) {
+// testLateWrites: what is older and comes later changes nothing.
+func testLateWrites(_ *testing.T, s *suite) {
 	s.put("k", "new", 10)
 	s.put("k", "old", 5)
 	s.settle()
-	s.see("k", "new")
+	s.expectValue("k", "new")
 	s.put("k", "older", 4)
 	s.settle()
-	s.see("k", "new")
+	s.expectValue("k", "new")
 }
 
-// callers write and read at once: each sees whole values of its own key.
-func callers(t *testing.T, s *suite) {
+// testConcurrentCallers write and read at once: each sees whole values of its own key.
+func testConcurrentCallers(t *testing.T, s *suite) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var writers, readers sync.WaitGroup
 	for w := range 4 {
@@ -206,6 +206,6 @@ func callers(t *testing.T, s *suite) {
 	readers.Wait()
 	s.settle()
 	for w := range 4 {
-		s.see(fmt.Sprint("w", w), strings.Repeat("199,", 50))
+		s.expectValue(fmt.Sprint("w", w), strings.Repeat("199,", 50))
 	}
 }

@@ -55,9 +55,9 @@ type Cluster struct {
 	Disks map[int]*memfs.Disk // a host without one gets an empty disk when it starts
 	Dir   func() string       // a real directory, below which host 1 has its RDB files in h1
 
-	wired   int                   // the hosts up to this number have their delays
-	started map[int]bool          // the hosts that have spent their right to found
-	parked  map[int]resp.Handover // see StopForRestart
+	delaysSetUpTo int                   // the hosts up to this number have their delays
+	started       map[int]bool          // the hosts that have spent their right to found
+	parked        map[int]resp.Handover // see StopForRestart
 }
 
 // Run runs a test in virtual time, once all hosts are ready and agree on the primary, if any.
@@ -109,7 +109,7 @@ func (c *Cluster) Running() []int { return slices.Sorted(maps.Keys(c.Nodes)) }
 // Start starts the node of a host, and its Redis listeners. It does not wait for readiness.
 func (c *Cluster) Start(host int) {
 	c.T.Helper()
-	c.wire(host)
+	c.initDelays(host)
 	if c.Disks[host] == nil {
 		c.Disks[host] = memfs.New()
 	}

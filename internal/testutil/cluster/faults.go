@@ -74,7 +74,7 @@ func (c *Cluster) Heal() { c.Net.HealAll() }
 
 // Delay sets the time that the packets of one direction take.
 func (c *Cluster) Delay(from, to int, d time.Duration) {
-	c.wire(max(from, to))
+	c.initDelays(max(from, to))
 	c.Net.SetDelay(Addr(from), Addr(to), d)
 }
 
@@ -83,12 +83,12 @@ func (c *Cluster) Throttle(host int, runs, period time.Duration) {
 	c.Net.Throttle(Addr(host), runs, period)
 }
 
-// wire gives the hosts up to a number the default delay, unless they have one.
-func (c *Cluster) wire(last int) {
-	for ; c.wired < last; c.wired++ {
-		for _, other := range UpTo(c.wired) {
-			c.Net.SetDelay(Addr(c.wired+1), Addr(other), Hop)
-			c.Net.SetDelay(Addr(other), Addr(c.wired+1), Hop)
+// initDelays gives the hosts up to a number the default delay, unless they have one.
+func (c *Cluster) initDelays(last int) {
+	for ; c.delaysSetUpTo < last; c.delaysSetUpTo++ {
+		for _, other := range UpTo(c.delaysSetUpTo) {
+			c.Net.SetDelay(Addr(c.delaysSetUpTo+1), Addr(other), Hop)
+			c.Net.SetDelay(Addr(other), Addr(c.delaysSetUpTo+1), Hop)
 		}
 	}
 }

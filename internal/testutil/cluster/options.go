@@ -53,8 +53,8 @@ func Same(text string) func(host int) string { return func(int) string { return 
 // memoryLimit stands for the limit that a service derives from the host's RAM.
 const memoryLimit = 4 << 30
 
-// invited is what lateral invite prints on host 1.
-var invited = invitation.New("sim", []string{netip.AddrPortFrom(Addr(1), invitation.DefaultPort).String()})
+// firstInvitation is what lateral invite prints on host 1.
+var firstInvitation = invitation.New("sim", []string{netip.AddrPortFrom(Addr(1), invitation.DefaultPort).String()})
 
 // Settings returns those of a host. A test of package cli compares the default with what the
 // commands and lateral run make.
@@ -78,7 +78,7 @@ func (o *Options) clusterKeys(host int) map[string]string {
 	if o.Uninvited {
 		return nil
 	}
-	v := invited
+	v := firstInvitation
 	if host == 1 || o.Named > 0 {
 		v.Addresses = nil
 	}

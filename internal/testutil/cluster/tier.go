@@ -12,7 +12,7 @@ import (
 // first. Client reaches that too.
 func (c *Cluster) StartTier(host, masters int) (_ *valkeytest.Valkey, addr string) {
 	c.T.Helper()
-	c.wire(host)
+	c.initDelays(host)
 	process := c.Net.Host(Addr(host)).Process()
 	servers, err := valkeytest.Start(Addr(host), RedisPort, masters, process.Listen)
 	c.check(err)

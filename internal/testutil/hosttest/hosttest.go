@@ -18,8 +18,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// limit bounds one test within a namespace.
-const limit = time.Minute
+// testTimeout bounds one test within a namespace.
+const testTimeout = time.Minute
 
 // Inside returns true when the test runs in a fresh network namespace that the
 // given commands (words split at blanks) have furnished. Called outside, it
@@ -42,14 +42,14 @@ func Inside(t *testing.T, commands ...string) bool {
 		t.Fatalf("a namespace within the namespace of %s", os.Getenv(lab.Child))
 	}
 	lab.Long(t) // results depend on the kernel and on installed tools
-	unshare := command(t)
+	unshare := unshareCommand(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	args := append(unshare[1:], self, "-test.v", "-test.count=1", "-test.run="+pattern(t.Name()))
+	args := append(unshare[1:], self, "-test.v", "-test.count=1", "-test.run="+runPattern(t.Name()))
 	cmd := exec.CommandContext(ctx, unshare[0], args...)
 	// Under the race detector a process dawdles for a second before it ends.
 	cmd.Env = append(os.Environ(), lab.Child+"="+t.Name(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
@@ -71,19 +71,19 @@ func Do(t *testing.T, line string) string {
 		t.Fatalf("%s: %v\n%s", line, err, out)
 	}
 	if strings.HasPrefix(line, "ip link set ") {
-		settle(t)
+		awaitCarrier(t)
 	}
 	return string(out)
 }
 
-// carrierWithin is ample: the kernel takes news of a carrier up to a second.
-const carrierWithin = 5 * time.Second
+// carrierTimeout is ample: the kernel takes news of a carrier up to a second.
+const carrierTimeout = 5 * time.Second
 
-// settle waits until the two ends of a cable have a carrier if both are up,
+// awaitCarrier waits until the two ends of a cable have a carrier if both are up,
 // and none else: the kernel is done with that later than with the call.
-func settle(t *testing.T) {
+func awaitCarrier(t *testing.T) {
 	t.Helper()
-	for start := time.Now(); time.Since(start) < carrierWithin; time.Sleep(time.Millisecond) {
+	for start := time.Now(); time.Since(start) < carrierTimeout; time.Sleep(time.Millisecond) {
 		a, errA := net.InterfaceByName("v0")
 		b, errB := net.InterfaceByName("v1")
 		if errA != nil || errB != nil {
@@ -94,12 +94,12 @@ func settle(t *testing.T) {
 			return
 		}
 	}
-	t.Fatalf("v0 and v1 are not settled after %v", carrierWithin)
+	t.Fatalf("v0 and v1 are not settled after %v", carrierTimeout)
 }
 
-// command returns the words that start a program in a new network namespace:
+// unshareCommand returns the words that start a program in a new network namespace:
 // without root a user namespace gives the right to.
-func command(t *testing.T) []string {
+func unshareCommand(t *testing.T) []string {
 	t.Helper()
 	words := []string{"unshare", "--net"}
 	if os.Getuid() != 0 {
@@ -112,8 +112,8 @@ func command(t *testing.T) []string {
 	return words
 }
 
-// pattern returns the -test.run that matches one test or subtest only.
-func pattern(name string) string {
+// runPattern returns the -test.run that matches one test or subtest only.
+func runPattern(name string) string {
 	parts := strings.Split(name, "/")
 	for i, p := range parts {
 		parts[i] = fmt.Sprintf("^%s$", regexp.QuoteMeta(p))

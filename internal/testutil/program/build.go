@@ -29,7 +29,7 @@ func Build(t testing.TB) string {
 	root, dir := lab.Root(t), lab.Tool(t, "program")
 	built.Do(func() {
 		lab.DependOnSource(t)
-		endWithoutDelay()
+		disableRaceExitDelay()
 		// Each test program has its own, because packages are tested side by side.
 		built.path = filepath.Join(dir, filepath.Base(os.Args[0]), "race-"+strconv.FormatBool(lab.Race()), "lateral")
 		built.err = build(root, built.path)

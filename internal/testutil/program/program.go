@@ -29,14 +29,14 @@ const ClockFile = lab.Child
 // test binary is the program, whose main function is run; under the name hold it
 // occupies a port: hold tcp4 :57462.
 func Main(m *testing.M, run func(now func() time.Time) int) {
-	endWithoutDelay()
+	disableRaceExitDelay()
 	testscript.Main(m, map[string]func(){
 		"lateral": func() { os.Exit(run(Clock())) },
 		"hold":    hold,
 	})
 }
 
-func endWithoutDelay() {
+func disableRaceExitDelay() {
 	if os.Getenv("GORACE") == "" {
 		os.Setenv("GORACE", "atexit_sleep_ms=0") // else programs take a second to end under the race detector
 	}
@@ -48,10 +48,10 @@ func Clock() func() time.Time {
 	if _, err := os.Stat(name); name == "" || err != nil {
 		return nil
 	}
-	return func() time.Time { return time.Now().Add(offset(name)) }
+	return func() time.Time { return time.Now().Add(readClockOffset(name)) }
 }
 
-func offset(name string) time.Duration {
+func readClockOffset(name string) time.Duration {
 	b, err := os.ReadFile(name)
 	if err != nil {
 		return 0 // it is being written

@@ -36,7 +36,7 @@ func (n Newer) Program(t testing.TB) string {
 // Start is like the function Start.
 func (n Newer) Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	s := &Server{Port: lab.PortPair(t, busDistance), Args: args, Dir: t.TempDir(), t: t, program: n.Program(t)}
+	s := &Server{Port: lab.PortPair(t, clusterBusOffset), Args: args, Dir: t.TempDir(), t: t, program: n.Program(t)}
 	s.Start()
 	return s
 }
@@ -45,12 +45,12 @@ func (n Newer) Start(t testing.TB, args ...string) *Server {
 func (n Newer) Cluster(t testing.TB, masters int, replicas bool, more ...string) []*Server {
 	t.Helper()
 	start := func(t testing.TB, args ...string) *Server { return n.Start(t, append(args, more...)...) }
-	return cluster(t, start, masters, replicas)
+	return startCluster(t, start, masters, replicas)
 }
 
 // Sentinel is like the function Sentinel, without passwords. Its Sentinels are patient, so that on a busy machine they
 // begin no failover of their own.
 func (n Newer) Sentinel(t testing.TB, sentinels int) (master, replica *Server, watch []*Server) {
 	t.Helper()
-	return sentinel(t, n.Start, 15*time.Second, sentinels, "", "")
+	return startSentinels(t, n.Start, 15*time.Second, sentinels, "", "")
 }

@@ -4,5 +4,5 @@ package redistest
 
 import "syscall"
 
-// attr has a server end with the test's process, however that ends.
-func attr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }
+// sysProcAttr has a server end with the test's process, however that ends.
+func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

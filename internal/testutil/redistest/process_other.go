@@ -6,4 +6,4 @@ package redistest
 
 import "syscall"
 
-func attr() *syscall.SysProcAttr { return nil }
+func sysProcAttr() *syscall.SysProcAttr { return nil }

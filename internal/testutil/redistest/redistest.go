@@ -18,8 +18,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// busDistance is how much higher than its port a Cluster's node takes another.
-const busDistance = 10_000
+// clusterBusOffset is how much higher than its port a Cluster's node takes another.
+const clusterBusOffset = 10_000
 
 // A Server is one process.
 type Server struct {
@@ -46,7 +46,7 @@ func (s *Server) Addr() string { return "127.0.0.1:" + strconv.Itoa(s.Port) }
 // LATERAL_REQUIRE is set.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
-	s := &Server{Port: lab.PortPair(t, busDistance), Args: args, Dir: t.TempDir(), t: t}
+	s := &Server{Port: lab.PortPair(t, clusterBusOffset), Args: args, Dir: t.TempDir(), t: t}
 	s.Start()
 	return s
 }
@@ -68,7 +68,7 @@ func (s *Server) Start() {
 		args = append([]string{filepath.Join(s.Dir, "sentinel.conf"), "--sentinel"}, s.Args...)
 	}
 	s.cmd = exec.Command(bin, args...)
-	s.cmd.SysProcAttr = attr()
+	s.cmd.SysProcAttr = sysProcAttr()
 	if err := s.cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}
@@ -137,10 +137,10 @@ func (s *Server) Until(what string, ok func() bool) {
 // nodes, the masters first.
 func Cluster(t testing.TB, masters int, replicas bool) (nodes []*Server) {
 	t.Helper()
-	return cluster(t, Start, masters, replicas)
+	return startCluster(t, Start, masters, replicas)
 }
 
-func cluster(t testing.TB, start func(testing.TB, ...string) *Server, masters int, replicas bool) (nodes []*Server) {
+func startCluster(t testing.TB, start func(testing.TB, ...string) *Server, masters int, replicas bool) (nodes []*Server) {
 	t.Helper()
 	n := masters
 	if replicas {
@@ -179,11 +179,11 @@ func cluster(t testing.TB, start func(testing.TB, ...string) *Server, masters in
 // Passwords, of the servers and of the Sentinels, may be empty.
 func Sentinel(t testing.TB, sentinels int, password, sentinelPassword string) (master, replica *Server, watch []*Server) {
 	t.Helper()
-	return sentinel(t, Start, 500*time.Millisecond, sentinels, password, sentinelPassword)
+	return startSentinels(t, Start, 500*time.Millisecond, sentinels, password, sentinelPassword)
 }
 
-// sentinel runs the Sentinels with the program of the servers. They take a server for down after the time downAfter.
-func sentinel(t testing.TB, startServer func(testing.TB, ...string) *Server, downAfter time.Duration, sentinels int, password, sentinelPassword string) (master, replica *Server, watch []*Server) {
+// startSentinels runs the Sentinels with the program of the servers. They take a server for down after the time downAfter.
+func startSentinels(t testing.TB, startServer func(testing.TB, ...string) *Server, downAfter time.Duration, sentinels int, password, sentinelPassword string) (master, replica *Server, watch []*Server) {
 	t.Helper()
 	var auth, watchAuth, own []string
 	lines := ""
@@ -204,7 +204,7 @@ func sentinel(t testing.TB, startServer func(testing.TB, ...string) *Server, dow
 	replica = start("--replicaof", fmt.Sprintf("127.0.0.1 %d", master.Port), "--repl-diskless-sync-delay", "0")
 	replica.Until("it has the master's data", func() bool { return strings.Contains(replica.CLI("INFO", "replication"), "master_link_status:up") })
 	for range sentinels {
-		s := &Server{Port: lab.PortPair(t, busDistance), Dir: t.TempDir(), Auth: watchAuth, t: t, sentinel: true, program: master.program}
+		s := &Server{Port: lab.PortPair(t, clusterBusOffset), Dir: t.TempDir(), Auth: watchAuth, t: t, sentinel: true, program: master.program}
 		conf := fmt.Sprintf("port %d\nbind 127.0.0.1\ndir %s\nlogfile %s/log\nsentinel monitor mymaster 127.0.0.1 %d %d\nsentinel down-after-milliseconds mymaster %d\nsentinel failover-timeout mymaster %d\n%s",
 			s.Port, s.Dir, s.Dir, master.Port, sentinels/2+1, downAfter.Milliseconds(), 6*downAfter.Milliseconds(), lines)
 		if err := os.WriteFile(filepath.Join(s.Dir, "sentinel.conf"), []byte(conf), 0o600); err != nil {

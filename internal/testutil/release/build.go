@@ -14,9 +14,9 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// making keeps parallel tests from doing the same work twice. Other processes may still do so,
+// buildMu keeps parallel tests from doing the same work twice. Other processes may still do so,
 // which is harmless, as every result is put in place by a rename.
-var making sync.Mutex
+var buildMu sync.Mutex
 
 // Source returns the directory with the files of the release. It is kept between runs, and must
 // not be changed. Without git, or in a clone that lacks the commit, the test is skipped.
@@ -29,7 +29,7 @@ func (r Release) Source(t testing.TB) string {
 	if r != Latest() {
 		lab.Heavy(t)
 	}
-	return r.keep(t, "source", func(dir string) {
+	return r.cachedPath(t, "source", func(dir string) {
 		r.needHistory(t)
 		archive := dir + ".tar"
 		run(t, lab.Root(t), "git", "archive", "--output", archive, r.Commit)
@@ -47,7 +47,7 @@ func (r Release) Program(t testing.TB) string {
 	t.Helper()
 	source := r.Source(t)
 	platform := runtime.Version() + "-" + runtime.GOOS + "-" + runtime.GOARCH
-	return r.keep(t, filepath.Join(platform, "lateral"), func(program string) {
+	return r.cachedPath(t, filepath.Join(platform, "lateral"), func(program string) {
 		// Version control information would be that of the checkout around the source.
 		run(t, source, "go", "build", "-buildvcs=false", "-ldflags", "-X lateral.Version="+r.Name, "-o", program, "./cmd/lateral")
 	})
@@ -60,7 +60,7 @@ const PackageVersion = "0.9.0"
 func (r Release) Package(t testing.TB) string {
 	t.Helper()
 	source := r.Source(t)
-	dist := r.keep(t, "dist", func(dir string) {
+	dist := r.cachedPath(t, "dist", func(dir string) {
 		run(t, source, "go", "run", "-overlay", licenceOverlay(t, source), "./packaging",
 			"-arch", "amd64", "-format", "deb", "-version", PackageVersion, "-out", dir)
 	})
@@ -78,12 +78,12 @@ func licenceOverlay(t testing.TB, source string) string {
 	return lab.Overlay(t, t.TempDir(), map[string]string{original: strings.Replace(string(text), "{{.Root}}", "{{context.GOROOT}}", 1)})
 }
 
-// keep returns the path of a file or directory of the release. If it does not exist yet, create is
+// cachedPath returns the path of a file or directory of the release. If it does not exist yet, create is
 // called with a temporary path, so that an interrupted run leaves nothing incomplete in its place.
-func (r Release) keep(t testing.TB, name string, create func(path string)) string {
+func (r Release) cachedPath(t testing.TB, name string, create func(path string)) string {
 	t.Helper()
-	making.Lock()
-	defer making.Unlock()
+	buildMu.Lock()
+	defer buildMu.Unlock()
 	path := filepath.Join(lab.Tool(t, "released/"+r.Commit), name)
 	if exists(path) {
 		return path

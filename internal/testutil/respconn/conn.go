@@ -27,7 +27,7 @@ type Conn struct {
 	T  testing.TB
 	In *bufio.Reader
 
-	renews atomic.Bool // each write moves the deadline
+	renewsDeadline atomic.Bool // each write moves the deadline
 }
 
 // New returns a client on a connection, which is closed when the test ends.
@@ -50,13 +50,13 @@ func Dial(t testing.TB, addr string) *Conn {
 	}
 	conn.SetDeadline(time.Now().Add(maxWait))
 	c := New(t, conn)
-	c.renews.Store(true)
+	c.renewsDeadline.Store(true)
 	return c
 }
 
 // Write is that of net.Conn.
 func (c *Conn) Write(p []byte) (int, error) {
-	if c.renews.Load() {
+	if c.renewsDeadline.Load() {
 		c.Conn.SetDeadline(time.Now().Add(maxWait)) // a failure shows in the write
 	}
 	return c.Conn.Write(p)
@@ -64,19 +64,19 @@ func (c *Conn) Write(p []byte) (int, error) {
 
 // SetDeadline is that of net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error {
-	c.renews.Store(false)
+	c.renewsDeadline.Store(false)
 	return c.Conn.SetDeadline(t)
 }
 
 // SetReadDeadline is that of net.Conn.
 func (c *Conn) SetReadDeadline(t time.Time) error {
-	c.renews.Store(false)
+	c.renewsDeadline.Store(false)
 	return c.Conn.SetReadDeadline(t)
 }
 
 // SetWriteDeadline is that of net.Conn.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
-	c.renews.Store(false)
+	c.renewsDeadline.Store(false)
 	return c.Conn.SetWriteDeadline(t)
 }
 

@@ -44,7 +44,7 @@ func New(t testing.TB, o Options) *Cluster {
 	}
 	c := &Cluster{Lab: network, T: t, options: o}
 	for _, machine := range network.Hosts {
-		c.adopt(machine)
+		c.wrapHost(machine)
 	}
 	return c
 }
@@ -64,7 +64,7 @@ func Start(t testing.TB, o Options) *Cluster {
 // AddHost connects and sets up one more host, but does not start its service.
 func (c *Cluster) AddHost() *Host {
 	c.T.Helper()
-	h := c.adopt(c.Lab.AddHost())
+	h := c.wrapHost(c.Lab.AddHost())
 	c.setUp(h)
 	return h
 }
@@ -72,7 +72,7 @@ func (c *Cluster) AddHost() *Host {
 // AddWitness is AddHost with lateral join --witness.
 func (c *Cluster) AddWitness() *Host {
 	c.T.Helper()
-	h := c.adopt(c.Lab.AddHost())
+	h := c.wrapHost(c.Lab.AddHost())
 	h.Witness = true
 	h.Type(strings.TrimSpace(c.invitation) + " --witness")
 	return h
@@ -88,7 +88,7 @@ func (c *Cluster) Others(h *Host) []*Host {
 	return slices.DeleteFunc(slices.Clone(c.Hosts), func(other *Host) bool { return other == h })
 }
 
-func (c *Cluster) adopt(machine *lab.Host) *Host {
+func (c *Cluster) wrapHost(machine *lab.Host) *Host {
 	h := &Host{Host: machine, T: c.T, Program: c.options.Program, service: "lateral"}
 	if c.options.Clocks {
 		h.SetClock(0)

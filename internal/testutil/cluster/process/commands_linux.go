@@ -23,19 +23,19 @@ func (h *Host) Try(args ...string) (output string, status int) {
 // Lateral is Try for a command that must succeed.
 func (h *Host) Lateral(args ...string) string {
 	h.T.Helper()
-	return h.succeed(h.command(h.Program, args...))
+	return h.mustRun(h.command(h.Program, args...))
 }
 
 // Type is Lateral for a line that a user types into a shell.
 func (h *Host) Type(line string) string {
 	h.T.Helper()
-	return h.succeed(h.command("sh", "-c", `lateral() { command "$0" "$@"; }; `+line, h.Program))
+	return h.mustRun(h.command("sh", "-c", `lateral() { command "$0" "$@"; }; `+line, h.Program))
 }
 
 // command returns one that runs on the host, and within its Machine if that has booted.
 func (h *Host) command(name string, args ...string) *exec.Cmd {
-	if h.systemd != 0 {
-		return enter(h.systemd, name, args...)
+	if h.systemdPID != 0 {
+		return commandInMachine(h.systemdPID, name, args...)
 	}
 	cmd := h.Command(name, args...)
 	cmd.Env = h.environment()
@@ -48,7 +48,7 @@ func (h *Host) try(cmd *exec.Cmd) (output string, status int) {
 	return string(out), h.exitStatus(err)
 }
 
-func (h *Host) succeed(cmd *exec.Cmd) string {
+func (h *Host) mustRun(cmd *exec.Cmd) string {
 	h.T.Helper()
 	output, status := h.try(cmd)
 	if status != 0 {

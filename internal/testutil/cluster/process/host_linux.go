@@ -39,9 +39,9 @@ type Host struct {
 	Env     []string            // of lateral run
 	Sockets map[string]*os.File // that systemd would hold for the service, by name
 
-	service string
-	socket  string // for Redis clients; "" is the default port
-	systemd int    // the pid of process 1 of its Machine, if that has booted
+	service    string
+	socket     string // for Redis clients; "" is the default port
+	systemdPID int    // the pid of process 1 of its Machine, if that has booted
 }
 
 // Path returns that of a file of the host. The runtime directory is run, the data is below state,

@@ -86,7 +86,7 @@ func (m *Machine) PowerOn() {
 	m.Proc, err = m.StartCmd(cmd)
 	m.check(err)
 	lab.Eventually(m.T, lab.MaxWait, func() error {
-		m.systemd = firstPID(fmt.Sprintf("/proc/%d/task/%[1]d/children", m.Proc.PID))
+		m.systemdPID = firstPID(fmt.Sprintf("/proc/%d/task/%[1]d/children", m.Proc.PID))
 		_, err := os.Stat(m.File("/run/booted"))
 		return err
 	})
@@ -101,7 +101,7 @@ func (m *Machine) PowerOff() {
 	m.CableOut()
 	m.check(os.WriteFile(m.bootGroup()+"/cgroup.kill", []byte("1"), 0))
 	m.AwaitExit()
-	m.systemd = 0
+	m.systemdPID = 0
 }
 
 // EraseDisk makes a machine that is off a new one with the old name and address.
@@ -132,7 +132,7 @@ func (m *Machine) FillDisk() {
 func (m *Machine) FreeDisk() { m.mountDisk(unix.MS_REMOUNT, diskSize) }
 
 // File returns the path by which the test reaches a file of the machine during this boot.
-func (m *Machine) File(path string) string { return fmt.Sprintf("/proc/%d/root%s", m.systemd, path) }
+func (m *Machine) File(path string) string { return fmt.Sprintf("/proc/%d/root%s", m.systemdPID, path) }
 
 // Put copies a file of the real machine into this one. A program that runs from the target keeps its old file.
 func (m *Machine) Put(source, target string) {
@@ -159,7 +159,7 @@ func (m *Machine) ServicePID() int {
 func (m *Machine) Journal() string { return m.journal.String() + m.bootJournal() }
 
 func (m *Machine) bootJournal() string {
-	if m.systemd == 0 {
+	if m.systemdPID == 0 {
 		return ""
 	}
 	text, _ := m.try(m.command("journalctl", "--unit", "lateral", "--no-pager", "--no-hostname", "--utc", "--output", "short-precise"))
@@ -191,8 +191,8 @@ func firstPID(file string) int {
 	return pid
 }
 
-// enter returns a command that runs as root beside a systemd, for at most five minutes.
-func enter(systemd int, name string, args ...string) *exec.Cmd {
+// commandInMachine returns a command that runs as root beside a systemd, for at most five minutes.
+func commandInMachine(systemd int, name string, args ...string) *exec.Cmd {
 	cmd := exec.Command("nsenter", append([]string{"--target", strconv.Itoa(systemd), "--all", "--root", "--wd", "--", "timeout", "5m", name}, args...)...)
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LC_ALL=C"}
 	return cmd
