@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package auxtest is what every auxiliary of a region must do, whatever is
-// behind it: one suite for disk, peers and remote tiers.
+// Package auxtest is a conformance suite for implementations of cache.Auxiliary, the storage behind
+// a region's memory. Disks, peers and remote tiers all run the same suite.
 package auxtest
 
 import (
@@ -15,21 +15,23 @@ import (
 	"lateral/cache"
 )
 
-// Region is the name of the region that auxiliaries are opened for.
+// Region is the name of the region for which the auxiliary under test must be opened.
 const Region = "aux"
 
 // A Subject is an auxiliary under test.
 type Subject struct {
 	cache.Auxiliary
-	// Settle returns when what was noted has got to where Fetch looks for it.
+	// Settle waits until all changes passed to Note are visible to Fetch.
 	Settle func()
-	// Reopen ends the auxiliary and opens it again; nil: nothing outlives it.
+	// Reopen closes the auxiliary and opens it again. It is nil if the auxiliary's data does not
+	// survive closing.
 	Reopen func() Subject
-	// Base is a time (ms) that stamps may have; 0: any.
+	// Base is the time, in Unix milliseconds, from which the suite's stamps count. Zero means a
+	// minute before the test starts.
 	Base int64
 }
 
-// Run runs the suite. open makes an auxiliary with nothing in it.
+// Run runs the suite. Each subtest calls open, which must return an empty auxiliary.
 func Run(t *testing.T, open func(t *testing.T) Subject) {
 	for name, test := range map[string]func(t *testing.T, s *suite){
 		"put, newer, removed": testVersions, "what elements consist of": testElements, "many removed at once": testBulkRemoval,
@@ -51,10 +53,11 @@ func Run(t *testing.T, open func(t *testing.T) Subject) {
 type suite struct {
 	Subject
 	t       *testing.T
-	reopens bool // it is opened again before it is asked
+	reopens bool // whether settle reopens the auxiliary
 }
 
-// settle has everything arrive, and the auxiliary opened again if it is to be.
+// settle waits until all changes are visible. In the "reopened" variant of a test, it then reopens
+// the auxiliary.
 func (s *suite) settle() {
 	s.t.Helper()
 	s.Settle()
@@ -78,7 +81,8 @@ func (s *suite) remove(op cache.Op, key string, ms int) {
 	s.Note(cache.Change{Op: op, Region: Region, Element: cache.Element{Key: key, Stamp: s.stamp(ms), State: cache.Tombstone}})
 }
 
-// expectValue checks what a key has; "" is nothing.
+// expectValue checks that a key has the value want, or is absent if want is "". It returns the
+// fetched element.
 func (s *suite) expectValue(key, want string) cache.Element {
 	s.t.Helper()
 	e, ok, err := s.Fetch(s.t.Context(), Region, key)
@@ -105,6 +109,7 @@ func testVersions(_ *testing.T, s *suite) {
 	s.expectValue("k2", "again")
 }
 
+// testElements checks that unusual keys, large values, attributes and stamps are stored unchanged.
 func testElements(t *testing.T, s *suite) {
 	tags, err := cache.JoinTags("b", "a")
 	if err != nil {
@@ -131,6 +136,7 @@ func testElements(t *testing.T, s *suite) {
 	}
 }
 
+// testBulkRemoval checks the removal of keys by prefix, by group and by tag, and of all keys.
 func testBulkRemoval(t *testing.T, s *suite) {
 	tag, err := cache.JoinTags("red")
 	if err != nil {
@@ -150,7 +156,7 @@ func testBulkRemoval(t *testing.T, s *suite) {
 	for i, c := range []struct {
 		op   cache.Op
 		key  string
-		gone string // of keys, by number
+		gone string // the indexes in keys of the removed keys, one digit each
 	}{{cache.Remove, "p:", "01"}, {cache.RemoveGroup, "g", "3"}, {cache.RemoveTag, "red", "5"}, {cache.RemoveAll, "", "012345"}, {cache.Remove, "p:1:", "1"}} {
 		fill(100 * (i + 1))
 		s.settle()
@@ -163,11 +169,11 @@ func testBulkRemoval(t *testing.T, s *suite) {
 	fill(900)
 	s.settle()
 	for _, key := range keys {
-		s.expectValue(key, "v") // newer than all of that
+		s.expectValue(key, "v") // these writes are newer than all the removals
 	}
 }
 
-// testLateWrites: what is older and comes later changes nothing.
+// testLateWrites checks that a write does not replace a newer version that arrived before it.
 func testLateWrites(_ *testing.T, s *suite) {
 	s.put("k", "new", 10)
 	s.put("k", "old", 5)
@@ -178,7 +184,8 @@ func testLateWrites(_ *testing.T, s *suite) {
 	s.expectValue("k", "new")
 }
 
-// testConcurrentCallers write and read at once: each sees whole values of its own key.
+// testConcurrentCallers writes and reads concurrently, and checks that no reader sees a partly
+// written value.
 func testConcurrentCallers(t *testing.T, s *suite) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var writers, readers sync.WaitGroup

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cluster runs hosts within a test's process, on a network and disks in memory, and in
-// virtual time. By default they are what lateral invite and lateral join make: two hosts with
-// ordered databases, encrypted links, data on disk and a Redis listener each.
+// Package cluster runs a Lateral cluster inside the test's own process, with an in-memory network,
+// in-memory disks and the virtual time of testing/synctest. The default cluster is the one that
+// "lateral invite" and "lateral join" set up: two hosts with replicated databases, encrypted links,
+// persistence and a Redis listener on each host.
 //
 //	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 //		c.Client(2).Expect("#1", "INCR", "n")
@@ -10,9 +11,10 @@
 //		c.Client(2).Expect("#2", "INCR", "n")
 //	})
 //
-// Hosts are numbered from 1, and the first is the primary of a new cluster. To add a host, start a
-// new number. Net and Disks have the faults of the network and the disks. Goroutines cannot be
-// paused, so a test of a pause needs the cluster of package process.
+// Hosts are numbered from 1, and host 1 is the primary of a new cluster. To add a host, call Start
+// or Boot with a new number. Cluster.Net and Cluster.Disks inject network and disk faults.
+// Goroutines cannot be paused, so a test that pauses a host must use package process, which runs
+// real processes.
 package cluster
 
 import (
@@ -35,37 +37,45 @@ import (
 )
 
 const (
-	// Hop is the time that a packet takes from one host to another, until Delay changes it.
+	// Hop is the default one-way latency between two hosts. Cluster.Delay overrides it.
 	Hop = 500 * time.Microsecond
 
-	// RedisPort is where each host serves clients.
+	// RedisPort is the port on which each host serves Redis clients.
 	RedisPort = 6379
-	// TrustedPort stands for the socket of lateral backup and lateral import.
+	// TrustedPort replaces the local socket that "lateral backup" and "lateral import" connect to.
 	TrustedPort = 6380
 )
 
-// A Cluster is hosts on one network. Those of its methods that start or end nodes belong to the
-// goroutine of the test.
+// A Cluster is a set of hosts on one in-memory network. Only the test's goroutine may call the
+// methods that start or stop nodes.
 type Cluster struct {
-	Options // a change applies to the hosts that start afterwards
+	Options // Changes to Options apply to hosts that start afterwards.
 
 	T     testing.TB
 	Net   *memnet.Net
-	Nodes map[int]*Node       // of the hosts that run
-	Disks map[int]*memfs.Disk // a host without one gets an empty disk when it starts
-	Dir   func() string       // a real directory, below which host 1 has its RDB files in h1
+	Nodes map[int]*Node // the running nodes, by host number
+	// Disks holds each host's disk, by host number. Start creates an empty disk for a host that has
+	// none.
+	Disks map[int]*memfs.Disk
+	// Dir returns a real temporary directory. Host N saves its RDB files in the subdirectory hN.
+	Dir func() string
 
-	delaysSetUpTo int                   // the hosts up to this number have their delays
-	started       map[int]bool          // the hosts that have spent their right to found
-	parked        map[int]resp.Handover // see StopForRestart
+	delaysSetUpTo int // the highest host number for which initDelays has set the latencies
+	// started records the hosts that have started before, and so may not found a new cluster.
+	started map[int]bool
+	// parked holds the clients that StopForRestart has saved for each host's next start.
+	parked map[int]resp.Handover
 }
 
-// Run runs a test in virtual time, once all hosts are ready and agree on the primary, if any.
+// Run starts a cluster in virtual time and calls test once all hosts are ready. If the cluster has
+// a replicated database, Run also waits until the hosts agree on the primary.
 func Run(t *testing.T, o Options, test func(c *Cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		if o.SimulatesTier {
-			t.Cleanup(func() { time.Sleep(2 * time.Second) }) // Valkey's client leaves a sleeping goroutine after a failure
+			// The Valkey client leaves a sleeping goroutine behind after a failure. Let it finish
+			// before the synctest bubble ends.
+			t.Cleanup(func() { time.Sleep(2 * time.Second) })
 		}
 		c := New(t, o)
 		defer c.killAll()
@@ -84,18 +94,19 @@ func Run(t *testing.T, o Options, test func(c *Cluster)) {
 	})
 }
 
-// New returns a cluster in which nothing runs yet. Outside of a synctest bubble it has real time,
-// which a test with real sockets or servers needs.
+// New returns a cluster with no running hosts. Outside a synctest bubble the cluster runs in real
+// time, which tests with real sockets or servers need.
 func New(t testing.TB, o Options) *Cluster {
 	return &Cluster{Options: o, T: t, Net: memnet.New(), Nodes: map[int]*Node{}, Disks: map[int]*memfs.Disk{}, Dir: sync.OnceValue(t.TempDir),
 		started: map[int]bool{}, parked: map[int]resp.Handover{}}
 }
 
-// Addr returns the address of a host. Its network is reserved for documentation, because an invited
-// node skips the addresses of the real machine.
+// Addr returns the IP address of a host. The addresses come from a range reserved for
+// documentation, because a node that joins by invitation skips addresses that belong to the real
+// machine.
 func Addr(host int) netip.Addr { return netip.AddrFrom4([4]byte{198, 51, 100, byte(host)}) }
 
-// UpTo returns the hosts from 1 to n.
+// UpTo returns the host numbers from 1 to n.
 func UpTo(n int) (hosts []int) {
 	for host := 1; host <= n; host++ {
 		hosts = append(hosts, host)
@@ -103,7 +114,7 @@ func UpTo(n int) (hosts []int) {
 	return hosts
 }
 
-// Running returns the hosts that run, in ascending order.
+// Running returns the numbers of the running hosts, in ascending order.
 func (c *Cluster) Running() []int { return slices.Sorted(maps.Keys(c.Nodes)) }
 
 // Start starts the node of a host, and its Redis listeners. It does not wait for readiness.
@@ -126,7 +137,8 @@ func (c *Cluster) Start(host int) {
 	c.serve(host, plan)
 }
 
-// originOf lets only the first start of a host found a cluster, as lateral invite and lateral join do.
+// originOf returns where the host's configuration appears to come from. As after "lateral invite"
+// and "lateral join", an invited host may found a cluster only on its first start.
 func (c *Cluster) originOf(host int) membership.Origin {
 	switch {
 	case c.Uninvited:
@@ -137,7 +149,7 @@ func (c *Cluster) originOf(host int) membership.Origin {
 	return membership.Granted
 }
 
-// Boot starts hosts at once, and waits until they are ready.
+// Boot starts all the given hosts, and then waits until each is ready.
 func (c *Cluster) Boot(hosts ...int) {
 	c.T.Helper()
 	for _, host := range hosts {
@@ -148,7 +160,7 @@ func (c *Cluster) Boot(hosts ...int) {
 	}
 }
 
-// AwaitReady waits for at most a minute.
+// AwaitReady waits until a host is ready, and fails the test if that takes more than a minute.
 func (c *Cluster) AwaitReady(host int) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -158,7 +170,8 @@ func (c *Cluster) AwaitReady(host int) {
 	}
 }
 
-// AwaitPrimary waits until all hosts that run are ready and name the same primary, and returns it.
+// AwaitPrimary waits until all running hosts are ready and agree on the primary, and returns the
+// primary's host number. It fails the test after about 20 seconds.
 func (c *Cluster) AwaitPrimary() int {
 	c.T.Helper()
 	names := map[string]bool{}
@@ -185,19 +198,21 @@ func (c *Cluster) AwaitPrimary() int {
 	return 0
 }
 
-// Replicas waits as AwaitPrimary does, and returns the other hosts.
+// Replicas waits until the running hosts agree on the primary, and returns all running hosts except
+// the primary.
 func (c *Cluster) Replicas() []int {
 	c.T.Helper()
 	primary := c.AwaitPrimary()
 	return slices.DeleteFunc(c.Running(), func(host int) bool { return host == primary })
 }
 
-// Dial connects a program on a host to a port of that host.
+// Dial connects to a port on a host, as an application running on the same host would.
 func (c *Cluster) Dial(ctx context.Context, host int, port uint16) (net.Conn, error) {
 	return c.Net.Host(Addr(host)).Dial(ctx, netip.AddrPortFrom(Addr(host), port).String())
 }
 
-// Client returns a new Redis client on a host, with a deadline in ten minutes.
+// Client returns a new Redis client connected to a host. The connection's deadline is ten minutes
+// from the call.
 func (c *Cluster) Client(host int) *respconn.Conn {
 	c.T.Helper()
 	conn, err := c.Dial(context.Background(), host, RedisPort)

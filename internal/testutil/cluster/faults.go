@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Stop is a clean stop, in the order of lateral run.
+// Stop shuts a host down cleanly, in the same sequence of steps as "lateral run".
 func (c *Cluster) Stop(host int) {
 	c.T.Helper()
 	n := c.Nodes[host]
@@ -27,7 +27,7 @@ func (c *Cluster) Restart(host int) {
 	c.Boot(host)
 }
 
-// Kill is kill -9. It takes no time.
+// Kill simulates kill -9 of a host's process. No virtual time passes.
 func (c *Cluster) Kill(host int) {
 	c.Nodes[host].Kill()
 	delete(c.Nodes, host)
@@ -40,7 +40,8 @@ func (c *Cluster) killAll() {
 	}
 }
 
-// PowerFail kills hosts, and drops a part of what their disks have not synced.
+// PowerFail simulates a power failure: it kills the hosts and discards a random part of the data
+// that their disks have not synced.
 func (c *Cluster) PowerFail(hosts ...int) {
 	for _, host := range hosts {
 		c.Kill(host)
@@ -48,7 +49,8 @@ func (c *Cluster) PowerFail(hosts ...int) {
 	}
 }
 
-// Reinstall gives a host that is off an empty disk, and the files of a new lateral invite or lateral join.
+// Reinstall resets a stopped host. At its next start the host has an empty disk, and behaves as if
+// "lateral invite" or "lateral join" had just been run.
 func (c *Cluster) Reinstall(host int) {
 	delete(c.Disks, host)
 	delete(c.started, host)
@@ -57,10 +59,10 @@ func (c *Cluster) Reinstall(host int) {
 // Partition drops all packets between two hosts.
 func (c *Cluster) Partition(a, b int) { c.Net.Partition(Addr(a), Addr(b)) }
 
-// Block drops the packets of one direction.
+// Block drops the packets that one host sends to another. The opposite direction is unaffected.
 func (c *Cluster) Block(from, to int) { c.Net.Block(Addr(from), Addr(to)) }
 
-// Isolate drops all packets between a host and the others that run.
+// Isolate drops all packets between a host and every other running host.
 func (c *Cluster) Isolate(host int) {
 	for other := range c.Nodes {
 		if other != host {
@@ -69,21 +71,23 @@ func (c *Cluster) Isolate(host int) {
 	}
 }
 
-// Heal ends all partitions and blocks.
+// Heal removes all partitions and blocks.
 func (c *Cluster) Heal() { c.Net.HealAll() }
 
-// Delay sets the time that the packets of one direction take.
+// Delay sets the one-way latency from one host to another.
 func (c *Cluster) Delay(from, to int, d time.Duration) {
 	c.initDelays(max(from, to))
 	c.Net.SetDelay(Addr(from), Addr(to), d)
 }
 
-// Throttle lets a host run only for a part of each period, as far as other hosts can tell. A period of 0 ends that.
+// Throttle simulates a CPU quota: the host's connections carry data only during the first part of
+// each period, whose length is runs. A period of 0 removes the quota.
 func (c *Cluster) Throttle(host int, runs, period time.Duration) {
 	c.Net.Throttle(Addr(host), runs, period)
 }
 
-// initDelays gives the hosts up to a number the default delay, unless they have one.
+// initDelays sets the default latency, Hop, between all hosts numbered up to last. It skips pairs
+// that an earlier call has covered, so it does not undo Delay.
 func (c *Cluster) initDelays(last int) {
 	for ; c.delaysSetUpTo < last; c.delaysSetUpTo++ {
 		for _, other := range UpTo(c.delaysSetUpTo) {

@@ -29,30 +29,37 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A Machine is what a node runs on.
+// A Machine describes the simulated environment in which Cluster.Open runs a node.
 type Machine struct {
 	Addr        netip.Addr
-	Disk        *memfs.Disk // nil is the real file system
+	Disk        *memfs.Disk // nil selects the real file system
 	NoMulticast bool
-	// Discovery is how long a node looks for earlier ones; 0 is the usual second. In real time, the
-	// first nodes of a test can do without.
+	// Discovery is how long a starting node looks for existing nodes. Zero selects the default of
+	// one second. A test in real time can shorten it for the first nodes, which have no peers to
+	// find.
 	Discovery time.Duration
-	// Suspended is how much of the steps of its clock is time that has passed; nil is none.
+	// Suspended returns how long the machine has been suspended in total. The node treats that much
+	// of a jump in its clock as time that really passed. If Suspended is nil, the machine is never
+	// suspended.
 	Suspended func() time.Duration
-	// Origin is what lateral run would find out about the files of the node.
+	// Origin says what wrote the node's configuration, which "lateral run" would determine from the
+	// files.
 	Origin membership.Origin
-	// SimulatesTier puts the servers of the cluster's tier on the network in memory, in place of the real one.
+	// SimulatesTier makes the node dial the tier's servers on the in-memory network instead of the
+	// real network.
 	SimulatesTier bool
-	// Heap is nil for a node within an application.
+	// Heap manages the memory of a standalone service. It is nil for a node embedded in an
+	// application.
 	Heap limits.Heap
 }
 
-// A Node is one run of a program that has a node.
+// A Node is a lateral.Node together with its simulated process. Restarting a host creates a new
+// Node.
 type Node struct {
 	*lateral.Node
 	Edge   *memnet.Edge
 	Server *resp.Server // nil before Serve
-	// StopServer delivers the replies that are under way, and ends the connections of clients.
+	// StopServer delivers the pending replies and closes the client connections.
 	StopServer func()
 
 	t      testing.TB
@@ -62,8 +69,9 @@ type Node struct {
 	cancel context.CancelFunc
 }
 
-// Open opens a node on the cluster's network, as a Go program would. It is for what Options cannot
-// describe, such as several services on a host. The node is not in Nodes, and ends with the test.
+// Open opens a node on the cluster's network, as a Go program that embeds Lateral would. Use it for
+// setups that Options cannot describe, such as several services on one host. The node is not added
+// to Nodes, and is closed when the test ends.
 func (c *Cluster) Open(m Machine, config lateral.Config) (*Node, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &Node{Edge: c.Net.Host(m.Addr).Edge(), StopServer: func() {}, t: c.T, disk: m.Disk, cancel: cancel}
@@ -88,26 +96,30 @@ func (c *Cluster) Open(m Machine, config lateral.Config) (*Node, error) {
 	return n, nil
 }
 
-// Kill lets nothing of the node reach the network or a disk in memory any more. Close waits for its
-// goroutines.
+// Kill simulates a crash by cutting the node off from the network and from its in-memory disk. It
+// does not wait for the node's goroutines to exit; Close does.
 func (n *Node) Kill() {
 	n.Edge.Die()
 	if n.disk != nil {
 		n.disk.Kill()
-		n.disk = nil // the next node of the host may have it by the time of another call
+		// Forget the disk, so that a second Kill cannot affect the host's next node, which uses the
+		// same disk.
+		n.disk = nil
 	}
 	n.cancel()
 	go n.StopServer()
 }
 
-// Log returns what the node has logged, unless it was given a logger.
+// Log returns the node's log output so far. It is empty if the node was opened with its own
+// Config.Logger.
 func (n *Node) Log() string {
 	n.log.mu.Lock()
 	defer n.log.mu.Unlock()
 	return n.log.text.String()
 }
 
-// ServerConfig returns that of lateral run, without its flags and metrics.
+// ServerConfig returns the Redis server configuration that "lateral run" would use, without the
+// command-line flags and metrics.
 func (n *Node) ServerConfig(plan databases.Plan) resp.Config {
 	config := plan.ServerConfig(n.Node)
 	config.Logger = n.logger
@@ -122,7 +134,8 @@ func (n *Node) ServerConfig(plan databases.Plan) resp.Config {
 	return config
 }
 
-// directMemory returns nil for a store that a test has wrapped, so that no access bypasses it.
+// directMemory returns the fast path into a store's memory, or nil if there is none. It returns nil
+// for a store that a test has wrapped, so that no access bypasses the wrapper.
 func directMemory(s keyspace.Store) *keyspace.Memory {
 	store, ok := s.(*lateral.Store)
 	if !ok {
@@ -135,7 +148,8 @@ func directMemory(s keyspace.Store) *keyspace.Memory {
 	return &keyspace.Memory{Region: r.DirectMemory(), Database: r.Database, Writable: r.Writable}
 }
 
-// Serve serves Redis clients, on listeners of Edge or on real ones.
+// Serve starts a Redis server in the background. The listeners may come from n.Edge or be real
+// sockets.
 func (n *Node) Serve(config resp.Config, listeners ...net.Listener) {
 	n.t.Helper()
 	server, err := resp.New(config)
@@ -182,7 +196,8 @@ func (e environment) Suspended() time.Duration {
 	return e.machine.Suspended()
 }
 
-// privateGroups counts the groups that have only one node.
+// privateGroups numbers the multicast groups of machines with NoMulticast. Each such node joins a
+// group with a port of its own, so it hears no other node.
 var privateGroups atomic.Int32
 
 func (e environment) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) error, error) {
@@ -192,7 +207,7 @@ func (e environment) Multicast(c beacon.Config) (beacon.Conn, func(context.Conte
 	return e.Edge.Multicast(c)
 }
 
-// nodeLog keeps the lines of a node, and copies them to the log of the test.
+// nodeLog records a node's log output and copies each line to the test's log.
 type nodeLog struct {
 	t    testing.TB
 	name string
@@ -207,18 +222,23 @@ func (l *nodeLog) Write(line []byte) (int, error) {
 	return l.text.Write(line)
 }
 
-// Dedicated is the heap of a node that runs as a service does, without an application in its process. The nodes of
-// a test share one real heap, so it measures nothing.
+// Dedicated is a fake limits.Heap for a node that runs as a standalone service, with no application
+// in its process. All nodes of a test share one real heap, so Dedicated does not measure memory
+// use.
 type Dedicated struct {
-	Headroom int64 // what commands may take beside the keys, as in a container; 0 is ample
-	// Free stands in for the measurement: it returns by how many bytes the process may grow at present. It may be nil.
+	// Headroom is the number of bytes that commands may use in addition to the stored keys, as
+	// under a container's memory limit. Zero leaves plenty.
+	Headroom int64
+	// Free replaces the heap measurement: it returns the number of bytes by which the process may
+	// still grow. It may be nil.
 	Free func() int64
 }
 
-// DataLimit gives the keys the same share as a library has.
+// DataLimit returns the part of a memory limit that keys may use. The share is the same as for an
+// embedded node.
 func (Dedicated) DataLimit(limit int64) int64 { return limits.DataShare(limit) }
 
-// Attach sets the headroom, and the stand-in for the heap.
+// Attach applies Headroom and Free to a memory budget.
 func (d Dedicated) Attach(b *store.Budget) {
 	if d.Headroom > 0 {
 		b.SetHeadroom(d.Headroom)
@@ -228,7 +248,7 @@ func (d Dedicated) Attach(b *store.Budget) {
 	}
 }
 
-// freeMemory is the store.Heap of Dedicated.Free.
+// freeMemory adapts Dedicated.Free to the store.Heap interface.
 type freeMemory func() int64
 
 func (freeMemory) Throttle(int64, store.Step) {}

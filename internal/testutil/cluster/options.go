@@ -15,49 +15,62 @@ import (
 	"lateral/internal/redis/resp"
 )
 
-// Options say how a cluster differs from that of invite and join.
+// Options describe how a cluster differs from the default that "lateral invite" and "lateral join"
+// set up.
 type Options struct {
-	Hosts    int  // that Run starts; 0 is 2
-	Together bool // they start at once, as the founders of an exact region must
+	Hosts int // the number of hosts that Run starts; 0 means 2
+	// Together makes Run start all hosts at once, which the founding members of an exact region
+	// need.
+	Together bool
 
-	// Uninvited hosts have no cluster name and no secret, and find each other by multicast alone.
+	// Uninvited starts the hosts without a cluster name or secret. They find each other only by
+	// multicast.
 	Uninvited bool
-	// Named gives all hosts one invitation, which names the hosts up to this number, in a network without multicast.
+	// Named, if positive, disables multicast and gives every host the same invitation, which lists
+	// the addresses of hosts 1 to Named.
 	Named int
 
-	// Light makes the hosts from this number on light ones; 0 is none.
+	// Light, if positive, is the number of the first light host. All hosts with a higher number are
+	// light hosts too.
 	Light int
-	// SimulatesTier has the hosts look for their tier on the cluster's network; see StartTier.
+	// SimulatesTier makes the hosts dial their tier on the in-memory network. See
+	// Cluster.StartTier.
 	SimulatesTier bool
 
-	// Embedded is a host that runs within an application, and not as a service; 0 is none.
+	// Embedded is the number of a host that runs inside an application instead of as a standalone
+	// service, or 0 for none.
 	Embedded int
-	// Headroom has Dedicated.Headroom by host.
+	// Headroom sets Dedicated.Headroom, by host number.
 	Headroom map[int]int64
-	// Free has Dedicated.Free by host.
+	// Free sets Dedicated.Free, by host number.
 	Free map[int]func() int64
 
-	File func(host int) string // a cache.ccf, in place of the regions of lateral join
-	Map  func(host int) string // --resp-map
+	// File, if set, returns a host's cache.ccf, which replaces the regions that "lateral join"
+	// configures.
+	File func(host int) string
+	Map  func(host int) string // Map, if set, returns a host's value for the --resp-map flag.
 
-	// Skipped is time that has passed on a host beyond the virtual time. It sets the clock of its node.
+	// Skipped, if set, returns how far a host's clock is ahead of the virtual time. The node treats
+	// the difference as time that passed while the machine was suspended.
 	Skipped func(host int) time.Duration
 
+	// ConfigureNode and ConfigureServer, if set, may change a host's configuration just before its
+	// node or its Redis server is created.
 	ConfigureNode   func(host int, config *lateral.Config)
 	ConfigureServer func(host int, config *resp.Config)
 }
 
-// Same gives all hosts one File or Map.
+// Same returns a function for Options.File or Options.Map that gives every host the same text.
 func Same(text string) func(host int) string { return func(int) string { return text } }
 
-// memoryLimit stands for the limit that a service derives from the host's RAM.
+// memoryLimit replaces the limit that a real service derives from the host's RAM.
 const memoryLimit = 4 << 30
 
-// firstInvitation is what lateral invite prints on host 1.
+// firstInvitation is the invitation that "lateral invite" would print on host 1.
 var firstInvitation = invitation.New("sim", []string{netip.AddrPortFrom(Addr(1), invitation.DefaultPort).String()})
 
-// Settings returns those of a host. A test of package cli compares the default with what the
-// commands and lateral run make.
+// Settings returns a host's configuration and its database plan. A test in package cli checks that
+// the defaults match what the real commands and "lateral run" produce.
 func (o *Options) Settings(host int) (*ccf.Config, databases.Plan, error) {
 	file, mapping := invitation.Regions, ""
 	if o.File != nil {
@@ -74,6 +87,7 @@ func (o *Options) Settings(host int) (*ccf.Config, databases.Plan, error) {
 	return settings, plan, err
 }
 
+// clusterKeys returns the configuration overrides that the host would get from its invitation.
 func (o *Options) clusterKeys(host int) map[string]string {
 	if o.Uninvited {
 		return nil
@@ -105,6 +119,8 @@ func (o *Options) nodeConfig(host int, settings *ccf.Config) lateral.Config {
 	return config
 }
 
+// serve starts a host's Redis server on RedisPort and TrustedPort, and resumes any clients that
+// StopForRestart has saved.
 func (c *Cluster) serve(host int, plan databases.Plan) {
 	n := c.Nodes[host]
 	config := n.ServerConfig(plan)

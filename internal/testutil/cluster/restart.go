@@ -10,7 +10,8 @@ import (
 	"lateral/internal/redis/resp/handover"
 )
 
-// StopForRestart is the first half of systemctl restart. The next start of the host resumes the clients of RedisPort.
+// StopForRestart stops a host as the first half of "systemctl restart" does. The client connections
+// on RedisPort stay open, and the host's next start resumes them.
 func (c *Cluster) StopForRestart(host int) {
 	c.T.Helper()
 	n := c.Nodes[host]
@@ -20,7 +21,8 @@ func (c *Cluster) StopForRestart(host int) {
 	c.parked[host] = n.HandOver()
 }
 
-// HandOver is that of the Server, with a state that has been encoded and decoded.
+// HandOver returns the Redis server's client connections and their state, for the next process to
+// resume. It encodes and decodes the state, as a real restart does.
 func (n *Node) HandOver() resp.Handover {
 	n.t.Helper()
 	h := n.Server.HandOver()

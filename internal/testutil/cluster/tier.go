@@ -8,8 +8,8 @@ import (
 	"lateral/internal/testutil/valkeytest"
 )
 
-// StartTier starts a stand-in for Valkey with so many masters, on a host that has no node, and returns the address of the
-// first. Client reaches that too.
+// StartTier starts a fake Valkey with the given number of masters, on a host that runs no node. It
+// returns the address of the first master, which Client(host) also connects to.
 func (c *Cluster) StartTier(host, masters int) (_ *valkeytest.Valkey, addr string) {
 	c.T.Helper()
 	c.initDelays(host)

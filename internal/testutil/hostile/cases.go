@@ -7,16 +7,16 @@ import (
 	"strings"
 )
 
-// A Case is one stream.
+// A Case is one malformed or malicious Java object stream.
 type Case struct {
 	Name   string
-	Why    string // what it is to cost
+	Why    string // the harm that the stream would do to a naive reader
 	Stream []byte
-	Whole  bool // it is a value of Java's from its first to its last byte
-	Denied bool // it has a class that JCS refuses
+	Whole  bool // the stream is a complete, well-formed Java value
+	Denied bool // the stream contains a class that JCS refuses
 }
 
-// Cases are all of them, those that are alike once.
+// Cases returns the test streams, with one example of each kind.
 func Cases() []Case {
 	broken := func(name, why string, s *Stream) Case { return Case{Name: name, Why: why, Stream: s.Bytes()} }
 	whole := func(name, why string, s *Stream) Case {

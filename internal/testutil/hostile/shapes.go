@@ -4,7 +4,7 @@ package hostile
 
 import "fmt"
 
-// Nested is an array of one array of one array …, n times.
+// Nested returns an array with n levels of single-element arrays nested inside it.
 func Nested(n int) *Stream {
 	s := New().Array("[Ljava.lang.Object;", 1)
 	for range n {
@@ -13,7 +13,7 @@ func Nested(n int) *Stream {
 	return s.B(tcNull)
 }
 
-// Tower is a class with n superclasses, and so many objects of it.
+// Tower returns an array with the given number of objects, whose class hierarchy is n classes deep.
 func Tower(n, objects int) *Stream {
 	s := New().Array("[Ljava.lang.Object;", uint32(objects)).B(tcObject)
 	for i := range n {
@@ -26,7 +26,8 @@ func Tower(n, objects int) *Stream {
 	return s
 }
 
-// Handles is an array of n empty strings: three bytes each, and a handle.
+// Handles returns an array of n empty strings. Each string takes only three bytes, but makes the
+// reader allocate a handle.
 func Handles(n int) *Stream {
 	s := New().Array("[Ljava.lang.Object;", uint32(n))
 	for range n {
@@ -35,7 +36,7 @@ func Handles(n int) *Stream {
 	return s
 }
 
-// Shared is a list of n references to one text of so many bytes.
+// Shared returns a list of n references to the same string of size bytes.
 func Shared(n, size int) *Stream {
 	s := New().Object("java.util.ArrayList", writes, "Isize").I32(uint32(n)).B(tcBlockData, 4).I32(uint32(n))
 	s.B(tcLongString).I64(uint64(size)).B(make([]byte, size)...)
@@ -49,16 +50,17 @@ func Shared(n, size int) *Stream {
 	return s.B(tcEndBlockData)
 }
 
-// SetBomb is a set of a set twice, n times: 2^n hashCodes when Java reads it
-// (Bloch, Effective Java, item 85).
+// SetBomb returns n levels of nested sets, each of which refers to the next level twice. Java
+// computes 2^n hash codes when it reads the stream (Bloch, Effective Java, item 85).
 func SetBomb(n int) *Stream {
 	s := New()
 	s.setOf(n, new(uint32))
 	return s
 }
 
-// setOf appends a set of two: the next level, and that again with a string so
-// that they differ. next is the number of the next handle.
+// setOf appends a set with n levels nested below it, and returns the set's handle. Each level has
+// two elements: the next level, and a list that wraps the next level so that the elements differ.
+// next points to the number of the next handle to be assigned.
 func (s *Stream) setOf(n int, next *uint32) (handle uint32) {
 	if *next == 0 {
 		s.Object("java.util.HashSet", writes)
@@ -79,15 +81,16 @@ func (s *Stream) setOf(n int, next *uint32) (handle uint32) {
 	return handle
 }
 
-// pair appends a list of the set with that handle, which has a hash of its own.
+// pair appends a one-element list that refers to the set with handle inner. The list's hash code
+// differs from the set's.
 func (s *Stream) pair(inner uint32, next *uint32) {
 	s.Object("java.util.Collections$SingletonList", plain, "Lelement")
-	*next += 3 // class, type of its field, object
+	*next += 3 // one handle each for the class, its field's type, and the object
 	s.Ref(inner)
 }
 
-// Collisions is a HashMap of n keys that all have the hash 0 (String.hashCode of
-// "\0", "\0\0" …), in a table of two.
+// Collisions returns a HashMap with two buckets and n keys that all have the hash code 0. The keys
+// are "\0", "\0\0", and so on.
 func Collisions(n int) *Stream {
 	s := New().Object("java.util.HashMap", writes, "FloadFactor", "Ithreshold").I32(0x3f400000).I32(12).B(tcBlockData, 8).I32(2).I32(uint32(n))
 	zero := ""
@@ -100,8 +103,9 @@ func Collisions(n int) *Stream {
 
 const functors = "org.apache.commons.collections.functors."
 
-// TransformerChain is the shape of CommonsCollections6 in ysoserial: a set, whose element's
-// hashCode asks a lazy map, which calls a chain that ends at Runtime.exec.
+// TransformerChain returns a stream shaped like ysoserial's CommonsCollections6. In that pattern,
+// hashing a set's element queries a lazy map, which runs a chain of transformers ending in
+// Runtime.exec.
 func TransformerChain() *Stream {
 	s := New().Object("java.util.HashSet", writes).B(tcBlockData, 12).I32(1).I32(0x3f400000).I32(1)
 	s.Object("org.apache.commons.collections.keyvalue.TiedMapEntry", plain, "Lkey", "Lmap").Text("foo")
@@ -112,18 +116,19 @@ func TransformerChain() *Stream {
 	return s.Object("java.util.HashMap", writes, "FloadFactor", "Ithreshold").I32(0x3f400000).I32(0).B(tcBlockData, 8).I32(1).I32(0).B(tcEndBlockData, tcEndBlockData, tcEndBlockData)
 }
 
-// Handler is the shape of CommonsCollections1: an annotation's handler behind a
-// proxy, over the same map.
+// Handler returns a stream shaped like ysoserial's CommonsCollections1: an annotation invocation
+// handler that refers to a lazy map through a proxy.
 func Handler() *Stream {
 	s := New().Object("sun.reflect.annotation.AnnotationInvocationHandler", plain, "LmemberValues", "Ltype")
-	s.B(tcObject, tcProxyClassDesc).I32(1).UTF("java.util.Map").B(tcEndBlockData, tcNull) // no superclass, so no field of it
+	// the proxy has no superclass, and so no inherited fields
+	s.B(tcObject, tcProxyClassDesc).I32(1).UTF("java.util.Map").B(tcEndBlockData, tcNull)
 	s.Object("org.apache.commons.collections.map.LazyMap", writes, "Lfactory")
 	s.Object(functors+"ChainedTransformer", plain, "[iTransformers").B(tcNull)
 	return s.B(tcEndBlockData)
 }
 
-// Address is the shape of URLDNS: a map whose key, a URL, asks a name server for
-// its hashCode.
+// Address returns a stream shaped like ysoserial's URLDNS: a map whose key is a URL. Java makes a
+// DNS query to compute the URL's hash code.
 func Address() *Stream {
 	s := New().Object("java.util.HashMap", writes, "FloadFactor", "Ithreshold").I32(0x3f400000).I32(12).B(tcBlockData, 8).I32(16).I32(1)
 	s.Object("java.net.URL", writes, "IhashCode", "Iport", "Lauthority", "Lfile", "Lhost", "Lprotocol", "Lref")

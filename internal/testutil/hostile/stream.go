@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hostile makes Java object streams that no Java writes, or that only
-// an attacker would: what reads such streams is tested and measured with them.
-// They are bytes; nothing in here, or in what reads them, is ever instantiated.
+// Package hostile builds malformed and malicious Java object streams, for testing and benchmarking
+// Lateral's readers of that format. The streams are only bytes: neither this package nor the
+// readers ever instantiate a Java class.
 package hostile
 
 import (
@@ -10,7 +10,7 @@ import (
 	"encoding/binary"
 )
 
-// The tags of the protocol (java.io.ObjectStreamConstants) that streams here use.
+// These are the constants from java.io.ObjectStreamConstants that the streams use.
 const (
 	tcNull, tcReference, tcClassDesc, tcObject, tcString, tcArray = 0x70, 0x71, 0x72, 0x73, 0x74, 0x75
 	tcBlockData, tcEndBlockData, tcReset, tcBlockDataLong         = 0x77, 0x78, 0x79, 0x7a
@@ -20,13 +20,14 @@ const (
 	firstHandle = 0x7e0000
 
 	plain  = 2 // SC_SERIALIZABLE
-	writes = 3 // … | SC_WRITE_METHOD
+	writes = 3 // SC_SERIALIZABLE | SC_WRITE_METHOD
 )
 
-// A Stream is built from its parts; each method appends one and returns it.
+// A Stream builds a Java object stream. Each method appends one part and returns the Stream, so
+// that calls can be chained.
 type Stream struct{ bytes.Buffer }
 
-// New begins a stream.
+// New returns a Stream that contains only the stream header.
 func New() *Stream { s := &Stream{}; s.WriteString(header); return s }
 
 // B appends bytes.
@@ -38,7 +39,7 @@ func (s *Stream) I32(n uint32) *Stream { return s.B(binary.BigEndian.AppendUint3
 // I64 appends a long.
 func (s *Stream) I64(n uint64) *Stream { return s.B(binary.BigEndian.AppendUint64(nil, n)...) }
 
-// UTF appends a text of less than 64 KiB with its length.
+// UTF appends a two-byte length followed by text, which must be shorter than 64 KiB.
 func (s *Stream) UTF(text string) *Stream {
 	s.B(byte(len(text)>>8), byte(len(text)))
 	s.WriteString(text)
@@ -51,8 +52,9 @@ func (s *Stream) Text(text string) *Stream { return s.B(tcString).UTF(text) }
 // Ref appends a reference to the nth handle.
 func (s *Stream) Ref(n uint32) *Stream { return s.B(tcReference).I32(firstHandle + n) }
 
-// Class appends a class description without its superclass, which is to follow.
-// A field is its type and name; the type of objects is another handle each.
+// Class appends a class descriptor. The caller must append the superclass descriptor next. Each
+// field is written as its type code followed by its name, such as "Isize". The type name of each
+// object or array field uses up one handle.
 func (s *Stream) Class(name string, flags byte, fields ...string) *Stream {
 	s.B(tcClassDesc).UTF(name).I64(1).B(flags, byte(len(fields)>>8), byte(len(fields)))
 	for _, f := range fields {
@@ -64,12 +66,14 @@ func (s *Stream) Class(name string, flags byte, fields ...string) *Stream {
 	return s.B(tcEndBlockData)
 }
 
-// Object begins an object of a new class.
+// Object appends the start of an object of a new class with no superclass. The caller appends the
+// field values.
 func (s *Stream) Object(name string, flags byte, fields ...string) *Stream {
 	return s.B(tcObject).Class(name, flags, fields...).B(tcNull)
 }
 
-// Array begins an array of objects of a new class that says it has n elements.
+// Array appends the start of an array of a new class, with a declared length of n. The caller
+// appends the elements, if any.
 func (s *Stream) Array(name string, n uint32) *Stream {
 	return s.B(tcArray).Class(name, plain).B(tcNull).I32(n)
 }

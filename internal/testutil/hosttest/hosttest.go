@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hosttest runs a test in a network namespace of its own, so that it
-// may take routes away and switch interfaces off.
+// Package hosttest runs a test in its own network namespace, where it can safely remove routes and
+// take interfaces down.
 package hosttest
 
 import (
@@ -18,18 +18,17 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// testTimeout bounds one test within a namespace.
+// testTimeout bounds the run of one test in its namespace.
 const testTimeout = time.Minute
 
-// Inside returns true when the test runs in a fresh network namespace that the
-// given commands (words split at blanks) have furnished. Called outside, it
-// runs the same test again within one, reports how that went and returns
-// false, so the test's first line is
+// Inside reruns the calling test in a child process with a new network namespace. In the parent, it
+// reports the child's result and returns false. In the child, it runs the given setup commands,
+// each split at spaces, and returns true. A test therefore begins with:
 //
 //	if !hosttest.Inside(t, "ip link set lo up") { return }
 //
-// The namespace ends with the process. The test is skipped, with the reason,
-// where namespaces can't be made.
+// The namespace disappears when the child exits. The test is skipped, with the reason, if
+// namespaces cannot be created.
 func Inside(t *testing.T, commands ...string) bool {
 	t.Helper()
 	if os.Getenv(lab.Child) == t.Name() {
@@ -51,7 +50,7 @@ func Inside(t *testing.T, commands ...string) bool {
 	defer cancel()
 	args := append(unshare[1:], self, "-test.v", "-test.count=1", "-test.run="+runPattern(t.Name()))
 	cmd := exec.CommandContext(ctx, unshare[0], args...)
-	// Under the race detector a process dawdles for a second before it ends.
+	// By default, a process built with the race detector sleeps for a second before it exits.
 	cmd.Env = append(os.Environ(), lab.Child+"="+t.Name(), "GORACE=atexit_sleep_ms=0 "+os.Getenv("GORACE"))
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -61,8 +60,8 @@ func Inside(t *testing.T, commands ...string) bool {
 	return false
 }
 
-// Do runs one command, its words split at blanks, and fails the test with its
-// output if it fails.
+// Do runs a command line, split at spaces, and returns its output. If the command fails, so does
+// the test.
 func Do(t *testing.T, line string) string {
 	t.Helper()
 	f := strings.Fields(line)
@@ -76,11 +75,13 @@ func Do(t *testing.T, line string) string {
 	return string(out)
 }
 
-// carrierTimeout is ample: the kernel takes news of a carrier up to a second.
+// carrierTimeout bounds the wait in awaitCarrier. The kernel can take up to a second to report a
+// change of carrier.
 const carrierTimeout = 5 * time.Second
 
-// awaitCarrier waits until the two ends of a cable have a carrier if both are up,
-// and none else: the kernel is done with that later than with the call.
+// awaitCarrier waits until the carrier of the veth pair v0 and v1 matches its configuration:
+// present if both ends are up, and absent otherwise. The kernel updates the carrier asynchronously,
+// after "ip link set" has returned.
 func awaitCarrier(t *testing.T) {
 	t.Helper()
 	for start := time.Now(); time.Since(start) < carrierTimeout; time.Sleep(time.Millisecond) {
@@ -97,8 +98,9 @@ func awaitCarrier(t *testing.T) {
 	t.Fatalf("v0 and v1 are not settled after %v", carrierTimeout)
 }
 
-// unshareCommand returns the words that start a program in a new network namespace:
-// without root a user namespace gives the right to.
+// unshareCommand returns the command prefix that starts a program in a new network namespace.
+// Without root it also creates a user namespace, which grants the necessary privilege. It skips the
+// test if the prefix does not work.
 func unshareCommand(t *testing.T) []string {
 	t.Helper()
 	words := []string{"unshare", "--net"}
@@ -112,7 +114,7 @@ func unshareCommand(t *testing.T) []string {
 	return words
 }
 
-// runPattern returns the -test.run that matches one test or subtest only.
+// runPattern returns the -test.run pattern that matches only the named test or subtest.
 func runPattern(name string) string {
 	parts := strings.Split(name, "/")
 	for i, p := range parts {

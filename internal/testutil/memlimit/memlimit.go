@@ -19,7 +19,7 @@ var ownGroup = regexp.MustCompile(`(?m)^\d+:memory:(.*)$`)
 // ErrUnavailable is wrapped by every error of New.
 var ErrUnavailable = errors.New("needs root, and control groups with the memory controller")
 
-// New returns a group in either version of control groups.
+// New creates a group with a memory limit in bytes. It supports both cgroup v1 and cgroup v2.
 func New(bytes int64) (*Group, error) {
 	g, err := create(bytes)
 	if err != nil {
@@ -29,7 +29,8 @@ func New(bytes int64) (*Group, error) {
 }
 
 func create(bytes int64) (*Group, error) {
-	// In version 2 only a group without processes can have limited children, which leaves the root.
+	// With cgroup v2, only the root and groups without processes can have children with limits, so
+	// create the group under the root. With cgroup v1, create it under this process's own group.
 	parent, limit, swap := "/sys/fs/cgroup", "memory.max", "memory.swap.max"
 	groups, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
@@ -46,11 +47,12 @@ func create(bytes int64) (*Group, error) {
 	if err := g.set(limit, bytes); err != nil {
 		return nil, errors.Join(err, g.Remove())
 	}
-	g.set(swap, 0) // a kernel without swap lacks the file
+	g.set(swap, 0) // the file is missing if the kernel has no swap support
 	return g, nil
 }
 
-// set creates no file, so it fails in a directory that is no control group.
+// set writes a value to one of the group's control files. It never creates the file, so it fails if
+// the directory is not a control group.
 func (g *Group) set(name string, value int64) error {
 	file, err := os.OpenFile(filepath.Join(g.dir, name), os.O_WRONLY, 0)
 	if err != nil {
@@ -60,10 +62,11 @@ func (g *Group) set(name string, value int64) error {
 	return errors.Join(err, file.Close())
 }
 
-// Prefix returns the words that precede a command line, so that it runs in the group with the same process ID.
+// Prefix returns arguments to put in front of a command line to run the command in the group. The
+// wrapper execs the command, so the process ID stays the same.
 func (g *Group) Prefix() []string {
 	return []string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(g.dir, "cgroup.procs")}
 }
 
-// Remove follows the end of the group's processes.
+// Remove deletes the group. All its processes must have exited.
 func (g *Group) Remove() error { return os.Remove(g.dir) }

@@ -10,7 +10,8 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A Directory is a mesh.Directory of what the test and the links report.
+// A Directory is a fake mesh.Directory. It does no discovery, and knows only the peers that the
+// test or the mesh's links report to it.
 type Directory struct {
 	self    cache.NodeID
 	changed chan struct{}

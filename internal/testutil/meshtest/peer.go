@@ -19,7 +19,7 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// Frames of package mesh that a Peer may need.
+// These are the mesh frame types that tests send or expect through a Peer.
 const (
 	frameHello  mesh.FrameType = 1
 	frameResume mesh.FrameType = 2
@@ -29,10 +29,11 @@ const (
 	Replay      mesh.FrameType = 39
 )
 
-// Most is the largest number of a frame.
+// Most is the largest value of an integer field in a frame.
 const Most = ^uint64(0)
 
-// Frame encodes a string as text, a uint64 in 8 bytes, an int as uvarint, and bytes as they are.
+// Frame encodes a frame of type t from its parts. A string is encoded with valuecodec.AppendText, a
+// uint64 as 8 big-endian bytes, an int as a uvarint, and a []byte unchanged.
 func Frame(t mesh.FrameType, parts ...any) []byte {
 	var p []byte
 	for _, x := range parts {
@@ -50,29 +51,31 @@ func Frame(t mesh.FrameType, parts ...any) []byte {
 	return mesh.AppendFrame(nil, t, p)
 }
 
-// Record returns a record of the log with the latest possible version.
+// Record returns an encoded change log record for a key, with the highest possible timestamp.
 func Record(op cache.Op, key string) []byte {
 	e := cache.Element{Key: key, Attr: &cache.DefaultAttributes, Stamp: cache.Stamp{Time: Most, Node: 7}}
 	return changelog.Append(nil, &cache.Change{Op: op, Element: e}, 0, 0)
 }
 
-// Hello is what a test may change of a Peer's hello.
+// Hello holds the fields of a Peer's hello frame that a test may change.
 type Hello struct {
 	Version int // mesh.OldestVersion unless changed
 	Dial    int
-	State   coherence.Mode // of that region; "" if it has none
+	State   coherence.Mode // the mode of the peer's region "State"; "" means no such region
 }
 
-// Current gives a Peer the protocol version of this build.
+// Current is an option for Greet that announces this build's protocol version.
 func Current(h *Hello) { h.Version = mesh.Version }
 
-// A Peer is the other end of a station's link. Its id is 100 more than the number of its host.
+// A Peer is a raw connection to a Station, on which the test reads and writes frames itself. The
+// peer's ID is its host number plus 100.
 type Peer struct {
 	net.Conn
 	to *Station
 }
 
-// Greet exchanges hellos with a running station, and sends the resume.
+// Greet connects to a running station from the given host and performs the handshake: it exchanges
+// hello frames and sends a resume frame.
 func Greet(t *testing.T, n *memnet.Net, host int, to Endpoint, edit ...func(*Hello)) *Peer {
 	t.Helper()
 	conn, err := n.Host(At(host)).Process().Dial(t.Context(), to.station().addr)
@@ -96,7 +99,8 @@ func Greet(t *testing.T, n *memnet.Net, host int, to Endpoint, edit ...func(*Hel
 	return p
 }
 
-// Next reads a frame. One that the station itself would refuse for its type or size is an error.
+// Next reads the next frame. It returns an error if the station itself would reject a frame of that
+// type or size.
 func (p *Peer) Next() (mesh.FrameType, []byte, error) {
 	var head [mesh.HeaderSize]byte
 	if _, err := io.ReadFull(p, head[:]); err != nil {
@@ -111,7 +115,7 @@ func (p *Peer) Next() (mesh.FrameType, []byte, error) {
 	return t, payload, err
 }
 
-// Await returns the payload of the next frame of a type.
+// Await skips frames until one of type want arrives, and returns its payload.
 func (p *Peer) Await(t *testing.T, want mesh.FrameType) []byte {
 	t.Helper()
 	for {
@@ -125,7 +129,9 @@ func (p *Peer) Await(t *testing.T, want mesh.FrameType) []byte {
 	}
 }
 
-// Refuses checks that each stream ends its link as a protocol error, and harms no other link and no region.
+// Refuses checks that a station treats each of the byte streams as a protocol error. The station
+// must close the link that sent the stream, keep its other link, and clear no region. The function
+// register adds the protocol under test to a station.
 func Refuses(t *testing.T, register func(*Station), streams ...[]byte) {
 	for i, stream := range streams {
 		synctest.Test(t, func(t *testing.T) {
@@ -147,8 +153,9 @@ func Refuses(t *testing.T, register func(*Station), streams ...[]byte) {
 	}
 }
 
-// Fuzz sends streams of frames to a station, which must neither panic nor hang. An empty and a
-// long frame of each type are seeds as well.
+// Fuzz sends arbitrary byte streams to a station, which must neither panic nor hang. In addition to
+// the given seeds, the corpus has an empty frame and a frame of three maximal integers for each
+// frame type.
 func Fuzz(f *testing.F, register func(*Station), seeds ...[]byte) {
 	for _, seed := range seeds {
 		f.Add(seed)
@@ -160,7 +167,7 @@ func Fuzz(f *testing.F, register func(*Station), seeds ...[]byte) {
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			n := memnet.New()
-			s := New(t, n, 1, 1000) // the larger id, so that the peer's frames win a tie
+			s := New(t, n, 1, 1000) // Use a larger ID than the peer's, so that the peer's frames win a tie.
 			for _, key := range []string{"a", "b", "c"} {
 				s.Keep(s.State, key)
 			}

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package meshtest runs bare meshes within synctest, so that each protocol is tested without the others
-// and without a node. A Peer stands for a member whose frames the test writes itself.
+// Package meshtest runs meshes under testing/synctest without a node, so that each protocol on top
+// of the mesh can be tested in isolation. A Station is a real mesh endpoint with fake regions. A
+// Peer is a fake member whose frames the test writes itself.
 package meshtest
 
 import (
@@ -23,13 +24,14 @@ import (
 	"lateral/internal/testutil/meshtest/fake"
 )
 
-// A Station is one endpoint on the in-memory network. It has no protocol until the test registers one.
+// A Station is a mesh endpoint on the in-memory network. It runs no protocol on top of the mesh
+// until the test registers one.
 type Station struct {
 	*mesh.Mesh
 	Directory *Directory
 	Clock     cache.Clock
-	User      *fake.Region // invalidated
-	State     *fake.Region // replicated
+	User      *fake.Region // a region in invalidate mode
+	State     *fake.Region // a region in replicate mode
 
 	t    *testing.T
 	host *memnet.Host
@@ -68,7 +70,7 @@ func New(t *testing.T, n *memnet.Net, host int, id cache.NodeID, edit ...func(*m
 	return s
 }
 
-// SmallLog makes the log hold 64 KiB.
+// SmallLog is an option for New that limits the change log to 64 KiB.
 func SmallLog(c *mesh.Config) { c.Log = changelog.New(c.Node, 64<<10) }
 
 func (s *Station) region(name string) (mesh.Region, bool) {
@@ -111,7 +113,7 @@ func (s *Station) Kill() {
 	s.host.Kill()
 }
 
-// Knows adds another station to the directory.
+// Knows adds another station to s's directory, as if discovery had found it.
 func (s *Station) Knows(other Endpoint) {
 	o := other.station()
 	p := mesh.Peer{ID: o.ID(), Node: o.Clock.Node, Host: "?", Receive: o.addr != ""}
@@ -121,10 +123,10 @@ func (s *Station) Knows(other Endpoint) {
 	s.Directory.Learn(p)
 }
 
-// Member returns the record of a member, or nil.
+// Member returns the member list's entry for id, or nil if there is none.
 func (s *Station) Member(id cache.NodeID) *mesh.Member { return s.MemberList().Find(id) }
 
-// Counters returns those of the status.
+// Counters returns the counters from the mesh's status.
 func (s *Station) Counters() map[string]int64 { return s.Status().Counters }
 
 func (s *Station) store(r *fake.Region, e cache.Element) cache.Element {
@@ -136,24 +138,25 @@ func (s *Station) store(r *fake.Region, e cache.Element) cache.Element {
 	return e
 }
 
-// Keep puts an element into a region without logging it.
+// Keep stores an empty element in a region without adding it to the change log, so it is not sent
+// to peers as a change.
 func (s *Station) Keep(r *fake.Region, key string) {
 	s.store(r, cache.Element{Key: key, Attr: &cache.DefaultAttributes})
 }
 
-// Put writes an element, and logs that.
+// Put stores an element in a region and adds the write to the change log.
 func (s *Station) Put(r *fake.Region, key, value string) {
 	e := s.store(r, cache.Element{Key: key, Value: cache.Value{Bytes: value}, Attr: &cache.DefaultAttributes})
 	s.Note(cache.Change{Op: cache.Put, Region: r.Name(), Element: e})
 }
 
-// Remove removes an element, and logs that.
+// Remove removes an element from a region and adds the removal to the change log.
 func (s *Station) Remove(r *fake.Region, key string) {
 	e := s.store(r, cache.Element{Key: key, State: cache.Tombstone})
 	s.Note(cache.Change{Op: cache.Remove, Region: r.Name(), Element: e})
 }
 
-// Join starts stations that know each other, and waits until all are linked.
+// Join adds the stations to each other's directories, starts them, and waits until all are linked.
 func Join[E Endpoint](t *testing.T, all ...E) {
 	t.Helper()
 	for _, a := range all {
@@ -165,7 +168,8 @@ func Join[E Endpoint](t *testing.T, all ...E) {
 	Linked(t, time.Second, all...)
 }
 
-// Linked waits until each station has a link with all others.
+// Linked waits until every station has a link to every other station. It fails the test if that
+// takes longer than most.
 func Linked[E Endpoint](t *testing.T, most time.Duration, all ...E) {
 	t.Helper()
 	lacksLink := func(a E) bool {
@@ -176,7 +180,8 @@ func Linked[E Endpoint](t *testing.T, most time.Duration, all ...E) {
 	Until(t, most, "linked", func() bool { return !slices.ContainsFunc(all, lacksLink) })
 }
 
-// Until advances the clock until a condition holds, and returns how long that took.
+// Until advances virtual time until ok returns true, and returns how long that took. It fails the
+// test if that takes longer than most.
 func Until(t *testing.T, most time.Duration, what string, ok func() bool) time.Duration {
 	t.Helper()
 	began := time.Now()

@@ -15,7 +15,8 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Sources returns the files with switches, by their absolute paths, for lab.Overlay.
+// Sources applies the patches of all rules and returns the resulting files, by absolute path, for
+// lab.Overlay.
 func Sources(t testing.TB) map[string]string {
 	t.Helper()
 	root := lab.Root(t)
@@ -35,6 +36,7 @@ func Sources(t testing.TB) map[string]string {
 			}
 		}
 	}
+	// Add a file to each patched package that declares the variable which the patches test.
 	texts := map[string]string{}
 	for path, s := range patched {
 		texts[path] = s.String()
@@ -46,18 +48,22 @@ func Sources(t testing.TB) map[string]string {
 
 var packageClause = regexp.MustCompile(`(?m)^package \w+`)
 
-// A source is a file with the changes of its hunks. Each hunk is found in the original, so their order does not matter.
+// A source is a Go file together with the edits that hunks make to it. Every hunk is matched
+// against the original lines, so the order of the hunks does not matter.
 type source struct {
 	lines    []string
 	removed  map[int]bool
-	inserted map[int][]string // before the line with that index
+	inserted map[int][]string // new lines to insert before the original line with that index
 }
 
 func newSource(text string) *source {
 	return &source{lines: strings.Split(text, "\n"), removed: map[int]bool{}, inserted: map[int][]string{}}
 }
 
+// apply records the edits of a hunk, and replaces OFF with a check of whether the named rule is
+// switched off.
 func (s *source) apply(h hunk, rule string) error {
+	// Locate the hunk by its context lines and removed lines, which must occur exactly once.
 	var old []string
 	for _, line := range h.lines {
 		if line[0] != '+' {
@@ -68,6 +74,8 @@ func (s *source) apply(h hunk, rule string) error {
 	if len(found) != 1 {
 		return fmt.Errorf("%q stands there %d times, not once", old, len(found))
 	}
+	// Walk through the hunk. indexes holds the original lines not yet consumed, and next is the
+	// position for added lines.
 	indexes := found[0]
 	next := indexes[0]
 	for _, line := range h.lines {
@@ -84,7 +92,8 @@ func (s *source) apply(h hunk, rule string) error {
 	return nil
 }
 
-// find returns the indexes of the lines of each occurrence.
+// find returns, for each occurrence of the given lines, their indexes in the file. It ignores
+// indentation and blank lines.
 func (s *source) find(lines []string) (found [][]int) {
 	var indexes []int
 	var code []string

@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package mutant lists the rules that correctness rests on, and lets a test switch one off to show that its absence is
-// noticed. A program with one rule off is a mutant.
+// Package mutant implements mutation testing for the rules on which Lateral's correctness depends.
+// It switches one rule off at a time, to show that a test notices. A program with one rule switched
+// off is called a mutant.
 //
-// The product has no switches. They are patches in the folder rules, which a build overlay adds, all at once. The
-// environment variable LAB_MUTANT then names the rule that is off. A rule is a paragraph:
+// The production code contains no switches. They are patches in the directory rules, and a build
+// overlay applies all of them at once. At run time, the environment variable LAB_MUTANT names the
+// rule to switch off. Each rule is one paragraph:
 //
 //	rule TakeNeedsMajority: Take needs the votes of a majority.
 //	test internal/app/node TestTakePartitioned
@@ -14,13 +16,15 @@
 //	+ 	return 1
 //	+ }
 //
-// The second line names the test that fails without the rule, with any flags. "schedule FLAVOUR" in its place says that
-// a saved plan of package sim does; the flavour, if any, narrows the search for a new plan.
+// The second line names the package and the test that must fail without the rule, followed by any
+// test flags. It can instead be "schedule FLAVOUR", which means that a saved fault schedule of
+// package sim must fail. The optional flavour narrows the search for a new schedule.
 //
-// Each line "file" begins a hunk, with lines marked as in a diff. Its unmarked and removed lines must stand once
-// in the file. Indentation and blank lines do not count. OFF is true while the rule is off.
+// Each "file" line begins a hunk, whose lines are marked as in a diff. The hunk's context lines and
+// removed lines must occur exactly once in the file, ignoring indentation and blank lines. In added
+// lines, OFF is true while the rule is switched off.
 //
-// These commands run all mutants, and one:
+// The first command runs all mutants, and the second runs a single mutant:
 //
 //	LATERAL_FULL=1 go test -tags ci ./internal/testutil/sim ./internal/regions/exact/consensus -run '^TestMutants'
 //	LATERAL_FULL=1 go test -tags ci ./internal/testutil/sim -run TestMutants/VoteBinds
@@ -37,16 +41,18 @@ import (
 // Env is the environment variable that names the rule to switch off.
 const Env = "LAB_MUTANT"
 
-// A Rule is something that the code must do.
+// A Rule is a correctness property of the code, with a patch that switches it off and a test that
+// must notice.
 type Rule struct {
-	Name    string
-	Package string // of its test, from the top of the repository; "" if a schedule notices its absence
+	Name string
+	// the test's directory in the repository; "" if a simulator schedule checks the rule
+	Package string
 	Command string // the name of the test function, and any flags for it
-	Flavour string // of that schedule; "" is any
+	Flavour string // the kind of simulator schedule; "" means any
 	hunks   []hunk
 }
 
-// A hunk is one place of a rule's switch.
+// A hunk is the part of a rule's patch that applies to one place in a file.
 type hunk struct {
 	file  string
 	lines []string // each begins with ' ', '-' or '+'

@@ -12,12 +12,14 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// maxTries bounds the runs of a test without its rule. The ids of nodes and the order of goroutines are random,
-// and some rules matter only for some of them, as when the node with the larger id dials.
+// maxTries bounds how often a test is rerun with its rule switched off until it fails. Node IDs and
+// goroutine scheduling are random, and some rules matter only in some runs, for example when the
+// node with the larger ID dials.
 const maxTries = 25
 
-// Run has a subtest for each rule with a test in a selected package. It requires that test to pass with all rules
-// on, and to fail with this one off. It builds one binary per package. It skips unless the run is full.
+// Run runs a subtest for each rule whose test is in a package that selects accepts. The rule's test
+// must pass with all rules on, and fail with the rule switched off. Run builds one test binary per
+// package, and is skipped unless LATERAL_FULL is set.
 func Run(t *testing.T, selects func(pkg string) bool) {
 	lab.Long(t)
 	r := runner{root: lab.Root(t), dir: t.TempDir(), binaries: map[string]string{}}
@@ -28,6 +30,7 @@ func Run(t *testing.T, selects func(pkg string) bool) {
 			continue
 		}
 		t.Run(rule.Name, func(t *testing.T) {
+			// Several rules can share a test, so check only once that it passes with all rules on.
 			test := [2]string{rule.Package, rule.Command}
 			if !passed[test] {
 				out, err := r.run(t, rule, "")
@@ -56,7 +59,8 @@ type runner struct {
 	binaries           map[string]string // by package
 }
 
-// run returns the output of a rule's test while the rule named off, if any, is off.
+// run runs a rule's test and returns its output. The argument off names the rule to switch off, or
+// is "" for none.
 func (r *runner) run(t *testing.T, rule Rule, off string) (string, error) {
 	args := []string{"-test.v", "-test.failfast", "-test.run", "^" + rule.test() + "$"}
 	args = append(args, strings.Fields(rule.Command)[1:]...)

@@ -2,8 +2,9 @@
 
 //go:build ci
 
-// Package oneserver judges whether the answers of several hosts are those that one Redis server could have given.
-// Clients race for a counter, a pair of counters, a register, a lock and a queue, and their calls have to be linearizable.
+// Package oneserver checks that a cluster behaves like a single Redis server. Clients on several
+// hosts race to use a counter, a pair of counters, a register, a lock and a queue. A History
+// records their calls and checks that they are linearizable.
 package oneserver
 
 import (
@@ -15,18 +16,18 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A Kind is a command, a transaction or a script.
+// A Kind is a type of request: a command, a transaction or a script.
 type Kind int
 
 const (
 	Increment     Kind = iota
-	IncrementPair      // two keys in a transaction
+	IncrementPair      // increments two keys in one transaction
 	Swap               // SET with GET
 	Lock
-	Unlock // by a script
-	Push   // by a script, unless the queue is full
+	Unlock // runs as a script
+	Push   // runs as a script; does nothing if the queue is full
 	Pop
-	ReadCounter // this and the following change nothing
+	ReadCounter // this kind and all later kinds are read-only
 	ReadPair
 	ReadRegister
 	ReadLock
@@ -34,19 +35,20 @@ const (
 	Kinds
 )
 
-// AnyWrite draws a kind that may change a key.
+// AnyWrite returns a random Kind that may change a key.
 func AnyWrite(rnd *rand.Rand) Kind { return Kind(rnd.IntN(int(ReadCounter))) }
 
-// AnyRead draws a kind that changes nothing.
+// AnyRead returns a random read-only Kind.
 func AnyRead(rnd *rand.Rand) Kind { return ReadCounter + Kind(rnd.IntN(int(Kinds-ReadCounter))) }
 
-// objects says which kinds of calls share a state.
+// objects maps each Kind to the object that it operates on. The calls to each object are checked
+// separately.
 var objects = [Kinds]string{
 	Increment: "counter", IncrementPair: "pair", Swap: "register", Lock: "lock", Unlock: "lock", Push: "queue", Pop: "queue",
 	ReadCounter: "counter", ReadPair: "pair", ReadRegister: "register", ReadLock: "lock", ReadQueue: "queue",
 }
 
-// Keys are all that the calls use. A History begins with none of them.
+// Keys lists all keys that requests use. None of them may exist when a History starts.
 var Keys = []string{"counter", "left", "right", "register", "lock", "queue"}
 
 const (
@@ -61,12 +63,14 @@ type Request struct {
 	Value, Host string // each written value is unique
 }
 
-// An answer has the number or the text that a call has returned. Null is the zero value.
+// An answer holds the number or text that a call returned. A null reply is the zero value.
 type answer struct {
 	number int64
 	text   string
 }
 
+// send runs the request and returns its reply. If the reply shows that a transaction was not
+// atomic, send returns an error from Wrong.
 func (w Request) send(ctx context.Context, c *redis.Client) (reply answer, err error) {
 	key := objects[w.Kind]
 	switch w.Kind {
@@ -114,13 +118,15 @@ func (w Request) send(ctx context.Context, c *redis.Client) (reply answer, err e
 	return reply, err
 }
 
-// An objectState is a count, or a value, or values that each end in a space.
+// An objectState is the state of one object in the model. Counters use count. The register and the
+// lock keep their value in text, and the queue keeps its items there, each followed by a space.
 type objectState struct {
 	count int64
 	text  string
 }
 
-// apply does what one Redis server would do.
+// apply returns the next state and the reply that a single Redis server would produce for the
+// request.
 func (w Request) apply(s objectState) (objectState, answer) {
 	switch w.Kind {
 	case Increment, IncrementPair:
@@ -146,7 +152,8 @@ func (w Request) apply(s objectState) (objectState, answer) {
 	return s, answer{}
 }
 
-// model is the model of one object. A write in doubt has no output, and may or may not have run.
+// model is the Porcupine model of one object. A write whose outcome is unknown has a nil output,
+// and the model allows both that it ran and that it did not.
 var model = (&porcupine.NondeterministicModel{
 	Init: func() []any { return []any{objectState{}} },
 	Step: func(state, input, output any) []any {

@@ -14,11 +14,12 @@ import (
 
 type wrongAnswer struct{ error }
 
-// Wrong returns the error for a wrong answer, which no fault excuses.
+// Wrong returns an error that marks a reply as incorrect. Excusable never accepts such an error.
 func Wrong(format string, args ...any) error { return wrongAnswer{fmt.Errorf(format, args...)} }
 
-// Excusable reports whether a client may see an error while its own host need not serve: a lost
-// connection, or LOADING.
+// Excusable reports whether err is acceptable while a fault allows the client's host to be
+// unavailable. Connection errors and LOADING are acceptable; other error replies and incorrect
+// replies are not.
 func Excusable(err error) bool {
 	var reply redis.Error
 	if errors.As(err, &reply) {
@@ -27,6 +28,7 @@ func Excusable(err error) bool {
 	return !errors.As(err, new(wrongAnswer))
 }
 
+// mayHaveRun reports whether a request that failed with err may still have been executed.
 func mayHaveRun(err error) bool {
 	var failed *net.OpError
 	if errors.As(err, &failed) {

@@ -19,7 +19,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// A History has the calls of all clients, by object. They share one monotonic clock.
+// A History records the calls of all clients, grouped by object. All calls are timed with the same
+// monotonic clock.
 type History struct {
 	began time.Time
 
@@ -33,7 +34,8 @@ func NewHistory() *History {
 	return &History{began: time.Now(), calls: map[string][]porcupine.Operation{}}
 }
 
-// Call sends a request, and records its answer, or that a write without one may have run.
+// Call sends a request and records its reply. If a write fails but may have been executed, Call
+// records it as "in doubt", meaning that its outcome is unknown.
 func (h *History) Call(ctx context.Context, c *redis.Client, w Request) error {
 	began := time.Now()
 	reply, err := w.send(ctx, c)
@@ -52,7 +54,8 @@ func (h *History) add(w Request, began time.Time, reply answer) {
 	h.calls[objects[w.Kind]] = append(h.calls[objects[w.Kind]], op)
 }
 
-// addInDoubt adds a write that may take effect until the next call of EndDoubts.
+// addInDoubt records a write whose outcome is unknown. The write may take effect at any time until
+// the next call of EndDoubts.
 func (h *History) addInDoubt(w Request, began time.Time) {
 	op := porcupine.Operation{Input: w, Call: int64(began.Sub(h.began)), Return: math.MaxInt64}
 	h.mu.Lock()
@@ -61,7 +64,8 @@ func (h *History) addInDoubt(w Request, began time.Time) {
 	h.inDoubt++
 }
 
-// EndDoubts is called when the cluster has recovered. A write in doubt must not run after that.
+// EndDoubts records that the cluster has recovered. A write that is in doubt must not take effect
+// after this point.
 func (h *History) EndDoubts() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -73,7 +77,8 @@ func (h *History) EndDoubts() {
 	}
 }
 
-// Check fails the test unless the calls are linearizable, and counts them. No call may be under way.
+// Check fails the test unless the recorded calls are linearizable. It returns the total number of
+// calls and the number of writes in doubt. No call may be in progress.
 func (h *History) Check(t testing.TB) (total, inDoubt int) {
 	t.Helper()
 	for object, calls := range h.calls {
@@ -87,7 +92,8 @@ func (h *History) Check(t testing.TB) (total, inDoubt int) {
 	return total, h.inDoubt
 }
 
-// nearConflict lists the calls around the end of the longest order that the checker has found.
+// nearConflict formats the calls near the point where the checker got stuck, which is the end of
+// the longest partial linearization that it found.
 func (h *History) nearConflict(calls []porcupine.Operation, info porcupine.LinearizationInfo) string {
 	longest := 0
 	for _, order := range info.PartialLinearizations()[0] {

@@ -20,9 +20,10 @@ var built struct {
 	err  error
 }
 
-// Build returns the path of a lateral that obeys ClockFile, and has the race detector if the test
-// has. It skips the test unless the run is full. So a package that has only such tests does not link
-// the product in order to skip them, as it would with Main.
+// Build builds the lateral binary, once per test process, and returns its path. The binary honours
+// ClockFile, and uses the race detector if the test does. Build skips the test unless LATERAL_FULL
+// is set. Unlike Main, it does not make the test binary link the product, which saves time in
+// packages whose tests are usually all skipped.
 func Build(t testing.TB) string {
 	t.Helper()
 	lab.Long(t)
@@ -30,7 +31,7 @@ func Build(t testing.TB) string {
 	built.Do(func() {
 		lab.DependOnSource(t)
 		disableRaceExitDelay()
-		// Each test program has its own, because packages are tested side by side.
+		// Each test binary uses its own path, because go test runs packages in parallel.
 		built.path = filepath.Join(dir, filepath.Base(os.Args[0]), "race-"+strconv.FormatBool(lab.Race()), "lateral")
 		built.err = build(root, built.path)
 	})

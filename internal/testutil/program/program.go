@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package program gives tests a lateral to start: the test binary itself (Main), or one that is
-// built when a test first needs it (Build).
+// Package program provides a lateral executable for tests. Main lets the test binary itself act as
+// lateral, and Build compiles a separate binary when a test first needs it.
 package program
 
 import (
@@ -20,14 +20,14 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// ClockFile is the environment variable that names a file with the offset of the
-// clock of a service, such as 2s. The clock is right if there is no such file
-// when the service starts; later changes of the offset apply at once.
+// ClockFile is the name of an environment variable that holds the path of a file. The file contains
+// a duration, such as 2s, that is added to the service's clock, and changes to it apply at once. If
+// the file does not exist when the service starts, the service uses the real clock.
 const ClockFile = lab.Child
 
-// Main is the TestMain of tests that run programs. Under the name lateral the
-// test binary is the program, whose main function is run; under the name hold it
-// occupies a port: hold tcp4 :57462.
+// Main implements TestMain for tests that run programs. When the test binary is invoked as
+// "lateral", it calls run, the program's main function. When it is invoked as "hold", it occupies a
+// port, as in "hold tcp4 :57462".
 func Main(m *testing.M, run func(now func() time.Time) int) {
 	disableRaceExitDelay()
 	testscript.Main(m, map[string]func(){
@@ -38,11 +38,13 @@ func Main(m *testing.M, run func(now func() time.Time) int) {
 
 func disableRaceExitDelay() {
 	if os.Getenv("GORACE") == "" {
-		os.Setenv("GORACE", "atexit_sleep_ms=0") // else programs take a second to end under the race detector
+		// Otherwise every program built with the race detector sleeps for a second before it exits.
+		os.Setenv("GORACE", "atexit_sleep_ms=0")
 	}
 }
 
-// Clock is the clock that ClockFile asks for; nil is that of the machine.
+// Clock returns a clock with the offset from ClockFile. If there is no such file, it returns nil,
+// which selects the real clock.
 func Clock() func() time.Time {
 	name := os.Getenv(ClockFile)
 	if _, err := os.Stat(name); name == "" || err != nil {
@@ -54,7 +56,7 @@ func Clock() func() time.Time {
 func readClockOffset(name string) time.Duration {
 	b, err := os.ReadFile(name)
 	if err != nil {
-		return 0 // it is being written
+		return 0 // the test is replacing the file
 	}
 	d, err := time.ParseDuration(strings.TrimSpace(string(b)))
 	if err != nil && len(b) > 0 {

@@ -16,8 +16,9 @@ import (
 	"time"
 )
 
-// Papers makes an authority and a certificate for 127.0.0.1, and returns the
-// files of authority, certificate and key.
+// Papers creates a self-signed TLS certificate for 127.0.0.1. It returns the paths of the CA,
+// certificate and key files, and a pool that trusts the certificate. The certificate is its own CA,
+// so ca and cert are the same file.
 func Papers(t testing.TB) (ca, cert, key string, pool *x509.CertPool) {
 	t.Helper()
 	dir := t.TempDir()

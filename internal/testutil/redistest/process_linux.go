@@ -4,5 +4,5 @@ package redistest
 
 import "syscall"
 
-// sysProcAttr has a server end with the test's process, however that ends.
+// sysProcAttr makes the kernel kill a server when the test process exits, even if the test crashes.
 func sysProcAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} }

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package redistest starts real servers of the Redis protocol for tests: one, a
-// Cluster, one with Sentinels. They listen on loopback and end with the test.
+// Package redistest starts real Redis and Valkey servers for tests: a single server, a Redis
+// Cluster, or a master and replica watched by Sentinels. The servers listen on loopback and are
+// killed when the test ends.
 package redistest
 
 import (
@@ -18,32 +19,32 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// clusterBusOffset is how much higher than its port a Cluster's node takes another.
+// clusterBusOffset is the distance from a Redis Cluster node's client port to its cluster bus port.
 const clusterBusOffset = 10_000
 
-// A Server is one process.
+// A Server is one redis-server process.
 type Server struct {
 	Port int
-	Args []string // beyond those that all have
+	Args []string // extra arguments for redis-server
 	Dir  string
-	// Auth is what CLI proves itself with: --user NAME --pass WORD, or TLS options.
+	// Auth holds the redis-cli arguments for authentication: --user NAME --pass WORD, or TLS
+	// options.
 	Auth []string
 
 	t        testing.TB
 	cmd      *exec.Cmd
 	sentinel bool
-	program  string // "": redis-server in PATH
+	program  string // the server binary; "" means redis-server in PATH
 }
 
-// PID is that of the process.
+// PID returns the server's process ID.
 func (s *Server) PID() int { return s.cmd.Process.Pid }
 
-// Addr is where it listens.
+// Addr returns the HOST:PORT on which the server listens.
 func (s *Server) Addr() string { return "127.0.0.1:" + strconv.Itoa(s.Port) }
 
-// Start starts a server that keeps nothing on disk, unless args say so, and
-// returns when it answers. Without redis-server the test is skipped, or fails where
-// LATERAL_REQUIRE is set.
+// Start starts a server and returns when it responds. Persistence is off unless args turn it on. If
+// redis-server is not installed, the test is skipped, or fails if LATERAL_REQUIRE is set.
 func Start(t testing.TB, args ...string) *Server {
 	t.Helper()
 	s := &Server{Port: lab.PortPair(t, clusterBusOffset), Args: args, Dir: t.TempDir(), t: t}
@@ -51,7 +52,8 @@ func Start(t testing.TB, args ...string) *Server {
 	return s
 }
 
-// Start starts it again after Kill.
+// Start starts the server process and returns when it responds. Tests call it to restart a server
+// after Kill.
 func (s *Server) Start() {
 	s.t.Helper()
 	lab.Long(s.t)
@@ -61,9 +63,10 @@ func (s *Server) Start() {
 	}
 	args := append([]string{"--port", strconv.Itoa(s.Port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--dir", s.Dir,
 		"--logfile", filepath.Join(s.Dir, "log")}, s.Args...)
-	if !strings.Contains(s.program, string(Redis6)) { // that allows DEBUG anyway
+	if !strings.Contains(s.program, string(Redis6)) { // Redis 6 always allows DEBUG
 		args = append(args, "--enable-debug-command", "yes")
 	}
+	// A Sentinel takes its settings from the file that startSentinels wrote.
 	if s.sentinel {
 		args = append([]string{filepath.Join(s.Dir, "sentinel.conf"), "--sentinel"}, s.Args...)
 	}
@@ -80,7 +83,7 @@ func (s *Server) Start() {
 	})
 }
 
-// Kill ends it with kill -9.
+// Kill sends the server SIGKILL and waits until it has exited.
 func (s *Server) Kill() {
 	s.cmd.Process.Kill()
 	s.cmd.Wait()
@@ -103,7 +106,7 @@ func (s *Server) CLI(args ...string) string {
 	return out
 }
 
-// Pipe has redis-cli read commands, a line each, over one connection.
+// Pipe sends commands, one per line, through a single redis-cli connection, and returns the output.
 func (s *Server) Pipe(lines ...string) string {
 	s.t.Helper()
 	cmd := exec.Command("redis-cli", append([]string{"-h", "127.0.0.1", "-p", strconv.Itoa(s.Port)}, s.Auth...)...)
@@ -121,7 +124,7 @@ func (s *Server) cli(args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// Until waits for a condition, and ends the test if it does not come.
+// Until polls until ok returns true. After a minute it fails the test and prints the server's log.
 func (s *Server) Until(what string, ok func() bool) {
 	s.t.Helper()
 	for end := time.Now().Add(60 * time.Second); !ok(); {
@@ -133,8 +136,8 @@ func (s *Server) Until(what string, ok func() bool) {
 	}
 }
 
-// Cluster starts a Cluster of masters with one replica each, if replicas says so, and returns its
-// nodes, the masters first.
+// Cluster starts a Redis Cluster with the given number of masters and returns its nodes, masters
+// first. If replicas is set, each master gets one replica.
 func Cluster(t testing.TB, masters int, replicas bool) (nodes []*Server) {
 	t.Helper()
 	return startCluster(t, Start, masters, replicas)
@@ -149,6 +152,7 @@ func startCluster(t testing.TB, start func(testing.TB, ...string) *Server, maste
 	for range n {
 		nodes = append(nodes, start(t, "--cluster-enabled", "yes", "--cluster-node-timeout", "1000", "--cluster-config-file", "nodes.conf", "--repl-diskless-sync-delay", "0"))
 	}
+	// Divide the hash slots evenly among the masters, and introduce every node to the first node.
 	ids := make([]string, n)
 	for i, s := range nodes {
 		ids[i] = s.CLI("CLUSTER", "MYID")
@@ -158,6 +162,7 @@ func startCluster(t testing.TB, start func(testing.TB, ...string) *Server, maste
 		s.CLI("CLUSTER", "SET-CONFIG-EPOCH", strconv.Itoa(i+1))
 		nodes[0].CLI("CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(s.Port))
 	}
+	// A node can become a replica only after it has learned of its master.
 	for i, s := range nodes {
 		s.Until("it knows all", func() bool { return len(strings.Split(s.CLI("CLUSTER", "NODES"), "\n")) == n })
 		if i >= masters {
@@ -175,14 +180,15 @@ func startCluster(t testing.TB, start func(testing.TB, ...string) *Server, maste
 	return nodes
 }
 
-// Sentinel starts a master, a replica and Sentinels that watch them under the name of mymaster.
-// Passwords, of the servers and of the Sentinels, may be empty.
+// Sentinel starts a master, a replica, and Sentinels that monitor them under the name "mymaster".
+// The servers use password and the Sentinels use sentinelPassword; either may be empty.
 func Sentinel(t testing.TB, sentinels int, password, sentinelPassword string) (master, replica *Server, watch []*Server) {
 	t.Helper()
 	return startSentinels(t, Start, 500*time.Millisecond, sentinels, password, sentinelPassword)
 }
 
-// startSentinels runs the Sentinels with the program of the servers. They take a server for down after the time downAfter.
+// startSentinels starts a master and a replica with startServer, and runs the Sentinels from the
+// same binary. The Sentinels consider a server down when it has not responded for downAfter.
 func startSentinels(t testing.TB, startServer func(testing.TB, ...string) *Server, downAfter time.Duration, sentinels int, password, sentinelPassword string) (master, replica *Server, watch []*Server) {
 	t.Helper()
 	var auth, watchAuth, own []string
@@ -193,7 +199,7 @@ func startSentinels(t testing.TB, startServer func(testing.TB, ...string) *Serve
 	}
 	if sentinelPassword != "" {
 		watchAuth = []string{"--pass", sentinelPassword, "--no-auth-warning"}
-		lines += "requirepass " + sentinelPassword + "\n" // and they prove themselves to each other with it
+		lines += "requirepass " + sentinelPassword + "\n" // the Sentinels also use it to authenticate to each other
 	}
 	start := func(args ...string) *Server {
 		s := startServer(t, append(args, own...)...)
@@ -213,6 +219,7 @@ func startSentinels(t testing.TB, startServer func(testing.TB, ...string) *Serve
 		s.Start()
 		watch = append(watch, s)
 	}
+	// Wait until every Sentinel has discovered the replica and the other Sentinels.
 	for _, s := range watch {
 		s.Until("it knows all", func() bool {
 			out := s.CLI("SENTINEL", "MASTER", "mymaster")

@@ -4,6 +4,6 @@
 
 package redistest
 
-// Stop skips the test: there are no such signals.
+// Stop skips the test, because this platform has no SIGSTOP.
 func (s *Server) Stop()     { s.t.Skip("needs SIGSTOP") }
 func (s *Server) Continue() {}

@@ -6,6 +6,6 @@ package redistest
 
 import "syscall"
 
-// Stop and Continue are SIGSTOP and SIGCONT.
+// Stop pauses the server with SIGSTOP. Continue resumes it with SIGCONT.
 func (s *Server) Stop()     { s.signal(syscall.SIGSTOP) }
 func (s *Server) Continue() { s.signal(syscall.SIGCONT) }

@@ -14,15 +14,17 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// buildMu keeps parallel tests from doing the same work twice. Other processes may still do so,
-// which is harmless, as every result is put in place by a rename.
+// buildMu keeps parallel tests from building the same thing twice. Separate processes may still
+// duplicate the work, which is harmless because every result is installed by a rename.
 var buildMu sync.Mutex
 
-// Source returns the directory with the files of the release. It is kept between runs, and must
-// not be changed. Without git, or in a clone that lacks the commit, the test is skipped.
+// Source returns a directory with the release's source tree. The directory is cached between runs
+// and must not be modified. The test is skipped if git is missing or the clone does not contain the
+// commit.
 //
-// For any release but the latest it is also skipped unless the run is exhaustive. Programs and packages are made
-// from this directory, so the gate cannot build an older release.
+// For releases other than the latest, the test is also skipped unless LATERAL_EXHAUSTIVE is set.
+// Program and Package build from this directory, so the checks that run for each commit never build
+// an older release.
 func (r Release) Source(t testing.TB) string {
 	t.Helper()
 	lab.Long(t)
@@ -40,23 +42,25 @@ func (r Release) Source(t testing.TB) string {
 	})
 }
 
-// Program returns the path of the release's lateral, which reports Name as its version. It is
-// built with the environment's toolchain and GOFLAGS, so the dependencies come from the same build
-// cache as those of the working tree.
+// Program returns the path of the release's lateral binary, which reports r.Name as its version. It
+// is built with the current toolchain and GOFLAGS, so it shares the build cache for its
+// dependencies with the working tree.
 func (r Release) Program(t testing.TB) string {
 	t.Helper()
 	source := r.Source(t)
 	platform := runtime.Version() + "-" + runtime.GOOS + "-" + runtime.GOARCH
 	return r.cachedPath(t, filepath.Join(platform, "lateral"), func(program string) {
-		// Version control information would be that of the checkout around the source.
+		// Leave out version control information, which would describe the enclosing checkout and
+		// not the release.
 		run(t, source, "go", "build", "-buildvcs=false", "-ldflags", "-X lateral.Version="+r.Name, "-o", program, "./cmd/lateral")
 	})
 }
 
-// PackageVersion is the version that the package of a release and its program report.
+// PackageVersion is the version of the .deb that Package builds, and of the binary inside it.
 const PackageVersion = "0.9.0"
 
-// Package returns the path of the .deb that the release's own packager makes, with its units and scripts.
+// Package returns the path of the release's .deb. It is built by the release's own packaging
+// command, so it contains that release's systemd units and maintainer scripts.
 func (r Release) Package(t testing.TB) string {
 	t.Helper()
 	source := r.Source(t)
@@ -67,8 +71,9 @@ func (r Release) Package(t testing.TB) string {
 	return filepath.Join(dist, "lateral_"+PackageVersion+"_amd64.deb")
 }
 
-// licenceOverlay returns an overlay with which a release's packager finds Go's licence wherever Go is
-// installed. Without it, GOROOT has to sort before the module cache.
+// licenceOverlay returns a build overlay that lets a release's packaging command find Go's licence
+// wherever Go is installed. Without the overlay, the command works only if the path of GOROOT sorts
+// before the module cache.
 func licenceOverlay(t testing.TB, source string) string {
 	original := filepath.Join(source, "packaging", "licences.go")
 	text, err := os.ReadFile(original)
@@ -78,8 +83,9 @@ func licenceOverlay(t testing.TB, source string) string {
 	return lab.Overlay(t, t.TempDir(), map[string]string{original: strings.Replace(string(text), "{{.Root}}", "{{context.GOROOT}}", 1)})
 }
 
-// cachedPath returns the path of a file or directory of the release. If it does not exist yet, create is
-// called with a temporary path, so that an interrupted run leaves nothing incomplete in its place.
+// cachedPath returns the path of a cached file or directory of the release. If it does not exist
+// yet, cachedPath calls create with a temporary path and renames the result, so that an interrupted
+// run leaves no incomplete entry.
 func (r Release) cachedPath(t testing.TB, name string, create func(path string)) string {
 	t.Helper()
 	buildMu.Lock()

@@ -1,47 +1,52 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package release lists the released builds of Lateral and makes them from the git history, for
-// tests that run them beside the working tree's build.
+// Package release lists the released versions of Lateral and builds them from the git history, for
+// tests that check their compatibility with the working tree.
 package release
 
 import "slices"
 
-// A Feature is something that not every release has.
+// A Feature is a bit set of capabilities that only some releases have.
 type Feature uint
 
 const (
 	// Collections are sets, sorted sets, lists and streams, and the form in which a hash of more
 	// than 64 fields is stored.
 	Collections Feature = 1 << iota
-	// TTLs have a version of their own, apart from the value's. It is in the record of an
-	// element whose lifetime was changed, or kept by a write such as INCR or HSET.
+	// TTLs means that a key's TTL is versioned separately from its value. The TTL's version is
+	// stored in the record of an element whose TTL was changed, or was preserved by a write such as
+	// INCR or HSET.
 	TTLs
-	// Exact is regions with Mode=exact, and the state directory that records their members.
+	// Exact covers regions with Mode=exact, and the state directory that records their members.
 	Exact
-	// Databases are the Redis databases that no line maps, each with a region that no file declares.
+	// Databases means that a Redis database with no explicit mapping gets its own region, which no
+	// configuration file declares.
 	Databases
-	// Ordered is regions with Mode=ordered.
+	// Ordered covers regions with Mode=ordered.
 	Ordered
-	// Persist is regions that are kept in the state directory: by a snapshot and a log, or by the files of Raft.
+	// Persist covers regions that are saved in the state directory, as a snapshot and a log or as
+	// Raft files.
 	Persist
-	// Extensions are lifetimes of hash fields, and consumer groups.
+	// Extensions covers TTLs of hash fields, and consumer groups.
 	Extensions
-	// Invitations are lateral invite and lateral join, and the package's default service.
+	// Invitations covers "lateral invite", "lateral join", and the default service that the Debian
+	// package installs.
 	Invitations
-	// Views are the list of hosts.
+	// Views means that the hosts agree on a view, which lists the cluster's hosts.
 	Views
-	// ClusterTier is lateral tier, and the notes in the files of what that tier may lack.
+	// ClusterTier covers "lateral tier", and the entries in the data files that record which writes
+	// may not have reached the tier.
 	ClusterTier
 )
 
 // A Release is a commit with which later builds stay compatible.
 type Release struct {
-	Name     string // names tests, and is the version that its program reports
-	Commit   string // in full, since an abbreviation can become ambiguous
+	Name     string // used in test names, and reported by the binary as its version
+	Commit   string // the full hash, because an abbreviation can become ambiguous
 	Features Feature
 }
 
-// All are the releases, oldest first.
+// All lists the releases, oldest first.
 var All = []Release{
 	{Name: "282077b", Commit: "282077be44b222cdc6d154a945a3948b10871713"},                                                   // mesh protocol 5
 	{Name: "513e499", Commit: "513e49909365eaf49bf7bfa4417d8237b1f28164", Features: Collections | TTLs | Exact | Databases}, // mesh protocol 7
@@ -53,11 +58,13 @@ var All = []Release{
 		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier},
 }
 
-// Latest returns the newest release. The ordered regions of the working tree link with no other.
+// Latest returns the newest release. It is the only release with which the working tree can
+// replicate ordered regions.
 func Latest() Release { return All[len(All)-1] }
 
-// Successors returns the releases through which the ordered regions of a running cluster have to be upgraded, oldest
-// first. The first release with Views links with all before it, and each later one with its predecessor.
+// Successors returns the releases through which a running cluster with ordered regions must be
+// upgraded from r, oldest first. The first release with Views can link with all earlier releases,
+// and each later release with its direct predecessor.
 func (r Release) Successors() []Release {
 	return All[max(slices.Index(All, r)+1, indexOfFirst(Views)):]
 }

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package replicationtest provides an order without a node, for the tests of the packages that run on one.
+// Package replicationtest provides a replicator without a node, for testing packages that depend on
+// package replication.
 package replicationtest
 
 import (
@@ -11,7 +12,8 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// New returns a lone member that is not running yet. It becomes the primary after Order.SetLoaded.
+// New returns the replicator of a single-host cluster. It is not running yet, and becomes the
+// primary after Replicator.SetLoaded.
 func New() *replication.Replicator {
 	o := replication.New(replication.Config{Node: 1, Name: "h1", Silence: time.Second, LinkTimeout: time.Minute, Now: time.Now,
 		ViewsBegin: func() {}, Logger: slog.New(slog.DiscardHandler)})
@@ -20,13 +22,14 @@ func New() *replication.Replicator {
 	return o
 }
 
-// Host returns one without keys and files, which may found a cluster.
+// Host returns a replication.Host that has no keys or files and is allowed to found a cluster.
 func Host() replication.Host {
 	return replication.Host{Name: "h1", Copy: emptyCopy{}, Records: changelog.New(1, 0),
 		MayFound: func() bool { return true }, Room: func() replication.Room { return replication.Room{} }, PrimaryClock: func(int64, time.Duration) {}}
 }
 
-// An emptyCopy has the methods that a member without followers calls.
+// An emptyCopy is a database with no keys. It implements only the methods that a replicator without
+// replicas calls.
 type emptyCopy struct{ replication.Copy }
 
 func (emptyCopy) Keys() int           { return 0 }

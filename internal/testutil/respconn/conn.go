@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package respconn is the Redis client of the tests. It speaks RESP2 and RESP3 on any connection,
-// repeats nothing, and returns replies as text (Reply.String).
+// Package respconn is a Redis client for tests. It speaks RESP2 and RESP3 over any net.Conn, never
+// retries a request on its own, and returns replies as text that is easy to compare (see
+// Reply.String).
 //
-// It shares no code with the server or with package respclient, so that a fault in their encoding
-// cannot cancel itself out.
+// It shares no code with the server or with package respclient, so that an encoding bug in those
+// packages cannot be hidden by the same bug in the test's client.
 package respconn
 
 import (
@@ -21,23 +22,25 @@ import (
 // maxWait bounds the wait for a reply. Only a failing test waits that long.
 const maxWait = time.Minute
 
-// A Conn ends its test if the connection fails, except in the methods whose names begin with Try.
+// A Conn is a client connection. If the connection fails, the methods that send requests or read
+// replies fail the test, except for those whose names begin with Try.
 type Conn struct {
 	net.Conn
 	T  testing.TB
 	In *bufio.Reader
 
-	renewsDeadline atomic.Bool // each write moves the deadline
+	renewsDeadline atomic.Bool // if set, each Write moves the deadline to maxWait ahead
 }
 
-// New returns a client on a connection, which is closed when the test ends.
+// New returns a client that uses conn. The connection is closed when the test ends.
 func New(t testing.TB, conn net.Conn) *Conn {
 	t.Cleanup(func() { conn.Close() })
 	return &Conn{Conn: conn, T: t, In: bufio.NewReader(conn)}
 }
 
-// Dial connects to the path of a unix socket, or to HOST:PORT. The connection has a deadline, so that a test that
-// hangs shows where. It counts from the last request, however many there are, until the test sets one of its own.
+// Dial connects to HOST:PORT or to the path of a Unix socket. The connection has a one-minute
+// deadline, so that a hanging test fails at the line where it hangs. Each request renews the
+// deadline, until the test sets a deadline of its own.
 func Dial(t testing.TB, addr string) *Conn {
 	t.Helper()
 	network := "tcp"
@@ -54,27 +57,27 @@ func Dial(t testing.TB, addr string) *Conn {
 	return c
 }
 
-// Write is that of net.Conn.
+// Write implements net.Conn. On a connection from Dial, it first renews the deadline.
 func (c *Conn) Write(p []byte) (int, error) {
 	if c.renewsDeadline.Load() {
-		c.Conn.SetDeadline(time.Now().Add(maxWait)) // a failure shows in the write
+		c.Conn.SetDeadline(time.Now().Add(maxWait)) // if this fails, so does the write
 	}
 	return c.Conn.Write(p)
 }
 
-// SetDeadline is that of net.Conn.
+// SetDeadline implements net.Conn, and stops the automatic renewal of the deadline.
 func (c *Conn) SetDeadline(t time.Time) error {
 	c.renewsDeadline.Store(false)
 	return c.Conn.SetDeadline(t)
 }
 
-// SetReadDeadline is that of net.Conn.
+// SetReadDeadline implements net.Conn, and stops the automatic renewal of the deadline.
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	c.renewsDeadline.Store(false)
 	return c.Conn.SetReadDeadline(t)
 }
 
-// SetWriteDeadline is that of net.Conn.
+// SetWriteDeadline implements net.Conn, and stops the automatic renewal of the deadline.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	c.renewsDeadline.Store(false)
 	return c.Conn.SetWriteDeadline(t)
@@ -97,7 +100,7 @@ func appendLength(b []byte, mark byte, n int) []byte {
 	return append(strconv.AppendInt(append(b, mark), int64(n), 10), "\r\n"...)
 }
 
-// Reply returns the next reply or push.
+// Reply reads the next reply or push message.
 func (c *Conn) Reply() Reply {
 	reply, err := Read(c.In)
 	if err != nil {
@@ -107,13 +110,14 @@ func (c *Conn) Reply() Reply {
 	return reply
 }
 
-// Receive is Reply as text.
+// Receive reads the next reply or push message and returns it as text.
 func (c *Conn) Receive() string {
 	c.T.Helper()
 	return c.Reply().String()
 }
 
-// TryReceive is Receive on a connection that may fail.
+// TryReceive reads the next reply or push message and returns it as text. If the read fails, it
+// returns the error instead of failing the test.
 func (c *Conn) TryReceive() (string, error) {
 	reply, err := Read(c.In)
 	if err != nil {
@@ -129,13 +133,13 @@ func (c *Conn) Do(args ...string) string {
 	return c.Reply().String()
 }
 
-// Words is Do with arguments that are separated by spaces.
+// Words splits a request at spaces, sends it, and returns the reply.
 func (c *Conn) Words(request string) string {
 	c.T.Helper()
 	return c.Do(strings.Fields(request)...)
 }
 
-// Expect checks the reply to a request.
+// Expect sends a request and reports a test error unless the reply is want.
 func (c *Conn) Expect(want string, args ...string) {
 	c.T.Helper()
 	if got := c.Do(args...); got != want {
@@ -143,7 +147,7 @@ func (c *Conn) Expect(want string, args ...string) {
 	}
 }
 
-// Run sends requests as Words does, and ends the test if one is refused.
+// Run sends each request, split at spaces, and stops the test at the first error reply.
 func (c *Conn) Run(requests ...string) {
 	c.T.Helper()
 	for _, request := range requests {
@@ -153,7 +157,7 @@ func (c *Conn) Run(requests ...string) {
 	}
 }
 
-// Until repeats a request until it has a reply, for at most a minute.
+// Until repeats a request until the reply is want. It fails the test after a minute.
 func (c *Conn) Until(want string, args ...string) {
 	c.T.Helper()
 	began := time.Now()
@@ -165,7 +169,8 @@ func (c *Conn) Until(want string, args ...string) {
 	}
 }
 
-// Try sends inline requests at once, and returns the last reply, or "" if the connection has failed.
+// Try sends requests as one pipeline of inline commands. It returns the last reply, or "" if the
+// connection fails.
 func (c *Conn) Try(requests ...string) string {
 	if _, err := io.WriteString(c, strings.Join(requests, "\r\n")+"\r\n"); err != nil {
 		return ""

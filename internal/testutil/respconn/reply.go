@@ -10,18 +10,19 @@ import (
 	"strings"
 )
 
-// A Reply is one of RESP2 or RESP3, or a push.
+// A Reply is a RESP2 or RESP3 reply, or a push message.
 type Reply struct {
-	Type  byte // the first on the wire
+	Type  byte // the RESP type byte, such as '+' or '$'
 	Null  bool
-	Text  string  // also of a number or an error
-	Items []Reply // of a map: keys and values in turn
+	Text  string  // the content of a string, number or error
+	Items []Reply // the elements of an aggregate; in a map, keys and values alternate
 }
 
-// brackets has the types with items, and how String encloses these.
+// brackets maps each aggregate type to the pair of characters that String puts around its items.
 var brackets = map[byte]string{'*': "[]", '~': "()", '%': "{}", '>': "><"}
 
-// Read reads one reply. An error reply is no error, but any deviation from the protocol is.
+// Read reads one reply. It returns an error if the read fails or the input violates the protocol.
+// An error reply from the server is returned as an ordinary Reply.
 func Read(in *bufio.Reader) (Reply, error) {
 	line, err := in.ReadString('\n')
 	if err != nil {
@@ -36,6 +37,8 @@ func Read(in *bufio.Reader) (Reply, error) {
 		r.Text, r.Null = rest, r.Type == '_'
 		return r, nil
 	}
+	// The remaining types, bulk strings and aggregates, start with a length. A length of -1 is the
+	// null of RESP2.
 	n, err := strconv.Atoi(rest)
 	switch {
 	case err != nil, n < -1, strconv.Itoa(n) != rest, !r.isBulk() && brackets[r.Type] == "":
@@ -94,7 +97,8 @@ func readItems(in *bufio.Reader, entries, itemsPerEntry int) ([]Reply, error) {
 	return items, nil
 }
 
-// String is the form that tests compare: text, #1, -ERR text, nil, [array], (set), {map} and >push<.
+// String returns the reply in the format that tests compare: text for a string, #1 for an integer,
+// -ERR text, nil, [array], (set), {map} and >push<.
 func (r Reply) String() string {
 	switch {
 	case r.Type == ':':
@@ -106,7 +110,7 @@ func (r Reply) String() string {
 	return r.Plain()
 }
 
-// Plain is String without the marks of integers and the brackets.
+// Plain returns the reply as text, with no # before integers and no brackets around aggregates.
 func (r Reply) Plain() string {
 	switch {
 	case r.Null:

@@ -13,13 +13,13 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Client runs commands in a session. It is the least that a connection does: it has no
-// subscriptions, and a command that would block answers "blocked".
+// A Client runs Redis commands in a keyspace session, without a connection. It is a minimal
+// command.Host: it supports no subscriptions, and a command that would block replies "blocked".
 type Client struct {
 	command.Runner
 	Out       wire.Writer
 	Watched   keyspace.Watchlist
-	Published []string // channel and message, with a blank between them
+	Published []string // one "channel message" entry per published message
 }
 
 // NewClient returns a client of a Keyspace.
@@ -36,8 +36,8 @@ func NewClient(k *keyspace.Keyspace) *Client {
 	return c
 }
 
-// Do runs a request and returns its reply, as Show writes it. It overwrites the arguments afterwards,
-// as the next request would.
+// Do runs a request and returns its reply in the format of Show. Afterwards it overwrites args, as
+// the next request on a real connection would, to expose code that keeps a reference to them.
 func (c *Client) Do(args [][]byte) string {
 	c.Out.Truncate(0)
 	cmd := c.Table.Lookup(args[0])
@@ -50,6 +50,7 @@ func (c *Client) Do(args [][]byte) string {
 		c.Session.ReadClock()
 		c.Run(cmd, &c.Out, args)
 	}
+	// If the command wants to block, cancel the wait at once.
 	if waiter := c.Session.TakeWaiter(); waiter != nil {
 		ctx, withdraw := context.WithCancel(context.Background())
 		withdraw()

@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package resptest runs Redis commands in tests, on a node that has no socket.
+// Package resptest runs Redis commands in tests without a server or a socket. It provides a node, a
+// client that calls the command implementations directly, and a reader for scenario files, which
+// list requests and their expected replies.
 package resptest
 
 import (
@@ -30,18 +32,20 @@ jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr=224.0.0.1
 jcs.auxiliary.LTCP.attributes.UdpDiscoveryPort=6780
 `
 
-// A Node is a node on a network in memory. Its region Replicated is replicated; all others are local.
+// A Node is a single Lateral node on an in-memory network. The region named "Replicated" has
+// Mode=replicate, and all other regions are local.
 type Node struct {
 	t    testing.TB
 	node *lateral.Node
 }
 
-// noPeers spares a node the second in which it would look for earlier ones.
+// noPeers is a network that shortens the node's search for peers at startup from a second to a
+// millisecond.
 type noPeers struct{ *memnet.Edge }
 
 func (noPeers) DiscoveryTime() time.Duration { return time.Millisecond }
 
-// NewNode returns a node that is ready, and ends with the test.
+// NewNode opens a node and waits until it is ready. The node is closed when the test ends.
 func NewNode(t testing.TB) *Node {
 	t.Helper()
 	file, err := ccf.Parse(ccf.Source{Name: "test.ccf", Data: []byte(config)})
@@ -65,8 +69,8 @@ func NewNode(t testing.TB) *Node {
 	return &Node{t, n}
 }
 
-// Backend returns a region, with or without the memory for accesses in place. A fuzz target may call it, and so it uses
-// the test only to fail.
+// Backend returns a region as a keyspace backend. If inPlace is set, commands may access the
+// region's memory directly. Fuzz targets call Backend, so it uses n.t only to report failures.
 func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
 	store, err := n.node.Store(region)
 	if err != nil {
@@ -83,7 +87,8 @@ func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
 	return backend
 }
 
-// Keyspace returns a Keyspace for a map such as "0=A,1=B"; open returns its regions.
+// Keyspace returns a keyspace for a mapping of database numbers to regions, such as "0=A,1=B". It
+// calls open to get the backend of each region.
 func Keyspace(t testing.TB, mapping string, open func(region string) keyspace.Backend) *keyspace.Keyspace {
 	t.Helper()
 	m, err := keyspace.ParseMap(mapping)
@@ -101,8 +106,8 @@ func Keyspace(t testing.TB, mapping string, open func(region string) keyspace.Ba
 	return k
 }
 
-// A Tx is a region as the transaction of forwarded commands. It takes no writes back, but makes none
-// after Abort.
+// A Tx is a fake of the transaction in which forwarded commands run, backed directly by a store. It
+// does not roll writes back, but Do fails after Abort.
 type Tx struct {
 	Store   keyspace.Store
 	aborted error

@@ -15,21 +15,23 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// A Step is one line of a scenario file:
+// A Step is one line of a scenario file, with a request and its expected reply:
 //
 //	SET k "two words"  -> OK
 //	LATERAL.TYPE k     => "bytes"
 //
-// After -> stands the reply of Redis 7.4 too; after => only Lateral's. A reply is written as Show
-// does, and … in it stands for any text. An empty line ends a scenario, and # begins a comment line.
+// A reply after -> is also what Redis 7.4 returns; a reply after => is specific to Lateral. Replies
+// are written in the format of Show, and … matches any text. An empty line ends a scenario, and #
+// begins a comment line.
 type Step struct {
 	Where   string // file and line
 	Request string
 	Reply   string
+	// AsRedis is set if the step uses ->, so Redis must give the same reply.
 	AsRedis bool
 }
 
-// A Scenario is steps that begin with empty databases.
+// A Scenario is a sequence of steps that starts with empty databases.
 type Scenario []Step
 
 // ReadScenarios reads the files that match a pattern.
@@ -71,7 +73,7 @@ func readStep(t testing.TB, where, line string) Step {
 	return Step{where, strings.TrimSpace(request), reply, asRedis}
 }
 
-// Check fails the test unless a reply is that of the step.
+// Check fails the test unless got matches the step's expected reply.
 func (s Step) Check(t testing.TB, got string) {
 	t.Helper()
 	if !matches(s.Reply, got) {
@@ -93,7 +95,7 @@ func matches(want, got string) bool {
 	return false
 }
 
-// Words splits a request at blanks. A word may be quoted as in Go.
+// Words splits a request into arguments at spaces. An argument may be a quoted Go string.
 func Words(request string) (args [][]byte) {
 	for rest := strings.TrimSpace(request); rest != ""; rest = strings.TrimSpace(rest) {
 		var word string
@@ -108,8 +110,8 @@ func Words(request string) (args [][]byte) {
 	return args
 }
 
-// Show returns replies of RESP2 as text, with a blank between them: OK, -ERR …, 1, "text", nil, [a b].
-// It panics if they are malformed.
+// Show formats a sequence of RESP2 replies as text, separated by spaces. Replies look like OK, -ERR
+// …, 1, "text", nil and [a b]. Show panics if the input is malformed.
 func Show(replies []byte) string {
 	var all []string
 	for in := bufio.NewReader(bytes.NewReader(replies)); ; {
@@ -124,7 +126,7 @@ func Show(replies []byte) string {
 	}
 }
 
-// ReadReply reads one reply, and returns it as Show does.
+// ReadReply reads one RESP2 reply and returns it in the format of Show.
 func ReadReply(in *bufio.Reader) (string, error) {
 	reply, err := respconn.Read(in)
 	if err != nil {

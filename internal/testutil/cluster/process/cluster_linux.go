@@ -14,18 +14,20 @@ import (
 	"lateral/internal/testutil/program"
 )
 
-// Options say how a cluster differs from that of the README.
+// Options describe how a cluster differs from the default setup in the README.
 type Options struct {
-	Program     string // the path of lateral; "" is that of program.Build
-	Hosts       int    // 0 is 2
+	Program     string // the path of the lateral binary; "" uses program.Build
+	Hosts       int    // the number of hosts; 0 means 2
 	NoMulticast bool
-	Clocks      bool // SetClock works, which needs the default Program and makes it slower
+	// Clocks enables Host.SetClock. It requires the default Program, and slows the service down.
+	Clocks bool
 
-	// Setup prepares a host for its first start, in place of lateral invite and lateral join.
+	// Setup, if set, prepares a host for its first start instead of "lateral invite" and "lateral
+	// join".
 	Setup func(h *Host)
 }
 
-// A Cluster is hosts on one network. Its methods belong to the goroutine of the test.
+// A Cluster is a set of hosts on one network. Only the test's goroutine may call its methods.
 type Cluster struct {
 	*lab.Lab
 	T     testing.TB
@@ -35,7 +37,7 @@ type Cluster struct {
 	invitation string
 }
 
-// New returns hosts that are not set up, and on which nothing runs.
+// New creates the network and the hosts, but does not configure or start any service.
 func New(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	network := lab.New(t, lab.Options{Hosts: o.Hosts, Route: netip.MustParsePrefix("224.0.0.0/4"), NoRoute: o.NoMulticast})
@@ -49,7 +51,8 @@ func New(t testing.TB, o Options) *Cluster {
 	return c
 }
 
-// Start returns a cluster whose hosts are ready and agree on the primary.
+// Start creates, configures and starts a cluster. It returns when all hosts are ready and agree on
+// the primary.
 func Start(t testing.TB, o Options) *Cluster {
 	t.Helper()
 	c := New(t, o)
@@ -69,7 +72,8 @@ func (c *Cluster) AddHost() *Host {
 	return h
 }
 
-// AddWitness is AddHost with lateral join --witness.
+// AddWitness connects one more host and configures it with "lateral join --witness". It does not
+// start the service.
 func (c *Cluster) AddWitness() *Host {
 	c.T.Helper()
 	h := c.wrapHost(c.Lab.AddHost())
@@ -78,12 +82,12 @@ func (c *Cluster) AddWitness() *Host {
 	return h
 }
 
-// Copies returns the hosts that are no witnesses.
+// Copies returns the hosts that hold data, that is, all hosts except witnesses.
 func (c *Cluster) Copies() []*Host {
 	return slices.DeleteFunc(slices.Clone(c.Hosts), func(h *Host) bool { return h.Witness })
 }
 
-// Others returns all hosts but one.
+// Others returns all hosts except h.
 func (c *Cluster) Others(h *Host) []*Host {
 	return slices.DeleteFunc(slices.Clone(c.Hosts), func(other *Host) bool { return other == h })
 }
@@ -98,6 +102,8 @@ func (c *Cluster) wrapHost(machine *lab.Host) *Host {
 	return h
 }
 
+// setUp configures a host. Unless Options.Setup is set, the first host creates the invitation and
+// later hosts join with it.
 func (c *Cluster) setUp(h *Host) {
 	c.T.Helper()
 	switch {
@@ -119,14 +125,16 @@ func (c *Cluster) AwaitMesh() {
 	}
 }
 
-// AwaitPrimary waits until all hosts are linked and ready and name the same primary, and returns it.
+// AwaitPrimary waits until all hosts are linked, are ready and agree on the primary, and returns
+// the primary.
 func (c *Cluster) AwaitPrimary() *Host {
 	c.T.Helper()
 	c.AwaitMesh()
 	return c.AwaitPrimaryOf(c.Hosts...)
 }
 
-// AwaitPrimaryOf waits until some hosts name the same one of them as the primary, and returns it.
+// AwaitPrimaryOf waits until the given hosts agree that one of them is the primary, and returns the
+// primary.
 func (c *Cluster) AwaitPrimaryOf(hosts ...*Host) (primary *Host) {
 	c.T.Helper()
 	lab.Eventually(c.T, lab.MaxWait, func() error {
@@ -145,7 +153,8 @@ func (c *Cluster) AwaitPrimaryOf(hosts ...*Host) (primary *Host) {
 	return primary
 }
 
-// After returns the next copy in a ring. That after the primary is a follower.
+// After returns the host that follows h in Hosts, skipping witnesses and wrapping around at the
+// end. Tests call After(primary) to get a replica.
 func (c *Cluster) After(h *Host) *Host {
 	copies := c.Copies()
 	return copies[(slices.Index(copies, h)+1)%len(copies)]
@@ -154,19 +163,19 @@ func (c *Cluster) After(h *Host) *Host {
 // Partition drops all packets between two hosts, until Heal.
 func (c *Cluster) Partition(a, b *Host) { c.Lab.Partition(a.Host, b.Host) }
 
-// Isolate drops all packets between a host and the others, until Heal.
+// Isolate drops all packets between h and every other host, until Heal.
 func (c *Cluster) Isolate(h *Host) {
 	for _, other := range c.Others(h) {
 		c.Partition(h, other)
 	}
 }
 
-// Reject has the firewall of a host answer the others with RST, until Heal.
+// Reject makes h's firewall answer TCP packets from every other host with RST, until Heal.
 func (c *Cluster) Reject(h *Host) {
 	for _, other := range c.Others(h) {
 		c.Reset(other.Host, h.Host)
 	}
 }
 
-// Block drops the packets of one direction, until Heal.
+// Block drops the packets that one host sends to another, until Heal.
 func (c *Cluster) Block(from, to *Host) { c.Lab.Block(from.Host, to.Host) }

@@ -14,25 +14,29 @@ import (
 	"lateral/web"
 )
 
-// Try runs a command of the program, and returns both its outputs and its exit status.
+// Try runs lateral with the given arguments on the host. It returns the combined stdout and stderr,
+// and the exit status.
 func (h *Host) Try(args ...string) (output string, status int) {
 	h.T.Helper()
 	return h.try(h.command(h.Program, args...))
 }
 
-// Lateral is Try for a command that must succeed.
+// Lateral runs lateral with the given arguments on the host and returns its output. It fails the
+// test unless the exit status is 0.
 func (h *Host) Lateral(args ...string) string {
 	h.T.Helper()
 	return h.mustRun(h.command(h.Program, args...))
 }
 
-// Type is Lateral for a line that a user types into a shell.
+// Type runs a shell command line on the host, as if a user had typed it, and returns the output.
+// The command "lateral" runs h.Program. Type fails the test unless the exit status is 0.
 func (h *Host) Type(line string) string {
 	h.T.Helper()
 	return h.mustRun(h.command("sh", "-c", `lateral() { command "$0" "$@"; }; `+line, h.Program))
 }
 
-// command returns one that runs on the host, and within its Machine if that has booted.
+// command returns a command that runs on the host. If the host is a booted Machine, the command
+// runs inside the machine.
 func (h *Host) command(name string, args ...string) *exec.Cmd {
 	if h.systemdPID != 0 {
 		return commandInMachine(h.systemdPID, name, args...)
@@ -57,7 +61,7 @@ func (h *Host) mustRun(cmd *exec.Cmd) string {
 	return output
 }
 
-// Invite runs lateral invite, and returns the line to type on another host.
+// Invite runs "lateral invite" and returns the "lateral join" command line that it prints.
 func (h *Host) Invite() string {
 	h.T.Helper()
 	output := h.Lateral("invite")
@@ -70,7 +74,9 @@ func (h *Host) Invite() string {
 	return ""
 }
 
-// AwaitOutput repeats a command until it has an exit status and prints a text, however that is wrapped.
+// AwaitOutput repeats a lateral command until it exits with the given status and its output
+// contains text. Runs of white space in the output count as one space, so line wrapping does not
+// matter.
 func (h *Host) AwaitOutput(command string, status int, text string) {
 	h.T.Helper()
 	lab.Eventually(h.T, lab.MaxWait, func() error {
@@ -94,7 +100,7 @@ func (h *Host) AwaitReady() {
 	})
 }
 
-// Replication returns the service's view of the primary, as lateral stats prints it.
+// Replication returns the service's replication status, as reported by "lateral stats".
 func (h *Host) Replication() cache.OrderStatus {
 	h.T.Helper()
 	var all []cache.Status
@@ -105,7 +111,8 @@ func (h *Host) Replication() cache.OrderStatus {
 	return *all[0].Order
 }
 
-// AwaitProblem waits until the status of this host has a problem that names another.
+// AwaitProblem waits until h reports the cluster as unhealthy, with a problem that mentions the
+// given host.
 func (h *Host) AwaitProblem(of *Host) {
 	h.T.Helper()
 	h.awaitStatus("a problem of "+of.Name, func(st web.ClusterStatus) bool {
@@ -118,13 +125,14 @@ func (h *Host) AwaitProblem(of *Host) {
 	})
 }
 
-// AwaitHealthy waits until the status of this host has no problem.
+// AwaitHealthy waits until h reports the cluster as healthy.
 func (h *Host) AwaitHealthy() {
 	h.T.Helper()
 	h.awaitStatus("no problem", func(st web.ClusterStatus) bool { return st.Healthy })
 }
 
-// awaitStatus polls the route of lateral status, because starting processes would delay the hosts.
+// awaitStatus waits until the cluster status satisfies wanted. It polls the HTTP endpoint behind
+// "lateral status", because starting a process for every poll would slow the hosts down.
 func (h *Host) awaitStatus(what string, wanted func(web.ClusterStatus) bool) {
 	h.T.Helper()
 	lab.Eventually(h.T, lab.MaxWait, func() error {

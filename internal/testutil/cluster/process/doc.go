@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package process runs a cluster of real processes, each host in a network namespace of its own. By
-// default it has two hosts, which it sets up as the README does: by lateral invite, lateral join and
-// lateral run without flags.
+// Package process runs a cluster of real lateral processes, with each host in its own network
+// namespace. The default cluster has two hosts, set up as in the README: "lateral invite", "lateral
+// join", and "lateral run" without flags.
 //
 //	c := process.Start(t, process.Options{})
 //	primary := c.AwaitPrimary()
@@ -10,8 +10,9 @@
 //	primary.Kill()
 //	c.After(primary).Client().Expect("#2", "INCR", "n")
 //
-// A Machine is such a host with a systemd of its own, on which the package is installed.
+// A Machine is a host that also runs its own systemd, for tests that install the Debian package.
 //
-// The faults of the network are those of package lab, like which it needs Linux, root and
-// LATERAL_FULL. It is apart from package cluster so that its users need not link a node.
+// Package lab provides the network and its faults, so these tests need Linux, root and
+// LATERAL_FULL=1. This package is separate from package cluster so that tests which use it need not
+// link the node's code.
 package process

@@ -21,48 +21,53 @@ import (
 	"lateral/web"
 )
 
-// transferTimeout bounds a start or a stop, in which all data may cross a slow link.
+// transferTimeout bounds the start or stop of a service, during which the whole data set may have
+// to cross a slow link.
 const transferTimeout = 2 * lab.MaxWait
 
-// A Host is a machine with one service. Its files outlast the service's processes.
+// A Host is a network namespace that runs one Lateral service. Its files survive restarts of the
+// service.
 type Host struct {
 	*lab.Host
 	T    testing.TB
-	Proc *lab.Proc   // that was started last
-	HTTP *web.Client // of its socket
+	Proc *lab.Proc   // the most recently started process
+	HTTP *web.Client // a client for the service's HTTP socket
 
 	Witness bool
 
-	// A change applies from the next start on.
+	// Changes to the following fields take effect at the service's next start.
 	Program string
-	Flags   []string            // of lateral run
-	Env     []string            // of lateral run
-	Sockets map[string]*os.File // that systemd would hold for the service, by name
+	Flags   []string            // arguments for "lateral run"
+	Env     []string            // extra environment for "lateral run"
+	Sockets map[string]*os.File // sockets passed as by systemd's socket activation, by name
 
 	service    string
-	socket     string // for Redis clients; "" is the default port
-	systemdPID int    // the pid of process 1 of its Machine, if that has booted
+	socket     string // the Unix socket for Redis clients; "" means TCP port 6379
+	systemdPID int    // the PID of the Machine's systemd, or 0 unless a Machine is booted
 }
 
-// Path returns that of a file of the host. The runtime directory is run, the data is below state,
-// and lateral join writes to etc.
+// Path returns the path of a file in the host's directory. The subdirectory "run" is the runtime
+// directory, "state" holds the data, and "etc" holds what "lateral join" writes.
 func (h *Host) Path(name string) string { return filepath.Join(h.Dir, name) }
 
-// Write replaces a file of the host.
+// Write creates or replaces a file in the host's directory.
 func (h *Host) Write(name, text string) {
 	h.T.Helper()
 	h.check(os.WriteFile(h.Path(name), []byte(text), 0o600))
 }
 
-// UseFile makes the service a named one with a cache.ccf of the host, as in an installation that
-// was not invited. It serves Redis clients at the socket resp.
+// UseFile configures a named service that reads a cache.ccf from the host's directory, as in an
+// installation that does not use invitations. The service serves Redis clients on the Unix socket
+// Path("resp").
 func (h *Host) UseFile(service, file string, moreFlags ...string) {
 	h.service, h.socket = service, h.Path("resp")
 	h.Flags = append([]string{"--service", service, "--config", h.Path(file), "--runtime-dir", h.Path("run"), "--resp", h.socket}, moreFlags...)
-	h.Env = append(h.Env, "STATE_DIRECTORY="+h.Path("state")) // the flag is not in every release
+	// Use the environment variable, because some releases have no flag for the state directory.
+	h.Env = append(h.Env, "STATE_DIRECTORY="+h.Path("state"))
 }
 
-// environment keeps the program's default directories within the host's.
+// environment returns the environment for lateral processes. It points the program's default
+// directories into the host's directory.
 func (h *Host) environment() []string {
 	return append(os.Environ(), "HOME="+h.Dir, "XDG_CONFIG_HOME=", "XDG_STATE_HOME="+h.Path("state"), "STATE_DIRECTORY=",
 		"LATERAL_RUNTIME_DIR="+h.Path("run"), "CONFIGURATION_DIRECTORY="+h.Path("etc"))
@@ -71,6 +76,8 @@ func (h *Host) environment() []string {
 // Launch starts the service, and does not wait for it.
 func (h *Host) Launch() {
 	h.T.Helper()
+	// Socket activation requires LISTEN_PID to be the service's own PID, so a shell sets it and
+	// then execs the service.
 	cmd := exec.Command("sh", slices.Concat([]string{"-c", `LISTEN_PID=$$ exec "$@"`, "sh", h.Program, "run"}, h.Flags)...)
 	var names []string
 	for name, socket := range h.Sockets {
@@ -98,7 +105,7 @@ func (h *Host) Boot() {
 	h.AwaitReady()
 }
 
-// Stop ends the service as systemd does, and requires the exit status 0.
+// Stop sends the service SIGTERM, as systemd does, and fails the test unless it exits with status 0.
 func (h *Host) Stop() {
 	h.T.Helper()
 	h.Proc.Signal(syscall.SIGTERM)
@@ -107,7 +114,7 @@ func (h *Host) Stop() {
 	}
 }
 
-// AwaitExit returns the exit status of the service, which is -1 after a kill.
+// AwaitExit waits for the service to exit and returns its exit status, or -1 if a signal killed it.
 func (h *Host) AwaitExit() int {
 	h.T.Helper()
 	return h.exitStatus(h.Proc.Wait(transferTimeout))
@@ -120,30 +127,34 @@ func (h *Host) Restart() {
 	h.Boot()
 }
 
-// Kill is kill -9.
+// Kill sends the service SIGKILL and waits until it has exited.
 func (h *Host) Kill() { h.Proc.Kill() }
 
-// Pause freezes the service. Its kernel still accepts connections and acknowledges packets.
+// Pause freezes the service with SIGSTOP. The kernel still accepts connections and acknowledges
+// packets for it.
 func (h *Host) Pause() { h.Proc.Stop() }
 
-// Resume ends a pause.
+// Resume continues a paused service.
 func (h *Host) Resume() { h.Proc.Cont() }
 
-// PowerOff kills the service so that no peer learns of it. The host stays cut off until Heal.
+// PowerOff simulates a power failure: it disconnects the host before killing the service, so no
+// peer sees a connection close. The host stays disconnected until Heal.
 func (h *Host) PowerOff() {
 	h.Pause()
 	h.CableOut()
 	h.Kill()
 }
 
-// SetClock sets by how much the service's wall clock is ahead. It needs Options.Clocks.
+// SetClock sets how far the service's wall clock is ahead of the real time. It requires
+// Options.Clocks.
 func (h *Host) SetClock(ahead time.Duration) {
 	h.T.Helper()
 	h.Write("clock.new", ahead.String())
 	h.check(os.Rename(h.Path("clock.new"), h.Path("clock")))
 }
 
-// Dial connects a program on the host to the service's Redis listener. Any goroutine may call it.
+// Dial connects to the service's Redis listener, as an application on the same host would. Any
+// goroutine may call it.
 func (h *Host) Dial(ctx context.Context) (conn net.Conn, err error) {
 	if h.socket != "" {
 		return new(net.Dialer).DialContext(ctx, "unix", h.socket)
@@ -152,7 +163,8 @@ func (h *Host) Dial(ctx context.Context) (conn net.Conn, err error) {
 	return conn, err
 }
 
-// Client returns a new Redis client on the host, with a deadline in ten minutes.
+// Client returns a new Redis client connected to the service. The connection's deadline is ten
+// minutes from the call.
 func (h *Host) Client() *respconn.Conn {
 	h.T.Helper()
 	conn, err := h.Dial(h.T.Context())

@@ -20,21 +20,24 @@ import (
 	"lateral/web"
 )
 
-// A Machine is a host whose process 1 is systemd. Its disk is a layer in memory above the files of the real machine,
-// and outlasts a power failure. The commands of its Host run within it, where Program is looked up in PATH. The
-// service belongs to systemd, so use systemctl in place of Launch, Stop and Kill.
+// A Machine is a Host that runs systemd as process 1. Its disk is an in-memory overlay on the real
+// machine's files, and survives PowerOff. The Host's commands run inside the machine, where Program
+// is looked up in PATH. systemd manages the service, so use systemctl instead of Launch, Stop and
+// Kill.
 type Machine struct {
 	*Host
-	group   string // of version 2, with a group for each boot below it
+	group   string // the machine's cgroup v2 directory, with one child group per boot
 	boots   int
-	journal strings.Builder // of the earlier boots
+	journal strings.Builder // the service's log from earlier boots
 }
 
-// diskSize is that of a Machine, for tmpfs. Only what is used takes memory.
+// diskSize is the tmpfs mount option for the size of a Machine's disk. Only the used space takes
+// memory.
 const diskSize = "size=4g"
 
-// bootScript gives the machine the name and the peers of its host, and starts the services that are enabled. The
-// first boot empties the database of dpkg, which would read the file lists of all the real machine's packages.
+// bootScript sets the machine's hostname and /etc/hosts from its Host, and starts the enabled
+// services. On the first boot it empties dpkg's database, because dpkg would otherwise read the
+// file lists of all packages on the real machine.
 const bootScript = `set -eu
 [ "$(cat /etc/hostname)" = %[1]s ] || truncate -s 0 /var/lib/dpkg/status /var/lib/dpkg/triggers/File
 hostname %[1]s
@@ -45,7 +48,7 @@ touch /run/booted
 exec sleep infinity
 `
 
-// NewMachine boots a host on which nothing is installed.
+// NewMachine boots systemd on a host, with no Lateral package installed.
 func NewMachine(h *Host) *Machine {
 	h.T.Helper()
 	for _, file := range []string{"/lib/systemd/systemd", "/usr/bin/dbus-daemon", "/usr/bin/dpkg"} {
@@ -70,7 +73,8 @@ func (m *Machine) mountDisk(flags uintptr, size string) {
 
 func (m *Machine) bootGroup() string { return filepath.Join(m.group, fmt.Sprint("boot", m.boots)) }
 
-// PowerOn plugs the cable in and boots. It does not wait for the service.
+// PowerOn reconnects the machine to the network and boots it. It does not wait for the Lateral
+// service.
 func (m *Machine) PowerOn() {
 	m.T.Helper()
 	m.CableIn()
@@ -85,6 +89,7 @@ func (m *Machine) PowerOn() {
 	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: int(group.Fd())}
 	m.Proc, err = m.StartCmd(cmd)
 	m.check(err)
+	// systemd is the child of unshare. The boot script creates /run/booted when it has finished.
 	lab.Eventually(m.T, lab.MaxWait, func() error {
 		m.systemdPID = firstPID(fmt.Sprintf("/proc/%d/task/%[1]d/children", m.Proc.PID))
 		_, err := os.Stat(m.File("/run/booted"))
@@ -94,7 +99,8 @@ func (m *Machine) PowerOn() {
 	m.T.Cleanup(m.HTTP.Close)
 }
 
-// PowerOff ends all processes so that no peer learns of it. The cable stays out until PowerOn.
+// PowerOff simulates a power failure: it disconnects the machine before killing all its processes,
+// so no peer sees a connection close. The machine stays disconnected until PowerOn.
 func (m *Machine) PowerOff() {
 	m.T.Helper()
 	m.journal.WriteString(m.bootJournal())
@@ -104,7 +110,8 @@ func (m *Machine) PowerOff() {
 	m.systemdPID = 0
 }
 
-// EraseDisk makes a machine that is off a new one with the old name and address.
+// EraseDisk replaces the disk of a powered-off machine with an empty one. The machine keeps its
+// name and address.
 func (m *Machine) EraseDisk() {
 	m.T.Helper()
 	var err error
@@ -113,10 +120,11 @@ func (m *Machine) EraseDisk() {
 	m.mountDisk(0, diskSize)
 }
 
-// FillDisk shrinks the disk to what it holds, until FreeDisk.
+// FillDisk makes the disk full by shrinking it to the space in use. FreeDisk undoes that.
 func (m *Machine) FillDisk() {
 	m.T.Helper()
-	lab.Eventually(m.T, lab.MaxWait, func() (err error) { // tmpfs refuses if a file has grown meanwhile
+	// Retry, because tmpfs refuses the new size if a file has grown since it was measured.
+	lab.Eventually(m.T, lab.MaxWait, func() (err error) {
 		m.Do(func() {
 			var disk unix.Statfs_t
 			err = unix.Statfs(m.Path("layer"), &disk)
@@ -128,13 +136,15 @@ func (m *Machine) FillDisk() {
 	})
 }
 
-// FreeDisk gives the disk its size back.
+// FreeDisk restores the disk's original size.
 func (m *Machine) FreeDisk() { m.mountDisk(unix.MS_REMOUNT, diskSize) }
 
-// File returns the path by which the test reaches a file of the machine during this boot.
+// File translates a path inside the machine into a path that the test process can open. The result
+// is valid until the machine is powered off.
 func (m *Machine) File(path string) string { return fmt.Sprintf("/proc/%d/root%s", m.systemdPID, path) }
 
-// Put copies a file of the real machine into this one. A program that runs from the target keeps its old file.
+// Put copies a file from the real machine into m. It replaces the target by a rename, so a program
+// that is running from the target is not affected.
 func (m *Machine) Put(source, target string) {
 	m.T.Helper()
 	content, err := os.ReadFile(source)
@@ -150,12 +160,13 @@ func (m *Machine) Install(deb string) {
 	m.Type("dpkg -i /run/lateral.deb && rm /run/lateral.deb")
 }
 
-// ServicePID returns the process of lateral.service as the real machine numbers it, or 0 if there is none.
+// ServicePID returns the PID of lateral.service in the real machine's PID namespace, or 0 if the
+// service is not running.
 func (m *Machine) ServicePID() int {
 	return firstPID(m.bootGroup() + "/system.slice/lateral.service/cgroup.procs")
 }
 
-// Journal returns what the service and systemd have logged about it, in all boots.
+// Journal returns the systemd journal of the lateral unit, across all boots.
 func (m *Machine) Journal() string { return m.journal.String() + m.bootJournal() }
 
 func (m *Machine) bootJournal() string {
@@ -168,8 +179,8 @@ func (m *Machine) bootJournal() string {
 
 var fullPressure = regexp.MustCompile(`full .*total=(\d+)`)
 
-// Starved returns for how long, in all, the machine has had work and no processor. It is 0 on a kernel that does not
-// measure pressure. Any goroutine may call it.
+// Starved returns the total time for which the machine had runnable work but got no CPU. It returns
+// 0 if the kernel does not report CPU pressure. Any goroutine may call it.
 func (m *Machine) Starved() time.Duration {
 	text, _ := os.ReadFile(m.group + "/cpu.pressure")
 	match := fullPressure.FindSubmatch(text)
@@ -180,9 +191,9 @@ func (m *Machine) Starved() time.Duration {
 	return time.Duration(microseconds) * time.Microsecond
 }
 
-// firstPID returns the first number of a list of processes, or 0.
+// firstPID returns the first PID in a file that lists processes, or 0 if there is none.
 func firstPID(file string) int {
-	list, _ := os.ReadFile(file) // it ends with its process or group
+	list, _ := os.ReadFile(file) // the file disappears with its process or cgroup
 	pids := bytes.Fields(list)
 	if len(pids) == 0 {
 		return 0
@@ -191,7 +202,8 @@ func firstPID(file string) int {
 	return pid
 }
 
-// commandInMachine returns a command that runs as root beside a systemd, for at most five minutes.
+// commandInMachine returns a command that runs as root in the namespaces of the systemd with the
+// given PID. The command times out after five minutes.
 func commandInMachine(systemd int, name string, args ...string) *exec.Cmd {
 	cmd := exec.Command("nsenter", append([]string{"--target", strconv.Itoa(systemd), "--all", "--root", "--wd", "--", "timeout", "5m", name}, args...)...)
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "LC_ALL=C"}

@@ -12,18 +12,21 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// A Region is a minimal region. With a digest it keeps the newer version.
+// A Region is a minimal mesh.Region backed by a map. A replicated Region maintains a digest, and
+// ignores a write that is not newer than the element it already holds.
 type Region struct {
 	name   string
 	digest *converge.Digest
 	attr   cache.Attributes
 
-	sync.Mutex // guards what follows
+	sync.Mutex // guards the fields below
 	Held       map[string]cache.Element
 	applied    []string
-	fromLog    []string // the part of applied that no sync delivered
-	Gaps       int
-	Warmed     []string
+	// the entries of applied that came from a peer's change log, not from a sync
+	fromLog []string
+	// Gaps counts the calls of Gap, each of which clears the region.
+	Gaps   int
+	Warmed []string
 }
 
 func NewRegion(name string, replicated bool) *Region {
@@ -135,7 +138,7 @@ func (s *Region) Shared(key string) (cache.Element, bool) { return s.Lookup(key)
 func (s *Region) Warm(keys []string) {
 	s.Lock()
 	defer s.Unlock()
-	if len(keys) > 1 { // as region.Region does
+	if len(keys) > 1 { // region.Region also ignores a single key
 		s.Warmed = append(s.Warmed, keys...)
 	}
 }
@@ -152,5 +155,5 @@ func (s *Region) OpsFromLog() []string {
 	return slices.Clone(s.fromLog)
 }
 
-// Empty is that of mesh.Region.
+// Empty reports whether the region's digest is empty. It is valid only for a replicated Region.
 func (s *Region) Empty() bool { return s.digest.Root().IsZero() }

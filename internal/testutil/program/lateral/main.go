@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command lateral is the program with a clock that tests can set: see program.Build.
+// Command lateral is a build of the lateral program whose clock tests can shift. See program.Build.
 package main
 
 import (
