@@ -52,14 +52,14 @@ const ImportDir = "import"
 
 // An Archive is the restore points of a host. Its methods may be called concurrently.
 type Archive struct {
-	c       Config
-	writing chan struct{} // full while a backup is written
-	undoing sync.Mutex    // guards the directory of undo.go, and hasUndo
-	hasUndo bool
-	reading atomic.Pointer[Point]
+	c             Config
+	writing       chan struct{} // full while a backup is written
+	undoMu        sync.Mutex    // guards the directory of undo.go, and hasUndo
+	hasUndo       bool
+	lastReadPoint atomic.Pointer[Point]
 
 	mu       sync.Mutex // guards schedule, and is never held during I/O
-	schedule schedule
+	schedule backupSchedule
 }
 
 // New returns an Archive that makes no regular backups yet.

@@ -98,11 +98,11 @@ func TestUndoIsBounded(t *testing.T) {
 			}
 		}
 		expect(BeforeImport, 1, 0, 0) // keep-flushed is off
-		expect(BeforeRestore, 1, leastUndoTime, 0)
+		expect(BeforeRestore, 1, minUndoRetention, 0)
 		expect(BeforeRestore, maxUndo+1, 0, maxUndo)
 		keepAtMost := func(bytes int64) {
-			a.undoing.Lock()
-			defer a.undoing.Unlock()
+			a.undoMu.Lock()
+			defer a.undoMu.Unlock()
 			a.c.KeepFlushed = func() retention.Flushed { return retention.Flushed{For: time.Hour, Max: bytes} }
 		}
 		keepAtMost(3 * a.points()[0].Bytes)

@@ -42,8 +42,8 @@ func (p *Point) record() Record {
 	return Record{p.Name, p.Time, p.Path(), *cmp.Or(p.Keys, new(int)), p.Bytes}
 }
 
-// A schedule decides when the next regular backup is made.
-type schedule struct {
+// A backupSchedule decides when the next regular backup is made.
+type backupSchedule struct {
 	retention.Backups
 	last    Record    // of any kind
 	regular time.Time // of the last regular one
@@ -55,24 +55,24 @@ type schedule struct {
 }
 
 // isDue divides the time since midnight UTC into intervals, so that neither restarts nor slow backups shift them.
-func (s *schedule) isDue(now time.Time) bool {
+func (s *backupSchedule) isDue(now time.Time) bool {
 	return s.Every > 0 && !now.Truncate(s.Every).Equal(s.regular.Truncate(s.Every)) && !time.Now().Before(s.retryAt)
 }
 
-func (s *schedule) forgetFailure() { s.failure, s.pause, s.retryAt = nil, 0, time.Time{} }
+func (s *backupSchedule) forgetFailure() { s.failure, s.pause, s.retryAt = nil, 0, time.Time{} }
 
-func (a *Archive) update(change func(*schedule)) schedule {
+func (a *Archive) update(change func(*backupSchedule)) backupSchedule {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change(&a.schedule)
 	return a.schedule
 }
 
-func (a *Archive) current() schedule { return a.update(func(*schedule) {}) }
+func (a *Archive) current() backupSchedule { return a.update(func(*backupSchedule) {}) }
 
 // SetBackups applies a value of backup-every.
 func (a *Archive) SetBackups(b retention.Backups) {
-	a.update(func(s *schedule) {
+	a.update(func(s *backupSchedule) {
 		s.Backups = b
 		s.forgetFailure()
 	})
@@ -123,12 +123,12 @@ func (a *Archive) Refresh() {
 			regular = p.Time
 		}
 	}
-	a.update(func(s *schedule) { s.last, s.regular = last, cmp.Or(s.regular, regular) })
+	a.update(func(s *backupSchedule) { s.last, s.regular = last, cmp.Or(s.regular, regular) })
 }
 
 func (a *Archive) noteExternal(r Record) error {
 	r.Time = a.c.Now()
-	a.update(func(s *schedule) { s.last = r })
+	a.update(func(s *backupSchedule) { s.last = r })
 	if a.c.Dir == "" {
 		return nil
 	}
@@ -141,7 +141,7 @@ func (a *Archive) backUpIfDue(ctx context.Context) {
 	if !before.isDue(a.c.Now()) {
 		return
 	}
-	a.update(func(s *schedule) { s.began = time.Now() })
+	a.update(func(s *backupSchedule) { s.began = time.Now() })
 	if before.failure != nil { // a lower number may have been set to make room
 		a.pruneBackups("", before.Keep)
 	}
@@ -149,7 +149,7 @@ func (a *Archive) backUpIfDue(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	after := a.update(func(s *schedule) {
+	after := a.update(func(s *backupSchedule) {
 		s.began = time.Time{}
 		if err == nil {
 			s.regular = made.Time
@@ -180,7 +180,7 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	out := sparingWriter{dir: p.Dir, reserve: a.reserveIn(p.Dir)}
+	out := diskReserveWriter{dir: p.Dir, reserve: a.reserveIn(p.Dir)}
 	if err := out.check(0); err != nil {
 		return Record{}, err
 	}
@@ -197,7 +197,7 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 		return Record{}, err
 	}
 	a.c.Log.Info("backup written", "file", p.Path(), "keys", *p.Keys)
-	a.update(func(s *schedule) {
+	a.update(func(s *backupSchedule) {
 		s.last = p.record()
 		s.forgetFailure()
 	})
@@ -229,15 +229,15 @@ func (a *Archive) pruneBackups(made string, keep int) {
 	}
 }
 
-// A sparingWriter fails before it takes the disk space that the node's own files may need.
-type sparingWriter struct {
+// A diskReserveWriter fails before it takes the disk space that the node's own files may need.
+type diskReserveWriter struct {
 	to               io.Writer
 	dir              string
 	reserve          int64
 	written, checked int64
 }
 
-func (w *sparingWriter) Write(b []byte) (int, error) {
+func (w *diskReserveWriter) Write(b []byte) (int, error) {
 	const stride = 4 << 20
 	w.written += int64(len(b))
 	if w.written-w.checked >= stride {
@@ -249,7 +249,7 @@ func (w *sparingWriter) Write(b []byte) (int, error) {
 	return w.to.Write(b)
 }
 
-func (w *sparingWriter) check(more int64) error {
+func (w *diskReserveWriter) check(more int64) error {
 	if w.reserve == 0 {
 		return nil
 	}

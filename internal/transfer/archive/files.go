@@ -27,8 +27,8 @@ var ownFile = regexp.MustCompile(`^((backup|manual|before-restore|before-import)
 
 var errNoDir = errors.New("there is no state directory; set --state-dir")
 
-// details are what an RDB file does not show at once.
-type details struct {
+// pointDetails are what an RDB file does not show at once.
+type pointDetails struct {
 	Time      time.Time `json:"time"`
 	Keys      *int      `json:"keys,omitempty"`
 	Databases []int     `json:"databases,omitempty"`
@@ -63,7 +63,7 @@ func appendFiles(points []Point, dir string) []Point {
 		if err != nil {
 			continue
 		}
-		var d details
+		var d pointDetails
 		d.Time, _ = time.Parse(timeLayout, match[3])
 		readJSON(filepath.Join(dir, match[1]+detailsSuffix), &d)
 		p := Point{Regions: d.Regions, Dir: dir, fs: vfs.OS{}}
@@ -109,7 +109,7 @@ func (p *Point) detailsPath() string { return filepath.Join(p.Dir, p.Name+detail
 
 // writeDetails comes before the RDB file gets its name.
 func (p *Point) writeDetails() error {
-	return writeJSON(p.detailsPath(), details{p.Time, p.Keys, p.Databases, p.Regions})
+	return writeJSON(p.detailsPath(), pointDetails{p.Time, p.Keys, p.Databases, p.Regions})
 }
 
 func (p *Point) removeFile() error {

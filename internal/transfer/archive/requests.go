@@ -111,11 +111,11 @@ func (a *Archive) find(name string) (_ Point, found bool) {
 
 // read serves only the files of points. It remembers the last one, since a file takes thousands of requests.
 func (a *Archive) read(r Request) ([]byte, error) {
-	p := a.reading.Load()
+	p := a.lastReadPoint.Load()
 	if p == nil || p.Name != r.Name || r.Offset == 0 {
 		found, _ := a.find(r.Name)
 		p = &found
-		a.reading.Store(p)
+		a.lastReadPoint.Store(p)
 	}
 	size, listed := p.Files[r.File]
 	if !listed || r.Offset < 0 || r.Offset > size {

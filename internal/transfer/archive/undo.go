@@ -17,8 +17,8 @@ import (
 const (
 	undoDir = "undo"
 	maxUndo = 8
-	// leastUndoTime lets a restore be undone even if no flushed data is kept.
-	leastUndoTime = time.Hour
+	// minUndoRetention lets a restore be undone even if no flushed data is kept.
+	minUndoRetention = time.Hour
 )
 
 // Replaced is what a restore or an import is about to change.
@@ -31,11 +31,11 @@ type Replaced struct {
 
 // KeepReplaced makes a Point of it, and returns its name, or "" if there is to be none. discard deletes it.
 func (a *Archive) KeepReplaced(kind Kind, r Replaced) (name string, discard func(), err error) {
-	if a.undoTime(kind) == 0 {
+	if a.undoRetention(kind) == 0 {
 		return "", func() {}, nil
 	}
-	a.undoing.Lock()
-	defer a.undoing.Unlock()
+	a.undoMu.Lock()
+	defer a.undoMu.Unlock()
 	p, err := a.newFile(kind, a.ownDir(undoDir))
 	if err != nil {
 		return "", nil, err
@@ -64,10 +64,10 @@ func linkOrCopy(from, to string) error {
 	})
 }
 
-func (a *Archive) undoTime(kind Kind) time.Duration {
+func (a *Archive) undoRetention(kind Kind) time.Duration {
 	switch {
 	case kind == BeforeRestore:
-		return max(a.c.KeepFlushed().For, leastUndoTime)
+		return max(a.c.KeepFlushed().For, minUndoRetention)
 	case a.c.Flushes == nil:
 		return 0
 	}
@@ -78,7 +78,7 @@ func (a *Archive) undoPoints() []Point {
 	points := filesIn(a.ownDir(undoDir))
 	for i, p := range points {
 		if !a.isUnfinished(p) {
-			points[i].Expires = p.Time.Add(a.undoTime(p.Kind))
+			points[i].Expires = p.Time.Add(a.undoRetention(p.Kind))
 		}
 	}
 	return points
@@ -107,8 +107,8 @@ func (a *Archive) CanUndo(name string) bool {
 
 // pruneUndo keeps the most valuable points that fit.
 func (a *Archive) pruneUndo() {
-	a.undoing.Lock()
-	defer a.undoing.Unlock()
+	a.undoMu.Lock()
+	defer a.undoMu.Unlock()
 	if !a.hasUndo {
 		return
 	}
@@ -127,7 +127,7 @@ func (a *Archive) pruneUndo() {
 	for i, p := range rankUndo(points) {
 		expired := i >= maxUndo || !a.c.Now().Before(p.Expires)
 		limit := room
-		if i == 0 && p.Kind == BeforeRestore && a.c.Now().Sub(p.Time) < leastUndoTime {
+		if i == 0 && p.Kind == BeforeRestore && a.c.Now().Sub(p.Time) < minUndoRetention {
 			limit = free - retention.LeastReserve(data)
 		}
 		if !expired && p.Bytes <= limit {

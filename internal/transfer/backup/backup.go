@@ -62,12 +62,12 @@ type Snapshot struct {
 	Aux map[string]string
 
 	space   *keyspace.Keyspace
-	parts   []*part
+	parts   []*regionSnapshot
 	taken   int64 // ms since 1970
 	caveats []string
 }
 
-type part struct {
+type regionSnapshot struct {
 	region    *keyspace.Region
 	snapshot  DatabaseSnapshot
 	clock     command.Clock
@@ -92,7 +92,7 @@ func (s *Snapshot) take(ctx context.Context, source Source) error {
 		if err := s.prepare(ctx, source); err != nil {
 			return err
 		}
-		if err := s.approach(); err != nil {
+		if err := s.catchUp(); err != nil {
 			return err
 		}
 		s.space.Still(func() {
@@ -121,13 +121,13 @@ func (s *Snapshot) prepare(ctx context.Context, source Source) error {
 		if caveat != "" {
 			s.caveats = append(s.caveats, textfmt.Region(r.Name())+" "+caveat)
 		}
-		s.parts = append(s.parts, &part{region: r, snapshot: snapshot})
+		s.parts = append(s.parts, &regionSnapshot{region: r, snapshot: snapshot})
 	}
 	return nil
 }
 
-// approach takes two rounds, since the first images fall behind again while the others catch up.
-func (s *Snapshot) approach() error {
+// catchUp takes two rounds, since the first images fall behind again while the others catch up.
+func (s *Snapshot) catchUp() error {
 	for _, p := range slices.Concat(s.parts, s.parts) {
 		snapshot, lags := p.snapshot.(laggingSnapshot)
 		if !lags {
@@ -161,15 +161,15 @@ func (s *Snapshot) Close() {
 	}
 }
 
-// A tally counts the keys that a note is about.
-type tally struct {
+// A noteCounts counts the keys that a note is about.
+type noteCounts struct {
 	unreachable, prefixed, java, timed, streams int
 
 	entry rdb.Entry // of the current key, so that none is allocated
 }
 
 // each calls f with the keys of the file.
-func (s *Snapshot) each(ctx context.Context, o *Options, t *tally, f func(*rdb.Entry) error) (err error) {
+func (s *Snapshot) each(ctx context.Context, o *Options, t *noteCounts, f func(*rdb.Entry) error) (err error) {
 	for _, p := range s.parts {
 		failure := p.snapshot.Each(p.clock.Now, func(e *cache.Element) bool {
 			err = ctx.Err()
@@ -188,7 +188,7 @@ func (s *Snapshot) each(ctx context.Context, o *Options, t *tally, f func(*rdb.E
 	return nil
 }
 
-func (s *Snapshot) export(p *part, e *cache.Element, o *Options, t *tally, f func(*rdb.Entry) error) error {
+func (s *Snapshot) export(p *regionSnapshot, e *cache.Element, o *Options, t *noteCounts, f func(*rdb.Entry) error) error {
 	v := p.region.ValueOf(e, p.clock.Now)
 	value, found, err := command.Export(&v, p.clock)
 	if err != nil {
@@ -197,7 +197,7 @@ func (s *Snapshot) export(p *part, e *cache.Element, o *Options, t *tally, f fun
 	if !found {
 		return nil
 	}
-	key, databases := s.place(p, e.Key, o, t)
+	key, databases := s.keyAndDatabases(p, e.Key, o, t)
 	if len(databases) == 0 {
 		t.unreachable++
 		return nil
@@ -220,8 +220,8 @@ func (s *Snapshot) export(p *part, e *cache.Element, o *Options, t *tally, f fun
 	return nil
 }
 
-// place returns the key of an element, and the databases that get it: none if no client can name it.
-func (s *Snapshot) place(p *part, name string, o *Options, t *tally) (key string, databases []int) {
+// keyAndDatabases returns the key of an element, and the databases that get it: none if no client can name it.
+func (s *Snapshot) keyAndDatabases(p *regionSnapshot, name string, o *Options, t *noteCounts) (key string, databases []int) {
 	key, named := keyspace.ClientKey(name)
 	if !named {
 		return "", nil
@@ -239,7 +239,7 @@ func (s *Snapshot) place(p *part, name string, o *Options, t *tally) (key string
 	return key, p.databases
 }
 
-func (t *tally) count(e *cache.Element, v *rdb.Value) {
+func (t *noteCounts) count(e *cache.Element, v *rdb.Value) {
 	switch {
 	case e.Value.Form == cache.FormJava:
 		t.java++
@@ -253,7 +253,7 @@ func (t *tally) count(e *cache.Element, v *rdb.Value) {
 // Plan returns what Write will write. If the options would lose data unasked, it names the first such key.
 func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 	plan := Summary{Version: rdb.Redis6, Notes: slices.Clone(s.caveats)}
-	var t tally
+	var t noteCounts
 	err := s.each(ctx, &o, &t, func(e *rdb.Entry) error {
 		needed := e.LowestVersion()
 		if o.Version != 0 && needed.HoldsFieldTTLs() && !o.Version.HoldsFieldTTLs() {
@@ -285,7 +285,7 @@ func (s *Snapshot) Write(ctx context.Context, to io.Writer, o Options, plan Summ
 	for _, name := range slices.Sorted(maps.Keys(s.Aux)) {
 		w.Aux(name, s.Aux[name])
 	}
-	if err := s.each(ctx, &o, new(tally), w.Write); err != nil {
+	if err := s.each(ctx, &o, new(noteCounts), w.Write); err != nil {
 		return err
 	}
 	return w.Close()

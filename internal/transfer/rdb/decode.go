@@ -8,9 +8,9 @@ import (
 )
 
 // value reads a value of a type.
-func (in *input) value(encoding byte) (v Value) {
-	in.room, in.announced = in.most, 0
-	b := builder{in: in}
+func (in *decoder) value(encoding byte) (v Value) {
+	in.remaining, in.stringLength = in.maxSize, 0
+	b := valueBuilder{in: in}
 	if in.version.ofValkey() && encoding > typeStreamActive {
 		b.readValkey(encoding)
 	} else {
@@ -20,13 +20,13 @@ func (in *input) value(encoding byte) (v Value) {
 	return b.Value
 }
 
-// A builder collects a value.
-type builder struct {
+// A valueBuilder collects a value.
+type valueBuilder struct {
 	Value
-	in *input
+	in *decoder
 }
 
-func (b *builder) read(encoding byte) {
+func (b *valueBuilder) read(encoding byte) {
 	in := b.in
 	switch encoding {
 	case typeString:
@@ -84,7 +84,7 @@ func (b *builder) read(encoding byte) {
 	}
 }
 
-func (b *builder) readValkey(encoding byte) {
+func (b *valueBuilder) readValkey(encoding byte) {
 	in := b.in
 	if encoding != typeValkeyHashTimes {
 		in.unsupported("type %d of Valkey's RDB version %d", encoding, in.version)
@@ -101,7 +101,7 @@ func (b *builder) readValkey(encoding byte) {
 
 const noValkeyTime = -1
 
-func (b *builder) add(m Member) {
+func (b *valueBuilder) add(m Member) {
 	if b.in.partIsFull() {
 		b.checkDistinct()
 		b.in.emit(b.Value)
@@ -114,13 +114,13 @@ func (b *builder) add(m Member) {
 	b.Members = append(b.Members, m)
 }
 
-func (b *builder) plain(kind Kind, member func() Member) {
+func (b *valueBuilder) plain(kind Kind, member func() Member) {
 	b.Kind = kind
 	b.in.repeat(func() { b.add(member()) })
 }
 
 // hashWithTimes reads fields that each begin with 0, or with when they expire, counted from 1 at the earliest.
-func (b *builder) hashWithTimes(earliest int64) {
+func (b *valueBuilder) hashWithTimes(earliest int64) {
 	in := b.in
 	b.plain(Hash, func() Member {
 		after := int64(in.length())
@@ -133,7 +133,7 @@ func (b *builder) hashWithTimes(earliest int64) {
 }
 
 // packed reads a compact encoding that has so many words for each member.
-func (b *builder) packed(kind Kind, unpack packing, width int) {
+func (b *valueBuilder) packed(kind Kind, unpack packedDecoder, width int) {
 	b.Kind = kind
 	var words [3]string
 	n := 0
@@ -150,7 +150,7 @@ func (b *builder) packed(kind Kind, unpack packing, width int) {
 	}
 }
 
-func (b *builder) memberOf(words []string) Member {
+func (b *valueBuilder) memberOf(words []string) Member {
 	m := Member{Name: words[0]}
 	switch b.Kind {
 	case SortedSet:
@@ -169,7 +169,7 @@ func (b *builder) memberOf(words []string) Member {
 }
 
 // listNode reads a listpack, or one item that is too large for it.
-func (b *builder) listNode() {
+func (b *valueBuilder) listNode() {
 	const oneItem, manyItems = 1, 2
 	switch container := b.in.length(); container {
 	case oneItem:
@@ -190,7 +190,7 @@ func scoreOf(text string) float64 {
 	return score
 }
 
-func (b *builder) textScore() float64 {
+func (b *valueBuilder) textScore() float64 {
 	switch length := b.in.byte(); length {
 	case 253:
 		return math.NaN()
@@ -203,18 +203,18 @@ func (b *builder) textScore() float64 {
 	}
 }
 
-func (b *builder) checkDistinct() {
+func (b *valueBuilder) checkDistinct() {
 	if b.Kind == List || b.in.err != nil {
 		return
 	}
-	name, found := repeated(b.Members, func(m *Member) string { return m.Name })
+	name, found := findDuplicate(b.Members, func(m *Member) string { return m.Name })
 	if found {
 		b.in.damaged("member %.64q occurs twice", name)
 	}
 }
 
-// repeated returns a name that two items have.
-func repeated[T any](items []T, nameOf func(*T) string) (name string, found bool) {
+// findDuplicate returns a name that two items have.
+func findDuplicate[T any](items []T, nameOf func(*T) string) (name string, found bool) {
 	if len(items) < 2 {
 		return "", false
 	}

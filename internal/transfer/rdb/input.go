@@ -10,59 +10,59 @@ import (
 	"strings"
 )
 
-// An input reads the lengths and strings of a file or a payload. After the first error every read
+// An decoder reads the lengths and strings of a file or a payload. After the first error every read
 // returns zero, so loops check err.
-type input struct {
-	from    io.Reader // nil: buf has all
-	buf     []byte
-	at      int    // in buf, of the next byte
-	before  int64  // bytes that precede buf
-	sum     uint64 // of those
-	version Version
-	most    int // bytes of a value, or of one of its parts
-	room    int // what the current one may still take
+type decoder struct {
+	from      io.Reader // nil: buf has all
+	buf       []byte
+	at        int    // in buf, of the next byte
+	before    int64  // bytes that precede buf
+	sum       uint64 // of those
+	version   Version
+	maxSize   int // bytes of a value, or of one of its parts
+	remaining int // what the current one may still take
 	// part takes all parts of a value but the last. If it is nil the value is decoded in one piece.
-	part      func(*Value) error
-	announced int // the length of the current string, if that is cut
-	notes     []string
-	err       error
+	part         func(*Value) error
+	stringLength int // the length of the current string, if that is cut
+	notes        []string
+	err          error
 }
 
 const bufferSize = 256 << 10
 
-func (in *input) offset() int64 { return in.before + int64(in.at) }
+func (in *decoder) offset() int64 { return in.before + int64(in.at) }
 
-func (in *input) fail(err error) {
+func (in *decoder) fail(err error) {
 	if in.err == nil {
 		in.err = err
 	}
 }
 
-func (in *input) damaged(format string, args ...any) {
+func (in *decoder) damaged(format string, args ...any) {
 	in.fail(fmt.Errorf("%w: %s", ErrDamaged, fmt.Sprintf(format, args...)))
 }
 
-func (in *input) unsupported(format string, args ...any) {
+func (in *decoder) unsupported(format string, args ...any) {
 	in.fail(fmt.Errorf("%s is %w", fmt.Sprintf(format, args...), ErrUnsupported))
 }
 
-func (in *input) tooLarge() {
-	in.fail(fmt.Errorf("%w: more than %d MiB in one piece", ErrTooLarge, in.most>>20))
+func (in *decoder) tooLarge() {
+	in.fail(fmt.Errorf("%w: more than %d MiB in one piece", ErrTooLarge, in.maxSize>>20))
 }
 
 // maxPacked bounds a compact encoding, which adds some bytes to each member.
-func (in *input) maxPacked() uint64 { return uint64(in.most) + 1<<20 }
+func (in *decoder) maxPacked() uint64 { return uint64(in.maxSize) + 1<<20 }
 
 // charge counts a member of the current value.
-func (in *input) charge(bytes int) {
-	in.room -= bytes + memberCost
-	if in.room < 0 {
+func (in *decoder) charge(bytes int) {
+	in.remaining -= bytes + memberCost
+	if in.remaining < 0 {
 		in.tooLarge()
 	}
 }
 
 // fill reads until the buffer has n bytes, at most bufferSize.
-func (in *input) fill(n int) {
+func (in *decoder) fill(n int) {
 	if in.from == nil {
 		in.damaged("it ends early")
 		return
@@ -80,7 +80,7 @@ func (in *input) fill(n int) {
 }
 
 // take returns n bytes, which are valid until the next read, or nil after an error.
-func (in *input) take(n int) []byte {
+func (in *decoder) take(n int) []byte {
 	if in.err == nil && len(in.buf)-in.at < n {
 		in.fill(n)
 	}
@@ -92,21 +92,21 @@ func (in *input) take(n int) []byte {
 }
 
 // little reads an unsigned number of up to eight bytes, the lowest first.
-func (in *input) little(size int) uint64 {
+func (in *decoder) little(size int) uint64 {
 	var b [8]byte
 	copy(b[:], in.take(size))
 	return binary.LittleEndian.Uint64(b[:])
 }
 
 // big is little with the highest byte first.
-func (in *input) big(size int) uint64 {
+func (in *decoder) big(size int) uint64 {
 	var b [8]byte
 	copy(b[8-size:], in.take(size))
 	return binary.BigEndian.Uint64(b[:])
 }
 
-func (in *input) byte() byte          { return byte(in.little(1)) }
-func (in *input) milliseconds() int64 { return int64(in.little(8)) }
+func (in *decoder) byte() byte          { return byte(in.little(1)) }
+func (in *decoder) milliseconds() int64 { return int64(in.little(8)) }
 
 // signed extends the sign of a number of so many bytes.
 func signed(n uint64, size int) int64 { return int64(n<<(64-8*size)) >> (64 - 8*size) }
@@ -120,7 +120,7 @@ const (
 	specialLZF    = 3    // the numbers below it are integers of 1, 2 and 4 bytes
 )
 
-func (in *input) lengthOrSpecial() (n uint64, special bool) {
+func (in *decoder) lengthOrSpecial() (n uint64, special bool) {
 	switch first := in.byte(); {
 	case first < length14:
 		return uint64(first), false
@@ -137,7 +137,7 @@ func (in *input) lengthOrSpecial() (n uint64, special bool) {
 	return 0, false
 }
 
-func (in *input) length() uint64 {
+func (in *decoder) length() uint64 {
 	n, special := in.lengthOrSpecial()
 	if special {
 		in.damaged("a string stands in place of a length")
@@ -147,15 +147,15 @@ func (in *input) length() uint64 {
 }
 
 // repeat reads a count, and calls f so often, up to the first error.
-func (in *input) repeat(f func()) {
+func (in *decoder) repeat(f func()) {
 	for n := in.length(); n > 0 && in.err == nil; n-- {
 		f()
 	}
 }
 
-func (in *input) text() string { return in.textOf(in.lengthOrSpecial()) }
+func (in *decoder) text() string { return in.textOf(in.lengthOrSpecial()) }
 
-func (in *input) textOf(n uint64, special bool) string {
+func (in *decoder) textOf(n uint64, special bool) string {
 	switch {
 	case !special:
 		return in.raw(n)
@@ -169,7 +169,7 @@ func (in *input) textOf(n uint64, special bool) string {
 }
 
 // raw reads a string. Its memory grows as the bytes arrive.
-func (in *input) raw(n uint64) string {
+func (in *decoder) raw(n uint64) string {
 	if n <= bufferSize {
 		return string(in.take(int(n)))
 	}
@@ -185,7 +185,7 @@ func (in *input) raw(n uint64) string {
 	return b.String()
 }
 
-func (in *input) compressed(packedSize, size uint64) string {
+func (in *decoder) compressed(packedSize, size uint64) string {
 	packed := in.raw(packedSize)
 	if size > in.maxPacked() {
 		in.tooLarge()
@@ -203,13 +203,13 @@ func (in *input) compressed(packedSize, size uint64) string {
 // decompress reads LZF. A control byte below 32 precedes a run of literal bytes. Any other has the length
 // of a repetition in its upper three bits, and the upper bits of the distance in the lower five.
 func decompress(packed string, size int) (plain string, ok bool) {
-	if size > bestRatio*len(packed) {
+	if size > lzfMaxRatio*len(packed) {
 		return "", false
 	}
 	out := make([]byte, 0, size)
-	for c := (cursor{rest: packed}); c.rest != ""; {
+	for c := (packedCursor{rest: packed}); c.rest != ""; {
 		out = c.expand(out)
-		if c.short || len(out) > size {
+		if c.failed || len(out) > size {
 			return "", false
 		}
 	}
@@ -217,13 +217,13 @@ func decompress(packed string, size int) (plain string, ok bool) {
 }
 
 const (
-	bestRatio  = 88      // three bytes of LZF stand for 264 at most
-	longestRun = 33      // with its control byte
-	window     = 8 << 10 // the largest distance
+	lzfMaxRatio = 88      // three bytes of LZF stand for 264 at most
+	lzfMaxRun   = 33      // with its control byte
+	lzfWindow   = 8 << 10 // the largest distance
 )
 
 // expand appends the next run or repetition.
-func (c *cursor) expand(out []byte) []byte {
+func (c *packedCursor) expand(out []byte) []byte {
 	control := int(c.little(1))
 	if control < 32 {
 		return append(out, c.take(uint64(control)+1)...)

@@ -10,15 +10,15 @@ import (
 
 // The compact encodings of collections. Each is one string, and is decoded into words.
 
-// A cursor reads such a string.
-type cursor struct {
-	rest  string
-	short bool // a read went beyond the end, or met an unknown encoding; rest is then empty
+// A packedCursor reads such a string.
+type packedCursor struct {
+	rest   string
+	failed bool // a read went beyond the end, or met an unknown encoding; rest is then empty
 }
 
-func (c *cursor) fail() { *c = cursor{short: true} }
+func (c *packedCursor) fail() { *c = packedCursor{failed: true} }
 
-func (c *cursor) take(n uint64) string {
+func (c *packedCursor) take(n uint64) string {
 	if n > uint64(len(c.rest)) {
 		c.fail()
 		return ""
@@ -28,21 +28,23 @@ func (c *cursor) take(n uint64) string {
 	return taken
 }
 
-func (c *cursor) little(size int) uint64 {
+func (c *packedCursor) little(size int) uint64 {
 	var b [8]byte
 	copy(b[:], c.take(uint64(size)))
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-func (c *cursor) integer(size int) string { return strconv.FormatInt(signed(c.little(size), size), 10) }
+func (c *packedCursor) integer(size int) string {
+	return strconv.FormatInt(signed(c.little(size), size), 10)
+}
 
 const packedEnd = "\xff"
 
 // more reports whether an element follows.
-func (c *cursor) more() bool { return c.rest != "" && c.rest[:1] != packedEnd }
+func (c *packedCursor) more() bool { return c.rest != "" && c.rest[:1] != packedEnd }
 
-// A packing decodes a compact encoding, and reports whether it is valid. It ends when yield returns false.
-type packing func(packed string, yield func(word string) bool) (ok bool)
+// A packedDecoder decodes a compact encoding, and reports whether it is valid. It ends when yield returns false.
+type packedDecoder func(packed string, yield func(word string) bool) (ok bool)
 
 // uncounted stands in the header of a ziplist or a listpack for any larger number of elements.
 const uncounted = math.MaxUint16
@@ -50,7 +52,7 @@ const uncounted = math.MaxUint16
 // A ziplist has its size (4 bytes), the offset of its last element (4) and their number (2). Each
 // begins with the length of the one before it.
 func ziplist(packed string, yield func(string) bool) bool {
-	c := cursor{rest: packed}
+	c := packedCursor{rest: packed}
 	size := c.little(4)
 	c.take(4)
 	count, found := c.little(2), uint64(0)
@@ -65,7 +67,7 @@ func ziplist(packed string, yield func(string) bool) bool {
 	return c.rest == packedEnd && size == uint64(len(packed)) && (count == found || count == uncounted)
 }
 
-func (c *cursor) ziplistElement() string {
+func (c *packedCursor) ziplistElement() string {
 	switch first := c.little(1); {
 	case first < 0x40:
 		return c.take(first)
@@ -95,7 +97,7 @@ func (c *cursor) ziplistElement() string {
 // A zipmap has a count (1 byte), and then pairs. A value is followed by as many unused bytes as the byte
 // after its length says.
 func zipmap(packed string, yield func(string) bool) bool {
-	c := cursor{rest: packed}
+	c := packedCursor{rest: packed}
 	length := func() uint64 {
 		n := c.little(1)
 		if n == 254 {
@@ -119,11 +121,11 @@ func zipmap(packed string, yield func(string) bool) bool {
 
 // An intset has the width of its numbers (4 bytes), their count (4), and the numbers.
 func intset(packed string, yield func(string) bool) bool {
-	c := cursor{rest: packed}
+	c := packedCursor{rest: packed}
 	width := c.little(4)
 	count := c.little(4)
 	validWidth := width == 2 || width == 4 || width == 8
-	if c.short || !validWidth || width*count != uint64(len(c.rest)) {
+	if c.failed || !validWidth || width*count != uint64(len(c.rest)) {
 		return false
 	}
 	for c.rest != "" {
@@ -148,12 +150,12 @@ func listpack(packed string, yield func(string) bool) bool {
 const listpackHeader = 6
 
 type listpackReader struct {
-	cursor
+	packedCursor
 	count, found uint64
 }
 
 func newListpackReader(packed string) *listpackReader {
-	r := &listpackReader{cursor: cursor{rest: packed}}
+	r := &listpackReader{packedCursor: packedCursor{rest: packed}}
 	size := r.little(4)
 	r.count = r.little(2)
 	if size != uint64(len(packed)) {
@@ -182,7 +184,7 @@ func (r *listpackReader) number() int64 {
 	return n
 }
 
-func (c *cursor) listpackElement() string {
+func (c *packedCursor) listpackElement() string {
 	switch first := c.little(1); {
 	case first < 0x80:
 		return strconv.FormatUint(first, 10)

@@ -8,24 +8,24 @@ import "errors"
 // counters and groups. A member that occurs in two parts is not noticed.
 
 // partIsFull is asked before the next member is added, so the last part is never empty.
-func (in *input) partIsFull() bool { return in.part != nil && in.most-in.room >= PartSize }
+func (in *decoder) partIsFull() bool { return in.part != nil && in.maxSize-in.remaining >= PartSize }
 
-func (in *input) emit(part Value) {
+func (in *decoder) emit(part Value) {
 	if in.err == nil {
 		in.fail(in.part(&part))
 	}
-	in.room = in.most
+	in.remaining = in.maxSize
 }
 
 // longText reads the value of a string, and returns its last part.
-func (in *input) longText() string {
+func (in *decoder) longText() string {
 	n, special := in.lengthOrSpecial()
 	switch {
 	case in.part == nil:
 	case special && n == specialLZF:
 		return in.longCompressed(in.length(), in.length())
 	case !special && n > PartSize:
-		in.announce(n)
+		in.setStringLength(n)
 		for ; n > PartSize && in.err == nil; n -= PartSize {
 			in.emit(Value{Text: in.raw(PartSize)})
 		}
@@ -33,22 +33,22 @@ func (in *input) longText() string {
 	return in.textOf(n, special)
 }
 
-func (in *input) announce(length uint64) {
-	if length > uint64(in.most) {
+func (in *decoder) setStringLength(length uint64) {
+	if length > uint64(in.maxSize) {
 		in.tooLarge()
 	}
-	in.announced = int(length)
+	in.stringLength = int(length)
 }
 
-func (in *input) longCompressed(packedSize, size uint64) string {
+func (in *decoder) longCompressed(packedSize, size uint64) string {
 	if size <= PartSize {
 		return in.compressed(packedSize, size)
 	}
-	in.announce(size)
-	var c cursor
+	in.setStringLength(size)
+	var c packedCursor
 	var out []byte
-	for in.err == nil && !c.short && uint64(len(out)) <= size {
-		if len(c.rest) < longestRun && packedSize > 0 {
+	for in.err == nil && !c.failed && uint64(len(out)) <= size {
+		if len(c.rest) < lzfMaxRun && packedSize > 0 {
 			piece := min(packedSize, bufferSize)
 			c.rest += in.raw(piece)
 			packedSize -= piece
@@ -56,13 +56,13 @@ func (in *input) longCompressed(packedSize, size uint64) string {
 		if c.rest == "" {
 			break
 		}
-		if len(out) >= PartSize+window {
+		if len(out) >= PartSize+lzfWindow {
 			in.emit(Value{Text: string(out[:PartSize])})
 			out, size = append(out[:0], out[PartSize:]...), size-PartSize
 		}
 		out = c.expand(out)
 	}
-	if c.short || uint64(len(out)) != size {
+	if c.failed || uint64(len(out)) != size {
 		in.damaged("a compressed string is not valid")
 	}
 	return string(out)
@@ -104,7 +104,7 @@ func OpenPayload(payload []byte, most int) (Value, error) {
 }
 
 // emitPending passes on the pending entries of large groups in parts of their own, and removes them.
-func (in *input) emitPending(s *StreamValue) {
+func (in *decoder) emitPending(s *StreamValue) {
 	const perPart = PartSize / 64
 	for i := range s.Groups {
 		g := &s.Groups[i]

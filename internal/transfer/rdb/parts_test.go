@@ -65,7 +65,7 @@ func TestLongCompressedStringGoesInParts(t *testing.T) {
 	const runs = 30_000
 	packed := strings.Repeat("\x06abcdefg\xe0\x05\x06", runs) // seven bytes, and fourteen that repeat them
 	for extra := -1; extra <= 1; extra++ {
-		o := output{b: []byte{typeString, lengthSpecial | specialLZF}}
+		o := encoder{b: []byte{typeString, lengthSpecial | specialLZF}}
 		o.count(len(packed))
 		o.count(21*runs + extra)
 		v, err := OpenPayload(sealed(string(o.b)+packed, Redis6), MaxWhole)

@@ -195,7 +195,7 @@ func TestSmallStreamCannotGrowWithoutBound(t *testing.T) {
 	for seq := range uint64(nodeEntries) {
 		s.Entries = append(s.Entries, StreamEntry{ID{1, seq}, []string{name, ""}})
 	}
-	o := output{b: []byte{typeStream, 1, idSize}}
+	o := encoder{b: []byte{typeStream, 1, idSize}}
 	o.rawID(s.Entries[0].ID)
 	o.text(string(packNode(new(listpackWriter), s.Entries)))
 	if _, err := DecodePayload(sealed(string(o.b), Redis6), MaxWhole); !errors.Is(err, ErrTooLarge) {
@@ -207,7 +207,7 @@ func TestEveryDamageIsFound(t *testing.T) {
 	file := fixture(t, "redis8")
 	r := NewReader(nil)
 	check := func(damaged []byte, what string, at int) {
-		*r = Reader{in: input{from: bytes.NewReader(damaged), buf: r.in.buf[:0]}}
+		*r = Reader{in: decoder{from: bytes.NewReader(damaged), buf: r.in.buf[:0]}}
 		var err error
 		for err == nil {
 			_, err = r.Next()

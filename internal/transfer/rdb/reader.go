@@ -17,13 +17,13 @@ type Reader struct {
 	// TakesBase admits the base of an append-only file, for a caller that reads the rest too.
 	TakesBase bool
 
-	in       input
+	in       decoder
 	database int
 }
 
 // NewReader returns a Reader of a file from its first byte on.
 func NewReader(from io.Reader) *Reader {
-	return &Reader{in: input{from: from, most: MaxWhole, buf: make([]byte, 0, bufferSize)}}
+	return &Reader{in: decoder{from: from, maxSize: MaxWhole, buf: make([]byte, 0, bufferSize)}}
 }
 
 // Offset returns how many bytes have been decoded.
@@ -32,7 +32,7 @@ func (r *Reader) Offset() int64 { return r.in.offset() }
 // Notes names what has been skipped or changed so far.
 func (r *Reader) Notes() []string { return r.in.notes }
 
-func (in *input) note(text string) {
+func (in *decoder) note(text string) {
 	if len(in.notes) < maxNotes && !slices.Contains(in.notes, text) {
 		in.notes = append(in.notes, text)
 	}
@@ -79,12 +79,12 @@ func (r *Reader) NextInParts(whole func(*Entry) bool, part func(*Entry) error) (
 
 func (r *Reader) readValue(encoding byte, e *Entry, whole func(*Entry) bool, part func(*Entry) error) {
 	in := &r.in
-	defer func() { in.most, in.part = MaxWhole, nil }()
+	defer func() { in.maxSize, in.part = MaxWhole, nil }()
 	if part != nil && (whole == nil || !whole(e)) {
-		in.most = MaxPiece
+		in.maxSize = MaxPiece
 		in.part = func(v *Value) error {
 			leading := *e
-			leading.Value, leading.More, leading.Length = *v, true, in.announced
+			leading.Value, leading.More, leading.Length = *v, true, in.stringLength
 			e.Later = true
 			return part(&leading)
 		}
@@ -93,7 +93,7 @@ func (r *Reader) readValue(encoding byte, e *Entry, whole func(*Entry) bool, par
 	if e.Kind == Stream && in.part != nil {
 		in.emitPending(e.Stream)
 	}
-	e.Length = in.announced
+	e.Length = in.stringLength
 }
 
 // Skip checks the next key, and keeps nothing of it.
@@ -260,20 +260,20 @@ var ErrPayload = errors.New("the version or the checksum of the payload is wrong
 const trailerSize = 2 + 8
 
 // openPayload checks the trailer of a result of DUMP.
-func openPayload(payload []byte, most int) (input, error) {
+func openPayload(payload []byte, most int) (decoder, error) {
 	size := len(payload) - trailerSize
 	if size < 0 {
-		return input{}, ErrPayload
+		return decoder{}, ErrPayload
 	}
-	in := input{buf: payload[:size], most: most, version: Version(binary.LittleEndian.Uint16(payload[size:]))}
+	in := decoder{buf: payload[:size], maxSize: most, version: Version(binary.LittleEndian.Uint16(payload[size:]))}
 	if !in.version.known() || binary.LittleEndian.Uint64(payload[size+2:]) != updateSum(0, payload[:size+2]) {
-		return input{}, ErrPayload
+		return decoder{}, ErrPayload
 	}
 	return in, nil
 }
 
 // onlyValue reads a copy of the input of a payload.
-func (in input) onlyValue(part func(*Value) error) (Value, error) {
+func (in decoder) onlyValue(part func(*Value) error) (Value, error) {
 	in.part = part
 	v := in.value(in.byte())
 	if v.Empty() || in.at != len(in.buf) {
@@ -296,6 +296,6 @@ func DecodePayload(payload []byte, most int) (Value, error) {
 
 // PayloadVersion returns the version of a valid payload.
 func PayloadVersion(payload string) Version {
-	c := cursor{rest: payload[max(len(payload)-trailerSize, 0):]}
+	c := packedCursor{rest: payload[max(len(payload)-trailerSize, 0):]}
 	return Version(c.little(2))
 }

@@ -23,16 +23,16 @@ const idSize = 16
 // ReleasedOwner is the consumer that gets the pending entries which XNACK of Redis 8.8 has left without one.
 const ReleasedOwner = "released"
 
-func (in *input) id() ID    { return ID{in.length(), in.length()} }
-func (in *input) rawID() ID { return ID{in.big(8), in.big(8)} }
+func (in *decoder) id() ID    { return ID{in.length(), in.length()} }
+func (in *decoder) rawID() ID { return ID{in.big(8), in.big(8)} }
 
-// An outline describes all entries of a stream, whatever part they are in.
-type outline struct {
+// An streamSummary describes all entries of a stream, whatever part they are in.
+type streamSummary struct {
 	entries     uint64
 	first, last ID
 }
 
-func (o *outline) add(id ID) {
+func (o *streamSummary) add(id ID) {
 	if o.entries == 0 {
 		o.first = id
 	}
@@ -43,10 +43,10 @@ func (o *outline) add(id ID) {
 // A streamBuilder collects a stream.
 type streamBuilder struct {
 	StreamValue
-	outline
+	streamSummary
 }
 
-func (in *input) stream(encoding byte) *StreamValue {
+func (in *decoder) stream(encoding byte) *StreamValue {
 	s := &streamBuilder{}
 	in.repeat(func() { in.streamNode(s) })
 	length := in.length()
@@ -62,7 +62,7 @@ func (in *input) stream(encoding byte) *StreamValue {
 		in.damaged("an entry of a stream is beyond its last ID")
 	}
 	in.repeat(func() { s.Groups = append(s.Groups, in.group(encoding, s)) })
-	if name, found := repeated(s.Groups, func(g *Group) string { return g.Name }); found {
+	if name, found := findDuplicate(s.Groups, func(g *Group) string { return g.Name }); found {
 		in.damaged("group %.64q occurs twice", name)
 	}
 	if encoding >= typeStreamProducers {
@@ -71,7 +71,7 @@ func (in *input) stream(encoding byte) *StreamValue {
 	return &s.StreamValue
 }
 
-func (in *input) streamNode(s *streamBuilder) {
+func (in *decoder) streamNode(s *streamBuilder) {
 	key := []byte(in.text())
 	r := newListpackReader(in.text())
 	if len(key) != idSize {
@@ -88,7 +88,7 @@ func (in *input) streamNode(s *streamBuilder) {
 			in.emit(Value{Kind: Stream, Stream: &StreamValue{Entries: s.Entries, LastID: s.last, Added: s.entries}})
 			s.Entries = nil
 		}
-		room := in.room
+		room := in.remaining
 		flags := r.number()
 		e := StreamEntry{ID: ID{base.Time + uint64(r.number()), base.Seq + uint64(r.number())}}
 		if flags&entryHeadFields != 0 {
@@ -98,7 +98,7 @@ func (in *input) streamNode(s *streamBuilder) {
 		}
 		r.number()
 		if flags&entryDeleted != 0 {
-			in.room = room
+			in.remaining = room
 			continue
 		}
 		in.addEntry(s, e)
@@ -112,7 +112,7 @@ func (in *input) streamNode(s *streamBuilder) {
 // wordCost is what a word of an entry counts with, beyond its bytes.
 const wordCost = 1
 
-func (in *input) words(r *listpackReader, n int64) (words []string) {
+func (in *decoder) words(r *listpackReader, n int64) (words []string) {
 	for ; n > 0 && r.more() && in.err == nil; n-- {
 		word := r.next()
 		in.charge(len(word) + wordCost - memberCost)
@@ -124,7 +124,7 @@ func (in *input) words(r *listpackReader, n int64) (words []string) {
 	return words
 }
 
-func (in *input) valuesFor(r *listpackReader, names []string) []string {
+func (in *decoder) valuesFor(r *listpackReader, names []string) []string {
 	values := in.words(r, int64(len(names)))
 	words := make([]string, 0, 2*len(values))
 	for i, value := range values {
@@ -134,7 +134,7 @@ func (in *input) valuesFor(r *listpackReader, names []string) []string {
 	return words
 }
 
-func (in *input) addEntry(s *streamBuilder, e StreamEntry) {
+func (in *decoder) addEntry(s *streamBuilder, e StreamEntry) {
 	if len(e.Words) == 0 || e.ID.Compare(s.last) <= 0 {
 		in.damaged("an entry of a stream is empty or out of order")
 	}
@@ -157,7 +157,7 @@ func (s *streamBuilder) readUpTo(id ID) int64 {
 	return UnknownRead
 }
 
-func (in *input) group(encoding byte, s *streamBuilder) Group {
+func (in *decoder) group(encoding byte, s *streamBuilder) Group {
 	g := Group{Name: in.text(), LastID: in.id()}
 	in.charge(len(g.Name) + idSize)
 	if encoding >= typeStreamCounted {
@@ -184,7 +184,7 @@ func (in *input) group(encoding byte, s *streamBuilder) Group {
 	if encoding >= typeStreamReleased {
 		in.assignReleased(&g, owned)
 	}
-	if name, found := repeated(g.Consumers, func(c *Consumer) string { return c.Name }); found {
+	if name, found := findDuplicate(g.Consumers, func(c *Consumer) string { return c.Name }); found {
 		in.damaged("consumer %.64q occurs twice", name)
 	}
 	if slices.Contains(owned, false) { // an ID that occurs twice has one without
@@ -194,7 +194,7 @@ func (in *input) group(encoding byte, s *streamBuilder) Group {
 }
 
 // assignPending reads the IDs of a consumer's pending entries, and returns how many there are.
-func (in *input) assignPending(g *Group, owned []bool, consumer string) (n int) {
+func (in *decoder) assignPending(g *Group, owned []bool, consumer string) (n int) {
 	in.repeat(func() {
 		i, found := slices.BinarySearchFunc(g.Pending, in.rawID(), func(p Pending, id ID) int { return p.ID.Compare(id) })
 		if !found || owned[i] {
@@ -207,7 +207,7 @@ func (in *input) assignPending(g *Group, owned []bool, consumer string) (n int) 
 	return n
 }
 
-func (in *input) assignReleased(g *Group, owned []bool) {
+func (in *decoder) assignReleased(g *Group, owned []bool) {
 	released := in.assignPending(g, owned, ReleasedOwner)
 	if released == 0 {
 		return
@@ -219,7 +219,7 @@ func (in *input) assignReleased(g *Group, owned []bool) {
 }
 
 // skipProducers reads what Redis 8.6 keeps to recognise a repeated XADD.
-func (in *input) skipProducers() {
+func (in *decoder) skipProducers() {
 	in.length() // for how long
 	in.length() // how many for each producer
 	in.repeat(func() {
@@ -240,17 +240,17 @@ const (
 	nodeBytes   = 4096
 )
 
-func (o *output) id(id ID) {
+func (o *encoder) id(id ID) {
 	o.length(id.Time)
 	o.length(id.Seq)
 }
 
-func (o *output) rawID(id ID) {
+func (o *encoder) rawID(id ID) {
 	o.b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(o.b, id.Time), id.Seq)
 }
 
-func (o *output) stream(v *Value) {
-	var all outline
+func (o *encoder) stream(v *Value) {
+	var all streamSummary
 	nodes := 0
 	for part := range v.Each {
 		nodes += len(splitIntoNodes(part.Stream.Entries))
@@ -346,7 +346,7 @@ func sameFields(a, b []string) bool {
 	return true
 }
 
-func (o *output) group(g *Group) {
+func (o *encoder) group(g *Group) {
 	o.text(g.Name)
 	o.id(g.LastID)
 	if o.version >= Redis7 {

@@ -12,8 +12,8 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// An output encodes values in one version.
-type output struct {
+// An encoder encodes values in one version.
+type encoder struct {
 	to      io.Writer // nil: b keeps all
 	b       []byte
 	sum     uint64 // of what has left b
@@ -23,13 +23,13 @@ type output struct {
 }
 
 // spill passes the buffer on if it is full.
-func (o *output) spill() {
+func (o *encoder) spill() {
 	if o.to != nil && len(o.b) >= bufferSize {
 		o.flush()
 	}
 }
 
-func (o *output) flush() {
+func (o *encoder) flush() {
 	o.flushed += len(o.b)
 	if o.to != io.Discard {
 		o.sum = updateSum(o.sum, o.b)
@@ -40,10 +40,10 @@ func (o *output) flush() {
 	o.b = o.b[:0]
 }
 
-func (o *output) little(n uint64) { o.b = binary.LittleEndian.AppendUint64(o.b, n) }
-func (o *output) count(n int)     { o.length(uint64(n)) }
+func (o *encoder) little(n uint64) { o.b = binary.LittleEndian.AppendUint64(o.b, n) }
+func (o *encoder) count(n int)     { o.length(uint64(n)) }
 
-func (o *output) length(n uint64) {
+func (o *encoder) length(n uint64) {
 	switch {
 	case n < 1<<6:
 		o.b = append(o.b, byte(n))
@@ -56,12 +56,12 @@ func (o *output) length(n uint64) {
 	}
 }
 
-func (o *output) text(s string) {
+func (o *encoder) text(s string) {
 	o.count(len(s))
 	o.bytes(s)
 }
 
-func (o *output) bytes(s string) {
+func (o *encoder) bytes(s string) {
 	for o.to != nil && len(s) > bufferSize {
 		o.b = append(o.b, s[:bufferSize]...)
 		s = s[bufferSize:]
@@ -90,7 +90,7 @@ func typeOf(v *Value, version Version) (byte, error) {
 
 var plainTypes = [...]byte{String: typeString, List: typeList, Set: typeSet, SortedSet: typeSorted, Hash: typeHash, Stream: typeStream}
 
-func (o *output) value(v *Value, encoding byte) {
+func (o *encoder) value(v *Value, encoding byte) {
 	if v.Kind == Stream {
 		o.stream(v)
 		return
@@ -116,7 +116,7 @@ func (o *output) value(v *Value, encoding byte) {
 	}
 }
 
-func (o *output) members(v *Value) {
+func (o *encoder) members(v *Value) {
 	for i := range v.Members {
 		o.text(v.Members[i].Name)
 		if v.Kind == SortedSet {
@@ -137,7 +137,7 @@ func earliestOf(hash *Value) int64 {
 	return earliest
 }
 
-func (o *output) fields(fields []Member, encoding byte, earliest int64) {
+func (o *encoder) fields(fields []Member, encoding byte, earliest int64) {
 	for _, f := range fields {
 		afterEarliest, at := int64(0), int64(noValkeyTime)
 		if f.Expires != 0 {
@@ -165,7 +165,7 @@ func AppendPayload(b []byte, v *Value, version Version) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := output{b: append(b, encoding), version: version}
+	o := encoder{b: append(b, encoding), version: version}
 	o.value(v, encoding)
 	o.b = binary.LittleEndian.AppendUint16(o.b, uint16(version))
 	o.little(updateSum(0, o.b[len(b):]))
@@ -175,20 +175,20 @@ func AppendPayload(b []byte, v *Value, version Version) ([]byte, error) {
 // PayloadSize returns the length of a Payload that does not fail, without holding it.
 func PayloadSize(v *Value, version Version) int {
 	encoding, _ := typeOf(v, version)
-	o := output{to: io.Discard, version: version}
+	o := encoder{to: io.Discard, version: version}
 	o.value(v, encoding)
 	return 1 + o.flushed + len(o.b) + trailerSize
 }
 
 // A Writer writes a file. The same entries give the same bytes.
 type Writer struct {
-	out      output
+	out      encoder
 	database int // -1 before the first entry
 }
 
 // NewWriter begins a file. created is in ms since 1970.
 func NewWriter(to io.Writer, version Version, created int64) *Writer {
-	w := &Writer{out: output{to: to, version: version}, database: -1}
+	w := &Writer{out: encoder{to: to, version: version}, database: -1}
 	if version.ofValkey() {
 		w.out.b = fmt.Appendf(nil, "VALKEY%03d", version)
 	} else {

@@ -228,8 +228,8 @@ func (j *Job) check(reports []bulk.Report) error {
 	return j.plan.Check(reports)
 }
 
-// had reports whether one of the regions had a property on this node when the hold began.
-func (j *Job) had(property func(bulk.Usage) bool) bool {
+// anyRegionHad reports whether one of the regions had a property on this node when the hold began.
+func (j *Job) anyRegionHad(property func(bulk.Usage) bool) bool {
 	own := j.hold.First.Reports[0]
 	return slices.ContainsFunc(j.plan.Regions(), func(region string) bool { return property(own.Regions[region]) })
 }
@@ -241,7 +241,7 @@ func (j *Job) previousFile() string { return filepath.Join(j.config.Dir, Previou
 
 // savedFile spares the file of an import that was cut off, which has the last data that was whole.
 func (j *Job) savedFile() string {
-	if j.had(isMarked) {
+	if j.anyRegionHad(isMarked) {
 		return filepath.Join(j.config.Dir, intactFile)
 	}
 	return j.previousFile()
@@ -249,18 +249,18 @@ func (j *Job) savedFile() string {
 
 func (j *Job) usage(region string) bulk.Usage { return j.hold.First.Reports[0].Regions[region] }
 
-// intact returns the regions of the plan that no earlier import has left half loaded.
-func (j *Job) intact() []string {
+// intactRegions returns the regions of the plan that no earlier import has left half loaded.
+func (j *Job) intactRegions() []string {
 	return slices.DeleteFunc(j.plan.Regions(), func(region string) bool { return j.usage(region).Marked })
 }
 
-// saves is true for a restore even if the regions are empty, so that it can be undone.
-func (j *Job) saves() bool {
-	return slices.ContainsFunc(j.intact(), func(region string) bool { return j.options.Scope != nil || j.usage(region).Keys > 0 })
+// needsSave is true for a restore even if the regions are empty, so that it can be undone.
+func (j *Job) needsSave() bool {
+	return slices.ContainsFunc(j.intactRegions(), func(region string) bool { return j.options.Scope != nil || j.usage(region).Keys > 0 })
 }
 
 func (j *Job) save(ctx context.Context) error {
-	if !j.saves() {
+	if !j.needsSave() {
 		return nil
 	}
 	j.enter(Saving)
@@ -283,7 +283,7 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 			os.Remove(j.previousFile())
 			os.Remove(filepath.Join(j.config.Dir, intactFile))
 			j.confirmUndo()
-		case j.saves() && !j.Status().Changed:
+		case j.needsSave() && !j.Status().Changed:
 			os.Remove(j.savedFile())
 		}
 	}()
@@ -304,8 +304,8 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 		return nil
 	}
 	// Clearing a region would take the keys that only a tier has, which the saved file may lack.
-	undoLoses := !j.options.Flush && j.had(isRemote)
-	if errors.Is(err, bulk.ErrDisplaced) || j.had(isMarked) || undoLoses {
+	undoLoses := !j.options.Flush && j.anyRegionHad(isRemote)
+	if errors.Is(err, bulk.ErrDisplaced) || j.anyRegionHad(isMarked) || undoLoses {
 		return err
 	}
 	if failure := j.undo(ctx); failure != nil {
@@ -330,7 +330,7 @@ func (j *Job) noteEvictions() {
 func (j *Job) undo(ctx context.Context) error {
 	j.enter(Undoing)
 	file := EmptyFile()
-	if j.saves() {
+	if j.needsSave() {
 		saved, err := os.Open(j.previousFile())
 		if err != nil {
 			return err

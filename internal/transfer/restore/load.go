@@ -32,8 +32,8 @@ func EmptyFile() io.ReaderAt {
 	return bytes.NewReader(b.Bytes())
 }
 
-// A record is a key of a file that has not expired, or a part of one.
-type record struct {
+// A fileRecord is a key of a file that has not expired, or a part of one.
+type fileRecord struct {
 	entry  rdb.Entry
 	region *keyspace.Region
 	put    bulk.Put
@@ -41,19 +41,19 @@ type record struct {
 }
 
 // each calls f with the records of a file, and counts them in the Status.
-func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*record) error) error {
+func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) error) error {
 	in := rdb.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
 	whole := func(e *rdb.Entry) bool {
 		key, err := j.config.Space.Resolve(e.Database, e.Key)
 		return err == nil && !key.Region.Sequential()
 	}
-	var r record
+	var r fileRecord
 	var failure error
 	take := func(e *rdb.Entry) error {
 		failure = context.Cause(ctx)
 		for rest, more := *e, true; more && failure == nil; {
 			r.entry, more = cutMembers(&rest)
-			failure = j.take(&r, f)
+			failure = j.handleRecord(&r, f)
 		}
 		return failure
 	}
@@ -84,7 +84,7 @@ func cutMembers(rest *rdb.Entry) (first rdb.Entry, more bool) {
 	return first, true
 }
 
-func (j *Job) take(r *record, f func(*record) error) error {
+func (j *Job) handleRecord(r *fileRecord, f func(*fileRecord) error) error {
 	if j.options.Scope != nil {
 		key, err := j.config.Space.Resolve(r.entry.Database, r.entry.Key)
 		if err == nil && !j.affects(key.Region) {
@@ -108,7 +108,7 @@ func (j *Job) take(r *record, f func(*record) error) error {
 	return err
 }
 
-func (r *record) resolve(space *keyspace.Keyspace) (lives bool, err error) {
+func (r *fileRecord) resolve(space *keyspace.Keyspace) (lives bool, err error) {
 	e := &r.entry
 	if e.Expires != 0 && e.Expires <= time.Now().UnixMilli() {
 		return false, nil
@@ -126,7 +126,7 @@ func (r *record) resolve(space *keyspace.Keyspace) (lives bool, err error) {
 	return lives, err
 }
 
-func (r *record) resolvePart() error {
+func (r *fileRecord) resolvePart() error {
 	e, region := &r.entry, r.region.Present()
 	if !e.Later {
 		r.next = bulk.Part{Length: e.Length, Ahead: region.Ahead(), Creates: true, Measured: new(cache.Value)}
@@ -140,7 +140,7 @@ func (r *record) resolvePart() error {
 	return err
 }
 
-func (r *record) failed(err error) error {
+func (r *fileRecord) failed(err error) error {
 	return fmt.Errorf("key %.100q of database %d: %w", r.entry.Key, r.entry.Database, err)
 }
 
@@ -148,9 +148,9 @@ func (r *record) failed(err error) error {
 func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 	j.enter(Measuring)
 	j.plan = bulk.Plan{Growth: map[string]bulk.Size{}, Clears: j.options.Flush, Evicts: j.options.Evict}
-	seen := newRepetitions(j.config.Space)
+	seen := newDuplicateFinder(j.config.Space)
 	var size bulk.Size
-	err := j.each(ctx, file, func(r *record) error {
+	err := j.each(ctx, file, func(r *fileRecord) error {
 		part, replaced, err := j.config.Node.Measure(&r.put)
 		if err != nil {
 			return r.failed(err)
@@ -204,15 +204,15 @@ func (j *Job) completePlan(ctx context.Context) error {
 	return nil
 }
 
-// repetitions finds the keys that a file has in several databases, and that are one key here.
-type repetitions struct {
+// duplicateFinder finds the keys that a file has in several databases, and that are one key here.
+type duplicateFinder struct {
 	mappings map[*keyspace.Region]int
 	seed     maphash.Seed
 	seen     map[uint64]bool
 }
 
-func newRepetitions(space *keyspace.Keyspace) *repetitions {
-	s := &repetitions{mappings: map[*keyspace.Region]int{}, seed: maphash.MakeSeed(), seen: map[uint64]bool{}}
+func newDuplicateFinder(space *keyspace.Keyspace) *duplicateFinder {
+	s := &duplicateFinder{mappings: map[*keyspace.Region]int{}, seed: maphash.MakeSeed(), seen: map[uint64]bool{}}
 	for _, d := range space.Databases() {
 		for _, r := range d.Regions {
 			s.mappings[r]++
@@ -221,7 +221,7 @@ func newRepetitions(space *keyspace.Keyspace) *repetitions {
 	return s
 }
 
-func (s *repetitions) add(r *record) (repeated bool) {
+func (s *duplicateFinder) add(r *fileRecord) (repeated bool) {
 	if s.mappings[r.region] < 2 {
 		return false
 	}
@@ -241,9 +241,9 @@ func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verif
 	if err := node.Begin(ctx, cleared, plan.Markable(j.hold.First.Reports)); err != nil {
 		return err
 	}
-	w := writer{job: j, verify: verify, batches: map[*keyspace.Region]*batch{}}
+	w := batchWriter{job: j, verify: verify, batches: map[*keyspace.Region]*writeBatch{}}
 	defer w.drain()
-	err := j.each(ctx, file, func(r *record) error {
+	err := j.each(ctx, file, func(r *fileRecord) error {
 		if _, planned := plan.Growth[r.put.Region]; !planned {
 			return nil
 		}
@@ -272,15 +272,15 @@ func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verif
 	return node.Unmark(ctx, regions)
 }
 
-// A writer stores records in batches.
-type writer struct {
+// A batchWriter stores records in batches.
+type batchWriter struct {
 	job      *Job
 	verify   func([]bulk.Report) error
-	batches  map[*keyspace.Region]*batch
-	underWay []<-chan error // the oldest first
+	batches  map[*keyspace.Region]*writeBatch
+	inFlight []<-chan error // the oldest first
 }
 
-type batch struct {
+type writeBatch struct {
 	region   *keyspace.Region
 	puts     []bulk.Put
 	commands [][][]byte // in place of puts, if the region is forwarded
@@ -289,12 +289,12 @@ type batch struct {
 
 // A batch holds up the clients of other regions only briefly. Peers apply some while the next is written, and
 // together they fit the smallest change log.
-const batchKeys, batchBytes, batchesUnderWay = 512, 128 << 10, 4
+const batchKeys, batchBytes, maxBatchesInFlight = 512, 128 << 10, 4
 
-func (w *writer) add(ctx context.Context, r *record) error {
+func (w *batchWriter) add(ctx context.Context, r *fileRecord) error {
 	b := w.batches[r.region]
 	if b == nil {
-		b = &batch{region: r.region}
+		b = &writeBatch{region: r.region}
 		w.batches[r.region] = b
 	}
 	const memberCost = 40
@@ -320,7 +320,7 @@ func (w *writer) add(ctx context.Context, r *record) error {
 	return err
 }
 
-func (w *writer) flush(ctx context.Context, b *batch) error {
+func (w *batchWriter) flush(ctx context.Context, b *writeBatch) error {
 	if err := w.check(); err != nil {
 		return err
 	}
@@ -332,31 +332,31 @@ func (w *writer) flush(ctx context.Context, b *batch) error {
 		return w.job.config.Forward(ctx, b.region, b.commands)
 	}
 	if len(b.puts) > 0 {
-		w.underWay = append(w.underWay, w.job.config.Node.Write(ctx, b.puts))
+		w.inFlight = append(w.inFlight, w.job.config.Node.Write(ctx, b.puts))
 	}
 	if b.bytes > batchBytes { // one large key
 		return w.await(0)
 	}
-	return w.await(batchesUnderWay)
+	return w.await(maxBatchesInFlight)
 }
 
 // await returns when at most so many batches are under way.
-func (w *writer) await(most int) (err error) {
-	for len(w.underWay) > most && err == nil {
-		err = <-w.underWay[0]
-		w.underWay = w.underWay[1:]
+func (w *batchWriter) await(most int) (err error) {
+	for len(w.inFlight) > most && err == nil {
+		err = <-w.inFlight[0]
+		w.inFlight = w.inFlight[1:]
 	}
 	return err
 }
 
 // drain keeps a batch that is on its way to the primary from arriving after the load has been undone.
-func (w *writer) drain() {
-	for _, outcome := range w.underWay {
+func (w *batchWriter) drain() {
+	for _, outcome := range w.inFlight {
 		<-outcome
 	}
 }
 
-func (w *writer) check() error {
+func (w *batchWriter) check() error {
 	reports, err := w.job.hold.Latest()
 	if err != nil {
 		return err

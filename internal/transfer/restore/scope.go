@@ -48,8 +48,8 @@ func (j *Job) affects(r *keyspace.Region) bool {
 
 // snapshot is the backup.Source of the saved file. A restore saves only what it changes, since clients wait meanwhile.
 func (j *Job) snapshot(ctx context.Context, region string) (backup.DatabaseSnapshot, string, error) {
-	savesAll := j.options.Scope == nil && !j.had(isMarked)
-	if savesAll || slices.Contains(j.intact(), region) {
+	savesAll := j.options.Scope == nil && !j.anyRegionHad(isMarked)
+	if savesAll || slices.Contains(j.intactRegions(), region) {
 		return j.config.Snapshot(ctx, region)
 	}
 	return emptySnapshot{}, "", nil
@@ -99,10 +99,10 @@ func (j *Job) confirmUndo() {
 
 // keepPrevious makes a restore point of the saved file, before the first change. A restore needs one.
 func (j *Job) keepPrevious() (discard func(), err error) {
-	if j.config.Archive == nil || !j.saves() {
+	if j.config.Archive == nil || !j.needsSave() {
 		return func() {}, nil
 	}
-	if j.had(isRemote) {
+	if j.anyRegionHad(isRemote) {
 		j.note("this cannot be undone, because the keys that only a remote tier has cannot be saved")
 		return func() {}, nil
 	}
@@ -126,11 +126,11 @@ func (j *Job) keepPrevious() (discard func(), err error) {
 }
 
 func (j *Job) replaced() archive.Replaced {
-	r := archive.Replaced{File: j.savedFile(), Regions: j.intact(), Keys: new(int)}
+	r := archive.Replaced{File: j.savedFile(), Regions: j.intactRegions(), Keys: new(int)}
 	for _, region := range r.Regions {
 		*r.Keys += int(j.usage(region).Keys)
 	}
-	if j.had(func(u bulk.Usage) bool { return u.Tiered }) { // some were counted twice
+	if j.anyRegionHad(func(u bulk.Usage) bool { return u.Tiered }) { // some were counted twice
 		r.Keys = nil
 	}
 	for index, d := range j.config.Space.Databases() {

@@ -109,7 +109,7 @@ func (c *Client) writeFlushed(ctx context.Context, h *hostCopy, to io.Writer) er
 		files[name] = f
 	}
 	now := time.Now().UnixMilli()
-	r := replay{out: rdb.NewWriter(to, rdb.Redis74, now), now: now + h.host.Ahead, ahead: h.host.Ahead,
+	r := flushReplay{out: rdb.NewWriter(to, rdb.Redis74, now), now: now + h.host.Ahead, ahead: h.host.Ahead,
 		passBytes: cmp.Or(c.PassBytes, defaultPassBytes), progress: c.Progress}
 	r.content = func(p persist.Part) io.ReaderAt { return files[flushed.LinkName(p)] }
 	for _, r.flush = range h.Flushes {

@@ -22,11 +22,11 @@ import (
 	"lateral/internal/transfer/rdb/export"
 )
 
-// A replay rebuilds a region from a snapshot and logs, up to the record of its flush, by the code of a start.
+// A flushReplay rebuilds a region from a snapshot and logs, up to the record of its flush, by the code of a start.
 //
 // The host may have no memory for a second copy of the data, so each of several passes takes a share of the keys.
 // The records of a key depend on no other, except through COPY and RENAME; every pass takes the sources of those.
-type replay struct {
+type flushReplay struct {
 	out        *rdb.Writer
 	content    func(persist.Part) io.ReaderAt
 	progress   func(string)
@@ -34,34 +34,34 @@ type replay struct {
 	passBytes  int64
 
 	flush   flushed.Flush
-	sources map[location]bool
+	sources map[regionKey]bool
 }
 
-type location struct{ region, key string }
+type regionKey struct{ region, key string }
 
 const defaultPassBytes, maxPasses = 64 << 20, 8
 
-var errReached = errors.New("the flush is reached")
+var errFlushReached = errors.New("the flush is reached")
 
-func (r *replay) write(ctx context.Context) error {
+func (r *flushReplay) write(ctx context.Context) error {
 	bytes, err := r.survey(ctx)
 	passes := uint64(min(bytes/r.passBytes+1, maxPasses))
 	seed := maphash.MakeSeed()
 	for pass := uint64(0); pass < passes && err == nil; pass++ {
 		r.progress(fmt.Sprintf("reading database %d: part %d of %d", r.flush.Database, pass+1, passes))
-		err = r.writeShare(ctx, func(key string) bool { return maphash.String(seed, key)%passes == pass })
+		err = r.writePass(ctx, func(key string) bool { return maphash.String(seed, key)%passes == pass })
 	}
 	return err
 }
 
 // survey finds the sources, and returns about how much memory the region's records take at most.
-func (r *replay) survey(ctx context.Context) (bytes int64, err error) {
+func (r *flushReplay) survey(ctx context.Context) (bytes int64, err error) {
 	const perKey = 64
-	r.sources = map[location]bool{}
+	r.sources = map[regionKey]bool{}
 	err = r.read(ctx, func(name string) persist.Target {
 		return persist.TargetFunc(func(_ byte, c *cache.Change) error {
 			if from, key, copies := journal.SourceOf(c); copies {
-				r.sources[location{strings.Clone(from), strings.Clone(key)}] = true
+				r.sources[regionKey{strings.Clone(from), strings.Clone(key)}] = true
 			}
 			if name == r.flush.Region {
 				bytes += int64(perKey + len(c.Element.Key) + len(c.Element.Value.Bytes))
@@ -73,13 +73,13 @@ func (r *replay) survey(ctx context.Context) (bytes int64, err error) {
 }
 
 // read passes on the records before the flush.
-func (r *replay) read(ctx context.Context, open func(region string) persist.Target) error {
+func (r *flushReplay) read(ctx context.Context, open func(region string) persist.Target) error {
 	err := persist.Replay(r.flush.Files, r.content, func(name string) persist.Target {
 		name = strings.TrimPrefix(name, flushed.LoggedPrefix)
 		target := open(name)
 		return persist.TargetFunc(func(kind byte, c *cache.Change) error {
 			if c.Op == cache.RemoveAll && c.Element.Stamp == r.flush.Stamp && name == r.flush.Region {
-				return errReached
+				return errFlushReached
 			}
 			if err := ctx.Err(); err != nil {
 				return err
@@ -88,7 +88,7 @@ func (r *replay) read(ctx context.Context, open func(region string) persist.Targ
 		})
 	})
 	switch {
-	case errors.Is(err, errReached):
+	case errors.Is(err, errFlushReached):
 		return nil
 	case err == nil && !r.flush.Behind:
 		return errors.New("its log is damaged, and ends before the flush")
@@ -96,13 +96,13 @@ func (r *replay) read(ctx context.Context, open func(region string) persist.Targ
 	return err
 }
 
-func (r *replay) writeShare(ctx context.Context, inShare func(key string) bool) error {
+func (r *flushReplay) writePass(ctx context.Context, inShare func(key string) bool) error {
 	regions := map[string]*journal.Dataset{}
 	copies := &journal.Copies{Dataset: func(name string) *journal.Dataset { return regions[name] }}
 	err := r.read(ctx, func(name string) persist.Target {
 		return persist.TargetFunc(func(kind byte, c *cache.Change) (err error) {
 			own := name == r.flush.Region && inShare(c.Element.Key)
-			if !own && kind != journal.Range && !r.sources[location{name, c.Element.Key}] {
+			if !own && kind != journal.Range && !r.sources[regionKey{name, c.Element.Key}] {
 				return nil
 			}
 			if regions[name] == nil {
@@ -130,7 +130,7 @@ func (r *replay) writeShare(ctx context.Context, inShare func(key string) bool) 
 
 // newRegion returns one that merges if the flushed one did, since its records may then build on tombstones.
 // A value is copied only between regions of one mode.
-func (r *replay) newRegion(name string, copies *journal.Copies) (*journal.Dataset, error) {
+func (r *flushReplay) newRegion(name string, copies *journal.Copies) (*journal.Dataset, error) {
 	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies, RegionAdapter: func(*store.Config) {}}
 	if r.flush.Replicated {
 		s.Auxiliaries = []region.Binding{{Kind: cache.Lateral, Aux: noPeers{}, Filters: region.Filters{UseLateral: true, AllowPut: true}}}

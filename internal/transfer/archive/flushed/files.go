@@ -17,7 +17,7 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// The directory of a Keeper. The callers hold Keeper.disk.
+// The directory of a Keeper. The callers hold Keeper.diskMu.
 
 // DirName is that of the directory, within the data directory.
 const DirName = "flushed"
@@ -39,11 +39,11 @@ func (k *Keeper) load() error {
 	if err != nil {
 		return err
 	}
-	var found index
+	var found flushIndex
 	if err := json.Unmarshal(text, &found); err != nil {
 		return err
 	}
-	k.stored.take(&found)
+	k.stored.absorb(&found)
 	return nil
 }
 
@@ -63,7 +63,7 @@ func (k *Keeper) addCollected(files func() (persist.Chain, error)) (err error) {
 			s.Flushes[i].Files, s.Flushes[i].Behind = chain.Files, chain.Behind
 		}
 	}
-	k.stored.take(&k.collected)
+	k.stored.absorb(&k.collected)
 	k.changed = true
 	return err
 }
@@ -143,7 +143,7 @@ func (k *Keeper) costs(files func() (persist.Chain, error)) (map[string]int64, e
 }
 
 func (k *Keeper) fit(costs map[string]int64, room int64) {
-	k.stored.choose(func(s *State) bool {
+	k.stored.filterByRank(func(s *State) bool {
 		links := s.Links()
 		var need int64
 		for name := range links {

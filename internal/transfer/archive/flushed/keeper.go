@@ -35,44 +35,46 @@ type Config struct {
 type Keeper struct {
 	c Config
 
-	mu       sync.Mutex // guards this group, and is never held during I/O
-	underWay int
-	grouping grouping
-	noted    index
-	count    uint64 // of the flushes so far
-	handled  uint64 // of those that are kept or given up
-	listed   []State
-	lost     State // the latest that was given up early
-	whyLost  string
+	mu         sync.Mutex // guards this group, and is never held during I/O
+	inProgress int
+	grouping   flushGrouper
+	noted      flushIndex
+	count      uint64 // of the flushes so far
+	handled    uint64 // of those that are kept or given up
+	listed     []State
+	lost       State // the latest that was given up early
+	whyLost    string
 
 	// These belong to the goroutine that writes the log.
-	collected      index
+	collected      flushIndex
 	collectedCount uint64
 	prunedAt       time.Time
 
-	disk    sync.Mutex // guards the directory and what follows; it is taken before mu
-	stored  index
+	diskMu  sync.Mutex // guards the directory and what follows; it is taken before mu
+	stored  flushIndex
 	changed bool // the directory does not agree with stored
 	failing bool
 }
 
-// An index is some flushes.
-type index struct {
+// An flushIndex is some flushes.
+type flushIndex struct {
 	States []State                `json:"states"`
 	Last   map[string]cache.Stamp `json:"last"`   // the latest flush of each region, kept or not
 	Counts map[string]int         `json:"counts"` // of the flushes of each region that had keys, kept or not
 }
 
-func newIndex() index { return index{Last: map[string]cache.Stamp{}, Counts: map[string]int{}} }
+func newIndex() flushIndex {
+	return flushIndex{Last: map[string]cache.Stamp{}, Counts: map[string]int{}}
+}
 
-// take moves the flushes of another index to the end.
-func (x *index) take(later *index) {
-	x.States = join(x.States, later.States...)
+// absorb moves the flushes of another index to the end.
+func (x *flushIndex) absorb(later *flushIndex) {
+	x.States = appendStates(x.States, later.States...)
 	maps.Copy(x.Last, later.Last)
 	for region, count := range later.Counts {
 		x.Counts[region] += count
 	}
-	x.limit()
+	x.enforceLimits()
 	*later = newIndex()
 }
 
@@ -90,7 +92,7 @@ func Open(c Config) *Keeper {
 func (k *Keeper) Begin() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.underWay++
+	k.inProgress++
 }
 
 // End notes a flush. Nothing is kept of one without Keys.
@@ -98,7 +100,7 @@ func (k *Keeper) End(f Flush) {
 	const maxNoted = 8 * maxStates
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.underWay--
+	k.inProgress--
 	if f.Stamp.IsZero() {
 		return
 	}
@@ -110,15 +112,15 @@ func (k *Keeper) End(f Flush) {
 	}
 	k.noted.Counts[f.Region]++
 	if len(k.noted.States) >= maxNoted && k.grouping.first == f.Stamp {
-		k.noted.limit()
+		k.noted.enforceLimits()
 	}
-	k.noted.States = join(k.noted.States, State{k.grouping.name(), k.c.Now(), []Flush{f}})
+	k.noted.States = appendStates(k.noted.States, State{k.grouping.name(), k.c.Now(), []Flush{f}})
 }
 
 // Replayed notes a flush that a start has found in the files, unless the last process has dealt with it.
 func (k *Keeper) Replayed(f Flush) {
-	k.disk.Lock()
-	defer k.disk.Unlock()
+	k.diskMu.Lock()
+	defer k.diskMu.Unlock()
 	if k.stored.Last[f.Region].Before(f.Stamp) {
 		k.Begin()
 		k.End(f)
@@ -137,10 +139,10 @@ func (k *Keeper) Collect() (settled bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.count != k.collectedCount {
-		k.collected.take(&k.noted)
+		k.collected.absorb(&k.noted)
 		k.collectedCount = k.count
 	}
-	return k.underWay == 0
+	return k.inProgress == 0
 }
 
 const pruneEvery = time.Second
@@ -152,8 +154,8 @@ func (k *Keeper) Keep(synced bool, files func() (persist.Chain, error)) {
 		return
 	}
 	k.prunedAt = time.Now()
-	k.disk.Lock()
-	defer k.disk.Unlock()
+	k.diskMu.Lock()
+	defer k.diskMu.Unlock()
 	if !adds && !k.changed && len(k.stored.States) == 0 {
 		return
 	}
@@ -216,8 +218,8 @@ func (k *Keeper) Loss() string {
 
 // Delete removes a state, and the files that no other needs.
 func (k *Keeper) Delete(name string) error {
-	k.disk.Lock()
-	defer k.disk.Unlock()
+	k.diskMu.Lock()
+	defer k.diskMu.Unlock()
 	k.stored.States = slices.DeleteFunc(k.stored.States, func(s State) bool { return s.Name == name })
 	k.changed = true
 	k.c.Compact()

@@ -71,8 +71,8 @@ func (s *State) regions() string {
 	return strings.Join(names, "\x00")
 }
 
-// join appends states, of which the first may continue the last one so far.
-func join(states []State, later ...State) []State {
+// appendStates appends states, of which the first may continue the last one so far.
+func appendStates(states []State, later ...State) []State {
 	last := len(states) - 1
 	if last < 0 || len(later) == 0 || states[last].Name != later[0].Name {
 		return append(states, later...)
@@ -84,7 +84,7 @@ func join(states []State, later ...State) []State {
 // rank returns the states, the most valuable first. Each set of databases gets a turn before any gets a second, and
 // offers its largest state first, or among those of about one size the latest. Within a turn the databases that are
 // flushed least often come first, because a rare flush is more likely a mistake than the routine of a cache.
-func (x *index) rank() (ranked []*State) {
+func (x *flushIndex) rank() (ranked []*State) {
 	for i := range slices.Backward(x.States) {
 		ranked = append(ranked, &x.States[i])
 	}
@@ -101,7 +101,7 @@ func (x *index) rank() (ranked []*State) {
 }
 
 // fewestFlushes returns the count of the state's database that is flushed least often.
-func (x *index) fewestFlushes(s *State) int {
+func (x *flushIndex) fewestFlushes(s *State) int {
 	fewest := math.MaxInt
 	for _, f := range s.Flushes {
 		fewest = min(fewest, x.Counts[f.Region])
@@ -109,8 +109,8 @@ func (x *index) fewestFlushes(s *State) int {
 	return fewest
 }
 
-// choose offers the states in the order of their rank, and drops those that keep refuses.
-func (x *index) choose(keep func(*State) bool) {
+// filterByRank offers the states in the order of their rank, and drops those that keep refuses.
+func (x *flushIndex) filterByRank(keep func(*State) bool) {
 	kept := map[*State]bool{}
 	for _, s := range x.rank() {
 		kept[s] = keep(s)
@@ -126,21 +126,21 @@ func (x *index) choose(keep func(*State) bool) {
 
 // How many states are kept in all, and of the same databases. The second bound keeps a test suite from
 // displacing those of other databases.
-const maxStates, maxAlike = 32, 5
+const maxStates, maxStatesPerSet = 32, 5
 
-// limit applies those bounds. The latest state of some databases has a place of its own among theirs, and up
+// enforceLimits applies those bounds. The latest state of some databases has a place of its own among theirs, and up
 // to half of all places are set apart for such states.
-func (x *index) limit() {
+func (x *flushIndex) enforceLimits() {
 	latest, earlier, total := map[string]*State{}, map[string]int{}, 0
 	for i := range x.States {
 		latest[x.States[i].regions()] = &x.States[i]
 	}
 	spare := max(maxStates-len(latest), maxStates/2)
-	x.choose(func(s *State) bool {
+	x.filterByRank(func(s *State) bool {
 		regions := s.regions()
 		if latest[regions] != s {
 			earlier[regions]++
-			if earlier[regions] >= maxAlike || spare == 0 {
+			if earlier[regions] >= maxStatesPerSet || spare == 0 {
 				return false
 			}
 			spare--
@@ -150,9 +150,9 @@ func (x *index) limit() {
 	})
 }
 
-// A grouping names the state of each flush. The log does not say which command has caused one, so those of
+// A flushGrouper names the state of each flush. The log does not say which command has caused one, so those of
 // different regions belong together if they follow each other closely.
-type grouping struct {
+type flushGrouper struct {
 	first   cache.Stamp
 	last    int64 // ms since 1970
 	regions []string
@@ -161,7 +161,7 @@ type grouping struct {
 // maxGap is in ms.
 const maxGap = 100
 
-func (g *grouping) add(f *Flush) {
+func (g *flushGrouper) add(f *Flush) {
 	at := f.Stamp.UnixMilli()
 	if max(at-g.last, g.last-at) > maxGap || slices.Contains(g.regions, f.Region) {
 		g.first, g.regions = cache.Stamp{}, g.regions[:0]
@@ -173,7 +173,7 @@ func (g *grouping) add(f *Flush) {
 }
 
 // name ends with the ms and the counter of the version.
-func (g *grouping) name() string {
+func (g *flushGrouper) name() string {
 	at := time.UnixMilli(g.first.UnixMilli()).UTC()
 	return fmt.Sprintf("flush-%s-%03d%x", at.Format("20060102-150405"), at.UnixMilli()%1000, uint16(g.first.Time))
 }

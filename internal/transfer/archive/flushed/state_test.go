@@ -17,14 +17,14 @@ func namesInRank(t *testing.T, room int, flushes ...string) string {
 		fmt.Sscan(line, &f.Region, &f.Bytes)
 		noted := newIndex()
 		noted.States, noted.Counts[f.Region] = []State{{Name: fmt.Sprint(f.Region, i), Flushes: []Flush{f}}}, 1
-		stored.take(&noted)
+		stored.absorb(&noted)
 		left := room
-		stored.choose(func(*State) bool {
+		stored.filterByRank(func(*State) bool {
 			left--
 			return left >= 0
 		})
 		text, _ := json.Marshal(stored) // the order must outlast a restart
-		stored = index{}
+		stored = flushIndex{}
 		if err := json.Unmarshal(text, &stored); err != nil {
 			t.Fatal(err)
 		}

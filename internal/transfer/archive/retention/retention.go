@@ -39,7 +39,7 @@ const (
 	defaultKeep = 7
 	maxKeep     = 1000 // each listing reads the details of all
 	day         = 24 * time.Hour
-	longest     = 366 * day
+	maxPeriod   = 366 * day
 )
 
 var (
@@ -89,7 +89,7 @@ func parseDuration(text string) time.Duration {
 		days, _ := strconv.ParseUint(number, 10, 16)
 		d = time.Duration(days) * day
 	}
-	if d < time.Second || d > longest {
+	if d < time.Second || d > maxPeriod {
 		return 0
 	}
 	return d
