@@ -23,7 +23,7 @@ type RoomError struct{ Text, Remedy string }
 
 func (e *RoomError) Error() string { return e.Text }
 
-func noRoom(remedy, format string, args ...any) error {
+func capacityError(remedy, format string, args ...any) error {
 	return &RoomError{fmt.Sprintf(format, args...), remedy}
 }
 
@@ -75,12 +75,12 @@ func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
 	tooMany := u.MaxKeys >= 0 && u.Keys+growth.Keys > u.MaxKeys
 	switch {
 	case tooMany && u.Keys == 0:
-		return noRoom("raise its MaxObjects", "on %s, %s has MaxObjects=%d, and would get %d keys", textfmt.Host(r.Name), textfmt.Region(region), u.MaxKeys, growth.Keys)
+		return capacityError("raise its MaxObjects", "on %s, %s has MaxObjects=%d, and would get %d keys", textfmt.Host(r.Name), textfmt.Region(region), u.MaxKeys, growth.Keys)
 	case tooMany:
-		return noRoom("raise its MaxObjects, or use --flush",
+		return capacityError("raise its MaxObjects, or use --flush",
 			"on %s, %s has MaxObjects=%d, and would get %d more beside its %d keys", textfmt.Host(r.Name), textfmt.Region(region), u.MaxKeys, growth.Keys, u.Keys)
 	case u.MaxBytes > 0 && u.Bytes+growth.Bytes > u.MaxBytes:
-		return noRoom("raise its MaxBytes", "on %s, %s has MaxBytes=%d, and would have %d bytes", textfmt.Host(r.Name), textfmt.Region(region), u.MaxBytes, u.Bytes+growth.Bytes)
+		return capacityError("raise its MaxBytes", "on %s, %s has MaxBytes=%d, and would have %d bytes", textfmt.Host(r.Name), textfmt.Region(region), u.MaxBytes, u.Bytes+growth.Bytes)
 	}
 	return nil
 }
@@ -103,16 +103,16 @@ func (p *Plan) checkOwnLimit(r *Report, region string) error {
 		return nil
 	}
 	counted, replaced := p.countedAfter(region, u)
-	if counted <= u.Limit || (replaced && counted <= u.Limit+p.overdraft(u.Limit)) {
+	if counted <= u.Limit || (replaced && counted <= u.Limit+p.allowedOvershoot(u.Limit)) {
 		return nil
 	}
-	return noRoom("raise its maxmemory-dbN, or add --evict to give up keys",
+	return capacityError("raise its maxmemory-dbN, or add --evict to give up keys",
 		"%s would have %.1f MiB, and its own limit is %.1f MiB", textfmt.Region(region), mebibytes(counted), mebibytes(u.Limit))
 }
 
-// overdraft returns by how much a node or a database may be overfilled. Writes are refused only beyond the limit, so the
+// allowedOvershoot returns by how much a node or a database may be overfilled. Writes are refused only beyond the limit, so the
 // backup of a full node has one more write than that.
-func (p *Plan) overdraft(limit int64) int64 { return limit/128 + min(p.Largest, limit/16) }
+func (p *Plan) allowedOvershoot(limit int64) int64 { return limit/128 + min(p.Largest, limit/16) }
 
 // limitOf leaves out the overhead of a heap that is about to be cleared.
 func (p *Plan) limitOf(r *Report) int64 {
@@ -145,7 +145,7 @@ func (p *Plan) replacesAll(r *Report) bool { return p.Clears || r.Used.Memory < 
 
 func (p *Plan) checkMemory(r *Report) error {
 	after, limit := p.usedAfter(r), p.limitOf(r)
-	most := limit + p.overdraft(limit)
+	most := limit + p.allowedOvershoot(limit)
 	if limit == 0 || after.Memory <= limit || (p.replacesAll(r) && after.Memory <= most) {
 		return nil
 	}
@@ -156,24 +156,24 @@ func (p *Plan) checkMemory(r *Report) error {
 		}
 		remedy += ", or add --evict to give up keys that have a TTL"
 	}
-	return noRoom(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), textfmt.Host(r.Name), mebibytes(limit))
+	return capacityError(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), textfmt.Host(r.Name), mebibytes(limit))
 }
 
 // Verify compares the reports during an import with those before it. It returns a RoomError if a node has
 // run out of room against the plan, as when its limit is lowered or another region grows.
 func (p *Plan) Verify(before, now []Report) error {
 	for _, r := range now {
-		if limit := r.wholeLimit(); limit > 0 && r.Used.permanent() > limit+2*p.overdraft(limit) {
-			return noRoom(moreRoom, "%s has run out of memory", textfmt.Host(r.Name))
+		if limit := r.wholeLimit(); limit > 0 && r.Used.permanent() > limit+2*p.allowedOvershoot(limit) {
+			return capacityError(raiseLimitsRemedy, "%s has run out of memory", textfmt.Host(r.Name))
 		}
 	}
-	keepsRoom := p.keepsRoom(before, now)
+	keepsRoom := p.capacityUnchanged(before, now)
 	return findEvictions(before, now, func(region string, earlier, u Usage) bool {
 		return p.Evicts || p.fillsDatabase(region, earlier, u) || (keepsRoom && !u.Tiered && u.Limit == earlier.Limit)
 	})
 }
 
-const moreRoom = "raise its limits, or --maxmemory"
+const raiseLimitsRemedy = "raise its limits, or --maxmemory"
 
 // Evictions returns a RoomError if any region has evicted keys between two rounds of reports.
 func Evictions(before, now []Report) error {
@@ -189,7 +189,7 @@ func findEvictions(before, now []Report, expected func(region string, earlier, u
 		for region, u := range r.Regions {
 			earlier := before[i].Regions[region]
 			if u.Lost > earlier.Lost && !expected(region, earlier, u) {
-				return noRoom(moreRoom, "on %s, %s is full, and has evicted keys: %d", textfmt.Host(r.Name), textfmt.Region(region), u.Lost-earlier.Lost)
+				return capacityError(raiseLimitsRemedy, "on %s, %s is full, and has evicted keys: %d", textfmt.Host(r.Name), textfmt.Region(region), u.Lost-earlier.Lost)
 			}
 		}
 	}
@@ -202,10 +202,10 @@ func (p *Plan) fillsDatabase(region string, before, now Usage) bool {
 	return replaced && before.Limit > 0 && counted > before.Limit && now.Limit >= before.Limit
 }
 
-// keepsRoom reports whether the plan replaces all data, and no node has lost the room for which it was checked. Then
+// capacityUnchanged reports whether the plan replaces all data, and no node has lost the room for which it was checked. Then
 // evictions are those of a full cache, which makes them as its heap changes, with or without an import. The heap of a
 // small host changes by a third of its limit, so the size of the data does not tell whether a cache is full.
-func (p *Plan) keepsRoom(before, now []Report) bool {
+func (p *Plan) capacityUnchanged(before, now []Report) bool {
 	limited := false
 	for _, r := range now {
 		i := slices.IndexFunc(before, func(earlier Report) bool { return earlier.Name == r.Name })

@@ -20,8 +20,8 @@ const (
 	LeaseTime = 15 * time.Second
 	// renewInterval is also how soon a node that links meanwhile is held, and a lack of room is noticed.
 	renewInterval = 250 * time.Millisecond
-	// answerTime bounds the wait for the other nodes.
-	answerTime = 10 * time.Second
+	// replyTimeout bounds the wait for the other nodes.
+	replyTimeout = 10 * time.Second
 )
 
 // Config is a node as its Holds use it. remote says that the import runs on another node.
@@ -55,7 +55,7 @@ func (h *Holds) SetDrain(drain func()) {
 	h.drain = drain
 }
 
-type request struct {
+type holdMessage struct {
 	Owner   uint64   `json:"owner"` // 0 asks only for a report
 	Release bool     `json:"release"`
 	Regions []string `json:"regions"`
@@ -63,7 +63,7 @@ type request struct {
 
 // Answer handles a question of another node. It may block.
 func (h *Holds) Answer(question string) string {
-	var q request
+	var q holdMessage
 	if err := json.Unmarshal([]byte(question), &q); err != nil {
 		return ""
 	}
@@ -71,14 +71,14 @@ func (h *Holds) Answer(question string) string {
 	return string(answer)
 }
 
-func (h *Holds) handle(q request, remote bool) Report {
+func (h *Holds) handle(q holdMessage, remote bool) Report {
 	busy := h.update(q, remote)
 	report := h.config.Report(q.Regions, remote)
 	report.Busy = busy
 	return report
 }
 
-func (h *Holds) update(q request, remote bool) (busy bool) {
+func (h *Holds) update(q holdMessage, remote bool) (busy bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
@@ -140,13 +140,13 @@ func (s *Survey) err() error {
 		return ErrBusy
 	}
 	if s.silent > 0 {
-		return fmt.Errorf("linked hosts that have not answered within %v: %d", answerTime, s.silent)
+		return fmt.Errorf("linked hosts that have not answered within %v: %d", replyTimeout, s.silent)
 	}
 	return nil
 }
 
-func (h *Holds) askAll(ctx context.Context, q request) Survey {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+func (h *Holds) askAll(ctx context.Context, q holdMessage) Survey {
+	ctx, cancel := context.WithTimeout(ctx, replyTimeout)
 	defer cancel()
 	own := h.handle(q, false)
 	question, _ := json.Marshal(q)
@@ -165,7 +165,7 @@ func (h *Holds) askAll(ctx context.Context, q request) Survey {
 
 // Survey asks all nodes about some regions, and holds nothing. It may fail with ErrBusy.
 func (h *Holds) Survey(ctx context.Context, regions []string) (Survey, error) {
-	s := h.askAll(ctx, request{Regions: regions})
+	s := h.askAll(ctx, holdMessage{Regions: regions})
 	return s, s.err()
 }
 
@@ -174,7 +174,7 @@ type Hold struct {
 	First Survey // when the hold began
 
 	holds    *Holds
-	request  request
+	request  holdMessage
 	stop     context.CancelFunc
 	renewing sync.WaitGroup
 
@@ -186,7 +186,7 @@ type Hold struct {
 // Acquire holds regions on all linked nodes, or on none. It may fail with ErrBusy.
 func (h *Holds) Acquire(ctx context.Context, regions []string) (*Hold, error) {
 	life, stop := context.WithCancel(context.Background())
-	hold := &Hold{holds: h, request: request{Owner: rand.Uint64() | 1, Regions: regions}, stop: stop}
+	hold := &Hold{holds: h, request: holdMessage{Owner: rand.Uint64() | 1, Regions: regions}, stop: stop}
 	hold.First = h.askAll(ctx, hold.request)
 	if err := hold.First.err(); err != nil {
 		hold.Release()
@@ -219,5 +219,5 @@ func (h *Hold) Latest() ([]Report, error) {
 func (h *Hold) Release() {
 	h.stop()
 	h.renewing.Wait()
-	h.holds.askAll(context.Background(), request{Owner: h.request.Owner, Release: true})
+	h.holds.askAll(context.Background(), holdMessage{Owner: h.request.Owner, Release: true})
 }

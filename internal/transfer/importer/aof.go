@@ -23,7 +23,7 @@ import (
 
 // Redis expires nothing while it reads an append-only file, because a later command may renew a key or add to it. The
 // target does. So all deadlines are postponed for the replay, and set back after it.
-const postponement = 100 * 365 * 24 * 3600 * 1000 // ms
+const expiryShift = 100 * 365 * 24 * 3600 * 1000 // ms
 
 // manifestFiles returns the names of the base file and the incremental files of a manifest, in their order.
 func manifestFiles(manifest string) ([]string, error) {
@@ -54,7 +54,7 @@ func manifestFiles(manifest string) ([]string, error) {
 // AppendOnly replays an append-only file, or those of a manifest, into a target that has no other clients, and is empty
 // unless Config.Existing is Flush. After an error the target has a part of the keys, with wrong TTLs.
 func AppendOnly(ctx context.Context, c Config, path string) (Result, error) {
-	return run(c, func(j *job) error {
+	return run(c, func(j *importJob) error {
 		names, err := appendOnlyFiles(path)
 		if err == nil && c.Existing == Flush {
 			err = j.clear()
@@ -62,7 +62,7 @@ func AppendOnly(ctx context.Context, c Config, path string) (Result, error) {
 		if err != nil {
 			return err
 		}
-		r := replay{job: j}
+		r := aofReplay{importJob: j}
 		for i, name := range names {
 			if err := r.file(ctx, filepath.Join(filepath.Dir(path), name), i == len(names)-1); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
@@ -84,21 +84,21 @@ func appendOnlyFiles(path string) ([]string, error) {
 }
 
 // clear also works after an import that was cut off.
-func (j *job) clear() error {
+func (j *importJob) clear() error {
 	if _, err := j.target.do("LATERAL.IMPORT", "ABANDON"); err != nil {
 		return err
 	}
 	return j.target.flushAll()
 }
 
-type replay struct {
-	*job
+type aofReplay struct {
+	*importJob
 	batch        [][]string
 	bytes        int
 	fieldsExpire bool
 }
 
-func (r *replay) file(ctx context.Context, path string, last bool) error {
+func (r *aofReplay) file(ctx context.Context, path string, last bool) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (r *replay) file(ctx context.Context, path string, last bool) error {
 }
 
 // snapshot loads the one that a file may begin with, and returns its length.
-func (r *replay) snapshot(ctx context.Context, f *os.File) (int64, error) {
+func (r *aofReplay) snapshot(ctx context.Context, f *os.File) (int64, error) {
 	var magic [5]byte
 	f.ReadAt(magic[:], 0) // a shorter file has none
 	if text := string(magic[:]); text != "REDIS" && text != "VALKE" {
@@ -180,7 +180,7 @@ func readCommands(from io.Reader, apply func(words []string) error) error {
 	}
 }
 
-var errDamaged = advise("repair it with redis-check-aof --fix", "the append-only file is damaged")
+var errDamaged = errorWithRemedy("repair it with redis-check-aof --fix", "the append-only file is damaged")
 
 // nextCommand skips annotations, and returns the name in capitals.
 func nextCommand(in *respclient.Reader) ([]string, error) {
@@ -209,7 +209,7 @@ func nextCommand(in *respclient.Reader) ([]string, error) {
 	return words, nil
 }
 
-func (r *replay) command(ctx context.Context, words []string) error {
+func (r *aofReplay) command(ctx context.Context, words []string) error {
 	name := words[0]
 	if name == "FUNCTION" {
 		r.note("skipped FUNCTION: the service has no functions")
@@ -234,7 +234,7 @@ func postpone(n, unit int64) int64 {
 	if n <= 0 {
 		return n
 	}
-	return min(n, math.MaxInt64/4/unit) + postponement/unit
+	return min(n, math.MaxInt64/4/unit) + expiryShift/unit
 }
 
 // timeArgument returns the index of a command's deadline or TTL, or 0, and its unit in ms.
@@ -270,7 +270,7 @@ func timeArgument(words []string) (index int, unit int64) {
 	return 0, 0
 }
 
-func (r *replay) add(words ...string) error {
+func (r *aofReplay) add(words ...string) error {
 	r.batch = append(r.batch, words)
 	for _, word := range words {
 		r.bytes += len(word)
@@ -281,14 +281,14 @@ func (r *replay) add(words ...string) error {
 	return r.flush()
 }
 
-func (r *replay) flush() error {
+func (r *aofReplay) flush() error {
 	_, err := r.ask(r.batch)
 	r.batch, r.bytes = nil, 0
 	r.target.changed, r.target.selected = true, -1
-	return cmp.Or(err, r.target.watchLosses())
+	return cmp.Or(err, r.target.pollEvictions())
 }
 
-func (r *replay) ask(requests [][]string) ([]respclient.Reply, error) {
+func (r *aofReplay) ask(requests [][]string) ([]respclient.Reply, error) {
 	replies, err := r.target.conn.Pipeline(requests...)
 	if err != nil {
 		return nil, serviceError(err)
@@ -301,8 +301,8 @@ func (r *replay) ask(requests [][]string) ([]respclient.Reply, error) {
 	return replies, nil
 }
 
-func (r *replay) restoreDeadlines() error {
-	if err := r.target.checkLosses(); err != nil { // it also learns of the databases
+func (r *aofReplay) restoreDeadlines() error {
+	if err := r.target.checkEvictions(); err != nil { // it also learns of the databases
 		return err
 	}
 	for _, database := range slices.Sorted(maps.Keys(r.target.layout.Databases)) {
@@ -318,8 +318,8 @@ func (r *replay) restoreDeadlines() error {
 	return nil
 }
 
-func (r *replay) scan(database int, visit func(keys []string) error, options ...string) error {
-	if err := r.target.use(database); err != nil {
+func (r *aofReplay) scan(database int, visit func(keys []string) error, options ...string) error {
+	if err := r.target.selectDB(database); err != nil {
 		return err
 	}
 	for cursor := "0"; ; {
@@ -328,7 +328,7 @@ func (r *replay) scan(database int, visit func(keys []string) error, options ...
 			return err
 		}
 		keys := slices.DeleteFunc(page.Items[1].Texts(), func(key string) bool { // all databases show those with a prefix
-			_, prefix := r.target.regionOf(place{database, key})
+			_, prefix := r.target.regionOf(dbKey{database, key})
 			return prefix != "" && database != 0
 		})
 		cursor = page.Items[0].Text
@@ -339,26 +339,26 @@ func (r *replay) scan(database int, visit func(keys []string) error, options ...
 	}
 }
 
-// restored returns the true deadline. One that the region has given was not postponed.
-func restored(reply respclient.Reply) (deadline string, postponed bool) {
-	return strconv.FormatInt(max(reply.Int()-postponement, 1), 10), reply.Int() > postponement
+// originalDeadline returns the true deadline. One that the region has given was not postponed.
+func originalDeadline(reply respclient.Reply) (deadline string, postponed bool) {
+	return strconv.FormatInt(max(reply.Int()-expiryShift, 1), 10), reply.Int() > expiryShift
 }
 
-func (r *replay) restoreKeys(keys []string) error {
+func (r *aofReplay) restoreKeys(keys []string) error {
 	var requests [][]string
 	for _, key := range keys {
 		requests = append(requests, []string{"PEXPIRETIME", key})
 	}
 	replies, err := r.ask(requests)
 	for i, reply := range replies {
-		if deadline, postponed := restored(reply); postponed {
+		if deadline, postponed := originalDeadline(reply); postponed {
 			r.batch = append(r.batch, []string{"PEXPIREAT", keys[i], deadline})
 		}
 	}
 	return err
 }
 
-func (r *replay) restoreFields(keys []string) error {
+func (r *aofReplay) restoreFields(keys []string) error {
 	for _, key := range keys {
 		all, err := r.target.do("HKEYS", key)
 		if err != nil {
@@ -367,7 +367,7 @@ func (r *replay) restoreFields(keys []string) error {
 		for names := range slices.Chunk(all.Texts(), batchCommands) {
 			replies, err := r.target.do(append([]string{"HPEXPIRETIME", key, "FIELDS", strconv.Itoa(len(names))}, names...)...)
 			for i, reply := range replies.Items {
-				if deadline, postponed := restored(reply); postponed && err == nil {
+				if deadline, postponed := originalDeadline(reply); postponed && err == nil {
 					err = r.add("HPEXPIREAT", key, deadline, "FIELDS", "1", names[i])
 				}
 			}

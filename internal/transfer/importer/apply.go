@@ -14,31 +14,31 @@ import (
 	"lateral/internal/redis/command"
 )
 
-// A sent is a write on its way to the target.
-type sent struct {
-	*write
-	keys    []place
-	guarded []string // the request, if it is not the words of the write; see guard
-	refusal error
-	refused string // the name of what was: the command, or the transaction that has it
+// A sentWrite is a write on its way to the target.
+type sentWrite struct {
+	*streamWrite
+	keys        []dbKey
+	guardScript []string // the request, if it is not the words of the write; see guard
+	refusal     error
+	refusedName string // the name of what was: the command, or the transaction that has it
 }
 
 // A sentUnit has at least one write.
 type sentUnit struct {
-	writes      []sent
+	writes      []sentWrite
 	transaction bool
-	probes      []probe
+	probes      []versionProbe
 }
 
 // applyUnits applies units in batches. A batch ends where a repair is due, and before a write to whole databases.
-func (f *follower) applyUnits(ctx context.Context, units []unit) error {
+func (f *streamApplier) applyUnits(ctx context.Context, units []streamUnit) error {
 	for len(units) > 0 {
 		if f.stale.dueBefore(units[0].end) {
 			if err := f.storeRepairs(); err != nil {
 				return err
 			}
 		}
-		n := slices.IndexFunc(units, func(u unit) bool { return f.stale.dueBefore(u.end) || u.special() })
+		n := slices.IndexFunc(units, func(u streamUnit) bool { return f.stale.dueBefore(u.end) || u.special() })
 		var err error
 		switch n {
 		case 0:
@@ -59,31 +59,31 @@ func (f *follower) applyUnits(ctx context.Context, units []unit) error {
 }
 
 // specials are the writes that are not passed on as they are.
-var specials = map[string]func(*follower, *write) error{
-	"FLUSHALL": (*follower).flushAll,
-	"FLUSHDB":  (*follower).flushDatabase,
-	"SWAPDB": func(*follower, *write) error {
-		return advise(startOver, "the source has run SWAPDB, which the service cannot")
+var specials = map[string]func(*streamApplier, *streamWrite) error{
+	"FLUSHALL": (*streamApplier).flushAll,
+	"FLUSHDB":  (*streamApplier).flushDatabase,
+	"SWAPDB": func(*streamApplier, *streamWrite) error {
+		return errorWithRemedy(startOverRemedy, "the source has run SWAPDB, which the service cannot")
 	},
-	"FUNCTION": func(f *follower, _ *write) error {
+	"FUNCTION": func(f *streamApplier, _ *streamWrite) error {
 		f.note("skipped FUNCTION: the service has no functions")
 		return nil
 	},
 }
 
-func (u *unit) special() bool {
-	return slices.ContainsFunc(u.writes, func(w write) bool { return specials[w.name] != nil })
+func (u *streamUnit) special() bool {
+	return slices.ContainsFunc(u.writes, func(w streamWrite) bool { return specials[w.name] != nil })
 }
 
 // applySpecial applies the writes of a unit one by one.
-func (f *follower) applySpecial(ctx context.Context, u *unit) error {
+func (f *streamApplier) applySpecial(ctx context.Context, u *streamUnit) error {
 	for i := range u.writes {
 		var err error
 		if apply := specials[u.writes[i].name]; apply != nil {
 			f.result.Commands++
 			err = apply(f, &u.writes[i])
 		} else {
-			err = f.applyBatch(ctx, []unit{{writes: u.writes[i : i+1], end: u.end}})
+			err = f.applyBatch(ctx, []streamUnit{{writes: u.writes[i : i+1], end: u.end}})
 		}
 		if err != nil {
 			return err
@@ -92,17 +92,17 @@ func (f *follower) applySpecial(ctx context.Context, u *unit) error {
 	return nil
 }
 
-func (f *follower) mayFlush(w *write) error {
+func (f *streamApplier) mayFlush(w *streamWrite) error {
 	if f.caughtUp {
-		return advise(startOver, "the source has run %s, which is not applied: applications may have moved to Lateral", w.name)
+		return errorWithRemedy(startOverRemedy, "the source has run %s, which is not applied: applications may have moved to Lateral", w.name)
 	}
 	if f.config.Existing == Merge {
-		return advise("import again", "the source has run %s, which would also remove the keys that --merge has kept", w.name)
+		return errorWithRemedy("import again", "the source has run %s, which would also remove the keys that --merge has kept", w.name)
 	}
 	return nil
 }
 
-func (f *follower) flushAll(w *write) error {
+func (f *streamApplier) flushAll(w *streamWrite) error {
 	if err := f.mayFlush(w); err != nil {
 		return err
 	}
@@ -112,22 +112,22 @@ func (f *follower) flushAll(w *write) error {
 
 // flushDatabase removes what has come from a database. FLUSHDB would leave the keys with a mapped prefix, and
 // in a region that has prefixes too it would take those of other databases.
-func (f *follower) flushDatabase(w *write) error {
+func (f *streamApplier) flushDatabase(w *streamWrite) error {
 	if err := f.mayFlush(w); err != nil {
 		return err
 	}
 	t := f.target
-	if err := t.open(w.database); err != nil {
+	if err := t.ensureDB(w.database); err != nil {
 		return err
 	}
-	if err := t.use(w.database); err != nil {
+	if err := t.selectDB(w.database); err != nil {
 		return err
 	}
-	return t.removeWhere(func(p place) bool { return f.origins.isFrom(t, p) })
+	return t.removeWhere(func(p dbKey) bool { return f.origins.isFrom(t, p) })
 }
 
 // applyBatch sends the writes of units, and then looks at the outcomes in their order.
-func (f *follower) applyBatch(ctx context.Context, units []unit) error {
+func (f *streamApplier) applyBatch(ctx context.Context, units []streamUnit) error {
 	batch, err := f.prepareBatch(ctx, units)
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ func (f *follower) applyBatch(ctx context.Context, units []unit) error {
 	after := time.Now().UnixMilli() + clockError
 	for _, u := range batch {
 		for i := range u.writes {
-			if err := f.account(&u.writes[i], f.since.UnixMilli(), after); err != nil {
+			if err := f.recordOutcome(&u.writes[i], f.since.UnixMilli(), after); err != nil {
 				return err
 			}
 		}
@@ -147,15 +147,15 @@ func (f *follower) applyBatch(ctx context.Context, units []unit) error {
 			p := &u.probes[i]
 			f.noteVersion(p)
 			if p.after.Null() {
-				f.deadlines.forgetEmptied(p.place, after)
+				f.deadlines.forgetEmptied(p.dbKey, after)
 			}
 		}
 	}
 	return nil
 }
 
-func (f *follower) prepareBatch(ctx context.Context, units []unit) (batch []sentUnit, err error) {
-	written := map[place]bool{}
+func (f *streamApplier) prepareBatch(ctx context.Context, units []streamUnit) (batch []sentUnit, err error) {
+	written := map[dbKey]bool{}
 	for _, u := range units {
 		var out sentUnit
 		for i := range u.writes {
@@ -165,7 +165,7 @@ func (f *follower) prepareBatch(ctx context.Context, units []unit) (batch []sent
 			}
 			f.guard(ctx, &s, u.end, written)
 			out.writes = append(out.writes, s)
-			if s.guarded != nil { // removals alone are no transaction, which two regions might have to refuse
+			if s.guardScript != nil { // removals alone are no transaction, which two regions might have to refuse
 				continue
 			}
 			out.transaction = u.transaction
@@ -181,9 +181,9 @@ func (f *follower) prepareBatch(ctx context.Context, units []unit) (batch []sent
 	return batch, nil
 }
 
-func (f *follower) prepare(ctx context.Context, w *write) (s sent, err error) {
-	s.write = w
-	if err := f.target.open(w.database); err != nil {
+func (f *streamApplier) prepare(ctx context.Context, w *streamWrite) (s sentWrite, err error) {
+	s.streamWrite = w
+	if err := f.target.ensureDB(w.database); err != nil {
 		return s, err
 	}
 	var known bool
@@ -192,7 +192,7 @@ func (f *follower) prepare(ctx context.Context, w *write) (s sent, err error) {
 		s.keys, err = f.askForKeys(ctx, w)
 	}
 	for i := 0; i < len(s.keys) && err == nil; i++ {
-		err = f.target.open(s.keys[i].database)
+		err = f.target.ensureDB(s.keys[i].database)
 		if err == nil {
 			err = f.origins.claim(f.target, s.keys[i])
 		}
@@ -204,7 +204,7 @@ func (f *follower) prepare(ctx context.Context, w *write) (s sent, err error) {
 var commands = command.NewTable(nil)
 
 // knownKeys returns the keys of a write if the target has its command. That in another database is the last.
-func knownKeys(w *write) (keys []place, known bool) {
+func knownKeys(w *streamWrite) (keys []dbKey, known bool) {
 	args := make([][]byte, len(w.words))
 	for i, word := range w.words {
 		args[i] = []byte(word)
@@ -217,24 +217,24 @@ func knownKeys(w *write) (keys []place, known bool) {
 		return nil, true
 	}
 	for key := range cmd.Keys.In(args) {
-		keys = append(keys, place{w.database, string(key)})
+		keys = append(keys, dbKey{w.database, string(key)})
 	}
 	if cmd.Destination == nil {
 		return keys, true
 	}
 	number, key := cmd.Destination(args)
 	if database, err := strconv.Atoi(string(number)); err == nil {
-		keys = []place{keys[0], {database, string(key)}}
+		keys = []dbKey{keys[0], {database, string(key)}}
 	}
 	return keys, true
 }
 
-func (f *follower) askForKeys(ctx context.Context, w *write) (keys []place, err error) {
+func (f *streamApplier) askForKeys(ctx context.Context, w *streamWrite) (keys []dbKey, err error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sourceTimeout) // the stop must not lose the write
 	defer cancel()
 	request := append([]string{"COMMAND", "GETKEYS"}, w.words...)
 	reply, err := f.control.do(ctx, request...)
-	for err != nil && passing(err) && ctx.Err() == nil {
+	for err != nil && isTransient(err) && ctx.Err() == nil {
 		sleep.For(ctx, redialPause)
 		reply, err = f.control.do(ctx, request...)
 	}
@@ -242,39 +242,39 @@ func (f *follower) askForKeys(ctx context.Context, w *write) (keys []place, err 
 		return nil, fmt.Errorf("the source has run %.40s, which the service cannot, and does not name its keys: %w", w.name, err)
 	}
 	for _, key := range reply.Texts() {
-		keys = append(keys, place{w.database, key})
+		keys = append(keys, dbKey{w.database, key})
 	}
 	return keys, nil
 }
 
-// account notes the outcome of a write that both servers have handled between two times.
-func (f *follower) account(s *sent, before, after int64) error {
+// recordOutcome notes the outcome of a write that both servers have handled between two times.
+func (f *streamApplier) recordOutcome(s *sentWrite, before, after int64) error {
 	f.result.Commands++
 	if len(s.keys) == 0 {
-		return f.accountKeyless(s)
+		return f.recordKeylessOutcome(s)
 	}
 	if s.name != "DEL" && s.name != "UNLINK" && s.name != "HDEL" { // these may be expiry
 		f.result.LastWrite = time.Now()
 	}
-	if s.guarded != nil && s.refusal != nil && s.refused == s.name { // a repair would remove the key whatever it holds
+	if s.guardScript != nil && s.refusal != nil && s.refusedName == s.name { // a repair would remove the key whatever it holds
 		return fmt.Errorf("the service refuses to remove %v: %w", s.keys[0], s.refusal)
 	}
-	late := !s.independent() && slices.ContainsFunc(s.keys, func(p place) bool { return f.deadlines.passed(p, s.write, after) })
+	late := !s.ignoresOldValue() && slices.ContainsFunc(s.keys, func(p dbKey) bool { return f.deadlines.passed(p, s.streamWrite, after) })
 	if s.refusal == nil {
-		f.deadlines.apply(s.write, s.keys, before)
+		f.deadlines.apply(s.streamWrite, s.keys, before)
 	}
 	switch {
 	case f.stale.touch(s.keys):
 	case late:
 		f.stale.add(s.keys)
 	case s.refusal != nil:
-		f.note("%.40s is not applied as it is (%.120s); its keys are copied instead", s.refused, firstWords(s.refusal))
+		f.note("%.40s is not applied as it is (%.120s); its keys are copied instead", s.refusedName, firstWords(s.refusal))
 		f.stale.add(s.keys)
 	}
 	return nil
 }
 
-func (f *follower) accountKeyless(s *sent) error {
+func (f *streamApplier) recordKeylessOutcome(s *sentWrite) error {
 	switch {
 	case s.refusal == nil:
 	case s.name == "PUBLISH" || s.name == "SPUBLISH" || s.name == "SCRIPT":

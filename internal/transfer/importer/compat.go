@@ -13,7 +13,7 @@ import (
 
 // A service of c582e3b loads no files, so it is sent one key after the other.
 
-func (j *job) storeEach(ctx context.Context, file io.Reader, existing Policy, c *census) error {
+func (j *importJob) storeEach(ctx context.Context, file io.Reader, existing Policy, c *fileCensus) error {
 	if err := c.checkCounts(existing); err != nil {
 		return err
 	}
@@ -34,22 +34,22 @@ func (j *job) storeEach(ctx context.Context, file io.Reader, existing Policy, c 
 		return j.target.store(e)
 	})
 	if err == nil {
-		err = j.target.settle()
+		err = j.target.awaitReplies()
 	}
 	if err != nil {
 		return err
 	}
-	return j.target.checkLosses()
+	return j.target.checkEvictions()
 }
 
-func (c *census) checkCounts(existing Policy) error {
+func (c *fileCensus) checkCounts(existing Policy) error {
 	for _, name := range slices.Sorted(maps.Keys(c.keys)) {
 		switch r, keys := c.job.target.layout.Regions[name], c.keys[name]; {
 		case r.MaxKeys < 0:
 		case keys > r.MaxKeys:
-			return advise("raise its MaxObjects", "region %s has MaxObjects=%d, and would get %d keys", name, r.MaxKeys, keys)
+			return errorWithRemedy("raise its MaxObjects", "region %s has MaxObjects=%d, and would get %d keys", name, r.MaxKeys, keys)
 		case existing == Merge && r.Keys+keys > r.MaxKeys: // its own keys would be evicted
-			return advise("raise its MaxObjects, or use --flush",
+			return errorWithRemedy("raise its MaxObjects, or use --flush",
 				"region %s has MaxObjects=%d, and would get up to %d keys beside its %d", name, r.MaxKeys, keys, r.Keys)
 		}
 	}

@@ -24,9 +24,9 @@ func newDeadlines() *deadlines {
 	return &deadlines{keys: map[uint64]int64{}, fields: map[uint64]map[string]int64{}}
 }
 
-func (p place) hash() uint64 { return maphash.Comparable(seed, p) }
+func (p dbKey) hash() uint64 { return maphash.Comparable(seed, p) }
 
-func (d *deadlines) forget(p place) {
+func (d *deadlines) forget(p dbKey) {
 	delete(d.keys, p.hash())
 	delete(d.fields, p.hash())
 }
@@ -36,7 +36,7 @@ func (d *deadlines) learn(e *rdb.Entry) {
 	if d == nil {
 		return
 	}
-	p := place{e.Database, e.Key}
+	p := dbKey{e.Database, e.Key}
 	if !e.Later {
 		d.forget(p)
 	}
@@ -52,7 +52,7 @@ func (d *deadlines) learn(e *rdb.Entry) {
 	}
 }
 
-func (d *deadlines) setField(p place, name string, at int64) {
+func (d *deadlines) setField(p dbKey, name string, at int64) {
 	if d.fields[p.hash()] == nil {
 		d.fields[p.hash()] = map[string]int64{}
 	}
@@ -61,7 +61,7 @@ func (d *deadlines) setField(p place, name string, at int64) {
 
 // passed reports whether the target may have expired a key at a time, or a field that a write names. A hash
 // goes with its last field, and takes its own lifetime along.
-func (d *deadlines) passed(p place, w *write, now int64) bool {
+func (d *deadlines) passed(p dbKey, w *streamWrite, now int64) bool {
 	at, expires := d.keys[p.hash()]
 	if expires && at <= now {
 		return true
@@ -85,13 +85,13 @@ func (d *deadlines) passed(p place, w *write, now int64) bool {
 
 // forgetEmptied forgets a key that a write has left absent, unless it may have expired by a time. The source
 // sends a removal for those, however late.
-func (d *deadlines) forgetEmptied(p place, now int64) {
+func (d *deadlines) forgetEmptied(p dbKey, now int64) {
 	if d.keys[p.hash()] > now && len(d.fields[p.hash()]) == 0 {
 		d.forget(p)
 	}
 }
 
-func (d *deadlines) forgetFields(p place, words []string, step int) {
+func (d *deadlines) forgetFields(p dbKey, words []string, step int) {
 	fields := d.fields[p.hash()]
 	for i := 0; i < len(words); i += step {
 		delete(fields, words[i])
@@ -146,8 +146,8 @@ func indexOfWord(words []string, word string) int {
 	return -1
 }
 
-// independent reports whether a write has the same outcome if its keys have expired.
-func (w *write) independent() bool {
+// ignoresOldValue reports whether a write has the same outcome if its keys have expired.
+func (w *streamWrite) ignoresOldValue() bool {
 	switch w.name {
 	case "DEL", "UNLINK", "HDEL", "SETEX", "PSETEX", "MSET":
 		return true
@@ -159,7 +159,7 @@ func (w *write) independent() bool {
 }
 
 // apply follows a write that the source has run no earlier than at now. It has a valid form, and keys are its own.
-func (d *deadlines) apply(w *write, keys []place, now int64) {
+func (d *deadlines) apply(w *streamWrite, keys []dbKey, now int64) {
 	switch w.name {
 	case "DEL", "UNLINK", "MSET":
 		for _, p := range keys {
@@ -195,7 +195,7 @@ func (d *deadlines) apply(w *write, keys []place, now int64) {
 	}
 }
 
-func (d *deadlines) store(keys []place, options []string, now int64) {
+func (d *deadlines) store(keys []dbKey, options []string, now int64) {
 	if indexOfWord(options, "KEEPTTL") < 0 {
 		for _, p := range keys {
 			d.forget(p)
@@ -204,7 +204,7 @@ func (d *deadlines) store(keys []place, options []string, now int64) {
 	d.setFromOptions(keys, options, now)
 }
 
-func (d *deadlines) setFromOptions(keys []place, options []string, now int64) {
+func (d *deadlines) setFromOptions(keys []dbKey, options []string, now int64) {
 	if at, found := deadlineOption(options, now); found {
 		for _, p := range keys {
 			d.keys[p.hash()] = at
@@ -212,7 +212,7 @@ func (d *deadlines) setFromOptions(keys []place, options []string, now int64) {
 	}
 }
 
-func (d *deadlines) copy(from, to place) {
+func (d *deadlines) copy(from, to dbKey) {
 	at, expires := d.keys[from.hash()]
 	fields := maps.Clone(d.fields[from.hash()])
 	d.forget(to)
@@ -224,7 +224,7 @@ func (d *deadlines) copy(from, to place) {
 	}
 }
 
-func (d *deadlines) restore(p place, words []string, now int64) {
+func (d *deadlines) restore(p dbKey, words []string, now int64) {
 	e := rdb.Entry{Database: p.database, Key: p.key}
 	e.Value, _ = rdb.OpenPayload(borrow.Bytes(words[3]), rdb.MaxPiece) // the target has decoded it
 	if words[2] != "0" {
@@ -234,7 +234,7 @@ func (d *deadlines) restore(p place, words []string, now int64) {
 }
 
 // expireFields keeps the earlier of two deadlines if the write has a condition, which may have held for some fields only.
-func (d *deadlines) expireFields(p place, w *write, now int64) {
+func (d *deadlines) expireFields(p dbKey, w *streamWrite, now int64) {
 	i := 2 + indexOfWord(w.words[2:], "FIELDS")
 	if i < 2 || i+2 > len(w.words) {
 		return

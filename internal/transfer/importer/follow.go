@@ -13,28 +13,28 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A follower applies the writes after one snapshot.
-type follower struct {
-	*job
-	control *control
-	stream  *stream
+// A streamApplier applies the writes after one snapshot.
+type streamApplier struct {
+	*importJob
+	control *controlConn
+	stream  *replicationStream
 	applied int64 // offset
 	stale   staleKeys
 
 	// The follower has caught up when it has applied goal, which was the source's offset at goalTime, and has
 	// repaired the keys that were stale by then.
-	goal     int64
-	goalTime time.Time // zero: there is no goal
-	goalMark int       // of those keys; -1 until goal is applied
-	reached  time.Time // the last goalTime for which it has
-	since    time.Time // the source has run the writes that are not applied yet after this time
+	goalOffset int64
+	goalTime   time.Time // zero: there is no goal
+	goalMark   int       // of those keys; -1 until goal is applied
+	caughtUpAt time.Time // the last goalTime for which it has
+	since      time.Time // the source has run the writes that are not applied yet after this time
 }
 
-// startOver is the remedy for an import that has ended while applications may have been moving.
-const startOver = "if no application has moved to Lateral, import again with --flush; --merge keeps their keys, unless the source has them too"
+// startOverRemedy is the remedy for an import that has ended while applications may have been moving.
+const startOverRemedy = "if no application has moved to Lateral, import again with --flush; --merge keeps their keys, unless the source has them too"
 
-func (j *job) follow(ctx context.Context, from *Source) error {
-	c := &control{source: from}
+func (j *importJob) follow(ctx context.Context, from *Source) error {
+	c := &controlConn{source: from}
 	defer c.close()
 	if err := j.inspect(ctx, c); err != nil {
 		return err
@@ -45,15 +45,15 @@ func (j *job) follow(ctx context.Context, from *Source) error {
 			"or import a file that the provider has exported"}
 	}
 	for existing := j.config.Existing; err == nil && l != nil; existing = Flush {
-		f := &follower{job: j, control: c, applied: l.offset, since: l.asked}
+		f := &streamApplier{importJob: j, control: c, applied: l.offset, since: l.requestedAt}
 		l, err = f.run(ctx, l, existing)
 	}
 	return err
 }
 
 // run follows a link from its snapshot on. It returns the next, if the source has begun a new snapshot.
-func (f *follower) run(ctx context.Context, l *link, existing Policy) (next *link, err error) {
-	f.deadlines, f.origins = newDeadlines(), origins{}
+func (f *streamApplier) run(ctx context.Context, l *replicationLink, existing Policy) (next *replicationLink, err error) {
+	f.deadlines, f.origins = newDeadlines(), partOrigins{}
 	err = f.start(ctx, l, existing)
 	if err == nil {
 		err = f.keepUp(ctx)
@@ -73,13 +73,13 @@ func (f *follower) run(ctx context.Context, l *link, existing Policy) (next *lin
 	}
 	next.conn.Close()
 	if overrun {
-		err = advise("raise its repl-backlog-size; "+startOver, "the source has overrun its backlog, so writes are missing")
+		err = errorWithRemedy("raise its repl-backlog-size; "+startOverRemedy, "the source has overrun its backlog, so writes are missing")
 	}
 	return nil, err
 }
 
 // start receives and loads the snapshot.
-func (f *follower) start(ctx context.Context, l *link, existing Policy) error {
+func (f *streamApplier) start(ctx context.Context, l *replicationLink, existing Policy) error {
 	snapshot, err := f.newTempFile()
 	if err != nil {
 		return err
@@ -98,14 +98,14 @@ func (f *follower) start(ctx context.Context, l *link, existing Policy) error {
 
 const (
 	tick = 100 * time.Millisecond
-	// currentTime is for how long the follower counts as caught up after it was.
-	currentTime = 3 * time.Second
+	// caughtUpWindow is for how long the follower counts as caught up after it was.
+	caughtUpWindow = 3 * time.Second
 	// drainTime is for how long it may make no progress after the stop.
 	drainTime = 10 * time.Second
 )
 
 // keepUp applies writes until ctx ends, and then drains.
-func (f *follower) keepUp(ctx context.Context) error {
+func (f *streamApplier) keepUp(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
@@ -115,26 +115,26 @@ func (f *follower) keepUp(ctx context.Context) error {
 		switch {
 		case !f.stream.connected.Load():
 			f.report(Disconnected, f.applied, 0)
-		case time.Since(f.reached) < currentTime:
+		case time.Since(f.caughtUpAt) < caughtUpWindow:
 			f.caughtUp = true
-			f.report(CaughtUp, f.applied, f.goal)
+			f.report(CaughtUp, f.applied, f.goalOffset)
 		default:
-			f.report(CatchingUp, f.applied, f.goal)
+			f.report(CatchingUp, f.applied, f.goalOffset)
 		}
 	}
 	return f.drain(ticker.C)
 }
 
 // drain applies what the source has taken until now.
-func (f *follower) drain(ticks <-chan time.Time) error {
+func (f *streamApplier) drain(ticks <-chan time.Time) error {
 	stopped := time.Now()
 	deadline := stopped.Add(drainTime)
 	f.goalTime = time.Time{}
 	// Writes that go on may spread a stale key to others. Those get some time too.
-	for f.reached.Before(stopped) || (!f.stale.repaired(f.stale.mark()) && time.Since(stopped) < currentTime) {
-		f.report(Draining, f.applied, f.goal)
+	for f.caughtUpAt.Before(stopped) || (!f.stale.repaired(f.stale.mark()) && time.Since(stopped) < caughtUpWindow) {
+		f.report(Draining, f.applied, f.goalOffset)
 		if time.Now().After(deadline) {
-			return advise("if the source had no writers at the end, nothing; "+startOver,
+			return errorWithRemedy("if the source had no writers at the end, nothing; "+startOverRemedy,
 				"%s does not answer, so its last writes may be missing", f.control.source.Address)
 		}
 		before := f.result.Commands + f.result.Recopied
@@ -149,13 +149,13 @@ func (f *follower) drain(ticks <-chan time.Time) error {
 		}
 	}
 	if !f.stale.repaired(f.stale.mark()) {
-		return advise("stop the writers; "+startOver, "the source is still being written, and some keys have not been copied again")
+		return errorWithRemedy("stop the writers; "+startOverRemedy, "the source is still being written, and some keys have not been copied again")
 	}
-	return f.target.checkLosses()
+	return f.target.checkEvictions()
 }
 
 // step waits for units or a tick, and handles that.
-func (f *follower) step(ctx context.Context, ticks <-chan time.Time) (err error) {
+func (f *streamApplier) step(ctx context.Context, ticks <-chan time.Time) (err error) {
 	select {
 	case u, open := <-f.stream.units:
 		if !open {
@@ -174,12 +174,12 @@ func (f *follower) step(ctx context.Context, ticks <-chan time.Time) (err error)
 		return err
 	}
 	f.checkGoal()
-	return f.target.watchLosses()
+	return f.target.pollEvictions()
 }
 
 // collect adds the units that have arrived to one.
-func (f *follower) collect(first unit) []unit {
-	units := []unit{first}
+func (f *streamApplier) collect(first streamUnit) []streamUnit {
+	units := []streamUnit{first}
 	for size := first.size; len(f.stream.units) > 0 && len(units) < batchCommands && size < batchBytes; {
 		u := <-f.stream.units
 		units = append(units, u)
@@ -188,8 +188,8 @@ func (f *follower) collect(first unit) []unit {
 	return units
 }
 
-// passing reports whether an error of the source may end by itself.
-func passing(err error) bool {
+// isTransient reports whether an error of the source may end by itself.
+func isTransient(err error) bool {
 	if _, refused := errors.AsType[respclient.Error](err); refused {
 		return respclient.Is(err, "LOADING") || respclient.Is(err, "BUSY") || respclient.Is(err, "MASTERDOWN")
 	}
@@ -204,22 +204,22 @@ func offsetOf(info respclient.Reply) (int64, error) {
 	return offset, nil
 }
 
-func (f *follower) setGoal(ctx context.Context) error {
+func (f *streamApplier) setGoal(ctx context.Context) error {
 	if !f.goalTime.IsZero() || !f.stream.connected.Load() {
 		return nil
 	}
 	asked := time.Now()
 	info, err := f.control.do(ctx, "INFO", "replication")
-	if err != nil && passing(err) {
+	if err != nil && isTransient(err) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	if !f.stream.isOf(info) {
+	if !f.stream.matchesInfo(info) {
 		return nil
 	}
-	f.goal, err = offsetOf(info)
+	f.goalOffset, err = offsetOf(info)
 	if !f.caughtUp { // earlier evictions do not count
 		f.sampleEvictions(ctx)
 	}
@@ -227,8 +227,8 @@ func (f *follower) setGoal(ctx context.Context) error {
 	return err
 }
 
-func (f *follower) checkGoal() {
-	if f.goalTime.IsZero() || f.applied < f.goal {
+func (f *streamApplier) checkGoal() {
+	if f.goalTime.IsZero() || f.applied < f.goalOffset {
 		return
 	}
 	if f.goalMark < 0 {
@@ -237,6 +237,6 @@ func (f *follower) checkGoal() {
 	if !f.stale.repaired(f.goalMark) {
 		return
 	}
-	f.reached, f.goalTime = f.goalTime, time.Time{}
-	f.since = f.reached
+	f.caughtUpAt, f.goalTime = f.goalTime, time.Time{}
+	f.since = f.caughtUpAt
 }

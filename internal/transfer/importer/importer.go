@@ -91,16 +91,18 @@ type Error struct {
 func (e *Error) Error() string { return e.Err.Error() }
 func (e *Error) Unwrap() error { return e.Err }
 
-func advise(do, format string, args ...any) error { return &Error{fmt.Errorf(format, args...), do} }
+func errorWithRemedy(do, format string, args ...any) error {
+	return &Error{fmt.Errorf(format, args...), do}
+}
 
 var errInterrupted = errors.New("interrupted")
 
-// A job is one import. Only the goroutine that runs it uses its fields.
-type job struct {
+// A importJob is one import. Only the goroutine that runs it uses its fields.
+type importJob struct {
 	config    Config
 	target    *target
-	deadlines *deadlines // nil unless it follows
-	origins   origins    // the same
+	deadlines *deadlines  // nil unless it follows
+	origins   partOrigins // the same
 	versions  versions
 	source    sourceState
 	settings  *profile.Plan // that is still to be applied, or nil
@@ -111,8 +113,8 @@ type job struct {
 	lastShown time.Time
 }
 
-func run(c Config, work func(*job) error) (Result, error) {
-	j := &job{config: c, target: newTarget(c.Target)}
+func run(c Config, work func(*importJob) error) (Result, error) {
+	j := &importJob{config: c, target: newTarget(c.Target)}
 	j.target.mayEvict = c.Evict
 	defer j.target.conn.Close()
 	err := j.target.readLayout()
@@ -125,7 +127,7 @@ func run(c Config, work func(*job) error) (Result, error) {
 
 // File loads a file. If ctx ends before the first change, that is an error.
 func File(ctx context.Context, c Config, f *os.File) (Result, error) {
-	return run(c, func(j *job) error {
+	return run(c, func(j *importJob) error {
 		if err := j.compareFile(io.NewSectionReader(f, 0, math.MaxInt64)); err != nil {
 			return err
 		}
@@ -135,18 +137,18 @@ func File(ctx context.Context, c Config, f *os.File) (Result, error) {
 
 // Copy loads a snapshot of a server.
 func Copy(ctx context.Context, c Config, from *Source) (Result, error) {
-	return run(c, func(j *job) error { return j.copyOnce(ctx, from) })
+	return run(c, func(j *importJob) error { return j.copyOnce(ctx, from) })
 }
 
 // Follow loads a snapshot of a server, and applies the writes after it until ctx ends. It then applies those
 // that the server has taken until that moment.
 func Follow(ctx context.Context, c Config, from *Source) (Result, error) {
-	return run(c, func(j *job) error { return j.follow(ctx, from) })
+	return run(c, func(j *importJob) error { return j.follow(ctx, from) })
 }
 
 const progressInterval = 200 * time.Millisecond
 
-func (j *job) report(phase Phase, done, total int64) {
+func (j *importJob) report(phase Phase, done, total int64) {
 	if phase == j.shown && time.Since(j.lastShown) < progressInterval {
 		return
 	}
@@ -156,7 +158,7 @@ func (j *job) report(phase Phase, done, total int64) {
 
 const maxNotes = 200
 
-func (j *job) note(format string, args ...any) {
+func (j *importJob) note(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	if len(j.result.Notes) < maxNotes && !slices.Contains(j.result.Notes, text) {
 		j.result.Notes = append(j.result.Notes, text)
@@ -167,7 +169,7 @@ func (j *job) note(format string, args ...any) {
 // A tempFile is private, and has no name where the system allows that, so that a crash leaves no data.
 type tempFile struct{ *os.File }
 
-func (j *job) newTempFile() (tempFile, error) {
+func (j *importJob) newTempFile() (tempFile, error) {
 	f, err := os.CreateTemp(j.config.TempDir, "lateral-import")
 	if err != nil {
 		return tempFile{}, &Error{err, "name a directory with room for the data with --temp-dir"}

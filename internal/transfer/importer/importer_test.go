@@ -27,8 +27,8 @@ func encode(lines string) string {
 	return b.String()
 }
 
-func parse(stream string) (units []unit, err error) {
-	p := parser{in: respclient.NewReader(strings.NewReader(stream)), database: 4}
+func parse(stream string) (units []streamUnit, err error) {
+	p := unitParser{in: respclient.NewReader(strings.NewReader(stream)), database: 4}
 	for {
 		u, err := p.next()
 		if err != nil {
@@ -70,7 +70,7 @@ func TestLateWrites(t *testing.T) {
 		"HEXPIRE k 4 FIELDS 1 f; HEXPIRE k 9 NX FIELDS 1 f; HLEN k": true,
 	} {
 		units, _ := parse(encode("SELECT 0;" + lines))
-		f := &follower{job: &job{deadlines: newDeadlines()}}
+		f := &streamApplier{importJob: &importJob{deadlines: newDeadlines()}}
 		for i := 1; i < len(units); i++ {
 			w := &units[i].writes[0]
 			keys, _ := knownKeys(w)
@@ -78,23 +78,23 @@ func TestLateWrites(t *testing.T) {
 			if i == len(units)-1 {
 				at = now
 			}
-			f.account(&sent{write: w, keys: keys}, at, at)
+			f.recordOutcome(&sentWrite{streamWrite: w, keys: keys}, at, at)
 		}
-		if f.stale.isNext[place{0, "k"}] != late {
+		if f.stale.isWaiting[dbKey{0, "k"}] != late {
 			t.Errorf("%s: stale are %v", lines, f.stale.waiting)
 		}
 	}
 }
 
 func TestStalenessSpreads(t *testing.T) {
-	a, b, c := place{key: "a"}, place{key: "b"}, place{key: "c"}
-	s := staleKeys{fetched: map[place]*rdb.Entry{a: nil}, offset: 10}
-	if s.touch([]place{b, c}) || !s.touch([]place{a}) || len(s.waiting) > 0 {
+	a, b, c := dbKey{key: "a"}, dbKey{key: "b"}, dbKey{key: "c"}
+	s := staleKeys{fetched: map[dbKey]*rdb.Entry{a: nil}, offset: 10}
+	if s.touch([]dbKey{b, c}) || !s.touch([]dbKey{a}) || len(s.waiting) > 0 {
 		t.Errorf("the round covers these writes, and yet %v wait", s.waiting)
 	}
-	s.touch([]place{a, b})
-	s.touch([]place{c, b})
-	if !slices.Equal(s.waiting, []place{a, b, c}) || s.dueBefore(10) || !s.dueBefore(11) {
+	s.touch([]dbKey{a, b})
+	s.touch([]dbKey{c, b})
+	if !slices.Equal(s.waiting, []dbKey{a, b, c}) || s.dueBefore(10) || !s.dueBefore(11) {
 		t.Errorf("%v wait", s.waiting)
 	}
 }
@@ -104,13 +104,13 @@ func FuzzStream(f *testing.F) {
 	f.Add(encode("HSETEX k PX 1 FIELDS 1 f v; MSETEX 1 k v EX 1; RESTORE k 1 x ABSTTL; COPY a b DB 1; SET k v EX; GETEX k"))
 	f.Fuzz(func(t *testing.T, stream string) {
 		units, _ := parse(stream)
-		follower := &follower{job: &job{deadlines: newDeadlines(), config: Config{Note: func(string) {}}}}
+		follower := &streamApplier{importJob: &importJob{deadlines: newDeadlines(), config: Config{Note: func(string) {}}}}
 		var size int64
 		for _, u := range units {
 			size += u.size
 			for _, w := range u.writes {
 				if keys, ok := knownKeys(&w); ok {
-					follower.account(&sent{write: &w, keys: keys}, 1, 1)
+					follower.recordOutcome(&sentWrite{streamWrite: &w, keys: keys}, 1, 1)
 				}
 			}
 		}

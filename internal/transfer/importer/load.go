@@ -21,13 +21,13 @@ import (
 )
 
 // load checks a whole file, and then stores its keys.
-func (j *job) load(ctx context.Context, f *os.File, existing Policy) error {
+func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error {
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
 	size := info.Size()
-	c := census{job: j, keys: map[string]int{}, shared: map[uint64]sharedKey{}}
+	c := fileCensus{job: j, keys: map[string]int{}, shared: map[uint64]sharedKey{}}
 	err = j.eachEntry(ctx, io.NewSectionReader(f, 0, size), func(e *rdb.Entry, offset int64) error {
 		j.report(Checking, offset, size)
 		j.deadlines.learn(e)
@@ -56,7 +56,7 @@ func (j *job) load(ctx context.Context, f *os.File, existing Policy) error {
 func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }
 
 // eachEntry passes a large key to f in parts, if the target can load such a key.
-func (j *job) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry, offset int64) error) error {
+func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry, offset int64) error) error {
 	r := rdb.NewReader(file)
 	whole := func(*rdb.Entry) bool { return !j.target.layout.LoadsFiles }
 	part := func(e *rdb.Entry) error {
@@ -83,9 +83,9 @@ func (j *job) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry
 	return errInterrupted
 }
 
-// A census is what the first pass learns of a file.
-type census struct {
-	job    *job
+// A fileCensus is what the first pass learns of a file.
+type fileCensus struct {
+	job    *importJob
 	total  int
 	keys   map[string]int       // by region, without those that have expired
 	shared map[uint64]sharedKey // by the hash of region and key, for keys that several databases see
@@ -102,17 +102,17 @@ type sharedKey struct {
 
 var seed = maphash.MakeSeed()
 
-func (c *census) add(e *rdb.Entry) error {
+func (c *fileCensus) add(e *rdb.Entry) error {
 	t := c.job.target
 	if !e.Later {
 		c.total++
 		c.size = 0
 		c.sum.Reset()
 	}
-	if err := t.open(e.Database); err != nil {
+	if err := t.ensureDB(e.Database); err != nil {
 		return err
 	}
-	p := place{e.Database, e.Key}
+	p := dbKey{e.Database, e.Key}
 	if err := c.job.origins.claim(t, p); err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (t *target) isShared(region string) bool {
 }
 
 // addShared refuses a key that would replace another database's. A backup has equal ones.
-func (c *census) addShared(e *rdb.Entry, region string) (repeated bool, err error) {
+func (c *fileCensus) addShared(e *rdb.Entry, region string) (repeated bool, err error) {
 	payload, err := rdb.Payload(&e.Value, rdb.Redis74)
 	c.sum.Write(payload)
 	if e.More {
@@ -158,28 +158,28 @@ func (c *census) addShared(e *rdb.Entry, region string) (repeated bool, err erro
 	other, repeated := c.shared[id]
 	c.shared[id] = key
 	if repeated && other.value != key.value {
-		err = advise("remove one of them, or change RespMap", "databases %d and %d have different values under the key %.100q, which is one key in region %s",
+		err = errorWithRemedy("remove one of them, or change RespMap", "databases %d and %d have different values under the key %.100q, which is one key in region %s",
 			other.database, e.Database, e.Key, region)
 	}
 	return repeated, err
 }
 
 // checkFits refuses a key that its region would.
-func (c *census) checkFits(e *rdb.Entry, region string) error {
+func (c *fileCensus) checkFits(e *rdb.Entry, region string) error {
 	const memberCost = 16 // of a member in a write, at least
 	const escape = 2      // of a key that is empty or ends with a colon
 	r := c.job.target.layout.Regions[region]
-	mode, p := coherence.Mode(r.Mode), place{e.Database, e.Key}
+	mode, p := coherence.Mode(r.Mode), dbKey{e.Database, e.Key}
 	if len(e.Key) > cache.MaxKey-escape {
 		return fmt.Errorf("%v is longer than %d KiB", p, cache.MaxKey>>10)
 	}
 	c.size += e.Size(memberCost)
 	if mode.Consensus() && c.size > exact.MaxWrite {
-		return advise("map it to an ordered region", "%v has more than the %d MiB that one write to the exact region %s may have",
+		return errorWithRemedy("map it to an ordered region", "%v has more than the %d MiB that one write to the exact region %s may have",
 			p, exact.MaxWrite>>20, region)
 	}
 	if e.Kind == rdb.Stream && len(e.Stream.Groups) > 0 && (mode == coherence.Replicate || mode.Invalidated()) {
-		return advise("give the region Mode=ordered", "%v has consumer groups, which region %s cannot hold with Mode=%s", p, region, mode)
+		return errorWithRemedy("give the region Mode=ordered", "%v has consumer groups, which region %s cannot hold with Mode=%s", p, region, mode)
 	}
 	if e.Expires == 0 && r.TTLMillis > 0 {
 		c.job.note("keys without a TTL get that of %s, %v", textfmt.Region(region), time.Duration(r.TTLMillis)*time.Millisecond)
@@ -187,7 +187,7 @@ func (c *census) checkFits(e *rdb.Entry, region string) error {
 	return nil
 }
 
-func (c *census) checkEmpty() error {
+func (c *fileCensus) checkEmpty() error {
 	regions := c.job.target.layout.Regions
 	// A source that is followed may yet write to any database, or clear all.
 	follows := c.job.deadlines != nil

@@ -26,7 +26,7 @@ func (l *pipeline) use(database int) {
 	}
 }
 
-func (l *pipeline) probe(p place, into *respclient.Reply) {
+func (l *pipeline) probe(p dbKey, into *respclient.Reply) {
 	l.use(p.database)
 	l.add("LATERAL.CHANGED", p.key)
 	l.into[len(l.into)-1] = into
@@ -36,7 +36,7 @@ func (l *pipeline) probe(p place, into *respclient.Reply) {
 func (l *pipeline) addUnit(u *sentUnit) (span [2]int) {
 	for i := range u.probes {
 		if p := &u.probes[i]; !p.replaced {
-			l.probe(p.place, &p.before)
+			l.probe(p.dbKey, &p.before)
 		}
 	}
 	l.use(u.writes[0].database)
@@ -46,8 +46,8 @@ func (l *pipeline) addUnit(u *sentUnit) (span [2]int) {
 	}
 	for _, w := range u.writes {
 		l.use(w.database)
-		if w.guarded != nil {
-			l.add(w.guarded...)
+		if w.guardScript != nil {
+			l.add(w.guardScript...)
 		} else {
 			l.add(w.words...)
 		}
@@ -60,7 +60,7 @@ func (l *pipeline) addUnit(u *sentUnit) (span [2]int) {
 		l.target.selected = -1
 	}
 	for i := range u.probes {
-		l.probe(u.probes[i].place, &u.probes[i].after)
+		l.probe(u.probes[i].dbKey, &u.probes[i].after)
 	}
 	return span
 }
@@ -94,9 +94,9 @@ func (t *target) run(batch []sentUnit) error {
 		refusal := respclient.Reply{Items: replies[spans[i][0]:spans[i][1]]}.Err()
 		for j := range u.writes {
 			w := &u.writes[j]
-			w.refusal, w.refused = refusal, w.name
+			w.refusal, w.refusedName = refusal, w.name
 			if u.transaction {
-				w.refused = "a transaction"
+				w.refusedName = "a transaction"
 			}
 		}
 	}

@@ -39,12 +39,12 @@ type sourceState struct {
 	sampled      int64
 	evictingUpTo int64 // an offset
 
-	expiredHash *place // whose fields the previous write has expired
+	expiredHash *dbKey // whose fields the previous write has expired
 }
 
 // guard sets the request of a removal that ends at an offset. written has the keys of the earlier writes of its
 // batch, whose deadlines and versions are not known yet; those writes win as any of the source does.
-func (f *follower) guard(ctx context.Context, s *sent, end int64, written map[place]bool) {
+func (f *streamApplier) guard(ctx context.Context, s *sentWrite, end int64, written map[dbKey]bool) {
 	expiredHash := f.source.expiredHash
 	f.source.expiredHash = nil
 	if !f.caughtUp || len(s.keys) != 1 || written[s.keys[0]] {
@@ -53,26 +53,26 @@ func (f *follower) guard(ctx context.Context, s *sent, end int64, written map[pl
 	p := s.keys[0]
 	switch s.name {
 	case "HDEL":
-		s.guarded = f.guardFields(p, s.words[2:])
-		if s.guarded != nil {
+		s.guardScript = f.guardFields(p, s.words[2:])
+		if s.guardScript != nil {
 			f.source.expiredHash = &p
 		}
 	case "DEL", "UNLINK":
 		at := f.deadlines.keys[p.hash()]
 		emptied := expiredHash != nil && *expiredHash == p // Valkey removes a hash after its last field
 		if f.isDue(at) {
-			s.guarded = []string{"EVAL", removeKey, "1", p.key, f.versionOf(p), strconv.FormatInt(at+deadlineError, 10)}
+			s.guardScript = []string{"EVAL", removeKey, "1", p.key, f.versionOf(p), strconv.FormatInt(at+deadlineError, 10)}
 		} else if emptied || f.mayHaveEvicted(ctx, end) {
-			s.guarded = []string{"EVAL", removeKey, "1", p.key, f.versionOf(p), "0"}
+			s.guardScript = []string{"EVAL", removeKey, "1", p.key, f.versionOf(p), "0"}
 		}
 	}
 }
 
-func (f *follower) isDue(at int64) bool {
+func (f *streamApplier) isDue(at int64) bool {
 	return at != 0 && at <= time.Now().UnixMilli()+f.source.ahead+sourceClockError
 }
 
-func (f *follower) guardFields(p place, names []string) []string {
+func (f *streamApplier) guardFields(p dbKey, names []string) []string {
 	request := []string{"EVAL", removeFields, "1", p.key, f.versionOf(p)}
 	for _, name := range names {
 		at := f.deadlines.fields[p.hash()][name]
@@ -85,7 +85,7 @@ func (f *follower) guardFields(p place, names []string) []string {
 }
 
 // mayHaveEvicted reports whether the source's count of evictions has changed around an offset.
-func (f *follower) mayHaveEvicted(ctx context.Context, offset int64) bool {
+func (f *streamApplier) mayHaveEvicted(ctx context.Context, offset int64) bool {
 	if !f.target.layout.LoadsFiles { // without versions every such removal would be skipped
 		return false
 	}
@@ -99,7 +99,7 @@ func (f *follower) mayHaveEvicted(ctx context.Context, offset int64) bool {
 	return true
 }
 
-func (f *follower) sampleEvictions(ctx context.Context) {
+func (f *streamApplier) sampleEvictions(ctx context.Context) {
 	const maxWait = 2 * time.Second
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxWait)
 	defer cancel()
@@ -110,7 +110,7 @@ func (f *follower) sampleEvictions(ctx context.Context) {
 		info, _ = f.control.do(ctx, "INFO")
 	}
 	offset, err := offsetOf(info)
-	if err != nil || !f.stream.isOf(info) {
+	if err != nil || !f.stream.matchesInfo(info) {
 		s.sampled, s.evictingUpTo = received, received
 		return
 	}

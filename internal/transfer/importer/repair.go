@@ -17,27 +17,27 @@ import (
 
 // staleKeys are those that may differ between source and target. They are repaired in rounds, one at a time.
 type staleKeys struct {
-	waiting []place        // for a round, oldest first
-	isNext  map[place]bool // has the keys of waiting
-	added   int            // to waiting, ever
-	taken   int            // from waiting for a round, ever
-	stored  int            // of those
+	waiting   []dbKey        // for a round, oldest first
+	isWaiting map[dbKey]bool // has the keys of waiting
+	added     int            // to waiting, ever
+	taken     int            // from waiting for a round, ever
+	stored    int            // of those
 
 	// The current round: what the keys held at an offset that the follower has not passed. nil is absence.
-	fetched map[place]*rdb.Entry
+	fetched map[dbKey]*rdb.Entry
 	offset  int64
 }
 
 // roundKeys bounds a round, during which the source serves no other client.
 const roundKeys = 256
 
-func (s *staleKeys) add(keys []place) {
-	if s.isNext == nil {
-		s.isNext = map[place]bool{}
+func (s *staleKeys) add(keys []dbKey) {
+	if s.isWaiting == nil {
+		s.isWaiting = map[dbKey]bool{}
 	}
 	for _, p := range keys {
-		if !s.isNext[p] {
-			s.isNext[p] = true
+		if !s.isWaiting[p] {
+			s.isWaiting[p] = true
 			s.waiting = append(s.waiting, p)
 			s.added++
 		}
@@ -46,13 +46,13 @@ func (s *staleKeys) add(keys []place) {
 
 // touch reports whether a write has used a stale key. Its keys are then all stale, and have to be fetched
 // again unless the current round has them all. So keys that are written together end up in one round.
-func (s *staleKeys) touch(keys []place) (stale bool) {
+func (s *staleKeys) touch(keys []dbKey) (stale bool) {
 	covered := 0
 	for _, p := range keys {
 		if _, fetched := s.fetched[p]; fetched {
 			covered++
 		}
-		stale = stale || s.isNext[p]
+		stale = stale || s.isWaiting[p]
 	}
 	if covered < len(keys) && (stale || covered > 0) {
 		s.add(keys)
@@ -68,7 +68,7 @@ func (s *staleKeys) mark() int              { return s.added }
 func (s *staleKeys) repaired(mark int) bool { return s.stored >= mark }
 
 // repair begins a round if there is none, and stores one that is due.
-func (f *follower) repair(ctx context.Context) error {
+func (f *streamApplier) repair(ctx context.Context) error {
 	s := &f.stale
 	for {
 		if s.fetched == nil && len(s.waiting) > 0 && f.stream.connected.Load() {
@@ -86,7 +86,7 @@ func (f *follower) repair(ctx context.Context) error {
 }
 
 // fetch reads the oldest stale keys from the source. If that does not answer, they stay as they are.
-func (f *follower) fetch(ctx context.Context) error {
+func (f *streamApplier) fetch(ctx context.Context) error {
 	s := &f.stale
 	keys := s.waiting[:min(len(s.waiting), roundKeys)]
 	requests := [][]string{{"MULTI"}, {"INFO", "replication"}, {"TIME"}}
@@ -97,7 +97,7 @@ func (f *follower) fetch(ctx context.Context) error {
 	if err == nil {
 		err = respclient.Reply{Items: replies}.Err()
 	}
-	if err != nil && passing(err) {
+	if err != nil && isTransient(err) {
 		return nil
 	}
 	if err != nil {
@@ -107,15 +107,15 @@ func (f *follower) fetch(ctx context.Context) error {
 	if len(results) != len(requests)-1 {
 		return f.control.source.failed(respclient.ErrProtocol)
 	}
-	if !f.stream.isOf(results[0]) {
+	if !f.stream.matchesInfo(results[0]) {
 		return nil
 	}
 	s.offset, err = offsetOf(results[0])
 	now, _ := timeOf(results[1])
-	s.fetched = map[place]*rdb.Entry{}
+	s.fetched = map[dbKey]*rdb.Entry{}
 	for i := 0; i < len(keys) && err == nil; i++ {
 		s.fetched[keys[i]], err = entryOf(keys[i], results[3+3*i], results[4+3*i], now)
-		delete(s.isNext, keys[i])
+		delete(s.isWaiting, keys[i])
 	}
 	s.taken += len(keys)
 	s.waiting = s.waiting[len(keys):]
@@ -123,9 +123,9 @@ func (f *follower) fetch(ctx context.Context) error {
 }
 
 // storeRepairs ends the current round.
-func (f *follower) storeRepairs() error {
+func (f *streamApplier) storeRepairs() error {
 	s := &f.stale
-	byDatabase := func(a, b place) int { return a.database - b.database }
+	byDatabase := func(a, b dbKey) int { return a.database - b.database }
 	keys := slices.SortedFunc(maps.Keys(s.fetched), byDatabase)
 	for _, p := range keys {
 		var err error
@@ -142,7 +142,7 @@ func (f *follower) storeRepairs() error {
 	}
 	f.result.Recopied += len(s.fetched)
 	s.fetched, s.stored = nil, s.taken
-	if err := f.target.settle(); err != nil {
+	if err := f.target.awaitReplies(); err != nil {
 		return err
 	}
 	return f.noteStored(keys)
@@ -150,7 +150,7 @@ func (f *follower) storeRepairs() error {
 
 // storeAgain sends a key that is too large for a request as a file. The service loads that in parts, while its
 // clients wait.
-func (f *follower) storeAgain(e *rdb.Entry) error {
+func (f *streamApplier) storeAgain(e *rdb.Entry) error {
 	const memberCost = 32
 	t := f.target
 	if !t.layout.LoadsFiles || e.Size(memberCost) < t.layout.MaxRequest/2 {
@@ -162,7 +162,7 @@ func (f *follower) storeAgain(e *rdb.Entry) error {
 	}
 	defer file.discard()
 	w := rdb.NewWriter(file, rdb.Redis74, 0)
-	if err := cmp.Or(t.settle(), w.Write(e), w.Close()); err != nil {
+	if err := cmp.Or(t.awaitReplies(), w.Write(e), w.Close()); err != nil {
 		return err
 	}
 	size, err := file.Seek(0, io.SeekCurrent)

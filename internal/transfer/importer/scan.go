@@ -17,8 +17,8 @@ import (
 )
 
 // copyOnce loads a snapshot of the source, or else makes a file of its keys.
-func (j *job) copyOnce(ctx context.Context, from *Source) error {
-	c := &control{source: from}
+func (j *importJob) copyOnce(ctx context.Context, from *Source) error {
+	c := &controlConn{source: from}
 	defer c.close()
 	if err := j.inspect(ctx, c); err != nil {
 		return err
@@ -44,7 +44,7 @@ func (j *job) copyOnce(ctx context.Context, from *Source) error {
 }
 
 // scan writes the keys of all databases as a file.
-func (j *job) scan(ctx context.Context, c *control, to io.Writer) error {
+func (j *importJob) scan(ctx context.Context, c *controlConn, to io.Writer) error {
 	info, err := c.do(ctx, "INFO", "keyspace")
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (j *job) scan(ctx context.Context, c *control, to io.Writer) error {
 	return w.Close()
 }
 
-func scanDatabase(ctx context.Context, c *control, database int, f func(*rdb.Entry) error) error {
+func scanDatabase(ctx context.Context, c *controlConn, database int, f func(*rdb.Entry) error) error {
 	if database != 0 { // they come in order; a server that has only this one may lack SELECT
 		if _, err := c.do(ctx, "SELECT", strconv.Itoa(database)); err != nil {
 			return err
@@ -95,7 +95,7 @@ func scanDatabase(ctx context.Context, c *control, database int, f func(*rdb.Ent
 	}
 }
 
-func dumpKeys(ctx context.Context, c *control, database int, keys []string, f func(*rdb.Entry) error) error {
+func dumpKeys(ctx context.Context, c *controlConn, database int, keys []string, f func(*rdb.Entry) error) error {
 	var requests [][]string
 	for _, key := range keys {
 		requests = append(requests, []string{"DUMP", key}, []string{"PTTL", key})
@@ -106,7 +106,7 @@ func dumpKeys(ctx context.Context, c *control, database int, keys []string, f fu
 	}
 	now := time.Now().UnixMilli()
 	for i, key := range keys {
-		e, err := entryOf(place{database, key}, replies[2*i], replies[2*i+1], now)
+		e, err := entryOf(dbKey{database, key}, replies[2*i], replies[2*i+1], now)
 		if err == nil && e != nil {
 			err = f(e)
 		}
@@ -118,7 +118,7 @@ func dumpKeys(ctx context.Context, c *control, database int, keys []string, f fu
 }
 
 // entryOf reads the replies of DUMP and PTTL at a time. It returns nil for a key that does not exist.
-func entryOf(p place, payload, ttl respclient.Reply, now int64) (*rdb.Entry, error) {
+func entryOf(p dbKey, payload, ttl respclient.Reply, now int64) (*rdb.Entry, error) {
 	const gone = -2
 	if err := errors.Join(payload.Err(), ttl.Err()); err != nil {
 		return nil, fmt.Errorf("the source does not dump %v: %w", p, err)

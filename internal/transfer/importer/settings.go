@@ -23,7 +23,7 @@ type Settings struct {
 
 const settingsByHand = "leave out --settings, and use lateral config set and ACL SETUSER"
 
-func (j *job) compareServer(ctx context.Context, c *control) error {
+func (j *importJob) compareServer(ctx context.Context, c *controlConn) error {
 	if j.config.Settings == nil {
 		return nil
 	}
@@ -34,7 +34,7 @@ func (j *job) compareServer(ctx context.Context, c *control) error {
 	return j.compareSettings(source)
 }
 
-func (j *job) compareFile(file io.Reader) error {
+func (j *importJob) compareFile(file io.Reader) error {
 	if j.config.Settings == nil {
 		return nil
 	}
@@ -45,14 +45,14 @@ func (j *job) compareFile(file io.Reader) error {
 	case !source.IsEmpty():
 		return j.compareSettings(source)
 	case j.config.Settings.Take:
-		return advise(settingsByHand, "the source has no settings or users; only a running server and Lateral's backups have them")
+		return errorWithRemedy(settingsByHand, "the source has no settings or users; only a running server and Lateral's backups have them")
 	case j.config.Scope == nil:
 		j.note("the source has no settings or users, so check maxmemory-policy, notify-keyspace-events and the passwords yourself")
 	}
 	return nil
 }
 
-func (j *job) compareSettings(source profile.Profile) error {
+func (j *importJob) compareSettings(source profile.Profile) error {
 	take := j.config.Settings.Take
 	source.Partial = source.Partial || j.config.Existing == Merge
 	plan, err := profile.Cluster{Conn: j.target.conn, Catalog: j.config.Settings.Catalog}.Compare(source)
@@ -64,7 +64,7 @@ func (j *job) compareSettings(source profile.Profile) error {
 		return serviceError(err)
 	}
 	if take && len(plan.Obstacles) > 0 {
-		return advise(settingsByHand, "%s", strings.Join(plan.Obstacles, "; "))
+		return errorWithRemedy(settingsByHand, "%s", strings.Join(plan.Obstacles, "; "))
 	}
 	j.result.Differences = append(plan.Differences, plan.Obstacles...)
 	for _, text := range j.result.Differences {
@@ -81,14 +81,14 @@ func (j *job) compareSettings(source profile.Profile) error {
 }
 
 // takeSettings does its work once, since applications may have changed them before a second snapshot.
-func (j *job) takeSettings() error {
+func (j *importJob) takeSettings() error {
 	plan := j.settings
 	if plan == nil {
 		return nil
 	}
 	j.settings, j.target.changed = nil, true
 	if err := plan.Apply(); err != nil {
-		return advise("see lateral status, and repeat the command", "%w: %w", ErrSettings, err)
+		return errorWithRemedy("see lateral status, and repeat the command", "%w: %w", ErrSettings, err)
 	}
 	j.note("the settings and users of the source are taken over")
 	return nil

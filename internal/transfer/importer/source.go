@@ -67,20 +67,20 @@ func (s *Source) greeting() []string {
 	return []string{"PING"}
 }
 
-// A link is a connection on which the source sends its writes.
-type link struct {
-	conn    *respclient.Conn
-	history string    // the source's replication ID
-	offset  int64     // of the first byte of the writes
-	asked   time.Time // before the source has begun its snapshot
-	full    bool      // a snapshot comes first
+// A replicationLink is a connection on which the source sends its writes.
+type replicationLink struct {
+	conn        *respclient.Conn
+	replID      string    // the source's replication ID
+	offset      int64     // of the first byte of the writes
+	requestedAt time.Time // before the source has begun its snapshot
+	full        bool      // a snapshot comes first
 }
 
 // errNoReplica is wrapped if a source refuses PSYNC for good.
 var errNoReplica = errors.New("the server allows no replica")
 
 // replicate asks for the writes after an offset of a history, or with "" for a snapshot and those after it.
-func (s *Source) replicate(ctx context.Context, history string, offset int64) (*link, error) {
+func (s *Source) replicate(ctx context.Context, history string, offset int64) (*replicationLink, error) {
 	conn, keep, err := s.dial(ctx, sourceTimeout)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (s *Source) replicate(ctx context.Context, history string, offset int64) (*
 	}
 	conn.Do("REPLCONF", "capa", "eof", "capa", "psync2") // if this is refused, PSYNC is too, or works without
 	conn.Do("REPLCONF", "version", "9.0.0")              // else Valkey 9 takes this for a replica that cannot load field lifetimes
-	l := &link{conn: conn, history: history, offset: offset, asked: time.Now()}
+	l := &replicationLink{conn: conn, replID: history, offset: offset, requestedAt: time.Now()}
 	reply, err := conn.Do(request...)
 	if err == nil {
 		err = l.accept(strings.Fields(reply.Text))
@@ -108,16 +108,16 @@ func (s *Source) replicate(ctx context.Context, history string, offset int64) (*
 }
 
 // accept reads the reply to PSYNC.
-func (l *link) accept(words []string) (err error) {
+func (l *replicationLink) accept(words []string) (err error) {
 	switch {
 	case len(words) == 3 && words[0] == "FULLRESYNC":
-		l.history, l.full = words[1], true
+		l.replID, l.full = words[1], true
 		l.offset, err = strconv.ParseInt(words[2], 10, 64)
 		return err
-	case len(words) == 0 || words[0] != "CONTINUE" || l.history == "":
+	case len(words) == 0 || words[0] != "CONTINUE" || l.replID == "":
 		return respclient.ErrProtocol
 	case len(words) > 1: // a replica has taken over
-		l.history = words[1]
+		l.replID = words[1]
 	}
 	return nil
 }
@@ -126,7 +126,7 @@ func (l *link) accept(words []string) (err error) {
 const markSize = 40
 
 // receiveSnapshot copies the snapshot of a full link.
-func (j *job) receiveSnapshot(ctx context.Context, l *link, to io.Writer) error {
+func (j *importJob) receiveSnapshot(ctx context.Context, l *replicationLink, to io.Writer) error {
 	defer context.AfterFunc(ctx, l.conn.Close)()
 	j.report(Receiving, 0, 0)
 	head, err := l.conn.Line()
@@ -137,7 +137,7 @@ func (j *job) receiveSnapshot(ctx context.Context, l *link, to io.Writer) error 
 		return errInterrupted
 	}
 	if err != nil {
-		return advise("see the source's log, and import again", "the snapshot is incomplete: %w", err)
+		return errorWithRemedy("see the source's log, and import again", "the snapshot is incomplete: %w", err)
 	}
 	return nil
 }
@@ -186,8 +186,8 @@ func copyUpToMark(from *respclient.Reader, mark []byte, to io.Writer, progress f
 	}
 }
 
-// A control is a connection for ordinary commands. It is made again when it has failed.
-type control struct {
+// A controlConn is a connection for ordinary commands. It is made again when it has failed.
+type controlConn struct {
 	source *Source
 	conn   *respclient.Conn // or nil
 }
@@ -195,7 +195,7 @@ type control struct {
 const controlTimeout = 30 * time.Second
 
 // pipeline returns the replies of requests. If ctx ends meanwhile, it fails.
-func (c *control) pipeline(ctx context.Context, requests ...[]string) (replies []respclient.Reply, err error) {
+func (c *controlConn) pipeline(ctx context.Context, requests ...[]string) (replies []respclient.Reply, err error) {
 	if c.conn == nil {
 		conn, keep, err := c.source.dial(ctx, controlTimeout)
 		if err != nil {
@@ -213,7 +213,7 @@ func (c *control) pipeline(ctx context.Context, requests ...[]string) (replies [
 	return replies, nil
 }
 
-func (c *control) do(ctx context.Context, words ...string) (respclient.Reply, error) {
+func (c *controlConn) do(ctx context.Context, words ...string) (respclient.Reply, error) {
 	replies, err := c.pipeline(ctx, words)
 	if err != nil {
 		return respclient.Reply{}, err
@@ -224,7 +224,7 @@ func (c *control) do(ctx context.Context, words ...string) (respclient.Reply, er
 	return replies[0], nil
 }
 
-func (c *control) close() {
+func (c *controlConn) close() {
 	if c.conn != nil {
 		c.conn.Close()
 		c.conn = nil
@@ -240,7 +240,7 @@ func timeOf(r respclient.Reply) (ms int64, ok bool) {
 }
 
 // inspect notes what is unusual about a source, and how its settings differ.
-func (j *job) inspect(ctx context.Context, c *control) error {
+func (j *importJob) inspect(ctx context.Context, c *controlConn) error {
 	before := time.Now().UnixMilli()
 	replies, err := c.pipeline(ctx, []string{"INFO", "cluster"}, []string{"TIME"})
 	if err != nil {

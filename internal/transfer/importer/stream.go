@@ -17,40 +17,40 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A write is a command of the replication stream.
-type write struct {
+// A streamWrite is a command of the replication stream.
+type streamWrite struct {
 	database int
 	name     string // in upper case
 	words    []string
 }
 
-// A unit is a command or a transaction of the stream. It has no writes if it only keeps the connection alive.
-type unit struct {
-	writes      []write
+// A streamUnit is a command or a transaction of the stream. It has no writes if it only keeps the connection alive.
+type streamUnit struct {
+	writes      []streamWrite
 	transaction bool
 	size        int64
 	end         int64 // the offset after it
 }
 
-// A stream delivers the writes of a source, whatever happens to the connection.
-type stream struct {
+// A replicationStream delivers the writes of a source, whatever happens to the connection.
+type replicationStream struct {
 	// units is closed when the source cannot continue, and err is set before that.
-	units chan unit
+	units chan streamUnit
 	err   error
 
 	connected atomic.Bool
-	history   atomic.Value // the string of the latest link
+	replID    atomic.Value // the string of the latest link
 	received  atomic.Int64 // an offset
 	applied   atomic.Int64 // the offset that the source is sent, so that its WAIT covers the target
 
 	source  *Source
-	backlog *backlog
+	backlog *spoolQueue
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 }
 
 // A resync ends a stream if the source has overrun its backlog, and begins a new snapshot.
-type resync struct{ *link }
+type resync struct{ *replicationLink }
 
 func (resync) Error() string { return "the source cannot continue" }
 
@@ -59,11 +59,11 @@ const waitingUnits = batchCommands
 
 // newStream takes over a link after its snapshot, and a file for what is not applied yet. The first write
 // is for a database.
-func newStream(from *Source, l *link, file tempFile, database int) *stream {
+func newStream(from *Source, l *replicationLink, file tempFile, database int) *replicationStream {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &stream{units: make(chan unit, waitingUnits), source: from, backlog: newBacklog(file), cancel: cancel}
+	s := &replicationStream{units: make(chan streamUnit, waitingUnits), source: from, backlog: newBacklog(file), cancel: cancel}
 	s.applied.Store(l.offset)
-	s.history.Store(l.history)
+	s.replID.Store(l.replID)
 	s.connected.Store(true)
 	offset := l.offset
 	s.running.Go(func() { s.backlog.end(s.receive(ctx, l)) })
@@ -74,18 +74,18 @@ func newStream(from *Source, l *link, file tempFile, database int) *stream {
 	return s
 }
 
-// isOf reports whether a reply of INFO has offsets of this stream. The source may have just restarted.
-func (s *stream) isOf(info respclient.Reply) bool {
-	return info.Field("master_replid") == s.history.Load()
+// matchesInfo reports whether a reply of INFO has offsets of this stream. The source may have just restarted.
+func (s *replicationStream) matchesInfo(info respclient.Reply) bool {
+	return info.Field("master_replid") == s.replID.Load()
 }
 
 // close returns the link of a new snapshot, if the source has begun one.
-func (s *stream) close() *link {
+func (s *replicationStream) close() *replicationLink {
 	s.cancel()
 	s.running.Wait()
 	s.backlog.file.discard()
 	next, _ := errors.AsType[resync](s.backlog.err)
-	return next.link
+	return next.replicationLink
 }
 
 const (
@@ -96,7 +96,7 @@ const (
 
 // receive fills the backlog until the source cannot continue. Offsets count bytes, so a connection may break
 // within a command.
-func (s *stream) receive(ctx context.Context, l *link) error {
+func (s *replicationStream) receive(ctx context.Context, l *replicationLink) error {
 	for {
 		if err := s.receiveFrom(ctx, l); err != nil {
 			return err
@@ -106,21 +106,21 @@ func (s *stream) receive(ctx context.Context, l *link) error {
 		switch {
 		case err != nil:
 			return err
-		case next.full && next.history == l.history:
+		case next.full && next.replID == l.replID:
 			return resync{next}
 		case next.full:
 			next.conn.Close()
-			return advise(startOver,
+			return errorWithRemedy(startOverRemedy,
 				"%s has restarted, or has dropped its backlog; the service has its writes up to the loss of the connection", s.source.Address)
 		}
 		l = next
-		s.history.Store(l.history)
+		s.replID.Store(l.replID)
 		s.connected.Store(true)
 	}
 }
 
 // receiveFrom returns nil when the connection has broken.
-func (s *stream) receiveFrom(ctx context.Context, l *link) error {
+func (s *replicationStream) receiveFrom(ctx context.Context, l *replicationLink) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var acknowledging sync.WaitGroup
 	defer acknowledging.Wait()
@@ -145,9 +145,9 @@ func (s *stream) receiveFrom(ctx context.Context, l *link) error {
 	}
 }
 
-func (s *stream) redial(ctx context.Context, l *link) (*link, error) {
+func (s *replicationStream) redial(ctx context.Context, l *replicationLink) (*replicationLink, error) {
 	for ctx.Err() == nil {
-		next, err := s.source.replicate(ctx, l.history, l.offset)
+		next, err := s.source.replicate(ctx, l.replID, l.offset)
 		_, hasRemedy := errors.AsType[*Error](err)
 		if err == nil || hasRemedy || errors.Is(err, errNoReplica) {
 			return next, err
@@ -158,8 +158,8 @@ func (s *stream) redial(ctx context.Context, l *link) (*link, error) {
 }
 
 // parse turns the backlog, which begins at an offset, into units.
-func (s *stream) parse(ctx context.Context, offset int64, database int) error {
-	p := parser{in: respclient.NewReader(s.backlog), database: database}
+func (s *replicationStream) parse(ctx context.Context, offset int64, database int) error {
+	p := unitParser{in: respclient.NewReader(s.backlog), database: database}
 	for {
 		u, err := p.next()
 		if err != nil {
@@ -174,7 +174,7 @@ func (s *stream) parse(ctx context.Context, offset int64, database int) error {
 	}
 }
 
-type parser struct {
+type unitParser struct {
 	in       *respclient.Reader
 	database int
 }
@@ -184,7 +184,7 @@ const maxTransaction = 1 << 30
 
 var errStream = fmt.Errorf("the replication stream: %w", respclient.ErrProtocol)
 
-func (p *parser) next() (u unit, err error) {
+func (p *unitParser) next() (u streamUnit, err error) {
 	begin := p.in.Decoded
 	for open, complete := false, false; !complete; complete = !open {
 		request, err := p.in.Reply()
@@ -208,15 +208,15 @@ func (p *parser) next() (u unit, err error) {
 				return u, errStream
 			}
 		default:
-			u.writes = append(u.writes, write{p.database, name, words})
+			u.writes = append(u.writes, streamWrite{p.database, name, words})
 		}
 	}
 	return u, nil
 }
 
-// A backlog is a queue of bytes in a file, for one writer and one reader. The file is emptied whenever the
+// A spoolQueue is a queue of bytes in a file, for one writer and one reader. The file is emptied whenever the
 // reader has caught up.
-type backlog struct {
+type spoolQueue struct {
 	file tempFile
 
 	mu            sync.Mutex // guards the file and the fields below
@@ -225,13 +225,13 @@ type backlog struct {
 	err           error // why nothing more comes
 }
 
-func newBacklog(file tempFile) *backlog {
-	b := &backlog{file: file}
+func newBacklog(file tempFile) *spoolQueue {
+	b := &spoolQueue{file: file}
 	b.grown.L = &b.mu
 	return b
 }
 
-func (b *backlog) append(p []byte) error {
+func (b *spoolQueue) append(p []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	n, err := b.file.WriteAt(p, b.written)
@@ -240,7 +240,7 @@ func (b *backlog) append(p []byte) error {
 	return err
 }
 
-func (b *backlog) end(why error) {
+func (b *spoolQueue) end(why error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.err = why
@@ -248,7 +248,7 @@ func (b *backlog) end(why error) {
 }
 
 // Read waits for bytes. It returns the reason of the end after the last.
-func (b *backlog) Read(p []byte) (int, error) {
+func (b *spoolQueue) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for b.read == b.written && b.err == nil {

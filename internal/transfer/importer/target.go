@@ -23,23 +23,23 @@ type target struct {
 	changed  bool
 	mayEvict bool
 
-	layout  backup.Layout
-	read    time.Time         // when the layout was
-	lost    map[string]uint64 // by region: Region.Lost when it was first seen
-	hasDisk bool
+	layout       backup.Layout
+	layoutReadAt time.Time         // when the layout was
+	lost         map[string]uint64 // by region: Region.Lost when it was first seen
+	hasDisk      bool
 
 	// The stores that have been sent and not answered, and the size of their values.
-	unanswered []place
+	unanswered []dbKey
 	bytes      int
 }
 
-// A place is a key of a database.
-type place struct {
+// A dbKey is a key of a database.
+type dbKey struct {
 	database int
 	key      string
 }
 
-func (p place) String() string { return fmt.Sprintf("key %.100q of database %d", p.key, p.database) }
+func (p dbKey) String() string { return fmt.Sprintf("key %.100q of database %d", p.key, p.database) }
 
 const (
 	// targetTimeout outlasts the waits of a command for an election or for another import.
@@ -70,7 +70,7 @@ func (t *target) readLayout() error {
 	if err != nil {
 		return err
 	}
-	t.layout, t.read = backup.Layout{}, time.Now()
+	t.layout, t.layoutReadAt = backup.Layout{}, time.Now()
 	if err := json.Unmarshal([]byte(reply.Text), &t.layout); err != nil {
 		return serviceError(err)
 	}
@@ -83,15 +83,15 @@ func (t *target) readLayout() error {
 	return nil
 }
 
-// use selects a database. No request may be unanswered.
-func (t *target) use(database int) error {
+// selectDB selects a database. No request may be unanswered.
+func (t *target) selectDB(database int) error {
 	if t.selected == database {
 		return nil
 	}
 	t.selected = -1
 	_, err := t.do("SELECT", strconv.Itoa(database))
 	if respclient.Is(err, "ERR DB index") {
-		return advise(fmt.Sprintf("give a region RespMap=%d", database), "the service has no database %d", database)
+		return errorWithRemedy(fmt.Sprintf("give a region RespMap=%d", database), "the service has no database %d", database)
 	}
 	if err == nil {
 		t.selected = database
@@ -99,19 +99,19 @@ func (t *target) use(database int) error {
 	return err
 }
 
-// open makes sure that the layout has a database.
-func (t *target) open(database int) error {
+// ensureDB makes sure that the layout has a database.
+func (t *target) ensureDB(database int) error {
 	if t.layout.Databases[database] != "" {
 		return nil
 	}
-	if err := t.use(database); err != nil {
+	if err := t.selectDB(database); err != nil {
 		return err
 	}
 	return t.readLayout()
 }
 
 // regionOf returns the region of a key of an open database, and its mapped prefix or "".
-func (t *target) regionOf(p place) (region, prefix string) {
+func (t *target) regionOf(p dbKey) (region, prefix string) {
 	for _, mapped := range t.layout.Prefixes {
 		if strings.HasPrefix(p.key, string(mapped.Text)) {
 			return mapped.Region, string(mapped.Text)
@@ -123,7 +123,7 @@ func (t *target) regionOf(p place) (region, prefix string) {
 // store sends a key, which replaces one of its name. The outcome may be left to a later call, or to settle.
 func (t *target) store(e *rdb.Entry) error {
 	deadline := strconv.FormatInt(e.Expires, 10)
-	p := place{e.Database, e.Key}
+	p := dbKey{e.Database, e.Key}
 	switch {
 	case e.Kind == rdb.String && e.Expires == 0:
 		return t.send(p, "SET", e.Key, e.Text)
@@ -138,14 +138,14 @@ func (t *target) store(e *rdb.Entry) error {
 }
 
 // remove is store for the absence of a key.
-func (t *target) remove(p place) error { return t.send(p, "DEL", p.key) }
+func (t *target) remove(p dbKey) error { return t.send(p, "DEL", p.key) }
 
-func (t *target) send(p place, words ...string) error {
+func (t *target) send(p dbKey, words ...string) error {
 	if p.database != t.selected || len(t.unanswered) >= batchCommands || t.bytes >= batchBytes {
-		if err := t.settle(); err != nil {
+		if err := t.awaitReplies(); err != nil {
 			return err
 		}
-		if err := t.use(p.database); err != nil {
+		if err := t.selectDB(p.database); err != nil {
 			return err
 		}
 	}
@@ -158,10 +158,10 @@ func (t *target) send(p place, words ...string) error {
 	return nil
 }
 
-const moreRoom = "raise the region's MaxObjects or MaxBytes, or the service's --maxmemory"
+const raiseLimitsRemedy = "raise the region's MaxObjects or MaxBytes, or the service's --maxmemory"
 
-// settle waits for the outcome of the stores.
-func (t *target) settle() error {
+// awaitReplies waits for the outcome of the stores.
+func (t *target) awaitReplies() error {
 	if len(t.unanswered) == 0 {
 		return nil
 	}
@@ -175,27 +175,27 @@ func (t *target) settle() error {
 		}
 		refusal := reply.Err()
 		if respclient.Is(refusal, "OOM") {
-			return advise(moreRoom, "the service has no room for %v: %w", p, refusal)
+			return errorWithRemedy(raiseLimitsRemedy, "the service has no room for %v: %w", p, refusal)
 		}
 		if refusal != nil {
 			return fmt.Errorf("the service refuses %v: %w", p, refusal)
 		}
 	}
 	t.unanswered, t.bytes = t.unanswered[:0], 0
-	return t.watchLosses()
+	return t.pollEvictions()
 }
 
-// watchLosses is checkLosses as often as a busy import needs it.
-func (t *target) watchLosses() error {
-	if !t.hasDisk && time.Since(t.read) < lossInterval {
+// pollEvictions is checkEvictions as often as a busy import needs it.
+func (t *target) pollEvictions() error {
+	if !t.hasDisk && time.Since(t.layoutReadAt) < lossInterval {
 		return nil
 	}
-	return t.checkLosses()
+	return t.checkEvictions()
 }
 
-// checkLosses fails if a region has evicted keys since the import began. It first lets the disks catch up,
+// checkEvictions fails if a region has evicted keys since the import began. It first lets the disks catch up,
 // since they drop what their queues cannot hold.
-func (t *target) checkLosses() error {
+func (t *target) checkEvictions() error {
 	const shortQueue, pause = batchCommands / 2, 2 * time.Millisecond
 	for began := time.Now(); ; time.Sleep(pause) {
 		if err := t.readLayout(); err != nil {
@@ -204,7 +204,7 @@ func (t *target) checkLosses() error {
 		queued := 0
 		for name, r := range t.layout.Regions {
 			if r.Lost > t.lost[name] && !t.mayEvict {
-				return advise(moreRoom, "%s is full, and has evicted keys: %d", textfmt.Region(name), r.Lost-t.lost[name])
+				return errorWithRemedy(raiseLimitsRemedy, "%s is full, and has evicted keys: %d", textfmt.Region(name), r.Lost-t.lost[name])
 			}
 			queued = max(queued, r.Queued)
 		}
@@ -221,14 +221,14 @@ func (t *target) flushAll() error {
 }
 
 // removeWhere removes some keys of the selected database.
-func (t *target) removeWhere(chosen func(place) bool) error {
+func (t *target) removeWhere(chosen func(dbKey) bool) error {
 	for cursor := "0"; ; {
 		page, err := t.do("SCAN", cursor, "COUNT", "1000")
 		if err != nil {
 			return err
 		}
 		for _, key := range page.Items[1].Texts() {
-			p := place{t.selected, key}
+			p := dbKey{t.selected, key}
 			if !chosen(p) {
 				continue
 			}
@@ -237,7 +237,7 @@ func (t *target) removeWhere(chosen func(place) bool) error {
 			}
 		}
 		cursor = page.Items[0].Text
-		err = t.settle()
+		err = t.awaitReplies()
 		if err != nil || cursor == "0" {
 			return err
 		}

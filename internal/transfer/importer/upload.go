@@ -16,7 +16,7 @@ import (
 const minPart, maxPart = 64 << 10, 1 << 20
 
 // upload sends a file to the service, and has it loaded there.
-func (j *job) upload(ctx context.Context, file *io.SectionReader, existing Policy, keys int) error {
+func (j *importJob) upload(ctx context.Context, file *io.SectionReader, existing Policy, keys int) error {
 	status, err := j.sendFile(ctx, file, existing, keys)
 	if err != nil {
 		return err
@@ -31,7 +31,7 @@ func (j *job) upload(ctx context.Context, file *io.SectionReader, existing Polic
 	return j.target.readLayout()
 }
 
-func (j *job) sendFile(ctx context.Context, file *io.SectionReader, existing Policy, keys int) (status restore.Status, err error) {
+func (j *importJob) sendFile(ctx context.Context, file *io.SectionReader, existing Policy, keys int) (status restore.Status, err error) {
 	partSize := int64(min(max(j.target.layout.MaxRequest/64, minPart), maxPart))
 	part := make([]byte, partSize)
 	for sent := int64(0); sent < file.Size(); {
@@ -65,7 +65,7 @@ var phasesOfLoad = map[restore.Phase]Phase{
 	restore.Measuring: Measuring, restore.Waiting: Waiting, restore.Saving: Saving, restore.Loading: Loading, restore.Undoing: Undoing,
 }
 
-func (j *job) awaitLoad(ctx context.Context, options string, keys int) (status restore.Status, err error) {
+func (j *importJob) awaitLoad(ctx context.Context, options string, keys int) (status restore.Status, err error) {
 	_, err = j.target.do("LATERAL.IMPORT", "LOAD", options)
 	for err == nil {
 		status, err = j.target.loadStatus(ctx.Err() != nil)

@@ -23,32 +23,34 @@ func newVersions(loaded map[string]uint64) versions {
 	return v
 }
 
-func (f *follower) versionOf(p place) string {
+func (f *streamApplier) versionOf(p dbKey) string {
 	region, _ := f.target.regionOf(p)
 	return max(f.versions.keys[p.hash()], f.versions.loaded[region])
 }
 
-// A probe has the replies of LATERAL.CHANGED around a unit. before is null if the unit replaces the key.
-type probe struct {
-	place
+// A versionProbe has the replies of LATERAL.CHANGED around a unit. before is null if the unit replaces the key.
+type versionProbe struct {
+	dbKey
 	replaced      bool
 	before, after respclient.Reply
 }
 
 // replaces reports whether a write leaves nothing of its keys, nor of their lifetimes.
-func (s *sent) replaces() bool { return s.guarded == nil && s.name != "HDEL" && s.independent() }
+func (s *sentWrite) replaces() bool {
+	return s.guardScript == nil && s.name != "HDEL" && s.ignoresOldValue()
+}
 
 // probesOf has one for each key of a unit.
-func (t *target) probesOf(writes []sent) (probes []probe) {
+func (t *target) probesOf(writes []sentWrite) (probes []versionProbe) {
 	if !t.layout.LoadsFiles {
 		return nil
 	}
-	seen := map[place]bool{}
+	seen := map[dbKey]bool{}
 	for i := range writes {
 		for _, p := range writes[i].keys {
 			if !seen[p] {
 				seen[p] = true
-				probes = append(probes, probe{place: p, replaced: writes[i].replaces()})
+				probes = append(probes, versionProbe{dbKey: p, replaced: writes[i].replaces()})
 			}
 		}
 	}
@@ -56,24 +58,24 @@ func (t *target) probesOf(writes []sent) (probes []probe) {
 }
 
 // noteVersion records a write of the import, unless the key also has a change by an application.
-func (f *follower) noteVersion(p *probe) {
+func (f *streamApplier) noteVersion(p *versionProbe) {
 	switch {
 	case p.after.Null():
 		delete(f.versions.keys, p.hash())
-	case p.after.Err() == nil && p.before.Text <= f.versionOf(p.place):
+	case p.after.Err() == nil && p.before.Text <= f.versionOf(p.dbKey):
 		f.versions.keys[p.hash()] = p.after.Text
 	}
 }
 
 // noteStored records the versions of keys that have just been replaced.
-func (f *follower) noteStored(keys []place) error {
+func (f *streamApplier) noteStored(keys []dbKey) error {
 	if !f.target.layout.LoadsFiles {
 		return nil
 	}
-	probes := make([]probe, len(keys))
+	probes := make([]versionProbe, len(keys))
 	line := pipeline{target: f.target}
 	for i, p := range keys {
-		probes[i].place = p
+		probes[i].dbKey = p
 		line.probe(p, &probes[i].after)
 	}
 	if _, err := line.run(); err != nil {

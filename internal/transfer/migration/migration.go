@@ -69,11 +69,11 @@ func (m *mover) run(ctx context.Context, database int) (status string, err error
 	return status, err
 }
 
-// tries is how often a key is sent that is written all the time.
-const tries = 10
+// maxAttempts is how often a key is sent that is written all the time.
+const maxAttempts = 10
 
 func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
-	for try := range tries {
+	for try := range maxAttempts {
 		sent := try > 0
 		read, err := m.local.Pipeline([]string{"UNWATCH"}, []string{"WATCH", key}, []string{"PTTL", key}, []string{"DUMP", key})
 		if err == nil {
@@ -84,7 +84,7 @@ func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
 		}
 		ttl, payload := read[2].Int(), read[3]
 		if payload.Null() && sent { // the copy must not bring back a key that a client has removed
-			return true, m.ask("DEL", key)
+			return true, m.doRemote("DEL", key)
 		}
 		if payload.Null() {
 			return false, nil
@@ -123,7 +123,7 @@ func (m *mover) send(ctx context.Context, key string, ttl int64, payload string,
 	if replace {
 		request = append(request, "REPLACE")
 	}
-	return m.ask(request...)
+	return m.doRemote(request...)
 }
 
 // connect sends nothing that the client has chosen before the other side has answered as Redis does. So
@@ -145,7 +145,7 @@ func (m *mover) connect(ctx context.Context) error {
 	}
 	err = m.logIn()
 	if err == nil {
-		err = m.ask("SELECT", strconv.FormatInt(m.Database, 10))
+		err = m.doRemote("SELECT", strconv.FormatInt(m.Database, 10))
 	}
 	if target, ok := err.(targetError); ok { // no key can be sent
 		return target.error
@@ -157,12 +157,12 @@ func (m *mover) logIn() error {
 	if m.Login == nil {
 		return nil
 	}
-	return m.ask(append([]string{"AUTH"}, m.Login...)...)
+	return m.doRemote(append([]string{"AUTH"}, m.Login...)...)
 }
 
 const errIO = respclient.Error("IOERR error or timeout reading to target instance")
 
-func (m *mover) ask(words ...string) error {
+func (m *mover) doRemote(words ...string) error {
 	_, err := m.remote.Do(words...)
 	if refusal, ok := err.(respclient.Error); ok {
 		return targetError{respclient.Error("ERR Target instance replied with error: " + string(refusal))}

@@ -52,8 +52,8 @@ func (p *Plan) compareLimit(source Profile, here map[string]cache.Setting) {
 // or end sessions that Redis had room for.
 func limitsFor(source Profile, here map[string]cache.Setting) (names []string) {
 	policy, own := source.Settings["maxmemory-policy"], here["maxmemory-policy"]
-	isCache := strings.HasPrefix(policy, "allkeys-") && (!isOfHost(own) || own.Value == policy)
-	if !isCache || source.Partial || isOfHost(here["maxmemory"]) {
+	isCache := strings.HasPrefix(policy, "allkeys-") && (!isSetLocally(own) || own.Value == policy)
+	if !isCache || source.Partial || isSetLocally(here["maxmemory"]) {
 		return nil
 	}
 	for _, number := range source.Databases {

@@ -89,7 +89,7 @@ func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
 		return nil
 	}
 	difference := fmt.Sprintf("%.64s is %.200q in the source, and %q here", name, there, here.Value)
-	if isOfHost(here) {
+	if isSetLocally(here) {
 		p.differs("%s; that stays, because %s sets it", difference, here.Where)
 		return nil
 	}
@@ -103,8 +103,8 @@ func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
 	return err
 }
 
-// isOfHost reports whether a flag or a file of this host has chosen a value.
-func isOfHost(s cache.Setting) bool {
+// isSetLocally reports whether a flag or a file of this host has chosen a value.
+func isSetLocally(s cache.Setting) bool {
 	return !slices.Contains([]string{"", "default", shared.Source}, s.Where)
 }
 

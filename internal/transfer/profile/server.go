@@ -64,7 +64,7 @@ func (p Profile) addSettings(replies []respclient.Reply) error {
 			return err
 		}
 		if pair := reply.Texts(); len(pair) == 2 {
-			p.Settings[presentName(serverSettings[i])] = pair[1]
+			p.Settings[currentSettingName(serverSettings[i])] = pair[1]
 		}
 	}
 	return nil
@@ -85,8 +85,8 @@ func (p *Profile) addOthers(replies []respclient.Reply) {
 	}
 }
 
-// presentName replaces the only name that Redis 6 knows.
-func presentName(name string) string {
+// currentSettingName replaces the only name that Redis 6 knows.
+func currentSettingName(name string) string {
 	if name == "lua-time-limit" {
 		return "busy-reply-threshold"
 	}

@@ -91,8 +91,8 @@ func (r Reply) Field(name string) string {
 type Reader struct {
 	*bufio.Reader
 	// Decoded counts the bytes that Line and Reply have read.
-	Decoded int64
-	room    int
+	Decoded   int64
+	remaining int
 }
 
 // NewReader returns a Reader of a stream.
@@ -117,7 +117,7 @@ func (r *Reader) Line() (string, error) {
 
 // Reply reads one. An error reply is no error.
 func (r *Reader) Reply() (Reply, error) {
-	r.room = maxReply
+	r.remaining = maxReply
 	return r.reply(0)
 }
 
@@ -127,8 +127,8 @@ func (r *Reader) reply(depth int) (Reply, error) {
 		return Reply{}, err
 	}
 	reply := Reply{Type: line[0]}
-	r.room -= replyCost + len(line)
-	if r.room < 0 {
+	r.remaining -= replyCost + len(line)
+	if r.remaining < 0 {
 		return Reply{}, errTooLong
 	}
 	if strings.IndexByte("+-:", reply.Type) >= 0 {
@@ -161,10 +161,10 @@ var errTooLong = fmt.Errorf("%w, or has more than %d MiB", ErrProtocol, maxReply
 
 // bulk reads a string. Its memory grows as the bytes arrive.
 func (r *Reader) bulk(n int) (string, error) {
-	if n > r.room {
+	if n > r.remaining {
 		return "", errTooLong
 	}
-	r.room -= n
+	r.remaining -= n
 	var b strings.Builder
 	for left := n + 2; left > 0; {
 		piece, err := r.Peek(min(left, r.Size()))

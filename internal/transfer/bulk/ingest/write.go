@@ -89,8 +89,8 @@ func (w *Writer) CheckWritable(name string) error {
 	return r.Validate(cache.Command{Op: cache.RemoveAll})
 }
 
-// pace follows the decoding of a put, which leaves garbage beside the old data.
-func (w *Writer) pace(p *bulk.Put) {
+// paceAllocations follows the decoding of a put, which leaves garbage beside the old data.
+func (w *Writer) paceAllocations(p *bulk.Put) {
 	const copies = 4
 	size := len(p.Value.Bytes)
 	if edit, ok := p.Value.Held.(*collection.Edit); ok {
@@ -104,7 +104,7 @@ func (w *Writer) pace(p *bulk.Put) {
 }
 
 func (w *Writer) Measure(p *bulk.Put) (size, replaced bulk.Size, err error) {
-	w.pace(p)
+	w.paceAllocations(p)
 	r, now := w.Region(p.Region), w.Process.Now()
 	if err := r.Validate(cache.Command{Op: cache.Put, Key: p.Key, Value: p.Value}); err != nil {
 		return size, replaced, err
@@ -133,7 +133,7 @@ func (w *Writer) isOrdered(name string) bool {
 func (w *Writer) start(ctx context.Context, b commands.Batch) <-chan error {
 	outcome := make(chan error, 1)
 	if len(b) == 0 || !w.isOrdered(b[0].Region) {
-		outcome <- w.writeHere(ctx, b)
+		outcome <- w.writeLocally(ctx, b)
 		return outcome
 	}
 	b.Start(w.Replicator, w.WriteAsPrimary, func(r commands.Receipt) { outcome <- r.Err })
@@ -156,11 +156,11 @@ func (w *Writer) WriteAsPrimary(b commands.Batch) (_ commands.Receipt, pace func
 			pace = func() { r.Pace(ctx) }
 		}
 	}
-	err := w.writeHere(ctx, b)
+	err := w.writeLocally(ctx, b)
 	return commands.Receipt{Time: w.Process.Clock.Next(w.Process.Now()).Time, Err: err}, pace
 }
 
-func (w *Writer) writeHere(ctx context.Context, b commands.Batch) error {
+func (w *Writer) writeLocally(ctx context.Context, b commands.Batch) error {
 	ctx = replication.WithEntered(ctx)
 	for i := range b {
 		r := w.Region(b[i].Region)
@@ -188,8 +188,8 @@ func (w *Writer) commandOf(r Region, write *commands.BatchWrite) cache.Command {
 	return c
 }
 
-// forEach returns a command for those of some regions that are ordered, or for the others.
-func (w *Writer) forEach(names []string, ordered bool, c cache.Command) (b commands.Batch) {
+// batchFor returns a command for those of some regions that are ordered, or for the others.
+func (w *Writer) batchFor(names []string, ordered bool, c cache.Command) (b commands.Batch) {
 	for _, c.Region = range names {
 		if w.isOrdered(c.Region) == ordered {
 			b = append(b, commands.BatchWrite{Command: c})
@@ -201,17 +201,17 @@ func (w *Writer) forEach(names []string, ordered bool, c cache.Command) (b comma
 func (w *Writer) Begin(ctx context.Context, cleared, marked []string) error {
 	removeAll := cache.Command{Op: cache.RemoveAll}
 	mark := cache.Command{Op: cache.Put, Key: store.ImportMarker, Attr: &cache.DefaultAttributes}
-	err := <-w.start(ctx, append(w.forEach(cleared, true, removeAll), w.forEach(marked, true, mark)...))
+	err := <-w.start(ctx, append(w.batchFor(cleared, true, removeAll), w.batchFor(marked, true, mark)...))
 	if err != nil {
 		return err
 	}
-	return <-w.start(ctx, w.forEach(cleared, false, removeAll))
+	return <-w.start(ctx, w.batchFor(cleared, false, removeAll))
 }
 
 func (w *Writer) Unmark(ctx context.Context, names []string) error {
 	behind := w.Replicator != nil && w.Replicator.Follows() && !w.Replicator.Reads.Current() // its copy may lack the markers
 	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
-	return <-w.start(ctx, w.forEach(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))
+	return <-w.start(ctx, w.batchFor(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))
 }
 
 // How long an import waits for a slow peer or disk: after some writes, and after all.
@@ -220,7 +220,7 @@ const Pace, Settle = time.Second, time.Minute
 func (w *Writer) Write(ctx context.Context, puts []bulk.Put) <-chan error {
 	b := make(commands.Batch, len(puts))
 	for i, p := range puts {
-		w.pace(&p)
+		w.paceAllocations(&p)
 		b[i] = commands.BatchWrite{Command: cache.Command{Op: cache.Put, Region: p.Region, Key: p.Key, Value: p.Value}, Expires: p.Expires, Part: p.Part}
 	}
 	outcome := w.start(ctx, b)
