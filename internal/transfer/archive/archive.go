@@ -17,44 +17,49 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// A Host is a node as an Archive uses it.
+// A Host gives an Archive access to the node that it belongs to.
 type Host struct {
 	Name, Service string
 	Node          cache.NodeID
-	FS            vfs.FS          // of DataDir; it reports the free space of Config.Dir too
+	FS            vfs.FS          // the file system of DataDir; also used for the free space of Config.Dir
 	DataDir       string          // "" without a state directory
 	Flushes       *flushed.Keeper // nil unless the node keeps data on disk
 
 	Now         func() time.Time
-	Ahead       func() int64 // ms by which the clock of the regions is ahead of Now
-	Bytes       func() int64 // of the data on disk
+	Ahead       func() int64 // ms by which the regions' clock is ahead of Now
+	Bytes       func() int64 // size of the node's data on disk
 	KeepFlushed func() retention.Flushed
-	// Attach makes the Archive's Status a part of the node's.
+	// Attach registers the Archive with the node, which then includes the Archive's Status in its
+	// own.
 	Attach func(*Archive)
 }
 
-// Config is what an Archive is made from.
+// Config configures an Archive.
 type Config struct {
 	Host
-	Dir string // of SaveFile, on the machine's file system; "" without a state directory
-	// BackupDir takes the backups in place of Dir, unless it is "". It must exist, and hosts may share it.
+	// the directory of SaveFile, on the real file system; "" without a state directory
+	Dir string
+	// BackupDir, if set, receives the backups instead of Dir. It must exist, and several hosts may
+	// share it.
 	BackupDir string
 	Log       *slog.Logger
 	// Write writes all databases as an RDB file.
 	Write func(ctx context.Context, to io.Writer) (keys int, err error)
 }
 
-// SaveFile is Redis's dbfilename.
+// SaveFile is the name of the file that SAVE writes, like Redis's dbfilename.
 const SaveFile = "dump.rdb"
 
-// ImportDir, within Config.Dir, has the files of a restore or import until it is finished.
+// ImportDir is the subdirectory of Config.Dir that holds the files of an unfinished restore or
+// import.
 const ImportDir = "import"
 
-// An Archive is the restore points of a host. Its methods may be called concurrently.
+// An Archive manages the restore points of a host. It is safe for concurrent use.
 type Archive struct {
-	c             Config
-	writing       chan struct{} // full while a backup is written
-	undoMu        sync.Mutex    // guards the directory of undo.go, and hasUndo
+	c       Config
+	writing chan struct{} // semaphore: only one backup is written at a time
+	undoMu  sync.Mutex    // guards the undo directory and hasUndo
+	// hasUndo is false if the undo directory is known to be empty, so that pruning can skip it.
 	hasUndo       bool
 	lastReadPoint atomic.Pointer[Point]
 
@@ -62,12 +67,12 @@ type Archive struct {
 	schedule backupSchedule
 }
 
-// New returns an Archive that makes no regular backups yet.
+// New returns an Archive. Regular backups are off until SetBackups is called.
 func New(c Config) *Archive {
 	return &Archive{c: c, writing: make(chan struct{}, 1), hasUndo: true}
 }
 
-// Run makes the regular backups and deletes what has expired, until ctx ends.
+// Run makes the regular backups and deletes expired undo points, until ctx is canceled.
 func (a *Archive) Run(ctx context.Context) {
 	a.Refresh()
 	a.c.Attach(a)

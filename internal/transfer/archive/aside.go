@@ -18,15 +18,18 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// What a node has set aside. None of it expires.
+// This file lists the restore points that the node creates when it discards data: data directories
+// that it has moved away, and the writes lost in a split brain. They never expire.
 
-// The name of a data directory from before a join goes on with these.
+// When a host joins a cluster, its old data directory is renamed by appending JoinSuffix and the
+// time in JoinTimeLayout.
 const (
 	JoinSuffix     = ".before-join-"
 	JoinTimeLayout = "20060102T150405.000Z"
 )
 
-// partitionFile leaves out the files of regions that are no database.
+// partitionFile matches the file of writes that were discarded after a split brain. It deliberately
+// excludes the files of regions that are not Redis databases.
 var partitionFile = regexp.MustCompile(`^partition-[0-9a-f]+\.rdb$`)
 
 func (a *Archive) asidePoints() (points []Point) {
@@ -59,7 +62,7 @@ func (a *Archive) directoryPoint(kind Kind, at time.Time, dir string) Point {
 	names, _ := p.fs.ReadDir(dir)
 	for _, name := range names {
 		if persist.IsDataFile(name) {
-			size, _ := vfs.Size(p.fs, filepath.Join(dir, name)) // a restore reports the error
+			size, _ := vfs.Size(p.fs, filepath.Join(dir, name)) // a restore would report the error
 			p.addFile(name, size)
 		}
 	}
@@ -76,7 +79,8 @@ func (a *Archive) partitionPoint(name string) Point {
 	return p
 }
 
-// isUnwritten reports whether a data directory has never had a key, like that of most hosts that join.
+// isUnwritten reports whether p is a moved data directory that has never held a key, as is usual
+// for a host that joins. Such points are not listed.
 func isUnwritten(p Point) bool {
 	const largest = 256 << 10
 	if !p.Kind.IsSetAside() || p.Bytes > largest {
@@ -88,7 +92,7 @@ func isUnwritten(p Point) bool {
 		return nil
 	})
 	content := func(part persist.Part) io.ReaderAt {
-		b, _ := vfs.ReadFile(p.fs, filepath.Join(p.Dir, part.Name)) // Replay fails on what is missing
+		b, _ := vfs.ReadFile(p.fs, filepath.Join(p.Dir, part.Name)) // Replay fails if the content is missing
 		return bytes.NewReader(b)
 	}
 	var parts []persist.Part

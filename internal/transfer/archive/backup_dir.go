@@ -15,10 +15,9 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// Where regular backups, and those on request, are kept.
-
-// backupDir returns the directory for new ones, or "". Each node has its own within Config.BackupDir, because it
-// deletes the old and the unfinished files that it finds there.
+// backupDir returns the directory for new backups, or "" if there is none. Each node uses its own
+// subdirectory of Config.BackupDir, because it deletes the old and unfinished files that it finds
+// there.
 func (a *Archive) backupDir() string {
 	if a.c.BackupDir == "" {
 		return a.ownDir(backupsDir)
@@ -26,12 +25,14 @@ func (a *Archive) backupDir() string {
 	return filepath.Join(a.c.BackupDir, a.c.Name+"-"+a.c.Service)
 }
 
-// backupFiles includes those from before Config.BackupDir was set, which so are restored and pruned as the others are.
+// backupFiles returns all backups, newest first. It includes the backups made before
+// Config.BackupDir was set, so that they can still be restored and are still pruned.
 func (a *Archive) backupFiles() []Point {
 	return filesIn(slices.Compact([]string{a.backupDir(), a.ownDir(backupsDir)})...)
 }
 
-// prepareBackupDir does not make Config.BackupDir itself, whose absence may mean that a disk is not mounted.
+// prepareBackupDir creates this node's subdirectory of Config.BackupDir. It does not create
+// Config.BackupDir itself, whose absence may mean that a disk is not mounted.
 func (a *Archive) prepareBackupDir() error {
 	if a.c.BackupDir == "" {
 		return nil
@@ -50,7 +51,8 @@ func (a *Archive) prepareBackupDir() error {
 	return fmt.Errorf("backup-dir: %w", err)
 }
 
-// reserveIn returns the space that a backup must leave free in a directory: none on another disk than the data's.
+// reserveIn returns how many bytes a backup in dir must leave free. This is 0 if dir is on a
+// different disk from the data.
 func (a *Archive) reserveIn(dir string) int64 {
 	if vfs.OnDifferentDisks(dir, a.c.DataDir) {
 		return 0

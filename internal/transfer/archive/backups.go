@@ -20,18 +20,19 @@ import (
 
 const (
 	backupsDir = "backups"
-	// externalFile describes the last file that lateral backup has written elsewhere.
+	// externalFile records the last backup that lateral backup wrote outside the archive.
 	externalFile = "last-external.json"
 
-	// A failed backup is repeated after a pause, which doubles up to the longest.
+	// A failed backup is retried after a pause that doubles from firstPause up to longestPause.
 	firstPause, longestPause = 10 * time.Second, 30 * time.Minute
-	// A backup is overdue when it has taken its interval, within these bounds.
+	// A running backup is overdue once it has taken as long as the backup interval, clamped to
+	// these bounds.
 	minWait, maxWait = 10 * time.Minute, time.Hour
 )
 
-// A Record says that a backup was made.
+// A Record describes a completed backup.
 type Record struct {
-	Name  string    `json:"name,omitempty"` // of its Point, if it is one
+	Name  string    `json:"name,omitempty"` // the name of its restore point; "" for an external backup
 	Time  time.Time `json:"time"`
 	File  string    `json:"file"`
 	Keys  int       `json:"keys"`
@@ -42,19 +43,20 @@ func (p *Point) record() Record {
 	return Record{p.Name, p.Time, p.Path(), *cmp.Or(p.Keys, new(int)), p.Bytes}
 }
 
-// A backupSchedule decides when the next regular backup is made.
+// A backupSchedule holds the state that decides when the next regular backup is made.
 type backupSchedule struct {
 	retention.Backups
-	last    Record    // of any kind
-	regular time.Time // of the last regular one
-	began   time.Time // of the regular one that is under way, or zero
+	last    Record    // the latest backup of any kind
+	regular time.Time // time of the latest regular backup
+	began   time.Time // start of the regular backup in progress, or zero
 
 	failure error
 	pause   time.Duration
 	retryAt time.Time
 }
 
-// isDue divides the time since midnight UTC into intervals, so that neither restarts nor slow backups shift them.
+// isDue reports whether a regular backup should start. One is due in each fixed interval, aligned
+// to UTC, so that neither restarts nor slow backups shift the schedule.
 func (s *backupSchedule) isDue(now time.Time) bool {
 	return s.Every > 0 && !now.Truncate(s.Every).Equal(s.regular.Truncate(s.Every)) && !time.Now().Before(s.retryAt)
 }
@@ -78,7 +80,8 @@ func (a *Archive) SetBackups(b retention.Backups) {
 	})
 }
 
-// Status does not wait for the disk. It is nil if the Archive is.
+// Status returns the state of the backups without accessing the disk. It returns nil for a nil
+// Archive.
 func (a *Archive) Status() *cache.BackupStatus {
 	if a == nil {
 		return nil
@@ -105,7 +108,7 @@ func (a *Archive) backups() []Point {
 	return points
 }
 
-// Refresh finds the last backup anew, after the files have changed.
+// Refresh rescans the files to find the latest backup. Call it after the files have changed.
 func (a *Archive) Refresh() {
 	if a.backupDir() == "" {
 		return
@@ -142,13 +145,16 @@ func (a *Archive) backUpIfDue(ctx context.Context) {
 		return
 	}
 	a.update(func(s *backupSchedule) { s.began = time.Now() })
-	if before.failure != nil { // a lower number may have been set to make room
+	// Prune before retrying, because the operator may have lowered the number of backups to free
+	// disk space.
+	if before.failure != nil {
 		a.pruneBackups("", before.Keep)
 	}
 	made, err := a.backUp(ctx, Regular)
 	if ctx.Err() != nil {
 		return
 	}
+	// Record the success, or schedule a retry with backoff.
 	after := a.update(func(s *backupSchedule) {
 		s.began = time.Time{}
 		if err == nil {
@@ -166,6 +172,7 @@ func (a *Archive) backUpIfDue(ctx context.Context) {
 	}
 }
 
+// backUp writes a backup of the given kind. It first waits for any other backup to finish.
 func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 	select {
 	case a.writing <- struct{}{}:
@@ -180,6 +187,7 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
+	// Fail early, and again while writing, if the backup would use up the disk reserve.
 	out := diskReserveWriter{dir: p.Dir, reserve: a.reserveIn(p.Dir)}
 	if err := out.check(0); err != nil {
 		return Record{}, err
@@ -204,7 +212,9 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 	return p.record(), nil
 }
 
-// pruneBackups spares the one just made, if any. The backups of flushed databases do not displace the last that has keys.
+// pruneBackups deletes the oldest regular backups until keep are left. It never deletes made, the
+// backup that was just written, or the latest backup that contains keys. So empty backups after a
+// flush cannot push out the last useful one.
 func (a *Archive) pruneBackups(made string, keep int) {
 	kept, hasKeys := 0, false
 	if made != "" {
@@ -216,7 +226,7 @@ func (a *Archive) pruneBackups(made string, keep int) {
 		}
 		lastWithKeys := !hasKeys && (p.Keys == nil || *p.Keys > 0)
 		hasKeys = hasKeys || lastWithKeys
-		if p.Name == made { // it is not the latest if the clock was set back
+		if p.Name == made { // it may not sort first if the clock was set back
 			continue
 		}
 		kept++
@@ -229,7 +239,8 @@ func (a *Archive) pruneBackups(made string, keep int) {
 	}
 }
 
-// A diskReserveWriter fails before it takes the disk space that the node's own files may need.
+// A diskReserveWriter fails a write that would leave less than reserve bytes free for the node's
+// own files. It checks every few megabytes.
 type diskReserveWriter struct {
 	to               io.Writer
 	dir              string

@@ -1,27 +1,33 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package archive has the restore points of one host: the earlier states of its Redis databases that are on disk.
+// Package archive manages the restore points of one host. A restore point is an earlier state of
+// the host's Redis databases that is still on disk, in one of these places:
 //
-//	SERVICE.dump/backups/NAME.rdb       regular backups and those on request (backups.go)
-//	BACKUP-DIR/HOST-SERVICE/NAME.rdb    the same, with backup-dir
-//	SERVICE.dump/undo/NAME.rdb          what a restore or an import has replaced (undo.go)
-//	SERVICE.dump/dump.rdb               the file of SAVE
-//	SERVICE.data/flushed/               the states before flushes (package flushed)
-//	SERVICE.data/partition-ID.rdb       the writes of a history that was given up
-//	SERVICE.data/REASON-TIME/           files that a start has set aside
-//	SERVICE.data.before-join-TIME/      the data from before a join
+//	SERVICE.dump/backups/NAME.rdb       regular and manual backups (backups.go)
+//	BACKUP-DIR/HOST-SERVICE/NAME.rdb    regular and manual backups, if backup-dir is set
+//	SERVICE.dump/undo/NAME.rdb          the data that a restore or import replaced (undo.go)
+//	SERVICE.dump/dump.rdb               the file written by SAVE
+//	SERVICE.data/flushed/               the data before each flush (package flushed)
+//	SERVICE.data/partition-ID.rdb       the writes discarded after a split brain
+//	SERVICE.data/REASON-TIME/           data files that were moved away at startup
+//	SERVICE.data.before-join-TIME/      the data from before the host joined a cluster
 //
-// The directories are the only catalogue, so a file may be removed by hand. NAME.json, beside NAME.rdb, has its details.
+// There is no catalog other than the directories, so files may be removed by hand. The metadata of
+// NAME.rdb is in NAME.json.
 //
-// A service only lists, reads and deletes these files, for its own command line and for the other hosts
-// (requests.go). Package archiveclient makes an RDB file of them in the process of lateral restore, which takes none of the
-// service's memory, and that file is loaded as an import is.
+// The service lists, reads and deletes these files on behalf of the command line and of other hosts
+// (requests.go), but does not convert them. Package archiveclient turns a restore point into an RDB
+// file inside the lateral restore process, so that this costs the service no memory. That file is
+// then loaded like an import.
 //
 // # Retention
 //
-// A host keeps at most 32 flushes, and 8 states from before a restore or an import: the oldest and the seven latest. Each lasts
-// for the time of keep-flushed, but the state before an unfinished load does not expire. Flushes come first for its size.
+// A host keeps the data of at most 32 flushes, and of 8 restores or imports (the oldest and the
+// seven latest). Each is kept for the time set by keep-flushed, except that the data from before an
+// unfinished load does not expire. Flushes have priority within the size limit of keep-flushed.
 //
-// Twice the size of the data plus 128 MiB stays free on the disk. States are deleted early for that, and a regular backup fails.
-// The state before the latest restore is spared for an hour, unless less than the size of the data plus 32 MiB is free.
+// Twice the size of the data plus 128 MiB is kept free on the disk. To maintain this reserve, these
+// restore points are deleted early, and regular backups fail. The data from before the latest
+// restore is exempt for an hour, unless the free space falls below the size of the data plus 32
+// MiB.
 package archive

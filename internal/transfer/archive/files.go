@@ -15,19 +15,20 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// The RDB files that an Archive writes itself.
+// This file handles the RDB files that an Archive writes itself: backups and undo points.
 
 const (
 	rdbSuffix     = ".rdb"
 	detailsSuffix = ".json"
 )
 
-// ownFile matches their names. Any other file in their directories is left alone.
+// ownFile matches the names of the files that an Archive writes. Other files in the same
+// directories are left alone.
 var ownFile = regexp.MustCompile(`^((backup|manual|before-restore|before-import)-(\d{8}-\d{6})-[0-9a-f]{4})(\.rdb|\.json)(~?)$`)
 
 var errNoDir = errors.New("there is no state directory; set --state-dir")
 
-// pointDetails are what an RDB file does not show at once.
+// pointDetails is the content of NAME.json: metadata that cannot be read quickly from the RDB file.
 type pointDetails struct {
 	Time      time.Time `json:"time"`
 	Keys      *int      `json:"keys,omitempty"`
@@ -43,7 +44,8 @@ func (a *Archive) ownDir(name string) string {
 	return filepath.Join(a.c.Dir, name)
 }
 
-// filesIn returns the points of some directories, the latest first. "" has none.
+// filesIn returns the restore points in the directories, newest first. An empty directory name is
+// skipped.
 func filesIn(dirs ...string) (points []Point) {
 	for _, dir := range dirs {
 		points = appendFiles(points, dir)
@@ -74,7 +76,8 @@ func appendFiles(points []Point, dir string) []Point {
 	return points
 }
 
-// newFile returns a Point whose file is still to be written. The directory has no other writer meanwhile.
+// newFile returns a Point with an unused name in dir, whose file the caller then writes. It also
+// removes leftovers of crashes, so nothing else may be writing to dir.
 func (a *Archive) newFile(kind Kind, dir string) (Point, error) {
 	if dir == "" {
 		return Point{}, errNoDir
@@ -92,7 +95,8 @@ func (a *Archive) newFile(kind Kind, dir string) (Point, error) {
 	return p, err
 }
 
-// removeUnfinished removes what crashes have left among the sorted names of a directory.
+// removeUnfinished deletes the temporary and metadata files whose RDB file was never completed.
+// names is the sorted listing of dir.
 func removeUnfinished(dir string, names []string) {
 	for _, name := range names {
 		match := ownFile.FindStringSubmatch(name)
@@ -107,7 +111,8 @@ func removeUnfinished(dir string, names []string) {
 
 func (p *Point) detailsPath() string { return filepath.Join(p.Dir, p.Name+detailsSuffix) }
 
-// writeDetails comes before the RDB file gets its name.
+// writeDetails writes the point's metadata file. It must be called before the RDB file gets its
+// final name.
 func (p *Point) writeDetails() error {
 	return writeJSON(p.detailsPath(), pointDetails{p.Time, p.Keys, p.Databases, p.Regions})
 }
@@ -119,7 +124,8 @@ func (p *Point) removeFile() error {
 	return vfs.RemoveAll(p.fs, p.detailsPath())
 }
 
-// readJSON leaves a value as it is if the file is missing.
+// readJSON decodes a JSON file into value. It ignores errors, and leaves value unchanged if the
+// file is missing.
 func readJSON(path string, value any) {
 	if text, err := os.ReadFile(path); err == nil {
 		json.Unmarshal(text, value)

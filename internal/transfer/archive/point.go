@@ -13,7 +13,7 @@ import (
 	"lateral/internal/transfer/archive/flushed"
 )
 
-// A Kind says where a Point comes from, and begins its name.
+// A Kind says how a restore point was created. It is also the prefix of the point's name.
 type Kind string
 
 // The kinds.
@@ -31,35 +31,37 @@ const (
 	Unused        Kind = "unused"
 )
 
-// IsSetAside reports whether such a Point is a data directory.
+// IsSetAside reports whether a restore point of this kind is a whole data directory that was moved
+// away.
 func (k Kind) IsSetAside() bool {
 	return slices.Contains([]Kind{BeforeJoin, Outdated, Damaged, Unused}, k)
 }
 
-// A Summary is what a user sees of a Point.
+// A Summary is the part of a Point that is shown to the user.
 type Summary struct {
 	Name      string    `json:"name"`
 	Kind      Kind      `json:"kind"`
 	Time      time.Time `json:"time,omitzero"`
 	Expires   time.Time `json:"expires,omitzero"`
-	Keys      *int      `json:"keys,omitempty"`      // nil: not known
-	Databases []int     `json:"databases,omitempty"` // nil: all
+	Keys      *int      `json:"keys,omitempty"`      // nil if unknown
+	Databases []int     `json:"databases,omitempty"` // nil means all databases
 	Bytes     int64     `json:"bytes"`
 	Caveats   []string  `json:"caveats,omitempty"`
 }
 
-// A Point is a state that can be restored. Unless it has Flushes or was set aside, it is one RDB file.
+// A Point is a restore point. It is a single RDB file, except for a flush and for a moved data
+// directory, which consist of snapshot and log files.
 type Point struct {
 	Summary
-	Regions []string         `json:"regions,omitempty"` // that it replaces; nil: all
+	Regions []string         `json:"regions,omitempty"` // the regions that restoring it replaces; nil means all
 	Dir     string           `json:"dir,omitempty"`
-	Files   map[string]int64 `json:"files,omitempty"` // how many bytes it needs of each
+	Files   map[string]int64 `json:"files,omitempty"` // the number of bytes needed from each file in Dir
 	Flushes []flushed.Flush  `json:"flushes,omitempty"`
 
 	fs vfs.FS
 }
 
-// Path returns that of the RDB file.
+// Path returns the path of the RDB file, for a Point that consists of one.
 func (p *Point) Path() string {
 	for name := range p.Files {
 		return filepath.Join(p.Dir, name)
@@ -77,7 +79,8 @@ func (p *Point) addFile(name string, size int64) {
 
 const timeLayout = "20060102-150405"
 
-// newPoint gives a name that differs from those of other hosts and other moments.
+// newPoint returns a Point whose name consists of the kind, the time, and a short hash that tells
+// apart hosts and points from the same second.
 func (a *Archive) newPoint(kind Kind, at time.Time, fsys vfs.FS, dir string) Point {
 	id := crc32.ChecksumIEEE(fmt.Append(nil, a.c.Name, "/", a.c.Service, "/", at.UnixNano()))
 	name := fmt.Sprintf("%s-%s-%04x", kind, at.UTC().Format(timeLayout), uint16(id))

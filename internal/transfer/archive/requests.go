@@ -15,42 +15,43 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// An Action is what a Request asks for. These are wire names.
+// An Action is the operation of a Request. The values are part of the wire format.
 type Action string
 
-// The actions, with their answers. The first two go to all hosts.
+// The actions. List and Delete are sent to all hosts.
 const (
-	List   Action = "list"   // a Listing
-	Delete Action = "delete" // the Listing afterwards
-	Read   Action = "read"   // some bytes of a file
-	BackUp Action = "backup" // a Record
-	Note   Action = "note"   // nothing; it reports a backup that was written elsewhere
+	List   Action = "list"   // returns a Listing
+	Delete Action = "delete" // deletes a point, and returns the new Listing
+	Read   Action = "read"   // returns a chunk of a point's file
+	BackUp Action = "backup" // makes a backup, and returns its Record
+	Note   Action = "note"   // records a backup that was written elsewhere; returns nothing
 )
 
-// A Request travels as JSON.
+// A Request is a command for an Archive. It is sent as JSON.
 type Request struct {
 	Action Action       `json:"action"`
-	Node   cache.NodeID `json:"node,omitempty"` // that answers a Read; 0 is the one that is asked
-	Name   string       `json:"name,omitempty"` // of a Point
+	Node   cache.NodeID `json:"node,omitempty"` // the node to Read from; 0 means the node that receives the request
+	Name   string       `json:"name,omitempty"` // the name of a Point
 	File   string       `json:"file,omitempty"`
 	Offset int64        `json:"offset,omitempty"`
 	Record Record       `json:"record,omitzero"`
 }
 
-// A Listing is the points of a host.
+// A Listing holds the restore points of one host.
 type Listing struct {
 	Host   string       `json:"host"`
 	Node   cache.NodeID `json:"node"`
-	Ahead  int64        `json:"ahead"` // see Host
+	Ahead  int64        `json:"ahead"` // see Host.Ahead
 	Points []Point      `json:"points"`
 	Error  string       `json:"error,omitempty"`
 	Note   string       `json:"note,omitempty"`
 }
 
 const (
-	// readSize holds up the other traffic of a link only briefly.
+	// readSize is the size of a Read reply. It is small, so that it delays other traffic on a link
+	// only briefly.
 	readSize = 256 << 10
-	// flushTimeout is how long a List waits for the disk to have the last flush.
+	// flushTimeout is how long List waits for the latest flush to reach the disk.
 	flushTimeout = 3 * time.Second
 )
 
@@ -109,7 +110,8 @@ func (a *Archive) find(name string) (_ Point, found bool) {
 	return Point{}, false
 }
 
-// read serves only the files of points. It remembers the last one, since a file takes thousands of requests.
+// read returns the next chunk of a file. It serves only files that belong to a restore point. The
+// point is cached between calls, because a large file takes thousands of requests.
 func (a *Archive) read(r Request) ([]byte, error) {
 	p := a.lastReadPoint.Load()
 	if p == nil || p.Name != r.Name || r.Offset == 0 {

@@ -17,19 +17,21 @@ import (
 const (
 	undoDir = "undo"
 	maxUndo = 8
-	// minUndoRetention lets a restore be undone even if no flushed data is kept.
+	// minUndoRetention is how long a restore can be undone even if keep-flushed is shorter or off.
 	minUndoRetention = time.Hour
 )
 
-// Replaced is what a restore or an import is about to change.
+// Replaced describes the data that a restore or import is about to replace.
 type Replaced struct {
-	File      string // an RDB file with at least the Regions, which is never written again
+	// an RDB file that contains at least Regions, and is never modified again
+	File      string
 	Keys      *int
 	Regions   []string
 	Databases []int
 }
 
-// KeepReplaced makes a Point of it, and returns its name, or "" if there is to be none. discard deletes it.
+// KeepReplaced makes a restore point from r, so that the restore or import can be undone. name is
+// "" if the settings keep no point of this kind. discard deletes the point.
 func (a *Archive) KeepReplaced(kind Kind, r Replaced) (name string, discard func(), err error) {
 	if a.undoRetention(kind) == 0 {
 		return "", func() {}, nil
@@ -84,11 +86,12 @@ func (a *Archive) undoPoints() []Point {
 	return points
 }
 
-// UndoShortage returns how many bytes the disk lacks to keep a saved file through a restore, which writes so
-// much to the log, and lets the data grow or shrink. Earlier points give way to that file.
+// UndoShortage returns how many more bytes of free disk space are needed to keep an undo point
+// through a restore. The restore writes written bytes to the log, and changes the data size by
+// growth. Older undo points count as free space, because they would be deleted first.
 func (a *Archive) UndoShortage(written, growth int64) int64 {
 	free, err := a.c.FS.Free(a.c.Dir)
-	if err != nil { // pruneUndo deletes nothing then
+	if err != nil { // pruneUndo also deletes nothing in this case
 		return 0
 	}
 	for _, p := range a.undoPoints() {
@@ -99,13 +102,15 @@ func (a *Archive) UndoShortage(written, growth int64) int64 {
 	return max(written+retention.LeastReserve(max(a.c.Bytes()+growth, 0))-free, 0)
 }
 
-// CanUndo reports whether there is room for the point of a restore or import that has just ended.
+// CanUndo prunes the undo points, and reports whether the named one has been kept. Call it after a
+// restore or import has finished.
 func (a *Archive) CanUndo(name string) bool {
 	a.pruneUndo()
 	return slices.ContainsFunc(a.undoPoints(), func(p Point) bool { return p.Name == name })
 }
 
-// pruneUndo keeps the most valuable points that fit.
+// pruneUndo deletes the undo points that have expired or do not fit on the disk, keeping the most
+// valuable ones.
 func (a *Archive) pruneUndo() {
 	a.undoMu.Lock()
 	defer a.undoMu.Unlock()
@@ -114,11 +119,14 @@ func (a *Archive) pruneUndo() {
 	}
 	points := a.undoPoints()
 	a.hasUndo = len(points) > 0
+	// Points of unfinished loads have no expiry time, and are never deleted.
 	points = slices.DeleteFunc(points, func(p Point) bool { return p.Expires.IsZero() })
 	free, err := a.c.FS.Free(a.c.Dir)
 	if err != nil {
 		return
 	}
+	// Compute the space that would be free without any undo points, and hand it out in order of
+	// rank.
 	for _, p := range points {
 		free += p.Bytes
 	}
@@ -127,6 +135,7 @@ func (a *Archive) pruneUndo() {
 	for i, p := range rankUndo(points) {
 		expired := i >= maxUndo || !a.c.Now().Before(p.Expires)
 		limit := room
+		// A recent restore may use more of the disk, down to the minimum reserve.
 		if i == 0 && p.Kind == BeforeRestore && a.c.Now().Sub(p.Time) < minUndoRetention {
 			limit = free - retention.LeastReserve(data)
 		}
@@ -134,14 +143,15 @@ func (a *Archive) pruneUndo() {
 			room -= p.Bytes
 			continue
 		}
-		err := p.removeFile() // the next call tries again
+		err := p.removeFile() // after an error, the next call tries again
 		if err == nil && !expired {
 			a.c.Log.Warn("a restore or import can no longer be undone, for lack of room on the disk or within keep-flushed", "name", p.Name, "bytes", p.Bytes, "room", max(limit, 0))
 		}
 	}
 }
 
-// leftByFlushes returns how much of the size of keep-flushed the states before flushes do not take. These may share files.
+// leftByFlushes returns how much of the size limit of keep-flushed is not used by flushes. A file
+// that several flushes share is counted once.
 func (a *Archive) leftByFlushes() int64 {
 	setting := a.c.KeepFlushed()
 	if setting.For == 0 {
@@ -162,8 +172,8 @@ func (a *Archive) leftByFlushes() int64 {
 	return left
 }
 
-// rankUndo moves the oldest point behind the latest. When backups are tried one after another, only it has the
-// writes that all of them lack.
+// rankUndo orders undo points, given newest first, by value. The oldest point moves up to second
+// place. If an operator tries several backups in turn, only the oldest point has the original data.
 func rankUndo(points []Point) []Point {
 	last := len(points) - 1
 	if last < 2 {
@@ -172,8 +182,8 @@ func rankUndo(points []Point) []Point {
 	return slices.Concat(points[:1], points[last:], points[1:last])
 }
 
-// isUnfinished reports whether a point is the way back from a load that is under way or was cut off.
-// Its file has a second name then, so deleting it would free nothing.
+// isUnfinished reports whether p is the undo point of a load that is still running or was
+// interrupted. Its file is then also hard-linked in ImportDir, so deleting it would free no space.
 func (a *Archive) isUnfinished(p Point) bool {
 	own, err := os.Stat(p.Path())
 	if err != nil {

@@ -1,12 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package backup writes the databases of a node as an RDB file, as they were at one moment.
+// Package backup writes a point-in-time copy of a node's databases as an RDB file.
 //
-// Take holds the gate of the keyspace while each region chooses the moment of its
-// Image. So a transaction or script is wholly in the file or not at all, wherever it ran, unless
-// it ran on a peer in a replicated region, whose writes arrive one by one. Clients wait for that step
-// only. Plan then reads the images once, because the first bytes of a file have its version, and Write
-// reads them again.
+// Take holds the keyspace's command lock while every region starts its DatabaseSnapshot. Clients
+// wait only for this step. A transaction or script is therefore either completely in the file or
+// not at all, wherever it ran. The exception is one that ran on a peer in a replicated cache
+// region, whose writes arrive one by one.
+//
+// Snapshot.Plan then reads all keys once to choose the RDB version, which must be in the file's
+// header. Snapshot.Write reads them again to write the file.
 package backup
 
 import (
@@ -24,46 +26,51 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// An DatabaseSnapshot is what a region holds at one moment. Its methods are called in this order.
+// A DatabaseSnapshot is the content of one region at a point in time. Its methods are called in the
+// order listed.
 type DatabaseSnapshot interface {
-	// Take chooses the moment. Clients wait meanwhile.
+	// Take fixes the point in time. Clients wait meanwhile.
 	Take()
-	// Detach does the rest of the work that must not wait for a slow reader.
+	// Detach finishes any work that must not depend on how fast the snapshot is read. Clients are
+	// running again by then.
 	Detach() error
-	// Each yields the elements that live at a time, each once, until yield returns false. It may be called again.
-	// An element is valid until yield returns.
+	// Each yields every element that is unexpired at the time now, until yield returns false. It
+	// may be called repeatedly. An element is valid only until yield returns.
 	Each(now int64, yield func(*cache.Element) bool) error
 	Close()
 }
 
-// A laggingSnapshot reads keys from outside memory before its moment, and has to catch up with the writers just before it.
+// A laggingSnapshot reads keys from outside memory ahead of time. Its Approach method catches up
+// with recent writes just before Take.
 type laggingSnapshot interface{ Approach() error }
 
-// A Source prepares the Image of a region. A caveat says what that may lack, as a sentence without its subject.
+// A Source prepares the snapshot of a region. caveat, if not empty, describes what the snapshot may
+// lack, and is worded to follow the region's name.
 type Source func(ctx context.Context, region string) (_ DatabaseSnapshot, caveat string, err error)
 
 // Options say how a Snapshot is written.
 type Options struct {
-	Version            rdb.Version // 0: the lowest that holds the data
+	Version            rdb.Version // 0 selects the lowest version that can hold the data
 	DropFieldLifetimes bool
-	PrefixDatabase     int // gets the keys with a mapped prefix, which clients see in every database
+	// the database for keys with a mapped prefix, which clients see in every database
+	PrefixDatabase int
 }
 
-// A Summary describes a file.
+// A Summary describes a backup file.
 type Summary struct {
 	Keys    int         `json:"keys"`
 	Version rdb.Version `json:"rdb_version"`
 	Notes   []string    `json:"notes,omitempty"` // what is left out or changed
 }
 
-// A Snapshot is the images of all regions that clients can reach.
+// A Snapshot combines the snapshots of all regions that Redis clients can reach.
 type Snapshot struct {
-	// Aux has further auxiliary fields for the file, by name. It may be set before Write.
+	// Aux holds additional RDB auxiliary fields, by name. It may be set before Write.
 	Aux map[string]string
 
 	space   *keyspace.Keyspace
 	parts   []*regionSnapshot
-	taken   int64 // ms since 1970
+	taken   int64 // Unix milliseconds
 	caveats []string
 }
 
@@ -71,10 +78,10 @@ type regionSnapshot struct {
 	region    *keyspace.Region
 	snapshot  DatabaseSnapshot
 	clock     command.Clock
-	databases []int // of which the region is the base
+	databases []int // the databases whose base region this is
 }
 
-// Take makes a snapshot, which must be closed. The caller must not hold the gate.
+// Take makes a snapshot, which the caller must close. The caller must not hold the command lock.
 func Take(ctx context.Context, space *keyspace.Keyspace, source Source) (*Snapshot, error) {
 	s := &Snapshot{space: space}
 	err := s.take(ctx, source)
@@ -86,7 +93,8 @@ func Take(ctx context.Context, space *keyspace.Keyspace, source Source) (*Snapsh
 }
 
 func (s *Snapshot) take(ctx context.Context, source Source) error {
-	// A database that is opened meanwhile may have half of a transaction. Their number bounds the loop.
+	// Retry if a database was opened during preparation, because leaving it out could split a
+	// transaction. The number of databases bounds the loop.
 	for complete := false; !complete; {
 		s.space.OpenUsed()
 		if err := s.prepare(ctx, source); err != nil {
@@ -111,7 +119,7 @@ func (s *Snapshot) take(ctx context.Context, source Source) error {
 	return nil
 }
 
-// prepare adds the regions that have no part yet.
+// prepare creates snapshots for the regions that have none yet.
 func (s *Snapshot) prepare(ctx context.Context, source Source) error {
 	for _, r := range s.space.Regions()[len(s.parts):] {
 		snapshot, caveat, err := source(ctx, r.Name())
@@ -126,7 +134,8 @@ func (s *Snapshot) prepare(ctx context.Context, source Source) error {
 	return nil
 }
 
-// catchUp takes two rounds, since the first images fall behind again while the others catch up.
+// catchUp calls Approach on the lagging snapshots. It makes two rounds, because the first snapshots
+// fall behind again while the later ones catch up.
 func (s *Snapshot) catchUp() error {
 	for _, p := range slices.Concat(s.parts, s.parts) {
 		snapshot, lags := p.snapshot.(laggingSnapshot)
@@ -161,14 +170,14 @@ func (s *Snapshot) Close() {
 	}
 }
 
-// A noteCounts counts the keys that a note is about.
+// noteCounts counts the keys that need a note in the Summary.
 type noteCounts struct {
 	unreachable, prefixed, java, timed, streams int
 
-	entry rdb.Entry // of the current key, so that none is allocated
+	entry rdb.Entry // reused for each key, to avoid allocations
 }
 
-// each calls f with the keys of the file.
+// each calls f for every key that belongs in the file.
 func (s *Snapshot) each(ctx context.Context, o *Options, t *noteCounts, f func(*rdb.Entry) error) (err error) {
 	for _, p := range s.parts {
 		failure := p.snapshot.Each(p.clock.Now, func(e *cache.Element) bool {
@@ -188,6 +197,7 @@ func (s *Snapshot) each(ctx context.Context, o *Options, t *noteCounts, f func(*
 	return nil
 }
 
+// export converts one element to an RDB entry, and calls f once for each database that shows it.
 func (s *Snapshot) export(p *regionSnapshot, e *cache.Element, o *Options, t *noteCounts, f func(*rdb.Entry) error) error {
 	v := p.region.ValueOf(e, p.clock.Now)
 	value, found, err := command.Export(&v, p.clock)
@@ -220,7 +230,8 @@ func (s *Snapshot) export(p *regionSnapshot, e *cache.Element, o *Options, t *no
 	return nil
 }
 
-// keyAndDatabases returns the key of an element, and the databases that get it: none if no client can name it.
+// keyAndDatabases returns the Redis key of an element, and the databases in which to write it.
+// There are none if Redis clients cannot address the element.
 func (s *Snapshot) keyAndDatabases(p *regionSnapshot, name string, o *Options, t *noteCounts) (key string, databases []int) {
 	key, named := keyspace.ClientKey(name)
 	if !named {
@@ -250,7 +261,8 @@ func (t *noteCounts) count(e *cache.Element, v *rdb.Value) {
 	}
 }
 
-// Plan returns what Write will write. If the options would lose data unasked, it names the first such key.
+// Plan returns a Summary of what Write will write. It fails, naming the first affected key, if the
+// requested version cannot hold hash field TTLs and Options.DropFieldLifetimes is not set.
 func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 	plan := Summary{Version: rdb.Redis6, Notes: slices.Clone(s.caveats)}
 	var t noteCounts
@@ -279,7 +291,8 @@ func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 	return plan, err
 }
 
-// Write writes the file that Plan has described for the same options. It gives the same size each time.
+// Write writes the RDB file. plan must be the result of Plan for the same options. Repeated calls
+// write the same number of bytes.
 func (s *Snapshot) Write(ctx context.Context, to io.Writer, o Options, plan Summary) error {
 	w := rdb.NewWriter(to, plan.Version, s.taken)
 	for _, name := range slices.Sorted(maps.Keys(s.Aux)) {

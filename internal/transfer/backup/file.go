@@ -11,8 +11,8 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// WriteFile replaces a file by what write writes, or leaves it as it is. The new file is synced, and only its
-// owner can read it. After a crash a file whose name ends in ".partial" may be left.
+// WriteFile atomically replaces the file at path with the output of write. The new file is synced,
+// and is readable only by its owner. A crash may leave behind a file whose name ends in ".partial".
 func WriteFile(path string, write func(io.Writer) error) error {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, filepath.Base(path)+".*"+partialSuffix)
@@ -37,7 +37,8 @@ func WriteFile(path string, write func(io.Writer) error) error {
 
 const partialSuffix = ".partial"
 
-// RemovePartial removes what crashes during WriteFile have left in a directory, which has no other writer.
+// RemovePartial removes the temporary files that crashes during WriteFile have left in dir. Nothing
+// else may be writing to dir.
 func RemovePartial(dir string) {
 	files, _ := os.ReadDir(dir)
 	for _, f := range files {

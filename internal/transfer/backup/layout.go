@@ -7,31 +7,32 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A Layout says where a node stores keys, and how much room it has there. An import checks its data by it.
+// A Layout describes which regions a node stores keys in, and their limits. An import checks its
+// data against it.
 type Layout struct {
-	Databases map[int]string    `json:"databases"` // the regions of those that are open
-	Prefixes  []Prefix          `json:"prefixes"`  // the longest first
+	Databases map[int]string    `json:"databases"` // the base region of each open database
+	Prefixes  []Prefix          `json:"prefixes"`  // longest first
 	Regions   map[string]Region `json:"regions"`
 
-	LoadsFiles bool `json:"loads_files"` // the node has LATERAL.IMPORT and LATERAL.CHANGED
-	MaxRequest int  `json:"max_request"` // bytes that a request may have at present; 0: not known
+	LoadsFiles bool `json:"loads_files"` // the node supports LATERAL.IMPORT and LATERAL.CHANGED
+	MaxRequest int  `json:"max_request"` // the current size limit of a request in bytes; 0 if unknown
 }
 
-// A Prefix sends keys to a region, in every database.
+// A Prefix maps the keys that start with Text to a region, in every database.
 type Prefix struct {
 	Text   []byte `json:"text"`
 	Region string `json:"region"`
 }
 
-// A Region is a part of the status of one.
+// A Region is the part of a region's status that an import needs.
 type Region struct {
 	Mode      string `json:"mode"`
-	Keys      int    `json:"keys"`     // in memory and on disks; one that is in both counts twice
-	MaxKeys   int    `json:"max_keys"` // < 0: no limit, or a tier takes the rest
-	Lost      uint64 `json:"lost"`     // keys that were evicted, and are in no tier
+	Keys      int    `json:"keys"`     // keys in memory plus keys on disk; a key in both counts twice
+	MaxKeys   int    `json:"max_keys"` // negative if there is no limit, or a tier takes the overflow
+	Lost      uint64 `json:"lost"`     // number of evicted keys that no tier has kept
 	HasDisk   bool   `json:"has_disk"`
-	Queued    int    `json:"queued"`      // for its disks
-	TTLMillis int64  `json:"lifetime_ms"` // of a key that has none of its own; 0: for ever
+	Queued    int    `json:"queued"`      // writes waiting for the disk tiers
+	TTLMillis int64  `json:"lifetime_ms"` // the default TTL for keys without one; 0 means none
 }
 
 // LayoutOf describes a keyspace.

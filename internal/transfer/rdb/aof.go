@@ -9,14 +9,16 @@ import (
 	"io"
 )
 
-// ErrAppendOnly refuses a snapshot that is only a part of the data, because commands follow it in the same
-// file or in others.
+// ErrAppendOnly is returned for a snapshot that belongs to an append-only file. Such a snapshot is
+// incomplete, because commands follow it in the same file or in others.
 var ErrAppendOnly = errors.New("an append-only file")
 
-// markSize is the length of the mark that redis-cli --rdb leaves after a snapshot that it writes to a pipe.
+// markSize is the length of the delimiter that redis-cli --rdb leaves after the snapshot when it
+// writes to a pipe.
 const markSize = 40
 
-// CheckEnd reads what follows the snapshot, after Next has returned io.EOF. It fails if that may be data.
+// CheckEnd returns an error if anything that could be data follows the snapshot. Call it after Next
+// has returned io.EOF.
 func (r *Reader) CheckEnd() error {
 	in := &r.in
 	rest := io.MultiReader(bytes.NewReader(in.buf[in.at:]), in.from)

@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// value reads a value of a type.
+// value reads a value whose RDB type number is encoding.
 func (in *decoder) value(encoding byte) (v Value) {
 	in.remaining, in.stringLength = in.maxSize, 0
 	b := valueBuilder{in: in}
@@ -20,7 +20,7 @@ func (in *decoder) value(encoding byte) (v Value) {
 	return b.Value
 }
 
-// A valueBuilder collects a value.
+// A valueBuilder accumulates the members of a value while it is decoded.
 type valueBuilder struct {
 	Value
 	in *decoder
@@ -71,7 +71,7 @@ func (b *valueBuilder) read(encoding byte) {
 	case typeHashPackTimesEarly:
 		b.packed(Hash, listpack, 3)
 	case typeHashPackTimes:
-		in.milliseconds() // the earliest of the times
+		in.milliseconds() // the earliest expiry time, which is not needed
 		b.packed(Hash, listpack, 3)
 	case typeStream, typeStreamCounted, typeStreamActive, typeStreamProducers, typeStreamReleased:
 		b.Kind, b.Stream = Stream, in.stream(encoding)
@@ -101,6 +101,7 @@ func (b *valueBuilder) readValkey(encoding byte) {
 
 const noValkeyTime = -1
 
+// add appends a member. If the current part is full, it first emits that part and starts a new one.
 func (b *valueBuilder) add(m Member) {
 	if b.in.partIsFull() {
 		b.checkDistinct()
@@ -119,7 +120,8 @@ func (b *valueBuilder) plain(kind Kind, member func() Member) {
 	b.in.repeat(func() { b.add(member()) })
 }
 
-// hashWithTimes reads fields that each begin with 0, or with when they expire, counted from 1 at the earliest.
+// hashWithTimes reads a hash whose fields are each preceded by an expiry offset. 0 means no expiry,
+// and n means the time earliest+n-1.
 func (b *valueBuilder) hashWithTimes(earliest int64) {
 	in := b.in
 	b.plain(Hash, func() Member {
@@ -132,7 +134,7 @@ func (b *valueBuilder) hashWithTimes(earliest int64) {
 	})
 }
 
-// packed reads a compact encoding that has so many words for each member.
+// packed reads a collection in a compact encoding. width is the number of strings per member.
 func (b *valueBuilder) packed(kind Kind, unpack packedDecoder, width int) {
 	b.Kind = kind
 	var words [3]string
@@ -168,7 +170,7 @@ func (b *valueBuilder) memberOf(words []string) Member {
 	return m
 }
 
-// listNode reads a listpack, or one item that is too large for it.
+// listNode reads one quicklist node: a listpack, or a single item that is too large for a listpack.
 func (b *valueBuilder) listNode() {
 	const oneItem, manyItems = 1, 2
 	switch container := b.in.length(); container {
@@ -181,7 +183,7 @@ func (b *valueBuilder) listNode() {
 	}
 }
 
-// scoreOf returns NaN for a text that is no number.
+// scoreOf parses a score. It returns NaN if text is not a number.
 func scoreOf(text string) float64 {
 	score, err := strconv.ParseFloat(text, 64)
 	if err != nil {
@@ -213,7 +215,7 @@ func (b *valueBuilder) checkDistinct() {
 	}
 }
 
-// findDuplicate returns a name that two items have.
+// findDuplicate returns a name that occurs more than once among items.
 func findDuplicate[T any](items []T, nameOf func(*T) string) (name string, found bool) {
 	if len(items) < 2 {
 		return "", false
@@ -229,7 +231,7 @@ func findDuplicate[T any](items []T, nameOf func(*T) string) (name string, found
 	return "", false
 }
 
-// moduleName returns the nine characters that the id of a module's type has above its version.
+// moduleName decodes the nine-character name in the upper 54 bits of a module type ID.
 func moduleName(id uint64) string {
 	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 	var name [9]byte

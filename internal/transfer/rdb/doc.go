@@ -1,29 +1,41 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rdb reads and writes the snapshot files of Redis and Valkey, and the payloads of DUMP and
-// RESTORE. It knows no region and no connection: a key is an Entry.
+// Package rdb reads and writes the snapshot (RDB) files of Redis and Valkey, and the payloads of
+// DUMP and RESTORE. It is independent of regions and connections, and represents each key as an
+// Entry.
+//
+// To read the package, start with:
+//
+//   - value.go: Entry and Value, the decoded form of a key
+//   - reader.go: the records of a file, and payloads
+//   - decode.go: the encodings of each value type
+//   - parts.go: how large values are read in bounded memory
+//   - writer.go: how files and payloads are written
 //
 // # Format
 //
-//	file      "REDIS" and four digits, or "VALKEY" and three; records; 0xFF; CRC-64 of all before it
-//	record    an opcode with its operands, or the type of a value, its key and the value
-//	payload   the type of a value, the value, the version (2 bytes), CRC-64
+//	file      "REDIS" and four digits, or "VALKEY" and three; records; 0xFF; CRC-64 of all preceding bytes
+//	record    an opcode with its operands, or a value's type, its key and the value
+//	payload   a value's type, the value, the version (2 bytes), CRC-64
 //
-// A value has a plain encoding, which is a count and so many strings, and compact ones, which are one
-// string each: ziplist, zipmap, listpack and intset (packed.go). A stream is listpacks with their
-// first IDs, and then its groups (stream.go). A string may be an integer, or compressed by LZF.
+// A collection has a plain encoding, which is a count followed by that many members. It also has
+// compact encodings that pack all members into one string: ziplist, zipmap, listpack and intset
+// (packed.go). A stream is a sequence of listpacks with their first IDs, followed by its consumer
+// groups (stream.go). A string may be stored as an integer, or compressed with LZF.
 //
-// Redis and Valkey share the versions up to 11. From there on they give the same type numbers
-// different meanings, so the version decides: Redis goes on with 12, and Valkey with 80.
+// Redis and Valkey share the format up to version 11. After that, Redis continues with version 12
+// and Valkey with 80, and they give different meanings to the same type numbers.
 //
-// Every encoding of a core type is read. The plain ones are written, since every server loads them
-// and converts them by its own settings.
+// This package reads every encoding of the core types. It writes only the plain encodings, which
+// every server loads and converts according to its own settings.
 //
 // # Damaged input
 //
-// No count is trusted: memory grows as members arrive, up to the size of a part (parts.go). A Reader
-// learns of a wrong checksum only at the end, so a caller that must change nothing reads twice.
+// Counts in the input are not trusted. Memory grows as members arrive, up to the size of a part
+// (parts.go). A Reader detects a wrong checksum only at the end of the file, so a caller that must
+// not act on damaged data has to read the file twice.
 //
-// The best-kept library, github.com/hdt3213/rdb, does not serve: at commit 760026e it reads Redis's versions up to 12,
-// where Redis 8.8 writes 14, and it does not verify a file's checksum.
+// The best-maintained Go library, github.com/hdt3213/rdb, is not sufficient. At commit 760026e it
+// reads Redis's versions only up to 12, whereas Redis 8.8 writes 14, and it does not verify
+// checksums.
 package rdb

@@ -9,19 +9,21 @@ import (
 	"hash/crc64"
 )
 
-// A Version is that of the format. A server loads the versions of its own line up to its own.
+// A Version is an RDB format version. A server loads its own version and the earlier versions of
+// its own line, Redis or Valkey.
 type Version int
 
-// The versions that are written, by the first server that loads them.
+// The versions that this package can write, named after a server that loads them.
 const (
-	Redis6  Version = 9  // Redis 5 has it too
+	Redis6  Version = 9  // also used by Redis 5
 	Redis7  Version = 10 // adds the counters of streams and their groups
-	Valkey8 Version = 11 // and Redis 7.2; adds when a consumer was last active
-	Redis74 Version = 12 // adds the lifetimes of hash fields
-	Valkey9 Version = 80 // adds them in another way
+	Valkey8 Version = 11 // also Redis 7.2; adds the time when a consumer was last active
+	Redis74 Version = 12 // adds hash field TTLs
+	Valkey9 Version = 80 // adds hash field TTLs in Valkey's encoding
 )
 
-// The newest versions that are read. A type or an opcode that this package does not know is refused in any.
+// The newest versions that this package reads. Unknown types and opcodes are rejected in every
+// version.
 const (
 	newestRedis  Version = 15
 	newestValkey Version = 81
@@ -36,10 +38,10 @@ func (v Version) known() bool {
 	return v >= 1 && v <= newestRedis
 }
 
-// HoldsFieldTTLs reports whether the version has an encoding for them.
+// HoldsFieldTTLs reports whether the version can store hash field TTLs.
 func (v Version) HoldsFieldTTLs() bool { return v >= Redis74 }
 
-// Servers names those that load a version that is written.
+// Servers describes the servers that can load v, which must be one of the writable versions.
 func (v Version) Servers() string {
 	switch v {
 	case Redis6:
@@ -54,8 +56,9 @@ func (v Version) Servers() string {
 	return "Valkey 9 or later, but not Redis"
 }
 
-// LowestVersion returns the first version of Redis that holds the value. When consumers were last
-// active does not count: a server that loads a file without that takes the time at which they were seen.
+// LowestVersion returns the oldest Redis format version that can represent the value. It ignores
+// the consumers' last-active times, because a server substitutes the last-seen time if they are
+// missing.
 func (v *Value) LowestVersion() Version {
 	switch {
 	case v.Kind == Stream:
@@ -89,7 +92,7 @@ const (
 	typeStreamCounted      = 19
 	typeSetListpack        = 20
 	typeStreamActive       = 21
-	typeHashTimesEarly     = 22 // of Redis 7.4's release candidates, as the next is
+	typeHashTimesEarly     = 22 // this and the next type are from the Redis 7.4 release candidates
 	typeHashPackTimesEarly = 23
 	typeHashTimes          = 24
 	typeHashPackTimes      = 25
@@ -102,7 +105,7 @@ const (
 
 // The opcodes of a file.
 const (
-	opFirst       = 240 // no type is as large
+	opFirst       = 240 // bytes from here up are opcodes, not value types
 	opKeyMetadata = 243 // in Valkey: a slot that is being imported
 	opSlotInfo    = 244
 	opFunction    = 245
@@ -119,15 +122,19 @@ const (
 )
 
 const (
-	// PartSize is that of the parts of a large value, in which a member counts with memberCost.
+	// PartSize is the approximate size in bytes of each part of a large value. A member counts as
+	// its bytes plus memberCost.
 	PartSize = 256 << 10
-	// MaxWhole bounds a value that is decoded in one piece. A region that is not sequential holds no larger one.
+	// MaxWhole bounds a value that is decoded in one piece. Regions that cannot take a value in
+	// parts hold nothing larger.
 	MaxWhole = 64 << 20
-	// MaxPiece bounds what cannot be cut into parts: a member, a compact encoding, or the groups of a stream.
+	// MaxPiece bounds the items that cannot be split into parts: one member, a compact encoding, or
+	// the groups of a stream.
 	MaxPiece = 1 << 30
-	// maxDatabase is the largest number that a server's setting allows.
+	// maxDatabase is the largest database number that a server's databases setting allows.
 	maxDatabase = 1<<31 - 1
-	// maxNotes bounds what a Reader keeps about the things that it skips.
+	// maxNotes bounds the notes about skipped content, so that a file cannot make a Reader
+	// accumulate them without limit.
 	maxNotes = 100
 )
 
@@ -140,15 +147,18 @@ var (
 	ErrTooLarge    = errors.New("the value is too large")
 )
 
-// ErrFieldTTLs refuses to write a value in a version that would lose a part of it.
+// ErrFieldTTLs is returned when a hash with field TTLs is written in a version that cannot store
+// them.
 var ErrFieldTTLs = errors.New("hash fields have lifetimes, which this version of the format cannot hold")
 
 // jones is the reflected polynomial of Redis's CRC-64.
 var jones = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
-// updateSum continues a CRC that, unlike that of package crc64, is inverted neither before nor after.
+// updateSum adds b to a Redis CRC-64. Unlike package crc64, Redis does not invert the sum before
+// and after.
 func updateSum(sum uint64, b []byte) uint64 {
-	// Package crc64 builds the tables of its fast loop anew in each call, which pays only for long input.
+	// Package crc64 rebuilds the tables for its fast loop on each call, which pays off only for
+	// long input.
 	const long = 16 << 10
 	if len(b) >= long {
 		return ^crc64.Update(^sum, jones, b)
@@ -159,8 +169,8 @@ func updateSum(sum uint64, b []byte) uint64 {
 	return sum
 }
 
-// VersionOf returns the newest version that is written and that a server loads, by two fields of its INFO.
-// It is 0 if they say nothing.
+// VersionOf returns the newest writable version that a server can load, given the redis_version and
+// valkey_version fields of its INFO. It returns 0 if they do not contain a version.
 func VersionOf(redisVersion, valkeyVersion string) Version {
 	var major, minor int
 	fmt.Sscanf(cmp.Or(valkeyVersion, redisVersion), "%d.%d", &major, &minor)

@@ -10,20 +10,21 @@ import (
 	"strings"
 )
 
-// An decoder reads the lengths and strings of a file or a payload. After the first error every read
-// returns zero, so loops check err.
+// A decoder reads the lengths and strings of a file or payload. It keeps its first error, and every
+// later read returns zero, so loops must check err.
 type decoder struct {
-	from      io.Reader // nil: buf has all
+	from      io.Reader // nil if buf holds the whole input
 	buf       []byte
-	at        int    // in buf, of the next byte
-	before    int64  // bytes that precede buf
-	sum       uint64 // of those
+	at        int    // index in buf of the next byte
+	before    int64  // number of bytes consumed before buf
+	sum       uint64 // checksum of the bytes before buf
 	version   Version
-	maxSize   int // bytes of a value, or of one of its parts
-	remaining int // what the current one may still take
-	// part takes all parts of a value but the last. If it is nil the value is decoded in one piece.
+	maxSize   int // size limit in bytes for a value, or for one part of it
+	remaining int // bytes that the current value or part may still use
+	// part is called with every part of a value except the last. If it is nil, values are decoded
+	// in one piece.
 	part         func(*Value) error
-	stringLength int // the length of the current string, if that is cut
+	stringLength int // total length of the current string, if it is split into parts
 	notes        []string
 	err          error
 }
@@ -50,10 +51,11 @@ func (in *decoder) tooLarge() {
 	in.fail(fmt.Errorf("%w: more than %d MiB in one piece", ErrTooLarge, in.maxSize>>20))
 }
 
-// maxPacked bounds a compact encoding, which adds some bytes to each member.
+// maxPacked returns the size limit for a compact encoding. It exceeds maxSize to allow for the
+// encoding's overhead.
 func (in *decoder) maxPacked() uint64 { return uint64(in.maxSize) + 1<<20 }
 
-// charge counts a member of the current value.
+// charge counts a member of the given size against the limit for the current value.
 func (in *decoder) charge(bytes int) {
 	in.remaining -= bytes + memberCost
 	if in.remaining < 0 {
@@ -61,7 +63,7 @@ func (in *decoder) charge(bytes int) {
 	}
 }
 
-// fill reads until the buffer has n bytes, at most bufferSize.
+// fill reads until at least n unread bytes are buffered. n must not exceed bufferSize.
 func (in *decoder) fill(n int) {
 	if in.from == nil {
 		in.damaged("it ends early")
@@ -91,14 +93,14 @@ func (in *decoder) take(n int) []byte {
 	return in.buf[in.at-n : in.at]
 }
 
-// little reads an unsigned number of up to eight bytes, the lowest first.
+// little reads a little-endian unsigned integer of up to eight bytes.
 func (in *decoder) little(size int) uint64 {
 	var b [8]byte
 	copy(b[:], in.take(size))
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// big is little with the highest byte first.
+// big reads a big-endian unsigned integer of up to eight bytes.
 func (in *decoder) big(size int) uint64 {
 	var b [8]byte
 	copy(b[8-size:], in.take(size))
@@ -108,16 +110,16 @@ func (in *decoder) big(size int) uint64 {
 func (in *decoder) byte() byte          { return byte(in.little(1)) }
 func (in *decoder) milliseconds() int64 { return int64(in.little(8)) }
 
-// signed extends the sign of a number of so many bytes.
+// signed sign-extends an integer of size bytes.
 func signed(n uint64, size int) int64 { return int64(n<<(64-8*size)) >> (64 - 8*size) }
 
-// The first byte of a length.
+// The first byte of a length selects its encoding.
 const (
 	length14      = 0x40
 	length32      = 0x80
 	length64      = 0x81
-	lengthSpecial = 0xc0 // no length: the lower bits name an encoding of a string
-	specialLZF    = 3    // the numbers below it are integers of 1, 2 and 4 bytes
+	lengthSpecial = 0xc0 // not a length: the low bits select a special string encoding
+	specialLZF    = 3    // the special encodings 0 to 2 are integers of 1, 2 and 4 bytes
 )
 
 func (in *decoder) lengthOrSpecial() (n uint64, special bool) {
@@ -146,7 +148,7 @@ func (in *decoder) length() uint64 {
 	return n
 }
 
-// repeat reads a count, and calls f so often, up to the first error.
+// repeat reads a count, and calls f that many times or until an error occurs.
 func (in *decoder) repeat(f func()) {
 	for n := in.length(); n > 0 && in.err == nil; n-- {
 		f()
@@ -168,7 +170,8 @@ func (in *decoder) textOf(n uint64, special bool) string {
 	return ""
 }
 
-// raw reads a string. Its memory grows as the bytes arrive.
+// raw reads a string of n bytes. It allocates as the data arrives, so that a false length cannot
+// force a large allocation.
 func (in *decoder) raw(n uint64) string {
 	if n <= bufferSize {
 		return string(in.take(int(n)))
@@ -200,8 +203,9 @@ func (in *decoder) compressed(packedSize, size uint64) string {
 	return plain
 }
 
-// decompress reads LZF. A control byte below 32 precedes a run of literal bytes. Any other has the length
-// of a repetition in its upper three bits, and the upper bits of the distance in the lower five.
+// decompress decodes LZF data that must expand to exactly size bytes. A control byte below 32
+// precedes a run of literal bytes. Any other control byte starts a back reference, with the length
+// in its upper three bits and the high bits of the distance in its lower five.
 func decompress(packed string, size int) (plain string, ok bool) {
 	if size > lzfMaxRatio*len(packed) {
 		return "", false
@@ -217,12 +221,12 @@ func decompress(packed string, size int) (plain string, ok bool) {
 }
 
 const (
-	lzfMaxRatio = 88      // three bytes of LZF stand for 264 at most
-	lzfMaxRun   = 33      // with its control byte
-	lzfWindow   = 8 << 10 // the largest distance
+	lzfMaxRatio = 88      // three bytes of LZF expand to at most 264
+	lzfMaxRun   = 33      // the longest literal run, including its control byte
+	lzfWindow   = 8 << 10 // the largest distance of a back reference
 )
 
-// expand appends the next run or repetition.
+// expand decodes the next LZF literal run or back reference, and appends it to out.
 func (c *packedCursor) expand(out []byte) []byte {
 	control := int(c.little(1))
 	if control < 32 {

@@ -8,12 +8,14 @@ import (
 	"strconv"
 )
 
-// The compact encodings of collections. Each is one string, and is decoded into words.
+// This file handles the compact encodings of collections. Each packs all members into one string,
+// and is decoded into a sequence of strings.
 
-// A packedCursor reads such a string.
+// A packedCursor reads a compact encoding from the front of rest.
 type packedCursor struct {
-	rest   string
-	failed bool // a read went beyond the end, or met an unknown encoding; rest is then empty
+	rest string
+	// a read went past the end or found an unknown encoding; rest is then empty
+	failed bool
 }
 
 func (c *packedCursor) fail() { *c = packedCursor{failed: true} }
@@ -43,14 +45,16 @@ const packedEnd = "\xff"
 // more reports whether an element follows.
 func (c *packedCursor) more() bool { return c.rest != "" && c.rest[:1] != packedEnd }
 
-// A packedDecoder decodes a compact encoding, and reports whether it is valid. It ends when yield returns false.
+// A packedDecoder calls yield for each element of a compact encoding, and reports whether the
+// encoding is valid. It stops and returns false if yield does.
 type packedDecoder func(packed string, yield func(word string) bool) (ok bool)
 
-// uncounted stands in the header of a ziplist or a listpack for any larger number of elements.
+// uncounted is the element count in the header of a ziplist or listpack that has too many elements
+// to count there.
 const uncounted = math.MaxUint16
 
-// A ziplist has its size (4 bytes), the offset of its last element (4) and their number (2). Each
-// begins with the length of the one before it.
+// ziplist decodes a ziplist. The header has the total size (4 bytes), the offset of the last
+// element (4) and the element count (2). Each element starts with the length of the previous one.
 func ziplist(packed string, yield func(string) bool) bool {
 	c := packedCursor{rest: packed}
 	size := c.little(4)
@@ -94,8 +98,8 @@ func (c *packedCursor) ziplistElement() string {
 	return ""
 }
 
-// A zipmap has a count (1 byte), and then pairs. A value is followed by as many unused bytes as the byte
-// after its length says.
+// zipmap decodes a zipmap: a count (1 byte) followed by name and value pairs. The byte after a
+// value's length gives the number of unused bytes that follow the value.
 func zipmap(packed string, yield func(string) bool) bool {
 	c := packedCursor{rest: packed}
 	length := func() uint64 {
@@ -119,7 +123,7 @@ func zipmap(packed string, yield func(string) bool) bool {
 	return c.rest == packedEnd
 }
 
-// An intset has the width of its numbers (4 bytes), their count (4), and the numbers.
+// intset decodes an intset: the width of each integer (4 bytes), their count (4), and the integers.
 func intset(packed string, yield func(string) bool) bool {
 	c := packedCursor{rest: packed}
 	width := c.little(4)
@@ -136,7 +140,8 @@ func intset(packed string, yield func(string) bool) bool {
 	return true
 }
 
-// A listpack has its size (4 bytes) and the number of its elements (2). Each ends with its own length.
+// listpack decodes a listpack. The header has the total size (4 bytes) and the element count (2).
+// Each element ends with its own length.
 func listpack(packed string, yield func(string) bool) bool {
 	r := newListpackReader(packed)
 	for r.more() {
@@ -207,8 +212,8 @@ func (c *packedCursor) listpackElement() string {
 	return ""
 }
 
-// backLengthSize returns how many bytes the length at the end of an element takes, seven bits in each. From
-// two bytes on, servers use one more for the largest number that would fit.
+// backLengthSize returns the size of the length field at the end of a listpack element, which holds
+// seven bits per byte. The limits are off by one from two bytes on, to match Redis.
 func backLengthSize(length int) int {
 	switch {
 	case length < 1<<7:
@@ -223,7 +228,7 @@ func backLengthSize(length int) int {
 	return 5
 }
 
-// A listpackWriter builds one listpack after the other.
+// A listpackWriter builds a listpack. It can be reused after reset.
 type listpackWriter struct {
 	b     []byte
 	count int
@@ -261,7 +266,8 @@ func (w *listpackWriter) number(n int64) {
 	w.endElement(from)
 }
 
-// endElement appends the length, which is read backwards: every byte but the first says that another precedes it.
+// endElement appends the length of the element that starts at from. The length is meant to be read
+// backwards, so every byte except the first has its top bit set.
 func (w *listpackWriter) endElement(from int) {
 	length := len(w.b) - from
 	size := backLengthSize(length)

@@ -4,10 +4,11 @@ package rdb
 
 import "errors"
 
-// A large value is decoded in parts, each of which is a valid value of its kind. The last part of a stream has its
-// counters and groups. A member that occurs in two parts is not noticed.
+// A large value is decoded in parts, each of which is a valid value of the same kind. The last part
+// of a stream carries its counters and groups. Duplicate members are detected only within a part.
 
-// partIsFull is asked before the next member is added, so the last part is never empty.
+// partIsFull reports whether the current part should be emitted. It is checked before adding a
+// member, so the last part is never empty.
 func (in *decoder) partIsFull() bool { return in.part != nil && in.maxSize-in.remaining >= PartSize }
 
 func (in *decoder) emit(part Value) {
@@ -17,7 +18,8 @@ func (in *decoder) emit(part Value) {
 	in.remaining = in.maxSize
 }
 
-// longText reads the value of a string, and returns its last part.
+// longText reads a string value. If the string is large, it emits all parts but the last, and
+// returns the last.
 func (in *decoder) longText() string {
 	n, special := in.lengthOrSpecial()
 	switch {
@@ -40,6 +42,7 @@ func (in *decoder) setStringLength(length uint64) {
 	in.stringLength = int(length)
 }
 
+// longCompressed decompresses an LZF string, emitting parts as it goes, and returns the last part.
 func (in *decoder) longCompressed(packedSize, size uint64) string {
 	if size <= PartSize {
 		return in.compressed(packedSize, size)
@@ -48,6 +51,7 @@ func (in *decoder) longCompressed(packedSize, size uint64) string {
 	var c packedCursor
 	var out []byte
 	for in.err == nil && !c.failed && uint64(len(out)) <= size {
+		// Refill the input so that it always holds a complete run.
 		if len(c.rest) < lzfMaxRun && packedSize > 0 {
 			piece := min(packedSize, bufferSize)
 			c.rest += in.raw(piece)
@@ -56,6 +60,7 @@ func (in *decoder) longCompressed(packedSize, size uint64) string {
 		if c.rest == "" {
 			break
 		}
+		// Emit a part, but keep a full window of output for back references.
 		if len(out) >= PartSize+lzfWindow {
 			in.emit(Value{Text: string(out[:PartSize])})
 			out, size = append(out[:0], out[PartSize:]...), size-PartSize
@@ -70,13 +75,15 @@ func (in *decoder) longCompressed(packedSize, size uint64) string {
 
 var errStopped = errors.New("the reader of the parts has stopped")
 
-// OpenPayload checks a result of DUMP. A large value has Parts, which read the payload again. most bounds what is
-// decoded in one piece, and the length of a string.
+// OpenPayload validates and decodes a DUMP payload. A large value is not kept in memory. Its Parts
+// iterator decodes the payload again on each use. most limits the size of what is decoded in one
+// piece, and the length of a string.
 func OpenPayload(payload []byte, most int) (Value, error) {
 	start, err := openPayload(payload, most)
 	if err != nil {
 		return Value{}, err
 	}
+	// Decode the whole payload once, to validate it and to see whether it has more than one part.
 	large := false
 	v, err := start.onlyValue(func(*Value) error {
 		large = true
@@ -103,7 +110,8 @@ func OpenPayload(payload []byte, most int) (Value, error) {
 	return v, nil
 }
 
-// emitPending passes on the pending entries of large groups in parts of their own, and removes them.
+// emitPending emits the pending entries of large consumer groups as separate parts, and removes
+// them from s.
 func (in *decoder) emitPending(s *StreamValue) {
 	const perPart = PartSize / 64
 	for i := range s.Groups {

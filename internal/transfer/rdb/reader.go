@@ -12,16 +12,18 @@ import (
 	"strings"
 )
 
-// A Reader reads a file, key by key. It may read ahead, but never waits for more than the file has.
+// A Reader reads an RDB file key by key. It may read ahead, but never blocks waiting for bytes
+// beyond the end of the snapshot.
 type Reader struct {
-	// TakesBase admits the base of an append-only file, for a caller that reads the rest too.
+	// TakesBase allows the base file of an append-only file. Set it only if the incremental files
+	// are read too.
 	TakesBase bool
 
 	in       decoder
 	database int
 }
 
-// NewReader returns a Reader of a file from its first byte on.
+// NewReader returns a Reader for the RDB file that starts at the current position of from.
 func NewReader(from io.Reader) *Reader {
 	return &Reader{in: decoder{from: from, maxSize: MaxWhole, buf: make([]byte, 0, bufferSize)}}
 }
@@ -29,7 +31,7 @@ func NewReader(from io.Reader) *Reader {
 // Offset returns how many bytes have been decoded.
 func (r *Reader) Offset() int64 { return r.in.offset() }
 
-// Notes names what has been skipped or changed so far.
+// Notes describes the content that has been skipped or changed so far.
 func (r *Reader) Notes() []string { return r.in.notes }
 
 func (in *decoder) note(text string) {
@@ -38,17 +40,19 @@ func (in *decoder) note(text string) {
 	}
 }
 
-// Next returns the next key, also if it has expired. After the last it checks the file's checksum, and
-// returns io.EOF. Any other error says where in the file it was found.
+// Next returns the next key, even if it has expired. After the last key it verifies the file's
+// checksum and returns io.EOF. Any other error includes its position in the file.
 func (r *Reader) Next() (Entry, error) { return r.NextInParts(nil, nil) }
 
-// NextInParts is Next with memory that does not depend on the size of the key. It passes all parts but the last to
-// part, and returns the last. whole may be nil; it is given a key without its value, and says that this is not to be cut.
+// NextInParts reads the next key in bounded memory, however large the key is. It passes every part
+// but the last to part, and returns the last. whole, if not nil, is called with the key before its
+// value is read, and returns true if the value must not be split. Errors are reported as by Next.
 func (r *Reader) NextInParts(whole func(*Entry) bool, part func(*Entry) error) (Entry, error) {
 	in := &r.in
 	if in.version == 0 {
 		r.header()
 	}
+	// Process opcodes until a key follows. An expiry opcode applies to the next key.
 	var expires int64
 	for in.err == nil {
 		switch op := in.byte(); {
@@ -65,7 +69,7 @@ func (r *Reader) NextInParts(whole func(*Entry) bool, part func(*Entry) error) (
 			if in.err != nil {
 				return Entry{}, fmt.Errorf("key %.100q of database %d, at byte %d: %w", e.Key, e.Database, in.offset(), in.err)
 			}
-			if !e.Empty() { // old servers have written such keys, and newer ones skip them
+			if !e.Empty() { // old servers wrote empty collections, which newer servers skip
 				return e, nil
 			}
 			expires = 0
@@ -96,7 +100,7 @@ func (r *Reader) readValue(encoding byte, e *Entry, whole func(*Entry) bool, par
 	e.Length = in.stringLength
 }
 
-// Skip checks the next key, and keeps nothing of it.
+// Skip validates the next key and discards it.
 func (r *Reader) Skip() error {
 	_, err := r.NextInParts(nil, func(*Entry) error { return nil })
 	return err
@@ -194,10 +198,11 @@ func EachAux(file io.Reader, f func(name, value string) error) error {
 	return nil
 }
 
-// StreamDatabase returns the database that is selected in the replication stream after a snapshot. A
-// primary begins with SELECT, but a replica passes its own primary's stream on as it is.
+// StreamDatabase returns the database that is selected at the start of the replication stream that
+// follows a snapshot. A primary starts its stream with SELECT, but a replica forwards its own
+// primary's stream unchanged.
 func StreamDatabase(snapshot io.ReaderAt) (database int) {
-	// The reader of the keys reports any damage.
+	// Ignore errors. Any damage is reported when the keys are read.
 	EachAux(io.NewSectionReader(snapshot, 0, bufferSize), func(name, value string) error {
 		if name == "repl-stream-db" {
 			database, _ = strconv.Atoi(value)
@@ -207,7 +212,8 @@ func StreamDatabase(snapshot io.ReaderAt) (database int) {
 	return max(database, 0)
 }
 
-// libraryName finds the name in a first line such as "#!lua name=sessions".
+// libraryName extracts the name of a function library from its first line, such as "#!lua
+// name=sessions".
 func libraryName(code string) string {
 	line, _, _ := strings.Cut(code, "\n")
 	_, name, _ := strings.Cut(line, "name=")
@@ -215,8 +221,8 @@ func libraryName(code string) string {
 	return name
 }
 
-// skipModuleData reads what a module keeps apart from keys, such as the definition of a search index. Each
-// item of it begins with its type.
+// skipModuleData skips the data that a module stores outside keys, such as the definition of a
+// search index. Each item starts with its type.
 func (r *Reader) skipModuleData() {
 	const end, signedInt, unsignedInt, float, double, text = 0, 1, 2, 3, 4, 5
 	in := &r.in
@@ -237,7 +243,7 @@ func (r *Reader) skipModuleData() {
 	}
 }
 
-// firstWithSum is the first version of a file that ends with a checksum.
+// firstWithSum is the first version whose files end with a checksum.
 const firstWithSum = 5
 
 func (r *Reader) end() {
@@ -254,12 +260,12 @@ func (r *Reader) end() {
 	in.fail(io.EOF)
 }
 
-// ErrPayload refuses a payload before its value is read.
+// ErrPayload is returned for a payload whose trailer has an unknown version or a wrong checksum.
 var ErrPayload = errors.New("the version or the checksum of the payload is wrong")
 
 const trailerSize = 2 + 8
 
-// openPayload checks the trailer of a result of DUMP.
+// openPayload verifies the trailer of a DUMP payload, and returns a decoder for the rest.
 func openPayload(payload []byte, most int) (decoder, error) {
 	size := len(payload) - trailerSize
 	if size < 0 {
@@ -272,7 +278,8 @@ func openPayload(payload []byte, most int) (decoder, error) {
 	return in, nil
 }
 
-// onlyValue reads a copy of the input of a payload.
+// onlyValue decodes the single value of a payload. It works on a copy of the decoder, so it can be
+// called repeatedly.
 func (in decoder) onlyValue(part func(*Value) error) (Value, error) {
 	in.part = part
 	v := in.value(in.byte())
@@ -285,7 +292,8 @@ func (in decoder) onlyValue(part func(*Value) error) (Value, error) {
 	return v, nil
 }
 
-// DecodePayload reads a result of DUMP in one piece of at most so many bytes. The value shares no memory with it.
+// DecodePayload decodes a DUMP payload in one piece. It fails if the value exceeds most bytes. The
+// value shares no memory with payload.
 func DecodePayload(payload []byte, most int) (Value, error) {
 	in, err := openPayload(payload, most)
 	if err != nil {

@@ -7,12 +7,14 @@ import (
 	"slices"
 )
 
-// A stream's entries are in nodes. A node is an ID and a listpack of these elements:
+// A stream's entries are stored in nodes. A node is a base ID and a listpack, which holds a head
+// followed by the entries:
 //
-//	head    live entries, deleted entries, number of fields, their names, 0
-//	entry   flags, time and sequence as differences to the node's ID, fields, number of elements so far
+//	head    count of live entries, count of deleted entries, number of fields, field names, 0
+//	entry   flags, time and sequence relative to the base ID, fields, count of the entry's preceding elements
 //
-// The fields of an entry are the values for the names of the head, or a count and so many pairs.
+// If the flag entryHeadFields is set, an entry's fields are just the values for the head's field
+// names. Otherwise they are a count followed by name and value pairs.
 const (
 	entryDeleted    = 1
 	entryHeadFields = 2
@@ -20,13 +22,14 @@ const (
 
 const idSize = 16
 
-// ReleasedOwner is the consumer that gets the pending entries which XNACK of Redis 8.8 has left without one.
+// ReleasedOwner is the consumer that is given the pending entries which Redis 8.8's XNACK has left
+// without an owner.
 const ReleasedOwner = "released"
 
 func (in *decoder) id() ID    { return ID{in.length(), in.length()} }
 func (in *decoder) rawID() ID { return ID{in.big(8), in.big(8)} }
 
-// An streamSummary describes all entries of a stream, whatever part they are in.
+// A streamSummary holds the count and ID range of a stream's entries, across all its parts.
 type streamSummary struct {
 	entries     uint64
 	first, last ID
@@ -40,7 +43,7 @@ func (o *streamSummary) add(id ID) {
 	o.last = id
 }
 
-// A streamBuilder collects a stream.
+// A streamBuilder accumulates a stream while it is decoded.
 type streamBuilder struct {
 	StreamValue
 	streamSummary
@@ -52,7 +55,7 @@ func (in *decoder) stream(encoding byte) *StreamValue {
 	length := in.length()
 	s.LastID, s.Added = in.id(), length
 	if encoding >= typeStreamCounted {
-		in.id() // of the first entry
+		in.id() // the first entry's ID, which is not needed
 		s.MaxDeleted = in.id()
 		s.Added = in.length()
 	}
@@ -71,6 +74,7 @@ func (in *decoder) stream(encoding byte) *StreamValue {
 	return &s.StreamValue
 }
 
+// streamNode reads one node of a stream, and adds its live entries to s.
 func (in *decoder) streamNode(s *streamBuilder) {
 	key := []byte(in.text())
 	r := newListpackReader(in.text())
@@ -79,6 +83,7 @@ func (in *decoder) streamNode(s *streamBuilder) {
 		return
 	}
 	base := ID{binary.BigEndian.Uint64(key), binary.BigEndian.Uint64(key[8:])}
+	// Read the head.
 	live := r.number()
 	r.number() // deleted entries
 	names := in.words(r, r.number())
@@ -97,6 +102,7 @@ func (in *decoder) streamNode(s *streamBuilder) {
 			e.Words = in.words(r, 2*r.number())
 		}
 		r.number()
+		// Deleted entries stay in the listpack. Skip them, and refund their size.
 		if flags&entryDeleted != 0 {
 			in.remaining = room
 			continue
@@ -109,7 +115,7 @@ func (in *decoder) streamNode(s *streamBuilder) {
 	}
 }
 
-// wordCost is what a word of an entry counts with, beyond its bytes.
+// wordCost is the overhead in bytes charged for each field name and value of a stream entry.
 const wordCost = 1
 
 func (in *decoder) words(r *listpackReader, n int64) (words []string) {
@@ -143,8 +149,8 @@ func (in *decoder) addEntry(s *streamBuilder, e StreamEntry) {
 	s.add(e.ID)
 }
 
-// readUpTo returns the Group.Read that Redis assumes in an encoding without counters, where the present
-// entries count as all that were added.
+// readUpTo returns the Group.Read that Redis assumes for a group at id when the encoding has no
+// counters. It treats the current entries as all that were ever added.
 func (s *streamBuilder) readUpTo(id ID) int64 {
 	switch {
 	case s.entries == 0, id.Compare(s.first) < 0:
@@ -165,6 +171,7 @@ func (in *decoder) group(encoding byte, s *streamBuilder) Group {
 	} else {
 		g.Read = s.readUpTo(g.LastID)
 	}
+	// The group's pending entries come first. Each consumer then lists the IDs that it owns.
 	in.repeat(func() {
 		in.charge(idSize)
 		g.Pending = append(g.Pending, Pending{ID: in.rawID(), Delivered: in.milliseconds(), Deliveries: in.length()})
@@ -187,7 +194,7 @@ func (in *decoder) group(encoding byte, s *streamBuilder) Group {
 	if name, found := findDuplicate(g.Consumers, func(c *Consumer) string { return c.Name }); found {
 		in.damaged("consumer %.64q occurs twice", name)
 	}
-	if slices.Contains(owned, false) { // an ID that occurs twice has one without
+	if slices.Contains(owned, false) { // also catches duplicate IDs, since only one of them gets an owner
 		in.damaged("group %.64q has a pending entry without a consumer", g.Name)
 	}
 	return g
@@ -218,10 +225,10 @@ func (in *decoder) assignReleased(g *Group, owned []bool) {
 	in.note("stream entries that XNACK has released are pending for the consumer " + ReleasedOwner + ", and can be claimed at once")
 }
 
-// skipProducers reads what Redis 8.6 keeps to recognise a repeated XADD.
+// skipProducers skips the state that Redis 8.6 keeps to detect a repeated XADD.
 func (in *decoder) skipProducers() {
-	in.length() // for how long
-	in.length() // how many for each producer
+	in.length() // how long IDs are remembered
+	in.length() // how many IDs are remembered per producer
 	in.repeat(func() {
 		in.text()
 		in.repeat(func() {
@@ -234,7 +241,7 @@ func (in *decoder) skipProducers() {
 	in.length()
 }
 
-// A written node ends at the limits that servers have by default.
+// The size limits for written nodes, which match the servers' defaults.
 const (
 	nodeEntries = 100
 	nodeBytes   = 4096
@@ -250,6 +257,7 @@ func (o *encoder) rawID(id ID) {
 }
 
 func (o *encoder) stream(v *Value) {
+	// The node count precedes the nodes, so count them in a first pass.
 	var all streamSummary
 	nodes := 0
 	for part := range v.Each {
@@ -273,6 +281,7 @@ func (o *encoder) stream(v *Value) {
 			break
 		}
 	}
+	// The stream's metadata and consumer groups follow the nodes.
 	s := v.Stream
 	o.length(all.entries)
 	o.id(slices.MaxFunc([]ID{s.LastID, all.last}, ID.Compare))
@@ -301,6 +310,8 @@ func splitIntoNodes(entries []StreamEntry) (nodes [][]StreamEntry) {
 	return nodes
 }
 
+// packNode encodes entries as the listpack of one node. The first entry supplies the head's field
+// names.
 func packNode(w *listpackWriter, entries []StreamEntry) []byte {
 	head := entries[0]
 	w.reset()
@@ -352,6 +363,7 @@ func (o *encoder) group(g *Group) {
 	if o.version >= Redis7 {
 		o.length(uint64(g.Read))
 	}
+	// Write all pending entries, and then each consumer with the IDs that it owns.
 	owned := map[string][]ID{}
 	o.count(len(g.Pending))
 	for _, p := range g.Pending {

@@ -25,27 +25,28 @@ const (
 type Entry struct {
 	Database int
 	Key      string
-	Expires  int64 // ms since 1970; 0: never
+	Expires  int64 // Unix milliseconds; 0 means no expiry
 	Value
 
-	// Of a key that is read in parts; see Reader.NextInParts.
-	Later, More bool // other parts precede this one, and follow it
-	Length      int  // of the whole string
+	// The following fields are set if the key is read in parts. See Reader.NextInParts.
+	Later, More bool // Later: an earlier part exists. More: a further part follows
+	Length      int  // total length of a string that is split
 }
 
-// A Value is independent of its encoding. Only the field of its kind is set.
+// A Value is a decoded Redis value, independent of its RDB encoding. Only the field for its Kind is
+// set.
 type Value struct {
 	Kind    Kind
 	Text    string
-	Members []Member // of a list, a set, a sorted set or a hash; those of a list may repeat
+	Members []Member // for a list, set, sorted set or hash; only a list may have duplicates
 	Stream  *StreamValue
 
-	// Parts, unless it is nil, yields Text, Members or Stream.Entries in pieces, as often as it is called. Each is
-	// valid until the next.
+	// Parts, if not nil, yields the Text, Members or Stream.Entries of a large value in pieces. It
+	// can be iterated repeatedly. Each piece is valid only until the next is yielded.
 	Parts iter.Seq[*Value]
 }
 
-// Each yields the parts of the value, or the value itself.
+// Each yields the parts of the value, or the value itself if it has no Parts.
 func (v *Value) Each(yield func(*Value) bool) {
 	if v.Parts != nil {
 		v.Parts(yield)
@@ -54,7 +55,8 @@ func (v *Value) Each(yield func(*Value) bool) {
 	yield(v)
 }
 
-// Len counts the bytes of a string, or the members of anything but a stream.
+// Len returns the length of a string in bytes, or the number of members of a collection. It returns
+// 0 for a stream.
 func (v *Value) Len() (n int) {
 	for part := range v.Each {
 		if v.Kind == String {
@@ -87,10 +89,10 @@ func (v *Value) DropFieldTTLs() {
 
 // A Member is an item of a list, a member of a set or a sorted set, or a field of a hash.
 type Member struct {
-	Name    string  // of a list: the item
-	Value   string  // of a field
+	Name    string  // the list item, set member or field name
+	Value   string  // the value of a hash field
 	Score   float64 // never NaN
-	Expires int64   // of a field, in ms since 1970; 0: never
+	Expires int64   // expiry time of a hash field in Unix milliseconds; 0 means none
 }
 
 // HasFieldTTLs reports whether the value is a hash with a field that expires.
@@ -109,8 +111,8 @@ func (v *Value) HasFieldTTLs() bool {
 	return false
 }
 
-// Empty reports whether the value is a collection without members, which no server keeps. A stream
-// exists without entries.
+// Empty reports whether the value is a collection without members, which servers do not store. A
+// stream never counts as empty, because it can exist without entries.
 func (v *Value) Empty() bool {
 	return v.Kind != String && v.Kind != Stream && len(v.Members) == 0 && v.Parts == nil
 }
@@ -125,46 +127,48 @@ func (id ID) Compare(o ID) int {
 
 // A StreamValue is a stream with its consumer groups.
 type StreamValue struct {
-	Entries    []StreamEntry // by ID
-	LastID     ID            // no entry has a larger one
+	Entries    []StreamEntry // sorted by ID
+	LastID     ID            // at least as large as every entry's ID
 	MaxDeleted ID
-	Added      uint64 // entries since the stream began
+	Added      uint64 // number of entries ever added
 	Groups     []Group
 }
 
-// A StreamEntry has fields and values in turn, at least one of each.
+// A StreamEntry is one entry of a stream. Words alternates field names and values, and has at least
+// one pair.
 type StreamEntry struct {
 	ID    ID
 	Words []string
 }
 
-// UnknownRead is the Group.Read of a group that has not counted its entries.
+// UnknownRead is the value of Group.Read if the number of entries read is not known.
 const UnknownRead = -1
 
 // A Group is a consumer group.
 type Group struct {
 	Name      string
 	LastID    ID
-	Read      int64     // entries, or UnknownRead
-	Pending   []Pending // by ID
+	Read      int64     // number of entries read, or UnknownRead
+	Pending   []Pending // sorted by ID
 	Consumers []Consumer
 }
 
 // A Pending is an entry that was delivered and not acknowledged.
 type Pending struct {
 	ID         ID
-	Consumer   string // one of the group's
+	Consumer   string // the name of one of the group's Consumers
 	Delivered  int64  // ms since 1970
 	Deliveries uint64
 }
 
-// A Consumer has its times in ms since 1970. Active is -1 if it has never been given an entry.
+// A Consumer is a member of a consumer group. Seen and Active are Unix milliseconds. Active is -1
+// if the consumer has never received an entry.
 type Consumer struct {
 	Name         string
 	Seen, Active int64
 }
 
-// Size returns the bytes of the value, with so many for each member.
+// Size returns the number of bytes in the value, plus overhead for each member or stream entry.
 func (v *Value) Size(overhead int) (size int) {
 	for part := range v.Each {
 		size += part.sizeOfPart(overhead)

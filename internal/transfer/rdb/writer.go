@@ -12,17 +12,17 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// An encoder encodes values in one version.
+// An encoder encodes values in one RDB version.
 type encoder struct {
-	to      io.Writer // nil: b keeps all
+	to      io.Writer // nil to accumulate all output in b
 	b       []byte
-	sum     uint64 // of what has left b
-	flushed int    // its length
+	sum     uint64 // checksum of the bytes already flushed
+	flushed int    // number of bytes already flushed
 	version Version
-	err     error // the first of to
+	err     error // the first error from to
 }
 
-// spill passes the buffer on if it is full.
+// spill flushes the buffer if it is full.
 func (o *encoder) spill() {
 	if o.to != nil && len(o.b) >= bufferSize {
 		o.flush()
@@ -71,7 +71,7 @@ func (o *encoder) bytes(s string) {
 	o.spill()
 }
 
-// typeOf returns the type as which a version has a value.
+// typeOf returns the RDB type number with which v is written in the given version.
 func typeOf(v *Value, version Version) (byte, error) {
 	switch {
 	case v.Kind == Stream && version >= Valkey8:
@@ -154,12 +154,12 @@ func (o *encoder) fields(fields []Member, encoding byte, earliest int64) {
 	}
 }
 
-// Payload returns a value as DUMP does. The error is ErrFieldTTLs.
+// Payload encodes a value in the format of DUMP. The only possible error is ErrFieldTTLs.
 func Payload(v *Value, version Version) ([]byte, error) {
 	return AppendPayload(make([]byte, 0, 64+len(v.Text)), v, version)
 }
 
-// AppendPayload is Payload into a buffer.
+// AppendPayload appends the DUMP encoding of a value to b. The only possible error is ErrFieldTTLs.
 func AppendPayload(b []byte, v *Value, version Version) ([]byte, error) {
 	encoding, err := typeOf(v, version)
 	if err != nil {
@@ -172,7 +172,8 @@ func AppendPayload(b []byte, v *Value, version Version) ([]byte, error) {
 	return o.b, nil
 }
 
-// PayloadSize returns the length of a Payload that does not fail, without holding it.
+// PayloadSize returns the length of the value's Payload, without building it in memory. The version
+// must be able to hold the value.
 func PayloadSize(v *Value, version Version) int {
 	encoding, _ := typeOf(v, version)
 	o := encoder{to: io.Discard, version: version}
@@ -180,13 +181,13 @@ func PayloadSize(v *Value, version Version) int {
 	return 1 + o.flushed + len(o.b) + trailerSize
 }
 
-// A Writer writes a file. The same entries give the same bytes.
+// A Writer writes an RDB file. Its output is deterministic.
 type Writer struct {
 	out      encoder
 	database int // -1 before the first entry
 }
 
-// NewWriter begins a file. created is in ms since 1970.
+// NewWriter starts an RDB file. created is the creation time in Unix milliseconds.
 func NewWriter(to io.Writer, version Version, created int64) *Writer {
 	w := &Writer{out: encoder{to: to, version: version}, database: -1}
 	if version.ofValkey() {
@@ -198,14 +199,15 @@ func NewWriter(to io.Writer, version Version, created int64) *Writer {
 	return w
 }
 
-// Aux writes a setting that servers log or ignore.
+// Aux writes an auxiliary field. Servers ignore fields that they do not know.
 func (w *Writer) Aux(name, value string) {
 	w.out.b = append(w.out.b, opAux)
 	w.out.text(name)
 	w.out.text(value)
 }
 
-// Write adds a key. After ErrFieldTTLs nothing of it has been written.
+// Write writes a key. If it fails with ErrFieldTTLs, nothing has been written and the Writer
+// remains usable.
 func (w *Writer) Write(e *Entry) error {
 	o := &w.out
 	encoding, err := typeOf(&e.Value, o.version)
@@ -227,7 +229,7 @@ func (w *Writer) Write(e *Entry) error {
 	return o.err
 }
 
-// Close ends the file. It does not close what that is written to.
+// Close writes the end marker and checksum, and flushes. It does not close the underlying writer.
 func (w *Writer) Close() error {
 	o := &w.out
 	o.b = append(o.b, opEnd)

@@ -24,30 +24,31 @@ import (
 	"lateral/internal/transfer/bulk"
 )
 
-// Config is the service as a Job uses it.
+// Config gives a Job access to the service that it runs in.
 type Config struct {
 	Space    *keyspace.Keyspace
 	Node     bulk.Node
 	Snapshot backup.Source
-	// Forward carries out commands in a forwarded region.
+	// Forward runs commands in an exact region whose leader is another host.
 	Forward func(ctx context.Context, r *keyspace.Region, commands [][][]byte) error
-	Dir     string           // for PreviousFile
-	Archive *archive.Archive // keeps that file afterwards; may be nil
+	Dir     string           // the directory for PreviousFile
+	Archive *archive.Archive // keeps PreviousFile as a restore point; may be nil
 	Logger  *slog.Logger
 }
 
 // PreviousFile is the name of the backup that an import makes before its first change.
 const PreviousFile = "before-import.rdb"
 
-// intactFile takes its place after an import that was cut off.
+// intactFile is used instead of PreviousFile if an earlier import was interrupted, so that the
+// earlier backup is not overwritten.
 const intactFile = "intact.rdb"
 
-// Options say what happens to the keys that the cluster has. Without Merge or Flush, a region that gets keys
-// must be empty.
+// Options say what happens to the cluster's existing keys. Without Merge or Flush, every region
+// that receives keys must be empty.
 type Options struct {
 	Merge bool `json:"merge"`
 	Flush bool `json:"flush"`
-	Evict bool `json:"evict"` // keys with a lifetime may be evicted
+	Evict bool `json:"evict"` // allows evicting keys that have a TTL
 
 	Scope *Scope `json:"scope,omitempty"`
 }
@@ -68,8 +69,8 @@ const (
 // Status is the state of a Job.
 type Status struct {
 	Phase   Phase    `json:"phase"`
-	Keys    int      `json:"keys"`    // that this phase has handled; at the end, that were stored
-	Expired int      `json:"expired"` // further keys, which it has skipped
+	Keys    int      `json:"keys"`    // keys handled in this phase; at the end, keys stored
+	Expired int      `json:"expired"` // keys skipped because they had expired
 	Notes   []string `json:"notes,omitempty"`
 
 	Changed  bool              `json:"changed"`            // the cluster no longer has the old data
@@ -83,7 +84,7 @@ type Status struct {
 type Job struct {
 	config  Config
 	options Options
-	chosen  []*keyspace.Region // of Scope.Databases
+	chosen  []*keyspace.Region // the base regions of Scope.Databases
 	plan    bulk.Plan
 	hold    *bulk.Hold
 
@@ -96,7 +97,7 @@ func New(c Config, o Options) *Job {
 	return &Job{config: c, options: o, status: Status{Phase: Measuring}}
 }
 
-// Status may be called while the Job runs.
+// Status returns the Job's current state. It may be called while the Job runs.
 func (j *Job) Status() Status {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -117,7 +118,8 @@ func (j *Job) note(format string, args ...any) {
 	j.update(func(s *Status) { s.Notes = append(s.Notes, fmt.Sprintf(format, args...)) })
 }
 
-// Run loads a file, and leaves the outcome in the Status. ctx cancels it until its first change.
+// Run loads an RDB file, and records the result in the Status. Canceling ctx stops the Job only
+// before its first change.
 func (j *Job) Run(ctx context.Context, file io.ReaderAt) {
 	err := j.run(bulk.Exempt(ctx), file)
 	if status := j.Status(); err != nil {
@@ -141,7 +143,8 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 		return err
 	}
 	err := j.prepare(ctx, file)
-	for errors.Is(err, bulk.ErrBusy) { // what a merge adds depends on the other import's keys
+	// Measure again after waiting, because the other import changes how much a merge would add.
+	for errors.Is(err, bulk.ErrBusy) {
 		j.awaitOtherImport(ctx)
 		err = j.prepare(ctx, file)
 	}
@@ -152,6 +155,7 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 	if err := j.countBacked(ctx, j.hold.First.Reports[0]); err != nil {
 		return err
 	}
+	// Check again, now that clients can no longer change the regions.
 	if err := j.check(j.hold.First.Reports); err != nil {
 		return err
 	}
@@ -164,7 +168,8 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 	return j.replace(ctx, file)
 }
 
-// prepare takes the hold, unless it is evident without one that the file does not fit.
+// prepare measures the file and acquires the hold. It checks the capacity first, so that clients
+// are not blocked for a file that clearly does not fit.
 func (j *Job) prepare(ctx context.Context, file io.ReaderAt) error {
 	if err := j.measure(ctx, file); err != nil {
 		return err
@@ -181,11 +186,14 @@ func (j *Job) prepare(ctx context.Context, file io.ReaderAt) error {
 	return err
 }
 
-// countBacked puts the keys of backing tiers into this node's report, which has only those in memory.
+// countBacked adds the keys in backing tiers to this node's report, which otherwise counts only
+// keys in memory.
 func (j *Job) countBacked(ctx context.Context, own bulk.Report) error {
 	for name, usage := range own.Regions {
 		r := j.config.Space.RegionNamed(name)
-		if r == nil || usage.Keys > 0 { // the check needs no more than that, and clients wait meanwhile
+		// The check only needs to know whether the region is empty, so skip the slow count while
+		// clients are waiting.
+		if r == nil || usage.Keys > 0 {
 			continue
 		}
 		keys, counted, err := r.CountBacked(ctx)
@@ -200,7 +208,8 @@ func (j *Job) countBacked(ctx context.Context, own bulk.Report) error {
 	return nil
 }
 
-// awaitOtherImport pauses at random, so that two imports that have each held some nodes do not meet again.
+// awaitOtherImport waits until no other import holds any node. It polls at random intervals, so
+// that two imports that collided do not collide again.
 func (j *Job) awaitOtherImport(ctx context.Context) {
 	j.enter(Waiting)
 	for err := bulk.ErrBusy; errors.Is(err, bulk.ErrBusy) && ctx.Err() == nil; {
@@ -209,7 +218,7 @@ func (j *Job) awaitOtherImport(ctx context.Context) {
 	}
 }
 
-// NotEmpty refuses a region that has keys.
+// NotEmpty returns the error for an import into a region that already has keys.
 func NotEmpty(region string, keys int64) *bulk.RoomError {
 	return &bulk.RoomError{Text: fmt.Sprintf("%s is not empty; it has keys: %d", textfmt.Region(region), keys),
 		Remedy: "add --merge to keep those that the source lacks, or --flush to clear all databases first"}
@@ -228,7 +237,8 @@ func (j *Job) check(reports []bulk.Report) error {
 	return j.plan.Check(reports)
 }
 
-// anyRegionHad reports whether one of the regions had a property on this node when the hold began.
+// anyRegionHad reports whether property was true on this node for any region of the plan when the
+// hold began.
 func (j *Job) anyRegionHad(property func(bulk.Usage) bool) bool {
 	own := j.hold.First.Reports[0]
 	return slices.ContainsFunc(j.plan.Regions(), func(region string) bool { return property(own.Regions[region]) })
@@ -239,7 +249,8 @@ func isRemote(u bulk.Usage) bool { return u.Remote }
 
 func (j *Job) previousFile() string { return filepath.Join(j.config.Dir, PreviousFile) }
 
-// savedFile spares the file of an import that was cut off, which has the last data that was whole.
+// savedFile returns the path for saving the current keys. After an interrupted import it avoids
+// PreviousFile, which holds the last complete data.
 func (j *Job) savedFile() string {
 	if j.anyRegionHad(isMarked) {
 		return filepath.Join(j.config.Dir, intactFile)
@@ -254,7 +265,8 @@ func (j *Job) intactRegions() []string {
 	return slices.DeleteFunc(j.plan.Regions(), func(region string) bool { return j.usage(region).Marked })
 }
 
-// needsSave is true for a restore even if the regions are empty, so that it can be undone.
+// needsSave reports whether the current keys must be saved before loading. A restore saves even
+// empty regions, so that it can be undone.
 func (j *Job) needsSave() bool {
 	return slices.ContainsFunc(j.intactRegions(), func(region string) bool { return j.options.Scope != nil || j.usage(region).Keys > 0 })
 }
@@ -275,8 +287,9 @@ func (j *Job) save(ctx context.Context) error {
 	})
 }
 
-// replace loads the file, or else the saved keys again.
+// replace loads the file. If that fails, it rolls back to the saved keys where possible.
 func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
+	// Keep the saved file only if the load failed and left the data changed.
 	defer func() {
 		switch {
 		case err == nil:
@@ -294,6 +307,7 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 	if err != nil {
 		return err
 	}
+	// The first change follows, so ignore cancellation from here on.
 	ctx = context.WithoutCancel(ctx)
 	j.config.Logger.Info("import begins; clients wait", "regions", j.plan.Regions(), "flush", j.options.Flush)
 	j.enter(Loading)
@@ -303,7 +317,9 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 		j.noteEvictions()
 		return nil
 	}
-	// Clearing a region would take the keys that only a tier has, which the saved file may lack.
+	// A rollback clears the regions. It must not run if another import has taken over, if the saved
+	// data is incomplete because of an earlier import, or if it would delete keys that exist only
+	// in a remote tier.
 	undoLoses := !j.options.Flush && j.anyRegionHad(isRemote)
 	if errors.Is(err, bulk.ErrDisplaced) || j.anyRegionHad(isMarked) || undoLoses {
 		return err

@@ -22,7 +22,7 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// fileVersion holds every value.
+// fileVersion is an RDB version that can represent every value.
 const fileVersion = rdb.Redis74
 
 // EmptyFile returns a file without keys.
@@ -32,17 +32,18 @@ func EmptyFile() io.ReaderAt {
 	return bytes.NewReader(b.Bytes())
 }
 
-// A fileRecord is a key of a file that has not expired, or a part of one.
+// A fileRecord is an unexpired key from the RDB file, or one part of a large key.
 type fileRecord struct {
 	entry  rdb.Entry
 	region *keyspace.Region
 	put    bulk.Put
-	next   bulk.Part // what the next part of the key begins with
+	next   bulk.Part // the template for the key's next part
 }
 
-// each calls f with the records of a file, and counts them in the Status.
+// each calls f for every record of the file, and counts the keys in the Status.
 func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) error) error {
 	in := rdb.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
+	// Only a database without a tier can take a key in parts.
 	whole := func(e *rdb.Entry) bool {
 		key, err := j.config.Space.Resolve(e.Database, e.Key)
 		return err == nil && !key.Region.Sequential()
@@ -70,8 +71,9 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) er
 	return failure
 }
 
-// cutMembers takes from a part of a large key as much as one write should have. Each member may belong into another
-// leaf, which the write copies.
+// cutMembers splits off as many members of a large key's part as one write should carry, and leaves
+// the others in rest. Each member may fall into a different leaf of the collection, and a write
+// copies every leaf that it touches.
 func cutMembers(rest *rdb.Entry) (first rdb.Entry, more bool) {
 	const most = 512
 	first = *rest
@@ -108,6 +110,7 @@ func (j *Job) handleRecord(r *fileRecord, f func(*fileRecord) error) error {
 	return err
 }
 
+// resolve finds the region for r.entry, and fills in r.put. lives is false if the key has expired.
 func (r *fileRecord) resolve(space *keyspace.Keyspace) (lives bool, err error) {
 	e := &r.entry
 	if e.Expires != 0 && e.Expires <= time.Now().UnixMilli() {
@@ -134,6 +137,8 @@ func (r *fileRecord) resolvePart() error {
 	payload, err := rdb.Payload(&e.Value, fileVersion)
 	r.put.Part = new(r.next)
 	r.put.Part.Payload = borrow.String(payload)
+	// Until a part has contained a member without a TTL, the key may expire between parts, so later
+	// parts must be able to create it.
 	permanent := e.Kind != rdb.Hash || slices.ContainsFunc(e.Members, func(m rdb.Member) bool { return m.Expires == 0 })
 	r.next.Later, r.next.Creates = true, r.next.Creates && !permanent
 	r.next.Offset += len(e.Text)
@@ -144,7 +149,7 @@ func (r *fileRecord) failed(err error) error {
 	return fmt.Errorf("key %.100q of database %d: %w", r.entry.Key, r.entry.Database, err)
 }
 
-// measure makes the plan.
+// measure reads the file, and computes in j.plan how much each region will grow.
 func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 	j.enter(Measuring)
 	j.plan = bulk.Plan{Growth: map[string]bulk.Size{}, Clears: j.options.Flush, Evicts: j.options.Evict}
@@ -155,6 +160,7 @@ func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 		if err != nil {
 			return r.failed(err)
 		}
+		// Add up the parts of a large key, and count the key after its last part.
 		if !r.entry.Later {
 			size = bulk.Size{}
 		}
@@ -181,8 +187,9 @@ func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 	return j.completePlan(ctx)
 }
 
-// completePlan adds the regions that get no keys but are cleared, or that an earlier import has left marked.
-// It waits until all are loaded.
+// completePlan adds the regions that receive no keys, but will be cleared or still have the marker
+// of an earlier import. It waits until every region of the plan has loaded its data, and checks
+// that it is writable.
 func (j *Job) completePlan(ctx context.Context) error {
 	j.config.Space.OpenUsed()
 	for _, r := range j.config.Space.Regions() {
@@ -204,7 +211,8 @@ func (j *Job) completePlan(ctx context.Context) error {
 	return nil
 }
 
-// duplicateFinder finds the keys that a file has in several databases, and that are one key here.
+// A duplicateFinder detects keys that the file has in several databases, but that map to the same
+// key in this cluster.
 type duplicateFinder struct {
 	mappings map[*keyspace.Region]int
 	seed     maphash.Seed
@@ -231,7 +239,8 @@ func (s *duplicateFinder) add(r *fileRecord) (repeated bool) {
 	return repeated
 }
 
-// load writes the keys that a file has for the regions of a plan. verify is called again and again meanwhile.
+// load writes the file's keys to the regions of the plan. It calls verify with the nodes' latest
+// reports before each batch and at the end, and stops if verify fails.
 func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verify func([]bulk.Report) error) error {
 	node, regions := j.config.Node, plan.Regions()
 	var cleared []string
@@ -260,6 +269,8 @@ func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verif
 	if err := w.await(0); err != nil {
 		return err
 	}
+	// Remove the markers only after all nodes have the writes, and fresh reports confirm that they
+	// fitted.
 	versions, err := node.Settle(ctx, regions)
 	if err != nil {
 		return err
@@ -272,23 +283,24 @@ func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verif
 	return node.Unmark(ctx, regions)
 }
 
-// A batchWriter stores records in batches.
+// A batchWriter stores records in batches, one open batch per region.
 type batchWriter struct {
 	job      *Job
 	verify   func([]bulk.Report) error
 	batches  map[*keyspace.Region]*writeBatch
-	inFlight []<-chan error // the oldest first
+	inFlight []<-chan error // the results of the batches in progress, oldest first
 }
 
 type writeBatch struct {
 	region   *keyspace.Region
 	puts     []bulk.Put
-	commands [][][]byte // in place of puts, if the region is forwarded
+	commands [][][]byte // used instead of puts if the region is forwarded
 	bytes    int
 }
 
-// A batch holds up the clients of other regions only briefly. Peers apply some while the next is written, and
-// together they fit the smallest change log.
+// A batch is small, so that it delays the clients of other regions only briefly. Several batches
+// are in flight, so that peers can apply some while the next is written. Together they fit in the
+// smallest change log.
 const batchKeys, batchBytes, maxBatchesInFlight = 512, 128 << 10, 4
 
 func (w *batchWriter) add(ctx context.Context, r *fileRecord) error {
@@ -304,7 +316,9 @@ func (w *batchWriter) add(ctx context.Context, r *fileRecord) error {
 			return err
 		}
 	}
-	if r.entry.Later { // a batch that is sent again may be overtaken
+	// The parts of a key must be applied in order, but a batch that is resent can be overtaken. So
+	// wait for all earlier batches.
+	if r.entry.Later {
 		if err := w.await(0); err != nil {
 			return err
 		}
@@ -334,13 +348,13 @@ func (w *batchWriter) flush(ctx context.Context, b *writeBatch) error {
 	if len(b.puts) > 0 {
 		w.inFlight = append(w.inFlight, w.job.config.Node.Write(ctx, b.puts))
 	}
-	if b.bytes > batchBytes { // one large key
+	if b.bytes > batchBytes { // an oversized batch holds a single large key
 		return w.await(0)
 	}
 	return w.await(maxBatchesInFlight)
 }
 
-// await returns when at most so many batches are under way.
+// await waits until no more than most batches are in flight, or one has failed.
 func (w *batchWriter) await(most int) (err error) {
 	for len(w.inFlight) > most && err == nil {
 		err = <-w.inFlight[0]
@@ -349,7 +363,8 @@ func (w *batchWriter) await(most int) (err error) {
 	return err
 }
 
-// drain keeps a batch that is on its way to the primary from arriving after the load has been undone.
+// drain waits for all batches in flight. Otherwise a batch could reach the primary after the load
+// has been rolled back.
 func (w *batchWriter) drain() {
 	for _, outcome := range w.inFlight {
 		<-outcome

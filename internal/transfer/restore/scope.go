@@ -14,12 +14,12 @@ import (
 	"lateral/internal/transfer/bulk"
 )
 
-// A Scope makes an import the return to a restore point. It changes only the regions that both lists allow, and
-// an empty list allows all.
+// A Scope turns an import into a restore, and limits the regions that it changes. A region must
+// match both lists. An empty list matches every region.
 type Scope struct {
 	Regions   []string `json:"regions,omitempty"`
 	Databases []int    `json:"databases,omitempty"`
-	Force     bool     `json:"force,omitempty"` // it need not be undoable
+	Force     bool     `json:"force,omitempty"` // restore even if there is no disk space to undo it
 }
 
 // resolveScope opens the databases of the Scope.
@@ -46,7 +46,8 @@ func (j *Job) affects(r *keyspace.Region) bool {
 	return named && (len(j.chosen) == 0 || slices.Contains(j.chosen, r))
 }
 
-// snapshot is the backup.Source of the saved file. A restore saves only what it changes, since clients wait meanwhile.
+// snapshot is the backup.Source for the saved file. A restore saves only the regions that it
+// changes, because clients are waiting. Half-loaded regions are not saved.
 func (j *Job) snapshot(ctx context.Context, region string) (backup.DatabaseSnapshot, string, error) {
 	savesAll := j.options.Scope == nil && !j.anyRegionHad(isMarked)
 	if savesAll || slices.Contains(j.intactRegions(), region) {
@@ -62,7 +63,8 @@ func (emptySnapshot) Detach() error                               { return nil }
 func (emptySnapshot) Each(int64, func(*cache.Element) bool) error { return nil }
 func (emptySnapshot) Close()                                      {}
 
-// checkUndo refuses a restore whose saved file would be deleted for lack of room as soon as it has ended.
+// checkUndo rejects a restore if its undo point would be deleted for lack of disk space as soon as
+// the restore finished.
 func (j *Job) checkUndo() error {
 	if j.options.Scope == nil || j.options.Scope.Force {
 		return nil
@@ -84,7 +86,8 @@ func (j *Job) checkUndo() error {
 		Remedy: "make room, or restore on another host; to give up the present keys, add --force"}
 }
 
-// confirmUndo keeps the command from naming a restore point that is deleted a moment later.
+// confirmUndo clears Status.Undo if the restore point has not survived pruning, so that the command
+// does not report a point that is about to be deleted.
 func (j *Job) confirmUndo() {
 	name := j.Status().Undo
 	if name == "" {
@@ -97,7 +100,8 @@ func (j *Job) confirmUndo() {
 	}
 }
 
-// keepPrevious makes a restore point of the saved file, before the first change. A restore needs one.
+// keepPrevious makes a restore point from the saved file, before the first change. If that fails, a
+// restore is aborted, whereas an import continues with a note.
 func (j *Job) keepPrevious() (discard func(), err error) {
 	if j.config.Archive == nil || !j.needsSave() {
 		return func() {}, nil
@@ -130,7 +134,7 @@ func (j *Job) replaced() archive.Replaced {
 	for _, region := range r.Regions {
 		*r.Keys += int(j.usage(region).Keys)
 	}
-	if j.anyRegionHad(func(u bulk.Usage) bool { return u.Tiered }) { // some were counted twice
+	if j.anyRegionHad(func(u bulk.Usage) bool { return u.Tiered }) { // keys both in memory and in a tier were counted twice
 		r.Keys = nil
 	}
 	for index, d := range j.config.Space.Databases() {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package archiveclient is the client of package archive: it finds the restore points of all hosts through the local
-// service, and makes an RDB file of one.
+// Package archiveclient is the client for package archive. It lists the restore points of all hosts
+// through the local service, and converts a restore point to an RDB file.
 package archiveclient
 
 import (
@@ -20,15 +20,17 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A Client uses a trusted connection with a service.
+// A Client accesses restore points over a trusted connection to a service.
 type Client struct {
 	Conn    *respclient.Conn
-	TempDir string // "": the system's
-	// PassBytes is how much flushed data is put into memory at a time, or an eighth of it if that is more; 64 MiB.
+	TempDir string // "" means the system's temporary directory
+	// PassBytes is how much flushed data is loaded into memory per pass. The default is 64 MiB.
+	// There are at most eight passes, so larger data uses more.
 	PassBytes int64
 	// Export writes the databases of a data directory as an RDB file.
 	Export func(ctx context.Context, dir string, to io.Writer) error
-	// Progress is called often with what is being done, and Note with what an operator should know.
+	// Progress is called frequently with the current activity. Note is called with messages that
+	// the operator should see.
 	Progress, Note func(text string)
 }
 
@@ -37,16 +39,16 @@ type Entry struct {
 	archive.Summary
 	Hosts []string `json:"hosts"`
 
-	copies []hostCopy // the best first
+	copies []hostCopy // equally complete copies, starting with the local host's if it has one
 }
 
 type hostCopy struct {
 	archive.Point
 	host *archive.Listing
-	node cache.NodeID // 0 is the local one
+	node cache.NodeID // 0 means the local node
 }
 
-// Ask sends a request, and returns the answer.
+// Ask sends a request to the service's Archive, and returns the reply.
 func Ask(conn *respclient.Conn, r archive.Request) (string, error) {
 	text, err := json.Marshal(r)
 	if err != nil {
@@ -62,7 +64,7 @@ func Ask(conn *respclient.Conn, r archive.Request) (string, error) {
 	return reply.Text, nil
 }
 
-// askAll returns the listing of the local host first.
+// askAll sends a request to all hosts, and returns their listings with the local host's first.
 func (c *Client) askAll(r archive.Request) (listings []archive.Listing, err error) {
 	text, err := Ask(c.Conn, r)
 	if err == nil {
@@ -71,7 +73,8 @@ func (c *Client) askAll(r archive.Request) (listings []archive.Listing, err erro
 	return listings, err
 }
 
-// List returns the points of all hosts, the latest first. The notes say what may be missing.
+// List returns the restore points of all hosts, newest first. The notes explain what may be
+// missing.
 func (c *Client) List() (entries []Entry, notes []string, err error) {
 	listings, err := c.askAll(archive.Request{Action: archive.List})
 	copies := map[string][]hostCopy{}
@@ -96,7 +99,8 @@ func (c *Client) List() (entries []Entry, notes []string, err error) {
 	return entries, notes, err
 }
 
-// entryOf leaves out the copies that have less than another.
+// entryOf merges the hosts' copies of one restore point into an Entry. It keeps only the most
+// complete copies: those with the most flushed regions and the fewest caveats.
 func entryOf(copies []hostCopy) Entry {
 	compare := func(a, b hostCopy) int {
 		return cmp.Or(cmp.Compare(len(b.Flushes), len(a.Flushes)), cmp.Compare(len(a.Caveats), len(b.Caveats)))
@@ -112,7 +116,8 @@ func entryOf(copies []hostCopy) Entry {
 	return e
 }
 
-// Match returns the entry with a name, or else those whose names begin with it.
+// Match returns the entry with exactly this name or, if there is none, all entries whose names
+// start with it.
 func Match(entries []Entry, name string) (matches []Entry) {
 	for _, e := range entries {
 		if e.Name == name {
@@ -140,16 +145,16 @@ func (c *Client) Delete(e *Entry) error {
 	return err
 }
 
-// Policy returns what happens by default to the keys that the cluster has.
+// Policy returns the default treatment of the cluster's existing keys when this point is restored.
 func (e *Entry) Policy() importer.Policy {
 	switch {
-	case e.Kind == archive.Partition: // it has only the changed keys
+	case e.Kind == archive.Partition: // contains only the keys that were changed
 		return importer.Merge
-	case e.Kind.IsSetAside(): // it may never have been this cluster's data
+	case e.Kind.IsSetAside(): // the data may never have belonged to this cluster
 		return importer.Refuse
 	}
 	return importer.Flush
 }
 
-// Regions returns those that the point replaces; nil stands for all.
+// Regions returns the regions that restoring the point replaces. nil means all.
 func (e *Entry) Regions() []string { return e.copies[0].Regions }

@@ -22,7 +22,8 @@ import (
 
 const tempPrefix = "lateral-restore"
 
-// Open returns a point as an RDB file. If the copy of one host fails, it takes that of the next.
+// Open returns a restore point as an RDB file. If one host's copy cannot be read, it tries the
+// next.
 func (c *Client) Open(ctx context.Context, e *Entry) (f *os.File, err error) {
 	for i, h := range e.copies {
 		if i > 0 {
@@ -47,7 +48,8 @@ func (c *Client) openCopy(ctx context.Context, h *hostCopy) (*os.File, error) {
 	return c.openFile(ctx, h, filepath.Base(h.Path()))
 }
 
-// openFile fetches a file, unless this process can open it where it is.
+// openFile opens a file of a restore point. It opens a local file directly if it can, and otherwise
+// downloads it to a temporary file.
 func (c *Client) openFile(ctx context.Context, h *hostCopy, name string) (*os.File, error) {
 	if h.node == 0 {
 		if f, err := os.Open(filepath.Join(h.Dir, name)); err == nil {

@@ -22,10 +22,12 @@ import (
 	"lateral/internal/transfer/rdb/export"
 )
 
-// A flushReplay rebuilds a region from a snapshot and logs, up to the record of its flush, by the code of a start.
+// A flushReplay rebuilds a region as it was just before a flush. It replays the snapshot and logs
+// up to the flush record, with the same code that a service uses at startup.
 //
-// The host may have no memory for a second copy of the data, so each of several passes takes a share of the keys.
-// The records of a key depend on no other, except through COPY and RENAME; every pass takes the sources of those.
+// The host may not have the memory for a second copy of the data, so the keys are split by hash
+// over several passes. A key's records are independent of other keys, except for COPY and RENAME.
+// Every pass therefore also rebuilds the source keys of these commands.
 type flushReplay struct {
 	out        *rdb.Writer
 	content    func(persist.Part) io.ReaderAt
@@ -54,7 +56,8 @@ func (r *flushReplay) write(ctx context.Context) error {
 	return err
 }
 
-// survey finds the sources, and returns about how much memory the region's records take at most.
+// survey reads the files once to find the source keys of COPY and RENAME. It returns a rough upper
+// bound for the memory that the region needs.
 func (r *flushReplay) survey(ctx context.Context) (bytes int64, err error) {
 	const perKey = 64
 	r.sources = map[regionKey]bool{}
@@ -72,7 +75,7 @@ func (r *flushReplay) survey(ctx context.Context) (bytes int64, err error) {
 	return bytes, err
 }
 
-// read passes on the records before the flush.
+// read passes each record before the flush to the target that open returns for its region.
 func (r *flushReplay) read(ctx context.Context, open func(region string) persist.Target) error {
 	err := persist.Replay(r.flush.Files, r.content, func(name string) persist.Target {
 		name = strings.TrimPrefix(name, flushed.LoggedPrefix)
@@ -96,12 +99,14 @@ func (r *flushReplay) read(ctx context.Context, open func(region string) persist
 	return err
 }
 
+// writePass rebuilds the keys for which inShare returns true, and writes them to the RDB file.
 func (r *flushReplay) writePass(ctx context.Context, inShare func(key string) bool) error {
 	regions := map[string]*journal.Dataset{}
 	copies := &journal.Copies{Dataset: func(name string) *journal.Dataset { return regions[name] }}
 	err := r.read(ctx, func(name string) persist.Target {
 		return persist.TargetFunc(func(kind byte, c *cache.Change) (err error) {
 			own := name == r.flush.Region && inShare(c.Element.Key)
+			// Range removals apply to every pass.
 			if !own && kind != journal.Range && !r.sources[regionKey{name, c.Element.Key}] {
 				return nil
 			}
@@ -118,6 +123,7 @@ func (r *flushReplay) writePass(ctx context.Context, inShare func(key string) bo
 	if err != nil || rebuilt == nil {
 		return err
 	}
+	// Write only this pass's keys, and not the sources that were rebuilt for them.
 	rebuilt.Table.Each(func(rec store.Record) bool {
 		_, named := jcs.ClientKey(rec.Key)
 		if rec.State == cache.Live && named && inShare(rec.Key) {
@@ -128,8 +134,9 @@ func (r *flushReplay) writePass(ctx context.Context, inShare func(key string) bo
 	return err
 }
 
-// newRegion returns one that merges if the flushed one did, since its records may then build on tombstones.
-// A value is copied only between regions of one mode.
+// newRegion creates a scratch region for the replay. If the flushed region merged writes from
+// peers, the scratch region does too, because its records may depend on tombstones. The same
+// setting suits the source regions, since values are copied only between regions of the same mode.
 func (r *flushReplay) newRegion(name string, copies *journal.Copies) (*journal.Dataset, error) {
 	s := region.Settings{Name: name, MaxObjects: -1, Attr: cache.DefaultAttributes, Copies: copies, RegionAdapter: func(*store.Config) {}}
 	if r.flush.Replicated {

@@ -1,17 +1,19 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package flushed keeps what a database held before it was flushed.
+// Package flushed keeps the data that a database held before FLUSHDB or FLUSHALL, so that a flush
+// can be undone.
 //
-// No key is copied. The snapshot and the logs of package persist have that state up to the record of the flush, so
-// a Keeper makes hard links to them, before the next snapshot replaces them. The flush itself only adds a note
-// in memory.
+// No keys are copied. The snapshot and logs of package persist already contain the data up to the
+// flush record. A Keeper creates hard links to these files before the next snapshot replaces them.
+// The flush itself only records a note in memory.
 //
-//	SERVICE.data/flushed/index.json             the flushes, and the files of each
-//	SERVICE.data/flushed/SALT-00000007.log      a link, which several flushes may share
+//	SERVICE.data/flushed/index.json             the flushes, and the files that each needs
+//	SERVICE.data/flushed/SALT-00000007.log      a hard link, which several flushes may share
 //
-// Links are synced before the index names them, and removed after it has ceased to, or on a full disk at once. A
-// flush that a crash has kept out of the index is still in the log, and the next start notes it again.
+// A link is synced before the index refers to it. It is removed after the index stops referring to
+// it, or at once if the disk is too full to write the index. If a crash keeps a flush out of the
+// index, the flush is still in the log, and is recorded again at the next startup.
 //
-// The flushes of one FLUSHALL are one State. Its name comes from the version of the first, so it is the same on
-// all hosts.
+// The flushes caused by one FLUSHALL form one State. Its name is derived from the stamp of the
+// first flush, so it is the same on all hosts.
 package flushed

@@ -17,9 +17,10 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// The directory of a Keeper. The callers hold Keeper.diskMu.
+// This file maintains a Keeper's directory. Once the Keeper is open, the methods that change it
+// must be called with Keeper.diskMu held.
 
-// DirName is that of the directory, within the data directory.
+// DirName is the name of the Keeper's directory within the data directory.
 const DirName = "flushed"
 
 const indexName = "index.json"
@@ -47,6 +48,8 @@ func (k *Keeper) load() error {
 	return nil
 }
 
+// addCollected hard-links the node's current files, and moves the collected flushes to k.stored. If
+// linking fails, the flushes are dropped.
 func (k *Keeper) addCollected(files func() (persist.Chain, error)) (err error) {
 	var chain persist.Chain
 	if len(k.collected.States) > 0 && k.c.Setting().For > 0 {
@@ -82,7 +85,8 @@ func (k *Keeper) link(files func() (persist.Chain, error)) (persist.Chain, error
 		if size, _ := vfs.Size(k.c.FS, path); size >= p.Size {
 			continue
 		}
-		k.c.FS.Remove(path) // a copy of the directory has made it a file of its own
+		// copying the data directory may have turned the link into an outdated copy
+		k.c.FS.Remove(path)
 		if err := k.c.FS.Link(filepath.Join(k.c.DataDir, p.Name), path); err != nil {
 			return chain, err
 		}
@@ -94,7 +98,8 @@ func (k *Keeper) link(files func() (persist.Chain, error)) (persist.Chain, error
 	return chain, err
 }
 
-// prune drops the states that have expired, and those for which there is no room.
+// prune drops the states that have expired, and the states that do not fit in the allowed disk
+// space.
 func (k *Keeper) prune(files func() (persist.Chain, error)) error {
 	setting, now, before := k.c.Setting(), k.c.Now(), len(k.stored.States)
 	if before == 0 {
@@ -122,13 +127,14 @@ func (k *Keeper) prune(files func() (persist.Chain, error)) error {
 	return nil
 }
 
-// costs returns the space that each link takes. One to a present file of the node takes none.
+// costs returns the disk space that each link uses. A link to a file that the node still uses costs
+// nothing.
 func (k *Keeper) costs(files func() (persist.Chain, error)) (map[string]int64, error) {
 	names, err := k.c.FS.ReadDir(k.Dir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	present, _ := files() // after an error more links count
+	present, _ := files() // after an error, more links count as using space
 	costs := map[string]int64{}
 	for _, name := range names {
 		costs[name], err = vfs.Size(k.c.FS, k.path(name))
@@ -142,6 +148,8 @@ func (k *Keeper) costs(files func() (persist.Chain, error)) (map[string]int64, e
 	return costs, nil
 }
 
+// fit keeps as many states as fit in room bytes, in order of rank. A file that several states share
+// is charged once.
 func (k *Keeper) fit(costs map[string]int64, room int64) {
 	k.stored.filterByRank(func(s *State) bool {
 		links := s.Links()
@@ -166,7 +174,7 @@ func (k *Keeper) fit(costs map[string]int64, room int64) {
 	})
 }
 
-// save writes the index, and removes all files that it does not name.
+// save writes the index, and removes all files that it does not refer to.
 func (k *Keeper) save() error {
 	if !k.changed {
 		return nil

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/transfer/archive/retention"
 )
 
-// Config is what a Keeper is made from.
+// Config configures a Keeper.
 type Config struct {
 	FS      vfs.FS
 	DataDir string
@@ -26,48 +26,56 @@ type Config struct {
 	Log     *slog.Logger
 
 	Setting func() retention.Flushed
-	Bytes   func() int64 // of the present data
-	// Compact has the present files replaced, which may have flushed keys too.
+	Bytes   func() int64 // size of the node's current data
+	// Compact requests a new snapshot to replace the node's current files, which may also contain
+	// flushed keys.
 	Compact func()
 }
 
-// A Keeper is the persist.Keeper of a node. Its methods may be called concurrently.
+// A Keeper keeps the files from before each flush. It implements persist.Keeper, and is safe for
+// concurrent use.
+//
+// A flush passes through three indexes: noted when it happens, collected when the log writer picks
+// it up, and stored once its files are linked.
 type Keeper struct {
 	c Config
 
-	mu         sync.Mutex // guards this group, and is never held during I/O
+	mu sync.Mutex // guards this group, and is never held during I/O
+	// inProgress counts the flushes between Begin and End.
 	inProgress int
 	grouping   flushGrouper
 	noted      flushIndex
-	count      uint64 // of the flushes so far
-	handled    uint64 // of those that are kept or given up
-	listed     []State
-	lost       State // the latest that was given up early
-	whyLost    string
+	count      uint64 // number of flushes noted so far
+	handled    uint64 // number of noted flushes that have been stored or discarded
+	// listed is a copy of stored.States that can be read without waiting for the disk.
+	listed  []State
+	lost    State // the latest state that was discarded before it expired
+	whyLost string
 
-	// These belong to the goroutine that writes the log.
+	// These fields are used only by the goroutine that writes the log.
 	collected      flushIndex
 	collectedCount uint64
 	prunedAt       time.Time
 
-	diskMu  sync.Mutex // guards the directory and what follows; it is taken before mu
+	diskMu  sync.Mutex // guards the directory and the fields below; acquired before mu
 	stored  flushIndex
-	changed bool // the directory does not agree with stored
+	changed bool // the directory does not match stored
 	failing bool
 }
 
-// An flushIndex is some flushes.
+// A flushIndex is a list of flushed states with statistics per region. It is the content of
+// index.json.
 type flushIndex struct {
 	States []State                `json:"states"`
-	Last   map[string]cache.Stamp `json:"last"`   // the latest flush of each region, kept or not
-	Counts map[string]int         `json:"counts"` // of the flushes of each region that had keys, kept or not
+	Last   map[string]cache.Stamp `json:"last"`   // the stamp of each region's latest flush, whether kept or not
+	Counts map[string]int         `json:"counts"` // the number of non-empty flushes of each region, whether kept or not
 }
 
 func newIndex() flushIndex {
 	return flushIndex{Last: map[string]cache.Stamp{}, Counts: map[string]int{}}
 }
 
-// absorb moves the flushes of another index to the end.
+// absorb appends the flushes of later to x, and empties later.
 func (x *flushIndex) absorb(later *flushIndex) {
 	x.States = appendStates(x.States, later.States...)
 	maps.Copy(x.Last, later.Last)
@@ -78,7 +86,7 @@ func (x *flushIndex) absorb(later *flushIndex) {
 	*later = newIndex()
 }
 
-// Open reads what is kept.
+// Open returns a Keeper with the flushes that are recorded on disk.
 func Open(c Config) *Keeper {
 	k := &Keeper{c: c, noted: newIndex(), collected: newIndex(), stored: newIndex()}
 	if err := k.load(); err != nil {
@@ -88,14 +96,16 @@ func Open(c Config) *Keeper {
 	return k
 }
 
-// Begin precedes the removal of the first key. End follows when the journal has the record.
+// Begin must be called before a flush removes its first key. End must follow once the flush record
+// is in the journal.
 func (k *Keeper) Begin() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.inProgress++
 }
 
-// End notes a flush. Nothing is kept of one without Keys.
+// End records a flush that was started with Begin. No data is kept for a flush that removed no
+// keys.
 func (k *Keeper) End(f Flush) {
 	const maxNoted = 8 * maxStates
 	k.mu.Lock()
@@ -111,13 +121,16 @@ func (k *Keeper) End(f Flush) {
 		return
 	}
 	k.noted.Counts[f.Region]++
+	// Bound the memory for noted flushes, but only between commands, so that a state is never
+	// split.
 	if len(k.noted.States) >= maxNoted && k.grouping.first == f.Stamp {
 		k.noted.enforceLimits()
 	}
 	k.noted.States = appendStates(k.noted.States, State{k.grouping.name(), k.c.Now(), []Flush{f}})
 }
 
-// Replayed notes a flush that a start has found in the files, unless the last process has dealt with it.
+// Replayed records a flush found in the log at startup, unless the previous process has already
+// handled it.
 func (k *Keeper) Replayed(f Flush) {
 	k.diskMu.Lock()
 	defer k.diskMu.Unlock()
@@ -127,14 +140,15 @@ func (k *Keeper) Replayed(f Flush) {
 	}
 }
 
-// DropReplayed keeps nothing of those flushes.
+// DropReplayed discards the flushes that Replayed has recorded.
 func (k *Keeper) DropReplayed() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.noted.States = nil
 }
 
-// Collect is that of persist.Keeper.
+// Collect implements persist.Keeper. It picks up the flushes noted so far, and reports whether no
+// flush is in progress.
 func (k *Keeper) Collect() (settled bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -147,7 +161,8 @@ func (k *Keeper) Collect() (settled bool) {
 
 const pruneEvery = time.Second
 
-// Keep is that of persist.Keeper.
+// Keep implements persist.Keeper. If synced is true, it links the files for the collected flushes.
+// It also prunes old states, about once per pruneEvery.
 func (k *Keeper) Keep(synced bool, files func() (persist.Chain, error)) {
 	adds := synced && len(k.collected.Last) > 0
 	if !adds && time.Since(k.prunedAt) < pruneEvery {
@@ -175,7 +190,7 @@ func (k *Keeper) Keep(synced bool, files func() (persist.Chain, error)) {
 	}
 }
 
-// Await returns when the flushes so far are among the States or given up, or when ctx ends.
+// Await waits until all flushes so far have been stored or discarded, or until ctx is done.
 func (k *Keeper) Await(ctx context.Context) {
 	count, handled := k.counts()
 	for handled < count && ctx.Err() == nil {
@@ -190,7 +205,7 @@ func (k *Keeper) counts() (count, handled uint64) {
 	return k.count, k.handled
 }
 
-// States returns those that are kept, the oldest first. The caller must not change them.
+// States returns the kept states, oldest first. The caller must not modify them.
 func (k *Keeper) States() []State {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -205,7 +220,8 @@ func (k *Keeper) noteLoss(s *State, why string) {
 	}
 }
 
-// Loss says which state is missing and why, as a sentence without its subject, or returns "".
+// Loss explains why a recent flush was not kept, or returns "". The text is meant to follow a host
+// name, as in "web1 has not kept ...".
 func (k *Keeper) Loss() string {
 	expired := k.c.Now().Add(-k.c.Setting().For)
 	k.mu.Lock()
@@ -216,7 +232,7 @@ func (k *Keeper) Loss() string {
 	return "has not kept " + k.lost.Name + ": " + k.whyLost
 }
 
-// Delete removes a state, and the files that no other needs.
+// Delete removes a state, and the files that no other state needs.
 func (k *Keeper) Delete(name string) error {
 	k.diskMu.Lock()
 	defer k.diskMu.Unlock()

@@ -16,31 +16,32 @@ import (
 	"lateral/internal/storage/persist"
 )
 
-// LoggedPrefix begins the name in the files of a region that a host holds only because the primary's log names it.
+// LoggedPrefix is prepended to a region's name in the data files if the host has the region only
+// because it appears in the primary's log.
 const LoggedPrefix = "\x00"
 
-// A Flush has emptied one region.
+// A Flush describes the flush of one region.
 type Flush struct {
 	Region     string      `json:"region"`
 	Database   int         `json:"database"`
 	Replicated bool        `json:"replicated"`
-	Stamp      cache.Stamp `json:"stamp"` // of its record
+	Stamp      cache.Stamp `json:"stamp"` // the stamp of the flush record in the log
 	Keys       int         `json:"keys"`
 	Bytes      int64       `json:"bytes"`
-	Tiered     bool        `json:"tiered,omitempty"` // the files lack the keys that were not in memory
+	Tiered     bool        `json:"tiered,omitempty"` // Files lacks the keys that were only in a tier
 
 	Files  []persist.Part `json:"files"`
-	Behind bool           `json:"behind,omitempty"` // they may end before the flush
+	Behind bool           `json:"behind,omitempty"` // Files may end before the flush record
 }
 
-// A State is what one command has flushed.
+// A State is the data that one FLUSHDB or FLUSHALL command removed.
 type State struct {
 	Name    string    `json:"name"`
 	Time    time.Time `json:"time"`
 	Flushes []Flush   `json:"flushes"`
 }
 
-// LinkName returns the name of a file in the directory of a Keeper.
+// LinkName returns the name of the hard link to p in a Keeper's directory.
 func LinkName(p persist.Part) string { return fmt.Sprintf("%08x-%s", p.Salt, filepath.Base(p.Name)) }
 
 // Links returns how many bytes the state needs of each of its files.
@@ -54,7 +55,8 @@ func (s *State) Links() map[string]int64 {
 	return sizes
 }
 
-// magnitude is equal for states of about the same size.
+// magnitude returns the base-2 order of magnitude of the state's size, so that similar sizes
+// compare equal.
 func (s *State) magnitude() int {
 	var bytes int64
 	for _, f := range s.Flushes {
@@ -71,7 +73,8 @@ func (s *State) regions() string {
 	return strings.Join(names, "\x00")
 }
 
-// appendStates appends states, of which the first may continue the last one so far.
+// appendStates appends later to states. If the first of later has the same name as the last of
+// states, the two are merged.
 func appendStates(states []State, later ...State) []State {
 	last := len(states) - 1
 	if last < 0 || len(later) == 0 || states[last].Name != later[0].Name {
@@ -81,9 +84,12 @@ func appendStates(states []State, later ...State) []State {
 	return append(states, later[1:]...)
 }
 
-// rank returns the states, the most valuable first. Each set of databases gets a turn before any gets a second, and
-// offers its largest state first, or among those of about one size the latest. Within a turn the databases that are
-// flushed least often come first, because a rare flush is more likely a mistake than the routine of a cache.
+// rank returns the states, most valuable first.
+//
+// States are grouped by the set of databases that they cover, and the groups take turns: every
+// group's best state comes before any group's second best. Within a group, larger states are
+// better, and among states of similar size the newest. Within a turn, rarely flushed databases come
+// first, because a rare flush is more likely a mistake than the routine of a cache.
 func (x *flushIndex) rank() (ranked []*State) {
 	for i := range slices.Backward(x.States) {
 		ranked = append(ranked, &x.States[i])
@@ -100,7 +106,7 @@ func (x *flushIndex) rank() (ranked []*State) {
 	return ranked
 }
 
-// fewestFlushes returns the count of the state's database that is flushed least often.
+// fewestFlushes returns the lowest flush count among the state's databases.
 func (x *flushIndex) fewestFlushes(s *State) int {
 	fewest := math.MaxInt
 	for _, f := range s.Flushes {
@@ -109,7 +115,8 @@ func (x *flushIndex) fewestFlushes(s *State) int {
 	return fewest
 }
 
-// filterByRank offers the states in the order of their rank, and drops those that keep refuses.
+// filterByRank calls keep for each state, most valuable first, and drops the states for which it
+// returns false.
 func (x *flushIndex) filterByRank(keep func(*State) bool) {
 	kept := map[*State]bool{}
 	for _, s := range x.rank() {
@@ -124,12 +131,14 @@ func (x *flushIndex) filterByRank(keep func(*State) bool) {
 	x.States = chosen
 }
 
-// How many states are kept in all, and of the same databases. The second bound keeps a test suite from
-// displacing those of other databases.
+// maxStates limits the states kept in total, and maxStatesPerSet the states kept for one set of
+// databases. The second limit stops a test suite that flushes constantly from pushing out the
+// states of other databases.
 const maxStates, maxStatesPerSet = 32, 5
 
-// enforceLimits applies those bounds. The latest state of some databases has a place of its own among theirs, and up
-// to half of all places are set apart for such states.
+// enforceLimits applies maxStates and maxStatesPerSet. The newest state of each set of databases
+// always counts as one of that set's states. Up to half of maxStates is reserved for these newest
+// states.
 func (x *flushIndex) enforceLimits() {
 	latest, earlier, total := map[string]*State{}, map[string]int{}, 0
 	for i := range x.States {
@@ -150,15 +159,16 @@ func (x *flushIndex) enforceLimits() {
 	})
 }
 
-// A flushGrouper names the state of each flush. The log does not say which command has caused one, so those of
-// different regions belong together if they follow each other closely.
+// A flushGrouper decides which flushes belong to the same State. The log does not record which
+// command caused a flush, so flushes of different regions are grouped if they follow each other
+// within maxGap.
 type flushGrouper struct {
 	first   cache.Stamp
-	last    int64 // ms since 1970
+	last    int64 // time of the previous flush, in Unix milliseconds
 	regions []string
 }
 
-// maxGap is in ms.
+// maxGap is the longest interval between two flushes of one FLUSHALL, in milliseconds.
 const maxGap = 100
 
 func (g *flushGrouper) add(f *Flush) {
@@ -172,7 +182,8 @@ func (g *flushGrouper) add(f *Flush) {
 	}
 }
 
-// name ends with the ms and the counter of the version.
+// name returns the name of the current State. It is built from the time and counter of the first
+// flush's stamp.
 func (g *flushGrouper) name() string {
 	at := time.UnixMilli(g.first.UnixMilli()).UTC()
 	return fmt.Sprintf("flush-%s-%03d%x", at.Format("20060102-150405"), at.UnixMilli()%1000, uint16(g.first.Time))

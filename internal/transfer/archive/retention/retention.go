@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package retention reads the settings that say which earlier states of the databases a host keeps, and has the
-// bound on their disk space.
+// Package retention parses the settings that control which backups and flushed data a host keeps,
+// and computes how much disk space these may use.
 package retention
 
 import (
@@ -15,7 +15,7 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// The names of the settings, and the default of the second. That of the first is Off.
+// The names of the settings, and their defaults. Backups are Off by default.
 const (
 	BackupsName    = "backup-every"
 	FlushedName    = "keep-flushed"
@@ -37,7 +37,7 @@ type Flushed struct {
 
 const (
 	defaultKeep = 7
-	maxKeep     = 1000 // each listing reads the details of all
+	maxKeep     = 1000 // limited because every listing reads the metadata of all backups
 	day         = 24 * time.Hour
 	maxPeriod   = 366 * day
 )
@@ -55,7 +55,7 @@ func ParseBackups(text string) (Backups, error) {
 	period, count, counted := strings.Cut(strings.ToLower(text), ",keep=")
 	b := Backups{Every: parseDuration(period), Keep: defaultKeep}
 	if counted {
-		b.Keep, _ = strconv.Atoi(count) // out of range after an error
+		b.Keep, _ = strconv.Atoi(count) // after an error, Keep is out of range and rejected below
 	}
 	if b.Every == 0 || b.Keep < 1 || b.Keep > maxKeep {
 		return Backups{}, errBackups
@@ -71,7 +71,7 @@ func ParseFlushed(text string) (Flushed, error) {
 	period, size, sized := strings.Cut(strings.ToLower(text), ",max=")
 	f := Flushed{For: parseDuration(period), Max: math.MaxInt64}
 	if sized {
-		f.Max, _ = eviction.ParseSize(size) // 0 after an error
+		f.Max, _ = eviction.ParseSize(size) // after an error, Max is 0 and rejected below
 	}
 	if f.For == 0 || f.Max == 0 {
 		return Flushed{}, errFlushed
@@ -79,7 +79,8 @@ func ParseFlushed(text string) (Flushed, error) {
 	return f, nil
 }
 
-// isOff does not take the empty text, which a script's unset variable gives: off deletes data.
+// isOff reports whether text turns a setting off. The empty string does not, because it may come
+// from an unset shell variable, and turning a setting off can delete data.
 func isOff(text string) bool { return slices.Contains([]string{Off, "no", "0"}, strings.ToLower(text)) }
 
 // parseDuration returns 0 unless the text is a duration within the range.
@@ -95,12 +96,14 @@ func parseDuration(text string) time.Duration {
 	return d
 }
 
-// Reserve returns the disk space that stays free for a host with so many bytes of data: its log grows to that
-// size, and then a snapshot is written beside it.
+// Reserve returns the disk space to keep free on a host with data bytes of data. The log can grow
+// to the size of the data, and a new snapshot is then written in addition.
 func Reserve(data int64) int64 { return 2*data + 128<<20 }
 
-// LeastReserve is enough for the next snapshot, and for the log until a file that takes the rest is deleted.
+// LeastReserve returns the minimum disk space to keep free. It is enough for the next snapshot, and
+// for the log to grow until the file that uses the remaining space is deleted.
 func LeastReserve(data int64) int64 { return data + 32<<20 }
 
-// Room returns how much earlier states may take of the space that would be free without them.
+// Room returns how much disk space restore points may use. free is the space that would be free
+// without them.
 func Room(free, data int64) int64 { return max(min(free/2, free-Reserve(data)), 0) }

@@ -13,8 +13,9 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// Checksum returns a hash of what clients see of a live element at a time of its region's clock: its key, its value and
-// the end of its life. It does not depend on how the value is held. exists is false if all its members have expired.
+// Checksum returns a hash of what clients see of a live element: its key, value and expiry time.
+// The hash does not depend on the value's internal representation. now is the time on the region's
+// clock. exists is false if all members of the element have expired.
 func Checksum(e cache.Element, now int64) (sum uint64, exists bool) {
 	exists = collection.DropExpired(&e, now)
 	if !exists {
@@ -26,14 +27,15 @@ func Checksum(e cache.Element, now int64) (sum uint64, exists bool) {
 		return xxh3.HashStringSeed(e.Value.Bytes, sum+uint64(e.Value.Form)), true
 	}
 	all, err := collection.Of(e.Value, e.Stamp)
-	if err != nil { // a damaged encoding
+	if err != nil { // the encoding is damaged, so hash the raw bytes
 		return xxh3.HashStringSeed(e.Value.Bytes, sum), true
 	}
 	value := Collection(all, (*collection.Collection).All, 0)
 	return valueChecksum(&value, sum+uint64(value.Kind)), all.Len() > 0
 }
 
-// valueChecksum chains what has an order, and adds up what has none.
+// valueChecksum hashes a collection. It chains the hashes of ordered items, and sums the hashes of
+// unordered members so that their order does not matter.
 func valueChecksum(v *rdb.Value, seed uint64) uint64 {
 	chain, unordered := seed, uint64(0)
 	if s := v.Stream; s != nil {

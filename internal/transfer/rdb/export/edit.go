@@ -11,27 +11,27 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// A Clock is a time of a region's clock, and by how much that is ahead of the host's, both in ms. Files and
-// payloads have the host's times.
+// A Clock holds the current time on a region's clock, and how far that clock is ahead of the
+// host's, both in milliseconds. RDB files and payloads use the host's clock.
 type Clock struct{ Now, Ahead int64 }
 
 // MaxFieldDeadline is the latest time at which a field of a hash may expire, as in Redis.
 const MaxFieldDeadline = 1<<46 - 1
 
-// KindOf returns the type of the collection that holds a value.
+// KindOf returns the kind of collection that stores v.
 func KindOf(v *rdb.Value) collection.Kind {
 	return collection.Kind(slices.Index(exportedKinds[:], v.Kind))
 }
 
-// Add adds the members of a value, or of a part of one, to an edit. It leaves out the fields that have expired,
-// and reports whether all others were new.
+// Add adds the members of v, which may be one part of a large value, to an edit. It skips hash
+// fields that have expired. It returns false if it finds that a member was already present.
 func Add(e *collection.Edit, v *rdb.Value, at Clock) (distinct bool) {
 	distinct = true
 	for part := range v.Each {
 		if part.Kind == rdb.Stream {
 			addStream(e, part.Stream, at.Ahead)
 		}
-		first := e.Len() == 0 // the decoder has compared the names of one part
+		first := e.Len() == 0 // the decoder has already checked for duplicates within one part
 		for i := range part.Members {
 			added := addMember(e, &part.Members[i], at, first)
 			distinct = distinct && added

@@ -9,7 +9,8 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// Write writes a live element as it is at a time of its region's clock, which is so many ms ahead of the file's.
+// Write writes a live element to an RDB file, without its expired members. now is the time on the
+// region's clock, which is ahead milliseconds ahead of the clock that the file uses.
 func Write(w *rdb.Writer, database int, e cache.Element, now, ahead int64) error {
 	exists := collection.DropExpired(&e, now)
 	if !exists {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package export gives the collections of a region the form of package rdb, and back (edit.go).
+// Package export converts between the collections that regions store and the values of package rdb.
 package export
 
 import (
@@ -20,7 +20,8 @@ var exportedKinds = [...]rdb.Kind{
 	collection.Stream:    rdb.Stream,
 }
 
-// Shifted moves a time from one clock to another. Zero and less stand for none, and stay.
+// Shifted converts the time t to another clock by adding by. It leaves unchanged the values that
+// mean "no time": zero, negative and extremely large ones.
 func Shifted(t, by int64) int64 {
 	if t <= 0 || t > math.MaxInt64/2 {
 		return t
@@ -28,8 +29,9 @@ func Shifted(t, by int64) int64 {
 	return max(t+by, 1)
 }
 
-// Collection returns a value that shares the strings of the collection, in parts if that is large. list gives the
-// order of the members, and ahead is by how many ms the region's clock is ahead of that of the file.
+// Collection converts a collection to an rdb.Value that shares its strings. A large collection is
+// yielded in parts. list determines the order of the members. ahead is how many milliseconds the
+// region's clock is ahead of the file's.
 func Collection(all *collection.Collection, list func(*collection.Collection) iter.Seq[collection.Member], ahead int64) rdb.Value {
 	out := rdb.Value{Kind: exportedKinds[all.Kind()]}
 	if out.Kind == rdb.Stream {
@@ -47,7 +49,8 @@ func Collection(all *collection.Collection, list func(*collection.Collection) it
 	return out
 }
 
-// perPart bounds the members of a part. Their texts are those of the collection, and take no memory.
+// perPart limits the members in one part. Their size does not matter, because they share the
+// collection's strings.
 const perPart = 1000
 
 func memberParts(kind collection.Kind, members iter.Seq[collection.Member], ahead int64) iter.Seq[*rdb.Value] {
@@ -79,7 +82,9 @@ func entryParts(all *collection.Collection) iter.Seq[*rdb.Value] {
 				s.Entries, size = s.Entries[:0], 0
 			}
 			id, words := m.Entry()
-			if id.Compare(previous) <= 0 { // two nodes of a replicated region gave out one ID, which no file may have
+			// Two nodes of a replicated cache region can assign the same ID, but IDs in an RDB file
+			// must increase strictly.
+			if id.Compare(previous) <= 0 {
 				id = collection.ID{Time: previous.Time, Seq: previous.Seq + 1}
 			}
 			s.Entries = append(s.Entries, rdb.StreamEntry{ID: rdb.ID(id), Words: words})
@@ -99,7 +104,7 @@ func exportMember(kind collection.Kind, m collection.Member, ahead int64) rdb.Me
 	return rdb.Member{Name: m.Name, Value: m.Value, Expires: Shifted(m.Deadline(), -ahead)}
 }
 
-// exportStream leaves out the entries.
+// exportStream converts the counters and consumer groups of a stream, without its entries.
 func exportStream(all *collection.Collection, ahead int64) *rdb.StreamValue {
 	state := all.StreamState()
 	s := &rdb.StreamValue{LastID: rdb.ID(state.LastID), MaxDeleted: rdb.ID(state.MaxDeleted), Added: uint64(state.Added)}
