@@ -1,18 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bulk lets one node rewrite whole regions while the clients of all nodes wait. It has the protocol
-// for that, and decides whether data fits. Package restore uses it for imports.
+// Package bulk lets one node rewrite whole regions while the clients of all nodes wait. It
+// implements the protocol that blocks the clients, and checks whether the new data fits on every
+// node. Package restore uses it for imports.
 //
-// Two things keep clients from a region:
+// Two mechanisms keep clients away from a region:
 //
-//   - A hold (hold.go) is a lease that the writing node takes on every linked node, and renews. It works in
-//     every mode, excludes other imports, and ends by itself when its owner is lost.
-//   - A marker is an element of an ordered region that no Redis client can name. It is written before the
-//     first change and removed after the last. So every copy and every file that has a part of the changes has
-//     the marker too, whatever crashes or is cut off.
+//   - A hold (hold.go) is a lease that the importing node takes on every linked node, and keeps
+//     renewing. It works in every region mode, excludes other imports, and expires if its owner is
+//     lost.
+//   - A marker is a special key in a database that Redis clients cannot address. It is written
+//     before the first change and removed after the last. So any replica or file that contains only
+//     part of the import also contains the marker, even after a crash or partition.
 //
-// Requests and reports are JSON, in questions to all linked nodes. A node of an earlier build answers with
-// nothing: it is neither held nor measured.
+// Requests and reports are JSON, and are sent to all linked nodes over the mesh. A node of an
+// earlier release gives an empty reply, and is neither held nor measured.
 package bulk
 
 import (
@@ -21,62 +23,69 @@ import (
 	"lateral/cache"
 )
 
-// A Node is what an import needs of the node on which it runs. Its writes ignore holds and markers.
+// A Node is the interface through which an import uses the node that it runs on. Its writes bypass
+// holds and markers.
 type Node interface {
 	Holds() *Holds
 	// Marked reports whether a region has a marker.
 	Marked(region string) bool
 	// CheckWritable fails if a region takes no writes now.
 	CheckWritable(region string) error
-	// Measure returns what a Put takes, and what the element that it would replace does. It fails if the
-	// region would refuse the Put. It uses up the value.
+	// Measure returns the size that p would occupy, and the size of the element that it would
+	// replace. It fails if the region would reject p. It consumes p's value, which must not be
+	// written afterwards.
 	Measure(p *Put) (size, replaced Size, err error)
-	// Begin clears some regions and marks some, in one step as far as they are ordered.
+	// Begin clears the regions in cleared, and writes markers to the regions in marked. All changes
+	// to databases happen in one step.
 	Begin(ctx context.Context, cleared, marked []string) error
-	// Write stores one or more elements in one region that is not exact. The channel receives the outcome when
-	// peers and tiers can take more.
+	// Write stores one or more elements, all in the same region, which must not be an exact region.
+	// The result arrives on the channel once peers and tiers can accept more writes.
 	Write(ctx context.Context, puts []Put) <-chan error
-	// Settle waits until the linked nodes have the writes to some regions. It returns for each a version
-	// time after those writes, and before later ones.
+	// Settle waits until the linked nodes have received the writes to the regions. For each region
+	// it returns a version timestamp that lies after these writes and before any later write.
 	Settle(ctx context.Context, regions []string) (map[string]uint64, error)
 	// Unmark removes the markers of some regions.
 	Unmark(ctx context.Context, regions []string) error
 }
 
-// A Put replaces an element.
+// A Put writes one element, replacing any existing one.
 type Put struct {
 	Region, Key string
 	Value       cache.Value
-	Expires     int64 // ms since 1970; 0: by the region's default
-	Part        *Part // in place of Value; the region is sequential
+	Expires     int64 // Unix milliseconds; 0 applies the region's default TTL
+	// replaces Value for a piece of a large value; only for databases without a tier
+	Part *Part
 }
 
-// A Part is a piece of a large value. It is written when the one before it has been.
+// A Part is one piece of a large value. Each part is written only after the previous one.
 type Part struct {
-	Payload        string // as DUMP returns it
-	Offset, Length int    // of a string: where the piece belongs, and the size of the whole
+	Payload        string // in the format of DUMP
+	Offset, Length int    // for a string: the offset of this piece, and the total length
 	Ahead          int64  // ms by which the region's clock is ahead of the payload's times
-	Later          bool   // it adds to the key, and is dropped if that has expired or was evicted
-	Creates        bool   // it is never dropped, because the fields before it may all have expired
+	// not the first part: it adds to the key, and is dropped if the key has expired or been evicted
+	Later bool
+	// write the part even if the key is missing, because all earlier hash fields may have expired
+	Creates bool
 
-	// Measured belongs to Node.Measure, which is given the same for all parts of a value.
+	// Measured is scratch space for Node.Measure. All parts of a value must share the same pointer.
 	Measured *cache.Value
 }
 
-// A Size is what elements count against the limits.
+// A Size is the amount that elements count against each limit.
 type Size struct {
-	Keys      int64 `json:"keys"`      // MaxObjects
-	Bytes     int64 `json:"bytes"`     // MaxBytes
-	Memory    int64 `json:"memory"`    // the data's share of the memory limit
+	Keys      int64 `json:"keys"`      // counted against MaxObjects
+	Bytes     int64 `json:"bytes"`     // counted against MaxBytes
+	Memory    int64 `json:"memory"`    // counted against the memory limit
 	Evictable int64 `json:"evictable"` // the part of Memory that the node may evict
 }
 
-// Add adds a further part of an element.
+// Add adds the size of another part of an element.
 func (s *Size) Add(part Size) {
 	*s = Size{s.Keys + part.Keys, s.Bytes + part.Bytes, s.Memory + part.Memory, s.Evictable + part.Evictable}
 }
 
-// Grow adds an element that replaces another. One that shrinks makes no room, since it may be written last.
+// Grow adds the growth caused by writing an element of the given size over one of size replaced. An
+// element that shrinks counts as zero growth, because it may be written last.
 func (s *Size) Grow(size, replaced Size) {
 	more := max(size.Memory-replaced.Memory, 0)
 	s.Keys += size.Keys - replaced.Keys
@@ -87,27 +96,28 @@ func (s *Size) Grow(size, replaced Size) {
 
 func (s Size) permanent() int64 { return s.Memory - s.Evictable }
 
-// A Report is the state of one node.
+// A Report describes the memory use and limits of one node.
 type Report struct {
 	Name     string           `json:"name"`
-	Limit    int64            `json:"limit"`    // of the memory for data; 0: none
-	Overhead int64            `json:"overhead"` // by which the state of the heap has lowered Limit
-	Used     Size             `json:"used"`     // the memory of all regions
-	Regions  map[string]Usage `json:"regions"`  // those that were asked for, if the node stores their elements
+	Limit    int64            `json:"limit"`    // bytes of memory for data; 0 means no limit
+	Overhead int64            `json:"overhead"` // bytes by which heap overhead currently lowers Limit
+	Used     Size             `json:"used"`     // the total of all regions
+	Regions  map[string]Usage `json:"regions"`  // the requested regions whose elements this node stores
 	Busy     bool             `json:"busy"`     // another import holds the node
 }
 
-// A Usage is the state of one copy of a region.
+// A Usage describes the size and limits of one region on one node.
 type Usage struct {
 	Size
 	MaxKeys  int64  `json:"max_keys"`  // < 0: no limit
 	MaxBytes int64  `json:"max_bytes"` // 0: no limit
-	Tiered   bool   `json:"tiered"`    // a disk or remote tier takes what memory cannot hold
-	Remote   bool   `json:"remote"`    // it is a remote tier
-	Lost     uint64 `json:"lost"`      // elements that were evicted, and are in no tier
-	Marked   bool   `json:"marked"`    // Size does not count the marker
+	Tiered   bool   `json:"tiered"`    // a disk or remote tier stores what does not fit in memory
+	Remote   bool   `json:"remote"`    // the region has a remote tier
+	Lost     uint64 `json:"lost"`      // number of evicted elements that no tier has kept
+	Marked   bool   `json:"marked"`    // the region has a marker, which Size leaves out
 
-	// Limit is the database's own, or 0. Against it a key counts KeyOverhead beside its Bytes.
+	// Limit is the database's own memory limit (maxmemory-dbN), or 0. Each key counts against it
+	// with its Bytes plus KeyOverhead.
 	Limit       int64 `json:"limit"`
 	KeyOverhead int64 `json:"key_overhead"`
 }
@@ -120,7 +130,7 @@ func Exempt(ctx context.Context) context.Context { return context.WithValue(ctx,
 // IsExempt reports whether a context derives from a result of Exempt.
 func IsExempt(ctx context.Context) bool { return ctx.Value(exemption{}) != nil }
 
-// The reasons for which an import keeps clients from a region.
+// The reasons that clients are given when an import blocks a region.
 const (
 	WhyHeld   = "an import is loading it"
 	WhyMarked = "an import was cut off and has left a part of its keys; bring its host back, or repeat it with --flush or --merge"

@@ -10,15 +10,16 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A Plan is what an import is going to write.
+// A Plan describes how much an import is going to write to each region.
 type Plan struct {
 	Growth  map[string]Size // by region
-	Clears  bool            // those regions are cleared first
-	Evicts  bool            // elements with a lifetime may be evicted
-	Largest int64           // the memory of one element
+	Clears  bool            // the regions in Growth are cleared first
+	Evicts  bool            // elements with a TTL may be evicted
+	Largest int64           // memory of the largest element, in bytes
 }
 
-// A RoomError says which limit a Plan exceeds.
+// A RoomError reports that the data of an import exceeds a limit, and what the operator can do
+// about it.
 type RoomError struct{ Text, Remedy string }
 
 func (e *RoomError) Error() string { return e.Text }
@@ -29,7 +30,7 @@ func capacityError(remedy, format string, args ...any) error {
 
 func mebibytes(n int64) float64 { return float64(n) / (1 << 20) }
 
-// Regions returns their names, sorted.
+// Regions returns the sorted names of the regions that the plan writes to.
 func (p *Plan) Regions() []string { return slices.Sorted(maps.Keys(p.Growth)) }
 
 // Check returns a RoomError unless the plan fits every node.
@@ -50,10 +51,11 @@ func (p *Plan) Check(reports []Report) error {
 	return nil
 }
 
-// markerBytes is more than a marker counts against MaxBytes.
+// markerBytes is an upper bound for what a marker counts against MaxBytes.
 const markerBytes = 32
 
-// Markable returns the regions in which a marker neither displaces an element nor is displaced.
+// Markable returns the regions that can safely hold a marker. They must have no tier, and capacity
+// for one more key, so that the marker neither evicts a key nor is evicted.
 func (p *Plan) Markable(reports []Report) []string {
 	return slices.DeleteFunc(p.Regions(), func(region string) bool {
 		growth := p.Growth[region]
@@ -64,6 +66,8 @@ func (p *Plan) Markable(reports []Report) []string {
 	})
 }
 
+// checkBounds returns a RoomError if growth would take a region over its MaxObjects or MaxBytes on
+// one node.
 func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
 	u, stores := r.Regions[region]
 	if !stores || u.Tiered {
@@ -85,8 +89,8 @@ func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
 	return nil
 }
 
-// countedAfter returns what counts against the own limit of a database that has carried out the plan, and whether
-// it keeps none of its keys.
+// countedAfter returns the bytes that will count against a database's own limit after the import.
+// replaced reports whether the database will contain only imported keys.
 func (p *Plan) countedAfter(region string, u Usage) (counted int64, replaced bool) {
 	if p.Clears {
 		u.Size = Size{}
@@ -95,7 +99,8 @@ func (p *Plan) countedAfter(region string, u Usage) (counted int64, replaced boo
 	return u.Bytes + growth.Bytes + (u.Keys+growth.Keys)*u.KeyOverhead, u.Keys == 0
 }
 
-// checkOwnLimit refuses a plan for which a database would evict keys by its own limit.
+// checkOwnLimit returns a RoomError if the import would make a database evict keys because of its
+// own limit (maxmemory-dbN).
 func (p *Plan) checkOwnLimit(r *Report, region string) error {
 	u := r.Regions[region]
 	evictable := p.Growth[region].Evictable > 0 || (!p.Clears && u.Evictable > 0)
@@ -110,11 +115,13 @@ func (p *Plan) checkOwnLimit(r *Report, region string) error {
 		"%s would have %.1f MiB, and its own limit is %.1f MiB", textfmt.Region(region), mebibytes(counted), mebibytes(u.Limit))
 }
 
-// allowedOvershoot returns by how much a node or a database may be overfilled. Writes are refused only beyond the limit, so the
-// backup of a full node has one more write than that.
+// allowedOvershoot returns how far an import may exceed the limit of a node or database. Writes are
+// rejected only once the limit is exceeded, so the backup of a full node is slightly larger than
+// the limit, and must still be restorable.
 func (p *Plan) allowedOvershoot(limit int64) int64 { return limit/128 + min(p.Largest, limit/16) }
 
-// limitOf leaves out the overhead of a heap that is about to be cleared.
+// limitOf returns the memory limit to check against. If the import replaces all data, the current
+// heap overhead is disregarded.
 func (p *Plan) limitOf(r *Report) int64 {
 	if p.replacesAll(r) {
 		return r.wholeLimit()
@@ -124,7 +131,7 @@ func (p *Plan) limitOf(r *Report) int64 {
 
 func (r *Report) wholeLimit() int64 { return r.Limit + r.Overhead }
 
-// usedAfter returns the memory of a node that has carried out the plan.
+// usedAfter returns the memory that a node will use after the import.
 func (p *Plan) usedAfter(r *Report) Size {
 	after := r.Used
 	for region, u := range r.Regions {
@@ -140,7 +147,7 @@ func (p *Plan) usedAfter(r *Report) Size {
 	return after
 }
 
-// replacesAll reports whether a node keeps hardly anything of what it has.
+// replacesAll reports whether the import clears its regions, or the node is almost empty.
 func (p *Plan) replacesAll(r *Report) bool { return p.Clears || r.Used.Memory < r.Limit/128 }
 
 func (p *Plan) checkMemory(r *Report) error {
@@ -150,6 +157,8 @@ func (p *Plan) checkMemory(r *Report) error {
 		return nil
 	}
 	remedy := "raise its --maxmemory"
+	// The data exceeds the limit, but evicting keys could make it fit. Unless the plan allows that,
+	// suggest it.
 	if after.permanent() <= most {
 		if p.Evicts || after.Evictable <= 0 {
 			return nil
@@ -159,8 +168,9 @@ func (p *Plan) checkMemory(r *Report) error {
 	return capacityError(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), textfmt.Host(r.Name), mebibytes(limit))
 }
 
-// Verify compares the reports during an import with those before it. It returns a RoomError if a node has
-// run out of room against the plan, as when its limit is lowered or another region grows.
+// Verify compares reports taken during an import with the reports from before it. It returns a
+// RoomError if a node has unexpectedly run out of memory or evicted keys, for example because its
+// limit was lowered or another region grew.
 func (p *Plan) Verify(before, now []Report) error {
 	for _, r := range now {
 		if limit := r.wholeLimit(); limit > 0 && r.Used.permanent() > limit+2*p.allowedOvershoot(limit) {
@@ -196,15 +206,18 @@ func findEvictions(before, now []Report, expected func(region string, earlier, u
 	return nil
 }
 
-// fillsDatabase reports whether evictions are those of the overdraft that checkOwnLimit has allowed.
+// fillsDatabase reports whether a database's evictions are explained by the overshoot that
+// checkOwnLimit has allowed.
 func (p *Plan) fillsDatabase(region string, before, now Usage) bool {
 	counted, replaced := p.countedAfter(region, before)
 	return replaced && before.Limit > 0 && counted > before.Limit && now.Limit >= before.Limit
 }
 
-// capacityUnchanged reports whether the plan replaces all data, and no node has lost the room for which it was checked. Then
-// evictions are those of a full cache, which makes them as its heap changes, with or without an import. The heap of a
-// small host changes by a third of its limit, so the size of the data does not tell whether a cache is full.
+// capacityUnchanged reports whether the import replaces all data, and every node still has about
+// the memory limit that the plan was checked against. In that case evictions are normal for a full
+// cache, which evicts as its heap overhead varies, with or without an import. On a small host the
+// overhead varies by a third of the limit, so the data size alone does not show whether a cache is
+// full.
 func (p *Plan) capacityUnchanged(before, now []Report) bool {
 	limited := false
 	for _, r := range now {

@@ -16,36 +16,41 @@ import (
 )
 
 const (
-	// LeaseTime is how long a hold outlasts its last renewal.
+	// LeaseTime is how long a hold lasts after its last renewal.
 	LeaseTime = 15 * time.Second
-	// renewInterval is also how soon a node that links meanwhile is held, and a lack of room is noticed.
+	// renewInterval is the time between renewals. It also determines how soon a newly linked node
+	// is held, and how soon a lack of memory is noticed.
 	renewInterval = 250 * time.Millisecond
-	// replyTimeout bounds the wait for the other nodes.
+	// replyTimeout bounds the wait for the replies of other nodes.
 	replyTimeout = 10 * time.Second
 )
 
-// Config is a node as its Holds use it. remote says that the import runs on another node.
+// Config connects Holds to its node. In the callbacks, remote is true if the import runs on another
+// node.
 type Config struct {
-	// Ask returns the answers of the linked nodes, and how many have given none before ctx ended.
+	// Ask sends a request to all linked nodes. It returns their replies, and the number of nodes
+	// that did not reply before ctx was done.
 	Ask func(ctx context.Context, question string) (answers []string, silent int)
-	// Hold makes clients wait for these regions, and for no others.
+	// Hold makes clients wait for exactly these regions, releasing any others.
 	Hold   func(regions []string, remote bool)
 	Report func(regions []string, remote bool) Report
 }
 
-// Holds are a node's part in the holds of all nodes. The methods may be called concurrently.
+// Holds is one node's side of the hold protocol. It grants holds to imports on any node, and
+// acquires them for local imports. It is safe for concurrent use.
 type Holds struct {
 	config Config
 
-	mu       sync.Mutex // guards the fields below, and is held during Config.Hold
-	owner    uint64     // of the current hold; 0: there is none
-	released uint64     // the last owner that has; a renewal that arrives late must not hold again
+	mu    sync.Mutex // guards the fields below, and is held during Config.Hold
+	owner uint64     // ID of the current hold's owner, or 0
+	// the last owner to release; stops a delayed renewal from taking the hold again
+	released uint64
 	until    time.Time
 	drain    func()
 	drained  chan struct{} // closed when drain has returned for the current hold
 }
 
-// NewHolds returns Holds that hold nothing.
+// NewHolds returns a Holds with no active hold.
 func NewHolds(c Config) *Holds { return &Holds{config: c, drain: func() {}} }
 
 // SetDrain registers a function that waits for the commands which were admitted before a hold began.
@@ -56,12 +61,13 @@ func (h *Holds) SetDrain(drain func()) {
 }
 
 type holdMessage struct {
-	Owner   uint64   `json:"owner"` // 0 asks only for a report
+	Owner   uint64   `json:"owner"` // 0 requests only a report
 	Release bool     `json:"release"`
 	Regions []string `json:"regions"`
 }
 
-// Answer handles a question of another node. It may block.
+// Answer handles a request from another node, and returns this node's Report as JSON. It may block
+// until running commands have finished.
 func (h *Holds) Answer(question string) string {
 	var q holdMessage
 	if err := json.Unmarshal([]byte(question), &q); err != nil {
@@ -78,6 +84,8 @@ func (h *Holds) handle(q holdMessage, remote bool) Report {
 	return report
 }
 
+// update takes, renews or releases the hold as q requests. It returns true if another owner has the
+// hold.
 func (h *Holds) update(q holdMessage, remote bool) (busy bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -89,6 +97,7 @@ func (h *Holds) update(q holdMessage, remote bool) (busy bool) {
 		h.owner, h.released = 0, q.Owner
 		h.config.Hold(nil, remote)
 	case h.owner == 0:
+		// Take the hold. Then wait, without the lock, for commands that were admitted earlier.
 		h.owner, h.until = q.Owner, time.Now().Add(LeaseTime)
 		h.config.Hold(q.Regions, remote)
 		drain, drained := h.drain, make(chan struct{})
@@ -97,7 +106,7 @@ func (h *Holds) update(q holdMessage, remote bool) (busy bool) {
 		drain()
 		close(drained)
 		h.mu.Lock()
-	default: // a renewal, or the first question again on a new link
+	default: // a renewal, or the first request repeated on a new link
 		h.until = time.Now().Add(LeaseTime)
 		drained := h.drained
 		h.mu.Unlock()
@@ -107,7 +116,7 @@ func (h *Holds) update(q holdMessage, remote bool) (busy bool) {
 	return false
 }
 
-// Expire ends a hold that is no longer renewed. It is for housekeeping.
+// Expire releases a hold whose lease has run out. It must be called periodically.
 func (h *Holds) Expire() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -117,10 +126,10 @@ func (h *Holds) Expire() {
 	}
 }
 
-// A Survey is what the linked nodes have answered.
+// A Survey collects the replies of all linked nodes to one request.
 type Survey struct {
-	Reports  []Report // that of this node first
-	Outdated int      // nodes of earlier builds
+	Reports  []Report // this node's report comes first
+	Outdated int      // number of nodes whose release does not support the request
 	silent   int
 }
 
@@ -163,15 +172,16 @@ func (h *Holds) askAll(ctx context.Context, q holdMessage) Survey {
 	return s
 }
 
-// Survey asks all nodes about some regions, and holds nothing. It may fail with ErrBusy.
+// Survey collects reports on some regions from all nodes, without taking a hold. It returns ErrBusy
+// if another import is running.
 func (h *Holds) Survey(ctx context.Context, regions []string) (Survey, error) {
 	s := h.askAll(ctx, holdMessage{Regions: regions})
 	return s, s.err()
 }
 
-// A Hold keeps the clients of all nodes from some regions, until Release.
+// A Hold blocks the clients of all nodes from some regions until Release is called.
 type Hold struct {
-	First Survey // when the hold began
+	First Survey // the reports from when the hold began
 
 	holds    *Holds
 	request  holdMessage
@@ -196,7 +206,7 @@ func (h *Holds) Acquire(ctx context.Context, regions []string) (*Hold, error) {
 	return hold, nil
 }
 
-// Renew prolongs the hold, and brings Latest up to date.
+// Renew extends the lease, and refreshes the reports that Latest returns.
 func (h *Hold) Renew(ctx context.Context) {
 	s := h.holds.askAll(ctx, h.request)
 	h.mu.Lock()
@@ -215,7 +225,7 @@ func (h *Hold) Latest() ([]Report, error) {
 	return h.latest, nil
 }
 
-// Release ends the hold. On a node that does not receive that, it ends with its lease.
+// Release ends the hold. A node that misses the message releases it when the lease expires.
 func (h *Hold) Release() {
 	h.stop()
 	h.renewing.Wait()

@@ -21,11 +21,13 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// Redis expires nothing while it reads an append-only file, because a later command may renew a key or add to it. The
-// target does. So all deadlines are postponed for the replay, and set back after it.
+// expiryShift is added to every expiry time while an append-only file is replayed, and subtracted
+// afterwards. Redis expires nothing during a replay, because a later command may renew a key or add
+// to it. The target would expire such keys unless their expiry is moved far into the future.
 const expiryShift = 100 * 365 * 24 * 3600 * 1000 // ms
 
-// manifestFiles returns the names of the base file and the incremental files of a manifest, in their order.
+// manifestFiles parses an AOF manifest, and returns the name of the base file followed by the names
+// of the incremental files.
 func manifestFiles(manifest string) ([]string, error) {
 	byType := map[string][]string{}
 	for line := range strings.Lines(manifest) {
@@ -51,8 +53,9 @@ func manifestFiles(manifest string) ([]string, error) {
 	return names, nil
 }
 
-// AppendOnly replays an append-only file, or those of a manifest, into a target that has no other clients, and is empty
-// unless Config.Existing is Flush. After an error the target has a part of the keys, with wrong TTLs.
+// AppendOnly replays an append-only file, or the files listed in a manifest, into the target. The
+// target must have no other clients, and must be empty unless Config.Existing is Flush. After an
+// error the target may hold some of the keys, with wrong TTLs.
 func AppendOnly(ctx context.Context, c Config, path string) (Result, error) {
 	return run(c, func(j *importJob) error {
 		names, err := appendOnlyFiles(path)
@@ -83,7 +86,8 @@ func appendOnlyFiles(path string) ([]string, error) {
 	return manifestFiles(string(manifest))
 }
 
-// clear also works after an import that was cut off.
+// clear removes all keys from the target. It first abandons any interrupted import, which would
+// block FLUSHALL.
 func (j *importJob) clear() error {
 	if _, err := j.target.do("LATERAL.IMPORT", "ABANDON"); err != nil {
 		return err
@@ -91,6 +95,7 @@ func (j *importJob) clear() error {
 	return j.target.flushAll()
 }
 
+// An aofReplay sends the commands of append-only files to the target in batches.
 type aofReplay struct {
 	*importJob
 	batch        [][]string
@@ -110,7 +115,7 @@ func (r *aofReplay) file(ctx context.Context, path string, last bool) error {
 	}
 	r.batch = [][]string{{"SELECT", "0"}}
 	err = readCommands(io.NewSectionReader(f, offset, math.MaxInt64-offset), func(words []string) error { return r.command(ctx, words) })
-	if errors.Is(err, io.ErrUnexpectedEOF) && last { // as after a crash
+	if errors.Is(err, io.ErrUnexpectedEOF) && last { // a truncated last file is normal after a crash
 		r.note("%s ends within a command or transaction, which is left out", path)
 	} else if err != nil {
 		return err
@@ -118,13 +123,15 @@ func (r *aofReplay) file(ctx context.Context, path string, last bool) error {
 	return r.flush()
 }
 
-// snapshot loads the one that a file may begin with, and returns its length.
+// snapshot loads the RDB preamble of an append-only file, and returns its length in bytes, or 0 if
+// there is none.
 func (r *aofReplay) snapshot(ctx context.Context, f *os.File) (int64, error) {
 	var magic [5]byte
-	f.ReadAt(magic[:], 0) // a shorter file has none
+	f.ReadAt(magic[:], 0) // a short read leaves magic unmatched
 	if text := string(magic[:]); text != "REDIS" && text != "VALKE" {
 		return 0, nil
 	}
+	// Rewrite the preamble to a temporary file with all expiry times shifted.
 	postponed, err := r.newTempFile()
 	if err != nil {
 		return 0, err
@@ -154,7 +161,8 @@ func (r *aofReplay) snapshot(ctx context.Context, f *os.File) (int64, error) {
 	return in.Offset(), r.load(ctx, postponed.File, Refuse)
 }
 
-// readCommands passes on those of a transaction once it is complete.
+// readCommands calls apply for each command in an append-only file. The commands of a transaction
+// are held back until its EXEC has been read.
 func readCommands(from io.Reader, apply func(words []string) error) error {
 	in := respclient.NewReader(from)
 	var queued [][]string
@@ -182,7 +190,8 @@ func readCommands(from io.Reader, apply func(words []string) error) error {
 
 var errDamaged = errorWithRemedy("repair it with redis-check-aof --fix", "the append-only file is damaged")
 
-// nextCommand skips annotations, and returns the name in capitals.
+// nextCommand reads the next command, skipping annotation lines. It converts the command name to
+// upper case.
 func nextCommand(in *respclient.Reader) ([]string, error) {
 	first, err := in.Peek(1)
 	for err == nil && first[0] == '#' {
@@ -215,7 +224,9 @@ func (r *aofReplay) command(ctx context.Context, words []string) error {
 		r.note("skipped FUNCTION: the service has no functions")
 		return nil
 	}
-	if name != "SELECT" && commands.Lookup([]byte(name)) == nil { // the connection has all rights
+	// The importer's connection has all permissions, so allow only commands in the data command
+	// table.
+	if name != "SELECT" && commands.Lookup([]byte(name)) == nil {
 		return fmt.Errorf("the service cannot run %.40q", name)
 	}
 	if i, unit := timeArgument(words); i > 0 {
@@ -237,7 +248,8 @@ func postpone(n, unit int64) int64 {
 	return min(n, math.MaxInt64/4/unit) + expiryShift/unit
 }
 
-// timeArgument returns the index of a command's deadline or TTL, or 0, and its unit in ms.
+// timeArgument returns the index of the argument that holds a command's expiry time or TTL, and the
+// argument's unit in milliseconds. The index is 0 if there is no such argument.
 func timeArgument(words []string) (index int, unit int64) {
 	if len(words) < 3 {
 		return 0, 0
@@ -245,6 +257,8 @@ func timeArgument(words []string) (index int, unit int64) {
 	if form, named := timeForms[words[0]]; named {
 		return 2, form.unit
 	}
+	// The remaining commands take the time as an option. Skip their keys and values, which could
+	// look like options.
 	options := len(words)
 	switch words[0] {
 	case "RESTORE":
@@ -301,8 +315,10 @@ func (r *aofReplay) ask(requests [][]string) ([]respclient.Reply, error) {
 	return replies, nil
 }
 
+// restoreDeadlines subtracts expiryShift from the expiry times of all keys and hash fields on the
+// target.
 func (r *aofReplay) restoreDeadlines() error {
-	if err := r.target.checkEvictions(); err != nil { // it also learns of the databases
+	if err := r.target.checkEvictions(); err != nil { // also refreshes the list of databases
 		return err
 	}
 	for _, database := range slices.Sorted(maps.Keys(r.target.layout.Databases)) {
@@ -327,7 +343,8 @@ func (r *aofReplay) scan(database int, visit func(keys []string) error, options 
 		if err != nil {
 			return err
 		}
-		keys := slices.DeleteFunc(page.Items[1].Texts(), func(key string) bool { // all databases show those with a prefix
+		// Keys with a mapped prefix appear in every database, so visit them only in database 0.
+		keys := slices.DeleteFunc(page.Items[1].Texts(), func(key string) bool {
 			_, prefix := r.target.regionOf(dbKey{database, key})
 			return prefix != "" && database != 0
 		})
@@ -339,7 +356,8 @@ func (r *aofReplay) scan(database int, visit func(keys []string) error, options 
 	}
 }
 
-// originalDeadline returns the true deadline. One that the region has given was not postponed.
+// originalDeadline undoes expiryShift for the expiry time in reply. postponed is false if the time
+// was not shifted, for example because it comes from the region's default TTL.
 func originalDeadline(reply respclient.Reply) (deadline string, postponed bool) {
 	return strconv.FormatInt(max(reply.Int()-expiryShift, 1), 10), reply.Int() > expiryShift
 }

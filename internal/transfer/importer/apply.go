@@ -14,25 +14,28 @@ import (
 	"lateral/internal/redis/command"
 )
 
-// A sentWrite is a write on its way to the target.
+// A sentWrite is a write from the source, with the details of sending it to the target.
 type sentWrite struct {
 	*streamWrite
 	keys        []dbKey
-	guardScript []string // the request, if it is not the words of the write; see guard
+	guardScript []string // the EVAL request to send instead of the write, or nil; see guard
+	// refusal is the target's error reply to the unit that contains the write, or nil.
 	refusal     error
-	refusedName string // the name of what was: the command, or the transaction that has it
+	refusedName string // what was rejected, for messages: the command name or "a transaction"
 }
 
-// A sentUnit has at least one write.
+// A sentUnit is a command or transaction that is ready to be sent. It has at least one write.
 type sentUnit struct {
 	writes      []sentWrite
 	transaction bool
 	probes      []versionProbe
 }
 
-// applyUnits applies units in batches. A batch ends where a repair is due, and before a write to whole databases.
+// applyUnits applies units to the target in batches. A batch ends where repaired keys have to be
+// stored, and before a unit with one of the specials, such as FLUSHDB.
 func (f *streamApplier) applyUnits(ctx context.Context, units []streamUnit) error {
 	for len(units) > 0 {
+		// Store the repaired keys at exactly the offset at which they were read.
 		if f.stale.dueBefore(units[0].end) {
 			if err := f.storeRepairs(); err != nil {
 				return err
@@ -58,7 +61,7 @@ func (f *streamApplier) applyUnits(ctx context.Context, units []streamUnit) erro
 	return nil
 }
 
-// specials are the writes that are not passed on as they are.
+// specials maps the commands that cannot be forwarded unchanged to their handlers.
 var specials = map[string]func(*streamApplier, *streamWrite) error{
 	"FLUSHALL": (*streamApplier).flushAll,
 	"FLUSHDB":  (*streamApplier).flushDatabase,
@@ -92,6 +95,8 @@ func (f *streamApplier) applySpecial(ctx context.Context, u *streamUnit) error {
 	return nil
 }
 
+// mayFlush returns an error if applying FLUSHALL or FLUSHDB could remove keys that did not come
+// from the source.
 func (f *streamApplier) mayFlush(w *streamWrite) error {
 	if f.caughtUp {
 		return errorWithRemedy(startOverRemedy, "the source has run %s, which is not applied: applications may have moved to Lateral", w.name)
@@ -110,8 +115,9 @@ func (f *streamApplier) flushAll(w *streamWrite) error {
 	return f.target.flushAll()
 }
 
-// flushDatabase removes what has come from a database. FLUSHDB would leave the keys with a mapped prefix, and
-// in a region that has prefixes too it would take those of other databases.
+// flushDatabase removes the keys that came from one database of the source. Forwarding FLUSHDB
+// would be wrong in two ways. It would miss keys whose prefix is mapped to another region, and it
+// would remove other databases' keys whose prefix is mapped to this region.
 func (f *streamApplier) flushDatabase(w *streamWrite) error {
 	if err := f.mayFlush(w); err != nil {
 		return err
@@ -126,7 +132,7 @@ func (f *streamApplier) flushDatabase(w *streamWrite) error {
 	return t.removeWhere(func(p dbKey) bool { return f.origins.isFrom(t, p) })
 }
 
-// applyBatch sends the writes of units, and then looks at the outcomes in their order.
+// applyBatch sends the writes of units in one pipeline, and then processes their outcomes in order.
 func (f *streamApplier) applyBatch(ctx context.Context, units []streamUnit) error {
 	batch, err := f.prepareBatch(ctx, units)
 	if err != nil {
@@ -135,7 +141,7 @@ func (f *streamApplier) applyBatch(ctx context.Context, units []streamUnit) erro
 	if err := f.target.run(batch); err != nil {
 		return err
 	}
-	const clockError = 100 // of a region against this process
+	const clockError = 100 // ms by which a region's clock may be ahead of this process
 	after := time.Now().UnixMilli() + clockError
 	for _, u := range batch {
 		for i := range u.writes {
@@ -165,7 +171,9 @@ func (f *streamApplier) prepareBatch(ctx context.Context, units []streamUnit) (b
 			}
 			f.guard(ctx, &s, u.end, written)
 			out.writes = append(out.writes, s)
-			if s.guardScript != nil { // removals alone are no transaction, which two regions might have to refuse
+			// A unit of guarded removals is not sent as a transaction, which could be rejected if
+			// it spans two regions.
+			if s.guardScript != nil {
 				continue
 			}
 			out.transaction = u.transaction
@@ -200,10 +208,12 @@ func (f *streamApplier) prepare(ctx context.Context, w *streamWrite) (s sentWrit
 	return s, err
 }
 
-// commands are those of the target, with the positions of their keys.
+// commands is the target's command table, which is used to find the keys of a command.
 var commands = command.NewTable(nil)
 
-// knownKeys returns the keys of a write if the target has its command. That in another database is the last.
+// knownKeys returns the keys of a write. known is false if the target does not support the command.
+// For a command with a destination in another database, such as MOVE, the destination is the last
+// key.
 func knownKeys(w *streamWrite) (keys []dbKey, known bool) {
 	args := make([][]byte, len(w.words))
 	for i, word := range w.words {
@@ -213,7 +223,7 @@ func knownKeys(w *streamWrite) (keys []dbKey, known bool) {
 	if cmd == nil {
 		return nil, false
 	}
-	if cmd.Has(command.MayReplicate) && !cmd.TouchesData() { // a channel is no key
+	if cmd.Has(command.MayReplicate) && !cmd.TouchesData() { // such as PUBLISH, whose channel is not a key
 		return nil, true
 	}
 	for key := range cmd.Keys.In(args) {
@@ -229,8 +239,9 @@ func knownKeys(w *streamWrite) (keys []dbKey, known bool) {
 	return keys, true
 }
 
+// askForKeys asks the source for the keys of a command that the target does not support.
 func (f *streamApplier) askForKeys(ctx context.Context, w *streamWrite) (keys []dbKey, err error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sourceTimeout) // the stop must not lose the write
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), sourceTimeout) // stopping the import must not lose this write
 	defer cancel()
 	request := append([]string{"COMMAND", "GETKEYS"}, w.words...)
 	reply, err := f.control.do(ctx, request...)
@@ -247,18 +258,24 @@ func (f *streamApplier) askForKeys(ctx context.Context, w *streamWrite) (keys []
 	return keys, nil
 }
 
-// recordOutcome notes the outcome of a write that both servers have handled between two times.
+// recordOutcome processes the target's reply to a write. It updates the expiry times, and marks the
+// keys as stale if they may now differ from the source. The source and the target both ran the
+// write between the Unix millisecond times before and after.
 func (f *streamApplier) recordOutcome(s *sentWrite, before, after int64) error {
 	f.result.Commands++
 	if len(s.keys) == 0 {
 		return f.recordKeylessOutcome(s)
 	}
-	if s.name != "DEL" && s.name != "UNLINK" && s.name != "HDEL" { // these may be expiry
+	if s.name != "DEL" && s.name != "UNLINK" && s.name != "HDEL" { // these may come from expiry, and not from a client
 		f.result.LastWrite = time.Now()
 	}
-	if s.guardScript != nil && s.refusal != nil && s.refusedName == s.name { // a repair would remove the key whatever it holds
+	// Do not leave a failed guarded removal to a repair, which would remove the key even if an
+	// application has renewed it.
+	if s.guardScript != nil && s.refusal != nil && s.refusedName == s.name {
 		return fmt.Errorf("the service refuses to remove %v: %w", s.keys[0], s.refusal)
 	}
+	// The write came too late if its result depends on a key that the target may already have
+	// expired.
 	late := !s.ignoresOldValue() && slices.ContainsFunc(s.keys, func(p dbKey) bool { return f.deadlines.passed(p, s.streamWrite, after) })
 	if s.refusal == nil {
 		f.deadlines.apply(s.streamWrite, s.keys, before)
@@ -285,7 +302,8 @@ func (f *streamApplier) recordKeylessOutcome(s *sentWrite) error {
 	return nil
 }
 
-// firstWords shortens an error to what does not depend on the arguments.
+// firstWords cuts an error message at its first quote or colon, to drop the part that depends on
+// the command's arguments.
 func firstWords(err error) string {
 	text := err.Error()
 	for i, c := range text {

@@ -11,8 +11,8 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// A service of c582e3b loads no files, so it is sent one key after the other.
-
+// storeEach sends the keys of an RDB file one by one. It is the fallback for a service of release
+// c582e3b, which cannot load files.
 func (j *importJob) storeEach(ctx context.Context, file io.Reader, existing Policy, c *fileCensus) error {
 	if err := c.checkCounts(existing); err != nil {
 		return err
@@ -48,7 +48,7 @@ func (c *fileCensus) checkCounts(existing Policy) error {
 		case r.MaxKeys < 0:
 		case keys > r.MaxKeys:
 			return errorWithRemedy("raise its MaxObjects", "region %s has MaxObjects=%d, and would get %d keys", name, r.MaxKeys, keys)
-		case existing == Merge && r.Keys+keys > r.MaxKeys: // its own keys would be evicted
+		case existing == Merge && r.Keys+keys > r.MaxKeys: // the region would evict its existing keys
 			return errorWithRemedy("raise its MaxObjects, or use --flush",
 				"region %s has MaxObjects=%d, and would get up to %d keys beside its %d", name, r.MaxKeys, keys, r.Keys)
 		}

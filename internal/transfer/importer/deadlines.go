@@ -13,10 +13,11 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// deadlines are the times at which the keys and hash fields of a source expire, in ms. An entry that is
-// out of date may only be too early: that costs a repair, where one that is too late could lose a key.
+// deadlines tracks the expiry times of the source's keys and hash fields, in Unix milliseconds. An
+// inaccurate entry must err on the early side. A time that is too early only costs a repair, but
+// one that is too late could lose a key.
 type deadlines struct {
-	keys   map[uint64]int64 // by the hash of the place
+	keys   map[uint64]int64 // by dbKey.hash
 	fields map[uint64]map[string]int64
 }
 
@@ -31,7 +32,8 @@ func (d *deadlines) forget(p dbKey) {
 	delete(d.fields, p.hash())
 }
 
-// learn replaces what is known of a key. d may be nil.
+// learn records the expiry times of e, replacing what was known about the key unless e is a later
+// part of it. d may be nil.
 func (d *deadlines) learn(e *rdb.Entry) {
 	if d == nil {
 		return
@@ -59,8 +61,9 @@ func (d *deadlines) setField(p dbKey, name string, at int64) {
 	d.fields[p.hash()][strings.Clone(name)] = at
 }
 
-// passed reports whether the target may have expired a key at a time, or a field that a write names. A hash
-// goes with its last field, and takes its own lifetime along.
+// passed reports whether, by the time now, the target may have expired the key or a hash field that
+// w mentions. It also reports true if all the key's expiring fields are past, because a hash
+// disappears with its last field, and its own TTL is then lost.
 func (d *deadlines) passed(p dbKey, w *streamWrite, now int64) bool {
 	at, expires := d.keys[p.hash()]
 	if expires && at <= now {
@@ -83,8 +86,9 @@ func (d *deadlines) passed(p dbKey, w *streamWrite, now int64) bool {
 	return true
 }
 
-// forgetEmptied forgets a key that a write has left absent, unless it may have expired by a time. The source
-// sends a removal for those, however late.
+// forgetEmptied drops the entry of a key that no longer exists on the target after a write. It
+// keeps the entry if the key may merely have expired by now. The source will eventually send a
+// removal for such a key.
 func (d *deadlines) forgetEmptied(p dbKey, now int64) {
 	if d.keys[p.hash()] > now && len(d.fields[p.hash()]) == 0 {
 		d.forget(p)
@@ -101,13 +105,14 @@ func (d *deadlines) forgetFields(p dbKey, words []string, step int) {
 	}
 }
 
-// A timeForm says how a number of a command is to be read.
+// A timeForm describes how to interpret the time argument of a command.
 type timeForm struct {
-	unit     int64 // ms
+	unit     int64 // milliseconds per unit
 	absolute bool
 }
 
-// timeForms has commands and options. Redis 6 sends lifetimes as its clients did; later servers send deadlines.
+// timeForms has the time format for each command and option name. Redis 6 replicates relative TTLs
+// as its clients sent them, and later versions replicate absolute times.
 var timeForms = map[string]timeForm{
 	"EX": {1000, false}, "EXPIRE": {1000, false}, "SETEX": {1000, false}, "HEXPIRE": {1000, false},
 	"PX": {1, false}, "PEXPIRE": {1, false}, "PSETEX": {1, false}, "HPEXPIRE": {1, false},
@@ -124,7 +129,7 @@ func (f timeForm) deadline(number string, now int64) int64 {
 	return now + n
 }
 
-// deadlineOption finds a lifetime among options.
+// deadlineOption returns the expiry time given by an EX, PX, EXAT or PXAT option.
 func deadlineOption(options []string, now int64) (at int64, found bool) {
 	for i := 0; i+1 < len(options); i++ {
 		switch option := strings.ToUpper(options[i]); option {
@@ -146,7 +151,8 @@ func indexOfWord(words []string, word string) int {
 	return -1
 }
 
-// ignoresOldValue reports whether a write has the same outcome if its keys have expired.
+// ignoresOldValue reports whether the write has the same result even if its keys have already
+// expired.
 func (w *streamWrite) ignoresOldValue() bool {
 	switch w.name {
 	case "DEL", "UNLINK", "HDEL", "SETEX", "PSETEX", "MSET":
@@ -158,7 +164,8 @@ func (w *streamWrite) ignoresOldValue() bool {
 	return false
 }
 
-// apply follows a write that the source has run no earlier than at now. It has a valid form, and keys are its own.
+// apply updates the expiry times for a write that the source ran no earlier than now. w must be
+// well-formed, and keys must be its keys.
 func (d *deadlines) apply(w *streamWrite, keys []dbKey, now int64) {
 	switch w.name {
 	case "DEL", "UNLINK", "MSET":
@@ -226,14 +233,15 @@ func (d *deadlines) copy(from, to dbKey) {
 
 func (d *deadlines) restore(p dbKey, words []string, now int64) {
 	e := rdb.Entry{Database: p.database, Key: p.key}
-	e.Value, _ = rdb.OpenPayload(borrow.Bytes(words[3]), rdb.MaxPiece) // the target has decoded it
+	e.Value, _ = rdb.OpenPayload(borrow.Bytes(words[3]), rdb.MaxPiece) // cannot fail, since the target has accepted the payload
 	if words[2] != "0" {
 		e.Expires = timeForm{1, indexOfWord(words[4:], "ABSTTL") >= 0}.deadline(words[2], now)
 	}
 	d.learn(&e)
 }
 
-// expireFields keeps the earlier of two deadlines if the write has a condition, which may have held for some fields only.
+// expireFields records the field expiry times that w sets. If w has a condition such as NX, it may
+// have changed only some of the fields, so the earlier of the old and new time is kept.
 func (d *deadlines) expireFields(p dbKey, w *streamWrite, now int64) {
 	i := 2 + indexOfWord(w.words[2:], "FIELDS")
 	if i < 2 || i+2 > len(w.words) {

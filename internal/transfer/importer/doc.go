@@ -1,46 +1,65 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package importer copies the keys of an RDB file, or of a running Redis or Valkey, into a service. It is a
-// client of both, so every write takes the path of its region's mode.
+// Package importer copies keys into a Lateral service (the target) from an RDB file, an append-only
+// file, or a running Redis or Valkey server (the source). It connects to both as a client, so every
+// write takes the normal path for its region's mode.
 //
-//	source ──PSYNC──▶ snapshot (a temporary file) ──check──▶ upload ───────▶ target
-//	        └───────▶ backlog (a temporary file) ──▶ units ──▶ follower ───▶
-//	        ◀───────────────── DUMP of stale keys ──────────── repair ─────▶
+//	source ──PSYNC──▶ snapshot (a temporary file) ──check──▶ upload ────────────▶ target
+//	        └───────▶ spool (a temporary file) ──▶ units ──▶ streamApplier ─────▶
+//	        ◀───────────────── DUMP of stale keys ────────── repair ────────────▶
 //
-// A snapshot is checked for damage and unsupported types, and then sent to the service, which loads it whole or
-// not at all (package restore). The backlog takes the source's writes meanwhile, since the source drops a
-// replica that does not read.
+// The importer checks a snapshot for damage and unsupported types, and then uploads it. The service
+// loads it completely or not at all (package restore). Meanwhile the source's new writes are
+// spooled to a file, because the source disconnects a replica that does not read. Follow then
+// applies these writes to the target.
+//
+// To read the package, start with:
+//
+//   - importer.go: the entry points and their configuration
+//   - load.go: how a snapshot is checked and loaded
+//   - stream.go: how the replication stream is received and parsed
+//   - follow.go: the loop that keeps the target up to date
+//   - apply.go: how a batch of writes is applied
 //
 // # Stale keys
 //
-// A replica of Redis never expires a key; it waits for its primary's DEL. The target does expire keys, and
-// so may have lost one to which a late command refers, such as the EXPIRE that renews a session. Therefore
-// the follower knows all deadlines (deadlines.go). A key becomes stale if a command reaches it after its
-// deadline, if the target refuses a command on it, or if it shares a command with a stale key.
+// A Redis replica never expires keys, and waits for its primary's DEL instead. The target does
+// expire keys. It may therefore have dropped a key that a delayed command refers to, such as the
+// EXPIRE that renews a session. To detect this, the importer tracks all expiry times
+// (deadlines.go). A key becomes stale if a command reaches it after its expiry time, if the target
+// rejects a command on it, or if a command uses it together with a stale key.
 //
-// Stale keys are read from the source in one transaction with its replication offset, and stored when the
-// follower has reached exactly that offset (repair.go). So no command is applied twice, or left out. If that
-// fails too, the import ends with an error.
+// Stale keys are repaired by copying them again (repair.go). They are read from the source in one
+// transaction together with its replication offset, and stored when the stream has been applied up
+// to exactly that offset. So no command is applied twice or left out. If the repair fails too, the
+// import fails.
 //
 // # After catching up
 //
-// From then on applications may write to the target, so nothing clears it: FLUSHDB and FLUSHALL end the import,
-// as they do from the start with --merge. What the source removes by expiry or eviction stays if an application
-// has renewed it (removals.go), which shows in the key's version (versions.go). A client's deletion cannot be
-// told from these within a second of the key's deadline, or while the source evicts.
+// Once the target has caught up, applications may start writing to it, so the importer no longer
+// clears it. A FLUSHDB or FLUSHALL on the source then fails the import. With --merge this applies
+// from the start.
+//
+// When the source expires or evicts a key that an application has renewed on the target, the key is
+// kept (removals.go). The key's version shows whether it was renewed (versions.go). A client's DEL
+// on the source is treated in the same way if it comes within a second of the key's expiry time, or
+// while the source is evicting, because the stream does not distinguish these cases.
 //
 // # A broken connection
 //
-// The source continues from its own backlog. If it has overrun that, everything is copied again, provided that
-// the target may still be cleared. If it has another history, as after a restart, the import ends: an empty
-// source must not clear the target.
+// After reconnecting, the source continues from its replication backlog. If the backlog has been
+// overrun, everything is copied again, provided that the target may still be cleared. If the source
+// has a new replication ID, as after a restart, the import fails, because an empty source must not
+// clear the target.
 //
 // # Other modes and tiers
 //
-//   - Consumer groups for a replicated region are refused, as are keys of two databases that one region would mix
-//     up. A full disk tier is noticed only during the load.
-//   - A failed load puts Java values back as strings, and does not undo a merge into a region with a remote tier.
-//   - Only an ordered region without a tier, and with room for one more key, remembers an unfinished load. Any
-//     other serves its part 15 s after it has lost the importing host.
-//   - A key that has to be fetched by DUMP takes its size in the memory of the command.
+//   - Streams with consumer groups are rejected for a replicated cache region. So are keys from two
+//     databases that would collide in one region. A full disk tier is noticed only during the load.
+//   - The rollback of a failed load restores Java values as strings, and cannot undo a merge into a
+//     region with a remote tier.
+//   - An unfinished load is remembered only by a database that has no tier and has capacity for one
+//     more key. Any other region starts serving the partial data 15 s after it has lost the
+//     importing host.
+//   - A key that has to be fetched with DUMP is held completely in the importer's memory.
 package importer

@@ -13,24 +13,27 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A streamApplier applies the writes after one snapshot.
+// A streamApplier loads one snapshot, and then applies the source's replication stream to the
+// target.
 type streamApplier struct {
 	*importJob
 	control *controlConn
 	stream  *replicationStream
-	applied int64 // offset
+	applied int64 // the replication offset applied so far
 	stale   staleKeys
 
-	// The follower has caught up when it has applied goal, which was the source's offset at goalTime, and has
-	// repaired the keys that were stale by then.
+	// Catching up is measured against a goal. goalOffset was the source's replication offset at
+	// goalTime. The goal is reached when that offset has been applied, and all keys that were stale
+	// by then have been repaired.
 	goalOffset int64
-	goalTime   time.Time // zero: there is no goal
-	goalMark   int       // of those keys; -1 until goal is applied
-	caughtUpAt time.Time // the last goalTime for which it has
-	since      time.Time // the source has run the writes that are not applied yet after this time
+	goalTime   time.Time // zero if there is no current goal
+	goalMark   int       // staleKeys.mark when goalOffset was applied; -1 before that
+	caughtUpAt time.Time // goalTime of the last goal that was reached
+	since      time.Time // the source ran all unapplied writes after this time
 }
 
-// startOverRemedy is the remedy for an import that has ended while applications may have been moving.
+// startOverRemedy is the advice for an import that has failed after applications may have started
+// to use the target.
 const startOverRemedy = "if no application has moved to Lateral, import again with --flush; --merge keeps their keys, unless the source has them too"
 
 func (j *importJob) follow(ctx context.Context, from *Source) error {
@@ -44,6 +47,8 @@ func (j *importJob) follow(ctx context.Context, from *Source) error {
 		return &Error{err, "allow the user PSYNC and REPLCONF; or stop the writers and import with --once, which then reads key by key; " +
 			"or import a file that the provider has exported"}
 	}
+	// Each iteration handles one snapshot. A further snapshot replaces the keys of the previous
+	// one.
 	for existing := j.config.Existing; err == nil && l != nil; existing = Flush {
 		f := &streamApplier{importJob: j, control: c, applied: l.offset, since: l.requestedAt}
 		l, err = f.run(ctx, l, existing)
@@ -51,7 +56,8 @@ func (j *importJob) follow(ctx context.Context, from *Source) error {
 	return err
 }
 
-// run follows a link from its snapshot on. It returns the next, if the source has begun a new snapshot.
+// run loads the snapshot on l, and then applies the writes that follow it. If the source has
+// started a new full sync and the import can continue with it, run returns that link as next.
 func (f *streamApplier) run(ctx context.Context, l *replicationLink, existing Policy) (next *replicationLink, err error) {
 	f.deadlines, f.origins = newDeadlines(), partOrigins{}
 	err = f.start(ctx, l, existing)
@@ -66,6 +72,8 @@ func (f *streamApplier) run(ctx context.Context, l *replicationLink, existing Po
 	if next == nil {
 		return nil, err
 	}
+	// After a backlog overrun, start again only if clearing the target cannot destroy keys that the
+	// source does not have.
 	_, overrun := errors.AsType[resync](err)
 	if overrun && f.config.Existing != Merge && !f.caughtUp && ctx.Err() == nil {
 		f.note("the source has overrun its backlog (repl-backlog-size), so everything is copied again")
@@ -98,13 +106,15 @@ func (f *streamApplier) start(ctx context.Context, l *replicationLink, existing 
 
 const (
 	tick = 100 * time.Millisecond
-	// caughtUpWindow is for how long the follower counts as caught up after it was.
+	// caughtUpWindow is how long the import counts as caught up after the time of its last reached
+	// goal.
 	caughtUpWindow = 3 * time.Second
-	// drainTime is for how long it may make no progress after the stop.
+	// drainTime is how long the final drain may go without progress.
 	drainTime = 10 * time.Second
 )
 
-// keepUp applies writes until ctx ends, and then drains.
+// keepUp applies writes and reports progress until ctx is canceled, and then drains the remaining
+// writes.
 func (f *streamApplier) keepUp(ctx context.Context) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
@@ -125,12 +135,13 @@ func (f *streamApplier) keepUp(ctx context.Context) error {
 	return f.drain(ticker.C)
 }
 
-// drain applies what the source has taken until now.
+// drain applies all writes that the source has accepted up to now.
 func (f *streamApplier) drain(ticks <-chan time.Time) error {
 	stopped := time.Now()
 	deadline := stopped.Add(drainTime)
 	f.goalTime = time.Time{}
-	// Writes that go on may spread a stale key to others. Those get some time too.
+	// If the source is still being written to, new writes can make further keys stale. Allow a
+	// little extra time to repair those too.
 	for f.caughtUpAt.Before(stopped) || (!f.stale.repaired(f.stale.mark()) && time.Since(stopped) < caughtUpWindow) {
 		f.report(Draining, f.applied, f.goalOffset)
 		if time.Now().After(deadline) {
@@ -154,7 +165,8 @@ func (f *streamApplier) drain(ticks <-chan time.Time) error {
 	return f.target.checkEvictions()
 }
 
-// step waits for units or a tick, and handles that.
+// step waits for new units or a tick, and handles them. It then repairs stale keys, and checks for
+// progress and for evictions on the target.
 func (f *streamApplier) step(ctx context.Context, ticks <-chan time.Time) (err error) {
 	select {
 	case u, open := <-f.stream.units:
@@ -177,7 +189,7 @@ func (f *streamApplier) step(ctx context.Context, ticks <-chan time.Time) (err e
 	return f.target.pollEvictions()
 }
 
-// collect adds the units that have arrived to one.
+// collect returns first and any units that are already waiting, up to the size of a batch.
 func (f *streamApplier) collect(first streamUnit) []streamUnit {
 	units := []streamUnit{first}
 	for size := first.size; len(f.stream.units) > 0 && len(units) < batchCommands && size < batchBytes; {
@@ -188,7 +200,7 @@ func (f *streamApplier) collect(first streamUnit) []streamUnit {
 	return units
 }
 
-// isTransient reports whether an error of the source may end by itself.
+// isTransient reports whether an error from the source may go away on retry.
 func isTransient(err error) bool {
 	if _, refused := errors.AsType[respclient.Error](err); refused {
 		return respclient.Is(err, "LOADING") || respclient.Is(err, "BUSY") || respclient.Is(err, "MASTERDOWN")
@@ -204,6 +216,7 @@ func offsetOf(info respclient.Reply) (int64, error) {
 	return offset, nil
 }
 
+// setGoal reads the source's current offset as the next goal, unless a goal is still pending.
 func (f *streamApplier) setGoal(ctx context.Context) error {
 	if !f.goalTime.IsZero() || !f.stream.connected.Load() {
 		return nil
@@ -220,7 +233,7 @@ func (f *streamApplier) setGoal(ctx context.Context) error {
 		return nil
 	}
 	f.goalOffset, err = offsetOf(info)
-	if !f.caughtUp { // earlier evictions do not count
+	if !f.caughtUp { // take a baseline, because evictions before catching up do not matter
 		f.sampleEvictions(ctx)
 	}
 	f.goalTime, f.goalMark = asked, -1

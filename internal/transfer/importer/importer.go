@@ -17,7 +17,7 @@ import (
 	"lateral/internal/transfer/restore"
 )
 
-// A Policy says what happens to the keys that the target has.
+// A Policy says what happens to the keys that already exist on the target.
 type Policy uint8
 
 // The policies.
@@ -31,13 +31,13 @@ const (
 type Config struct {
 	Target   net.Conn // to the service; the import closes it
 	Existing Policy
-	Evict    bool           // keys with a lifetime may be evicted for lack of memory
+	Evict    bool           // allows evicting keys that have a TTL if memory is short
 	Scope    *restore.Scope // nil unless it is a restore
-	Settings *Settings      // nil: they are not looked at
-	TempDir  string         // "": the system's
+	Settings *Settings      // nil skips the comparison of settings and users
+	TempDir  string         // "" means the system's temporary directory
 
-	// Progress is called some times a second, and Note once with each thing that an operator should know. They
-	// are never called concurrently.
+	// Progress is called several times a second. Note is called once for each message that the
+	// operator should see. The two are never called concurrently.
 	Progress func(Progress)
 	Note     func(text string)
 }
@@ -47,19 +47,19 @@ type Phase uint8
 
 // The phases.
 const (
-	Receiving    Phase = iota // a snapshot; Done and Total are bytes
-	Scanning                  // a source that allows no replica; they are keys
-	Checking                  // they are bytes
-	Sending                   // the snapshot to the service; they are bytes
-	Measuring                 // they are keys
-	Waiting                   // for another import
-	Saving                    // what the service has
-	Loading                   // they are keys
-	Undoing                   // a load that has failed
-	CatchingUp                // they are offsets of the replication stream
-	CaughtUp                  // the target has had all writes of the source at some moment of the last seconds
-	Disconnected              // from the source
-	Draining                  // after the stop
+	Receiving    Phase = iota // receiving a snapshot; Done and Total count bytes
+	Scanning                  // reading a source that allows no replica; counts keys
+	Checking                  // checking the snapshot; counts bytes
+	Sending                   // uploading the snapshot to the service; counts bytes
+	Measuring                 // the service checks that the data fits; counts keys
+	Waiting                   // waiting for another import to finish
+	Saving                    // the service saves its existing keys
+	Loading                   // the service stores the keys; counts keys
+	Undoing                   // the service rolls back a failed load
+	CatchingUp                // applying the replication stream; counts stream offsets
+	CaughtUp                  // the target has had all the source's writes within the last few seconds
+	Disconnected              // the connection to the source is broken
+	Draining                  // applying the last writes after a request to stop
 )
 
 // Progress is the state of an import.
@@ -71,18 +71,18 @@ type Progress struct {
 
 // A Result says what an import has done.
 type Result struct {
-	Keys        int       `json:"keys"`     // of the last snapshot
-	Expired     int       `json:"expired"`  // further keys of it, which were not stored
-	Commands    int       `json:"commands"` // of the replication stream
-	Recopied    int       `json:"recopied"` // stale keys
+	Keys        int       `json:"keys"`     // keys stored from the last snapshot
+	Expired     int       `json:"expired"`  // keys in that snapshot that had expired and were not stored
+	Commands    int       `json:"commands"` // commands applied from the replication stream or append-only file
+	Recopied    int       `json:"recopied"` // stale keys that were copied again
 	LastWrite   time.Time `json:"last_write,omitzero"`
 	Notes       []string  `json:"notes,omitempty"`
-	Differences []string  `json:"differences,omitempty"` // of settings and users, before the import
-	Undo        string    `json:"undo,omitempty"`        // the restore point that has the keys from before
+	Differences []string  `json:"differences,omitempty"` // differences in settings and users before the import
+	Undo        string    `json:"undo,omitempty"`        // the restore point that holds the previous keys
 	Changed     bool      `json:"changed"`               // the target has been written to
 }
 
-// An Error has a remedy.
+// An Error is an import failure with advice for the operator in Do.
 type Error struct {
 	Err error
 	Do  string
@@ -97,17 +97,18 @@ func errorWithRemedy(do, format string, args ...any) error {
 
 var errInterrupted = errors.New("interrupted")
 
-// A importJob is one import. Only the goroutine that runs it uses its fields.
+// An importJob holds the state of one import. It is used by a single goroutine.
 type importJob struct {
 	config    Config
 	target    *target
-	deadlines *deadlines  // nil unless it follows
-	origins   partOrigins // the same
+	deadlines *deadlines  // nil except in Follow
+	origins   partOrigins // nil except in Follow
 	versions  versions
 	source    sourceState
-	settings  *profile.Plan // that is still to be applied, or nil
-	caughtUp  bool          // that has been reported, so applications may write to the target
-	result    Result
+	settings  *profile.Plan // the settings changes still to be applied, or nil
+	// CaughtUp has been reported, so applications may be writing to the target
+	caughtUp bool
+	result   Result
 
 	shown     Phase
 	lastShown time.Time
@@ -125,7 +126,8 @@ func run(c Config, work func(*importJob) error) (Result, error) {
 	return j.result, err
 }
 
-// File loads a file. If ctx ends before the first change, that is an error.
+// File imports an RDB file. If ctx is canceled before the first change to the target, File returns
+// an error.
 func File(ctx context.Context, c Config, f *os.File) (Result, error) {
 	return run(c, func(j *importJob) error {
 		if err := j.compareFile(io.NewSectionReader(f, 0, math.MaxInt64)); err != nil {
@@ -135,13 +137,13 @@ func File(ctx context.Context, c Config, f *os.File) (Result, error) {
 	})
 }
 
-// Copy loads a snapshot of a server.
+// Copy imports one snapshot of a running server.
 func Copy(ctx context.Context, c Config, from *Source) (Result, error) {
 	return run(c, func(j *importJob) error { return j.copyOnce(ctx, from) })
 }
 
-// Follow loads a snapshot of a server, and applies the writes after it until ctx ends. It then applies those
-// that the server has taken until that moment.
+// Follow imports a snapshot of a running server, and then applies its writes until ctx is canceled.
+// Before returning, it applies all writes that the server had accepted by that moment.
 func Follow(ctx context.Context, c Config, from *Source) (Result, error) {
 	return run(c, func(j *importJob) error { return j.follow(ctx, from) })
 }
@@ -166,7 +168,8 @@ func (j *importJob) note(format string, args ...any) {
 	}
 }
 
-// A tempFile is private, and has no name where the system allows that, so that a crash leaves no data.
+// A tempFile is readable only by its owner. It is unlinked at once where the system allows that, so
+// that a crash leaves no data behind.
 type tempFile struct{ *os.File }
 
 func (j *importJob) newTempFile() (tempFile, error) {
@@ -183,7 +186,8 @@ func (f tempFile) discard() {
 	os.Remove(f.Name())
 }
 
-// Spool returns a file with what write writes. It has no name, so that a crash leaves no data.
+// Spool creates a temporary file in dir, fills it by calling write, and returns it. The file is
+// unlinked at once, so that a crash leaves no data behind.
 func Spool(dir, prefix string, write func(io.Writer) error) (*os.File, error) {
 	f, err := os.CreateTemp(dir, prefix)
 	if err != nil {

@@ -20,13 +20,14 @@ import (
 	"lateral/internal/transfer/restore"
 )
 
-// load checks a whole file, and then stores its keys.
+// load checks a whole RDB file, and then stores its keys on the target.
 func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error {
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
 	size := info.Size()
+	// The first pass finds damage and unsupported keys before anything is changed.
 	c := fileCensus{job: j, keys: map[string]int{}, shared: map[uint64]sharedKey{}}
 	err = j.eachEntry(ctx, io.NewSectionReader(f, 0, size), func(e *rdb.Entry, offset int64) error {
 		j.report(Checking, offset, size)
@@ -36,7 +37,8 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 	if err == nil {
 		err = j.target.readLayout()
 	}
-	if err == nil && existing == Refuse && j.config.Scope == nil { // the service knows the regions of a scope
+	// with a scope, the service checks this, since it knows the affected regions
+	if err == nil && existing == Refuse && j.config.Scope == nil {
 		err = c.checkEmpty()
 	}
 	if err != nil {
@@ -55,7 +57,8 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 
 func expired(e *rdb.Entry) bool { return e.Expires != 0 && e.Expires <= time.Now().UnixMilli() }
 
-// eachEntry passes a large key to f in parts, if the target can load such a key.
+// eachEntry calls f for each key in an RDB file. A large key is passed in several parts, unless the
+// target is too old to load files.
 func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb.Entry, offset int64) error) error {
 	r := rdb.NewReader(file)
 	whole := func(*rdb.Entry) bool { return !j.target.layout.LoadsFiles }
@@ -83,25 +86,26 @@ func (j *importJob) eachEntry(ctx context.Context, file io.Reader, f func(e *rdb
 	return errInterrupted
 }
 
-// A fileCensus is what the first pass learns of a file.
+// A fileCensus holds what the checking pass has learned about an RDB file.
 type fileCensus struct {
 	job    *importJob
 	total  int
-	keys   map[string]int       // by region, without those that have expired
-	shared map[uint64]sharedKey // by the hash of region and key, for keys that several databases see
+	keys   map[string]int       // number of unexpired keys per region
+	shared map[uint64]sharedKey // keys visible in several databases, by the hash of region and key
 
-	// Of the parts of the current key.
+	// size and sum accumulate over the parts of the current key.
 	size int
 	sum  maphash.Hash
 }
 
 type sharedKey struct {
 	database int
-	value    uint64 // a hash
+	value    uint64 // hash of the value
 }
 
 var seed = maphash.MakeSeed()
 
+// add checks and counts a key, or one part of a large key.
 func (c *fileCensus) add(e *rdb.Entry) error {
 	t := c.job.target
 	if !e.Later {
@@ -123,6 +127,8 @@ func (c *fileCensus) add(e *rdb.Entry) error {
 	if err := c.checkFits(e, region); err != nil {
 		return err
 	}
+	// If several databases map to the same keys, count each key once and check that the values
+	// agree.
 	if prefix != "" || t.isShared(region) {
 		repeated, err := c.addShared(e, region)
 		if repeated {
@@ -135,7 +141,7 @@ func (c *fileCensus) add(e *rdb.Entry) error {
 	return nil
 }
 
-// isShared reports whether a region is that of several databases.
+// isShared reports whether more than one database maps to a region.
 func (t *target) isShared(region string) bool {
 	n := 0
 	for _, name := range t.layout.Databases {
@@ -146,7 +152,9 @@ func (t *target) isShared(region string) bool {
 	return n > 1
 }
 
-// addShared refuses a key that would replace another database's. A backup has equal ones.
+// addShared records a key that is visible in several databases, and reports whether it has been
+// seen before. It returns an error if the two values differ. Equal values are fine, and occur in
+// Lateral's own backups.
 func (c *fileCensus) addShared(e *rdb.Entry, region string) (repeated bool, err error) {
 	payload, err := rdb.Payload(&e.Value, rdb.Redis74)
 	c.sum.Write(payload)
@@ -164,10 +172,10 @@ func (c *fileCensus) addShared(e *rdb.Entry, region string) (repeated bool, err 
 	return repeated, err
 }
 
-// checkFits refuses a key that its region would.
+// checkFits returns an error if the region would reject the key.
 func (c *fileCensus) checkFits(e *rdb.Entry, region string) error {
-	const memberCost = 16 // of a member in a write, at least
-	const escape = 2      // of a key that is empty or ends with a colon
+	const memberCost = 16 // minimum bytes per member in an encoded write
+	const escape = 2      // bytes added to a key that is empty or ends with a colon
 	r := c.job.target.layout.Regions[region]
 	mode, p := coherence.Mode(r.Mode), dbKey{e.Database, e.Key}
 	if len(e.Key) > cache.MaxKey-escape {
@@ -189,7 +197,8 @@ func (c *fileCensus) checkFits(e *rdb.Entry, region string) error {
 
 func (c *fileCensus) checkEmpty() error {
 	regions := c.job.target.layout.Regions
-	// A source that is followed may yet write to any database, or clear all.
+	// With Follow all regions must be empty, because the source may later write to any database, or
+	// flush them all.
 	follows := c.job.deadlines != nil
 	for _, name := range slices.Sorted(maps.Keys(regions)) {
 		if keys := regions[name].Keys; keys > 0 && (c.keys[name] > 0 || follows) {

@@ -2,13 +2,15 @@
 
 package importer
 
-// partOrigins has the source's database for each part of the target that several databases see: a mapped prefix,
-// or the other keys of a region. The writes of two databases to one part could not be kept apart.
+// partOrigins records which source database has written to each part of the target's keyspace. A
+// part is either the keys with one mapped prefix, or the remaining keys of a region. Several
+// databases can map to the same part, and their writes could then not be told apart.
 type partOrigins map[sharedPart]int
 
 type sharedPart struct{ region, prefix string }
 
-// claim refuses a key if its part has keys of another database. With nil it accepts all.
+// claim records that p's database uses p's part, and returns an error if another database already
+// does. A nil map accepts everything.
 func (o partOrigins) claim(t *target, p dbKey) error {
 	if o == nil {
 		return nil
@@ -24,7 +26,7 @@ func (o partOrigins) claim(t *target, p dbKey) error {
 	return nil
 }
 
-// isFrom reports whether a key that the target lists in a database has come from that one.
+// isFrom reports whether the key p, as listed by the target, was imported from p's database.
 func (o partOrigins) isFrom(t *target, p dbKey) bool {
 	region, prefix := t.regionOf(p)
 	first, claimed := o[sharedPart{region, prefix}]

@@ -8,11 +8,11 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A pipeline is requests that are sent to the target together.
+// A pipeline collects requests that are sent to the target together.
 type pipeline struct {
 	target   *target
 	requests [][]string
-	into     []*respclient.Reply // for each request: where its reply is wanted, or nil
+	into     []*respclient.Reply // where to store the reply to each request, or nil
 }
 
 func (l *pipeline) add(words ...string) {
@@ -32,7 +32,8 @@ func (l *pipeline) probe(p dbKey, into *respclient.Reply) {
 	l.into[len(l.into)-1] = into
 }
 
-// addUnit returns the span of the requests of its writes.
+// addUnit queues the writes of a unit, with version probes before and after them. It returns the
+// index range of the requests for the writes.
 func (l *pipeline) addUnit(u *sentUnit) (span [2]int) {
 	for i := range u.probes {
 		if p := &u.probes[i]; !p.replaced {
@@ -56,7 +57,7 @@ func (l *pipeline) addUnit(u *sentUnit) (span [2]int) {
 		l.add("EXEC")
 	}
 	span[1] = len(l.requests)
-	if l.target.selected != u.writes[0].database { // a transaction that is refused selects nothing
+	if l.target.selected != u.writes[0].database { // if the transaction is rejected, its SELECT has no effect
 		l.target.selected = -1
 	}
 	for i := range u.probes {
@@ -78,7 +79,8 @@ func (l *pipeline) run() ([]respclient.Reply, error) {
 	return replies, nil
 }
 
-// run sends a batch, and sets the refusals of its writes and the replies of its probes.
+// run sends a batch to the target. It stores any error reply in the unit's writes, and the version
+// replies in its probes.
 func (t *target) run(batch []sentUnit) error {
 	line := pipeline{target: t}
 	spans := make([][2]int, len(batch))

@@ -8,11 +8,15 @@ import (
 	"time"
 )
 
-// The stream has the same DEL, UNLINK or HDEL for a client's command, for expiry and for eviction. A removal that
-// may be the source's own is guarded: a script carries it out unless an application has renewed the key here.
+// The replication stream shows the same DEL, UNLINK or HDEL whether a client removed a key, or the
+// source expired or evicted it. Once applications write to the target, an expiry on the source must
+// not remove a key that they have renewed. So a removal that may be an expiry or eviction is
+// "guarded": it is sent as a Lua script that checks the key first.
 
-// The scripts take the import's version of the key, and the latest deadline that counts as the source's. Without
-// LATERAL.CHANGED only the deadline decides.
+// The scripts take the version that the import last gave the key, and the latest expiry time that
+// can have come from the source. They remove the key or field if its version is unchanged, or if it
+// expires no later than that time. On a service without LATERAL.CHANGED, only the expiry time is
+// checked.
 const (
 	scriptHead = `local key = KEYS[1]
 local version = redis.pcall('LATERAL.CHANGED', key)
@@ -21,29 +25,35 @@ local function goes(at, latest) return untouched or (at >= 0 and at <= tonumber(
 `
 	removeKey = scriptHead + `if goes(redis.call('PEXPIRETIME', key), ARGV[2]) then redis.call('DEL', key) end`
 
-	// Fields and their deadlines come in turn.
+	// After the version, the arguments alternate between field names and expiry times.
 	removeFields = scriptHead + `if redis.call('TYPE', key).ok ~= 'hash' then return end
 for i = 2, #ARGV, 2 do
   if goes(redis.call('HPEXPIRETIME', key, 'FIELDS', 1, ARGV[i])[1], ARGV[i + 1]) then redis.call('HDEL', key, ARGV[i]) end
 end`
 )
 
-// In ms: by how much the source's clock may be misjudged, and by how much storing a deadline may move it.
+// sourceClockError is the allowed error in the estimate of the source's clock. deadlineError is how
+// far storing an expiry time on the target may shift it. Both are in milliseconds.
 const sourceClockError, deadlineError = 1000, 10
 
-// sourceState is what tells the source's own removals from those of its clients.
+// sourceState holds what is needed to tell the source's expirations and evictions from removals by
+// its clients.
 type sourceState struct {
-	ahead int64 // its clock, of this host's, in ms
+	ahead int64 // ms by which the source's clock is ahead of this host's
 
-	evicted      string // its counter at the offset sampled
+	evicted      string // the source's evicted_keys counter at the offset sampled
 	sampled      int64
-	evictingUpTo int64 // an offset
+	evictingUpTo int64 // removals up to this offset may be evictions
 
-	expiredHash *dbKey // whose fields the previous write has expired
+	expiredHash *dbKey // the hash whose fields the previous write expired, or nil
 }
 
-// guard sets the request of a removal that ends at an offset. written has the keys of the earlier writes of its
-// batch, whose deadlines and versions are not known yet; those writes win as any of the source does.
+// guard sets s.guardScript if s is a removal that may be an expiry or eviction. end is the stream
+// offset after the write.
+//
+// written holds the keys of earlier writes in the same batch. Removals of these keys are not
+// guarded, because their expiry times and versions are not known yet. The earlier write overrides
+// an application's change anyway, like any write from the source.
 func (f *streamApplier) guard(ctx context.Context, s *sentWrite, end int64, written map[dbKey]bool) {
 	expiredHash := f.source.expiredHash
 	f.source.expiredHash = nil
@@ -59,7 +69,7 @@ func (f *streamApplier) guard(ctx context.Context, s *sentWrite, end int64, writ
 		}
 	case "DEL", "UNLINK":
 		at := f.deadlines.keys[p.hash()]
-		emptied := expiredHash != nil && *expiredHash == p // Valkey removes a hash after its last field
+		emptied := expiredHash != nil && *expiredHash == p // Valkey sends a DEL after the last field of a hash expires
 		if f.isDue(at) {
 			s.guardScript = []string{"EVAL", removeKey, "1", p.key, f.versionOf(p), strconv.FormatInt(at+deadlineError, 10)}
 		} else if emptied || f.mayHaveEvicted(ctx, end) {
@@ -68,6 +78,7 @@ func (f *streamApplier) guard(ctx context.Context, s *sentWrite, end int64, writ
 	}
 }
 
+// isDue reports whether the expiry time at may already have passed on the source.
 func (f *streamApplier) isDue(at int64) bool {
 	return at != 0 && at <= time.Now().UnixMilli()+f.source.ahead+sourceClockError
 }
@@ -84,9 +95,10 @@ func (f *streamApplier) guardFields(p dbKey, names []string) []string {
 	return request
 }
 
-// mayHaveEvicted reports whether the source's count of evictions has changed around an offset.
+// mayHaveEvicted reports whether a removal at the given stream offset may be an eviction, because
+// the source's eviction counter changed around that offset.
 func (f *streamApplier) mayHaveEvicted(ctx context.Context, offset int64) bool {
-	if !f.target.layout.LoadsFiles { // without versions every such removal would be skipped
+	if !f.target.layout.LoadsFiles { // such a service has no versions, so the script would skip every removal
 		return false
 	}
 	if offset > f.source.sampled {
@@ -99,6 +111,8 @@ func (f *streamApplier) mayHaveEvicted(ctx context.Context, offset int64) bool {
 	return true
 }
 
+// sampleEvictions reads the source's eviction counter and offset. If the counter has changed or
+// cannot be read, removals up to that offset count as possible evictions.
 func (f *streamApplier) sampleEvictions(ctx context.Context) {
 	const maxWait = 2 * time.Second
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), maxWait)
@@ -106,7 +120,7 @@ func (f *streamApplier) sampleEvictions(ctx context.Context) {
 	s := &f.source
 	received := f.stream.received.Load()
 	info, err := f.control.do(ctx, "INFO")
-	if err != nil { // the connection may have broken long ago
+	if err != nil { // retry once, since the idle connection may have been broken for a while
 		info, _ = f.control.do(ctx, "INFO")
 	}
 	offset, err := offsetOf(info)
@@ -115,7 +129,8 @@ func (f *streamApplier) sampleEvictions(ctx context.Context) {
 		return
 	}
 	evicted := info.Field("evicted_keys")
-	// A replica does not count the evictions of its primary, whose policy it usually shares.
+	// A source that is itself a replica does not count its primary's evictions. It usually has the
+	// same policy, so assume evictions unless the policy forbids them.
 	hidden := info.Field("role") == "slave" && info.Field("maxmemory_policy") != "noeviction"
 	if evicted != s.evicted || hidden {
 		s.evictingUpTo = offset

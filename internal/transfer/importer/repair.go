@@ -15,20 +15,23 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// staleKeys are those that may differ between source and target. They are repaired in rounds, one at a time.
+// staleKeys tracks the keys that may differ between source and target. They are repaired in rounds,
+// one round at a time: a group of keys is fetched from the source, and later stored on the target.
 type staleKeys struct {
-	waiting   []dbKey        // for a round, oldest first
-	isWaiting map[dbKey]bool // has the keys of waiting
-	added     int            // to waiting, ever
-	taken     int            // from waiting for a round, ever
-	stored    int            // of those
+	waiting   []dbKey        // keys not fetched yet, oldest first
+	isWaiting map[dbKey]bool // the keys in waiting, as a set
+	added     int            // total number of keys ever added to waiting
+	taken     int            // total number of keys ever fetched
+	stored    int            // total number of keys ever stored
 
-	// The current round: what the keys held at an offset that the follower has not passed. nil is absence.
+	// fetched holds the values of the current round's keys as of offset, which the import has not
+	// passed yet. A nil entry means that the key did not exist. The map is nil between rounds.
 	fetched map[dbKey]*rdb.Entry
 	offset  int64
 }
 
-// roundKeys bounds a round, during which the source serves no other client.
+// roundKeys limits the keys per round, because the source serves no other client while it dumps
+// them.
 const roundKeys = 256
 
 func (s *staleKeys) add(keys []dbKey) {
@@ -44,8 +47,9 @@ func (s *staleKeys) add(keys []dbKey) {
 	}
 }
 
-// touch reports whether a write has used a stale key. Its keys are then all stale, and have to be fetched
-// again unless the current round has them all. So keys that are written together end up in one round.
+// touch reports whether any of a write's keys is stale. If so, all its keys become stale, and are
+// queued unless the current round already has them all. Keys that are written together thus end up
+// in the same round.
 func (s *staleKeys) touch(keys []dbKey) (stale bool) {
 	covered := 0
 	for _, p := range keys {
@@ -60,14 +64,17 @@ func (s *staleKeys) touch(keys []dbKey) (stale bool) {
 	return stale || covered > 0
 }
 
-// dueBefore reports whether the current round has to be stored before a unit with an end.
+// dueBefore reports whether the current round must be stored before applying the unit that ends at
+// offset end.
 func (s *staleKeys) dueBefore(end int64) bool { return s.fetched != nil && s.offset < end }
 
-// mark returns a number for which repaired holds once the keys that are stale now have been stored.
+// mark returns a token for the keys that are stale at this moment. repaired reports whether all of
+// them have been stored.
 func (s *staleKeys) mark() int              { return s.added }
 func (s *staleKeys) repaired(mark int) bool { return s.stored >= mark }
 
-// repair begins a round if there is none, and stores one that is due.
+// repair starts a round if keys are waiting, and stores each round whose offset the import has
+// reached.
 func (f *streamApplier) repair(ctx context.Context) error {
 	s := &f.stale
 	for {
@@ -85,10 +92,12 @@ func (f *streamApplier) repair(ctx context.Context) error {
 	}
 }
 
-// fetch reads the oldest stale keys from the source. If that does not answer, they stay as they are.
+// fetch starts a round by reading the oldest stale keys from the source. After a transient error it
+// returns nil and leaves the keys queued.
 func (f *streamApplier) fetch(ctx context.Context) error {
 	s := &f.stale
 	keys := s.waiting[:min(len(s.waiting), roundKeys)]
+	// Use one transaction, so that the values correspond exactly to the offset in INFO.
 	requests := [][]string{{"MULTI"}, {"INFO", "replication"}, {"TIME"}}
 	for _, p := range keys {
 		requests = append(requests, []string{"SELECT", strconv.Itoa(p.database)}, []string{"DUMP", p.key}, []string{"PTTL", p.key})
@@ -107,6 +116,7 @@ func (f *streamApplier) fetch(ctx context.Context) error {
 	if len(results) != len(requests)-1 {
 		return f.control.source.failed(respclient.ErrProtocol)
 	}
+	// After a restart of the source, its offset means nothing for this stream.
 	if !f.stream.matchesInfo(results[0]) {
 		return nil
 	}
@@ -122,7 +132,7 @@ func (f *streamApplier) fetch(ctx context.Context) error {
 	return err
 }
 
-// storeRepairs ends the current round.
+// storeRepairs writes the keys of the current round to the target, and ends the round.
 func (f *streamApplier) storeRepairs() error {
 	s := &f.stale
 	byDatabase := func(a, b dbKey) int { return a.database - b.database }
@@ -148,8 +158,8 @@ func (f *streamApplier) storeRepairs() error {
 	return f.noteStored(keys)
 }
 
-// storeAgain sends a key that is too large for a request as a file. The service loads that in parts, while its
-// clients wait.
+// storeAgain writes a repaired key to the target. A key that is too large for one request is
+// uploaded as an RDB file, which the service loads in parts while its clients wait.
 func (f *streamApplier) storeAgain(e *rdb.Entry) error {
 	const memberCost = 32
 	t := f.target

@@ -16,7 +16,8 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// copyOnce loads a snapshot of the source, or else makes a file of its keys.
+// copyOnce imports one snapshot of the source. If the source does not allow replicas, it builds the
+// snapshot with SCAN and DUMP.
 func (j *importJob) copyOnce(ctx context.Context, from *Source) error {
 	c := &controlConn{source: from}
 	defer c.close()
@@ -31,7 +32,7 @@ func (j *importJob) copyOnce(ctx context.Context, from *Source) error {
 	l, err := from.replicate(ctx, "", 0)
 	if errors.Is(err, errNoReplica) {
 		j.note("the source allows no replica, so its keys are read one by one: writes during the copy may be missing")
-		c.close() // it has been idle
+		c.close() // reconnect, since the connection has been idle
 		err = j.scan(ctx, c, f)
 	} else if err == nil {
 		err = j.receiveSnapshot(ctx, l, f)
@@ -43,7 +44,7 @@ func (j *importJob) copyOnce(ctx context.Context, from *Source) error {
 	return j.load(ctx, f.File, j.config.Existing)
 }
 
-// scan writes the keys of all databases as a file.
+// scan reads the keys of all databases with SCAN and DUMP, and writes them as an RDB file.
 func (j *importJob) scan(ctx context.Context, c *controlConn, to io.Writer) error {
 	info, err := c.do(ctx, "INFO", "keyspace")
 	if err != nil {
@@ -74,7 +75,9 @@ func (j *importJob) scan(ctx context.Context, c *controlConn, to io.Writer) erro
 }
 
 func scanDatabase(ctx context.Context, c *controlConn, database int, f func(*rdb.Entry) error) error {
-	if database != 0 { // they come in order; a server that has only this one may lack SELECT
+	// Database 0 comes first and needs no SELECT, which a server with only one database may not
+	// support.
+	if database != 0 {
 		if _, err := c.do(ctx, "SELECT", strconv.Itoa(database)); err != nil {
 			return err
 		}
@@ -117,7 +120,8 @@ func dumpKeys(ctx context.Context, c *controlConn, database int, keys []string, 
 	return nil
 }
 
-// entryOf reads the replies of DUMP and PTTL at a time. It returns nil for a key that does not exist.
+// entryOf builds an entry from the replies to DUMP and PTTL, which were read at the time now. It
+// returns nil if the key does not exist.
 func entryOf(p dbKey, payload, ttl respclient.Reply, now int64) (*rdb.Entry, error) {
 	const gone = -2
 	if err := errors.Join(payload.Err(), ttl.Err()); err != nil {

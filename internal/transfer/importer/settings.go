@@ -13,9 +13,9 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// Settings has an import compare the source's settings and users with those of the cluster. That comes before the
-// first change, so that an operator can still stop. They are taken over after the keys, so that a load that is
-// refused leaves them as they are.
+// Settings makes an import compare the source's settings and users with the cluster's. The
+// comparison happens before the first change, so that the operator can still stop. If Take is set,
+// the settings and users are applied after the keys, so that a rejected load leaves them unchanged.
 type Settings struct {
 	Catalog *acl.Catalog
 	Take    bool
@@ -56,7 +56,8 @@ func (j *importJob) compareSettings(source profile.Profile) error {
 	take := j.config.Settings.Take
 	source.Partial = source.Partial || j.config.Existing == Merge
 	plan, err := profile.Cluster{Conn: j.target.conn, Catalog: j.config.Settings.Catalog}.Compare(source)
-	if _, refused := errors.AsType[respclient.Error](err); refused && !take { // an earlier build still loads the keys
+	// an older service cannot compare, but can still load the keys
+	if _, refused := errors.AsType[respclient.Error](err); refused && !take {
 		j.note("settings and users are not compared, because the service answers: %v", err)
 		return nil
 	}
@@ -80,7 +81,8 @@ func (j *importJob) compareSettings(source profile.Profile) error {
 	return nil
 }
 
-// takeSettings does its work once, since applications may have changed them before a second snapshot.
+// takeSettings applies the planned changes to settings and users. It does so only once, because
+// applications may have changed them by the time a second snapshot is loaded.
 func (j *importJob) takeSettings() error {
 	plan := j.settings
 	if plan == nil {
@@ -94,5 +96,6 @@ func (j *importJob) takeSettings() error {
 	return nil
 }
 
-// ErrSettings is wrapped if a load has succeeded, and the change of the settings after it has not.
+// ErrSettings is wrapped by the error of an import that has loaded the keys but failed to apply the
+// settings.
 var ErrSettings = errors.New("the keys are loaded, but not all settings and users are taken over")

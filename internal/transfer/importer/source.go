@@ -17,22 +17,23 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A Source is a running server.
+// A Source describes how to connect to the Redis or Valkey server to import from.
 type Source struct {
 	Address        string
-	TLS            *tls.Config // nil: none
+	TLS            *tls.Config // nil for a plain connection
 	User, Password string      // may be empty
 }
 
 const (
 	dialTimeout = 10 * time.Second
-	// sourceTimeout is Redis's repl-timeout. A primary sends a PING every ten seconds.
+	// sourceTimeout matches Redis's default repl-timeout. A primary sends a PING every ten seconds.
 	sourceTimeout = time.Minute
 )
 
 func (s *Source) failed(err error) error { return fmt.Errorf("%s: %w", s.Address, err) }
 
-// dial connects and logs in. The connection ends with ctx, unless the caller calls keep.
+// dial connects and authenticates. The connection is closed when ctx is canceled, unless the caller
+// has called keep.
 func (s *Source) dial(ctx context.Context, timeout time.Duration) (_ *respclient.Conn, keep func() bool, err error) {
 	dialer := &net.Dialer{Timeout: dialTimeout}
 	dial := dialer.DialContext
@@ -67,19 +68,20 @@ func (s *Source) greeting() []string {
 	return []string{"PING"}
 }
 
-// A replicationLink is a connection on which the source sends its writes.
+// A replicationLink is a connection on which the source sends its replication stream.
 type replicationLink struct {
 	conn        *respclient.Conn
 	replID      string    // the source's replication ID
-	offset      int64     // of the first byte of the writes
-	requestedAt time.Time // before the source has begun its snapshot
-	full        bool      // a snapshot comes first
+	offset      int64     // the replication offset received so far
+	requestedAt time.Time // when PSYNC was sent, which is before the snapshot began
+	full        bool      // a full sync: a snapshot precedes the stream
 }
 
-// errNoReplica is wrapped if a source refuses PSYNC for good.
+// errNoReplica is wrapped if the source permanently rejects PSYNC.
 var errNoReplica = errors.New("the server allows no replica")
 
-// replicate asks for the writes after an offset of a history, or with "" for a snapshot and those after it.
+// replicate connects as a replica, and asks for the writes after offset in the stream with the
+// replication ID history. If history is "", it asks for a full sync.
 func (s *Source) replicate(ctx context.Context, history string, offset int64) (*replicationLink, error) {
 	conn, keep, err := s.dial(ctx, sourceTimeout)
 	if err != nil {
@@ -90,8 +92,10 @@ func (s *Source) replicate(ctx context.Context, history string, offset int64) (*
 	if history != "" {
 		request = []string{"PSYNC", history, strconv.FormatInt(offset+1, 10)}
 	}
-	conn.Do("REPLCONF", "capa", "eof", "capa", "psync2") // if this is refused, PSYNC is too, or works without
-	conn.Do("REPLCONF", "version", "9.0.0")              // else Valkey 9 takes this for a replica that cannot load field lifetimes
+	// Ignore errors from REPLCONF. PSYNC will either fail too, or work without it.
+	conn.Do("REPLCONF", "capa", "eof", "capa", "psync2")
+	// Without a version, Valkey 9 assumes that this replica cannot load hash field TTLs.
+	conn.Do("REPLCONF", "version", "9.0.0")
 	l := &replicationLink{conn: conn, replID: history, offset: offset, requestedAt: time.Now()}
 	reply, err := conn.Do(request...)
 	if err == nil {
@@ -107,7 +111,7 @@ func (s *Source) replicate(ctx context.Context, history string, offset int64) (*
 	return nil, s.failed(err)
 }
 
-// accept reads the reply to PSYNC.
+// accept parses the reply to PSYNC.
 func (l *replicationLink) accept(words []string) (err error) {
 	switch {
 	case len(words) == 3 && words[0] == "FULLRESYNC":
@@ -116,16 +120,16 @@ func (l *replicationLink) accept(words []string) (err error) {
 		return err
 	case len(words) == 0 || words[0] != "CONTINUE" || l.replID == "":
 		return respclient.ErrProtocol
-	case len(words) > 1: // a replica has taken over
+	case len(words) > 1: // the replication ID can change after a failover on the source
 		l.replID = words[1]
 	}
 	return nil
 }
 
-// markSize is the length of the mark that ends a snapshot of unknown size.
+// markSize is the length of the delimiter that ends a snapshot of unknown size.
 const markSize = 40
 
-// receiveSnapshot copies the snapshot of a full link.
+// receiveSnapshot copies the snapshot of a full sync from l to the writer.
 func (j *importJob) receiveSnapshot(ctx context.Context, l *replicationLink, to io.Writer) error {
 	defer context.AfterFunc(ctx, l.conn.Close)()
 	j.report(Receiving, 0, 0)
@@ -142,7 +146,8 @@ func (j *importJob) receiveSnapshot(ctx context.Context, l *replicationLink, to 
 	return nil
 }
 
-// copySnapshot copies the bytes that follow a line with their number, or with the mark that follows them.
+// copySnapshot copies a snapshot. head is its header line, either "$LENGTH" or, for diskless
+// replication, "$EOF:" and the delimiter that ends the snapshot.
 func copySnapshot(from *respclient.Reader, head string, to io.Writer, progress func(done, total int64)) error {
 	mark, marked := strings.CutPrefix(head, "$EOF:")
 	if marked && len(mark) == markSize {
@@ -172,7 +177,7 @@ func copyUpToMark(from *respclient.Reader, mark []byte, to io.Writer, progress f
 		arrived, _ := from.Peek(from.Buffered())
 		data, _, found := bytes.Cut(arrived, mark)
 		if !found {
-			data = arrived[:len(arrived)-markSize+1] // the rest may begin the mark
+			data = arrived[:len(arrived)-markSize+1] // the remaining bytes may be the start of the delimiter
 		}
 		if _, err := to.Write(data); err != nil {
 			return err
@@ -186,15 +191,17 @@ func copyUpToMark(from *respclient.Reader, mark []byte, to io.Writer, progress f
 	}
 }
 
-// A controlConn is a connection for ordinary commands. It is made again when it has failed.
+// A controlConn is a connection to the source for ordinary commands. After a failure it reconnects
+// on the next use.
 type controlConn struct {
 	source *Source
-	conn   *respclient.Conn // or nil
+	conn   *respclient.Conn // nil while disconnected
 }
 
 const controlTimeout = 30 * time.Second
 
-// pipeline returns the replies of requests. If ctx ends meanwhile, it fails.
+// pipeline sends requests together and returns their replies. It fails if ctx is canceled
+// meanwhile.
 func (c *controlConn) pipeline(ctx context.Context, requests ...[]string) (replies []respclient.Reply, err error) {
 	if c.conn == nil {
 		conn, keep, err := c.source.dial(ctx, controlTimeout)
@@ -231,7 +238,7 @@ func (c *controlConn) close() {
 	}
 }
 
-// timeOf reads a reply of TIME, in ms.
+// timeOf converts a reply to TIME to Unix milliseconds.
 func timeOf(r respclient.Reply) (ms int64, ok bool) {
 	if len(r.Items) != 2 {
 		return 0, false
@@ -239,7 +246,8 @@ func timeOf(r respclient.Reply) (ms int64, ok bool) {
 	return 1000*r.Items[0].Int() + r.Items[1].Int()/1000, true
 }
 
-// inspect notes what is unusual about a source, and how its settings differ.
+// inspect warns if the source is a cluster shard or its clock is off, records the clock difference,
+// and compares its settings with the cluster's.
 func (j *importJob) inspect(ctx context.Context, c *controlConn) error {
 	before := time.Now().UnixMilli()
 	replies, err := c.pipeline(ctx, []string{"INFO", "cluster"}, []string{"TIME"})

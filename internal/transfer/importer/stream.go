@@ -17,31 +17,34 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A streamWrite is a command of the replication stream.
+// A streamWrite is one command from the replication stream.
 type streamWrite struct {
 	database int
 	name     string // in upper case
 	words    []string
 }
 
-// A streamUnit is a command or a transaction of the stream. It has no writes if it only keeps the connection alive.
+// A streamUnit is a single command or a whole transaction from the replication stream. It has no
+// writes if it is a PING, REPLCONF or SELECT.
 type streamUnit struct {
 	writes      []streamWrite
 	transaction bool
 	size        int64
-	end         int64 // the offset after it
+	end         int64 // the replication offset after the unit
 }
 
-// A replicationStream delivers the writes of a source, whatever happens to the connection.
+// A replicationStream delivers the source's writes as units, and reconnects when the connection
+// breaks.
 type replicationStream struct {
-	// units is closed when the source cannot continue, and err is set before that.
+	// units is closed when the stream cannot continue. err is set before that.
 	units chan streamUnit
 	err   error
 
 	connected atomic.Bool
-	replID    atomic.Value // the string of the latest link
-	received  atomic.Int64 // an offset
-	applied   atomic.Int64 // the offset that the source is sent, so that its WAIT covers the target
+	replID    atomic.Value // string: the replication ID of the latest link
+	received  atomic.Int64 // the offset received so far
+	// the offset acknowledged to the source, so that WAIT there covers the target
+	applied atomic.Int64
 
 	source  *Source
 	backlog *spoolQueue
@@ -49,7 +52,8 @@ type replicationStream struct {
 	running sync.WaitGroup
 }
 
-// A resync ends a stream if the source has overrun its backlog, and begins a new snapshot.
+// A resync is the error that ends a stream when the source has overrun its backlog. It carries the
+// link on which the source is sending a new snapshot.
 type resync struct{ *replicationLink }
 
 func (resync) Error() string { return "the source cannot continue" }
@@ -57,8 +61,9 @@ func (resync) Error() string { return "the source cannot continue" }
 // waitingUnits bounds the units in memory.
 const waitingUnits = batchCommands
 
-// newStream takes over a link after its snapshot, and a file for what is not applied yet. The first write
-// is for a database.
+// newStream starts receiving writes on l, whose snapshot has already been read. It takes ownership
+// of l and of file, in which it spools the writes that are not applied yet. database is the
+// database selected at the start of the stream.
 func newStream(from *Source, l *replicationLink, file tempFile, database int) *replicationStream {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &replicationStream{units: make(chan streamUnit, waitingUnits), source: from, backlog: newBacklog(file), cancel: cancel}
@@ -74,12 +79,14 @@ func newStream(from *Source, l *replicationLink, file tempFile, database int) *r
 	return s
 }
 
-// matchesInfo reports whether a reply of INFO has offsets of this stream. The source may have just restarted.
+// matchesInfo reports whether the offsets in a reply to INFO refer to this stream. They do not if
+// the source has just restarted.
 func (s *replicationStream) matchesInfo(info respclient.Reply) bool {
 	return info.Field("master_replid") == s.replID.Load()
 }
 
-// close returns the link of a new snapshot, if the source has begun one.
+// close stops the stream. If the source has started a new full sync, it returns that link, and
+// otherwise nil.
 func (s *replicationStream) close() *replicationLink {
 	s.cancel()
 	s.running.Wait()
@@ -94,8 +101,8 @@ const (
 	receiveBuffer = 64 << 10
 )
 
-// receive fills the backlog until the source cannot continue. Offsets count bytes, so a connection may break
-// within a command.
+// receive spools the stream, reconnecting as needed, until the source cannot continue it. A
+// connection may break in the middle of a command, because PSYNC resumes at a byte offset.
 func (s *replicationStream) receive(ctx context.Context, l *replicationLink) error {
 	for {
 		if err := s.receiveFrom(ctx, l); err != nil {
@@ -119,17 +126,20 @@ func (s *replicationStream) receive(ctx context.Context, l *replicationLink) err
 	}
 }
 
-// receiveFrom returns nil when the connection has broken.
+// receiveFrom spools the data from one connection. It returns nil when the connection breaks, and
+// an error only if spooling fails.
 func (s *replicationStream) receiveFrom(ctx context.Context, l *replicationLink) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var acknowledging sync.WaitGroup
 	defer acknowledging.Wait()
 	defer cancel()
 	context.AfterFunc(ctx, l.conn.Close)
-	acknowledging.Go(func() { // a source that has sent its snapshot without a file waits for the first
+	// Acknowledge periodically. After a diskless snapshot, the source waits for the first ACK
+	// before it sends any writes.
+	acknowledging.Go(func() {
 		for ctx.Err() == nil {
 			l.conn.Send("REPLCONF", "ACK", strconv.FormatInt(s.applied.Load(), 10))
-			l.conn.Flush() // the read fails too
+			l.conn.Flush() // an error here also fails the read below
 			sleep.For(ctx, ackInterval)
 		}
 	})
@@ -157,7 +167,8 @@ func (s *replicationStream) redial(ctx context.Context, l *replicationLink) (*re
 	return nil, ctx.Err()
 }
 
-// parse turns the backlog, which begins at an offset, into units.
+// parse reads units from the spool, which starts at the given replication offset, and sends them to
+// s.units.
 func (s *replicationStream) parse(ctx context.Context, offset int64, database int) error {
 	p := unitParser{in: respclient.NewReader(s.backlog), database: database}
 	for {
@@ -179,7 +190,8 @@ type unitParser struct {
 	database int
 }
 
-// maxTransaction bounds the memory of one, at the most that a server buffers for a client by default.
+// maxTransaction bounds the memory for one transaction. It is the most that a Redis server buffers
+// for a client by default.
 const maxTransaction = 1 << 30
 
 var errStream = fmt.Errorf("the replication stream: %w", respclient.ErrProtocol)
@@ -214,15 +226,15 @@ func (p *unitParser) next() (u streamUnit, err error) {
 	return u, nil
 }
 
-// A spoolQueue is a queue of bytes in a file, for one writer and one reader. The file is emptied whenever the
-// reader has caught up.
+// A spoolQueue is a byte queue in a file, for one writer and one reader. Once the file is large, it
+// is truncated when the reader catches up.
 type spoolQueue struct {
 	file tempFile
 
 	mu            sync.Mutex // guards the file and the fields below
 	grown         sync.Cond
 	read, written int64
-	err           error // why nothing more comes
+	err           error // set when no more data will be appended
 }
 
 func newBacklog(file tempFile) *spoolQueue {
@@ -247,7 +259,7 @@ func (b *spoolQueue) end(why error) {
 	b.grown.Signal()
 }
 
-// Read waits for bytes. It returns the reason of the end after the last.
+// Read blocks until data is available. After the last byte it returns the error passed to end.
 func (b *spoolQueue) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -265,7 +277,7 @@ func (b *spoolQueue) Read(p []byte) (int, error) {
 	const worthEmptying = 16 << 20
 	if b.read == b.written && b.read >= worthEmptying {
 		b.read, b.written = 0, 0
-		b.file.Truncate(0) // if that fails, the space is reused
+		b.file.Truncate(0) // if this fails, the space is still reused
 	}
 	return n, err
 }

@@ -16,24 +16,25 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A target is the service that gets the keys.
+// A target is the connection to the Lateral service that receives the keys.
 type target struct {
 	conn     *respclient.Conn
-	selected int // -1: not known
+	selected int // the selected database, or -1 if unknown
 	changed  bool
 	mayEvict bool
 
 	layout       backup.Layout
-	layoutReadAt time.Time         // when the layout was
-	lost         map[string]uint64 // by region: Region.Lost when it was first seen
+	layoutReadAt time.Time
+	lost         map[string]uint64 // each region's eviction count (Region.Lost) when it was first seen
 	hasDisk      bool
 
-	// The stores that have been sent and not answered, and the size of their values.
+	// unanswered lists the keys of the requests whose replies have not been read. bytes is the
+	// total size of these requests.
 	unanswered []dbKey
 	bytes      int
 }
 
-// A dbKey is a key of a database.
+// A dbKey is a key together with its database number.
 type dbKey struct {
 	database int
 	key      string
@@ -42,12 +43,13 @@ type dbKey struct {
 func (p dbKey) String() string { return fmt.Sprintf("key %.100q of database %d", p.key, p.database) }
 
 const (
-	// targetTimeout outlasts the waits of a command for an election or for another import.
+	// targetTimeout is longer than a command can wait for an election or for another import.
 	targetTimeout = 10 * time.Minute
-	// A batch is small enough for the socket and the service to hold its replies while it is being sent.
+	// A batch must be small enough that the socket and the service can buffer its replies while it
+	// is still being sent.
 	batchCommands = 512
 	batchBytes    = 4 << 20
-	// lossInterval is how often evictions are looked for.
+	// lossInterval is how often the target is checked for evictions.
 	lossInterval = 500 * time.Millisecond
 )
 
@@ -83,7 +85,7 @@ func (t *target) readLayout() error {
 	return nil
 }
 
-// selectDB selects a database. No request may be unanswered.
+// selectDB selects a database. All earlier replies must have been read.
 func (t *target) selectDB(database int) error {
 	if t.selected == database {
 		return nil
@@ -99,7 +101,8 @@ func (t *target) selectDB(database int) error {
 	return err
 }
 
-// ensureDB makes sure that the layout has a database.
+// ensureDB makes sure that t.layout includes the database, by selecting it and reading the layout
+// again if necessary.
 func (t *target) ensureDB(database int) error {
 	if t.layout.Databases[database] != "" {
 		return nil
@@ -110,7 +113,8 @@ func (t *target) ensureDB(database int) error {
 	return t.readLayout()
 }
 
-// regionOf returns the region of a key of an open database, and its mapped prefix or "".
+// regionOf returns the region that stores a key, and the key's mapped prefix or "". ensureDB must
+// have been called for the key's database.
 func (t *target) regionOf(p dbKey) (region, prefix string) {
 	for _, mapped := range t.layout.Prefixes {
 		if strings.HasPrefix(p.key, string(mapped.Text)) {
@@ -120,7 +124,8 @@ func (t *target) regionOf(p dbKey) (region, prefix string) {
 	return t.layout.Databases[p.database], ""
 }
 
-// store sends a key, which replaces one of its name. The outcome may be left to a later call, or to settle.
+// store queues a request that writes e, replacing any existing key. An error may be reported only
+// by a later call, or by awaitReplies.
 func (t *target) store(e *rdb.Entry) error {
 	deadline := strconv.FormatInt(e.Expires, 10)
 	p := dbKey{e.Database, e.Key}
@@ -137,7 +142,8 @@ func (t *target) store(e *rdb.Entry) error {
 	return t.send(p, "RESTORE", e.Key, deadline, string(payload), "REPLACE", "ABSTTL")
 }
 
-// remove is store for the absence of a key.
+// remove queues a request that deletes a key. An error may be reported only by a later call, or by
+// awaitReplies.
 func (t *target) remove(p dbKey) error { return t.send(p, "DEL", p.key) }
 
 func (t *target) send(p dbKey, words ...string) error {
@@ -160,7 +166,7 @@ func (t *target) send(p dbKey, words ...string) error {
 
 const raiseLimitsRemedy = "raise the region's MaxObjects or MaxBytes, or the service's --maxmemory"
 
-// awaitReplies waits for the outcome of the stores.
+// awaitReplies sends the queued requests, and checks their replies.
 func (t *target) awaitReplies() error {
 	if len(t.unanswered) == 0 {
 		return nil
@@ -185,7 +191,8 @@ func (t *target) awaitReplies() error {
 	return t.pollEvictions()
 }
 
-// pollEvictions is checkEvictions as often as a busy import needs it.
+// pollEvictions calls checkEvictions at most once per lossInterval, or on every call if a region
+// has a disk tier.
 func (t *target) pollEvictions() error {
 	if !t.hasDisk && time.Since(t.layoutReadAt) < lossInterval {
 		return nil
@@ -193,8 +200,9 @@ func (t *target) pollEvictions() error {
 	return t.checkEvictions()
 }
 
-// checkEvictions fails if a region has evicted keys since the import began. It first lets the disks catch up,
-// since they drop what their queues cannot hold.
+// checkEvictions returns an error if a region has evicted keys since the import began, unless
+// evictions are allowed. It also waits until the disk tiers' write queues are short, because a full
+// queue drops keys.
 func (t *target) checkEvictions() error {
 	const shortQueue, pause = batchCommands / 2, 2 * time.Millisecond
 	for began := time.Now(); ; time.Sleep(pause) {
@@ -220,7 +228,7 @@ func (t *target) flushAll() error {
 	return err
 }
 
-// removeWhere removes some keys of the selected database.
+// removeWhere removes the keys of the selected database for which chosen returns true.
 func (t *target) removeWhere(chosen func(dbKey) bool) error {
 	for cursor := "0"; ; {
 		page, err := t.do("SCAN", cursor, "COUNT", "1000")

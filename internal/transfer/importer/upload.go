@@ -12,10 +12,12 @@ import (
 	"lateral/internal/transfer/restore"
 )
 
-// minPart is less than a request may have under the lowest memory limit.
+// The size range of one uploaded part, in bytes. minPart fits in a request even under the lowest
+// memory limit.
 const minPart, maxPart = 64 << 10, 1 << 20
 
-// upload sends a file to the service, and has it loaded there.
+// upload sends an RDB file to the service, waits for the service to load it, and records the
+// result.
 func (j *importJob) upload(ctx context.Context, file *io.SectionReader, existing Policy, keys int) error {
 	status, err := j.sendFile(ctx, file, existing, keys)
 	if err != nil {
@@ -27,7 +29,7 @@ func (j *importJob) upload(ctx context.Context, file *io.SectionReader, existing
 	if j.deadlines == nil {
 		return nil
 	}
-	clear(j.target.lost) // the service has judged the evictions so far
+	clear(j.target.lost) // the service has already checked the evictions during the load
 	return j.target.readLayout()
 }
 
@@ -48,6 +50,7 @@ func (j *importJob) sendFile(ctx context.Context, file *io.SectionReader, existi
 		}
 		sent += int64(n)
 	}
+	// All parts have arrived. Have the service load the file, and poll until it has finished.
 	options, _ := json.Marshal(restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope})
 	status, err = j.awaitLoad(ctx, string(options), keys)
 	if err != nil {

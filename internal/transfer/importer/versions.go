@@ -8,11 +8,11 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// versions are those of the keys as the import has left them, in the digits of LATERAL.CHANGED. A key with a
-// later one has been changed by an application.
+// versions records the version of each key as the import last wrote it, in the hexadecimal format
+// of LATERAL.CHANGED. A key with a later version on the target has been changed by an application.
 type versions struct {
-	loaded map[string]string // by region: no key of the snapshot has a later one
-	keys   map[uint64]string // by the hash of the place, of those that have been written since
+	loaded map[string]string // by region: an upper bound for the versions of the snapshot's keys
+	keys   map[uint64]string // keys written since the snapshot, by dbKey.hash
 }
 
 func newVersions(loaded map[string]uint64) versions {
@@ -28,19 +28,22 @@ func (f *streamApplier) versionOf(p dbKey) string {
 	return max(f.versions.keys[p.hash()], f.versions.loaded[region])
 }
 
-// A versionProbe has the replies of LATERAL.CHANGED around a unit. before is null if the unit replaces the key.
+// A versionProbe holds a key's replies to LATERAL.CHANGED before and after a unit. before is not
+// requested, and stays null, if the unit replaces the key.
 type versionProbe struct {
 	dbKey
 	replaced      bool
 	before, after respclient.Reply
 }
 
-// replaces reports whether a write leaves nothing of its keys, nor of their lifetimes.
+// replaces reports whether the write completely overwrites or removes its keys, including their
+// TTLs.
 func (s *sentWrite) replaces() bool {
 	return s.guardScript == nil && s.name != "HDEL" && s.ignoresOldValue()
 }
 
-// probesOf has one for each key of a unit.
+// probesOf returns one probe for each distinct key of a unit, or nil if the service is too old to
+// report versions.
 func (t *target) probesOf(writes []sentWrite) (probes []versionProbe) {
 	if !t.layout.LoadsFiles {
 		return nil
@@ -57,7 +60,8 @@ func (t *target) probesOf(writes []sentWrite) (probes []versionProbe) {
 	return probes
 }
 
-// noteVersion records a write of the import, unless the key also has a change by an application.
+// noteVersion records the version that the import's write has given a key. It keeps the old record
+// if the key also contains an application's change, so that the change is still detected.
 func (f *streamApplier) noteVersion(p *versionProbe) {
 	switch {
 	case p.after.Null():

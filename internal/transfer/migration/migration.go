@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package migration moves keys to another server, as MIGRATE does. Redis stops all clients for that. A
-// migration is instead a client of both servers, and so works in every mode: it watches a key, copies it, and
-// removes it unless it was written meanwhile.
+// Package migration implements the MIGRATE command, which moves keys to another server. Redis
+// blocks all clients while it does that. This package instead acts as a client of both servers, and
+// so works in every region mode. It watches a key, copies it, and removes it locally unless it was
+// written in the meantime.
 package migration
 
 import (
@@ -18,18 +19,18 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A Request says which keys go where.
+// A Request holds the arguments of a MIGRATE command.
 type Request struct {
 	Address       string
-	Database      int64         // there
-	Timeout       time.Duration // of each wait for that server
+	Database      int64         // the database on the remote server
+	Timeout       time.Duration // limits each wait for the remote server
 	Copy, Replace bool
 	Login         []string // the arguments of AUTH
 	Keys          []string
 }
 
-// Run moves keys of a database of the local server, and returns the reply of MIGRATE. An error that is a
-// respclient.Error begins with its code.
+// Run moves the keys from a database of the local server, and returns the status reply of MIGRATE.
+// An error of type respclient.Error starts with its Redis error code.
 func (r *Request) Run(ctx context.Context, local net.Conn, database int) (status string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the remote connection
@@ -39,11 +40,13 @@ func (r *Request) Run(ctx context.Context, local net.Conn, database int) (status
 
 type mover struct {
 	*Request
-	local, remote *respclient.Conn // the second is nil until there is a key to send
-	version       rdb.Version      // that the remote server loads; 0 until a value needs more than all do
+	local, remote *respclient.Conn // remote is nil until there is a key to send
+	// the RDB version that the remote server supports; 0 until a value needs more than Redis 6
+	version rdb.Version
 }
 
-// targetError is an error reply of the remote server, after which the other keys are still moved.
+// A targetError is a failure that affects only one key, usually an error reply from the remote
+// server. The remaining keys are still moved.
 type targetError struct{ error }
 
 func (m *mover) run(ctx context.Context, database int) (status string, err error) {
@@ -69,7 +72,7 @@ func (m *mover) run(ctx context.Context, database int) (status string, err error
 	return status, err
 }
 
-// maxAttempts is how often a key is sent that is written all the time.
+// maxAttempts is how many times a key is sent if it keeps changing during the move.
 const maxAttempts = 10
 
 func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
@@ -83,7 +86,8 @@ func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
 			return false, err
 		}
 		ttl, payload := read[2].Int(), read[3]
-		if payload.Null() && sent { // the copy must not bring back a key that a client has removed
+		// a client has deleted the key since the last attempt, so delete the remote copy
+		if payload.Null() && sent {
 			return true, m.doRemote("DEL", key)
 		}
 		if payload.Null() {
@@ -93,6 +97,8 @@ func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
 		if err != nil || m.Copy {
 			return true, err
 		}
+		// Delete the local key. If it was written since WATCH, EXEC returns null and the key is
+		// sent again.
 		removed, err := m.local.Pipeline([]string{"MULTI"}, []string{"DEL", key}, []string{"EXEC"})
 		if err != nil {
 			return true, err
@@ -126,12 +132,13 @@ func (m *mover) send(ctx context.Context, key string, ttl int64, payload string,
 	return m.doRemote(request...)
 }
 
-// connect sends nothing that the client has chosen before the other side has answered as Redis does. So
-// MIGRATE cannot be made to send requests to servers of other protocols.
+// connect dials the remote server, authenticates and selects the database. It sends no
+// client-chosen data until the server has answered a PING like Redis. This prevents MIGRATE from
+// being used to send requests to servers of other protocols.
 func (m *mover) connect(ctx context.Context) error {
 	dialer := net.Dialer{Timeout: m.Timeout}
 	conn, err := dialer.DialContext(ctx, "tcp", m.Address)
-	if errors.Is(err, syscall.ECONNREFUSED) { // Redis notices that at its first write
+	if errors.Is(err, syscall.ECONNREFUSED) { // Redis reports a refused connection as a write error
 		return respclient.Error("IOERR error or timeout writing to target instance")
 	}
 	if err != nil {
@@ -147,7 +154,7 @@ func (m *mover) connect(ctx context.Context) error {
 	if err == nil {
 		err = m.doRemote("SELECT", strconv.FormatInt(m.Database, 10))
 	}
-	if target, ok := err.(targetError); ok { // no key can be sent
+	if target, ok := err.(targetError); ok { // unwrap the error, so that it stops the whole migration
 		return target.error
 	}
 	return err
@@ -173,13 +180,14 @@ func (m *mover) doRemote(words ...string) error {
 	return nil
 }
 
-// convert returns a payload in a version that the remote server loads.
+// convert re-encodes a DUMP payload in an RDB version that the remote server can load.
 func (m *mover) convert(payload string) (string, error) {
 	if rdb.PayloadVersion(payload) == rdb.Redis6 {
 		return payload, nil
 	}
 	if m.version == 0 {
-		info, _ := m.remote.Do("INFO", "server") // it may be forbidden; the next request meets any other error too
+		// INFO may be forbidden, and any other error will recur on the next request
+		info, _ := m.remote.Do("INFO", "server")
 		m.version = rdb.VersionOf(info.Field("redis_version"), info.Field("valkey_version"))
 	}
 	if m.version == 0 {

@@ -8,7 +8,8 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// refusalText explains why LATERAL.CONFIG has failed. A service of 7ef80dee does not know its action check.
+// refusalText explains why LATERAL.CONFIG check has failed. Release 7ef80dee does not have that
+// subcommand, and reports a syntax error.
 func refusalText(err error) string {
 	if respclient.Is(err, "ERR syntax error") {
 		return "the service runs an earlier build, and needs a restart"

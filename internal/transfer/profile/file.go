@@ -14,10 +14,10 @@ import (
 const settingPrefix, userPrefix = "lateral-setting:", "lateral-user:"
 
 const (
-	maxFileBytes = 16 << 20 // twice what the cluster's settings and an aclfile may have together
+	maxFileBytes = 16 << 20 // twice the combined size limit of the cluster's settings and an aclfile
 )
 
-// Fields returns the auxiliary fields that keep the Profile in an RDB file.
+// Fields returns the RDB auxiliary fields that store the Profile.
 func (p Profile) Fields() map[string]string {
 	fields := map[string]string{}
 	for name, value := range p.Settings {
@@ -29,7 +29,8 @@ func (p Profile) Fields() map[string]string {
 	return fields
 }
 
-// ReadFile returns the Profile of an RDB file. It does not reach the file's checksum.
+// ReadFile reads the Profile from the start of an RDB file. It does not read far enough to verify
+// the file's checksum.
 func ReadFile(file io.Reader) (Profile, error) {
 	p, size := New(), 0
 	err := rdb.EachAux(file, func(field, value string) error {

@@ -13,12 +13,15 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// Redis's maxmemory bounds the data, while Lateral's bounds the process of one host. A cache grows until it meets its
-// limit, so it must not arrive without one. It gets Redis's limit as maxmemory-dbN, which bounds data on all hosts.
+// Redis's maxmemory limits the data, whereas Lateral's limits the whole process on one host, so the
+// value cannot simply be copied. But a cache grows until it reaches its limit, and must not be
+// imported without one. It therefore gets Redis's limit as maxmemory-dbN, which limits a database's
+// data on all hosts.
 
 var usedDatabase = regexp.MustCompile(`(?m)^db(\d{1,9}):keys=`)
 
-// addLimit reads INFO, which providers allow even if they refuse CONFIG.
+// addLimit reads the memory limit and the databases in use from INFO, which hosting providers allow
+// even if they block CONFIG.
 func (p *Profile) addLimit(info respclient.Reply) {
 	p.MaxMemory, _ = strconv.ParseInt(info.Field("maxmemory"), 10, 64) // 0 is no limit
 	for _, match := range usedDatabase.FindAllStringSubmatch(info.Text, -1) {
@@ -47,9 +50,10 @@ func (p *Plan) compareLimit(source Profile, here map[string]cache.Setting) {
 	}
 }
 
-// limitsFor returns the settings that take the source's limit. There are none if the operator has chosen a limit here.
-// Nor are there any unless every key may be evicted: keys differ in size here, so the same limit could refuse writes
-// or end sessions that Redis had room for.
+// limitsFor returns the names of the maxmemory-dbN settings that should get the source's limit. It
+// returns none if the operator has set a limit on this host. It also returns none unless the policy
+// may evict any key. Keys have different sizes in Lateral, so the same limit could otherwise reject
+// writes or evict sessions that fitted in Redis.
 func limitsFor(source Profile, here map[string]cache.Setting) (names []string) {
 	policy, own := source.Settings["maxmemory-policy"], here["maxmemory-policy"]
 	isCache := strings.HasPrefix(policy, "allkeys-") && (!isSetLocally(own) || own.Value == policy)

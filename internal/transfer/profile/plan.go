@@ -16,24 +16,28 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A Cluster is reached by a trusted connection with one of its hosts, to which no password or rule applies.
+// A Cluster is the target cluster. Conn is a trusted connection to one of its hosts, exempt from
+// passwords and ACL rules.
 type Cluster struct {
 	Conn    *respclient.Conn
 	Catalog *acl.Catalog
 }
 
-// A Plan says how a source differs from a cluster, and can make the cluster follow it. Two things always stay: what the
-// host's own flags and files set, since they would silently lose their effect, and a password that the source lacks.
+// A Plan lists how a source's settings and users differ from a cluster's, and can apply the
+// source's values. It never overrides a value set by the host's own flags or files, because they
+// would silently stop having an effect. It also never removes a password just because the source
+// requires none.
 type Plan struct {
-	// Differences and Obstacles are sentences. With an obstacle the Plan must not be applied.
+	// Differences and Obstacles are sentences for the operator. A Plan with obstacles must not be
+	// applied.
 	Differences, Obstacles []string
 
 	cluster  Cluster
-	settings []string   // names and values
-	users    [][]string // each a name with its rules
+	settings []string   // alternating names and values
+	users    [][]string // each entry is a user name followed by its rules
 }
 
-// Compare changes nothing.
+// Compare returns the Plan for making the cluster match source. It does not change the cluster.
 func (c Cluster) Compare(source Profile) (*Plan, error) {
 	settings, users, err := c.read()
 	if err != nil {
@@ -103,12 +107,13 @@ func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
 	return err
 }
 
-// isSetLocally reports whether a flag or a file of this host has chosen a value.
+// isSetLocally reports whether a setting's value comes from a flag or file of this host.
 func isSetLocally(s cache.Setting) bool {
 	return !slices.Contains([]string{"", "default", shared.Source}, s.Where)
 }
 
-// comparedForm sorts the classes of notifications, whose order depends on the server's version.
+// comparedForm normalizes a value for comparison. It sorts the flags of notify-keyspace-events,
+// whose order depends on the server version.
 func comparedForm(name, value string) string {
 	if name == notifications {
 		return string(slices.Sorted(slices.Values([]byte(value))))
@@ -116,7 +121,8 @@ func comparedForm(name, value string) string {
 	return value
 }
 
-// compareUser takes nil for a user that the cluster lacks.
+// compareUser adds the differences of one user to the plan. here is nil if the cluster does not
+// have the user.
 func (p *Plan) compareUser(name string, rules []string, here *acl.User, passwordIsOwn bool) {
 	there, err := acl.Parser{Catalog: p.cluster.Catalog}.New(name, rules...)
 	if err != nil {
@@ -134,7 +140,8 @@ func (p *Plan) compareUser(name string, rules []string, here *acl.User, password
 	}
 }
 
-// compareLogins returns the rules that give a user the state and the passwords of the source's.
+// compareLogins returns the ACL rules that give the user here the flags and passwords of the
+// source's user there. It returns nil if they match or must be kept.
 func (p *Plan) compareLogins(there, here *acl.User, passwordIsOwn bool) (rules []string) {
 	samePasswords := slices.Equal(slices.Sorted(slices.Values(there.Hashes(""))), slices.Sorted(slices.Values(here.Hashes(""))))
 	if samePasswords && loginText(there) == loginText(here) {
@@ -166,7 +173,8 @@ func loginText(u *acl.User) string {
 	return "cannot log in"
 }
 
-// comparePermissions returns the rules that give a user the commands, keys and channels of the source's.
+// comparePermissions returns the ACL rules that give the user here the command, key and channel
+// permissions of the source's user there.
 func (p *Plan) comparePermissions(there, here *acl.User) (rules []string) {
 	if there.Permissions() == here.Permissions() {
 		return nil
@@ -179,7 +187,8 @@ func (p *Plan) comparePermissions(there, here *acl.User) (rules []string) {
 // Changes reports whether Apply has anything to do.
 func (p *Plan) Changes() bool { return len(p.settings)+len(p.users) > 0 }
 
-// Apply changes the settings together, and then one user at a time. Users that only the cluster has stay.
+// Apply changes all settings in one command, and then the users one at a time. Users that exist
+// only in the cluster are kept.
 func (p *Plan) Apply() error {
 	conn := p.cluster.Conn
 	if len(p.settings) > 0 {

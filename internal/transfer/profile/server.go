@@ -13,22 +13,25 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// A Pipeline sends requests to a server, and returns a reply for each. An error reply is no error of the Pipeline.
+// A Pipeline sends requests to a server and returns one reply for each. Error replies are returned
+// as replies, not as the error.
 type Pipeline func(requests ...[]string) ([]respclient.Reply, error)
 
-// serverSettings are those that decide what applications see.
+// serverSettings lists the settings that are copied, because they affect what applications see.
 var serverSettings = []string{"maxmemory-policy", "lfu-log-factor", "lfu-decay-time", notifications, "timeout", "lua-time-limit", "appendfsync"}
 
-// otherSettings concern the server's machine, its replicas or its diagnosis. A value that suits Redis need not suit a cluster.
+// otherSettings lists the settings that are only reported. They concern the server's machine,
+// replicas or diagnostics, and a value that suits Redis may not suit a cluster.
 var otherSettings = []string{"maxclients", "databases", "client-output-buffer-limit", "tracking-table-max-keys", "acl-pubsub-default", "acllog-max-len",
 	"min-replicas-to-write", "min-replicas-max-lag", "slowlog-log-slower-than", "slowlog-max-len", "latency-monitor-threshold"}
 
 const notifications = "notify-keyspace-events"
 
-// ReadServer returns the Profile of a Redis or Valkey. Providers often refuse CONFIG or ACL, which is no error.
+// ReadServer returns the Profile of a Redis or Valkey server. Hosting providers often block CONFIG
+// or ACL, which is recorded in Profile.Unread and is not an error.
 func ReadServer(send Pipeline) (Profile, error) {
 	requests := [][]string{{"INFO"}, {"ACL", "LIST"}}
-	for _, name := range slices.Concat(serverSettings, otherSettings) { // Redis 6 takes one name at a time
+	for _, name := range slices.Concat(serverSettings, otherSettings) { // CONFIG GET in Redis 6 takes only one name
 		requests = append(requests, []string{"CONFIG", "GET", name})
 	}
 	replies, err := send(requests...)
@@ -44,13 +47,15 @@ func ReadServer(send Pipeline) (Profile, error) {
 	if err := p.addUsers(replies[1]); err != nil {
 		p.Unread = append(p.Unread, "its users, since it answers ACL LIST with: "+err.Error())
 	}
-	if info.Field("aof_enabled") != "1" { // the setting has had no effect
+	if info.Field("aof_enabled") != "1" { // appendfsync has no effect without an append-only file
 		delete(p.Settings, "appendfsync")
 	}
-	if strings.HasPrefix(info.Field("redis_version"), "6.") { // it has another default, which the rules of its users spell out
+	// Redis 6 has a different default, which its users' rules already reflect
+	if strings.HasPrefix(info.Field("redis_version"), "6.") {
 		delete(p.Others, "acl-pubsub-default")
 	}
-	if strings.HasPrefix(info.Field("redis_version"), "6.0.") { // it has no rules for channels
+	// Redis 6.0 has no channel permissions, so all channels are allowed
+	if strings.HasPrefix(info.Field("redis_version"), "6.0.") {
 		for name, rules := range p.Users {
 			p.Users[name] = append(rules, "allchannels")
 		}
@@ -78,14 +83,15 @@ func (p *Profile) addOthers(replies []respclient.Reply) {
 		if len(pair) != 2 {
 			continue
 		}
-		value, _ := row.Parse(pair[1], defaults.Get(row)) // a value that Lateral does not take is named as it is
+		value, _ := row.Parse(pair[1], defaults.Get(row)) // a value that Lateral cannot parse is reported unchanged
 		if value.Text != defaults.Get(row).Text {
 			p.Others[row.Name] = cmp.Or(value.Text, pair[1])
 		}
 	}
 }
 
-// currentSettingName replaces the only name that Redis 6 knows.
+// currentSettingName maps lua-time-limit, the only name that Redis 6 accepts, to the setting's
+// newer name.
 func currentSettingName(name string) string {
 	if name == "lua-time-limit" {
 		return "busy-reply-threshold"
@@ -101,7 +107,8 @@ func (p Profile) addUsers(list respclient.Reply) error {
 	for _, line := range list.Texts() {
 		words := slices.DeleteFunc(strings.Split(line, " "), func(word string) bool { return word == "" })
 		if len(words) < 2 || words[0] != "user" {
-			return fmt.Errorf("%w: a line is no user", respclient.ErrProtocol) // the line may have a password's hash
+			// do not quote the line, which may contain a password hash
+			return fmt.Errorf("%w: a line is no user", respclient.ErrProtocol)
 		}
 		p.Users[words[1]] = words[2:]
 	}

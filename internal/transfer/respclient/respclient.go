@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package respclient is the client's side of RESP2, for copying keys between servers. Unlike the usual
-// libraries it hands out the raw stream, on which a snapshot and the writes after it arrive.
+// Package respclient is a minimal RESP2 client for copying keys between servers. Unlike the usual
+// client libraries it gives access to the raw stream, on which a replica receives the snapshot and
+// the writes that follow it.
 package respclient
 
 import (
@@ -17,18 +18,22 @@ import (
 )
 
 const (
-	// maxLine bounds a status, an error or a length; the longest, an error of a script, has some hundred bytes.
+	// maxLine bounds a status, error or length line. The longest in practice, a script error, has a
+	// few hundred bytes.
 	maxLine = 64 << 10
-	// maxReply bounds a reply, or a command of a replication stream. A DUMP has all of a key.
+	// maxReply bounds a reply, or a command in a replication stream. It is large because a DUMP
+	// reply contains a whole key.
 	maxReply = min(16<<30, math.MaxInt-2)
-	// maxDepth bounds arrays within arrays; a transaction of stream commands has five levels.
+	// maxDepth bounds the nesting of arrays. The reply to a transaction of stream commands has five
+	// levels.
 	maxDepth = 8
 )
 
-// replyCost is what an element counts with towards maxReply, beyond its bytes.
+// replyCost is the overhead in bytes that each element counts towards maxReply.
 const replyCost = 48
 
-// ErrProtocol is wrapped if the other side does not speak RESP2, or exceeds a limit. The error has none of its bytes.
+// ErrProtocol is wrapped if the server does not speak RESP2, or exceeds a limit. The error never
+// quotes the data received.
 var ErrProtocol = errors.New("the answer is not in the Redis protocol")
 
 // An Error is an error reply.
@@ -36,29 +41,30 @@ type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// Is reports whether an error is a reply that begins with a word.
+// Is reports whether err is an error reply that starts with word.
 func Is(err error, word string) bool {
 	reply, ok := errors.AsType[Error](err)
 	return ok && strings.HasPrefix(string(reply), word)
 }
 
-// A Reply is any reply.
+// A Reply is a RESP2 reply of any type.
 type Reply struct {
 	Type  byte   // '+', '-', ':', '$' or '*'; 0 for null
-	Text  string // also of an integer
+	Text  string // the content of a status, error, integer or bulk string
 	Items []Reply
 }
 
 // Null reports whether there is no value.
 func (r Reply) Null() bool { return r.Type == 0 }
 
-// Int returns an integer, or 0.
+// Int returns the reply's text as an integer, or 0 if it is not a number.
 func (r Reply) Int() int64 {
 	n, _ := strconv.ParseInt(r.Text, 10, 64)
 	return n
 }
 
-// Err returns an error reply, or the first one in an array, as an Error.
+// Err returns an Error if the reply is an error reply, or an array that contains one. Otherwise it
+// returns nil.
 func (r Reply) Err() error {
 	if r.Type == '-' {
 		return Error(r.Text)
@@ -71,7 +77,7 @@ func (r Reply) Err() error {
 	return nil
 }
 
-// Texts returns those of the items.
+// Texts returns the text of each item of an array reply.
 func (r Reply) Texts() []string {
 	texts := make([]string, len(r.Items))
 	for i, item := range r.Items {
@@ -80,7 +86,7 @@ func (r Reply) Texts() []string {
 	return texts
 }
 
-// Field returns a value of a reply of INFO, or "".
+// Field returns the value of the named field in a reply to INFO, or "".
 func (r Reply) Field(name string) string {
 	_, rest, _ := strings.Cut("\n"+r.Text, "\n"+name+":")
 	value, _, _ := strings.Cut(rest, "\r")
@@ -91,14 +97,15 @@ func (r Reply) Field(name string) string {
 type Reader struct {
 	*bufio.Reader
 	// Decoded counts the bytes that Line and Reply have read.
-	Decoded   int64
+	Decoded int64
+	// remaining is how many bytes of maxReply the current reply may still use.
 	remaining int
 }
 
 // NewReader returns a Reader of a stream.
 func NewReader(from io.Reader) *Reader { return &Reader{Reader: bufio.NewReaderSize(from, maxLine)} }
 
-// Line returns the next line that is not empty. A server sends empty ones while it prepares a snapshot.
+// Line returns the next non-empty line. A server sends empty lines while it prepares a snapshot.
 func (r *Reader) Line() (string, error) {
 	for {
 		line, err := r.ReadSlice('\n')
@@ -115,7 +122,7 @@ func (r *Reader) Line() (string, error) {
 	}
 }
 
-// Reply reads one. An error reply is no error.
+// Reply reads the next reply. An error reply is returned as a Reply, not as an error.
 func (r *Reader) Reply() (Reply, error) {
 	r.remaining = maxReply
 	return r.reply(0)
@@ -159,7 +166,8 @@ func (r *Reader) reply(depth int) (Reply, error) {
 
 var errTooLong = fmt.Errorf("%w, or has more than %d MiB", ErrProtocol, maxReply>>20)
 
-// bulk reads a string. Its memory grows as the bytes arrive.
+// bulk reads a bulk string of n bytes. It allocates as the data arrives, so that a false length
+// cannot force a large allocation.
 func (r *Reader) bulk(n int) (string, error) {
 	if n > r.remaining {
 		return "", errTooLong
@@ -171,7 +179,9 @@ func (r *Reader) bulk(n int) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if b.Len() >= n/16 { // growing in steps would leave several times the size as garbage
+		// Once a sixteenth has arrived, trust the length. Growing in steps would leave several
+		// times the size as garbage.
+		if b.Len() >= n/16 {
 			b.Grow(left)
 		}
 		b.Write(piece)
@@ -193,7 +203,8 @@ type Conn struct {
 	out  *bufio.Writer
 }
 
-// New returns a client on a connection. Each read and write fails after timeout without progress; 0 is never.
+// New returns a client that uses conn. A read or write fails after timeout without progress. A
+// timeout of 0 means no limit.
 func New(conn net.Conn, timeout time.Duration) *Conn {
 	timed := timedConn{conn, timeout}
 	return &Conn{Reader: NewReader(timed), conn: conn, out: bufio.NewWriterSize(timed, bufferSize)}
@@ -201,10 +212,10 @@ func New(conn net.Conn, timeout time.Duration) *Conn {
 
 const bufferSize = 64 << 10
 
-// Close ends the connection, and with it a read that waits.
+// Close closes the connection, which interrupts a blocked read.
 func (c *Conn) Close() { c.conn.Close() }
 
-// Send queues a request. Flush reports its error.
+// Send queues a request. Write errors are reported by Flush.
 func (c *Conn) Send(words ...string) {
 	c.head('*', len(words))
 	for _, word := range words {
@@ -222,7 +233,7 @@ func (c *Conn) head(mark byte, n int) {
 // Flush sends the queued requests.
 func (c *Conn) Flush() error { return c.out.Flush() }
 
-// Do sends a request and returns its reply. An error reply is an Error.
+// Do sends a request and returns its reply. An error reply is also returned as an Error.
 func (c *Conn) Do(words ...string) (Reply, error) {
 	replies, err := c.Pipeline(words)
 	if err != nil {
@@ -231,7 +242,8 @@ func (c *Conn) Do(words ...string) (Reply, error) {
 	return replies[0], replies[0].Err()
 }
 
-// Pipeline sends requests together, and returns their replies. An error reply is no error.
+// Pipeline sends requests together, and returns their replies. Error replies are among the replies,
+// and do not cause an error.
 func (c *Conn) Pipeline(requests ...[]string) ([]Reply, error) {
 	for _, words := range requests {
 		c.Send(words...)

@@ -19,7 +19,8 @@ import (
 	"lateral/internal/transfer/rdb/export"
 )
 
-// An import writes a large key in parts, each of which is an ordinary change for the log and the files.
+// An import writes a large key in parts. Each part is an ordinary change for the replication log
+// and the files on disk.
 
 func decodePart(p *bulk.Part) (rdb.Value, error) {
 	if p.Length > changelog.MaxString {
@@ -28,7 +29,8 @@ func decodePart(p *bulk.Part) (rdb.Value, error) {
 	return rdb.DecodePayload(borrow.Bytes(p.Payload), rdb.MaxPiece)
 }
 
-// editFor adds a part to a collection, or replaces anything else.
+// editFor returns an edit that adds part to the collection in onto. If onto is not a collection of
+// the same kind, the edit replaces it.
 func editFor(part *rdb.Value, onto cache.Value, at export.Clock) *collection.Edit {
 	edit := collection.Replace(export.KindOf(part))
 	if members, ok := onto.Held.(*collection.Collection); ok && members.Kind() == edit.Kind() {
@@ -39,7 +41,8 @@ func editFor(part *rdb.Value, onto cache.Value, at export.Clock) *collection.Edi
 	return edit
 }
 
-// write carries out a command of an import, with the value of a part if that is not nil.
+// write executes one command of an import. If p is not nil, the command's value is taken from that
+// part.
 func (w *Writer) write(ctx context.Context, r Region, c *cache.Command, p *bulk.Part) error {
 	if p != nil {
 		due, err := w.preparePart(r, c, p)
@@ -51,7 +54,9 @@ func (w *Writer) write(ctx context.Context, r Region, c *cache.Command, p *bulk.
 	return err
 }
 
-// preparePart completes the put of a part. It writes a later part of a string itself.
+// preparePart fills in c's value from a part, and reports whether c still has to be executed. A
+// later part of a string is written here directly, and a later part of a missing key may be
+// dropped.
 func (w *Writer) preparePart(r Region, c *cache.Command, p *bulk.Part) (due bool, err error) {
 	part, err := decodePart(p)
 	if err != nil {
@@ -66,7 +71,7 @@ func (w *Writer) preparePart(r Region, c *cache.Command, p *bulk.Part) (due bool
 	}
 	if part.Kind == rdb.String {
 		c.Value.Bytes = part.Text
-		if c.Attr != nil { // or each part would renew the lifetime
+		if c.Attr != nil { // fix the start of the TTL, or each part would renew it
 			c.Attr.LifeFrom = cache.StampAt(c.Now, 0).Time
 		}
 		return true, nil
@@ -83,16 +88,18 @@ func (w *Writer) preparePart(r Region, c *cache.Command, p *bulk.Part) (due bool
 	return found || p.Creates, nil
 }
 
-// measuredRun is the size of the collection that is built to weigh parts. Each new one begins with leaves that
-// are not full.
+// measuredRun is the size in bytes at which measurePart discards its scratch collection and starts
+// a new one. Each new collection starts with partly filled leaves, which adds a little to the
+// estimate.
 const measuredRun = 2 << 20
 
-// measurePart returns what a part adds.
+// measurePart returns the size that one part adds to its key.
 func measurePart(r Region, p *bulk.Put, now int64, volatile bool) (size bulk.Size, err error) {
 	part, err := decodePart(p.Part)
 	if err != nil {
 		return size, err
 	}
+	// Add the part to the scratch collection, and measure how much that grows.
 	before, after := *p.Part.Measured, cache.Value{Bytes: part.Text}
 	if part.Kind != rdb.String {
 		after = store.Stored(editFor(&part, before, export.Clock{Now: now, Ahead: p.Part.Ahead}).Value(), now)
@@ -115,12 +122,15 @@ func measurePart(r Region, p *bulk.Put, now int64, volatile bool) (size bulk.Siz
 	return added, err
 }
 
-// takesParts reports whether a region holds plain collections, of any size.
+// takesParts reports whether a region is a database without a tier, which can hold collections of
+// any size.
 func takesParts(r Region) bool {
 	d := r.Database()
 	return d != nil && d.Complete()
 }
 
+// UsageOf returns the size and limits of a region for a bulk.Report. memory supplies the memory
+// figures.
 func UsageOf(r Region, memory bulk.Size) bulk.Usage {
 	status := r.Status()
 	u := bulk.Usage{Size: memory, MaxKeys: int64(status.MaxObjects), MaxBytes: r.MaxBytes()}

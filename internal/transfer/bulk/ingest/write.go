@@ -23,15 +23,16 @@ import (
 	"lateral/internal/transfer/rdb"
 )
 
-// A Writer is the node as an import uses it. All regions that it is given exist.
+// A Writer implements bulk.Node. Every region name passed to its methods must exist.
 type Writer struct {
 	Process    *local.Process
-	Replicator *replication.Replicator // nil without ordered regions
+	Replicator *replication.Replicator // nil if the node has no databases
 	Held       *bulk.Holds
 	Region     func(name string) Region
 
-	// Prepare opens a region for a batch that has reached the primary. ok is false if the region is not replicated
-	// there. paces says that writes have to wait for its peers or tiers.
+	// Prepare opens a region for a batch that has reached the primary. ok is false if the region is
+	// not a database there. paces is true if writes must be throttled for the region's peers or
+	// tiers.
 	Prepare func(name string) (paces, ok bool)
 }
 
@@ -49,23 +50,26 @@ type Region interface {
 	Tell()
 }
 
-// A Target is the region as an import uses it (package bulk).
+// A Target has the methods that a region provides specifically for imports. See package bulk.
 type Target interface {
-	// SetHeld makes clients wait, or ends that. WhyImporting says why they do, or returns "".
+	// SetHeld blocks or unblocks the region's clients. WhyImporting returns the reason why they are
+	// blocked, or "".
 	SetHeld(held bool)
 	WhyImporting() string
-	// Marked and Evictable are those of store.Table.
+	// Marked and Evictable forward to the store.Table methods of the same names.
 	Marked() bool
 	Evictable() int64
-	// MaxBytes is 0 without a limit. So is OwnLimit, which is that of eviction.Rule.
+	// MaxBytes returns the region's size limit, and OwnLimit the memory limit in its eviction.Rule.
+	// Both return 0 for no limit.
 	MaxBytes() int64
 	OwnLimit() int64
-	// SizeOf measures a result of store.Stored, and fails if one write cannot carry it. ownLife is that of
-	// store.EntryWeight.
+	// SizeOf measures a value returned by store.Stored, and fails if it is too large for one write.
+	// ownLife is passed to store.EntryWeight.
 	SizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error)
 	// Pace waits until peers and tiers can take more writes.
 	Pace(ctx context.Context)
-	// SettleImport is bulk.Node.Settle for this region. It waits for slow peers until ctx ends.
+	// SettleImport implements bulk.Node.Settle for this region. It waits for slow peers until ctx
+	// is done.
 	SettleImport(ctx context.Context) (version uint64, err error)
 }
 
@@ -89,7 +93,8 @@ func (w *Writer) CheckWritable(name string) error {
 	return r.Validate(cache.Command{Op: cache.RemoveAll})
 }
 
-// paceAllocations follows the decoding of a put, which leaves garbage beside the old data.
+// paceAllocations reports the garbage from decoding p to the memory budget, and waits if the
+// garbage collector needs to catch up.
 func (w *Writer) paceAllocations(p *bulk.Put) {
 	const copies = 4
 	size := len(p.Value.Bytes)
@@ -97,7 +102,7 @@ func (w *Writer) paceAllocations(p *bulk.Put) {
 		size = edit.Weight()
 	}
 	if p.Part != nil {
-		size = max(len(p.Part.Payload), rdb.PartSize) // a short one copies as many leaves
+		size = max(len(p.Part.Payload), rdb.PartSize) // even a short part copies as many leaves as a full one
 	}
 	w.Process.Limiter.Budget.Allocated(copies * size)
 	w.Process.Limiter.Budget.Pace()
@@ -120,7 +125,7 @@ func (w *Writer) Measure(p *bulk.Put) (size, replaced bulk.Size, err error) {
 		size, err = r.SizeOf(p.Key, store.Stored(p.Value, now), volatile, volatile)
 	}
 	if old, found := r.Peek(now, p.Key); found {
-		replaced, _ = r.SizeOf(p.Key, old.Value, store.IsVolatile(old.Attr), false) // the least that it may take
+		replaced, _ = r.SizeOf(p.Key, old.Value, store.IsVolatile(old.Attr), false) // a lower bound for the old element's size
 	}
 	return size, replaced, err
 }
@@ -129,7 +134,8 @@ func (w *Writer) isOrdered(name string) bool {
 	return w.Region(name).Mode() == coherence.Ordered
 }
 
-// start writes a batch, of ordered regions alone or of none. The channel receives the outcome when it is committed.
+// start begins writing a batch, whose regions must be either all databases or all cache regions.
+// The channel receives the result once the batch is committed.
 func (w *Writer) start(ctx context.Context, b commands.Batch) <-chan error {
 	outcome := make(chan error, 1)
 	if len(b) == 0 || !w.isOrdered(b[0].Region) {
@@ -140,7 +146,7 @@ func (w *Writer) start(ctx context.Context, b commands.Batch) <-chan error {
 	return outcome
 }
 
-// WriteAsPrimary is the commands.BatchWriter.
+// WriteAsPrimary applies a batch on the primary. It is a commands.BatchWriter.
 func (w *Writer) WriteAsPrimary(b commands.Batch) (_ commands.Receipt, pace func()) {
 	ctx := w.Process.Life
 	for i := range b {
@@ -166,7 +172,7 @@ func (w *Writer) writeLocally(ctx context.Context, b commands.Batch) error {
 		r := w.Region(b[i].Region)
 		c := w.commandOf(r, &b[i])
 		c.More = i+1 < len(b) && b[i+1].Region == c.Region
-		w.Process.Limiter.Budget.Admit() // it evicts; a lack of room shows in the reports
+		w.Process.Limiter.Budget.Admit() // may evict; a lack of memory is detected from the reports
 		if err := w.write(ctx, r, &c, b[i].Part); err != nil {
 			r.Tell()
 			return fmt.Errorf("%s, key %.100q: %w", textfmt.Region(c.Region), c.Key, err)
@@ -188,7 +194,8 @@ func (w *Writer) commandOf(r Region, write *commands.BatchWrite) cache.Command {
 	return c
 }
 
-// batchFor returns a command for those of some regions that are ordered, or for the others.
+// batchFor returns a batch with a copy of c for each of the named regions. If ordered is true it
+// includes only databases, and otherwise only the other regions.
 func (w *Writer) batchFor(names []string, ordered bool, c cache.Command) (b commands.Batch) {
 	for _, c.Region = range names {
 		if w.isOrdered(c.Region) == ordered {
@@ -209,12 +216,14 @@ func (w *Writer) Begin(ctx context.Context, cleared, marked []string) error {
 }
 
 func (w *Writer) Unmark(ctx context.Context, names []string) error {
-	behind := w.Replicator != nil && w.Replicator.Follows() && !w.Replicator.Reads.Current() // its copy may lack the markers
+	// this replica may not have received the markers yet
+	behind := w.Replicator != nil && w.Replicator.Follows() && !w.Replicator.Reads.Current()
 	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
 	return <-w.start(ctx, w.batchFor(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))
 }
 
-// How long an import waits for a slow peer or disk: after some writes, and after all.
+// Pace and Settle are how long an import waits for a slow peer or disk. Pace applies after each
+// batch of writes, and Settle at the end.
 const Pace, Settle = time.Second, time.Minute
 
 func (w *Writer) Write(ctx context.Context, puts []bulk.Put) <-chan error {
