@@ -112,13 +112,13 @@ func parseAttributes(v javaser.Value) (*Attributes, error) {
 
 // expectObject returns v as an object, or an error unless v is an instance of the class below. The
 // class name is relative to the root package of any generation.
-func expectObject(v javaser.Value, below string) (*javaser.Object, error) {
+func expectObject(v javaser.Value, relativeClass string) (*javaser.Object, error) {
 	o, ok := v.(*javaser.Object)
 	if !ok {
-		return nil, fmt.Errorf("%w: %s where %s should be", ErrProtocol, describeValue(v), below)
+		return nil, fmt.Errorf("%w: %s where %s should be", ErrProtocol, describeValue(v), relativeClass)
 	}
-	if g := GenerationOf(o.Class.Name); g == nil || o.Class.Name != g.Root+"."+below {
-		return nil, fmt.Errorf("%w: class %.100q where %s should be", ErrProtocol, o.Class.Name, below)
+	if g := GenerationOf(o.Class.Name); g == nil || o.Class.Name != g.Root+"."+relativeClass {
+		return nil, fmt.Errorf("%w: class %.100q where %s should be", ErrProtocol, o.Class.Name, relativeClass)
 	}
 	return o, nil
 }

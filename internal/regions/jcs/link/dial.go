@@ -349,7 +349,7 @@ func (s *session) pollAcks() {
 	if len(s.inFlight) == 0 {
 		return
 	}
-	unacked, _, ok := queued(s.conn)
+	unacked, _, ok := sendQueueSize(s.conn)
 	if !ok {
 		unacked = 0 // without kernel support, treat everything written as delivered
 	}
@@ -394,7 +394,7 @@ const maxFlight = 256
 // this blocks and the peer falls behind in the log.
 func (s *session) waitUntilSent(ctx context.Context) error {
 	for wait := 20 * time.Microsecond; ; wait = min(2*wait, 5*time.Millisecond) {
-		_, unsent, ok := queued(s.conn)
+		_, unsent, ok := sendQueueSize(s.conn)
 		if !ok || unsent == 0 {
 			return nil
 		}

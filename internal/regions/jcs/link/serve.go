@@ -93,8 +93,8 @@ func (in *inboundConn) family() string {
 
 // run applies messages until the connection ends, and returns the reason.
 func (in *inboundConn) run(head []byte) error {
-	widen(in.conn)
-	bytes, stop := readAhead(prompt(in.conn, &in.l.counters.bytesIn), &in.l.readAheadBytes)
+	enlargeReceiveBuffer(in.conn)
+	bytes, stop := readAhead(newQuickAckReader(in.conn, &in.l.counters.bytesIn), &in.l.readAheadBytes)
 	defer stop()
 	defer in.conn.Close()
 	pace := &messageTimeoutReader{in: bytes, timeout: in.l.c.Message}

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// queued returns how many bytes written to conn the peer's kernel has not acknowledged, and how
+// sendQueueSize returns how many bytes written to conn the peer's kernel has not acknowledged, and how
 // many of these have not been sent yet. ok is false if conn is not a TCP socket.
-func queued(conn net.Conn) (unacked, unsent int, ok bool) {
+func sendQueueSize(conn net.Conn) (unacked, unsent int, ok bool) {
 	raw := rawConn(conn)
 	if raw == nil {
 		return 0, 0, false
@@ -26,14 +26,14 @@ func queued(conn net.Conn) (unacked, unsent int, ok bool) {
 	return unacked, unsent, cerr == nil && err == nil
 }
 
-// widen makes the kernel use the largest receive buffer (net.ipv4.tcp_rmem) from the start. By
+// enlargeReceiveBuffer makes the kernel use the largest receive buffer (net.ipv4.tcp_rmem) from the start. By
 // default the buffer grows with the rate at which the process reads, so it does not grow when the
 // process is starved of CPU time and needs it most.
 //
 // Raising SO_RCVLOWAT, the amount of data that wakes a reader, enlarges the buffer as a side
 // effect. The second call restores the threshold and leaves the buffer large. SO_RCVBUF is not used
 // because its maximum (net.core.rmem_max) is smaller, and because it disables automatic tuning.
-func widen(conn net.Conn) {
+func enlargeReceiveBuffer(conn net.Conn) {
 	if raw := rawConn(conn); raw != nil {
 		raw.Control(func(fd uintptr) {
 			unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, 1<<30)
@@ -51,19 +51,19 @@ func rawConn(conn net.Conn) syscall.RawConn {
 	return nil
 }
 
-// prompt returns a reader that acknowledges received data at once, and adds the bytes read to
+// newQuickAckReader returns a reader that acknowledges received data at once, and adds the bytes read to
 // count. The kernel clears TCP_QUICKACK, so the reader sets it again after every read.
-func prompt(conn net.Conn, count *atomic.Int64) *promptReader {
-	return &promptReader{conn: conn, raw: rawConn(conn), count: count}
+func newQuickAckReader(conn net.Conn, count *atomic.Int64) *quickAckReader {
+	return &quickAckReader{conn: conn, raw: rawConn(conn), count: count}
 }
 
-type promptReader struct {
+type quickAckReader struct {
 	conn  net.Conn
 	raw   syscall.RawConn // nil: not a TCP socket
 	count *atomic.Int64
 }
 
-func (p *promptReader) Read(b []byte) (int, error) {
+func (p *quickAckReader) Read(b []byte) (int, error) {
 	n, err := p.conn.Read(b)
 	p.count.Add(int64(n))
 	if n > 0 && p.raw != nil {

@@ -28,7 +28,7 @@ func accepted(t *testing.T, wide bool) (n int) {
 	}
 	defer to.Close()
 	if wide {
-		widen(to)
+		enlargeReceiveBuffer(to)
 	}
 	raw, err := from.(*net.TCPConn).SyscallConn()
 	if err != nil {
