@@ -110,7 +110,7 @@ func parseAttributes(v javaser.Value) (*Attributes, error) {
 	return a, nil
 }
 
-// expectObject returns v as an object, or an error unless v is an instance of the class below. The
+// expectObject returns v as an object, or an error unless v is an instance of relativeClass. That
 // class name is relative to the root package of any generation.
 func expectObject(v javaser.Value, relativeClass string) (*javaser.Object, error) {
 	o, ok := v.(*javaser.Object)

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package importer copies keys into a Lateral service (the target) from an RDB file, an append-only
-// file, or a running Redis or Valkey server (the source). It connects to both as a client, so every
-// write takes the normal path for its region's mode.
+// file, or a running Redis or Valkey server (the source). It connects to servers as a client, so
+// every write takes the normal path for its region's mode.
 //
 //	source ──PSYNC──▶ snapshot (a temporary file) ──check──▶ upload ────────────▶ target
 //	        └───────▶ spool (a temporary file) ──▶ units ──▶ streamApplier ─────▶
@@ -49,8 +49,8 @@
 //
 // After reconnecting, the source continues from its replication backlog. If the backlog has been
 // overrun, everything is copied again, provided that the target may still be cleared. If the source
-// has a new replication ID, as after a restart, the import fails, because an empty source must not
-// clear the target.
+// offers a full sync under a new replication ID, as after a restart, the import fails, because an
+// empty source must not clear the target.
 //
 // # Other modes and tiers
 //

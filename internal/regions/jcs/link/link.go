@@ -25,9 +25,10 @@ const (
 	maxSkipped = 100 // consecutive invalid messages after which a connection is closed
 
 	firstRedialDelay = 100 * time.Millisecond
-	maxRedialDelay   = 5 * time.Second
-	probeTime        = 300 * time.Millisecond // a Lateral node answers within a round trip plus this time
-	messageTime      = 2 * time.Minute        // enough for the largest message at 0.8 MB/s
+	// maxRedialDelay caps the backoff between dials, so that a returning node is found soon.
+	maxRedialDelay = 5 * time.Second
+	probeTime      = 300 * time.Millisecond // a Lateral node answers within a round trip plus this time
+	messageTime    = 2 * time.Minute        // enough for the largest message at 0.8 MB/s
 )
 
 // A Region is the part of a cache region that this package uses.

@@ -24,6 +24,7 @@ const (
 	maxTotalReadAhead = 64 << 20 // all connections of an endpoint, in addition to each one's minReadAhead
 
 	minChunkSize = 4 << 10 // what an idle connection keeps allocated
+	// maxChunkSize is the size of the largest single read.
 	maxChunkSize = 256 << 10
 )
 

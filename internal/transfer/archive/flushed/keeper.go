@@ -121,8 +121,7 @@ func (k *Keeper) End(f Flush) {
 		return
 	}
 	k.noted.Counts[f.Region]++
-	// Bound the memory for noted flushes, but only between commands, so that a state is never
-	// split.
+	// Bound the memory for noted flushes whenever a new state begins.
 	if len(k.noted.States) >= maxNoted && k.grouping.first == f.Stamp {
 		k.noted.enforceLimits()
 	}

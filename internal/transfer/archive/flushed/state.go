@@ -136,9 +136,8 @@ func (x *flushIndex) filterByRank(keep func(*State) bool) {
 // states of other databases.
 const maxStates, maxStatesPerSet = 32, 5
 
-// enforceLimits applies maxStates and maxStatesPerSet. The newest state of each set of databases
-// always counts as one of that set's states. Up to half of maxStates is reserved for these newest
-// states.
+// enforceLimits applies maxStates and maxStatesPerSet. Within each set of databases, one place is
+// reserved for the set's newest state. Up to half of maxStates is reserved for these newest states.
 func (x *flushIndex) enforceLimits() {
 	latest, earlier, total := map[string]*State{}, map[string]int{}, 0
 	for i := range x.States {

@@ -39,7 +39,8 @@ const (
 	defaultKeep = 7
 	maxKeep     = 1000 // limited because every listing reads the metadata of all backups
 	day         = 24 * time.Hour
-	maxPeriod   = 366 * day
+	// maxPeriod is the longest time that either setting accepts: a full year, even a leap year.
+	maxPeriod = 366 * day
 )
 
 var (

@@ -10,7 +10,7 @@ import (
 )
 
 // Write writes a live element to an RDB file, without its expired members. now is the time on the
-// region's clock, which is ahead milliseconds ahead of the clock that the file uses.
+// region's clock. ahead is the difference between that clock and the file's, in milliseconds.
 func Write(w *rdb.Writer, database int, e cache.Element, now, ahead int64) error {
 	exists := collection.DropExpired(&e, now)
 	if !exists {
