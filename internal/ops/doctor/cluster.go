@@ -16,7 +16,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// Checks of a cluster, by what its members said in a survey.
+// The names of the checks that Cluster runs on a survey.
 const (
 	checkMembers   = "members"
 	checkMulticast = "multicast"
@@ -26,9 +26,9 @@ const (
 	checkRegions   = "regions"
 )
 
-// Cluster judges what the members of groups could hear and reach, and says
-// which side of what does not arrive is to be looked at. Surveys of one group,
-// by several services of a host, are taken together.
+// Cluster evaluates surveys, in which each member of a discovery group reports which other members
+// it could hear and connect to. Where packets are lost, the findings say on which host to look for
+// the cause. Surveys of the same group from several services of one host are merged first.
 func Cluster(surveys []cache.Survey) Report {
 	var all []Finding
 	for _, s := range mergeSurveys(surveys) {
@@ -40,7 +40,8 @@ func Cluster(surveys []cache.Survey) Report {
 	return r
 }
 
-// nounsOf is health.NounsOf for surveys.
+// nounsOf chooses the terms for the report (such as "database" or "region") from the modes of the
+// surveyed regions, by the rule of health.NounsOf.
 func nounsOf(surveys ...cache.Survey) textfmt.Nouns {
 	var all cache.Status
 	for _, s := range surveys {
@@ -53,8 +54,9 @@ func nounsOf(surveys ...cache.Survey) textfmt.Nouns {
 	return health.NounsOf(all)
 }
 
-// mergeSurveys brings surveys of one group together: the word of a member itself is
-// taken before that it could not be asked.
+// mergeSurveys combines the surveys of each cluster and group into one, and sorts its members. If a
+// member appears in several surveys, an actual report replaces a "could not be asked" entry, and
+// the report of the surveying member itself replaces any other.
 func mergeSurveys(surveys []cache.Survey) (out []cache.Survey) {
 	for _, s := range surveys {
 		i := slices.IndexFunc(out, func(o cache.Survey) bool { return o.Cluster == s.Cluster && o.Group == s.Group })
@@ -81,10 +83,11 @@ func mergeSurveys(surveys []cache.Survey) (out []cache.Survey) {
 	return out
 }
 
-// A groupView answers questions about one survey.
+// A groupView wraps the survey of one discovery group, and derives findings and table cells from
+// it.
 type groupView struct {
 	cache.Survey
-	description string // for the ends of texts
+	description string // the group as messages show it: "224.0.0.1:6780 of cluster shop"
 	nouns       textfmt.Nouns
 }
 
@@ -99,7 +102,8 @@ func newGroupView(s cache.Survey) *groupView {
 	return g
 }
 
-// memberLabel is how people know a member.
+// memberLabel returns the name that reports use for m: its host and service, or its address if the
+// service is unknown.
 func memberLabel(m *cache.Surveyed) string {
 	if m.Service == "" {
 		return m.Addr
@@ -107,8 +111,11 @@ func memberLabel(m *cache.Surveyed) string {
 	return textfmt.Host(m.Host + "/" + m.Service)
 }
 
-// heardOn tells on which interfaces b heard a; ok is false where it is not known. A member that
-// was not asked answers what it hears: if none heard it, it may have heard none.
+// heardOn returns the interfaces on which b received multicast packets from a. ok reports whether
+// an empty result really means that packets from a do not reach b.
+//
+// A member that could not be asked sends packets only in reply to packets that it receives. If no
+// other host heard such a member, it may not have sent anything, so ok is false.
 func (g *groupView) heardOn(b, a *cache.Surveyed) (on []string, ok bool) {
 	for _, h := range b.Heard {
 		if h.ID == a.ID && !slices.Contains(on, h.Interface) {
@@ -118,14 +125,15 @@ func (g *groupView) heardOn(b, a *cache.Surveyed) (on []string, ok bool) {
 	return on, b.Asked != "" && len(b.Interfaces) > 0 && a.ID != "" && (a.Asked != "" || g.heardByOtherHost(a))
 }
 
-// heardByOtherHost reports whether a node on another host heard a member.
+// heardByOtherHost reports whether a member on another host received a multicast packet from m.
 func (g *groupView) heardByOtherHost(m *cache.Surveyed) bool {
 	return slices.ContainsFunc(g.Members, func(o cache.Surveyed) bool {
 		return o.Host != m.Host && slices.ContainsFunc(o.Heard, func(h cache.SurveyedPacket) bool { return h.ID == m.ID })
 	})
 }
 
-// dialResults tells how the dials from a to b went: nil is that none was made.
+// dialResults returns a successful and a failed connection attempt from a to b. Each is nil if
+// there was no such attempt. Both can be set if a dialled b at several addresses.
 func dialResults(a, b *cache.Surveyed) (up, down *cache.SurveyedDial) {
 	for i := range a.Reached {
 		d := &a.Reached[i]
@@ -141,12 +149,13 @@ func dialResults(a, b *cache.Surveyed) (up, down *cache.SurveyedDial) {
 	return up, down
 }
 
-// linked reports whether one of the two says that they have a link.
+// linked reports whether a or b lists a link to the other member.
 func linked(a, b *cache.Surveyed) bool {
 	return slices.Contains(a.Linked, b.ID) || slices.Contains(b.Linked, a.ID)
 }
 
-// addrOf is the address that packets of a member come from; "" if not known.
+// addrOf returns the source IP address of m's packets, or "" if it is unknown. It prefers m's own
+// report, then what other members saw, then m's listening address.
 func (g *groupView) addrOf(m *cache.Surveyed) string {
 	for _, i := range m.Interfaces {
 		if i.Addr != "" {
@@ -167,7 +176,8 @@ func (g *groupView) addrOf(m *cache.Surveyed) string {
 	return ""
 }
 
-// portOf is where a member listens, by how others dial it.
+// portOf returns the TCP port that other members dialled to reach m. If none dialled m, it returns
+// the port of m.Addr.
 func (g *groupView) portOf(m *cache.Surveyed) string {
 	for _, o := range g.Members {
 		for _, d := range o.Reached {
@@ -181,8 +191,8 @@ func (g *groupView) portOf(m *cache.Surveyed) string {
 	return port
 }
 
-// serviceStopped reports whether a member's service does not run, though its host does: a node was
-// refused. What else is lost to and from it follows from that.
+// serviceStopped reports whether m's host is up but its service is not running: m could not be
+// asked, and a connection to it was refused. That explains any other loss to or from m.
 func (g *groupView) serviceStopped(m *cache.Surveyed) bool {
 	return m.Asked == "" && slices.ContainsFunc(g.Members, func(o cache.Surveyed) bool {
 		_, down := dialResults(&o, m)
@@ -190,7 +200,8 @@ func (g *groupView) serviceStopped(m *cache.Surveyed) bool {
 	})
 }
 
-// hideIfStopped has a finding that is about a member whose service has ended follow from that.
+// hideIfStopped marks f as a consequence of the members check if the service of any member in about
+// has stopped, and returns f.
 func (g *groupView) hideIfStopped(f Finding, about ...*cache.Surveyed) Finding {
 	for _, m := range about {
 		if g.serviceStopped(m) {
@@ -200,7 +211,8 @@ func (g *groupView) hideIfStopped(f Finding, about ...*cache.Surveyed) Finding {
 	return f
 }
 
-// memberFindings tells which members were asked, and which could not be.
+// memberFindings reports how many members answered the survey. It adds a failure for each member
+// that could not be asked, and a warning for each interface that cannot be used for multicast.
 func (g *groupView) memberFindings() (all []Finding) {
 	asked := 0
 	for i := range g.Members {
@@ -218,6 +230,8 @@ func (g *groupView) memberFindings() (all []Finding) {
 		f := Finding{Check: checkMembers, Severity: Failure, Saw: fmt.Sprintf("%s could not be asked: %s", memberLabel(m), m.Why),
 			Why: "its own results are missing; the table shows those of the other hosts",
 			Do:  "on " + cmp.Or(m.Host, m.Addr) + ": lateral doctor, and check that the service runs"}
+		// If large packets are lost on the path to the member, that may be why its report is
+		// missing.
 		if g.losesLargePackets(m) {
 			f.Because = checkMTU
 		}
@@ -234,7 +248,8 @@ func (g *groupView) memberFindings() (all []Finding) {
 // codeNoMulticast marks an interface of a member that cannot take part in discovery.
 const codeNoMulticast = "no-multicast"
 
-// regionFindings compares what members think of their common regions.
+// regionFindings warns about regions whose mode differs between members, adds the faults that
+// members report themselves, and lists the regions that exist on only some members.
 func (g *groupView) regionFindings() (all []Finding) {
 	modes := map[string]map[string][]string{} // region → mode → members
 	asked := 0
@@ -254,6 +269,7 @@ func (g *groupView) regionFindings() (all []Finding) {
 	everywhere, some := 0, []string(nil)
 	for _, name := range names {
 		holders := 0
+		// Describe each mode with the members that use it. More than one mode is a conflict.
 		var words []string
 		for mode, who := range modes[name] {
 			holders += len(who)
@@ -265,6 +281,7 @@ func (g *groupView) regionFindings() (all []Finding) {
 				Why: "hosts treat it differently, so copies can be wrong",
 				Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary): lateral config show prints those of a host,\nand lateral doctor prints a fix on the hosts that differ: " + minorityMembers(modes[name])})
 		}
+		// A region that only some members have is not a problem, and is listed as a detail.
 		if holders == asked {
 			everywhere++
 		} else {
@@ -278,7 +295,8 @@ func (g *groupView) regionFindings() (all []Finding) {
 	return all
 }
 
-// minorityMembers are the members that have made of a region what the fewest have.
+// minorityMembers returns the members that use the least common mode of a region, separated by
+// commas. modes maps each mode to its members.
 func minorityMembers(modes map[string][]string) string {
 	var few []string
 	for _, mode := range slices.Sorted(maps.Keys(modes)) {

@@ -12,21 +12,25 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// clockSkewWarning is a difference of clocks that is worth a word: half of what
-// MaxClockSkew allows by default.
+// clockSkewWarning is the clock difference above which the check warns. It is half of the default
+// MaxClockSkew.
 const clockSkewWarning = 250 * time.Millisecond
 
-// clockNoise is what cannot be told from the time that packets take.
+// clockNoise is the clock difference below which a measurement cannot be distinguished from network
+// latency.
 const clockNoise = 10 * time.Millisecond
 
-// minOtherClocks is how many clocks have to agree before one is called wrong.
+// minOtherClocks is the number of other hosts that a clock must be compared with before the check
+// blames that clock.
 const minOtherClocks = 2
 
-// clockFindings compares the clocks of linked members. Where one is off by those of all others, it is
-// that one; of two it is not known which.
+// clockFindings compares the clocks of linked members. It blames a host whose clock differs from
+// the majority. With only two hosts it cannot tell which clock is wrong, and reports the pair.
 func (g *groupView) clockFindings() (all []Finding) {
 	wrong := map[*cache.Surveyed]bool{}
-	told := map[string]bool{} // by host: its services have one clock
+	// hosts and host pairs already reported; the services of a host share a clock
+	told := map[string]bool{}
+	// First report the hosts that differ from the majority.
 	for i := range g.Members {
 		m := &g.Members[i]
 		if by, others := g.clockOffset(m); by.Abs() > clockSkewWarning && others >= minOtherClocks {
@@ -37,6 +41,7 @@ func (g *groupView) clockFindings() (all []Finding) {
 			}
 		}
 	}
+	// Then report the pairs whose difference is not explained by one of those hosts.
 	worst, known := time.Duration(0), 0
 	for i := range g.Members {
 		a := &g.Members[i]
@@ -48,7 +53,9 @@ func (g *groupView) clockFindings() (all []Finding) {
 			}
 			known++
 			worst = max(worst, d.Abs())
-			if d > clockSkewWarning && !wrong[a] && !wrong[b] && !told[a.Host+" "+b.Host] { // the other way round it is said by b
+			// Only a positive skew is reported. If a is the host that is ahead, b's measurement
+			// reports the pair.
+			if d > clockSkewWarning && !wrong[a] && !wrong[b] && !told[a.Host+" "+b.Host] {
 				told[a.Host+" "+b.Host] = true
 				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v that of %s", b.Host, health.AheadOf(d), a.Host), "the one that is wrong"))
 			}
@@ -66,10 +73,11 @@ func clockFinding(saw, host string) Finding {
 		Do:  fmt.Sprintf("on %s, set it by NTP with one of:\n    chronyc makestep\n    timedatectl set-ntp true\nand check that it stays in sync: chronyc tracking, or timedatectl timesync-status", host)}
 }
 
-// clockOffset is how far a member's clock is ahead of those of other hosts, by the
-// middle one of their words and its own, and of how many that is known.
+// clockOffset returns how far m's clock is ahead of the other hosts, and the number of hosts that
+// it was compared with. The offset is the median of the measured differences, including a zero for
+// m's own host.
 func (g *groupView) clockOffset(m *cache.Surveyed) (time.Duration, int) {
-	by := map[string]time.Duration{} // other host → ahead of it
+	by := map[string]time.Duration{} // other host → how far m is ahead of that host
 	for i := range g.Members {
 		o := &g.Members[i]
 		if o.Host == m.Host || o.ID == m.ID {
@@ -84,19 +92,21 @@ func (g *groupView) clockOffset(m *cache.Surveyed) (time.Duration, int) {
 	if len(by) == 0 {
 		return 0, 0
 	}
-	all := []time.Duration{0} // itself: of two hosts neither is right
+	// Count m's own clock too, so that with only two hosts neither is blamed.
+	all := []time.Duration{0}
 	for _, d := range by {
 		all = append(all, d)
 	}
 	slices.Sort(all)
 	middle := all[len(all)/2]
+	// Of two middle values, take the one closer to zero.
 	if len(all)%2 == 0 && all[len(all)/2-1].Abs() < middle.Abs() {
 		middle = all[len(all)/2-1]
 	}
 	return middle, len(by)
 }
 
-// clockCell is how far the column's clock is ahead of the row's.
+// clockCell returns the table cell that shows how far to's clock is ahead of from's.
 func (g *groupView) clockCell(from, to *cache.Surveyed) string {
 	d, ok := from.Skew[to.ID]
 	switch {

@@ -10,14 +10,16 @@ import (
 	"lateral/cache"
 )
 
-// A hostInterface is a member's interface by which others hear it.
+// A hostInterface is a network interface over which a host exchanges multicast packets with other
+// hosts.
 type hostInterface struct {
 	host, name string
 	mtu        int
 }
 
-// mtuFindings compares the MTUs of interfaces that are in one network: those by which
-// members of different hosts hear each other by multicast.
+// mtuFindings warns about interfaces whose MTU differs from the rest of their network. Interfaces
+// count as one network if members on different hosts hear each other's multicast packets through
+// them.
 func (g *groupView) mtuFindings() (all []Finding) {
 	var ports []hostInterface
 	note := func(m *cache.Surveyed, x cache.SurveyedInterface) {
@@ -25,6 +27,7 @@ func (g *groupView) mtuFindings() (all []Finding) {
 			ports = append(ports, p)
 		}
 	}
+	// Collect the sending and the receiving interface of each packet that crossed between hosts.
 	for i := range g.Members {
 		b := &g.Members[i]
 		for _, h := range b.Heard {
@@ -41,6 +44,7 @@ func (g *groupView) mtuFindings() (all []Finding) {
 			}
 		}
 	}
+	// Blame the interfaces that differ from the most common MTU.
 	usual := usualMTU(ports)
 	for _, p := range ports {
 		if p.mtu == usual {
@@ -58,7 +62,8 @@ func (g *groupView) mtuFindings() (all []Finding) {
 	return all
 }
 
-// usualMTU is the one that most have; of two the smaller, which all can take.
+// usualMTU returns the most common MTU. In a tie it returns the smaller MTU, which all interfaces
+// can support.
 func usualMTU(ports []hostInterface) int {
 	count := map[int]int{}
 	for _, p := range ports {

@@ -12,17 +12,20 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// maxPairs bounds the findings about single pairs: a broken network has many.
+// maxPairs limits the findings about individual pairs of members, because a broken network would
+// produce one for every pair.
 const maxPairs = 12
 
-// A multicastPath is from one member to another, on different hosts.
+// A multicastPath is one direction between two members on different hosts. lost is true if the
+// receiver did not hear the sender.
 type multicastPath struct {
 	from, to *cache.Surveyed
 	lost     bool
 }
 
-// multicastFindings judges which members hear each other. What is lost from all, or to one, has its
-// cause there; what is lost between two has it on the way.
+// multicastFindings reports which members do not receive each other's multicast packets. If no
+// other host hears a member, or a member hears no other host, the finding blames that member's
+// host. If only one pair is affected, it blames the network path between them.
 func (g *groupView) multicastFindings() []Finding {
 	if g.Group == "" {
 		return nil
@@ -30,6 +33,8 @@ func (g *groupView) multicastFindings() []Finding {
 	var far []multicastPath
 	var all []Finding
 	lost := 0
+	// Collect the paths between hosts whose outcome is known. Loss within one host is reported
+	// immediately.
 	for i := range g.Members {
 		for j := range g.Members {
 			a, b := &g.Members[i], &g.Members[j]
@@ -48,16 +53,20 @@ func (g *groupView) multicastFindings() []Finding {
 			}
 		}
 	}
+	// If every path fails, a single finding blames the network.
 	if lost > 0 && lost == len(far) && len(far) > 1 {
 		return append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: "no host hears another by multicast in " + g.description,
 			Why: "hosts find each other only where they are listed, or were known before",
 			Do:  "on each host: lateral doctor. If all is well there, the switch or virtual network between them does not pass multicast (IGMP snooping without a querier, a cloud network):\nlist hosts in TcpServers or DnsPeers in its place"})
 	}
+	// Blame individual members where possible, which needs more paths than the two of a single
+	// pair. said records the members that were blamed.
 	said := map[*cache.Surveyed]bool{}
 	if len(far) > 2 {
 		all = append(all, g.unheardMembers(far, said)...)
 		all = append(all, g.deafMembers(far, said)...)
 	}
+	// Report the remaining lost paths one by one.
 	n := 0
 	for _, p := range far {
 		if p.lost && !said[p.from] && !said[p.to] {
@@ -75,7 +84,8 @@ func (g *groupView) multicastFindings() []Finding {
 	return all
 }
 
-// unheardMembers are members that no node on another host hears.
+// unheardMembers returns a failure for each member that no other host hears, and adds those members
+// to said.
 func (g *groupView) unheardMembers(far []multicastPath, said map[*cache.Surveyed]bool) (all []Finding) {
 	for i := range g.Members {
 		a := &g.Members[i]
@@ -91,7 +101,8 @@ func (g *groupView) unheardMembers(far []multicastPath, said map[*cache.Surveyed
 	return all
 }
 
-// deafMembers are members that hear no node on another host.
+// deafMembers returns a failure for each member that hears no other host, and adds those members to
+// said. Senders that are already in said do not count as evidence.
 func (g *groupView) deafMembers(far []multicastPath, said map[*cache.Surveyed]bool) (all []Finding) {
 	for i := range g.Members {
 		b := &g.Members[i]
@@ -113,7 +124,8 @@ func (g *groupView) deafMembers(far []multicastPath, said map[*cache.Surveyed]bo
 	return all
 }
 
-// lostPathFinding is the finding about one direction of one pair.
+// lostPathFinding returns the warning for the lost multicast path p. far holds all paths, and shows
+// whether the reverse direction works.
 func (g *groupView) lostPathFinding(p multicastPath, far []multicastPath) Finding {
 	back := "the other direction is not known"
 	for _, q := range far {
@@ -125,7 +137,7 @@ func (g *groupView) lostPathFinding(p multicastPath, far []multicastPath) Findin
 		}
 	}
 	why := "both hear and are heard by others, so something between these two drops"
-	if len(far) < 3 { // there are no others
+	if len(far) < 3 { // only these two members were compared
 		why = "something between the two drops"
 	}
 	f := Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s by multicast; %s", memberLabel(p.to), memberLabel(p.from), back),
@@ -138,7 +150,8 @@ func (g *groupView) lostPathFinding(p multicastPath, far []multicastPath) Findin
 	return g.hideIfStopped(f, p.from)
 }
 
-// tcpFindings judges which members can connect to each other. One direction is enough for a link.
+// tcpFindings reports which members cannot connect to each other. One working direction is enough
+// for a link.
 func (g *groupView) tcpFindings() []Finding {
 	var all []Finding
 	dialled, failed := 0, 0
@@ -156,6 +169,7 @@ func (g *groupView) tcpFindings() []Finding {
 				continue
 			}
 			failed++
+			// Beyond maxPairs, failures are only counted, and summarized below.
 			if failed > maxPairs {
 				continue
 			}
@@ -171,7 +185,8 @@ func (g *groupView) tcpFindings() []Finding {
 	return all
 }
 
-// failedDialFinding is the finding about one direction between two members.
+// failedDialFinding returns the finding for the failed connection attempt d from a to b. other is a
+// successful attempt to a different address of b, or nil.
 func (g *groupView) failedDialFinding(a, b *cache.Surveyed, other, d *cache.SurveyedDial) Finding {
 	f := Finding{Check: checkTCP, Severity: Warning, Saw: fmt.Sprintf("%s can't connect to %s at %s: %s", memberLabel(a), memberLabel(b), d.Addr, d.Why)}
 	if other != nil {
@@ -179,6 +194,7 @@ func (g *groupView) failedDialFinding(a, b *cache.Surveyed, other, d *cache.Surv
 		f.Do = "on " + b.Host + ": name the interface that peers are to use (attribute Interface), or AdvertiseHost"
 		return f
 	}
+	// The failure is only a warning while the two members have a link.
 	back, backDown := dialResults(b, a)
 	switch {
 	case linked(a, b) && back != nil:
@@ -194,6 +210,8 @@ func (g *groupView) failedDialFinding(a, b *cache.Surveyed, other, d *cache.Surv
 		f.Saw += "; nor the other way round"
 	}
 	f.Do = g.dialRemedy(a, b, d)
+	// If TCP fails in both directions but multicast in only one, the multicast result shows whose
+	// packets are dropped.
 	_, knowAB := g.heardOn(b, a)
 	_, knowBA := g.heardOn(a, b)
 	if ab, ba := g.hearsAtAll(b, a), g.hearsAtAll(a, b); backDown != nil && knowAB && knowBA && ab != ba {
@@ -206,13 +224,13 @@ func (g *groupView) failedDialFinding(a, b *cache.Surveyed, other, d *cache.Surv
 	return g.hideIfStopped(f, b)
 }
 
-// hearsAtAll reports whether b heard a.
+// hearsAtAll reports whether b received a multicast packet from a on any interface.
 func (g *groupView) hearsAtAll(b, a *cache.Surveyed) bool {
 	on, _ := g.heardOn(b, a)
 	return len(on) > 0
 }
 
-// dialRemedy says what to do about a connection from a to b that failed.
+// dialRemedy returns the advice for the failed connection attempt d from a to b.
 func (g *groupView) dialRemedy(a, b *cache.Surveyed, d *cache.SurveyedDial) string {
 	switch d.How {
 	case cache.DialRefused:

@@ -13,8 +13,9 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// WriteTable prints which members hear and reach each other: for each group its members with
-// numbers, then a row for each, with a column for each other.
+// WriteTable prints the results of surveys as tables. For each group it prints a numbered list of
+// the members, followed by matrices for multicast, TCP, packet sizes and clocks, with one row and
+// one column per member.
 func WriteTable(w io.Writer, surveys []cache.Survey) error {
 	b := bufio.NewWriter(w)
 	for _, s := range surveys {
@@ -34,7 +35,7 @@ func WriteTable(w io.Writer, surveys []cache.Survey) error {
 	return b.Flush()
 }
 
-// writeMembers prints the members.
+// writeMembers prints the numbered list of members.
 func (g *groupView) writeMembers(b *bufio.Writer) {
 	width := 0
 	for i := range g.Members {
@@ -58,8 +59,9 @@ func (g *groupView) writeMembers(b *bufio.Writer) {
 	fmt.Fprintln(b)
 }
 
-// writeMatrix prints a cell for each pair.
+// writeMatrix prints a titled table with a cell for each ordered pair of members.
 func (g *groupView) writeMatrix(b *bufio.Writer, title string, cell func(row, column *cache.Surveyed) string) {
+	// Compute all cells first, because the widest cell sets the width of every column.
 	cells := make([][]string, len(g.Members))
 	width := 3
 	for i := range g.Members {
@@ -108,10 +110,11 @@ func (g *groupView) dialCell(from, to *cache.Surveyed) string {
 	case down != nil:
 		return "NO"
 	case from.Asked != "" && to.Asked != "" && !to.Receive:
-		return "-" // it does not listen
+		return "-" // the target does not accept connections
 	}
 	return "?"
 }
 
-// oneLine makes a text fit for one line of a terminal.
+// oneLine replaces the control characters and line breaks in text, so that it prints safely on one
+// terminal line.
 func oneLine(text string) string { return strings.ReplaceAll(indent(text, ""), "\n", " ") }

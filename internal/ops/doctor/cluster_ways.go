@@ -12,19 +12,24 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A lossyPath is what lies between two hosts, by name in order, on which packets
-// are lost that both ends take.
+// A lossyPath is a network path between two hosts that drops large packets, although both hosts
+// support their size.
 type lossyPath struct {
-	a, b       string
-	fits, lost int  // bytes: the least of both ways
-	aToB       bool // from a to b
-	bToA       bool // from b to a
+	// a and b are the host names, in sorted order.
+	a, b string
+	// fits is the largest packet size that arrived, and lost the smallest that did not, in bytes.
+	// Each is the minimum over the lossy directions.
+	fits, lost int
+	aToB       bool // packets from a to b are lost
+	bToA       bool // packets from b to a are lost
 }
 
-// pathMTUFindings tells where packets are lost that both ends have the size for. Hosts
-// whose own MTUs differ agree on the smaller one by TCP: of these mtus speaks.
+// pathMTUFindings reports the paths that drop packets of a size that both ends support. Hosts with
+// different MTUs negotiate the smaller size in TCP, so they do not show up here; mtuFindings
+// reports them.
 func (g *groupView) pathMTUFindings() (all []Finding) {
 	bad, tried, ways, full := map[[2]string]*lossyPath{}, map[[2]string]bool{}, 0, 0
+	// Combine the probe results into one lossyPath per pair of hosts.
 	for i := range g.Members {
 		for j := range g.Members {
 			from, to := &g.Members[i], &g.Members[j]
@@ -53,6 +58,7 @@ func (g *groupView) pathMTUFindings() (all []Finding) {
 		}
 		return all
 	}
+	// Report a common cause once if there is one, and otherwise each pair of hosts.
 	list := slices.SortedFunc(maps.Values(bad), func(x, y *lossyPath) int { return strings.Compare(x.a+"\x00"+x.b, y.a+"\x00"+y.b) })
 	if where := describeCommonCause(list, len(tried)); where != "" {
 		return append(all, g.pathMTUFinding(where, list))
@@ -76,8 +82,9 @@ func (s *lossyPath) String() string {
 	return "from " + s.b + " to " + s.a
 }
 
-// describeCommonCause says what several stretches have in common: a host that is an end of
-// all of them, or that there are no others; "" if nothing.
+// describeCommonCause describes what several lossy paths have in common: either one host is an end
+// of all of them, or every tested pair of hosts is lossy. tried is the number of tested pairs. The
+// result is "" if neither applies.
 func describeCommonCause(list []*lossyPath, tried int) string {
 	if len(list) < 2 {
 		return ""
@@ -93,7 +100,8 @@ func describeCommonCause(list []*lossyPath, tried int) string {
 	return ""
 }
 
-// pathMTUFinding is the finding about some stretches.
+// pathMTUFinding returns one warning for all the paths in list, with their smallest packet sizes.
+// where describes the paths.
 func (g *groupView) pathMTUFinding(where string, list []*lossyPath) Finding {
 	s := *list[0]
 	for _, x := range list {
@@ -106,7 +114,8 @@ func (g *groupView) pathMTUFinding(where string, list []*lossyPath) Finding {
 			"lateral doctor there, as root, says how to make it permanent"}
 }
 
-// losesLargePackets reports whether packets to a member are lost, as its answers may be.
+// losesLargePackets reports whether large packets to m are lost, in which case m's replies may be
+// lost too.
 func (g *groupView) losesLargePackets(m *cache.Surveyed) bool {
 	return slices.ContainsFunc(g.Members, func(o cache.Surveyed) bool {
 		up, _ := dialResults(&o, m)
@@ -114,10 +123,10 @@ func (g *groupView) losesLargePackets(m *cache.Surveyed) bool {
 	})
 }
 
-// lowerMTUCommands are the lines that give hosts a smaller MTU: one where the interface
-// has the same name on all.
+// lowerMTUCommands returns the command lines that set the MTU on each host. If the interface has
+// the same name on all hosts, it returns a single line.
 func (g *groupView) lowerMTUCommands(mtu int) string {
-	devs := map[string]string{} // by host
+	devs := map[string]string{} // host → interface name
 	for i := range g.Members {
 		m := &g.Members[i]
 		if d := g.dialInterface(m); d != "" {
@@ -139,7 +148,7 @@ func (g *groupView) lowerMTUCommands(mtu int) string {
 	return b.String()
 }
 
-// dialInterface is the interface that a member dials others from; "" if not known.
+// dialInterface returns the interface from which m dialled other members, or "" if it is unknown.
 func (g *groupView) dialInterface(m *cache.Surveyed) string {
 	for _, d := range m.Reached {
 		for _, x := range m.Interfaces {
@@ -151,7 +160,8 @@ func (g *groupView) dialInterface(m *cache.Surveyed) string {
 	return ""
 }
 
-// sizeCell is how large packets are that get from the row's to the column's.
+// sizeCell returns the table cell that shows the largest packet size that arrived between the two
+// members.
 func (g *groupView) sizeCell(from, to *cache.Surveyed) string {
 	up, _ := dialResults(from, to)
 	switch {

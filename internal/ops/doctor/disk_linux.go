@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskAt asks about the file system that a path is on, or would be.
+// diskAt describes the file system that holds path. If path does not exist yet, it uses the nearest
+// ancestor that does.
 func diskAt(path string) (d diskInfo, err error) {
 	path, err = filepath.Abs(path)
 	if err != nil {
@@ -31,8 +32,7 @@ func diskAt(path string) (d diskInfo, err error) {
 		readOnly: st.Flags&unix.ST_RDONLY != 0, inMemory: st.Type == unix.TMPFS_MAGIC, mount: mountOf(path)}, nil
 }
 
-// mountOf returns where the file system of a path is mounted: the last
-// ancestor that is on the same device.
+// mountOf returns the mount point of path's file system: the highest ancestor on the same device.
 func mountOf(path string) string {
 	var here, above unix.Stat_t
 	if unix.Stat(path, &here) != nil {

@@ -10,95 +10,103 @@ import (
 	"time"
 )
 
-// DefaultTimeout bounds each check: long enough to hear a neighbour that announces every
-// second or two, short enough for a user who waits.
+// DefaultTimeout is the default time limit of each check. It is long enough to hear a neighbour
+// that announces itself every second or two, and short enough for interactive use.
 const DefaultTimeout = 3 * time.Second
 
-// A Check looks at one thing and says what it found.
+// A Check examines one aspect of the host and returns its findings.
 type Check struct {
-	Name      string   // kebab-case
-	DependsOn []string // names of checks before it whose findings explain those of this that are no worse
-	// Run must end soon after ctx does. It runs beside the other checks.
-	// The findings need no Check name.
+	Name string // kebab-case
+	// DependsOn lists earlier checks whose problems can cause this check's. A finding of this check
+	// is hidden if a listed check has a finding about the same subject that is at least as severe.
+	DependsOn []string
+	// Run performs the check, concurrently with the other checks. It must return soon after ctx is
+	// done. It need not set Finding.Check.
 	Run func(ctx context.Context) []Finding
 }
 
-// A Group is a discovery group that the configuration names.
+// A Group is a multicast discovery group, as one service configures it.
 type Group struct {
-	Addr       netip.AddrPort // 224.0.0.1:6780
-	Interfaces []string       // by name, "*" is all that can; empty: the kernel's route decides
-	At         string         // where it is configured: "groupware/cache.ccf:212"
+	Addr netip.AddrPort // 224.0.0.1:6780
+	// Interfaces lists interface names, where "*" stands for all interfaces that can multicast. If
+	// it is empty, the kernel's route selects the interface.
+	Interfaces []string
+	At         string // where it is configured: "groupware/cache.ccf:212"
 	Service    string
-	Cluster    string // its name
-	// Set is the command that gives an attribute of the configuration another
-	// value; nil, or "", is none.
-	Set     func(key, value string) string
-	TTL     int  // routers that its packets may pass, plus one; 0 is 1
-	Running bool // a service that runs is in it
+	Cluster    string // the cluster's name
+	// Set returns the shell command that changes an attribute in this group's configuration. Set is
+	// nil, or returns "", if there is no such command.
+	Set func(key, value string) string
+	// multicast TTL: the routers that a packet may cross, plus one; 0 means 1
+	TTL     int
+	Running bool // a running service uses the group
 }
 
-// A Port is one that a service is to listen on.
+// A Port is a TCP port that a service is configured to listen on.
 type Port struct {
 	Addr    netip.Addr // zero or unspecified: all addresses
 	Port    uint16
 	At      string // where it is configured
 	Service string
-	Free    string // command that has the configuration name no address; "" if there is none
+	Free    string // command that removes Addr from the configuration; "" if there is none
 
-	ForClients bool // peers do not connect to it, and systemd may hold it for the service
+	// ForClients marks a port for clients. Peers do not connect to it, and systemd may hold it for
+	// socket activation.
+	ForClients bool
 }
 
-// A Neighbour is another member that was heard.
+// A Neighbour is another node whose announcement was received.
 type Neighbour struct {
-	Name      string         // as people call it: "oxgw02 groupware"
-	Addr      netip.AddrPort // where it wants to be dialled
+	Name      string         // display name: "oxgw02 groupware"
+	Addr      netip.AddrPort // the address that it advertises for connections
 	Group     string         // the group it was heard in, "224.0.0.1:6780"; may be empty
 	ThisHost  bool           // it runs on this host
 	HeardFrom netip.Addr     // source of its packet; zero if unknown
 
-	// Of a sender in the group that is no member for this host:
-	Cluster string // it announces another cluster, of this name
-	Join    string // and this command makes this host one of that cluster; may be empty
-	Refused string // it is not believed, and why
-	Fix     string // what to do about that; may be empty
+	// The following fields are set for a sender that this host does not accept as a member.
+	Cluster string // the name of the different cluster that the sender announces
+	Join    string // the command that makes this host join that cluster; may be empty
+	Refused string // why the sender's announcements are rejected
+	Fix     string // the remedy for Refused; may be empty
 }
 
-// isMember reports whether it is believed.
+// isMember reports whether n belongs to this host's cluster and its announcements are accepted.
 func (n Neighbour) isMember() bool { return n.Cluster == "" && n.Refused == "" }
 
 // Options say what to check. The zero Options check the host alone.
 type Options struct {
 	Groups []Group
 	Ports  []Port
-	// OwnPIDs are processes that may hold the ports: running services.
+	// OwnPIDs are the processes of the running services, which are allowed to hold the ports.
 	OwnPIDs []int
-	// Neighbours listens until ctx ends, or less, and returns the nodes that were heard; nil
-	// leaves the check out.
+	// Neighbours listens for announcements and returns the nodes that it heard, at the latest when
+	// ctx is done. If it is nil, the neighbours check is skipped.
 	Neighbours func(ctx context.Context) ([]Neighbour, error)
-	// Peers are members that the configuration names, to be resolved and dialled.
+	// Peers are the members listed in the configuration. They are resolved and dialled.
 	Peers []Peer
-	// Places are where services write.
+	// Places are the directories that services write to.
 	Places []Place
-	// Config are findings of other rooms, such as those of the ccf files. They are
-	// listed as the check "config".
+	// Config holds findings from other packages, such as those about the ccf files. They are
+	// reported under the check "config".
 	Config []Finding
-	// Checks are further ones. They come before neighbours, which may follow
-	// from one called security, and depend on those built in that stand before.
+	// Checks are additional checks, which are reported before "neighbours". They may depend on the
+	// built-in checks that precede them. "neighbours" depends on the check named "security", if
+	// there is one.
 	Checks []Check
-	// Last are further ones that come after peers: what they find may follow
-	// from what cannot be reached.
+	// Last are additional checks that are reported after "peers", because an unreachable peer may
+	// explain their findings.
 	Last []Check
-	// Standalone leaves out the interfaces: no service links with another.
+	// Standalone skips the interfaces check. Set it if no service links with other services.
 	Standalone bool
-	// NoJava leaves out the host's name, which only Java nodes announce.
+	// NoJava skips the hostname check, which matters only for Java nodes.
 	NoJava bool
-	// Timeout bounds each check; 0 is DefaultTimeout.
+	// Timeout is the time limit of each check. 0 means DefaultTimeout.
 	Timeout time.Duration
 }
 
-// Run makes all checks and returns what they found. It takes one Timeout and a
-// quarter of a second at most: a check that has not ended by then is a warning, and its
-// goroutine ends when the check's function returns.
+// Run runs all checks concurrently and returns their report. A check that has not finished a
+// quarter of a second after o.Timeout is reported as a warning. Run does not wait for that check's
+// goroutine, which exits when the check returns.
 func Run(ctx context.Context, o Options) Report {
 	limit := o.Timeout
 	if limit <= 0 {
@@ -109,7 +117,7 @@ func Run(ctx context.Context, o Options) Report {
 	return runAll(ctx, buildChecks(o, realMachine(ctx)))
 }
 
-// runAll runs the checks at once and puts their findings in order.
+// runAll runs the checks concurrently, and reports their findings in the order of checks.
 func runAll(ctx context.Context, checks []Check) Report {
 	results := make([]chan []Finding, len(checks))
 	for i, c := range checks {
@@ -126,10 +134,12 @@ func runAll(ctx context.Context, checks []Check) Report {
 	return newReport(checks, all)
 }
 
-// deadlineGrace is what a check gets after its deadline to say what it saw until then.
+// deadlineGrace is the extra time that a check gets after the deadline to return its partial
+// results.
 const deadlineGrace = 250 * time.Millisecond
 
-// awaitFindings returns a check's findings, or that there are none in time.
+// awaitFindings waits for a check's findings. If they do not arrive within deadlineGrace after ctx
+// is done, it returns a warning about the timeout instead.
 func awaitFindings(ctx context.Context, result <-chan []Finding) []Finding {
 	select {
 	case f := <-result:
@@ -151,7 +161,8 @@ func awaitFindings(ctx context.Context, result <-chan []Finding) []Finding {
 	}
 }
 
-// buildChecks returns the checks that the options ask for.
+// buildChecks returns the checks that o calls for, in report order. A check must come after the
+// checks that it depends on.
 func buildChecks(o Options, m machine) []Check {
 	s := &hostChecker{Options: o, machine: m, heard: &heardNeighbours{done: make(chan struct{})}}
 	var checks []Check
@@ -180,6 +191,7 @@ func buildChecks(o Options, m machine) []Check {
 	if o.Neighbours != nil {
 		checks = append(checks, Check{Name: "neighbours", DependsOn: []string{"multicast-route", "multicast-loop", "udp-port", "rp-filter", "security"}, Run: s.checkNeighbours})
 	} else {
+		// Nothing will be heard, so the peers check must not wait for neighbours.
 		close(s.heard.done)
 	}
 	if len(o.Peers) > 0 {

@@ -13,12 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// pingTimeout is how long answers may take: a host of one network takes a
-// millisecond, a busy one some more.
+// pingTimeout is how long pingSizes waits for replies. A host on the same network replies in about
+// a millisecond, a busy host more slowly.
 const pingTimeout = 400 * time.Millisecond
 
-// pingSizes sends packets of some sizes in bytes, that no router on the way may cut up, and
-// returns which were answered (ICMP echo, RFC 792; IPv4). It needs root.
+// pingSizes sends ICMP echo requests (RFC 792) of the given packet sizes in bytes, with
+// fragmentation forbidden, and returns the sizes that were answered. It supports only IPv4, and
+// requires root.
 func pingSizes(ctx context.Context, to netip.Addr, sizes []int) (answered []int, err error) {
 	c, err := net.ListenPacket("ip4:icmp", "0.0.0.0")
 	if err != nil {
@@ -30,7 +31,8 @@ func pingSizes(ctx context.Context, to netip.Addr, sizes []int) (answered []int,
 		return nil, err
 	}
 	var e error
-	err = raw.Control(func(fd uintptr) { // "don't fragment", whatever size the kernel has heard of before
+	// Set "don't fragment", and ignore any path MTU that the kernel has cached.
+	err = raw.Control(func(fd uintptr) {
 		e = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_MTU_DISCOVER, unix.IP_PMTUDISC_PROBE)
 	})
 	if err == nil {
@@ -40,9 +42,11 @@ func pingSizes(ctx context.Context, to netip.Addr, sizes []int) (answered []int,
 		return nil, err
 	}
 	id := uint16(os.Getpid() ^ int(time.Now().UnixNano()))
-	for range 2 { // one may be lost by itself
+	// Send each size twice, so that a random loss does not look like a size limit.
+	for range 2 {
 		for i, size := range sizes {
-			c.WriteTo(echoRequest(id, uint16(i), size), &net.IPAddr{IP: to.AsSlice()}) // what is too large here is not answered either
+			// A write error is ignored: a packet that is too large to send counts as unanswered.
+			c.WriteTo(echoRequest(id, uint16(i), size), &net.IPAddr{IP: to.AsSlice()})
 		}
 	}
 	late := time.Now().Add(pingTimeout)
@@ -54,8 +58,10 @@ func pingSizes(ctx context.Context, to netip.Addr, sizes []int) (answered []int,
 	for buf := make([]byte, 64<<10); len(answered) < len(sizes); {
 		n, from, err := c.ReadFrom(buf)
 		if err != nil {
-			break // late
+			break // the deadline has passed
 		}
+		// A raw socket also receives unrelated ICMP messages. Accept only replies to these
+		// requests, whose sequence number is the index in sizes.
 		const reply = 0
 		if n < 8 || buf[0] != reply || from.String() != to.String() || binary.BigEndian.Uint16(buf[4:]) != id {
 			continue
@@ -67,13 +73,13 @@ func pingSizes(ctx context.Context, to netip.Addr, sizes []int) (answered []int,
 	return answered, nil
 }
 
-// echoRequest is an echo request that makes an IPv4 packet of size bytes.
+// echoRequest builds an ICMP echo request whose IPv4 packet is size bytes long.
 func echoRequest(id, seq uint16, size int) []byte {
 	b := make([]byte, max(size-20, 8))
 	b[0] = 8
 	binary.BigEndian.PutUint16(b[4:], id)
 	binary.BigEndian.PutUint16(b[6:], seq)
-	sum := uint32(b[0])<<8 + uint32(id) + uint32(seq) // all else is zero
+	sum := uint32(b[0])<<8 + uint32(id) + uint32(seq) // checksum; all other bytes are zero
 	for sum>>16 != 0 {
 		sum = sum&0xffff + sum>>16
 	}

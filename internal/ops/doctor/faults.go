@@ -10,21 +10,23 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// OfProblem returns the finding for a problem of running services.
+// OfProblem converts a health problem of a running service into a finding.
 func OfProblem(p health.Problem) Finding {
 	return Finding{Code: p.Code, Severity: Severity(p.Condition().LevelIn(health.InDoctor)),
 		Saw: p.LocalText, Why: p.Why, Do: p.Remedy, Details: p.Details, About: p.About}
 }
 
-// faultFinding returns the finding for a fault that a member reports.
+// faultFinding converts a fault that a member reports into a finding.
 func faultFinding(fault cache.Fault, member string) Finding {
 	f := OfProblem(health.Lookup(fault.Kind).Describe(health.Problem{Text: fault.Text, Subject: cmp.Or(fault.Region, member)}))
-	f.Severity = max(f.Severity, Warning) // a newer member may know more conditions
+	// A newer member may report a condition that this build does not know, so report at least a
+	// warning.
+	f.Severity = max(f.Severity, Warning)
 	return f
 }
 
-// addFaults adds what the members report of themselves to the findings on modes. All members see
-// a difference in settings, so it is listed once.
+// addFaults appends the faults that the members report to all, the findings about region modes.
+// Every member reports the same difference in settings, so such a fault is listed only once.
 func (g *groupView) addFaults(all []Finding) []Finding {
 	listed := map[cache.Fault]bool{}
 	for i := range g.Members {
@@ -32,12 +34,16 @@ func (g *groupView) addFaults(all []Finding) []Finding {
 		for _, fault := range m.Faults {
 			f := faultFinding(fault, m.Host+"/"+m.Service)
 			f.Check = checkRegions
+			// fault becomes the key for removing duplicates. A settings fault is the same on every
+			// host, whereas any other fault is listed once per host.
 			if fault.Kind == cache.FaultSettings {
 				fault.Text = ""
 			} else {
 				f.Saw = m.Host + ": " + f.Saw
 				fault.Text = f.Saw
 			}
+			// A fault about a region's mode becomes a detail of the existing finding for that
+			// region.
 			mode := slices.IndexFunc(all, func(o Finding) bool { return fault.Key == health.ModeKey && slices.Contains(o.About, fault.Region) })
 			switch {
 			case listed[fault]:

@@ -14,17 +14,18 @@ import (
 	"strings"
 )
 
-// packetFilters are the packet filters of this machine that drop something.
+// packetFilters describes this machine's packet filters, as far as they can drop packets.
 type packetFilters struct {
-	manager       string     // "firewalld" or "ufw", which write the rules of the others
-	chains        []nftChain // of nftables, that may drop
-	iptablesDrops bool       // iptables that are not nftables underneath, or are all that is there
-	nftRuleset    string     // what nft -j list ruleset prints
-	iptablesList  string     // what iptables -S prints
-	unreadable    bool       // only root sees either
+	manager       string     // "firewalld" or "ufw" if such a front end manages the rules
+	chains        []nftChain // the nftables base chains that may drop packets
+	iptablesDrops bool       // iptables, with either back end, lists a rule or policy that drops
+	nftRuleset    string     // the output of nft -j list ruleset
+	iptablesList  string     // the output of iptables -S
+	unreadable    bool       // neither program could list its rules, which needs root
 }
 
-// A nftChain is one of nftables' that packets go through first.
+// An nftChain is a chain as nft -j lists it. A chain with a Hook is a base chain, where packets
+// enter the table.
 type nftChain struct {
 	Family string `json:"family"`
 	Table  string `json:"table"`
@@ -34,8 +35,9 @@ type nftChain struct {
 	Policy string `json:"policy"`
 }
 
-// findFilters looks at what could drop packets. False means that only root
-// would see it.
+// findFilters detects the packet filters of the machine, looking for their files below root. It
+// returns false if there is no known front end and the rules cannot be read, which needs root
+// privileges.
 func findFilters(ctx context.Context, root string) (packetFilters, bool) {
 	var f packetFilters
 	at := func(path string) string { return filepath.Join(root, path) }
@@ -52,21 +54,21 @@ func findFilters(ctx context.Context, root string) (packetFilters, bool) {
 		return f, true
 	}
 	f.chains = droppingChains(rules)
-	// iptables that write into nftables show there too, as "ip filter INPUT".
+	// Rules of iptables with the nftables back end also appear in the nft ruleset, as "ip filter
+	// INPUT".
 	f.iptablesDrops = errTables == nil && (strings.Contains(list, "-j DROP") || strings.Contains(list, "-j REJECT") || strings.Contains(list, "PUT DROP"))
 	return f, !f.unreadable
 }
 
-// mayBlock reports whether something may drop what comes in (input) or leaves
-// (output).
+// mayBlock reports whether a filter may drop packets at hook, which is "input" or "output".
 func (f packetFilters) mayBlock(hook string) bool {
 	name := strings.ToUpper(hook)
 	tables := f.iptablesDrops && (strings.Contains(f.iptablesList, "-A "+name+" ") || strings.Contains(f.iptablesList, "-P "+name+" DROP"))
 	return f.manager != "" || tables || slices.ContainsFunc(f.chains, func(c nftChain) bool { return c.Hook == hook })
 }
 
-// droppingChains returns the base chains of a ruleset, as nft -j lists it, in whose
-// table something is dropped.
+// droppingChains returns the base filter chains in ruleset (the output of nft -j) that may drop
+// packets: either their policy is drop, or a rule in their table drops or rejects.
 func droppingChains(ruleset string) (out []nftChain) {
 	objects := nftObjects(ruleset)
 	drops := map[string]bool{}
@@ -83,24 +85,25 @@ func droppingChains(ruleset string) (out []nftChain) {
 	return out
 }
 
-// A allowRule is what a packet filter is to let through, and no more than that: a port that is
-// opened to members stays closed to all others.
+// An allowRule describes traffic that a packet filter should accept. It is as narrow as possible,
+// so that a port that is opened for members stays closed to everything else.
 type allowRule struct {
-	dev   string       // the interface; "" is any
-	from  netip.Prefix // the source; zero is any
-	to    netip.Addr   // a group or a member; zero is any address of this host
+	dev   string       // the interface; "" matches any
+	from  netip.Prefix // the source network; zero matches any
+	to    netip.Addr   // the destination, a group or a member; zero matches any
 	proto string       // udp, tcp
 	port  uint16
-	out   bool // what leaves, not what comes in
+	out   bool // the rule is for outgoing instead of incoming packets
 }
 
-// allowCommands returns the commands that let it through, in the words of the packet
-// filters that this machine has.
+// allowCommands returns the shell commands that add t to the packet filters that this machine uses.
 func (f packetFilters) allowCommands(t allowRule) (commands []string) {
 	switch f.manager {
 	case "firewalld":
 		if t.out {
-			return nil // its zones are about what comes in; what keeps this back is a policy or a direct rule
+			// firewalld's zones cover only incoming traffic. Outgoing traffic is blocked by a
+			// policy or a direct rule.
+			return nil
 		}
 		zone := ""
 		if t.dev != "" {
@@ -121,8 +124,11 @@ func (f packetFilters) allowCommands(t allowRule) (commands []string) {
 		}
 		return []string{strings.Join(append(words, fmt.Sprintf("to %s port %d proto %s", to, t.port, t.proto)), " ")}
 	}
+	// Without a front end, every chain that may drop the packet needs its own rule.
 	for _, c := range f.chains {
-		ofTables := f.iptablesDrops && c.Table == "filter" && c.Name == strings.ToUpper(t.hook()) // iptables that are nftables underneath
+		// A chain that iptables maintains through its nftables back end is changed with iptables,
+		// below.
+		ofTables := f.iptablesDrops && c.Table == "filter" && c.Name == strings.ToUpper(t.hook())
 		if c.Hook == t.hook() && t.matchesFamily(c.Family) && !ofTables {
 			commands = append(commands, t.nftCommand(c))
 		}
@@ -142,7 +148,7 @@ func (t allowRule) hook() string {
 
 func (t allowRule) isIPv6() bool { return t.to.Is6() || t.from.Addr().Is6() }
 
-// matchesFamily reports whether chains of a family see such packets.
+// matchesFamily reports whether chains of the given nftables address family see the packets of t.
 func (t allowRule) matchesFamily(family string) bool {
 	switch {
 	case family == "inet":
@@ -153,7 +159,7 @@ func (t allowRule) matchesFamily(family string) bool {
 	return family == "ip"
 }
 
-// firewalldRule is a rule in firewalld's language.
+// firewalldRule formats t as a firewalld rich rule.
 func (t allowRule) firewalldRule() string {
 	family := "ipv4"
 	if t.isIPv6() {
@@ -204,7 +210,7 @@ func (t allowRule) iptablesCommand() string {
 	return strings.Join(append(words, "-p", t.proto, "--dport", fmt.Sprint(t.port), "-j ACCEPT"), " ")
 }
 
-// iptablesProgram is the program that keeps the packet filter of an address family.
+// iptablesProgram returns iptables or ip6tables, whichever handles the address family of g.
 func iptablesProgram(g netip.Addr) string {
 	if g.Is6() {
 		return "ip6tables"

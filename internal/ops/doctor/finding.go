@@ -14,7 +14,7 @@ import (
 // A Severity says how bad a finding is. Larger is worse.
 type Severity int
 
-// The severities; as numbers they are the exit codes.
+// The severities. Their numeric values are the exit codes.
 const (
 	Ok      Severity = iota
 	Warning          // works, or may work, but not as one would expect
@@ -31,10 +31,10 @@ func (s Severity) String() string {
 	return fmt.Sprintf("severity %d", int(s))
 }
 
-// MarshalText makes the JSON form a word.
+// MarshalText encodes s as its name, for JSON.
 func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText reads that word.
+// UnmarshalText decodes "ok", "warning" or "failure".
 func (s *Severity) UnmarshalText(text []byte) error {
 	i := slices.Index(severities[:], string(text))
 	if i < 0 {
@@ -44,37 +44,39 @@ func (s *Severity) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// A Finding is one thing that a check saw.
+// A Finding is one result of a check: either a problem with its remedy, or a confirmation that
+// something works.
 type Finding struct {
 	Check    string   `json:"check"`
-	Code     string   `json:"code,omitempty"` // of the condition, where it has one
+	Code     string   `json:"code,omitempty"` // the code of the health condition, if there is one
 	Severity Severity `json:"severity"`
 	Saw      string   `json:"saw"`
 	Why      string   `json:"why,omitempty"` // why it matters; "" where Severity is Ok
 	Do       string   `json:"do,omitempty"`  // the next step; several lines are several steps
-	// Run are the commands that mend it at once, each a line for a shell, to be
-	// run in this order, as root where they change the system. They are printed
-	// with Do, which has what they leave to be done.
+	// Run lists shell commands that fix the problem immediately. They must be run in order, as root
+	// if they change the system. They are printed together with Do, which describes the remaining
+	// steps.
 	Run     []string `json:"run,omitempty"`
 	Details []string `json:"details,omitempty"` // lines to print below, such as a routing table
-	// About names what the finding is about: interfaces, groups, ports. A
-	// cause hides only consequences about the same thing; empty is everything.
+	// About lists the subjects of the finding, such as interfaces, groups and ports. A cause hides
+	// a consequence only if they share a subject. An empty list matches every subject.
 	About []string `json:"about,omitempty"`
-	// Because names the check whose failure explains this finding; a
-	// finding that has one is not printed and does not count.
+	// Because is the name of the check whose finding explains this one. If it is set, the finding
+	// is neither printed nor counted in the exit code.
 	Because string `json:"because,omitempty"`
 }
 
-// A Report is what all checks found, in the order of the checks.
+// A Report holds the findings of all checks, in the order of the checks.
 type Report struct {
 	Findings []Finding `json:"findings"`
 	ExitCode int       `json:"exit_code"` // 0, 1 or 2: the worst severity
-	// Surveys are what a Cluster report was made of.
+	// Surveys are the surveys that Cluster evaluated. They are empty in the report of a single
+	// host.
 	Surveys []cache.Survey `json:"surveys,omitempty"`
 	Nouns   textfmt.Nouns  `json:"-"`
 }
 
-// Count returns how many findings of a severity there are that no other explains.
+// Count returns the number of findings with severity s, not counting hidden consequences.
 func (r Report) Count(s Severity) int {
 	n := 0
 	for _, f := range r.Findings {
@@ -85,7 +87,7 @@ func (r Report) Count(s Severity) int {
 	return n
 }
 
-// Hidden returns how many findings another one explains.
+// Hidden returns the number of findings that are hidden because another finding explains them.
 func (r Report) Hidden() int {
 	n := 0
 	for _, f := range r.Findings {
@@ -96,7 +98,8 @@ func (r Report) Hidden() int {
 	return n
 }
 
-// newReport hides the consequences among the findings and counts the rest.
+// newReport builds a report from findings. It sets Because on each finding that another finding
+// explains, and computes the exit code from the rest.
 func newReport(checks []Check, findings []Finding) Report {
 	above := transitiveDependencies(checks)
 	r := Report{Findings: findings}
@@ -105,6 +108,8 @@ func newReport(checks []Check, findings []Finding) Report {
 		if f.Severity == Ok || f.Because != "" {
 			continue
 		}
+		// A cause must come from a check that f's check depends on, be at least as severe, and
+		// share a subject with f.
 		for _, c := range findings {
 			if c.Severity >= f.Severity && above[f.Check][c.Check] && sharesSubject(c.About, f.About) {
 				f.Because = c.Check
@@ -120,7 +125,8 @@ func newReport(checks []Check, findings []Finding) Report {
 	return r
 }
 
-// sharesSubject reports whether two findings are about the same thing.
+// sharesSubject reports whether two Finding.About lists overlap. An empty list overlaps with any
+// list.
 func sharesSubject(cause, consequence []string) bool {
 	if len(cause) == 0 || len(consequence) == 0 {
 		return true
@@ -128,8 +134,9 @@ func sharesSubject(cause, consequence []string) bool {
 	return slices.ContainsFunc(cause, func(a string) bool { return slices.Contains(consequence, a) })
 }
 
-// transitiveDependencies returns, for every check, all those it depends on, however far. Only
-// checks before it in the list count, so that no two can blame each other.
+// transitiveDependencies returns, for each check, the set of checks that it depends on directly or
+// indirectly. Only earlier checks in the list count, so that two checks cannot hide each other's
+// findings.
 func transitiveDependencies(checks []Check) map[string]map[string]bool {
 	all := map[string]map[string]bool{}
 	for _, c := range checks {
@@ -146,7 +153,8 @@ func transitiveDependencies(checks []Check) map[string]map[string]bool {
 	return all
 }
 
-// WithoutMulticast returns the report of a cluster that links by address, for which a lack of multicast is no fault.
+// WithoutMulticast returns a copy of r in which multicast problems count as Ok. It is for clusters
+// whose members link by address, and so do not need multicast.
 func (r Report) WithoutMulticast() Report {
 	findings := slices.Clone(r.Findings)
 	for i, f := range findings {

@@ -11,7 +11,8 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// checkHostname checks where this machine's own name leads.
+// checkHostname checks that this machine's hostname resolves to one of its own network addresses,
+// because JCS announces that address to its peers.
 func (s *hostChecker) checkHostname(ctx context.Context) []Finding {
 	id, err := s.identity(ctx)
 	f := Finding{Severity: Warning, About: []string{id.Hostname}}
@@ -31,7 +32,9 @@ func (s *hostChecker) checkHostname(ctx context.Context) []Finding {
 	case s.resolvesElsewhere(id):
 		f.Saw = fmt.Sprintf("the hostname %s resolves to %s, which this machine does not have", id.Hostname, commaList(id.Addrs))
 		f.Why = javas
-		for _, name := range s.interfacesToCheck() { // whose it may have been
+		// An interface that has lost its address may be the cause. Listing it in About lets the
+		// interfaces check hide this finding.
+		for _, name := range s.interfacesToCheck() {
 			if i, ok := s.findInterface(name); ok && !s.hasNeededAddrs(i) {
 				f.About = append(f.About, name)
 			}
@@ -44,16 +47,16 @@ func (s *hostChecker) checkHostname(ctx context.Context) []Finding {
 	return []Finding{f}
 }
 
-// resolvesElsewhere reports whether none of the name's addresses is on an interface.
+// resolvesElsewhere reports whether no non-loopback interface has any of the hostname's addresses.
 func (s *hostChecker) resolvesElsewhere(id sysinfo.Identity) bool {
 	return s.ifsErr == nil && !slices.ContainsFunc(s.ifs, func(i sysinfo.Interface) bool {
 		return !i.Loopback && slices.ContainsFunc(id.Addrs, i.Has)
 	})
 }
 
-// hostsRemedy names the line of /etc/hosts to write, and the one to replace.
-// Its commands write into the file: in containers it is a mount, in whose place
-// no other file can be put.
+// hostsRemedy fills in f's remedy: the line to replace in /etc/hosts, or the line to add. The
+// commands write into the existing file, because in a container it is a mount point and cannot be
+// replaced.
 func (s *hostChecker) hostsRemedy(f *Finding, id sysinfo.Identity) {
 	addr := "ADDRESS"
 	if i, ok := s.findInterface(s.mainInterface()); ok && len(i.Addrs) > 0 {
@@ -62,6 +65,8 @@ func (s *hostChecker) hostsRemedy(f *Finding, id sysinfo.Identity) {
 		}
 	}
 	safe := addr != "ADDRESS" && isShellSafe(id.Hostname)
+	// Replace the first line for this hostname that does not have an address of the main interface.
+	// If there is no such line, add one.
 	for _, l := range id.Hosts {
 		if i, _ := s.findInterface(s.mainInterface()); !l.Addr.IsLoopback() && i.Has(l.Addr) {
 			continue
@@ -79,14 +84,15 @@ func (s *hostChecker) hostsRemedy(f *Finding, id sysinfo.Identity) {
 	}
 }
 
-// isShellSafe reports whether a name can stand in a command as it is.
+// isShellSafe reports whether name can be put into a shell command without quoting.
 func isShellSafe(name string) bool {
 	return name != "" && !strings.ContainsFunc(name, func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || r == '.' || r == '-' || r == '_')
 	})
 }
 
-// hostsFileLines prints which lines of /etc/hosts name the host.
+// hostsFileLines formats the locations of the /etc/hosts lines that list the hostname: "
+// (/etc/hosts:2)".
 func hostsFileLines(id sysinfo.Identity) string {
 	var all []string
 	for _, l := range id.Hosts {
@@ -95,7 +101,7 @@ func hostsFileLines(id sysinfo.Identity) string {
 	return inParens(strings.Join(all, ", "))
 }
 
-// commaList prints addresses or processes: "3706/java, 3582/java".
+// commaList formats addresses or processes as a list: "3706/java, 3582/java".
 func commaList[T fmt.Stringer](all []T) string {
 	var words []string
 	for _, one := range all {

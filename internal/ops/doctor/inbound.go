@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// checkPacketFilter checks whether this host's packet filter lets connections of other
-// hosts come to the listeners, as far as its rules tell.
+// checkPacketFilter checks whether this host's packet filter lets other hosts connect to the peer
+// ports, as far as that can be determined from its rules.
 func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 	fs, all := s.filters()
 	if !all || fs.unreadable {
@@ -23,6 +23,7 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 		if p.Addr.IsLoopback() || p.ForClients {
 			continue
 		}
+		// Evaluate the rules for a simulated new connection to the port.
 		dev := s.inboundInterface(p.Service)
 		where, v := fs.evaluate(probePacket{dev: dev, proto: "tcp", port: p.Port})
 		f := Finding{About: []string{fmt.Sprintf("tcp/%d", p.Port)}, Saw: fmt.Sprintf("no packet filter rule is known to block TCP port %d", p.Port)}
@@ -33,6 +34,7 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 			f.Severity = Warning
 			f.Saw = fmt.Sprintf("the packet filter (%s) blocks other hosts from TCP port %d%s", where, p.Port, inParens(p.At))
 			f.Why = "peers can't connect to this host; a link comes up only where this host can connect to them"
+			// Open the port only to the networks that peers connect from.
 			for _, from := range s.peerSources(ctx, p.Service) {
 				f.Run = append(f.Run, fs.allowCommands(allowRule{dev: from.dev, from: from.net, proto: "tcp", port: p.Port})...)
 			}
@@ -46,20 +48,22 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 	return out
 }
 
-// An peerSource is where members of a service are.
+// A peerSource is a network from which the peers of a service connect.
 type peerSource struct {
-	dev string // by which they come; "" is any
+	dev string // the interface that their packets arrive on; "" means any
 	net netip.Prefix
 }
 
-// peerSources are the networks in which a service looks for others by multicast, and the
-// addresses that its configuration lists.
+// peerSources returns the networks in which service discovers peers by multicast, and the addresses
+// of its configured peers.
 func (s *hostChecker) peerSources(ctx context.Context, service string) (all []peerSource) {
 	add := func(o peerSource) {
 		if !slices.Contains(all, o) {
 			all = append(all, o)
 		}
 	}
+	// Discovered peers are expected in the networks of the interfaces that the service's groups
+	// use.
 	for _, g := range s.Groups {
 		if g.Service != service {
 			continue
@@ -73,6 +77,7 @@ func (s *hostChecker) peerSources(ctx context.Context, service string) (all []pe
 			}
 		}
 	}
+	// Each configured peer contributes its individual addresses.
 	for _, p := range s.Peers {
 		if p.Service != service {
 			continue
@@ -90,8 +95,8 @@ func (s *hostChecker) peerSources(ctx context.Context, service string) (all []pe
 	return all
 }
 
-// inboundInterface is the interface by which members come to a service: the one of its
-// groups; "" if it is not one.
+// inboundInterface returns the interface on which peers reach service. It returns "" unless the
+// service's groups use exactly one interface, and that interface is not loopback.
 func (s *hostChecker) inboundInterface(service string) string {
 	var devs []string
 	for _, g := range s.Groups {
@@ -107,8 +112,9 @@ func (s *hostChecker) inboundInterface(service string) string {
 	return ""
 }
 
-// evaluate tells what becomes of a packet, and names the chain: dropped where one
-// certainly drops it, unsure where one may.
+// evaluate predicts what the IPv4 input chains of nftables and iptables do with the packet k. The
+// verdict is verdictDrop if any chain certainly drops the packet, otherwise verdictUnknown if any
+// chain might, and otherwise verdictAccept. where describes the chain that is responsible.
 func (f packetFilters) evaluate(k probePacket) (where string, v filterVerdict) {
 	v = verdictAccept
 	take := func(name string, of filterVerdict) {

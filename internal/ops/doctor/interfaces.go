@@ -13,7 +13,7 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// checkInterfaces checks those that would be used.
+// checkInterfaces checks the network interfaces that the services would use.
 func (s *hostChecker) checkInterfaces(context.Context) []Finding {
 	if s.ifsErr != nil {
 		return []Finding{{Severity: Failure, Saw: s.ifsErr.Error(), Why: "without interfaces no peer can be reached",
@@ -29,6 +29,7 @@ func (s *hostChecker) checkInterfaces(context.Context) []Finding {
 	for _, n := range names {
 		all = append(all, s.checkInterface(n))
 	}
+	// Services on this host need loopback to reach each other, so report it if it is down.
 	for _, i := range s.ifs {
 		if i.Loopback && !i.Up && !slices.Contains(names, i.Name) {
 			all = append(all, s.checkInterface(i.Name))
@@ -37,9 +38,9 @@ func (s *hostChecker) checkInterfaces(context.Context) []Finding {
 	return all
 }
 
-// interfacesToCheck returns the interfaces worth looking at: those that the groups
-// use, and the likely one where a group would only reach loopback for want of
-// a route.
+// interfacesToCheck returns the interfaces that the groups use. If a group would fall back to
+// loopback, for example for lack of a route, or if there are no groups, it adds the interface that
+// was probably intended.
 func (s *hostChecker) interfacesToCheck() []string {
 	var names []string
 	for _, g := range s.groupAddrs() {
@@ -54,22 +55,23 @@ func (s *hostChecker) interfacesToCheck() []string {
 	}
 	return slices.DeleteFunc(distinct(names), func(n string) bool {
 		i, ok := s.findInterface(n)
-		// Loopback is worth a word only if it was asked for.
+		// Report on loopback only if the configuration lists it.
 		return n == "" || ok && i.Loopback && !s.isConfigured(n)
 	})
 }
 
-// isConfigured reports whether the configuration names the interface.
+// isConfigured reports whether any group lists the interface explicitly.
 func (s *hostChecker) isConfigured(name string) bool {
 	return slices.ContainsFunc(s.Groups, func(g Group) bool { return slices.Contains(g.Interfaces, name) })
 }
 
-// onlyLoopback reports whether none of the names is a real interface.
+// onlyLoopback reports whether names contains no existing interface other than loopback.
 func onlyLoopback(s *hostChecker, names []string) bool {
 	return !slices.ContainsFunc(names, func(n string) bool { i, ok := s.findInterface(n); return ok && !i.Loopback })
 }
 
-// checkInterface looks at one interface.
+// checkInterface returns the first problem that makes the named interface unusable, or an Ok
+// finding that describes the interface.
 func (s *hostChecker) checkInterface(name string) Finding {
 	i, ok := s.findInterface(name)
 	f := Finding{Severity: Failure, About: []string{name}}
@@ -125,13 +127,14 @@ func (s *hostChecker) checkInterface(name string) Finding {
 	return f
 }
 
-// useMainInterface are the commands that have the configuration name the interface that
-// is most likely meant in place of one that is not there.
+// useMainInterface returns the commands that replace the missing interface gone with this machine's
+// main interface in the configuration.
 func (s *hostChecker) useMainInterface(gone string) (commands []string) {
 	return s.replaceInterface(gone, s.mainInterface())
 }
 
-// replaceInterface are the commands that have the configuration name one interface in place of another.
+// replaceInterface returns the commands that replace the interface gone with best in the
+// configuration. It changes only groups that list gone as their sole interface.
 func (s *hostChecker) replaceInterface(gone, best string) (commands []string) {
 	for _, g := range s.Groups {
 		if best == "" || g.Set == nil || !slices.Equal(g.Interfaces, []string{gone}) {
@@ -144,7 +147,7 @@ func (s *hostChecker) replaceInterface(gone, best string) (commands []string) {
 	return commands
 }
 
-// ipv6Disabled says whether IPv6 is switched off on an interface.
+// ipv6Disabled returns the value of the disable_ipv6 sysctl for dev, which is "1" if IPv6 is off.
 func (s *hostChecker) ipv6Disabled(dev string) string {
 	_, off := s.interfaceSysctl("ipv6", dev, "disable_ipv6")
 	return off
@@ -155,8 +158,8 @@ func (s *hostChecker) needsIPv6(dev string) bool {
 	return slices.ContainsFunc(s.groupAddrs(), func(g netip.Addr) bool { return g.Is6() && slices.Contains(s.usedInterfaces(g), dev) })
 }
 
-// restoreRoutes are the commands for the multicast routes that an interface lost
-// when it went down: those to its own networks come back by themselves.
+// restoreRoutes returns the commands that restore the multicast routes that dev lost when it went
+// down. The kernel restores the routes to the interface's own networks automatically.
 func (s *hostChecker) restoreRoutes(dev string) []string {
 	var all []string
 	for _, g := range s.groupAddrs() {
@@ -170,7 +173,7 @@ func (s *hostChecker) restoreRoutes(dev string) []string {
 	return all
 }
 
-// bringUpCommand is how this machine's own network configuration starts an interface.
+// bringUpCommand returns the command that starts an interface with this machine's network manager.
 func (s *hostChecker) bringUpCommand(name string) string {
 	switch s.tools.network {
 	case netManager:
@@ -181,8 +184,8 @@ func (s *hostChecker) bringUpCommand(name string) string {
 	return "ifup " + name
 }
 
-// hasNeededAddrs reports whether the interface has addresses of the families of the
-// groups that use it.
+// hasNeededAddrs reports whether i has an address, and one in the address family of each group that
+// uses i.
 func (s *hostChecker) hasNeededAddrs(i sysinfo.Interface) bool {
 	for _, g := range s.groupAddrs() {
 		if !slices.Contains(s.usedInterfaces(g), i.Name) {
@@ -195,7 +198,7 @@ func (s *hostChecker) hasNeededAddrs(i sysinfo.Interface) bool {
 	return len(i.Addrs) > 0
 }
 
-// describeInterface prints an interface on one line.
+// describeInterface formats an interface's name, addresses, state and MTU on one line.
 func describeInterface(i sysinfo.Interface) string {
 	words := []string{i.Name}
 	for _, p := range i.Addrs {
@@ -215,7 +218,7 @@ func describeInterface(i sysinfo.Interface) string {
 	return text + fmt.Sprintf(", MTU %d", i.MTU)
 }
 
-// interfaceNames prints the names of all interfaces.
+// interfaceNames returns the names of all interfaces, separated by commas.
 func (s *hostChecker) interfaceNames() string {
 	var all []string
 	for _, i := range s.ifs {
@@ -224,7 +227,7 @@ func (s *hostChecker) interfaceNames() string {
 	return strings.Join(all, ", ")
 }
 
-// describeInterfaces prints all interfaces, one per line.
+// describeInterfaces returns one line for each interface.
 func (s *hostChecker) describeInterfaces() []string {
 	var all []string
 	for _, i := range s.ifs {

@@ -17,45 +17,51 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// A JavaNode is a Java node of JCS, as its discovery datagrams and the
-// connections of a running service show it. The protocol is the caller's affair.
+// A JavaNode describes an Apache JCS node, as seen through its discovery datagrams and the
+// connections of a running service. The caller implements the JCS protocol and fills in the fields.
 type JavaNode struct {
-	Generation string         // "jcs-1.3", "jcs-2", "jcs-3", "jcs-4"
-	ID         string         // of the process, new with each start
-	Source     netip.Addr     // of its datagrams
-	Host       string         // it writes into them
-	Port       int            // likewise, where it listens
-	Dialled    netip.AddrPort // where others dial it, by what they go by: JCS 1.3 the host, later ones the source; zero if they can't
-	Group      string         // it was heard in, "224.0.0.1:6780"
-	Regions    []string       // it has named
-	First      time.Time      // it was heard
-	Last       time.Time
+	Generation string     // "jcs-1.3", "jcs-2", "jcs-3", "jcs-4"
+	ID         string     // identifies the process, and changes at each start
+	Source     netip.Addr // the source address of its datagrams
+	Host       string     // the host that its datagrams announce
+	Port       int        // the listening port that its datagrams announce
+	// Dialled is the address at which other nodes dial this node: JCS 1.3 uses Host, and later
+	// versions use Source. It is zero if the node cannot be dialled.
+	Dialled netip.AddrPort
+	Group   string    // the group it was heard in: "224.0.0.1:6780"
+	Regions []string  // the regions it has announced
+	First   time.Time // when it was first heard
+	Last    time.Time
 
-	// As the service Service of this host has it; "" where none is linked.
+	// Service is the service on this host that is linked with the node, or "" if there is none. The
+	// following fields describe the node as that service sees it.
 	Service string
 	Ours    netip.AddrPort // where the service listens; zero if it is not known
-	Wanted  bool           // it shares a region with the service and the service listens: it should have dialled it
-	In, Out bool           // it has dialled the service, the service it
-	Down    string         // why the service has no connection to it
+	// Wanted is true if the node should have dialled the service, because they share a region and
+	// the service listens.
+	Wanted bool
+	// In: the node has dialled the service; Out: the service has dialled the node
+	In, Out bool
+	Down    string // why the service has no connection to the node
 }
 
-// A JCS lends the doctor what is known of Java nodes.
+// JCS supplies the information that the checks of Java nodes need.
 type JCS struct {
-	// Heard returns the nodes that were heard, and where services run how they are linked.
+	// Heard returns the Java nodes that were heard, including their link state if services are
+	// running.
 	Heard func(ctx context.Context) ([]JavaNode, error)
-	// Owners and Has ask this machine which process holds a port, and whether it has an
-	// address; nil asks the real one.
+	// Owners returns the processes that hold a port, and Has reports whether this machine has an
+	// address. If they are nil, the operating system is queried.
 	Owners func(proto string, addr netip.Addr, port uint16) ([]sysinfo.Process, error)
 	Has    func(a netip.Addr) bool
 }
 
-// Checks returns the checks of Java nodes. They say nothing where none was
-// heard.
+// Checks returns the checks of Java nodes. They report nothing if no Java node was heard.
 //
-//	jcs-nodes    which there are, of which generation, which way they write
-//	jcs-address  where they have others dial them
-//	jcs-listener a process listens there, and it is theirs
-//	jcs-regions  they have the same regions
+//	jcs-nodes    lists the nodes, their JCS versions, and which side sends updates
+//	jcs-address  each node announces an address that other nodes can dial
+//	jcs-listener the node's own process listens at that address
+//	jcs-regions  the nodes have the same regions
 func (j JCS) Checks() []Check {
 	if j.Owners == nil {
 		j.Owners = sysinfo.OwnersOf
@@ -66,6 +72,7 @@ func (j JCS) Checks() []Check {
 			return slices.ContainsFunc(ifs, func(i sysinfo.Interface) bool { return i.Has(a) })
 		}
 	}
+	// The four checks share the result of a single call to Heard.
 	var once sync.Once
 	var nodes []JavaNode
 	var failed error
@@ -73,7 +80,7 @@ func (j JCS) Checks() []Check {
 		return func(ctx context.Context) []Finding {
 			once.Do(func() { nodes, failed = j.Heard(ctx); nodes = withoutRestarted(nodes) })
 			if failed != nil || len(nodes) == 0 {
-				return nil // neighbours says why no node can be heard
+				return nil // a failure to listen is reported by the neighbours check
 			}
 			return look(nodes)
 		}
@@ -87,8 +94,9 @@ func (j JCS) Checks() []Check {
 	}
 }
 
-// withoutRestarted leaves out nodes whose process was started anew: its successor
-// announces the same place, and was first heard when they had fallen silent.
+// withoutRestarted returns nodes without the processes that have since been restarted. A node
+// counts as restarted if another process announces the same address, and was first heard no earlier
+// than the node was last heard.
 func withoutRestarted(nodes []JavaNode) []JavaNode {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n JavaNode) bool {
 		return slices.ContainsFunc(nodes, func(o JavaNode) bool {
@@ -97,19 +105,19 @@ func withoutRestarted(nodes []JavaNode) []JavaNode {
 	})
 }
 
-// name is how a node is called.
+// name describes the node for use in a sentence.
 func (n *JavaNode) name() string {
 	return fmt.Sprintf("the Java node (%s) at %s port %d", n.Generation, n.Source, n.Port)
 }
 
 func (n *JavaNode) about() []string { return []string{fmt.Sprintf("%s:%d", n.Source, n.Port), n.Group} }
 
-// isJCS13 reports whether a node speaks JCS 1.3, where others dial the host that is
-// written into its datagrams.
+// isJCS13 reports whether the node runs JCS 1.3, whose peers dial the host announced in its
+// datagrams.
 func (n *JavaNode) isJCS13() bool { return n.Generation == "jcs-1.3" }
 
-// checkNodes lists them, and names those that do not write to a service that waits
-// for them.
+// checkNodes lists the Java nodes, and warns about each node that should be sending updates to a
+// local service but has sent nothing.
 func (j JCS) checkNodes(nodes []JavaNode) []Finding {
 	f := Finding{Saw: fmt.Sprintf("heard %s; JCS has no versions (the last write to arrive wins), no acknowledgements and no authentication", textfmt.Count(len(nodes), "Java node"))}
 	all := []Finding{}
@@ -119,6 +127,7 @@ func (j JCS) checkNodes(nodes []JavaNode) []Finding {
 			line += fmt.Sprintf("; %s: %s", n.Service, n.direction())
 		}
 		f.Details = append(f.Details, line)
+		// Warn only if the node has had enough time to dial the service.
 		if !n.Wanted || n.In || n.Last.Sub(n.First) < javaDialDelay {
 			continue
 		}
@@ -139,10 +148,10 @@ func (j JCS) checkNodes(nodes []JavaNode) []Finding {
 	return append([]Finding{f}, all...)
 }
 
-// javaDialDelay is within what time a Java node that has heard of a node dials it.
+// javaDialDelay is the time within which a Java node dials a node that it has discovered.
 const javaDialDelay = 5 * time.Second
 
-// direction says which side writes to the other.
+// direction describes which side sends updates: the node, the service, both or neither.
 func (n *JavaNode) direction() string {
 	switch {
 	case n.In && n.Out:
@@ -163,8 +172,9 @@ func shortList(words []string) string {
 	return cmp.Or(strings.Join(words, ", "), "none yet")
 }
 
-// checkAddresses finds nodes of JCS 1.3 that have others dial the wrong host. Later
-// generations are dialled at the source of their datagrams, whatever they say.
+// checkAddresses finds JCS 1.3 nodes that announce an address other than the source of their
+// datagrams, so that peers may dial the wrong host. Later JCS versions are dialled at the source
+// address, whatever they announce.
 func (j JCS) checkAddresses(nodes []JavaNode) []Finding {
 	var all []Finding
 	good := 0
@@ -197,8 +207,8 @@ func (j JCS) checkAddresses(nodes []JavaNode) []Finding {
 	return all
 }
 
-// checkRegionSets finds nodes of one generation, in one group, that have not the same
-// regions.
+// checkRegionSets warns if Java nodes with the same JCS version and discovery group do not all have
+// the same regions.
 func (j JCS) checkRegionSets(nodes []JavaNode) []Finding {
 	var all []Finding
 	groups := map[string][]JavaNode{}
@@ -213,6 +223,7 @@ func (j JCS) checkRegionSets(nodes []JavaNode) []Finding {
 			continue
 		}
 		compared += len(of)
+		// Map each region to the nodes that announce it.
 		have := map[string][]string{}
 		for _, n := range of {
 			for _, r := range n.Regions {
@@ -223,6 +234,7 @@ func (j JCS) checkRegionSets(nodes []JavaNode) []Finding {
 			Why: "changes of a region do not reach nodes that lack the region",
 			Do: "compare the cache.ccf of these nodes. An undeclared region is created on first use, so check again in a minute.\n" +
 				"Where it is needed, declare it, with the node's lateral auxiliary in place of AUX, and restart the Java process:"}
+		// List each region that some nodes lack, and add its declaration to the remedy.
 		for _, r := range slices.Sorted(maps.Keys(have)) {
 			if len(have[r]) < len(of) {
 				f.Details = append(f.Details, fmt.Sprintf("region %s: on %s; not on %s", r, shortList(have[r]), shortList(nodesNotIn(of, have[r]))))
@@ -243,10 +255,10 @@ func (j JCS) checkRegionSets(nodes []JavaNode) []Finding {
 	return all
 }
 
-// maxDeclared bounds the lines that are printed to be copied.
+// maxDeclared limits the region declarations that a remedy prints for the operator to copy.
 const maxDeclared = 8
 
-// nodesNotIn returns the nodes that are not among the names.
+// nodesNotIn returns the "address:port" of each node that is not listed in names.
 func nodesNotIn(nodes []JavaNode, names []string) (out []string) {
 	for _, n := range nodes {
 		if name := fmt.Sprintf("%s:%d", n.Source, n.Port); !slices.Contains(names, name) {
@@ -256,7 +268,7 @@ func nodesNotIn(nodes []JavaNode, names []string) (out []string) {
 	return out
 }
 
-// clipLines bounds what is printed.
+// clipLines returns the first 20 lines, followed by a count of the omitted lines if there are any.
 func clipLines(lines []string) []string {
 	const most = 20
 	if len(lines) > most {

@@ -14,11 +14,11 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// A Java node whose listener's port is taken goes on without a listener, and announces the
-// port nevertheless: what others write to it ends with the process that has the port (JCS
-// LateralTCPListener.init logs the error and returns).
+// If a Java node's port is already in use, the node keeps running without a listener and still
+// announces the port (LateralTCPListener.init in JCS logs the error and returns). Updates sent to
+// the node then go to whichever process holds the port.
 
-// checkListeners finds nodes that are deaf.
+// checkListeners finds Java nodes that do not listen on the port that they announce.
 func (j JCS) checkListeners(nodes []JavaNode) []Finding {
 	out, told := duplicateListeners(nodes)
 	fine := 0
@@ -41,9 +41,9 @@ func (j JCS) checkListeners(nodes []JavaNode) []Finding {
 	return out
 }
 
-// duplicateListeners finds two living processes that say that they listen at one place. A
-// process that started anew has another id, too, but its former self is silent.
-// done has the places that the findings are about.
+// duplicateListeners returns a failure for each address that several running Java processes
+// announce. done holds those addresses. A restarted process has a new ID too, so processes count as
+// rivals only if they were heard during the same period.
 func duplicateListeners(nodes []JavaNode) (out []Finding, done map[netip.AddrPort]bool) {
 	done = map[netip.AddrPort]bool{}
 	for i, n := range nodes {
@@ -73,16 +73,17 @@ func duplicateListeners(nodes []JavaNode) (out []Finding, done map[netip.AddrPor
 	return out, done
 }
 
-// heardConcurrently reports whether both were heard after the other had been.
+// heardConcurrently reports whether the periods in which a and b were heard overlap.
 func heardConcurrently(a, b JavaNode) bool { return a.Last.After(b.First) && b.Last.After(a.First) }
 
-// checkListener looks at one node: on this host at the process that holds the port, elsewhere at
-// what became of a service's attempts to dial it. A Finding without a text is that nothing is
-// known.
+// checkListener checks that n listens on the port that it announces. It returns the zero Finding if
+// that cannot be determined.
 func (j JCS) checkListener(n JavaNode) Finding {
 	if !n.Dialled.IsValid() {
 		return Finding{}
 	}
+	// For a node on another host, the only evidence is that a local service's connection was
+	// refused.
 	if !j.Has(n.Dialled.Addr()) {
 		if !strings.Contains(n.Down, "refused") {
 			return Finding{}
@@ -92,6 +93,7 @@ func (j JCS) checkListener(n JavaNode) Finding {
 			Do: fmt.Sprintf("run lateral doctor on %s to see which process has the port; the Java log has the error of LateralTCPListener\nfix that, and restart the Java process",
 				n.Dialled.Addr())}
 	}
+	// For a node on this host, find the process that holds the port.
 	owners, err := j.Owners("tcp", n.Dialled.Addr(), n.Dialled.Port())
 	switch {
 	case errors.Is(err, sysinfo.ErrFree):
@@ -101,6 +103,8 @@ func (j JCS) checkListener(n JavaNode) Finding {
 	case err != nil && !errors.Is(err, sysinfo.ErrHidden) || len(owners) == 0:
 		return Finding{}
 	}
+	// A Java node also holds the UDP discovery port. If the owner of the TCP port does not, it is a
+	// different program.
 	group, gerr := netip.ParseAddrPort(n.Group)
 	if gerr != nil {
 		return Finding{}
@@ -109,7 +113,7 @@ func (j JCS) checkListener(n JavaNode) Finding {
 	if err != nil || slices.ContainsFunc(owners, func(o sysinfo.Process) bool {
 		return slices.ContainsFunc(speakers, func(s sysinfo.Process) bool { return s.PID == o.PID })
 	}) {
-		return Finding{Saw: "it listens"} // or only root sees more
+		return Finding{Saw: "it listens"} // also assumed if the lookup failed, for example without root
 	}
 	return Finding{Severity: Failure, About: n.about(),
 		Saw: fmt.Sprintf("%s announces port %d of this host, which %s holds, and that takes no part in discovery (UDP port %d)", n.name(), n.Dialled.Port(), commaList(owners), group.Port()),

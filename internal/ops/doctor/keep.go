@@ -10,18 +10,20 @@ import (
 	"strings"
 )
 
-// persistRoute says how a route survives a restart of the network.
+// persistRoute returns instructions for making a route survive a restart of the network.
 func (s *hostChecker) persistRoute(net netip.Prefix, dev string) string {
 	switch s.tools.network {
 	case netManager:
 		family, route := "ipv4", net.String()
 		if net.Addr().Is6() {
-			family, route = "ipv6", fmt.Sprintf(`"%s table=255"`, net) // 255 is local
+			family, route = "ipv6", fmt.Sprintf(`"%s table=255"`, net) // 255 is the local table
 		}
 		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s +%s.routes %s", nmConnection(dev), family, route)
 	case networkd:
 		how := "Scope=link"
-		if net.Addr().Is6() { // where the kernel has its own, which come first
+		// The kernel's own IPv6 multicast routes are in the local table, which takes precedence
+		// over the main table.
+		if net.Addr().Is6() {
 			how = "Table=local"
 		}
 		return s.persistInNetworkd(dev, "multicast.conf", fmt.Sprintf("[Route]\n    Destination=%s\n    %s", net, how))
@@ -30,19 +32,19 @@ func (s *hostChecker) persistRoute(net netip.Prefix, dev string) string {
 		return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet6 …\":\n    post-up ip -6 route add %s dev %s table local", dev, net, dev)
 	}
 	to := "-net " + net.String()
-	if net.IsSingleIP() { // which route refuses as a network
+	if net.IsSingleIP() { // the route command rejects a single address after -net
 		to = "-host " + net.Addr().String()
 	}
 	return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up route add %s dev %s", dev, to, dev)
 }
 
-// nmConnection is what NetworkManager calls the settings of an interface.
+// nmConnection returns a shell expression for the name of dev's NetworkManager connection.
 func nmConnection(dev string) string {
 	return fmt.Sprintf(`"$(nmcli -g GENERAL.CONNECTION device show %s)"`, dev)
 }
 
-// persistInNetworkd names the file that adds to what networkd knows of an
-// interface, and what to write into it.
+// persistInNetworkd returns instructions for adding text to the systemd-networkd configuration of
+// dev. If the interface's .network file is known, the instructions use a drop-in file called name.
 func (s *hostChecker) persistInNetworkd(dev, name, text string) string {
 	i, _ := s.findInterface(dev)
 	file := ""
@@ -55,7 +57,7 @@ func (s *hostChecker) persistInNetworkd(dev, name, text string) string {
 	return fmt.Sprintf("to make it permanent, with systemd-networkd, in /etc/systemd/network/%s.d/%s:\n    %s", filepath.Base(file), name, text)
 }
 
-// persistMulticastFlag says how the multicast flag stays on.
+// persistMulticastFlag returns instructions for keeping dev's multicast flag on permanently.
 func (s *hostChecker) persistMulticastFlag(dev string) string {
 	const who = "find out what switched it off, as it is on by default; "
 	switch s.tools.network {
@@ -67,7 +69,8 @@ func (s *hostChecker) persistMulticastFlag(dev string) string {
 	return who + fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    post-up ip link set dev %s multicast on", dev, dev)
 }
 
-// persistMTU says how an MTU stays.
+// persistMTU returns instructions for making an MTU permanent. If the MTU is too small for the
+// interface's IPv6 addresses, it advises finding the cause instead.
 func (s *hostChecker) persistMTU(dev string, mtu int) string {
 	if s.setMTU(dev, mtu) == nil {
 		return fmt.Sprintf("find what makes packets so small; an interface with an MTU of %d loses its IPv6 addresses", mtu)
@@ -81,15 +84,16 @@ func (s *hostChecker) persistMTU(dev string, mtu int) string {
 	return fmt.Sprintf("to make it permanent, in /etc/network/interfaces below \"iface %s inet …\":\n    mtu %d", dev, mtu)
 }
 
-// sysctlFile is read at start by every system that has /etc/sysctl.d.
+// sysctlFile is where remedies put kernel settings. Every system that has /etc/sysctl.d reads it at
+// boot.
 const sysctlFile = "/etc/sysctl.d/60-lateral.conf"
 
-// persistSysctl says how a kernel setting stays.
+// persistSysctl returns instructions for making a kernel setting permanent.
 func persistSysctl(name, value string) string {
 	return fmt.Sprintf("to make it permanent, in %s:\n    %s = %s", sysctlFile, name, value)
 }
 
-// persistRules says how what opens a packet filter stays.
+// persistRules returns instructions for making permanent the packet filter rules that commands add.
 func (f packetFilters) persistRules(commands []string) string {
 	nft := slices.ContainsFunc(commands, func(c string) bool { return strings.HasPrefix(c, "nft ") })
 	switch {

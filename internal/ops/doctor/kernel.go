@@ -11,9 +11,10 @@ import (
 	"strings"
 )
 
-// checkRPFilter checks that the kernel does not throw away what members send, as a
-// source address that it would answer by another way (net.ipv4.conf.*.rp_filter
-// = 1, RFC 3704 strict mode). Two interfaces in one network are such a case.
+// checkRPFilter checks that reverse path filtering does not drop the packets of peers. In strict
+// mode (net.ipv4.conf.*.rp_filter = 1, RFC 3704), the kernel drops a packet if it would route the
+// reply through a different interface. That happens, for example, when two interfaces are in the
+// same network.
 func (s *hostChecker) checkRPFilter(context.Context) []Finding {
 	var all []Finding
 	done := map[string]bool{}
@@ -30,11 +31,13 @@ func (s *hostChecker) checkRPFilter(context.Context) []Finding {
 	return all
 }
 
+// checkRPFilterOn checks the reverse path filter of the interface dev, whose addresses are own.
 func (s *hostChecker) checkRPFilterOn(dev string, own []netip.Prefix) Finding {
 	name, here := s.interfaceSysctl("ipv4", dev, "rp_filter")
 	_, everywhere := s.interfaceSysctl("ipv4", "all", "rp_filter")
 	f := Finding{About: []string{dev}, Saw: fmt.Sprintf("%s has no strict reverse path filter (rp_filter %s)", dev, max(here, everywhere))}
-	if max(here, everywhere) != "1" { // the kernel takes the larger of the two, and 2 is loose
+	// The kernel applies the larger of the two values. 0 is off, 1 is strict and 2 is loose.
+	if max(here, everywhere) != "1" {
 		return f
 	}
 	f.Saw = dev + " has a strict reverse path filter (rp_filter 1), and its networks are routed through it"
@@ -42,7 +45,8 @@ func (s *hostChecker) checkRPFilterOn(dev string, own []netip.Prefix) Finding {
 		if !p.Addr().Is4() || p.IsSingleIP() {
 			continue
 		}
-		other := p.Masked().Addr().Next() // a node in this network
+		// Pick another address in this network, and see which interface a reply to it would use.
+		other := p.Masked().Addr().Next()
 		if other == p.Addr() {
 			other = other.Next()
 		}
@@ -58,8 +62,8 @@ func (s *hostChecker) checkRPFilterOn(dev string, own []netip.Prefix) Finding {
 	return f
 }
 
-// checkSharedInterfaces checks that services of this host that share a group use the same
-// interfaces: a datagram comes back on the interface that it left by only.
+// checkSharedInterfaces checks that services on this host that share a group also share an
+// interface. A multicast datagram is looped back only on the interface that it was sent on.
 func (s *hostChecker) checkSharedInterfaces(context.Context) []Finding {
 	var all []Finding
 	for i, a := range s.Groups {
@@ -69,7 +73,9 @@ func (s *hostChecker) checkSharedInterfaces(context.Context) []Finding {
 			}
 			a, b := a, b
 			if slices.Contains(s.interfacesOf(a), s.mainInterface()) {
-				a, b = b, a // a node that uses what others most likely do is right
+				// Swap the pair, so that the remedy changes the service that is not on the main
+				// interface.
+				a, b = b, a
 			}
 			da, db := s.interfacesOf(a), s.interfacesOf(b)
 			if len(da) == 0 || len(db) == 0 || slices.ContainsFunc(da, func(d string) bool { return slices.Contains(db, d) }) {
@@ -90,7 +96,8 @@ func (s *hostChecker) checkSharedInterfaces(context.Context) []Finding {
 	return all
 }
 
-// interfacesOf are the interfaces that one configured group uses.
+// interfacesOf returns the interfaces that one configured group uses: those that it lists, or else
+// the interface of the kernel's route.
 func (s *hostChecker) interfacesOf(g Group) []string {
 	if names := s.expandWildcard(g.Interfaces, g.Addr.Addr()); len(names) > 0 {
 		return distinct(names)
@@ -101,8 +108,8 @@ func (s *hostChecker) interfacesOf(g Group) []string {
 	return nil
 }
 
-// checkMemberships checks that the groups are joined where services run, and what
-// the kernel says to the switches (IGMP).
+// checkMemberships checks that running services have joined their groups, and that the kernel
+// reports the groups with an IGMP version that switches understand.
 func (s *hostChecker) checkMemberships(context.Context) []Finding {
 	if s.joinErr != nil {
 		return []Finding{{Severity: Warning, Saw: s.joinErr.Error(), Why: "so it is not known which groups this host has joined", Do: "check with: ip maddr show"}}
@@ -127,6 +134,8 @@ func (s *hostChecker) checkMemberships(context.Context) []Finding {
 					users = max(users, m.Users)
 				}
 			}
+			// If the membership limit explains why the group is not joined, do not report that a
+			// second time.
 			if users > 0 || !tooMany {
 				all = append(all, s.checkMembership(g, dev, users))
 			}
@@ -135,7 +144,8 @@ func (s *hostChecker) checkMemberships(context.Context) []Finding {
 	return all
 }
 
-// checkMembershipLimit tells of a group that is to be joined on more interfaces than a socket can.
+// checkMembershipLimit returns a warning and true if the group g needs more interfaces than one
+// socket may join.
 func (s *hostChecker) checkMembershipLimit(g netip.Addr, used []string) (f Finding, is bool) {
 	const name = "net.ipv4.igmp_max_memberships"
 	most, err := strconv.Atoi(s.readSystemFile("/proc/sys/net/ipv4/igmp_max_memberships"))
@@ -150,10 +160,14 @@ func (s *hostChecker) checkMembershipLimit(g netip.Addr, used []string) (f Findi
 		Do:  "or set Interface to those that lead to peers, in place of *\n" + persistSysctl(name, more)}, true
 }
 
+// checkMembership checks the group g on the interface dev. users is the number of sockets that have
+// joined the group there.
 func (s *hostChecker) checkMembership(g netip.Addr, dev string, users int) Finding {
 	f := Finding{About: []string{g.String(), dev}}
 	name, forced := s.interfaceSysctl("ipv4", dev, "force_igmp_version")
 	_, everywhere := s.interfaceSysctl("ipv4", "all", "force_igmp_version")
+	// IGMP version 1 can be forced for this interface or for all. Report the setting that forces
+	// it.
 	if everywhere == "1" && forced != "1" {
 		name, forced = strings.Replace(name, dev, "all", 1), everywhere
 	}
@@ -182,8 +196,9 @@ func (s *hostChecker) checkMembership(g netip.Addr, dev string, users int) Findi
 	return f
 }
 
-// describeQuerier says what the kernel knows of a router or switch that asks for
-// groups: without one, switches that snoop forget them.
+// describeQuerier describes what /proc/net/igmp reveals about an IGMP querier on dev, or returns ""
+// if dev is not listed. A querier is a router or switch that polls hosts for their groups. Without
+// one, snooping switches forget the memberships.
 func (s *hostChecker) describeQuerier(dev string) string {
 	for line := range strings.Lines(s.readSystemFile("/proc/net/igmp")) {
 		f := strings.Fields(line) // "2  eth0 : 2 V2"
@@ -197,15 +212,17 @@ func (s *hostChecker) describeQuerier(dev string) string {
 	return fmt.Sprintf("%s uses IGMP version 3; whether the network has a querier is not known", dev)
 }
 
-// checkSnooping checks bridges of this host, such as those of virtual machines and containers: one
-// that snoops without a querier forgets the groups.
+// checkSnooping checks this host's bridges, such as those for virtual machines and containers. A
+// bridge that does IGMP snooping without a querier forgets the group memberships, and stops
+// forwarding the groups.
 func (s *hostChecker) checkSnooping(context.Context) []Finding {
 	var all []Finding
 	for _, g := range s.groupAddrs() {
 		if g.Is4() && linkLocalMulticastNet.Contains(g) || !g.IsMulticast() {
-			continue // never pruned
+			continue // snooping never filters link-local groups
 		}
 		for _, dev := range s.usedInterfaces(g) {
+			// The interface may be a bridge itself, or a port of a bridge.
 			bridge := dev
 			if b := s.linkTargetName("/sys/class/net/" + dev + "/master"); b != "" {
 				bridge = b

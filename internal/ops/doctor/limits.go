@@ -11,14 +11,14 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// enoughFiles is what a mesh of 300 links needs with clients beside it.
+// enoughFiles is the number of file descriptors needed for a mesh of 300 links plus clients.
 const enoughFiles = 1024
 
 const whyFiles = "every link and client needs one; below %d a large cluster or a busy service runs out"
 
-// checkFileLimits checks how many sockets services may open: those that run, else one
-// started from here. The Go runtime raises the soft limit to the hard one, so
-// the hard one counts.
+// checkFileLimits checks the open-file limit of each running service. If none is running, it checks
+// the limit that a service started from here would inherit. Only the hard limit matters, because
+// the Go runtime raises the soft limit to it.
 func (s *hostChecker) checkFileLimits(context.Context) []Finding {
 	if len(s.OwnPIDs) > 0 && s.fileLimitOf != nil {
 		var all []Finding
@@ -49,7 +49,7 @@ func (s *hostChecker) checkProcessFileLimit(pid int) []Finding {
 	case errors.Is(err, fs.ErrPermission):
 		return []Finding{{Saw: fmt.Sprintf("the file limit of process %d is not readable: run lateral doctor as root", pid)}}
 	case err != nil:
-		return nil // it has just ended
+		return nil // the process has probably just exited
 	case hard < enoughFiles:
 		return []Finding{{Severity: Warning, Saw: fmt.Sprintf("the service of process %d may open no more than %d files", pid, hard),
 			Why: fmt.Sprintf(whyFiles, enoughFiles), Run: []string{fmt.Sprintf("prlimit --pid %d --nofile=65536:65536", pid)},
@@ -61,14 +61,15 @@ func (s *hostChecker) checkProcessFileLimit(pid int) []Finding {
 // A Place is a directory that services write to.
 type Place struct {
 	Path string
-	For  string // what for: "sockets of services"
-	Need uint64 // bytes
+	For  string // its purpose: "sockets of services"
+	Need uint64 // required free space in bytes
 }
 
-// enoughInodes is what a service makes there, and some more.
+// enoughInodes is the number of files that a service creates in a Place, plus a margin.
 const enoughInodes = 16
 
-// checkDiskSpace checks that there is room where services write.
+// checkDiskSpace checks that each Place is on a file system that is not read-only, and has enough
+// free bytes and inodes.
 func (s *hostChecker) checkDiskSpace(context.Context) []Finding {
 	var all []Finding
 	for _, p := range s.Places {
@@ -94,6 +95,7 @@ func (s *hostChecker) checkDiskSpace(context.Context) []Finding {
 			}
 			f.Why = "services cannot start without free space, and files there may be truncated"
 			f.Do = "see what fills it: du -xah " + d.mount + " | sort -h | tail"
+			// A tmpfs can be enlarged by remounting it, so there is a command to offer.
 			if d.inMemory {
 				f.Run = []string{fmt.Sprintf("mount -o remount,size=%dM %s", (d.size+p.Need)>>20+16, d.mount)}
 				if d.free >= p.Need {
@@ -108,7 +110,7 @@ func (s *hostChecker) checkDiskSpace(context.Context) []Finding {
 	return all
 }
 
-// bytesText prints a size with its largest unit.
+// bytesText formats a size, rounded down, in the smallest binary unit that keeps the number below 10240.
 func bytesText(n uint64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB"}
 	u := 0

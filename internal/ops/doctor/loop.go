@@ -21,16 +21,16 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// loopTimeout is how long a datagram may take from this host to itself: it is
-// delivered while it is being sent, unless something drops it.
+// loopTimeout is how long to wait for a datagram from this host to itself. Unless it is dropped,
+// the kernel delivers it during the send.
 const loopTimeout = 500 * time.Millisecond
 
-// tentativeAddrWait is how long a new IPv6 address can't be used, while the kernel asks whether
-// another node has it (RFC 4862, section 5.4), and a bit.
+// tentativeAddrWait is how long to wait for a new IPv6 address to become usable. It covers
+// duplicate address detection (RFC 4862, section 5.4), plus a margin.
 const tentativeAddrWait = 2 * time.Second
 
-// checkMulticastLoops checks that a datagram to each group comes back on each interface
-// that would be used, and on no other.
+// checkMulticastLoops checks that a datagram sent to each group comes back on each interface that
+// the group would use. The probes run concurrently.
 func (s *hostChecker) checkMulticastLoops(ctx context.Context) []Finding {
 	var all []Finding
 	var each sync.WaitGroup
@@ -40,6 +40,8 @@ func (s *hostChecker) checkMulticastLoops(ctx context.Context) []Finding {
 			continue
 		}
 		for _, n := range s.usedInterfaces(g) {
+			// Reserve a slot for the result, so that the order of the findings does not depend on
+			// timing.
 			mu.Lock()
 			i := len(all)
 			all = append(all, Finding{})
@@ -56,16 +58,15 @@ func (s *hostChecker) checkMulticastLoops(ctx context.Context) []Finding {
 	return all
 }
 
-// checkMulticastLoop checks one group on one interface: first on a port that bothers
-// nobody. Where that is lost, a packet filter may know discovery's port and
-// drop the rest, so that one is tried too; services of this host then get one
-// datagram that says nothing to them.
+// checkMulticastLoop checks that a datagram sent to the group g comes back on the interface dev.
 func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev string) Finding {
 	f := Finding{About: []string{g.String(), dev}}
 	if i, ok := s.findInterface(dev); ok && i.Loopback && g.Is6() {
 		f.Saw = fmt.Sprintf("%s on %s is not tried: Linux carries no IPv6 multicast there", g, dev)
 		return f
 	}
+	// Try an unused port first, so that running services are not disturbed. Retry while a new IPv6
+	// address is still tentative.
 	err := s.loop(ctx, netip.AddrPortFrom(g, 0), dev)
 	for start := time.Now(); g.Is6() && errors.Is(err, syscall.EADDRNOTAVAIL) && time.Since(start) < tentativeAddrWait; {
 		sleep.For(ctx, 100*time.Millisecond)
@@ -75,8 +76,11 @@ func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev 
 		f.Saw = fmt.Sprintf("%s on %s: a datagram came back", g, dev)
 		return f
 	}
-	barred := errors.Is(err, fs.ErrPermission) // what our own packet filter does to what leaves
+	// A permission error means that this host's packet filter rejected the outgoing datagram.
+	barred := errors.Is(err, fs.ErrPermission)
 	filters, all := s.filters()
+	// A packet filter may allow the discovery port and drop all others, so try that port too.
+	// Services on this host then receive one datagram that means nothing to them.
 	through := errors.Is(err, errLost) || barred
 	for _, o := range s.Groups {
 		if o.Addr.Addr() != g {
@@ -95,6 +99,7 @@ func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev 
 	if !all {
 		f.Do += "\nas root, lateral doctor reads the rules and prints matching commands"
 	}
+	// Any other error points to the interface, so firewall commands would not help.
 	if !errors.Is(err, errLost) && !barred {
 		f.Run = nil
 		f.Do = "check that the interface is up, has an address and can multicast: ip addr show dev " + dev
@@ -102,26 +107,28 @@ func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev 
 	return f
 }
 
-// errLost means that nothing came back.
+// errLost reports that the probe datagram did not come back in time.
 var errLost = errors.New("a datagram sent there did not come back")
 
-// A multicastSocket is what the two address families have in common here.
+// A multicastSocket holds the socket operations that a probe needs, for either IPv4 or IPv6.
 type multicastSocket struct {
 	join         func(*net.Interface, net.Addr) error
 	setInterface func(*net.Interface) error
 	setLoopback  func(bool) error
-	setTTL       func(int) error // hops
+	setTTL       func(int) error // the hop limit in IPv6
 }
 
-// probeMulticastLoop joins the group on the interface, sends itself a datagram and waits for it. Port 0
-// is any that is free; another one is shared with the process that has it. The TTL is 0, so
-// nothing leaves this host.
+// probeMulticastLoop joins the group on dev, sends a datagram to the group, and waits to receive
+// it. If the group's port is 0, it uses any free port; otherwise it shares the port with the
+// processes that hold it. The TTL is 0, so the datagram does not leave this host.
 func probeMulticastLoop(ctx context.Context, group netip.AddrPort, dev string) error {
 	ifi, err := net.InterfaceByName(dev)
 	if err != nil {
 		return fmt.Errorf("%s: %w", dev, err)
 	}
-	network, at := "udp4", group.String() // package net shares a group's port (SO_REUSEADDR), binds all addresses and joins nothing
+	// Given a multicast address, package net sets SO_REUSEADDR, binds the wildcard address, and
+	// does not join the group.
+	network, at := "udp4", group.String()
 	if group.Addr().Is6() {
 		network = "udp6"
 	}
@@ -153,7 +160,8 @@ func probeMulticastLoop(ctx context.Context, group netip.AddrPort, dev string) e
 	return sendAndAwait(ctx, c, to, loopTimeout)
 }
 
-// sendAndAwait sends a random word and reads until it comes back.
+// sendAndAwait sends a random token to the address to, and reads from c until the token comes back.
+// It returns errLost if that takes longer than wait.
 func sendAndAwait(ctx context.Context, c net.PacketConn, to *net.UDPAddr, wait time.Duration) error {
 	word := []byte(rand.Text())
 	now := time.Now()
@@ -165,6 +173,7 @@ func sendAndAwait(ctx context.Context, c net.PacketConn, to *net.UDPAddr, wait t
 	if _, err := c.WriteTo(word, to); err != nil {
 		return fmt.Errorf("can't send: %w", rootCause(err))
 	}
+	// The extra byte keeps a longer datagram from being truncated into a match.
 	buf := make([]byte, len(word)+1)
 	for {
 		n, _, err := c.ReadFrom(buf)

@@ -14,11 +14,12 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// maxSmallFile bounds what is read of a file of the system: one number, or a
-// few lines.
+// maxSmallFile limits how many bytes are read from a system file. The files of interest hold one
+// number or a few lines.
 const maxSmallFile = 4 << 10
 
-// readSmallFile returns what a small file of the system says.
+// readSmallFile returns up to maxSmallFile bytes of a file, without trailing newlines, and reports
+// whether the file could be read.
 func readSmallFile(path string) (string, bool) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -29,7 +30,7 @@ func readSmallFile(path string) (string, bool) {
 	return strings.TrimRight(string(b), "\n"), err == nil
 }
 
-// readSystemFile returns what a file of the system says; "" if nothing is known.
+// readSystemFile returns the contents of a small system file, or "" if it cannot be read.
 func (s *hostChecker) readSystemFile(path string) string {
 	if s.readFile == nil {
 		return ""
@@ -38,7 +39,7 @@ func (s *hostChecker) readSystemFile(path string) string {
 	return text
 }
 
-// isReadable reports whether a file of the system is there and can be read.
+// isReadable reports whether a system file exists and can be read.
 func (s *hostChecker) isReadable(path string) bool {
 	if s.readFile == nil {
 		return false
@@ -47,7 +48,8 @@ func (s *hostChecker) isReadable(path string) bool {
 	return ok
 }
 
-// linkTargetName returns the last word of where a symbolic link of the system points.
+// linkTargetName returns the last path element of a symbolic link's target, or "" if the link
+// cannot be read.
 func (s *hostChecker) linkTargetName(path string) string {
 	if s.readFile == nil {
 		return ""
@@ -59,9 +61,9 @@ func (s *hostChecker) linkTargetName(path string) string {
 	return filepath.Base(to)
 }
 
-// interfaceSysctl returns a setting of an interface, such as
-// net.ipv4.conf.eth0.rp_filter, in the words of sysctl: a name with dots in it
-// is written with slashes throughout.
+// interfaceSysctl returns the name and value of a per-interface kernel setting, such as
+// net.ipv4.conf.eth0.rp_filter. If dev contains a dot, the name is separated by slashes instead, as
+// sysctl requires.
 func (s *hostChecker) interfaceSysctl(family, dev, key string) (name, value string) {
 	path := "net/" + family + "/conf/" + dev + "/" + key
 	name = path
@@ -71,10 +73,10 @@ func (s *hostChecker) interfaceSysctl(family, dev, key string) (name, value stri
 	return name, s.readSystemFile("/proc/sys/" + path)
 }
 
-// A diskInfo is the file system that a path is on.
+// diskInfo describes the file system that holds a path.
 type diskInfo struct {
 	free, size   uint64 // bytes
-	freeInodes   uint64 // that can still be made
+	freeInodes   uint64 // meaningful only if countsInodes is true
 	countsInodes bool
 	readOnly     bool
 	inMemory     bool   // tmpfs
@@ -83,8 +85,8 @@ type diskInfo struct {
 
 var errNoDisk = errors.New("it is not known on this system how full a disk is")
 
-// dialTCP connects and hangs up; it returns how many bytes a packet towards
-// that address may have, 0 if that is not known.
+// dialTCP connects to addr and closes the connection. It returns the largest packet size in bytes
+// that the connection would use, or 0 if that is unknown.
 func dialTCP(ctx context.Context, addr string) (packet int, err error) {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "tcp", addr)

@@ -11,7 +11,8 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// checkNeighbours asks the function that was lent for the other nodes.
+// checkNeighbours listens for other nodes with Options.Neighbours, and reports which were heard. It
+// stores the members in s.heard, so that the peers check can dial them.
 func (s *hostChecker) checkNeighbours(ctx context.Context) []Finding {
 	defer close(s.heard.done)
 	heard, err := s.Neighbours(ctx)
@@ -20,6 +21,7 @@ func (s *hostChecker) checkNeighbours(ctx context.Context) []Finding {
 			Why: "so it is not known whether other peers are heard", Do: "see the findings above; or ask a running service: lateral mesh"}}
 	}
 	var all []Finding
+	// far counts the members on other hosts, and near the members on this host.
 	far, near := 0, 0
 	for _, n := range heard {
 		switch {
@@ -46,7 +48,9 @@ func (s *hostChecker) checkNeighbours(ctx context.Context) []Finding {
 	if far == 0 {
 		s.explainNoNeighbours(&f, heard, near)
 		if len(refused) > 0 {
-			f.Because = "neighbours" // a node that is refused below was heard
+			// A node was heard but rejected, which explains the lack of peers. Show only the
+			// rejection.
+			f.Because = "neighbours"
 		}
 	}
 	return slices.Concat([]Finding{f}, refused, all)
@@ -54,7 +58,8 @@ func (s *hostChecker) checkNeighbours(ctx context.Context) []Finding {
 
 const listenLonger = "\nMembers with another secret or cluster name do not answer; to wait for their announcements: lateral doctor --listen 15s"
 
-// explainNoNeighbours returns the finding that no node on another host was heard.
+// explainNoNeighbours turns f into the warning that no member on another host was heard, with the
+// most likely cause. near is the number of members heard on this host.
 func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near int) {
 	f.Severity = Warning
 	f.Saw = fmt.Sprintf("no peer on another host was heard (%d on this one)", near)
@@ -65,6 +70,8 @@ func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near in
 		f.Why = "multicast does not leave a container's bridge"
 		f.Do = "run it in its host's network (docker run --network host; Kubernetes: hostNetwork: true),\nor find peers by name in place of multicast (attribute DnsPeers)" + s.dnsPeersRemedy() + listenLonger
 	}
+	// If nodes of another cluster were heard, multicast works, and the cluster name is the likely
+	// problem.
 	var clusters []string
 	for _, n := range heard {
 		if n.Cluster == "" || slices.Contains(clusters, n.Cluster) {
@@ -88,8 +95,9 @@ func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near in
 	}
 }
 
-// dnsPeersRemedy are the lines that have services find one member, and by it all
-// others, by its name; "" where their files cannot be changed so.
+// dnsPeersRemedy returns the commands that switch the services from multicast to DnsPeers, so that
+// they find one member by name and the rest through that member. It returns "" if a service's
+// configuration cannot be changed by a command.
 func (s *hostChecker) dnsPeersRemedy() string {
 	text := ":"
 	for _, g := range s.Groups {
@@ -108,7 +116,7 @@ func (s *hostChecker) dnsPeersRemedy() string {
 	return text + "\nwith the name or address of another peer in place of MEMBER."
 }
 
-// rejectedFindings are the findings about nodes that are heard and not believed.
+// rejectedFindings returns a warning for each node whose announcements were heard but rejected.
 func (s *hostChecker) rejectedFindings(heard []Neighbour) (all []Finding) {
 	for _, n := range heard {
 		if n.Refused == "" {
@@ -129,8 +137,9 @@ var containerMarks = []struct{ path, how string }{
 	{"/.dockerenv", "Docker"}, {"/run/.containerenv", "Podman"}, {"/var/run/secrets/kubernetes.io/serviceaccount/namespace", "Kubernetes"},
 }
 
-// inContainer says which software made this container, where its network is
-// one of its own: no interface of it is a real one. "" if it is none.
+// inContainer returns the name of the container runtime if this process runs in a container with a
+// private network. It returns "" outside a container, and in a container that uses the host's
+// network.
 func (s *hostChecker) inContainer() string {
 	for _, m := range containerMarks {
 		if !s.isReadable(m.path) {
@@ -138,7 +147,9 @@ func (s *hostChecker) inContainer() string {
 		}
 		for _, i := range s.ifs {
 			if s.isReadable("/sys/class/net/"+i.Name+"/device/uevent") || isVirtualInterface(i.Name) {
-				return "" // the host's own network
+				// A physical device, or an interface such as docker0, indicates the host's own
+				// network.
+				return ""
 			}
 		}
 		return m.how
@@ -146,7 +157,8 @@ func (s *hostChecker) inContainer() string {
 	return ""
 }
 
-// describeSource prints where a neighbour's packet came from.
+// describeSource formats the source address and group of a neighbour's packet. The address is
+// omitted if it is the one that the neighbour advertises.
 func describeSource(n Neighbour) string {
 	text := ""
 	if n.HeardFrom.IsValid() && n.HeardFrom != n.Addr.Addr() {

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// checkPorts checks that every listener's port is free or already ours.
+// checkPorts checks that each configured TCP port is free, or held by a running service.
 func (s *hostChecker) checkPorts(context.Context) []Finding {
 	var all []Finding
 	for _, p := range s.Ports {
@@ -23,14 +23,15 @@ func (s *hostChecker) checkPorts(context.Context) []Finding {
 	return all
 }
 
-// checkPort checks one. It asks which process holds the port and does not try to bind it: a service
-// that starts at this moment would be refused.
+// checkPort checks one TCP port. It looks up which process holds the port instead of trying to bind
+// it, because a test bind would make a service fail that starts at the same moment.
 func (s *hostChecker) checkPort(p Port) Finding {
 	f := Finding{About: []string{fmt.Sprintf("tcp/%d", p.Port)}}
 	what := fmt.Sprintf("TCP port %d", p.Port)
 	if p.Service != "" {
 		what += " of " + p.Service
 	}
+	// A specific listening address must belong to one of this machine's interfaces.
 	if a := p.Addr; a.IsValid() && !a.IsUnspecified() && !a.IsLoopback() && s.ifsErr == nil &&
 		!slices.ContainsFunc(s.ifs, func(i sysinfo.Interface) bool { return i.Has(a) }) {
 		f.Severity = Failure
@@ -44,6 +45,7 @@ func (s *hostChecker) checkPort(p Port) Finding {
 	}
 	owners, err := s.owners("tcp", p.Addr, p.Port)
 	ours := func(o sysinfo.Process) bool {
+		// With socket activation, systemd holds a client port on behalf of the service.
 		activates := p.ForClients && o.PID == 1 && o.Name == "systemd"
 		return activates || slices.Contains(s.OwnPIDs, o.PID)
 	}
@@ -72,8 +74,8 @@ func (s *hostChecker) checkPort(p Port) Finding {
 	return f
 }
 
-// stopCommands returns the commands that end processes: by their systemd unit where
-// they have one, or it would start them again.
+// stopCommands returns the commands that stop the given processes. A process that belongs to a
+// systemd service is stopped through its unit, because systemd would restart it after a kill.
 func (s *hostChecker) stopCommands(all []sysinfo.Process) []string {
 	return stopCommands(all, s.readSystemFile)
 }
@@ -94,8 +96,9 @@ func stopCommands(all []sysinfo.Process, says func(path string) string) (command
 	return commands
 }
 
-// asTextLines are the commands that end processes as lines of a text: whether others need what
-// they do is not known here.
+// asTextLines formats commands as indented lines to append to Finding.Do. Commands that stop
+// processes go there instead of into Finding.Run, because only the operator knows whether the
+// processes are needed.
 func asTextLines(commands []string) string {
 	if len(commands) == 0 {
 		return ""
@@ -103,8 +106,8 @@ func asTextLines(commands []string) string {
 	return ":\n    " + strings.Join(commands, "\n    ")
 }
 
-// checkUDPPorts checks that discovery's UDP ports can be shared, as several services
-// of one host must.
+// checkUDPPorts checks that each UDP discovery port can be shared, since all services on a host
+// must bind the same port.
 func (s *hostChecker) checkUDPPorts(context.Context) []Finding {
 	var all []Finding
 	var seen []netip.AddrPort
@@ -118,7 +121,7 @@ func (s *hostChecker) checkUDPPorts(context.Context) []Finding {
 	return all
 }
 
-// checkUDPPort checks one group's port.
+// checkUDPPort checks that g's port can be bound alongside the processes that already use it.
 func (s *hostChecker) checkUDPPort(g Group) Finding {
 	port := g.Addr.Port()
 	f := Finding{About: []string{g.Addr.Addr().String(), fmt.Sprintf("udp/%d", port)}}

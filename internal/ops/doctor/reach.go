@@ -19,22 +19,23 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// A Peer is a member that the configuration names.
+// A Peer is a member that is listed in a service's configuration.
 type Peer struct {
 	Host    string // an address or a name
 	Port    uint16
 	At      string // where it is configured
-	Service string // that looks for it
+	Service string // the service whose configuration lists the peer
 }
 
-// dialTimeout is how long a peer may take to let us in: a second, as a lost first
-// packet is sent again after that, and a bit.
+// dialTimeout is how long a peer may take to accept a connection. It is a little over a second,
+// because TCP retransmits a lost SYN after one second.
 const dialTimeout = 1200 * time.Millisecond
 
-// maxDials bounds the members that are dialled: the others are counted.
+// maxDials limits how many members are dialled. Any further members are only counted.
 const maxDials = 64
 
-// checkPeerNames checks where the names of configured peers lead.
+// checkPeerNames checks that the host names of configured peers resolve, and not just to loopback
+// addresses.
 func (s *hostChecker) checkPeerNames(ctx context.Context) []Finding {
 	var all []Finding
 	done := map[string]bool{}
@@ -67,13 +68,16 @@ func (s *hostChecker) checkPeerName(ctx context.Context, p Peer) Finding {
 	return f
 }
 
-// A dialTarget is where a member listens.
+// A dialTarget is the listening address of a member that the peers check dials.
 type dialTarget struct {
+	// addr is "host:port", name is what findings call the member, and at is where the member is
+	// configured, if anywhere.
 	addr, name, at string
-	from           netip.Addr // its packets come from there; zero if unknown
+	from           netip.Addr // the source address of its announcements; zero if unknown
 }
 
-// checkPeers dials every member that is heard or configured, and hangs up.
+// checkPeers dials the members that were heard or are configured, concurrently, and closes each
+// connection again.
 func (s *hostChecker) checkPeers(ctx context.Context) []Finding {
 	doors := s.dialTargets(ctx)
 	more := len(doors) - maxDials
@@ -90,7 +94,8 @@ func (s *hostChecker) checkPeers(ctx context.Context) []Finding {
 	return all
 }
 
-// dialTargets lists where to knock: members heard, and peers configured.
+// dialTargets returns the distinct addresses of the members that were heard and of the configured
+// peers. It first waits for the neighbours check to finish.
 func (s *hostChecker) dialTargets(ctx context.Context) []dialTarget {
 	var all []dialTarget
 	add := func(d dialTarget) {
@@ -118,17 +123,20 @@ func (s *hostChecker) dialTargets(ctx context.Context) []dialTarget {
 	return all
 }
 
-// resolves reports whether a name leads anywhere: if not, the check of names says so.
+// resolves reports whether name resolves to an address. Names that do not are reported by the
+// peer-names check.
 func (s *hostChecker) resolves(ctx context.Context, name string) bool {
 	addrs, err := s.lookup(ctx, name)
 	return err == nil && len(addrs) > 0
 }
 
-// checkDial dials one member.
+// checkDial dials one member and explains any failure. If the connection succeeds, it also checks
+// the MTU.
 func (s *hostChecker) checkDial(ctx context.Context, d dialTarget) Finding {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	f := Finding{About: []string{d.addr, hostOf(d.addr)}} // where its name leads may be the cause
+	// Include the host, so that a peer-names finding about it can hide this finding.
+	f := Finding{About: []string{d.addr, hostOf(d.addr)}}
 	packet, err := s.dial(ctx, d.addr)
 	if err == nil {
 		return s.checkPeerMTU(ctx, d, packet)
@@ -152,6 +160,8 @@ func (s *hostChecker) checkDial(ctx context.Context, d dialTarget) Finding {
 		f.Saw = fmt.Sprintf("%s: %v%s", what, rootCause(err), inParens(d.at))
 		f.Do = "check that the address is right and the host is up"
 	}
+	// If the member's announcements come from another address than it advertises, the advertised
+	// address is the likely cause.
 	if a, err := netip.ParseAddrPort(d.addr); err == nil && d.from.IsValid() && d.from != a.Addr() {
 		f.Why = fmt.Sprintf("it announces that address, but its packets come from %s: it cannot be dialled, so it has only the links that it opens itself", d.from)
 		f.Run, f.Do = nil, "on that host: correct AdvertiseHost, or leave it out (lateral doctor there names the line), or check that the address leads there"
@@ -159,7 +169,8 @@ func (s *hostChecker) checkDial(ctx context.Context, d dialTarget) Finding {
 	return f
 }
 
-// allowOutbound lets TCP out of this host, where its own packet filter drops what leaves.
+// allowOutbound returns the commands that allow TCP from this host to d. It returns nil if no local
+// packet filter may drop outgoing packets, or if d is given by name.
 func (s *hostChecker) allowOutbound(d dialTarget) []string {
 	fs, _ := s.filters()
 	a, err := netip.ParseAddrPort(d.addr)
@@ -169,9 +180,9 @@ func (s *hostChecker) allowOutbound(d dialTarget) []string {
 	return fs.allowCommands(allowRule{to: a.Addr(), proto: "tcp", port: a.Port(), out: true})
 }
 
-// checkPeerMTU compares the packets that a member takes with what this host would send
-// it: where they differ so do the MTUs of one network, and what is too large
-// for one of its hosts or switches is lost without a word.
+// checkPeerMTU compares packet, the largest packet size of a connection to d, with the MTU of the
+// local interface. A smaller size means that hosts in one network have different MTUs, so that a
+// host or switch silently drops the packets that are too large for it.
 func (s *hostChecker) checkPeerMTU(ctx context.Context, d dialTarget, packet int) Finding {
 	f := Finding{About: []string{d.addr}, Saw: fmt.Sprintf("%s at %s accepts TCP connections", d.name, d.addr)}
 	a, err := netip.ParseAddrPort(d.addr)
@@ -180,9 +191,11 @@ func (s *hostChecker) checkPeerMTU(ctx context.Context, d dialTarget, packet int
 	}
 	rt, err := s.route(a.Addr())
 	i, ok := s.findInterface(rt.Interface)
+	// Compare MTUs only within one network, not across a router or on loopback.
 	if err != nil || !ok || i.Loopback || rt.Gateway.IsValid() {
 		return f
 	}
+	// If both ends agree, a switch between them may still drop full-size packets.
 	if packet >= i.MTU {
 		if lost := s.checkPathMTU(ctx, d, a.Addr(), i.Name, i.MTU); lost != nil {
 			return *lost
@@ -195,7 +208,8 @@ func (s *hostChecker) checkPeerMTU(ctx context.Context, d dialTarget, packet int
 		Run: s.setMTU(i.Name, packet), Do: s.persistMTU(i.Name, packet) + "\nor give all hosts and switches of this network the larger MTU"}
 }
 
-// rootCause is the innermost error: what the kernel said.
+// rootCause returns the innermost wrapped error, which for a network error is usually the kernel's
+// errno.
 func rootCause(err error) error {
 	for {
 		inner := errors.Unwrap(err)

@@ -12,11 +12,12 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// routeHeader is the head line of route -n.
+// routeHeader is the header line that route -n prints.
 const routeHeader = "Destination     Gateway         Genmask         Flags Metric Ref    Use Iface"
 
-// usualMulticastNet is the network of the route that operators are told to add for
-// 224.0.0.1; allMulticastNet covers every IPv4 group.
+// The networks that remedies add routes for. usualMulticastNet is the route that operators are
+// usually told to add for 224.0.0.1. allMulticastNet covers every IPv4 group, and ipv6MulticastNet
+// every IPv6 group.
 var (
 	usualMulticastNet = netip.MustParsePrefix("224.0.0.0/8")
 	allMulticastNet   = netip.MustParsePrefix("224.0.0.0/4")
@@ -25,7 +26,7 @@ var (
 	linkLocalMulticastNet = netip.MustParsePrefix("224.0.0.0/24")
 )
 
-// checkRoutes checks, for each group, where the kernel would send its packets.
+// checkRoutes checks, for each group, on which interface the kernel would send the group's packets.
 func (s *hostChecker) checkRoutes(context.Context) []Finding {
 	var all []Finding
 	for _, g := range s.groupAddrs() {
@@ -46,7 +47,7 @@ func (s *hostChecker) checkRoutes(context.Context) []Finding {
 	return all
 }
 
-// checkKernelRoute checks a group for which the kernel chooses the interface.
+// checkKernelRoute checks the route of a group for which the kernel chooses the interface.
 func (s *hostChecker) checkKernelRoute(g netip.Addr) Finding {
 	rt, err := s.route(g)
 	f := Finding{About: []string{g.String()}}
@@ -62,6 +63,7 @@ func (s *hostChecker) checkKernelRoute(g netip.Addr) Finding {
 	f.About = append(f.About, rt.Interface)
 	f.Saw = fmt.Sprintf("%s leaves by %s from %s: %s", g, rt.Interface, s.sourceAddr(g, rt), rt)
 	f.Details = s.routeTableLines(g)
+	// A route exists. Warn if it is unlikely to reach the other hosts.
 	i, _ := s.findInterface(rt.Interface)
 	switch {
 	case i.Loopback:
@@ -91,7 +93,7 @@ func (s *hostChecker) checkKernelRoute(g netip.Addr) Finding {
 	return f
 }
 
-// ttl is how far packets to a group may go.
+// ttl returns the highest TTL that is configured for a group.
 func (s *hostChecker) ttl(group netip.Addr) int {
 	most := 0
 	for _, g := range s.Groups {
@@ -102,7 +104,7 @@ func (s *hostChecker) ttl(group netip.Addr) int {
 	return most
 }
 
-// setCommands are the commands that give an attribute of a group's configuration a value.
+// setCommands returns the commands that set an attribute in every configuration of a group.
 func (s *hostChecker) setCommands(group netip.Addr, key, value string) (commands []string) {
 	for _, g := range s.Groups {
 		if g.Addr.Addr() != group || g.Set == nil {
@@ -115,8 +117,9 @@ func (s *hostChecker) setCommands(group netip.Addr, key, value string) (commands
 	return commands
 }
 
-// checkConfiguredRoute checks a group for an interface that the configuration names:
-// Lateral then needs no route, but others on this host do.
+// checkConfiguredRoute checks that packets to g can be sent on dev, an interface that the
+// configuration lists. Lateral needs no route in that case, but a Java node on this host does, so
+// the details mention a missing or different route.
 func (s *hostChecker) checkConfiguredRoute(g netip.Addr, dev string) Finding {
 	f := Finding{About: []string{g.String(), dev}}
 	via, err := s.routeVia(g, dev)
@@ -139,7 +142,7 @@ func (s *hostChecker) checkConfiguredRoute(g netip.Addr, dev string) Finding {
 	return f
 }
 
-// missingRouteFinding is the finding that no route covers the group, with its remedy.
+// missingRouteFinding returns the failure for a group that no route covers, with its remedy.
 func (s *hostChecker) missingRouteFinding(g netip.Addr) Finding {
 	dev := s.likelyOrPlaceholder(g)
 	f := Finding{Severity: Failure, About: []string{g.String(), dev}, Details: s.routeTableLines(g)}
@@ -151,6 +154,7 @@ func (s *hostChecker) missingRouteFinding(g netip.Addr) Finding {
 		return f
 	}
 	f.Run, f.Do = s.routeRemedy(g, dev)
+	// Mention the routes that reject the group, and the routes that exist but do not cover it.
 	for _, r := range s.table {
 		if r.Prefix.Addr().Is4() != g.Is4() {
 			continue
@@ -166,10 +170,11 @@ func (s *hostChecker) missingRouteFinding(g netip.Addr) Finding {
 	return f
 }
 
-// suggestedIPv6Group is proposed where hosts have no IPv4 address.
+// suggestedIPv6Group is the group that remedies propose for hosts without an IPv4 address.
 var suggestedIPv6Group = netip.MustParseAddr("ff02::4:77")
 
-// needsMissingIPv4 reports whether a group is of IPv4 and this host has only IPv6 addresses.
+// needsMissingIPv4 reports whether g is an IPv4 group while this host has only IPv6 addresses,
+// apart from loopback.
 func (s *hostChecker) needsMissingIPv4(g netip.Addr) bool {
 	six := false
 	for _, i := range s.ifs {
@@ -184,12 +189,18 @@ func (s *hostChecker) needsMissingIPv4(g netip.Addr) bool {
 	return six && g.Is4()
 }
 
-// routeRemedy are the commands that have a group's packets leave by an interface, and how that
-// is kept. They add a route that is narrower than those that match now, and so counts for
-// multicast alone. None is replaced or removed: what matches may be the default route, or a VPN's.
+// routeRemedy returns the commands that make packets to g leave through dev, and instructions for
+// making the change permanent.
+//
+// The commands add a route that is more specific than the routes that match g, and that affects
+// only multicast. They never replace or remove a route, because the matching route may be the
+// default route or belong to a VPN. If no more specific route is possible, they set the Interface
+// attribute instead.
 func (s *hostChecker) routeRemedy(g netip.Addr, dev string) (run []string, keep string) {
 	if p := s.narrowerPrefix(g); p.IsValid() {
-		if i, ok := s.findInterface(dev); ok && !i.Up { // and the way by the VPN hides that
+		// The interface may be down without the operator noticing, because another route, such as a
+		// VPN's, matches.
+		if i, ok := s.findInterface(dev); ok && !i.Up {
 			run = append(run, "ip link set dev "+dev+" up")
 		}
 		return append(run, addRoute(p, dev)), s.persistRoute(p, dev)
@@ -197,8 +208,9 @@ func (s *hostChecker) routeRemedy(g netip.Addr, dev string) (run []string, keep 
 	return s.setCommands(g, "Interface", dev), fmt.Sprintf("the route for this address alone may serve other programs: name the interface in the configuration, attribute Interface=%s", dev)
 }
 
-// narrowerPrefix is the network of a route that would count for a group beside those that there
-// are: the usual one, or the group alone. None if the table has that already.
+// narrowerPrefix returns a prefix for g that is more specific than every route that matches g: the
+// usual multicast network if possible, or else the group's single address. It returns the zero
+// Prefix if the single address already has a route.
 func (s *hostChecker) narrowerPrefix(g netip.Addr) netip.Prefix {
 	for _, p := range []netip.Prefix{s.routePrefix(g), netip.PrefixFrom(g.WithZone(""), g.BitLen())} {
 		if !slices.ContainsFunc(s.table, func(r sysinfo.Route) bool { return r.Prefix.Bits() >= p.Bits() && r.Prefix.Contains(g.WithZone("")) }) {
@@ -208,7 +220,7 @@ func (s *hostChecker) narrowerPrefix(g netip.Addr) netip.Prefix {
 	return netip.Prefix{}
 }
 
-// addRoute returns the command that adds a route for groups.
+// addRoute returns the command that adds a multicast route for p through dev.
 func addRoute(p netip.Prefix, dev string) string {
 	if p.Addr().Is6() {
 		return fmt.Sprintf("ip -6 route add %s dev %s table local", p, dev)
@@ -216,8 +228,8 @@ func addRoute(p netip.Prefix, dev string) string {
 	return fmt.Sprintf("ip route add %s dev %s", p, dev)
 }
 
-// routePrefix returns the network to add a route for: the well-known /8 where it
-// covers all IPv4 groups of the configuration, else all of multicast.
+// routePrefix returns the multicast network to add a route for. For IPv4 that is 224.0.0.0/8 if it
+// covers all configured IPv4 groups, and otherwise 224.0.0.0/4.
 func (s *hostChecker) routePrefix(g netip.Addr) netip.Prefix {
 	if g.Is6() {
 		return ipv6MulticastNet
@@ -230,7 +242,8 @@ func (s *hostChecker) routePrefix(g netip.Addr) netip.Prefix {
 	return usualMulticastNet
 }
 
-// likelyOrPlaceholder returns the likely interface, or a word in its place.
+// likelyOrPlaceholder returns the interface that g probably should use, or the placeholder
+// "INTERFACE" if there is none.
 func (s *hostChecker) likelyOrPlaceholder(g netip.Addr) string {
 	if d := s.likelyInterface(g); d != "" {
 		return d
@@ -238,8 +251,8 @@ func (s *hostChecker) likelyOrPlaceholder(g netip.Addr) string {
 	return "INTERFACE"
 }
 
-// routeTableLines prints the multicast routes of the group's family: for IPv4 with the
-// very rows of route -n.
+// routeTableLines formats the routes of g's address family that could match a group. IPv4 routes
+// look exactly like the output of route -n.
 func (s *hostChecker) routeTableLines(g netip.Addr) []string {
 	var all []string
 	for _, r := range s.table {

@@ -11,13 +11,14 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// A machine is what the checks ask of this host; tests have their own.
+// A machine holds everything that the checks read from the operating system, so that tests can
+// substitute a fake.
 type machine struct {
 	ifs        []sysinfo.Interface
 	ifsErr     error
-	table      []sysinfo.Route // that can match a group
+	table      []sysinfo.Route // the routes that could match a multicast group
 	tableErr   error
-	joined     []sysinfo.Membership // before any check joined
+	joined     []sysinfo.Membership // read before any check joins a group
 	joinErr    error
 	route      func(group netip.Addr) (sysinfo.Route, error)
 	routeVia   func(group netip.Addr, dev string) (sysinfo.Route, error)
@@ -27,18 +28,22 @@ type machine struct {
 	fileLimit  func() (soft, hard uint64, err error)
 	identity   func(ctx context.Context) (sysinfo.Identity, error)
 	tools      systemTools
-	// readFile returns what a small file of the system says, without the line's end;
-	// false: there is none, or it may not be read.
+	// readFile returns the contents of a small system file, without the final newline. It returns
+	// false if the file is missing or unreadable.
 	readFile func(path string) (string, bool)
 	lookup   sysinfo.Lookup
-	dial     func(ctx context.Context, addr string) (packet int, err error) // bytes that a packet there may have
-	// pingSizes returns which sizes of packets are answered; nil where none can be sent.
-	pingSizes   func(ctx context.Context, to netip.Addr, sizes []int) ([]int, error)
-	fileLimitOf func(pid int) (hard uint64, err error) // what another process may open
+	// dial tests a TCP connection, and returns its largest packet size in bytes.
+	dial func(ctx context.Context, addr string) (packet int, err error)
+	// pingSizes returns the packet sizes that a host answers pings for. It is nil if pings cannot
+	// be sent.
+	pingSizes func(ctx context.Context, to netip.Addr, sizes []int) ([]int, error)
+	// fileLimitOf returns the open-file limit of another process.
+	fileLimitOf func(pid int) (hard uint64, err error)
 	disk        func(path string) (diskInfo, error)
 }
 
-// realMachine takes in the real machine.
+// realMachine returns the machine that this process runs on, with a snapshot of its interfaces,
+// routes and group memberships.
 func realMachine(ctx context.Context) machine {
 	m := machine{
 		route: sysinfo.RouteTo, routeVia: sysinfo.RouteVia, owners: sysinfo.OwnersOf,
@@ -51,21 +56,22 @@ func realMachine(ctx context.Context) machine {
 	return m
 }
 
-// A hostChecker is a machine and what is to be checked on it. It does not change, so
-// the checks share it.
+// A hostChecker implements the built-in checks for one machine and one set of options. The checks
+// share it concurrently, so apart from heard it must not be modified.
 type hostChecker struct {
 	Options
 	machine
 	heard *heardNeighbours
 }
 
-// An heardNeighbours keeps what the check of neighbours heard for the one that dials them.
+// heardNeighbours passes the members that the neighbours check heard to the peers check, which
+// dials them.
 type heardNeighbours struct {
 	all  []Neighbour
-	done chan struct{} // closed when all is there
+	done chan struct{} // closed when all is complete
 }
 
-// get returns the nodes that were heard; none before it is done.
+// get returns the members that were heard, or nil if the neighbours check has not finished.
 func (e *heardNeighbours) get() []Neighbour {
 	select {
 	case <-e.done:
@@ -75,12 +81,13 @@ func (e *heardNeighbours) get() []Neighbour {
 	}
 }
 
-// running reports whether a running service is in a group.
+// running reports whether a running service uses the group.
 func (s *hostChecker) running(group netip.Addr) bool {
 	return slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Running && g.Addr.Addr() == group })
 }
 
-// filters returns this machine's packet filters; false: only root sees them.
+// filters returns this machine's packet filters. It returns false if they cannot be read without
+// root.
 func (s *hostChecker) filters() (packetFilters, bool) {
 	if s.tools.filters == nil {
 		return packetFilters{}, true
@@ -88,7 +95,7 @@ func (s *hostChecker) filters() (packetFilters, bool) {
 	return s.tools.filters()
 }
 
-// groupAddrs returns the distinct group addresses in order.
+// groupAddrs returns the distinct group addresses, in configuration order.
 func (s *hostChecker) groupAddrs() []netip.Addr {
 	var all []netip.Addr
 	for _, g := range s.Groups {
@@ -110,8 +117,8 @@ func (s *hostChecker) configLocations(group netip.Addr) string {
 	return strings.Join(all, ", ")
 }
 
-// configuredInterfaces returns the interfaces that the configuration names for a group;
-// none where the kernel is to decide.
+// configuredInterfaces returns the interfaces that the configuration lists for a group, with "*"
+// expanded. The result is empty if the choice is left to the kernel.
 func (s *hostChecker) configuredInterfaces(group netip.Addr) []string {
 	var names []string
 	for _, g := range s.Groups {
@@ -122,8 +129,8 @@ func (s *hostChecker) configuredInterfaces(group netip.Addr) []string {
 	return distinct(names)
 }
 
-// expandWildcard replaces "*" by every interface that packets to a group can be sent by, as
-// beacon does; the zero group is any.
+// expandWildcard replaces "*" in names with every interface that can send to group, as package
+// discovery does. The zero group accepts either address family.
 func (s *hostChecker) expandWildcard(names []string, group netip.Addr) []string {
 	var all []string
 	for _, n := range names {
@@ -140,7 +147,8 @@ func (s *hostChecker) expandWildcard(names []string, group netip.Addr) []string 
 	return all
 }
 
-// bridgeOf is the bridge that an interface is a port of; "" if it is none.
+// bridgeOf returns the bridge that the named interface is a port of, or "" if it is not a bridge
+// port.
 func (s *hostChecker) bridgeOf(name string) string {
 	if !s.isReadable("/sys/class/net/" + name + "/brport/state") {
 		return ""
@@ -148,15 +156,15 @@ func (s *hostChecker) bridgeOf(name string) string {
 	return s.linkTargetName("/sys/class/net/" + name + "/master")
 }
 
-// usesKernelRoute reports whether some configuration leaves a group's interface to the
+// usesKernelRoute reports whether any service leaves the choice of the group's interface to the
 // kernel.
 func (s *hostChecker) usesKernelRoute(group netip.Addr) bool {
 	return slices.ContainsFunc(s.Groups, func(g Group) bool { return g.Addr.Addr() == group && len(s.expandWildcard(g.Interfaces, group)) == 0 })
 }
 
-// usedInterfaces returns the interfaces that packets to a group would take: the named
-// ones, else the one of the kernel's route, else loopback alone, as beacon has
-// it.
+// usedInterfaces returns the interfaces that packets to a group would be sent on, by the same rules
+// as package discovery. These are the configured interfaces, plus the interface of the kernel's
+// route if a service configures none. If that yields nothing, the result is loopback.
 func (s *hostChecker) usedInterfaces(group netip.Addr) []string {
 	names := s.configuredInterfaces(group)
 	if !s.usesKernelRoute(group) {
@@ -176,9 +184,9 @@ func (s *hostChecker) usedInterfaces(group netip.Addr) []string {
 	return nil
 }
 
-// sourceAddr returns the address that packets to a group carry on a route's
-// interface: one of its own, as beacon binds it. The kernel's choice may be
-// another's: on loopback it prefers a network address.
+// sourceAddr returns the source address of packets to g on rt's interface. Discovery binds an
+// address of that interface, which can differ from the kernel's choice: on loopback, the kernel
+// prefers the address of a network interface.
 func (s *hostChecker) sourceAddr(g netip.Addr, rt sysinfo.Route) netip.Addr {
 	i, ok := s.findInterface(rt.Interface)
 	if !ok || i.Has(rt.Source) {
@@ -192,7 +200,7 @@ func (s *hostChecker) sourceAddr(g netip.Addr, rt sysinfo.Route) netip.Addr {
 	return rt.Source
 }
 
-// findInterface returns the interface of that name.
+// findInterface returns the interface with the given name.
 func (s *hostChecker) findInterface(name string) (sysinfo.Interface, bool) {
 	i := slices.IndexFunc(s.ifs, func(i sysinfo.Interface) bool { return i.Name == name })
 	if i < 0 {
@@ -201,9 +209,9 @@ func (s *hostChecker) findInterface(name string) (sysinfo.Interface, bool) {
 	return s.ifs[i], true
 }
 
-// likelyInterface returns the interface that an operator most probably means by "the
-// servers' network": a named one, else one with an address and a default
-// route, real rather than made for containers. "" if there is none.
+// likelyInterface returns the interface that the operator most probably intends for a group: a
+// configured interface other than loopback, or else the main interface. It returns "" if there is
+// neither.
 func (s *hostChecker) likelyInterface(group netip.Addr) string {
 	for _, n := range s.configuredInterfaces(group) {
 		if i, ok := s.findInterface(n); ok && !i.Loopback {
@@ -213,8 +221,8 @@ func (s *hostChecker) likelyInterface(group netip.Addr) string {
 	return s.mainInterface()
 }
 
-// mainInterface returns this machine's most likely connection to its network, whatever
-// the configuration says; "" if there is nothing but loopback.
+// mainInterface guesses which interface connects this machine to its network, regardless of the
+// configuration. It returns "" if there is only loopback.
 func (s *hostChecker) mainInterface() string {
 	best, most := "", -1
 	for _, i := range s.ifs {
@@ -228,10 +236,11 @@ func (s *hostChecker) mainInterface() string {
 	return best
 }
 
-// virtualPrefixes are the beginnings of names that container and VPN software gives.
+// virtualPrefixes are the prefixes of interface names that container and VPN software uses.
 var virtualPrefixes = []string{"docker", "br-", "veth", "virbr", "vnet", "tun", "tap", "wg", "cni", "flannel", "cali", "lxc", "ifb", "dummy", "tailscale", "podman"}
 
-// scoreInterface says how likely an interface is the one meant.
+// scoreInterface rates how likely i is to be the main interface. A default route counts most, then
+// a routable IPv4 address, then being up. Virtual interfaces are heavily discounted.
 func (s *hostChecker) scoreInterface(i sysinfo.Interface) int {
 	p := 0
 	if slices.ContainsFunc(s.table, func(r sysinfo.Route) bool { return r.Prefix.Bits() == 0 && r.Interface == i.Name }) {
@@ -251,12 +260,12 @@ func (s *hostChecker) scoreInterface(i sysinfo.Interface) int {
 	return p + 1
 }
 
-// isVirtualInterface reports whether container or VPN software names interfaces like this.
+// isVirtualInterface reports whether name looks like an interface of container or VPN software.
 func isVirtualInterface(name string) bool {
 	return slices.ContainsFunc(virtualPrefixes, func(v string) bool { return strings.HasPrefix(name, v) })
 }
 
-// distinct returns the names without repetitions, in order.
+// distinct returns names without duplicates, in their original order.
 func distinct(names []string) []string {
 	var all []string
 	for _, n := range names {
@@ -267,7 +276,8 @@ func distinct(names []string) []string {
 	return all
 }
 
-// inParens puts a place into brackets, for the end of a text.
+// inParens formats a location as " (place)", to append to a message. It returns "" for an empty
+// location.
 func inParens(place string) string {
 	if place == "" {
 		return ""

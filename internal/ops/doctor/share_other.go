@@ -11,7 +11,7 @@ import (
 	"runtime"
 )
 
-// bindShared is known on Unix systems only.
+// bindShared is implemented only on Unix systems.
 func bindShared(netip.AddrPort) error {
 	return fmt.Errorf("not on this system (%s): %w", runtime.GOOS, errors.ErrUnsupported)
 }

@@ -12,10 +12,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bindShared binds the group's port beside others for an instant, as discovery
-// does, and joins nothing. It is bound to the group's address, so that nobody
-// loses a packet addressed to this host alone; package net would bind the
-// wildcard in its place. An IPv6 zone is an interface name.
+// bindShared briefly binds the group's port with SO_REUSEADDR, as discovery does, without joining
+// the group. The zone of an IPv6 address must be an interface name.
+//
+// It binds the group's address, so that the socket cannot take a unicast packet away from another
+// process. Package net would bind the wildcard address instead, hence the raw system calls.
 func bindShared(group netip.AddrPort) error {
 	family, to := unix.AF_INET, unix.Sockaddr(&unix.SockaddrInet4{Port: int(group.Port())})
 	if a := group.Addr(); a.Is4() {
@@ -26,7 +27,9 @@ func bindShared(group netip.AddrPort) error {
 		if ifi, err := net.InterfaceByName(a.Zone()); err == nil {
 			six.ZoneId = uint32(ifi.Index)
 		} else if a.IsLinkLocalMulticast() {
-			six.Addr = [16]byte{} // ff02:: without an interface can only be tried on the wildcard
+			// A link-local group (ff02::) cannot be bound without an interface, so use the wildcard
+			// address.
+			six.Addr = [16]byte{}
 		}
 		to = six
 	}

@@ -11,24 +11,27 @@ import (
 	"strings"
 )
 
-// The systems that keep a machine's network configuration. Which one is in
-// charge decides where a remedy has to be written down.
+// The supported network managers. The one in use determines where a remedy must be saved to become
+// permanent.
 const (
 	netManager = "NetworkManager"
 	networkd   = "systemd-networkd"
 	ifupdown   = "ifupdown"
 )
 
-// systemTools are what this machine's network and packet filter are configured with.
-// Remedies are in their words. The zero tools are those of the page: ifupdown
-// and iptables.
+// systemTools records which programs configure this machine's network and packet filter, so that
+// remedies can use their syntax. With the zero value, remedies are written for ifupdown and
+// iptables.
 type systemTools struct {
-	network string                       // one of those above; "" is not known
-	file    func(int) string             // networkd's .network file of an interface by its index; "" is none
-	filters func() (packetFilters, bool) // false: only root sees them all
+	network string // netManager, networkd or ifupdown; "" if unknown
+	// file returns the systemd-networkd .network file of the interface with the given index, or ""
+	// if there is none.
+	file func(int) string
+	// filters returns the packet filters, and false if they cannot be read without root.
+	filters func() (packetFilters, bool)
 }
 
-// findTools looks around below root, "/" but for tests.
+// findTools detects the network manager from the files below root, which is "/" except in tests.
 func findTools(ctx context.Context, root string) systemTools {
 	there := func(path string) bool { _, err := os.Stat(filepath.Join(root, path)); return err == nil }
 	t := systemTools{file: func(index int) string {
@@ -47,7 +50,7 @@ func findTools(ctx context.Context, root string) systemTools {
 	return t
 }
 
-// networkFile finds the .network file in what networkd says of a link.
+// networkFile extracts the path of the .network file from systemd-networkd's state file for a link.
 func networkFile(state string) string {
 	for line := range strings.Lines(state) {
 		if f, ok := strings.CutPrefix(strings.TrimSpace(line), "NETWORK_FILE="); ok {
@@ -57,8 +60,8 @@ func networkFile(state string) string {
 	return ""
 }
 
-// commandOutput runs a program that only looks, and returns what it prints; "" where
-// it is not there or refuses.
+// commandOutput runs a read-only command in the C locale and returns its standard output. It
+// returns an error if the program is missing or fails.
 func commandOutput(ctx context.Context, name string, args ...string) (string, error) {
 	path, err := exec.LookPath(name)
 	if err != nil {

@@ -8,22 +8,23 @@ import (
 	"strings"
 )
 
-// What a packet filter does with a new connection can often be told from its
-// rules. Where a rule asks for something that is not known here, such as the
-// source, nothing is claimed.
+// This file predicts from a packet filter's rules what it would do with a new connection. If the
+// outcome depends on something unknown, such as the source address, the verdict is verdictUnknown
+// rather than a guess.
 
-// A filterVerdict is what becomes of a packet, as far as it can be told.
+// A filterVerdict is the predicted fate of a packet in a chain.
 type filterVerdict int
 
 const (
-	verdictUnknown     filterVerdict = iota // a rule decides by what is not known here
+	verdictUnknown     filterVerdict = iota // the outcome depends on something unknown
 	verdictAccept                           // accepted
 	verdictDrop                             // verdictDrop or rejected
 	verdictFallThrough                      // no rule of the chain decides
-	verdictMayDrop                          // dropped, or no rule decides
+	verdictMayDrop                          // dropped or falls through, depending on something unknown
 )
 
-// An ruleMatch is whether a rule is about a packet.
+// A ruleMatch says whether a rule matches a packet. The values are ordered so that min is a logical
+// AND.
 type ruleMatch int
 
 const (
@@ -32,31 +33,33 @@ const (
 	matchYes
 )
 
-// A probePacket is the first packet of a connection to this host.
+// A probePacket describes the first packet of a hypothetical connection to this host.
 type probePacket struct {
-	dev   string // it comes in by; "" is not known
+	dev   string // the incoming interface; "" if unknown
 	proto string // tcp, udp
 	port  uint16
 }
 
-// A filterRule is one of a chain: what it asks of a packet, and what it does then.
+// A filterRule is one rule of a chain: a condition, and the action to take if a packet matches.
 type filterRule struct {
 	matches func(k probePacket) ruleMatch
-	action  string // accept, drop, return, "" for nothing, else the chain to jump to
-	isGoto  bool   // and not to come back from (goto)
+	// accept, drop, return, "" for no action, or the name of a chain to jump to
+	action string
+	isGoto bool // the jump does not return to this chain
 }
 
-// A ruleTable is one table: chains by name.
+// A ruleTable maps the name of each chain in a table to its rules.
 type ruleTable map[string][]filterRule
 
-// maxJumps bounds how deep chains call each other, and maxRules how many rules
-// are looked at in all.
+// maxJumps limits the depth of jumps between chains, and maxRules the total number of rules
+// examined, so that evaluation ends even for a cyclic or huge ruleset.
 const (
 	maxJumps = 16
 	maxRules = 100_000
 )
 
-// evaluate follows a packet through a chain; policy is what becomes of it at the end.
+// evaluate predicts the fate of the packet k in a base chain. policy is the chain's default action,
+// which applies if no rule decides. The result is verdictAccept, verdictDrop or verdictUnknown.
 func (t ruleTable) evaluate(chain, policy string, k probePacket) filterVerdict {
 	left := maxRules
 	v := t.walkChain(chain, k, 0, &left)
@@ -71,11 +74,15 @@ func (t ruleTable) evaluate(chain, policy string, k probePacket) filterVerdict {
 	return v
 }
 
+// walkChain evaluates the rules of one chain in order, following jumps. left is the remaining
+// budget of rules to examine.
 func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) filterVerdict {
 	if depth > maxJumps {
 		return verdictUnknown
 	}
-	var perhaps []filterVerdict // of rules that may have decided before
+	// perhaps holds the verdicts of earlier rules that may have matched. A later rule's verdict is
+	// certain only if they all agree with it.
+	var perhaps []filterVerdict
 	final := func(v filterVerdict) filterVerdict {
 		if slices.ContainsFunc(perhaps, func(p filterVerdict) bool { return p != v }) {
 			return verdictUnknown
@@ -98,6 +105,8 @@ func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) 
 			v = verdictDrop
 		case "return":
 		default:
+			// The action is a jump. If the target chain does not decide, evaluation continues here,
+			// except after a goto.
 			v = t.walkChain(r.action, k, depth+1, left)
 			if v == verdictFallThrough && !r.isGoto {
 				continue
@@ -114,6 +123,7 @@ func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) 
 		}
 		perhaps = append(perhaps, v)
 	}
+	// No rule matched for certain, so the outcome depends on the rules that may have matched.
 	if slices.Contains(perhaps, verdictAccept) || slices.Contains(perhaps, verdictFallThrough) {
 		return verdictUnknown
 	}
@@ -123,7 +133,7 @@ func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) 
 	return verdictFallThrough
 }
 
-// require adds a question that a packet must meet as well.
+// require adds a condition that a packet must meet, in addition to the rule's existing conditions.
 func (r *filterRule) require(q func(probePacket) ruleMatch) {
 	before := r.matches
 	r.matches = func(k probePacket) ruleMatch { return min(before(k), q(k)) }
@@ -136,7 +146,8 @@ func matchIf(ok bool) ruleMatch {
 	return matchNo
 }
 
-// iptablesRules reads what iptables -S prints, and the policy of INPUT.
+// iptablesRules parses the output of iptables -S. It returns the rules, and the policy of the INPUT
+// chain.
 func iptablesRules(text string) (t ruleTable, policy string) {
 	t, policy = ruleTable{}, "accept"
 	for line := range strings.Lines(text) {
@@ -151,7 +162,7 @@ func iptablesRules(text string) (t ruleTable, policy string) {
 	return t, policy
 }
 
-// iptablesRule reads the words behind -A CHAIN.
+// iptablesRule parses the arguments that follow "-A CHAIN".
 func iptablesRule(f []string) filterRule {
 	r := filterRule{matches: func(probePacket) ruleMatch { return matchYes }}
 	for i := 0; i < len(f); i++ {
@@ -166,7 +177,7 @@ func iptablesRule(f []string) filterRule {
 			r.require(func(k probePacket) ruleMatch { return matchIf(value == k.proto || value == "all") })
 		case "--dport", "--dports":
 			r.require(func(k probePacket) ruleMatch { return matchIf(portIn(k.port, value)) })
-		case "--tcp-flags": // FIN,SYN,RST,ACK SYN
+		case "--tcp-flags": // a mask and the flags to be set: FIN,SYN,RST,ACK SYN
 			if i+2 < len(f) {
 				syn := f[i+2] == "SYN"
 				r.require(func(probePacket) ruleMatch { return matchIf(syn) })
@@ -175,7 +186,7 @@ func iptablesRule(f []string) filterRule {
 		case "--ctstate", "--state":
 			r.require(func(probePacket) ruleMatch { return matchIf(slices.Contains(strings.Split(value, ","), "NEW")) })
 		case "-m", "--comment", "--reject-with", "--log-prefix", "--log-level":
-			if f[i] == "--comment" || f[i] == "--log-prefix" { // quoted texts have several words
+			if f[i] == "--comment" || f[i] == "--log-prefix" { // skip the remaining words of a quoted text
 				for strings.HasPrefix(value, `"`) && i+2 < len(f) && !strings.HasSuffix(f[i+1], `"`) {
 					i++
 				}
@@ -187,8 +198,9 @@ func iptablesRule(f []string) filterRule {
 				r.action = value
 			}
 		default:
+			// An unknown option may or may not match.
 			r.require(func(probePacket) ruleMatch { return matchMaybe })
-			continue // its value, if any, is one more word that is not known
+			continue // its value, if any, is handled as another unknown word
 		}
 		i++
 	}
@@ -206,7 +218,8 @@ func matchInterface(k probePacket, name string) ruleMatch {
 	return matchIf(k.dev == name)
 }
 
-// portIn reads 57462, 57460:57470, or several of these with commas.
+// portIn reports whether port is in list, a comma-separated list of ports (57462) and ranges
+// (57460:57470).
 func portIn(port uint16, list string) bool {
 	for _, item := range strings.Split(list, ",") {
 		from, to, ranged := strings.Cut(item, ":")

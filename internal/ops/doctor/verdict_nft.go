@@ -10,7 +10,7 @@ import (
 
 // nftTable is one table of nft -j list ruleset.
 type nftTable struct {
-	base []nftChain // those that packets come to first
+	base []nftChain // the base chains, where packets enter the table
 	all  ruleTable
 }
 
@@ -23,7 +23,7 @@ type nftObject struct {
 	}
 }
 
-// nftObjects returns none for a ruleset that cannot be read.
+// nftObjects parses the output of nft -j list ruleset. It returns nil if the output is not valid.
 func nftObjects(ruleset string) []nftObject {
 	var text struct{ Nftables []nftObject }
 	if json.Unmarshal([]byte(ruleset), &text) != nil {
@@ -32,7 +32,7 @@ func nftObjects(ruleset string) []nftObject {
 	return text.Nftables
 }
 
-// nftRules reads the tables of a ruleset: "inet fw" → its chains.
+// nftRules parses a ruleset into its tables, keyed by family and name, such as "inet fw".
 func nftRules(ruleset string) map[string]*nftTable {
 	tables := map[string]*nftTable{}
 	at := func(name string) *nftTable {
@@ -54,8 +54,9 @@ func nftRules(ruleset string) map[string]*nftTable {
 	return tables
 }
 
-// expandNftRule reads one rule. A verdict map whose elements are listed is a rule for
-// each; of a named one nothing is known.
+// expandNftRule parses one nftables rule. A rule with an inline verdict map (vmap) is expanded into
+// one rule per map element. The contents of a named map are unknown, so such a rule may or may not
+// match.
 func expandNftRule(exprs []map[string]json.RawMessage) (out []filterRule) {
 	var m struct {
 		Key  json.RawMessage
@@ -77,10 +78,11 @@ func expandNftRule(exprs []map[string]json.RawMessage) (out []filterRule) {
 	return out
 }
 
-// transports are the protocols whose fields no packet of another one has.
+// transports lists the transport protocols. A match on a header field of one of them cannot match a
+// packet of another.
 var transports = []string{"tcp", "udp", "udplite", "sctp", "dccp", "icmp", "icmpv6", "igmp", "esp", "ah", "comp"}
 
-// nftRule reads the expressions of one rule.
+// nftRule converts the expressions of one nftables rule into a filterRule.
 func nftRule(exprs []map[string]json.RawMessage) filterRule {
 	r := filterRule{matches: func(probePacket) ruleMatch { return matchYes }}
 	for _, e := range exprs {
@@ -92,10 +94,11 @@ func nftRule(exprs []map[string]json.RawMessage) filterRule {
 				r.action = "drop"
 			case "jump", "goto":
 				var to struct{ Target string }
-				_ = json.Unmarshal(value, &to) // no target is no chain
+				_ = json.Unmarshal(value, &to) // on error, the rule has no action
 				r.action, r.isGoto = to.Target, name == "goto"
 			case "counter", "log", "comment":
 			default:
+				// Any other expression is a condition. Only comparisons can be evaluated.
 				q := func(probePacket) ruleMatch { return matchMaybe }
 				if name == "match" {
 					q = nftMatch(value)
@@ -105,7 +108,9 @@ func nftRule(exprs []map[string]json.RawMessage) filterRule {
 		}
 	}
 	if hasExpr(exprs, "vmap") {
-		r.action = "accept" // or whatever the map says: not known
+		// The map's verdict is unknown. The rule matches only "maybe", so this action keeps a later
+		// drop from being reported as certain.
+		r.action = "accept"
 	}
 	return r
 }
@@ -114,7 +119,8 @@ func hasExpr(exprs []map[string]json.RawMessage, name string) bool {
 	return slices.ContainsFunc(exprs, func(e map[string]json.RawMessage) bool { return e[name] != nil })
 }
 
-// nftMatch reads one comparison.
+// nftMatch converts an nftables match expression into a condition. A comparison that it does not
+// understand yields matchMaybe.
 func nftMatch(text json.RawMessage) func(k probePacket) ruleMatch {
 	var m struct {
 		Op   string
@@ -126,7 +132,7 @@ func nftMatch(text json.RawMessage) func(k probePacket) ruleMatch {
 		Right json.RawMessage
 	}
 	unknown := func(probePacket) ruleMatch { return matchMaybe }
-	// A named set, a network, an element with a time: what is in it is not known.
+	// Named sets, network prefixes and elements with a timeout cannot be evaluated.
 	for _, form := range []string{`"@`, `"elem"`, `"prefix"`} {
 		if bytes.Contains(text, []byte(form)) {
 			return unknown
@@ -135,6 +141,7 @@ func nftMatch(text json.RawMessage) func(k probePacket) ruleMatch {
 	if json.Unmarshal(text, &m) != nil || m.Op != "==" && m.Op != "in" && m.Op != "!=" {
 		return unknown
 	}
+	// not inverts a definite result if the operator is "!=".
 	not := func(a ruleMatch) ruleMatch {
 		if m.Op == "!=" && a != matchMaybe {
 			return matchYes - a
@@ -164,14 +171,16 @@ func nftMatch(text json.RawMessage) func(k probePacket) ruleMatch {
 		return func(k probePacket) ruleMatch { return not(matchIf(nftContains(m.Right, "", int(k.port)))) }
 	case slices.Contains(transports, m.Left.Payload.Protocol):
 		return func(k probePacket) ruleMatch { return min(matchMaybe, matchIf(m.Left.Payload.Protocol == k.proto)) }
-	case m.Left.Payload.Field == "protocol" || m.Left.Payload.Field == "nexthdr": // of IPv4 alone, of IPv6 alone
+	// These fields exist only in IPv4 and only in IPv6 respectively, so a match is never certain.
+	case m.Left.Payload.Field == "protocol" || m.Left.Payload.Field == "nexthdr":
 		return func(k probePacket) ruleMatch { return min(matchMaybe, not(matchIf(nftContains(m.Right, k.proto, -1)))) }
 	}
 	return unknown
 }
 
-// nftContains reports whether the right side of a comparison is, or has in it, a
-// word or a number (-1 is none).
+// nftContains reports whether the right-hand side of a comparison equals or contains word or
+// number. That side may be a single value, a list, a set or a range. Pass "" or -1 for the argument
+// that does not apply.
 func nftContains(right json.RawMessage, word string, number int) bool {
 	var one string
 	var n int

@@ -11,13 +11,16 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// whyPathMTU is what comes of it, whichever check finds it.
+// whyPathMTU explains the effect of a path that drops large packets. The host check and the cluster
+// check both use it.
 const whyPathMTU = "a switch or tunnel silently drops larger packets: links come up, then end after LinkTimeout whenever much data is sent"
 
-// checkPathMTU finds what lies between this host and a member of its network, such
-// as a switch, and loses packets of the size that both have: their MTUs agree,
-// connections are made, and a link ends as soon as much is to be said. It needs
-// echoes, which firewalls may keep back: where no small one returns, it says nothing.
+// checkPathMTU detects a device, such as a switch, that drops full-size packets between this host
+// and a member in the same network. The MTUs of both hosts agree and connections succeed, but a
+// link fails as soon as it carries much data.
+//
+// It pings the member with several packet sizes, and returns a warning if only the smaller sizes
+// are answered. If nothing is answered it returns nil, because a firewall may block all pings.
 func (s *hostChecker) checkPathMTU(ctx context.Context, d dialTarget, to netip.Addr, dev string, mtu int) *Finding {
 	if s.pingSizes == nil || !to.Is4() || mtu <= 576 {
 		return nil
@@ -39,12 +42,12 @@ func (s *hostChecker) checkPathMTU(ctx context.Context, d dialTarget, to netip.A
 		Run: s.setMTU(dev, fit), Do: s.persistMTU(dev, fit) + "\non all hosts of this network; or give the switch the larger MTU"}
 }
 
-// minIPv6MTU is the smallest with which an interface can have IPv6 (RFC 8200, section 5): below it
-// Linux takes the addresses away.
+// minIPv6MTU is the smallest MTU that IPv6 allows (RFC 8200, section 5). Linux removes the IPv6
+// addresses of an interface with a smaller MTU.
 const minIPv6MTU = 1280
 
-// setMTU are the commands that give an interface a smaller MTU; none if that would
-// cost addresses.
+// setMTU returns the command that sets dev's MTU. It returns nil if the interface would lose its
+// IPv6 addresses as a result.
 func (s *hostChecker) setMTU(dev string, mtu int) []string {
 	i, _ := s.findInterface(dev)
 	if mtu < minIPv6MTU && slices.ContainsFunc(i.Addrs, func(p netip.Prefix) bool { return p.Addr().Is6() }) {

@@ -11,15 +11,15 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// The marks and their colours (ECMA-48 SGR).
+// The symbol and the terminal colour (ECMA-48 SGR) of each severity.
 var (
 	marks   = [...]string{Ok: "✓", Warning: "!", Failure: "✗"}
 	colours = [...]string{Ok: "32", Warning: "33", Failure: "31"}
 )
 
-// Write prints the report for people: a line for each finding, under it the
-// reason, the remedy and the details, then the sum. Colours are used where
-// told; the caller knows about terminals and NO_COLOR.
+// Write prints the report as text: a line for each visible finding, followed by its reason, remedy
+// and details, and finally the totals. The caller decides on color, since it knows about the
+// terminal and NO_COLOR.
 func (r Report) Write(w io.Writer, color bool) error {
 	b := bufio.NewWriter(w)
 	width := 0
@@ -42,7 +42,8 @@ func (r Report) Write(w io.Writer, color bool) error {
 	return b.Flush()
 }
 
-// label returns what is printed for the name of a check. The JSON has the name itself.
+// label returns the printed name of a check, in the report's terminology. JSON output uses the
+// check's own name.
 func (r Report) label(check string) string {
 	switch check {
 	case checkRegions:
@@ -57,7 +58,7 @@ func (r Report) label(check string) string {
 //
 //	✗ multicast-route  no route to 224.0.0.1
 //	                   why: …
-//	                   run: a command that mends it
+//	                   run: a command that fixes it
 //	                   do:  …
 func (f Finding) write(b *bufio.Writer, width int, color bool) {
 	mark, on, off := "?", "", ""
@@ -83,9 +84,9 @@ func (f Finding) write(b *bufio.Writer, width int, color bool) {
 	}
 }
 
-// indent puts a margin before every line but the first. What a finding quotes
-// may come from a file or a peer, so control characters are taken out: they
-// could repaint the terminal.
+// indent puts margin before every line but the first. It also replaces control characters with "?",
+// because a finding may quote text from a file or a peer, and escape sequences could manipulate the
+// terminal.
 func indent(text, margin string) string {
 	text = strings.Map(func(r rune) rune {
 		if r < ' ' && r != '\n' || r >= 0x7f && r <= 0x9f {
