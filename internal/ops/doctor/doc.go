@@ -88,7 +88,7 @@
 //
 //   - doctor.go: the options, the list of checks, and how they run.
 //   - finding.go: findings, and how consequences are hidden.
-//   - scene.go: the view of the machine that all host checks share.
+//   - host_checker.go: the view of the machine that all host checks share.
 //   - routes.go: a typical host check, with its remedies.
 //   - cluster.go: the checks of a survey.
 package doctor
