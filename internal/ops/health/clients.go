@@ -4,13 +4,14 @@ package health
 
 import "time"
 
-// Codes of what Redis clients are told. These conditions count replies, so they cover causes that have no row.
+// Codes of conditions that are based on the errors returned to Redis clients. Because they count
+// replies, they also catch causes that have no condition of their own.
 const (
 	ClientsFull = "clients-full"
 	Refusals    = "refusals"
 )
 
-// refusalLinger bridges the pauses between the attempts of clients.
+// refusalLinger keeps a refusal condition active across the pauses between a client's retries.
 const refusalLinger = 5 * time.Second
 
 var clientConditions = []*Condition{
@@ -28,5 +29,6 @@ var clientConditions = []*Condition{
 	},
 }
 
-// RefusalCodes are the first words of the errors that follow from the state of the cluster, and not from the request.
+// RefusalCodes are the Redis error prefixes that indicate a problem with the cluster, as opposed to
+// a bad request.
 var RefusalCodes = []string{"BUSY", "CLUSTERDOWN", "INDOUBT", "LOADING", "NOREPLICAS", "OOM"}

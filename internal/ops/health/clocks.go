@@ -11,14 +11,15 @@ import (
 	"lateral/cache"
 )
 
-// Skewed is the code of changes that were rejected for their time.
+// Skewed is the code for changes that were rejected because the writer's clock was too far ahead.
 const Skewed = "skewed"
 
-// clockSkewWarning is the difference of two clocks from which a warning is due: half of
-// the default of MaxClockSkew.
+// clockSkewWarning is the clock difference above which "clock-skew" is reported. It is half of the
+// default MaxClockSkew.
 const clockSkewWarning = 250 * time.Millisecond
 
-// clockSkewSevere is a difference that no late heartbeat explains.
+// clockSkewSevere is the clock difference above which "clock-wrong" is reported. A delayed
+// heartbeat cannot explain a difference this large.
 const clockSkewSevere = 2 * time.Second
 
 const whyClocks = "timestamps decide between writes; a peer that is ahead by more than MaxClockSkew (500 ms) gets no link"
@@ -62,7 +63,9 @@ var clockConditions = []*Condition{
 	},
 }
 
-// findWrongClocks reports the differences that a link has outlasted.
+// findWrongClocks reports linked hosts whose clocks differ from this host's by more than
+// clockSkewSevere. If there are several other hosts and all of them differ, it blames this host's
+// clock instead.
 func findWrongClocks(c *Cluster, report func(Problem)) {
 	skews, why := Skews(c.Nodes), ""
 	if slices.ContainsFunc(c.Nodes, func(st cache.Status) bool { return st.Order == nil }) {
@@ -78,7 +81,7 @@ func findWrongClocks(c *Cluster, report func(Problem)) {
 	}
 }
 
-// hostsSkewedBeyond returns the hosts whose clocks differ by more than a limit.
+// hostsSkewedBeyond returns the sorted names of the hosts whose clock difference exceeds limit.
 func hostsSkewedBeyond(skews map[string]time.Duration, limit time.Duration) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(skews)), func(host string) bool { return skews[host].Abs() <= limit })
 }
@@ -95,8 +98,9 @@ func findRefusedClocks(c *Cluster, report func(Problem)) {
 	}
 }
 
-// findSkews compares the clock of this host with those of linked peers. If it differs from all of
-// several others, it is the wrong one; if it agrees with some, the others are.
+// findSkews reports linked hosts whose clocks differ from this host's by more than
+// clockSkewWarning. If there are several other hosts and all of them differ, it blames this host's
+// clock. If some hosts agree with this host, the remedy is to set the clocks of the rest.
 func findSkews(c *Cluster, report func(Problem)) {
 	skews := Skews(c.Nodes)
 	off := hostsSkewedBeyond(skews, clockSkewWarning)
@@ -116,8 +120,8 @@ func findSkews(c *Cluster, report func(Problem)) {
 	}
 }
 
-// Skews returns how far the clock of each other host is ahead. Of several
-// links with a host the largest difference counts.
+// Skews returns, for each linked host, how far its clock is ahead of this host's. If there are
+// several links to a host, it uses the largest difference.
 func Skews(running []cache.Status) map[string]time.Duration {
 	skews := map[string]time.Duration{}
 	for _, st := range running {
@@ -135,7 +139,7 @@ func Skews(running []cache.Status) map[string]time.Duration {
 	return skews
 }
 
-// AheadOf says how a clock differs from another: "5s ahead of" or "5s behind".
+// AheadOf formats a clock difference for use in a sentence: "5s ahead of" or "5s behind".
 func AheadOf(d time.Duration) string {
 	if d < 0 {
 		return (-d).Round(time.Millisecond).String() + " behind"

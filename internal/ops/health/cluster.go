@@ -9,23 +9,25 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// A Cluster is the evidence that is judged: the status of one node, or of all services of a host.
-// It is not for concurrent use.
+// A Cluster is the input from which conditions are detected: the status of one node, or of all
+// services on a host. It is not safe for concurrent use.
 type Cluster struct {
 	Nodes []cache.Status
 
-	// Only a command that asks services knows these.
-	Unanswered map[string]error // by service
-	Wanted     int              // nodes that must be known
-	Isolated   int              // of Nodes, those that know no peer
+	// The following fields are set only by a command that queries the services.
+	Unanswered map[string]error // the error of each service that did not answer
+	Wanted     int              // the minimum number of nodes that must be known (--nodes)
+	Isolated   int              // how many of Nodes know no peer
 
+	// links caches the result of Links.
 	links *cache.MeshStatus
 }
 
-// Of returns the cluster that some nodes describe.
+// Of returns a Cluster for the given node statuses.
 func Of(nodes ...cache.Status) *Cluster { return &Cluster{Nodes: nodes} }
 
-// Links returns the links that are up and those that are missing, without faults and notes.
+// Links returns the links that are up and the links that are missing. Unlike Mesh, it does not fill
+// in faults and notes.
 func (c *Cluster) Links() cache.MeshStatus {
 	if c.links == nil {
 		c.links = new(matchLinks(c.Nodes))
@@ -33,10 +35,11 @@ func (c *Cluster) Links() cache.MeshStatus {
 	return *c.links
 }
 
-// Problems returns all that the status shows, in the order of the table.
+// Problems returns every problem that can be found in the nodes' status, in the order of
+// Conditions.
 func (c *Cluster) Problems() []Problem { return c.Select(func(*Condition) bool { return true }) }
 
-// Select returns the problems of some conditions.
+// Select returns the problems of the conditions for which wanted returns true.
 func (c *Cluster) Select(wanted func(*Condition) bool) (list []Problem) {
 	for _, cond := range Conditions {
 		if cond.Find != nil && wanted(cond) {
@@ -60,7 +63,9 @@ func (c *Cluster) Mesh() cache.MeshStatus {
 	return st
 }
 
-// isFaultOrNote leaves out what is about a service rather than its mesh. lateral mesh lists that last.
+// isFaultOrNote reports whether c belongs in the faults or notes of a MeshStatus. Unless they are
+// faults, conditions that concern a service rather than its mesh are excluded; lateral mesh lists
+// them separately, at the end.
 func isFaultOrNote(c *Condition) bool {
 	return c.Fault || (c.ShownIn(InMesh) && c.Unready == "" && !c.Unsettled)
 }
@@ -68,7 +73,7 @@ func isFaultOrNote(c *Condition) bool {
 // Mesh is short for Of(nodes...).Mesh().
 func Mesh(nodes ...cache.Status) cache.MeshStatus { return Of(nodes...).Mesh() }
 
-// Reasons returns why a node is not ready; none if it is.
+// Reasons returns the reasons why a node is not ready, or nil if it is ready.
 func Reasons(st *cache.Status) (list []cache.Reason) {
 	for _, p := range Of(*st).Select(func(c *Condition) bool { return c.Unready != "" }) {
 		list = append(list, p.Reason())
@@ -76,8 +81,9 @@ func Reasons(st *cache.Status) (list []cache.Reason) {
 	return list
 }
 
-// Serves reports whether a node answers its clients, given why it is not ready. One that only lacks a current copy of
-// its databases has the primary answer.
+// Serves reports whether a node can answer its clients, given the reasons why it is not ready. An
+// unready node can still answer if it only lacks an in-sync replica of its databases, because it
+// forwards commands to the primary.
 func Serves(st *cache.Status, reasons []cache.Reason) bool {
 	relayed := func(region string) bool {
 		isOrdered := func(r cache.RegionStatus) bool {
@@ -88,7 +94,7 @@ func Serves(st *cache.Status, reasons []cache.Reason) bool {
 	return !slices.ContainsFunc(reasons, func(r cache.Reason) bool { return r.Name != cache.ReasonRegion || !relayed(r.Region) })
 }
 
-// Reason returns a problem that makes its node unready as /readyz lists it.
+// Reason converts a problem that makes its node unready into the form that /readyz lists.
 func (p *Problem) Reason() cache.Reason {
 	c := p.Condition()
 	r := cache.Reason{Name: c.Unready, Region: p.Region, Why: p.LocalText}
@@ -98,7 +104,7 @@ func (p *Problem) Reason() cache.Reason {
 	return r
 }
 
-// Unready returns the Reasons in words.
+// Unready returns the reasons why a node is not ready, as text.
 func Unready(st *cache.Status) (list []string) {
 	for _, r := range Reasons(st) {
 		list = append(list, r.String())
@@ -106,8 +112,9 @@ func Unready(st *cache.Status) (list []string) {
 	return list
 }
 
-// BriefStatusSuffices reports whether Reasons reads no more of a status than cache.Status.Reasons does.
-// Programs poll for readiness, and a whole status takes the locks of every region and link.
+// BriefStatusSuffices reports whether Reasons needs only the fields that cache.Status.Reasons
+// reads. If so, a readiness check can avoid building a full status, which takes the lock of every
+// region and link. That matters because programs poll for readiness.
 func BriefStatusSuffices() bool {
 	return !slices.ContainsFunc(Conditions, func(c *Condition) bool { return c.Unready != "" && !c.brief })
 }

@@ -10,22 +10,25 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// This file classifies what released builds report in words only.
+// This file classifies problems that older releases report only as text.
 
-// NoOrderedMode stands in place of the line of a peer's Mode in the status of c582e3b and 7ef80dee, if no line could
-// make that ordered.
+// NoOrderedMode appears in the status of releases c582e3b and 7ef80dee in place of the
+// configuration line of a peer's Mode, if that peer is too old to support Mode=ordered.
 const NoOrderedMode = "an earlier release, which has no Mode=ordered"
 
-// lacksOrderedMode reports whether a Mode is that of a peer of 282077b or 513e499.
+// lacksOrderedMode reports whether s is the Mode setting of a peer that runs release 282077b or
+// 513e499.
 func lacksOrderedMode(s cache.Setting) bool { return s.Where == NoOrderedMode }
 
-// releasedAdvisesRecovery is for the status of 513e499 and c582e3b, which has no Advice, and for the obstacle
-// to founding a group, which their protocols 7 and 8 pass between members as a sentence.
+// releasedAdvisesRecovery reports whether the text of an exact region's problem advises a recovery.
+// It is needed for the status of releases 513e499 and c582e3b, which has no Advice field. Their
+// protocols 7 and 8 also pass the reason why a group cannot be founded between members as text.
 func releasedAdvisesRecovery(problem string) bool {
 	return strings.Contains(problem, "recover the region")
 }
 
-// releasedWarningCause is for the status of c582e3b, which has no Causes.
+// releasedWarningCause derives the cause of a persistence warning from its text. It is needed for
+// the status of release c582e3b, which has no Causes field.
 func releasedWarningCause(p *cache.PersistenceStatus, warning string) cache.Cause {
 	for _, name := range p.Missing {
 		if strings.HasSuffix(warning, " "+name) {
@@ -38,18 +41,20 @@ func releasedWarningCause(p *cache.PersistenceStatus, warning string) cache.Caus
 	return cache.Cause{Code: Unrestored}
 }
 
-// refusedForClock returns the finding in the reason for a missing link, if that is a clock. The
-// protocols of 282077b, 513e499 and c582e3b (5, 7 and 8) carry such a reason as a sentence.
+// refusedForClock reports whether the reason for a missing link is clock skew, and if so returns
+// the part of the text that describes the skew. Releases 282077b, 513e499 and c582e3b (protocols 5,
+// 7 and 8) send that reason only as text.
 func refusedForClock(reason string) (finding string, ok bool) {
 	finding, _, ok = strings.Cut(reason, " (MaxClockSkew)")
 	return finding, ok
 }
 
-// These end the reason for a missing link with a peer that is refused the ordered regions. It travels as a sentence
-// of at most 200 bytes, because that peer shows it to its own operator.
+// TooOld and TooOldByTwo end the reason for a missing link to a peer that is too old to share the
+// databases. The reason is sent as text of at most 200 bytes, because the old peer shows it to its
+// own operator.
 const (
-	TooOld      = tooOldFor + "upgrade through 173fc03f" + orStopAll              // for 7ef80dee
-	TooOldByTwo = tooOldFor + "upgrade through 7ef80dee and 173fc03f" + orStopAll // for c582e3b and earlier
+	TooOld      = tooOldFor + "upgrade through 173fc03f" + orStopAll              // for release 7ef80dee
+	TooOldByTwo = tooOldFor + "upgrade through 7ef80dee and 173fc03f" + orStopAll // for release c582e3b and earlier
 )
 
 const (
@@ -58,8 +63,9 @@ const (
 	withoutFiles = "; back up first if a build keeps its keys only in memory, as 513e499 does"
 )
 
-// upgradeRemedy returns the remedy if a problem is such a missing link, or a listed host that is missing for that
-// reason, and else "". The reason may be from a host of 173fc03f, which names other releases.
+// upgradeRemedy returns the upgrade instructions if p is a missing link or a missing host that was
+// refused for being too old. Otherwise it returns "". The instructions are taken from the reason's
+// text, because a host of release 173fc03f lists different releases there.
 func (p *Problem) upgradeRemedy() string {
 	if p.Code != Down && p.Code != HostMissing {
 		return ""
@@ -76,12 +82,12 @@ func (p *Problem) upgradeRemedy() string {
 	return ""
 }
 
-// waitingForHostsCodes has the conditions whose usual remedy is to start the missing hosts, or to take over.
+// waitingForHostsCodes are the conditions whose usual remedy is to start the missing hosts or to
+// take over.
 var waitingForHostsCodes = []string{"host-unadmitted", "host-outdated", "host-lacks-writes", "no-majority"}
 
-// adviseUpgrade gives a refused peer the one remedy that helps. A host that waits for that peer gets the same remedy,
-// as a takeover would fork the databases. It drops what the refusal causes: the peer seems not to keep up, and its
-// databases differ, which no repair can mend.
+// adviseUpgrade rewrites the problems in s if a peer was refused for being too old, since only an
+// upgrade helps.
 func (s *Status) adviseUpgrade() {
 	var refused []string
 	var remedy string
@@ -94,11 +100,15 @@ func (s *Status) adviseUpgrade() {
 	if len(refused) == 0 {
 		return
 	}
+	// A host that waits for the refused peer must not be advised to take over, which would cause a
+	// split brain.
 	for i, p := range s.Problems {
 		if slices.Contains(waitingForHostsCodes, p.Code) {
 			s.Problems[i].Remedy = remedy
 		}
 	}
+	// Drop the consequences of the refusal: the peer appears not to keep up, and its databases
+	// differ in a way that no repair can fix.
 	isEffect := func(p Problem) bool {
 		isOrdered := func(d Database) bool { return d.Region == p.Subject && d.Mode == coherence.Ordered.String() }
 		switch p.Code {

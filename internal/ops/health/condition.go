@@ -7,69 +7,97 @@ import (
 	"time"
 )
 
-// Conditions is the table, in the order in which problems are listed. It must not change once a node runs.
+// Conditions is the table of all conditions, in the order in which problems are listed. It must not
+// be modified once a node is running.
 var Conditions = slices.Concat(securityConditions, javaConditions, settingConditions, configConditions, persistenceConditions, backupConditions,
 	foundingConditions, hostConditions, regionConditions, exactConditions, memoryConditions, clientConditions, tierConditions, clockConditions, linkConditions, nodeConditions)
 
 // A Condition is something that can be wrong with a cluster.
 type Condition struct {
-	// Code is a stable interface: it is in JSON, in a label of the metrics, and in what peers exchange.
+	// Code identifies the condition. It must not change, because it appears in JSON output, in a
+	// metric label, and in messages between peers.
 	Code     string
 	Level    Level
-	Topic    string // the tile of the overview
+	Topic    string // the overview tile that shows the condition
 	Headline string // two or three words for that tile
 
-	// Sentence says what is wrong, Why what follows from it, and Remedy what to do. In each, {subject}
-	// is the Subject of the problem, with a host's short name. As a word for a shell it is {arg}, or {hostarg}
-	// if it is a host, or {number} if it is a region. Sentence may also have {value}, {service},
-	// {region} ("database 3", "region Users"), and {node}, which names the host that has the problem.
-	// An indented line of Remedy is a command that can be pasted. lateral config set NAME - asks for the value.
+	// Sentence says what is wrong, Why what the consequence is, and Remedy what to do. They are
+	// templates with these placeholders:
+	//
+	//	{subject}  the problem's Subject, with a host name shortened
+	//	{arg}      the Subject, quoted for a shell
+	//	{hostarg}  the Subject as a short host name, quoted for a shell
+	//	{number}   the Subject as a database number, quoted for a shell
+	//
+	// Sentence may also use:
+	//
+	//	{value}    the problem's Value
+	//	{service}  the problem's Service
+	//	{region}   "database 3" or "region Users"
+	//	{node}     the host that has the problem
+	//
+	// An indented line in Remedy is a command that the operator can paste. In "lateral config set
+	// NAME -", the dash makes the command prompt for the value.
 	Sentence, Why, Remedy string
-	// RedisRemedy replaces a Remedy that needs a JCS file, if the Subject is a database.
+	// RedisRemedy is used instead of Remedy if the Subject is a Redis database. Set it if Remedy
+	// requires a JCS file.
 	RedisRemedy string
-	// RemedyFor replaces Remedy for the subjects for which it does not return "". It may be nil.
+	// RemedyFor, if not nil, returns a remedy for a specific subject. If it returns "", Remedy is
+	// used.
 	RemedyFor func(subject string) string
 
-	// Find reports the occurrences in the status of nodes. It is nil if the status does not show them.
+	// Find reports the occurrences of the condition in the status of nodes. It is nil if a status
+	// does not reveal the condition.
 	Find Finder
-	// Sampled says that package history raises the condition.
+	// Sampled is true if package history raises the condition from its samples.
 	Sampled bool
-	// Linger is for how long a sampled event counts as present. A state has none.
+	// Linger is how long a sampled event, such as an eviction, is still reported after it happened.
+	// It is zero for a sampled state, such as a stalled link.
 	Linger time.Duration
-	// Harmful says that one sampled event has given clients wrong answers, however short it was.
+	// Harmful is true if even a single, brief occurrence of the sampled event has given clients
+	// wrong answers.
 	Harmful bool
 
-	// Advisory leaves the cluster healthy. Any other condition above OK fails lateral status.
+	// Advisory is true if the cluster still counts as healthy with this condition. Any other
+	// condition above OK makes lateral status fail.
 	Advisory bool
-	// Grace is for how long a sampled state is only advisory, because a busy host causes it for a moment.
+	// Grace is how long a sampled state counts as merely advisory, because a busy host can cause
+	// the state briefly.
 	Grace time.Duration
-	// Relative says that each host finds the condition from its own position, so peers do not report it.
+	// Relative is true if the condition depends on the observer, as a missing link does. Each host
+	// detects it for itself, and leaves it out of its Report.
 	Relative bool
 
-	// Unready is one of cache.ReasonNames if the condition makes its node unready.
+	// Unready is set to one of cache.ReasonNames if the condition makes its node unready.
 	Unready string
-	// Fault makes the mesh incomplete. Its Code is the Kind of the cache.Fault.
+	// Fault is true if the condition makes the mesh incomplete. Code then becomes the Kind of the
+	// cache.Fault.
 	Fault bool
-	// Unsettled fails lateral mesh, for which scripts wait before they stop a host, although it is no fault.
+	// Unsettled is true if the condition makes lateral mesh fail although it is not a Fault.
+	// Scripts wait for that command to pass before they stop a host.
 	Unsettled bool
 
-	// Delay is for how long the condition must last before its alert fires. Other outputs show the present.
+	// Delay is how long the condition must last before its Prometheus alert fires. All other
+	// outputs show the condition immediately.
 	Delay time.Duration
-	// Alert replaces the rule that is derived from the other fields; see Rule in alerts_test.go.
+	// Alert, if set, replaces the Prometheus rule that would be derived from the other fields. See
+	// Rule in alerts_test.go.
 	Alert Alert
-	// Check is the check of lateral doctor that lists the condition, if that is not "health".
+	// Check is the lateral doctor check that lists the condition. The default is "health".
 	Check string
 
-	// Only limits the outputs that show the condition, and Lenient are those that show a failure
-	// as a warning. They keep the exit statuses and alerts that operators rely on. A new
-	// condition needs neither.
+	// Only, if not zero, restricts the condition to these outputs. Lenient lists the outputs that
+	// show a failure as a warning. Both exist to preserve exit statuses and alerts that operators
+	// rely on; a new condition needs neither.
 	Only, Lenient Outputs
 
-	obstacle bool // it is the reason why all ordered regions of its node are unready
-	brief    bool // see BriefStatusSuffices
+	// obstacle is true if the condition explains why all databases of its node are unready.
+	obstacle bool
+	// brief is true if Find reads only what cache.Status.Reasons reads. See BriefStatusSuffices.
+	brief bool
 }
 
-// A Level is a severity. As a number it is the exit status of lateral doctor.
+// A Level is a severity. Its numeric value is the exit status of lateral doctor.
 type Level int
 
 // The levels.
@@ -79,7 +107,8 @@ const (
 	Failure
 )
 
-// Outputs is a set of the places that show conditions. A Status, the metric and the JSON of lateral mesh have all.
+// Outputs is a set of the places that show conditions. A Status, the health metric and the JSON of
+// lateral mesh are not among them, because they include every condition.
 type Outputs uint8
 
 // The outputs.
@@ -93,7 +122,7 @@ const (
 // ShownIn reports whether an output shows the condition.
 func (c *Condition) ShownIn(o Outputs) bool { return c.Only == 0 || c.Only&o != 0 }
 
-// LevelIn returns the severity in an output.
+// LevelIn returns the severity with which an output shows the condition.
 func (c *Condition) LevelIn(o Outputs) Level {
 	if c.Lenient&o != 0 {
 		return min(c.Level, Warning)
@@ -101,7 +130,8 @@ func (c *Condition) LevelIn(o Outputs) Level {
 	return c.Level
 }
 
-// Lookup returns the condition with a code. A newer peer may send an unknown one, whose condition is empty.
+// Lookup returns the condition with the given code. For an unknown code, which a newer peer may
+// send, it returns an empty condition.
 func Lookup(code string) *Condition {
 	for _, c := range Conditions {
 		if c.Code == code {

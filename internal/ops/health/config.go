@@ -64,7 +64,9 @@ func remedyForDifference(name string) string {
 	return ""
 }
 
-// remedyForOverride avoids unset where that might leave another host without a password, or the flag of an ephemeral host unused.
+// remedyForOverride returns a remedy without "lateral config unset" for settings where that command
+// is risky: it might leave another host without a password, or leave an ephemeral host's flag
+// unused. For other settings it returns "".
 func remedyForOverride(name string) string {
 	if row := setting.Lookup(name); row != nil && (row.Published || row == setting.RequirePass) {
 		return "remove or change it in the flags or redis.conf of that host, and restart it. Or give the cluster that value:\n    lateral config set {arg} -"
@@ -83,6 +85,8 @@ func describeOverride(o cache.Override) string {
 	return fmt.Sprintf("%s %s of %s has no effect; it is %s (%s)", o.Name, cmp.Or(o.Own.Value, `""`), where, cmp.Or(o.InForce.Value, `""`), o.InForce.Where)
 }
 
+// findConfig returns a Finder for the settings whose values differ between hosts. It reports only
+// the harmless differences if harmless is true, and only the rest otherwise.
 func findConfig(harmless bool) Finder {
 	return func(c *Cluster, report func(Problem)) {
 		byName := map[string]*settingConflict{}

@@ -1,19 +1,34 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package health declares each condition of a cluster once, as a row of [Conditions]: its code,
-// severity, delay, sentence and remedy, and whether it makes a node unready or the mesh incomplete.
-// Readiness, lateral mesh, doctor and top, the dashboard, the metrics and the alerts read that table.
+// Package health decides whether a cluster is healthy, and explains what is wrong if it is not.
 //
-// A condition is detected from one or more kinds of evidence:
+// Everything that can go wrong is declared once, as a [Condition] in the table [Conditions]. A row
+// holds the condition's code, severity, alert delay, message and remedy, and says whether the
+// condition makes a node unready or the mesh incomplete. The readiness check, lateral mesh, lateral
+// doctor, lateral top, the dashboard, the metrics and the alerts all read that table. One
+// occurrence of a condition is a [Problem].
 //
-//   - The status of nodes. The row's Find is a function of cache.Status without clock or I/O, so a
-//     node and a command that asks several nodes agree, and released services are judged too.
-//   - Samples. What shows only over time is measured by package history, which raises it by its code.
-//   - Series in Prometheus. contrib/prometheus/alerts.yml is generated from the rows.
+// A condition is detected in one or more of these ways:
 //
-// Each host sums up its problems in a [Report], and [Evaluate] makes one [Status] of the reports of all. That
-// is the verdict of lateral status, mesh and top, of the dashboard, and of the metric lateral_healthy.
+//   - From the status of nodes. The row's Find is a function of cache.Status that uses no clock or
+//     I/O. A node and a command that queries several nodes therefore agree, and the status of an
+//     older release can be evaluated too.
+//   - From samples. Package history measures what shows only over time, and raises the condition by
+//     its code.
+//   - From Prometheus series. contrib/prometheus/alerts.yml is generated from the table.
 //
-// Code decides by codes and fields, and never by a sentence. Where released builds send only a
-// sentence, compat.go classifies it.
+// Each host collects its own problems in a [Report], and [Evaluate] merges the reports of all hosts
+// into one [Status]. That status is the verdict shown by lateral status, mesh and top, by the
+// dashboard, and by the metric lateral_healthy.
+//
+// Code must base its decisions on codes and fields, never on the text of a message. Where older
+// releases send only text, compat.go classifies it.
+//
+// To learn the package, read these files in order:
+//
+//   - condition.go: the table and the fields of a row.
+//   - hosts.go: typical rows, with their Find functions.
+//   - problem.go: how a row and the facts become a message.
+//   - report.go: what one host reports.
+//   - judge.go: how the reports become one verdict.
 package health

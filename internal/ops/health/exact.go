@@ -19,7 +19,8 @@ const (
 	Fragile  = "fragile"
 )
 
-// exactConditions has causes before their effects, since lateral doctor shows the first problem of a group.
+// exactConditions lists causes before their effects, because lateral doctor shows only the first
+// problem of a Raft group.
 var exactConditions = []*Condition{
 	{
 		Code: "exact-disk", Level: Warning, Topic: TopicLoss, Headline: "Member's disk fails", Check: "exact", Only: InDoctor,
@@ -33,7 +34,8 @@ var exactConditions = []*Condition{
 		}),
 	},
 	{
-		// A stop could cost the only copy while a member catches up or a wanted vote is missing.
+		// Stopping a host could lose the only replica while a member is catching up, or while a
+		// required voter is missing.
 		Code: "catching-up", Level: Warning, Topic: TopicAgreement, Headline: "Member catches up", Unsettled: true, Check: "exact", Only: InDoctor,
 		Sentence: exactSentence,
 		Why:      "this member has not caught up with its group",
@@ -94,6 +96,7 @@ var exactConditions = []*Condition{
 
 const exactSentence = "exact {region}: {value}"
 
+// eachExactGroup returns a Finder that calls find for each entry of ExactRegions.
 func eachExactGroup(find func(x *Exact, report func(Problem))) Finder {
 	return func(c *Cluster, report func(Problem)) {
 		for _, x := range ExactRegions(c.Nodes) {
@@ -105,10 +108,12 @@ func eachExactGroup(find func(x *Exact, report func(Problem))) Finder {
 	}
 }
 
-// Refuses reports whether a group carries out no commands, and that is not expected to end by itself.
+// Refuses reports whether an exact region's Raft group refuses commands for a reason that is not
+// expected to pass without intervention. x may be nil.
 func Refuses(x *cache.ExactStatus) bool { return x != nil && x.Problem != "" && !x.Joining }
 
-// RecoveryHint continues the Problem of an exact region with the command, if it advises a recovery.
+// RecoveryHint returns " (lateral recover REGION)", to append to the problem of an exact region, if
+// the status advises a recovery. Otherwise it returns "".
 func RecoveryHint(r *cache.RegionStatus) string {
 	x := r.Exact
 	if x == nil {
@@ -124,7 +129,7 @@ func refusalText(region, service, why string) string {
 	return "exact region " + region + " refuses commands in " + service + ": " + why
 }
 
-// An Exact is the group of an exact region as a service of this host sees it.
+// An Exact is the status of an exact region's Raft group, as seen by one service on this host.
 type Exact struct {
 	Region  string `json:"region"`
 	Service string `json:"service"`
@@ -133,7 +138,8 @@ type Exact struct {
 	host string
 }
 
-// ExactRegions lists the exact regions of some services, once where these agree.
+// ExactRegions lists the exact regions of the given services. Services that agree on a region's
+// group and state share one entry.
 func ExactRegions(nodes []cache.Status) (all []Exact) {
 	for _, n := range nodes {
 		for _, r := range n.Regions {
@@ -147,7 +153,8 @@ func ExactRegions(nodes []cache.Status) (all []Exact) {
 	return all
 }
 
-// Summary says whether the region works, and which losses it survives.
+// Summary returns a sentence that says either why the region refuses commands, or how many failures
+// it can survive.
 func (x *Exact) Summary() string {
 	if x.Problem != "" {
 		return refusalText(x.Region, x.Service, x.Problem)
@@ -155,7 +162,7 @@ func (x *Exact) Summary() string {
 	return fmt.Sprintf("exact region %s survives the loss of %s or %s", x.Region, textfmt.Count(x.SurvivesVoters, "voter"), textfmt.Count(x.SurvivesHosts, "host"))
 }
 
-// Roles lists the members with role and lag.
+// Roles formats the group's members with their roles and lag.
 func (x *Exact) Roles() string {
 	var all []string
 	for _, m := range x.Members {

@@ -8,7 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// foundingConditions are the reasons for which a host without a list of hosts does not begin a cluster of its own.
+// foundingConditions are the reasons why a host that has no member list does not start a new
+// cluster of its own.
 var foundingConditions = []*Condition{
 	{
 		Code: "founders-missing", Level: Failure, Topic: TopicMesh, Headline: "Founders missing", Fault: true, Delay: 10 * time.Minute,

@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 )
 
-// Codes of conditions of the list of hosts.
+// Codes of conditions about the hosts in the member list.
 const (
 	HostMissing  = "host-missing"
 	TooFewCopies = "too-few-copies"
@@ -131,7 +131,8 @@ func hostsInState(state string) Finder {
 	return hostsMatching(func(h cache.HostStatus) bool { return h.State == state })
 }
 
-// hostsMatching reports each host once, however many nodes list it.
+// hostsMatching returns a Finder that reports each listed host for which match is true. A host is
+// reported once, even if several nodes list it.
 func hostsMatching(match func(cache.HostStatus) bool) Finder {
 	return func(c *Cluster, report func(Problem)) {
 		seen := map[string]bool{}
@@ -140,6 +141,8 @@ func hostsMatching(match func(cache.HostStatus) bool) Finder {
 				continue
 			}
 			for _, h := range slices.Concat(n.Order.Hosts, n.Order.LightHosts) {
+				// If the node has an Obstacle, that is reported separately and explains the node's
+				// own state.
 				explained := h.Self && n.Order.Obstacle != ""
 				if match(h) && !seen[h.ID] && !explained {
 					seen[h.ID] = true
@@ -150,6 +153,8 @@ func hostsMatching(match func(cache.HostStatus) bool) Finder {
 	}
 }
 
+// obstacleIs returns a Finder that reports the nodes whose replication status has the given
+// Obstacle.
 func obstacleIs(obstacle string) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		if n.Order != nil && n.Order.Obstacle == obstacle {

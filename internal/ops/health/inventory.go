@@ -12,7 +12,8 @@ import (
 	"lateral/cache"
 )
 
-// hostsOf returns the listed hosts and the other members that a node knows, each with what it reports.
+// hostsOf builds Status.Hosts from the member list and the other mesh members that n knows, and
+// fills in what each host reported. reports[0] must be n's own report.
 func hostsOf(n *cache.Status, reports []Report) []Host {
 	hosts := listedHosts(n)
 	add := func(h Host) {
@@ -21,6 +22,8 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 			hosts = append(hosts, h)
 		}
 	}
+	// Add the peers that are not in the member list. Linked peers come first, so that any member
+	// added afterwards is one without a link.
 	for _, e := range n.Endpoints {
 		for _, l := range e.Links {
 			add(Host{Name: processName(l.To), Address: l.To.Addr, Role: "peer", State: StateLinked})
@@ -30,17 +33,20 @@ func hostsOf(n *cache.Status, reports []Report) []Host {
 	for _, e := range n.Endpoints {
 		for _, m := range e.Members {
 			h := Host{Name: processName(MemberParty(m)), Address: m.Addr, Role: "peer", State: cache.HostMissing}
-			if m.Receive || e.Listen != "" { // two that only send need no link
+			if m.Receive || e.Listen != "" { // two send-only endpoints need no link
 				add(h)
 			}
 		}
 	}
 	for _, r := range reports {
-		if r.Host.Light != nil { // a light host knows the others only by their reports
+		// A light host knows the other light hosts only from their reports.
+		if r.Host.Light != nil {
 			add(Host{Name: r.Host.Name, Address: r.Host.Address, Role: "light", State: StateLinked})
 		}
 	}
-	writer := &reports[0] // lags are measured where writes begin
+	// Merge each report into its host's entry. Lag is measured from the host where writes start:
+	// the primary if it has reported, and otherwise this node.
+	writer := &reports[0]
 	for i := range reports {
 		r := &reports[i]
 		at := slices.IndexFunc(hosts, func(h Host) bool {
@@ -77,7 +83,9 @@ func listedHosts(n *cache.Status) (hosts []Host) {
 	return hosts
 }
 
-// withReport adds what a host says of itself to what the cluster says of it.
+// withReport combines h, the cluster's view of a host, with own, the host's report about itself.
+// The cluster's view determines the address and role, and also the state unless it is just
+// StateLinked.
 func (h Host) withReport(own Host) Host {
 	own.Address, own.Self, own.Role = h.Address, h.Self, h.Role
 	if h.State != StateLinked {
@@ -86,12 +94,14 @@ func (h Host) withReport(own Host) Host {
 	return own
 }
 
-// lacksReplica reports whether a node is a witness or a light host.
+// lacksReplica reports whether a node holds no full replica of the databases, because it is a
+// witness or a light host.
 func lacksReplica(n *cache.Status) bool {
 	isWitness := func(h cache.HostStatus) bool { return h.Self && h.Witness }
 	return n.Order != nil && (n.Order.Light != nil || slices.ContainsFunc(n.Order.Hosts, isWitness))
 }
 
+// databasesOf builds Status.Databases from n's regions, with numbered databases first.
 func databasesOf(n *cache.Status) []Database {
 	list := []Database{}
 	if lacksReplica(n) {
@@ -101,6 +111,7 @@ func databasesOf(n *cache.Status) []Database {
 	for _, r := range n.Memory.Regions {
 		memory[r.Region] = r.Data + r.Tombstones
 	}
+	// If several database numbers map to one region, show the lowest.
 	for number, region := range n.Databases {
 		if databaseRank(number) < databaseRank(numbers[region]) {
 			numbers[region] = number
@@ -110,6 +121,7 @@ func databasesOf(n *cache.Status) []Database {
 		r := &n.Regions[i]
 		d := Database{Name: cmp.Or(numbers[r.Region], r.Region), Region: r.Region, Service: n.Service, Mode: r.Mode, Policy: r.Policy,
 			Keys: r.Elements, Memory: memory[r.Region], OnDisk: disk != nil && slices.Contains(disk.Regions, r.Region)}
+		// A database without an eviction policy of its own follows the node's maxmemory-policy.
 		chosen := HasEvictingPolicy(r) || r.Policy == "noeviction"
 		if IsPlainDatabase(r.Region, r.Mode) && !chosen {
 			d.Policy = n.Memory.Policy
@@ -122,7 +134,8 @@ func databasesOf(n *cache.Status) []Database {
 	return list
 }
 
-// databaseRank orders numbers before names.
+// databaseRank returns a sort key that puts database numbers in numeric order, before all other
+// names.
 func databaseRank(name string) int {
 	if number, err := strconv.Atoi(name); err == nil {
 		return number

@@ -48,9 +48,10 @@ var javaConditions = []*Condition{
 	},
 }
 
-// countJava returns the number of connected Java processes. A process has several connections, which cannot always be
-// matched: JCS 1.3 has one id in its datagrams and another in its messages, and a listed peer has none. So each way to
-// count gives a lower bound, and the highest is returned.
+// countJava estimates the number of connected Java processes. A process has several connections,
+// which cannot always be matched to each other: JCS 1.3 uses one ID in its datagrams and another in
+// its messages, and a statically listed peer has no ID. So countJava counts in three ways, each a
+// lower bound, and returns the highest count.
 func countJava(nodes []cache.Status) (most int) {
 	announced, writers := map[string]bool{}, map[string]bool{}
 	for _, n := range nodes {
@@ -58,10 +59,13 @@ func countJava(nodes []cache.Status) (most int) {
 			notJava := map[string]bool{}
 			for _, j := range e.JavaNodes {
 				notJava[j.ID] = j.Lateral || j.Observer
-				if e.ListenOnly && !notJava[j.ID] && e.JavaDown[j.Addr] == "" { // an observer dials no node
+				// a listen-only endpoint dials no node, so count the nodes that it hears
+				if e.ListenOnly && !notJava[j.ID] && e.JavaDown[j.Addr] == "" {
 					announced[j.ID] = true
 				}
 			}
+			// Count outgoing connections by number and by ID, and incoming connections by the ID in
+			// their messages.
 			dialled := 0
 			for _, l := range e.Links {
 				switch {

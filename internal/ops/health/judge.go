@@ -12,11 +12,13 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Evaluate returns the verdict of a node. The first report is its own, and the others are those of its peers.
+// Evaluate returns the cluster's health as the node n sees it. The first report must be n's own,
+// and the rest are from its peers.
 func Evaluate(n *cache.Status, reports ...Report) Status {
 	cluster := Of(*n)
 	s := Status{Now: n.Now.UTC(), Hosts: hostsOf(n, reports), Databases: databasesOf(n), Problems: []Problem{}, Warnings: []Problem{}}
 	s.Survives = survivalOf(n, s.Hosts, reports...)
+	// Relative conditions are not part of any report, so detect them from n's own status.
 	var seen Report
 	for _, p := range cluster.Select(func(c *Condition) bool { return c.Relative && c.Code != Down }) {
 		seen.Add(p, 0)
@@ -27,6 +29,8 @@ func Evaluate(n *cache.Status, reports ...Report) Status {
 		s.Warnings = mergeProblems(s.Warnings, reportedBy(r.Host.Name, r.Warnings))
 		s.Backup = newerBackup(s.Backup, r.Backup)
 	}
+	// Remove redundant problems while the names are still complete, and only then shorten the names
+	// for display.
 	s.dropConsequences()
 	s.adviseUpgrade()
 	s.shortenNames(NounsOf(*n))
@@ -34,7 +38,8 @@ func Evaluate(n *cache.Status, reports ...Report) Status {
 	return s
 }
 
-// addMissingLinks blames a member that has no link at all, and otherwise names both ends.
+// addMissingLinks adds the missing links to r's problems. If one end of a missing link has no links
+// at all, the problem blames that member. Otherwise it lists both ends.
 func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
 	linked := map[string]bool{self: true}
 	for _, l := range links.Links {
@@ -44,11 +49,13 @@ func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
 	for _, m := range links.Missing {
 		a, b := processName(m.From), processName(m.To)
 		p := Problem{Subject: b, Details: []string{m.Reason}}
+		// If one end is already reported as a missing host, the link only adds its reason to that
+		// problem.
 		host := slices.IndexFunc(r.Problems, func(p Problem) bool {
 			return p.Code == HostMissing && (p.isAbout(m.From) || p.isAbout(m.To))
 		})
 		switch {
-		case b == unknownMembers: // Apart says so
+		case b == unknownMembers: // reported by the Apart condition
 			continue
 		case host >= 0:
 			r.Problems[host].Details = p.Details
@@ -77,6 +84,8 @@ func processName(p cache.Party) string {
 	return p.Host + "/" + p.Service
 }
 
+// reportedBy returns a copy of list in which each problem is attributed to host, or to no host if
+// host is "".
 func reportedBy(host string, list []Problem) []Problem {
 	list = slices.Clone(list)
 	for i := range list {
@@ -88,7 +97,8 @@ func reportedBy(host string, list []Problem) []Problem {
 	return list
 }
 
-// mergeProblems lists a problem once, however many hosts report it.
+// mergeProblems appends more to list. A problem that is already in list is not repeated; its Hosts
+// are combined instead.
 func mergeProblems(list, more []Problem) []Problem {
 	for _, p := range more {
 		if i := slices.IndexFunc(list, p.isSame); i >= 0 {
@@ -111,7 +121,8 @@ func newerBackup(a, b *Backup) *Backup {
 	return a
 }
 
-// explainingCodes has for a code the others that explain it, if they have the same subject.
+// explainingCodes maps a code to the codes of the problems that explain it, provided that both have
+// the same subject.
 var explainingCodes = map[string][]string{
 	Behind:       {HostMissing, Down},
 	HostBehind:   {HostSlow},
@@ -122,11 +133,14 @@ var explainingCodes = map[string][]string{
 	"clock-skew": {"clock-wrong"},
 }
 
-// dropConsequences leaves out what another problem explains. At least one problem stays.
+// dropConsequences removes the problems and warnings that another problem explains. It never
+// removes all problems.
 func (s *Status) dropConsequences() {
 	all := slices.Clone(s.Problems)
 	explained := func(p Problem) bool {
 		return slices.ContainsFunc(all, func(cause Problem) bool {
+			// Refused commands are explained by any problem that causes refusals, whatever its
+			// subject.
 			if p.Code == Refusals {
 				return cause.Condition().Unready != "" || cause.Condition().obstacle || slices.Contains(refusingCodes, cause.Code)
 			}
@@ -139,9 +153,12 @@ func (s *Status) dropConsequences() {
 	s.Warnings = slices.DeleteFunc(s.Warnings, func(p Problem) bool { return explained(p) || slices.ContainsFunc(all, p.isSame) })
 }
 
+// refusingCodes are conditions under which clients get errors, and which therefore explain
+// Refusals.
 var refusingCodes = []string{MemoryRefusing, Refusing, cache.FaultUnwritable, RegionFull, TooFewCopies}
 
-// shortenNames gives hosts and databases the names that their users know. It comes last, because reports are joined by the full names.
+// shortenNames replaces the names of hosts and databases with the short names that users know. It
+// must run after merging, which matches reports by their full names.
 func (s *Status) shortenNames(nouns textfmt.Nouns) {
 	for i := range s.Hosts {
 		s.Hosts[i].Name = nouns.Name(s.Hosts[i].Name)
@@ -157,8 +174,9 @@ func (s *Status) shortenNames(nouns textfmt.Nouns) {
 	}
 }
 
-// Require keeps a status from being healthy beside a mesh that is incomplete. One service does not
-// see what is wrong with another one of its host that is not linked with it.
+// Require adds an Incomplete problem if the mesh is not complete and s has no other problem, and
+// then updates the verdict. This covers a problem in another service on the same host, which a
+// service cannot see unless the two are linked.
 func (s *Status) Require(complete bool) {
 	if !complete && len(s.Problems) == 0 {
 		s.Problems = append(s.Problems, Lookup(Incomplete).Describe(Problem{}))
@@ -166,6 +184,7 @@ func (s *Status) Require(complete bool) {
 	s.summarize()
 }
 
+// summarize sorts the hosts and problems, and sets Healthy and Summary.
 func (s *Status) summarize() {
 	slices.SortStableFunc(s.Hosts, func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
 	slices.SortStableFunc(s.Problems, func(a, b Problem) int { return cmp.Compare(b.Level, a.Level) })
@@ -182,14 +201,16 @@ func (s *Status) summarize() {
 	}
 }
 
-// Join returns one verdict for the services of a host, with further problems.
+// Join merges the statuses of all services on a host into one, and adds the problems in more.
 func Join(all []Status, more ...Problem) Status {
 	s := Status{Hosts: []Host{}, Databases: []Database{}, Survives: Survival{Text: []string{}}, Problems: mergeProblems([]Problem{}, more), Warnings: []Problem{}}
 	for i, part := range all {
 		if i == 0 {
 			s.Now, s.Survives = part.Now, part.Survives
 		}
-		known := len(s.Hosts) // hosts of one part may have the same name
+		// Look for duplicates only among the hosts of earlier parts, because two hosts in one part
+		// may have the same name. Prefer the entry that comes from the host itself.
+		known := len(s.Hosts)
 		for _, h := range part.Hosts {
 			at := slices.IndexFunc(s.Hosts[:known], func(o Host) bool { return o.Name == h.Name })
 			switch {

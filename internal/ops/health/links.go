@@ -112,10 +112,11 @@ func findMissingRoute(n *cache.Status, report func(Problem)) {
 	}
 }
 
-// maxMissing bounds the missing links that are listed.
+// maxMissing limits how many missing links are listed.
 const maxMissing = 8
 
-// findMissingLinks reports all as one problem, since one dead host takes a link from every other.
+// findMissingLinks reports all missing links as a single problem, because one dead host causes a
+// missing link to every other host.
 func findMissingLinks(c *Cluster, report func(Problem)) {
 	links := c.Links()
 	if links.Complete {
@@ -141,8 +142,8 @@ func LinksUp(m cache.MeshStatus) string {
 	return fmt.Sprintf("%d of %d links are up", m.Present, m.Expected)
 }
 
-// unreachableServices names the unreachable services: no service that was asked has a link
-// with them.
+// unreachableServices returns the names of up to maxMissing stale members that have no working link
+// at all.
 func unreachableServices(running []cache.Status, v cache.MeshStatus) (names []string) {
 	for _, st := range running {
 		for _, e := range st.Endpoints {
@@ -162,16 +163,17 @@ func unreachableServices(running []cache.Status, v cache.MeshStatus) (names []st
 	return names
 }
 
-// MissingText names the ends of a missing link, and the reason.
+// MissingText formats a missing link as its two ends and the reason.
 func MissingText(m cache.MissingLink) string {
 	return PartyText(m.From) + " – " + PartyText(m.To) + ": " + m.Reason
 }
 
-// PartyText is PartyName for a sentence.
+// PartyText returns the name of one end of a link, with the host name shortened for use in a
+// sentence.
 func PartyText(p cache.Party) string { return textfmt.Host(PartyName(p)) }
 
-// PartyName names an endpoint as HOST/SERVICE ENDPOINT, or by its address if no
-// more is known.
+// PartyName returns the full name of one end of a link, "HOST/SERVICE ENDPOINT", or its address if
+// the service is unknown.
 func PartyName(p cache.Party) string {
 	if p.Service == "" {
 		return p.Addr

@@ -12,19 +12,21 @@ import (
 	"lateral/cache"
 )
 
-// matchLinks finds the missing links in the status of one or more nodes. Every
-// two members of a group must have a link, and both ends must report it; a pair of which
-// neither end has reported counts as missing. A link between two nodes that were both asked is
-// listed once, as seen by the one that dialled.
+// matchLinks determines from the status of one or more nodes which links are up and which are
+// missing. Every two members of a discovery group must have a link. The link counts as up if at
+// least one end reports it and neither end's report omits it. If both ends were queried, the link
+// is listed once, as seen by the end that dialled.
 //
-// Members that share no region are linked too: deleting tombstones and strict leases both rely
-// on every member knowing all others, and to a third member a link that is missing on purpose
-// would look broken.
+// Even members that share no region must be linked. Deleting tombstones and strict leases both rely
+// on every member knowing all others, and to a third member an intentionally missing link would
+// look broken.
 func matchLinks(nodes []cache.Status) cache.MeshStatus {
 	v := &linkMatcher{members: map[string]cache.Member{}, rows: map[string]cache.Row{}, groups: map[string][]string{},
 		links: map[memberPair]cache.LinkStatus{}, processes: map[string]bool{}, checked: map[memberPair]bool{},
 		siblings: map[string][]cache.Sibling{}, asked: map[string]bool{}, troubles: map[memberPair]string{}}
-	for _, static := range []bool{false, true} { // endpoints without a group join the group of their members
+	// Add the endpoints with a discovery group first, so that endpoints with only static peer lists
+	// can join the group of their members.
+	for _, static := range []bool{false, true} {
 		for _, n := range nodes {
 			for _, e := range n.Endpoints {
 				if (e.Group == "") == static {
@@ -38,10 +40,11 @@ func matchLinks(nodes []cache.Status) cache.MeshStatus {
 	return v.checkAllPairs()
 }
 
-// unknownMembers is the far end of the missing link of an endpoint that is apart.
+// unknownMembers is a placeholder for the far end of a missing link. It is used for an endpoint
+// that cannot join the cluster (see cache.EndpointStatus.Apart).
 const unknownMembers = "others"
 
-// A memberPair of endpoint ids, the smaller first.
+// A memberPair holds two endpoint IDs, the smaller first.
 type memberPair struct{ a, b string }
 
 func pairOf(a, b string) memberPair {
@@ -51,26 +54,31 @@ func pairOf(a, b string) memberPair {
 	return memberPair{a, b}
 }
 
+// A linkMatcher collects what the endpoints report about their members and links, and then checks
+// each pair of members. A member's row (cache.Row) lists the links that the member says are up or
+// down.
 type linkMatcher struct {
-	members   map[string]cache.Member    // by id, or by address while no id is known
-	groups    map[string][]string        // cluster and group → members, in order of id
+	members   map[string]cache.Member    // keyed by memberKey
+	groups    map[string][]string        // "cluster|group" → keys of its members
 	rows      map[string]cache.Row       // the latest row of each member
-	ups       map[string]map[string]bool // member → ids in its row's up
+	ups       map[string]map[string]bool // member → set of the IDs in its row's Up
 	links     map[memberPair]cache.LinkStatus
-	troubles  map[memberPair]string // of links, as either end reports
+	troubles  map[memberPair]string // the link's Trouble, as reported by either end
 	processes map[string]bool
-	checked   map[memberPair]bool
-	siblings  map[string][]cache.Sibling // of linked members
-	java      []cache.LinkStatus         // with Java nodes
-	asked     map[string]bool            // members whose row comes from themselves
-	apart     []cache.MissingLink        // see cache.EndpointStatus.Apart
-	st        cache.MeshStatus
+	// checked holds the pairs that have already been checked.
+	checked  map[memberPair]bool
+	siblings map[string][]cache.Sibling // linked member → the other endpoints of its process
+	java     []cache.LinkStatus         // links to Java nodes
+	asked    map[string]bool            // members that were queried directly
+	apart    []cache.MissingLink        // see cache.EndpointStatus.Apart
+	st       cache.MeshStatus
 }
 
 func memberKey(m cache.Member) string { return cmp.Or(m.ID, m.Addr, m.Node+"/"+m.Endpoint) }
 
-// expectSiblings adds the endpoints of linked processes that belong to the groups of the nodes
-// asked but are missing there. Without them the mesh would only look complete.
+// expectSiblings adds the other endpoints of linked processes as members, if they are configured
+// for one of the known groups but have not appeared in it. Without them the mesh would wrongly look
+// complete.
 func (v *linkMatcher) expectSiblings() {
 	for id, siblings := range v.siblings {
 		of := v.members[id]
@@ -89,14 +97,16 @@ func (v *linkMatcher) expectSiblings() {
 	}
 }
 
+// addEndpoint records the members, rows and links that one endpoint reports.
 func (v *linkMatcher) addEndpoint(e cache.EndpointStatus) {
 	group := e.Cluster + "|" + e.Group
 	if e.Group == "" {
 		group = v.staticGroup(e)
 	}
 	if e.ListenOnly {
-		group = "observer|" + e.ID // it is not a member of the group that it listens to
+		group = "observer|" + e.ID // a listen-only endpoint is not a member of its group
 	}
+	// For each member, keep its description of itself, or else the most recent description.
 	for _, m := range e.Members {
 		k := memberKey(m)
 		old, known := v.members[k]
@@ -112,8 +122,8 @@ func (v *linkMatcher) addEndpoint(e cache.EndpointStatus) {
 		}
 	}
 	for _, r := range e.Matrix {
-		// A node's own row counts, not a later copy from another node: its links and siblings
-		// belong to the same status.
+		// Prefer a node's own row even to a newer copy from another node, because only the own row
+		// is consistent with the links and siblings in that node's status.
 		own := r.ID == e.ID
 		old, known := v.rows[r.ID]
 		newer := !known || old.Heard.Before(r.Heard)
@@ -133,14 +143,16 @@ func (v *linkMatcher) addEndpoint(e cache.EndpointStatus) {
 		v.siblings[l.PeerID] = l.Siblings
 		p := pairOf(e.ID, l.PeerID)
 		v.troubles[p] = cmp.Or(v.troubles[p], l.Trouble)
+		// If both ends report the link, keep the dialling end's report.
 		if _, ok := v.links[p]; !ok || l.Direction == "out" {
 			v.links[p] = l
 		}
 	}
 }
 
-// staticGroup returns the group of an endpoint that has only static lists: the members that it
-// knows, together with every group that contains one of them.
+// staticGroup chooses the group for an endpoint that has only static peer lists. The endpoint joins
+// a group that already contains one of its members, and any static groups that it connects are
+// merged into that group. If there is no such group, it gets a new one.
 func (v *linkMatcher) staticGroup(e cache.EndpointStatus) string {
 	const static = "static|"
 	var met []string
@@ -152,7 +164,7 @@ func (v *linkMatcher) staticGroup(e cache.EndpointStatus) string {
 	if len(met) == 0 {
 		return static + e.ID
 	}
-	// groups with a discovery group first, so that the result is one of them if possible
+	// Sort discovery groups first, so that the result is a discovery group if possible.
 	slices.SortFunc(met, func(a, b string) int {
 		x, y := strings.HasPrefix(a, static), strings.HasPrefix(b, static)
 		if x != y && y {
@@ -176,6 +188,7 @@ func (v *linkMatcher) staticGroup(e cache.EndpointStatus) string {
 	return met[0]
 }
 
+// checkAllPairs checks every pair of members in each group, and returns the resulting status.
 func (v *linkMatcher) checkAllPairs() cache.MeshStatus {
 	v.st.Links, v.st.Missing, v.st.Nodes = []cache.LinkStatus{}, []cache.MissingLink{}, len(v.processes)
 	v.ups = make(map[string]map[string]bool, len(v.rows))
@@ -193,6 +206,7 @@ func (v *linkMatcher) checkAllPairs() cache.MeshStatus {
 		})
 		for i, a := range ids {
 			for _, b := range ids[i+1:] {
+				// Two members can share several groups, but their link counts once.
 				if p := pairOf(a, b); !v.checked[p] {
 					v.checked[p] = true
 					v.checkPair(v.members[a], v.members[b])
@@ -202,10 +216,13 @@ func (v *linkMatcher) checkAllPairs() cache.MeshStatus {
 	}
 	v.st.Missing = append(v.st.Missing, v.apart...)
 	v.st.Complete = len(v.st.Missing) == 0
-	v.st.Links = append(v.st.Links, v.java...) // it is unknown which links JCS nodes should have
+	// Java links are listed but not checked: it is unknown which should exist
+	v.st.Links = append(v.st.Links, v.java...)
 	return v.st
 }
 
+// checkPair records the link between a and b as either present or missing, unless they need no
+// link.
 func (v *linkMatcher) checkPair(a, b cache.Member) {
 	if !a.Receive && !b.Receive && a.ID != "" && b.ID != "" {
 		return // two nodes that only send need no link
@@ -219,11 +236,12 @@ func (v *linkMatcher) checkPair(a, b cache.Member) {
 		v.st.Missing = append(v.st.Missing, cache.MissingLink{From: MemberParty(a), To: MemberParty(b), Reason: trouble})
 		return
 	}
+	// One end's report is enough, unless the other end's row is known and omits the link.
 	denied := (aKnown && !aSays) || (bKnown && !bSays)
 	if !denied && (aSays || bSays) {
 		v.st.Present++
 		l, ok := v.links[pairOf(a.ID, b.ID)]
-		if !ok { // between two other hosts: known only from their rows
+		if !ok { // a link between two other hosts is known only from their rows
 			l = cache.LinkStatus{From: MemberParty(a), To: MemberParty(b), PeerID: b.ID, Protocol: "mesh", Regions: []string{}}
 		}
 		v.st.Links = append(v.st.Links, l)
@@ -233,6 +251,7 @@ func (v *linkMatcher) checkPair(a, b cache.Member) {
 		Reason: v.missingReason(a, b, ra, rb, aSays, bSays, aKnown, bKnown)})
 }
 
+// missingReason explains why a and b have no link. It prefers the reason that one of them reports.
 func (v *linkMatcher) missingReason(a, b cache.Member, ra, rb cache.Row, aSays, bSays, aKnown, bKnown bool) string {
 	why := cmp.Or(ra.Down[memberKey(b)], rb.Down[memberKey(a)])
 	switch {
@@ -256,7 +275,7 @@ func (v *linkMatcher) missingReason(a, b cache.Member, ra, rb cache.Row, aSays, 
 	return why
 }
 
-// MemberParty returns a member as the end of a link.
+// MemberParty converts a member into a cache.Party, which describes one end of a link.
 func MemberParty(m cache.Member) cache.Party {
 	return cache.Party{Host: m.Host, Service: m.Service, Endpoint: m.Endpoint, Addr: m.Addr, PID: m.PID}
 }

@@ -46,12 +46,16 @@ var memoryConditions = []*Condition{
 
 func refusesWrites(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately }
 
-// isUnexpectedlyFull is false of a node on which a cache makes room.
+// isUnexpectedlyFull reports whether a node is at its memory limit without being configured as a
+// cache, for which that is normal. It returns false if the node refuses writes, which is a separate
+// condition.
 func isUnexpectedlyFull(n *cache.Status) bool {
 	makesRoom := func(r cache.RegionStatus) bool { return HasEvictingPolicy(&r) && r.Elements > 0 }
 	m := &n.Memory
 	if lacksReplica(n) && m.Used() < m.DataLimit/2 {
-		return false // Full is that of a peer, and only a copy shows whether there are keys to evict
+		// Here m.Full describes a peer, and only a host with a replica can tell whether there are
+		// keys to evict.
+		return false
 	}
 	return m.Full && !refusesWrites(m) && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
 }
@@ -64,10 +68,11 @@ func findMemoryProblems(troubled func(*cache.Status) bool) Finder {
 	})
 }
 
-// maxFillers is how many regions are named as what fills the memory.
+// maxFillers is how many of the largest regions MemoryFillers lists.
 const maxFillers = 3
 
-// MemoryUse says how much of its share of the memory limit the data takes.
+// MemoryUse returns a sentence that compares the size of the data with the part of maxmemory that
+// is available for data.
 func MemoryUse(m *cache.MemoryStatus) string {
 	if m.Limit == 0 {
 		return fmt.Sprintf("data takes %s, and there is no limit", textfmt.Bytes(m.Used()))
@@ -76,7 +81,8 @@ func MemoryUse(m *cache.MemoryStatus) string {
 		textfmt.Bytes(m.Used()), textfmt.Bytes(m.DataLimit), textfmt.Bytes(m.Limit))
 }
 
-// MemoryFillers names the largest regions, and the tombstones if they take a tenth or more.
+// MemoryFillers lists the largest regions with their sizes. It adds the tombstones if they take a
+// tenth or more of the memory in use.
 func MemoryFillers(m *cache.MemoryStatus) string {
 	var parts []string
 	for _, r := range m.Regions[:min(len(m.Regions), maxFillers)] {
@@ -91,7 +97,8 @@ func MemoryFillers(m *cache.MemoryStatus) string {
 	return cmp.Or(text, "-")
 }
 
-// MemoryTrouble says what a full memory does to writes; "" if it is not full.
+// MemoryTrouble returns a sentence that says how the full memory affects writes, or "" if the
+// memory is not full.
 func MemoryTrouble(m *cache.MemoryStatus) string {
 	switch {
 	case m.Refusing && m.Peer != "":
@@ -108,10 +115,11 @@ func MemoryTrouble(m *cache.MemoryStatus) string {
 	return ""
 }
 
-// isCache reports whether a full memory is the normal state.
+// isCache reports whether full memory is the node's normal state, because it has a backing tier or
+// an allkeys eviction policy.
 func isCache(m *cache.MemoryStatus) bool { return m.Backed || strings.HasPrefix(m.Policy, "allkeys-") }
 
-// WhenFull says what the policy does at the limit.
+// WhenFull describes what the node does when it reaches its memory limit.
 func WhenFull(m *cache.MemoryStatus) string {
 	switch {
 	case m.Backed:

@@ -85,7 +85,8 @@ var nodeConditions = []*Condition{
 	},
 }
 
-// reasonsNamed finds reasons that the public API derives from a status.
+// reasonsNamed returns a Finder that reports the readiness reasons with the given name, as
+// cache.Status.Reasons derives them.
 func reasonsNamed(name string) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		for _, r := range n.Reasons() {
@@ -96,6 +97,8 @@ func reasonsNamed(name string) Finder {
 	})
 }
 
+// findTooFew reports if fewer than c.Wanted nodes are known, or if enough are known but too many of
+// them have no peer.
 func findTooFew(c *Cluster, report func(Problem)) {
 	links, node := c.Links(), NounsOf(c.Nodes...).Node()
 	links.Nodes += links.JavaNodes

@@ -70,7 +70,8 @@ func warningsWithCode(code string) Finder {
 	})
 }
 
-// warningCause takes a code of a newer service for Unrestored, so that no warning is dropped.
+// warningCause returns the cause of a persistence warning. An unknown code from a newer service is
+// treated as Unrestored, so that the warning is still reported.
 func warningCause(p *cache.PersistenceStatus, warning string) cache.Cause {
 	cause, coded := p.Causes[warning]
 	if !coded {

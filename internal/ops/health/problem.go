@@ -10,35 +10,38 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A Problem is one occurrence of a condition. A Finder sets the facts. It sets Text, Why or Remedy
-// only if the wording depends on them; otherwise these come from the row.
+// A Problem is one occurrence of a condition. A Finder fills in the facts, such as Subject and
+// Value, and Condition.Describe generates the texts from the condition's templates. A Finder sets
+// Text, Why or Remedy itself only if the wording depends on the facts.
 type Problem struct {
 	Code    string `json:"code"`
 	Level   Level  `json:"level"`
-	Host    string `json:"host,omitempty"` // with Service, the node that has it
+	Host    string `json:"host,omitempty"` // Host and Service identify the node that has the problem
 	Service string `json:"service,omitempty"`
 	Region  string `json:"region,omitempty"`
-	Key     string `json:"key,omitempty"`     // of a setting, or what else tells problems of one subject apart
-	Subject string `json:"subject,omitempty"` // by default the region, or else the node
+	// a setting's name, or anything else that distinguishes problems with one subject
+	Key     string `json:"key,omitempty"`
+	Subject string `json:"subject,omitempty"` // defaults to the region, or else the node
 	Value   string `json:"-"`
 
 	Text    string   `json:"text"`
 	Why     string   `json:"why,omitempty"`
 	Remedy  string   `json:"remedy,omitempty"` // an indented line is a command
 	Details []string `json:"details,omitempty"`
-	Hosts   []string `json:"hosts,omitempty"`   // in a Status, those that report it
+	Hosts   []string `json:"hosts,omitempty"`   // in a Status, the hosts that report the problem
 	Because string   `json:"because,omitempty"` // the code of another problem, which explains this one
 
 	// These are for lateral doctor, which reports on one host.
-	LocalText string   `json:"-"` // Text without the name of that host
-	About     []string `json:"-"` // see doctor.Finding
-	Elsewhere bool     `json:"-"` // it can be mended on another host only
+	LocalText string   `json:"-"` // Text without the host's name
+	About     []string `json:"-"` // see doctor.Finding.About
+	Elsewhere bool     `json:"-"` // the problem can be fixed only on another host
 }
 
-// Condition returns the row of the problem.
+// Condition returns the condition that p is an occurrence of.
 func (p *Problem) Condition() *Condition { return Lookup(p.Code) }
 
-// ID stays the same while the figures in the text change.
+// ID returns an identifier for the problem that stays the same while the numbers in its text
+// change.
 func (p *Problem) ID() string {
 	return strings.Join([]string{p.Code, p.Host, p.Service, p.Subject, p.Key}, "|")
 }
@@ -48,7 +51,8 @@ func (p *Problem) RemedyLine() string {
 	return strings.ReplaceAll(strings.ReplaceAll(p.Remedy, "\n    ", " "), "\n", "; ")
 }
 
-// Describe completes a problem with the code, severity and texts of its condition.
+// Describe returns p with the code and severity of c, and with any empty texts generated from c's
+// templates.
 func (c *Condition) Describe(p Problem) Problem {
 	process := p.Host + "/" + p.Service
 	node := textfmt.Host(process)
@@ -59,6 +63,8 @@ func (c *Condition) Describe(p Problem) Problem {
 	p.LocalText = cmp.Or(p.LocalText, p.Text, p.expand(c.Sentence, p.Service))
 	p.Text = cmp.Or(p.Text, p.expand(c.Sentence, node))
 	p.Why = cmp.Or(p.Why, p.expand(c.Why, node))
+	// The first remedy that is not empty wins: the Finder's, RedisRemedy, RemedyFor, and then
+	// Remedy.
 	if textfmt.IsDatabase(p.Subject) {
 		p.Remedy = cmp.Or(p.Remedy, p.expand(c.RedisRemedy, node))
 	}
@@ -69,7 +75,8 @@ func (c *Condition) Describe(p Problem) Problem {
 	return p
 }
 
-// expand fills in a template in one pass, so braces in names stay as they are.
+// expand replaces the placeholders in template; see Condition.Sentence. Substituted text is not
+// scanned again, so braces in a name are left alone.
 func (p *Problem) expand(template, node string) string {
 	before, rest, found := strings.Cut(template, "{")
 	if !found {
@@ -100,10 +107,11 @@ func (p *Problem) expand(template, node string) string {
 	return before + word + p.expand(rest, node)
 }
 
-// A Finder reports each occurrence of a condition.
+// A Finder calls report for each occurrence of a condition in c.
 type Finder func(c *Cluster, report func(Problem))
 
-// EachNode makes a Finder that examines one node at a time.
+// EachNode returns a Finder that calls find for each node, and sets Host and Service in the
+// reported problems.
 func EachNode(find func(n *cache.Status, report func(Problem))) Finder {
 	return func(c *Cluster, report func(Problem)) {
 		for i := range c.Nodes {
@@ -116,7 +124,8 @@ func EachNode(find func(n *cache.Status, report func(Problem))) Finder {
 	}
 }
 
-// EachRegion makes a Finder that examines each region of each node.
+// EachRegion returns a Finder that calls find for each region of each node, and sets Region in the
+// reported problems.
 func EachRegion(find func(r *cache.RegionStatus, report func(Problem))) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		var r *cache.RegionStatus
@@ -131,7 +140,7 @@ func EachRegion(find func(r *cache.RegionStatus, report func(Problem))) Finder {
 	})
 }
 
-// EachEndpoint makes a Finder that examines each endpoint of each node.
+// EachEndpoint returns a Finder that calls find for each endpoint of each node.
 func EachEndpoint(find func(e *cache.EndpointStatus, report func(Problem))) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		for i := range n.Endpoints {

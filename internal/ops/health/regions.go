@@ -123,7 +123,7 @@ var regionConditions = []*Condition{
 		Sentence: "{region} has keys that two nodes {value} concurrently",
 		Why:      "in a replicated region each node decides alone, so counters, locks and queues go wrong",
 		Remedy:   "set " + cache.OrderedLine("{subject}") + " on all nodes, and restart them",
-		Sampled:  true, Harmful: true, Linger: time.Hour, // until an operator is likely to have seen it
+		Sampled:  true, Harmful: true, Linger: time.Hour, // long enough for an operator to notice
 		Alert: Alert{"LateralWritesCollide", "increase(lateral_region_collisions_total[1h]) > 0",
 			"Two nodes increment, pop, append to or lock one key of {{ $labels.region }} concurrently",
 			"Counters, locks and queues go wrong. lateral doctor names the keys. Set jcs.region.{{ $labels.region }}.cacheattributes.Mode=ordered."},
@@ -161,8 +161,8 @@ func findUnwritable(n *cache.Status, report func(Problem)) {
 		r := &n.Regions[i]
 		p := Problem{Region: r.Region, Subject: r.Region, Value: r.Unwritable}
 		if x := r.Exact; x != nil {
-			p.Value = cmp.Or(p.Value, x.Problem) // released services report only that
-			if x.Joining {                       // it is unready, and its group works
+			p.Value = cmp.Or(p.Value, x.Problem) // older releases report only x.Problem
+			if x.Joining {                       // a joining member is just unready; its group works
 				continue
 			}
 			p.Text = refusalText(r.Region, n.Service, p.Value)
@@ -188,12 +188,13 @@ func findEvicted(r *cache.RegionStatus, report func(Problem)) {
 	report(Problem{Value: text})
 }
 
-// LeaseName names the member that grants a lease.
+// LeaseName returns the name of the member that grants a lease.
 func LeaseName(l cache.LeaseStatus) string {
 	return PartyName(cache.Party{Host: l.Host, Service: l.Service, Endpoint: l.Endpoint, Addr: l.Addr})
 }
 
-// findPartitions reports each once, although all nodes know of it.
+// findPartitions reports each unacknowledged network partition in which one side's writes were
+// discarded. All nodes list the same partition, but it is reported once.
 func findPartitions(c *Cluster, report func(Problem)) {
 	seen := map[string]bool{}
 	EachNode(func(n *cache.Status, report func(Problem)) {
@@ -215,7 +216,8 @@ func findPartitions(c *Cluster, report func(Problem)) {
 	})(c, report)
 }
 
-// HasEvictingPolicy reports whether the operator has made a region a cache, by choosing such a policy of Redis.
+// HasEvictingPolicy reports whether the operator has made a region a cache, by giving it one of
+// Redis's allkeys-* or volatile-* eviction policies.
 func HasEvictingPolicy(r *cache.RegionStatus) bool {
 	return strings.HasPrefix(r.Policy, "allkeys-") || strings.HasPrefix(r.Policy, "volatile-")
 }

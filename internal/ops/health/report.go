@@ -11,16 +11,18 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A Report is the part of a Status that only one host knows. Peers exchange it as JSON.
+// A Report is one host's contribution to a Status: what only that host knows about itself. Peers
+// exchange reports as JSON.
 type Report struct {
 	Host     Host                     `json:"host"`
 	Backup   *Backup                  `json:"backup,omitempty"`
-	Delays   map[string]time.Duration `json:"delays,omitempty"` // of its links, by peer
+	Delays   map[string]time.Duration `json:"delays,omitempty"` // the delay of its link to each peer
 	Problems []Problem                `json:"problems,omitempty"`
 	Warnings []Problem                `json:"warnings,omitempty"`
 }
 
-// ReportOf returns what the status of a node shows. A service may know more reasons than Reasons returns.
+// ReportOf builds a node's report from its status. reasons says why the node is unready. It is a
+// parameter because a service may know more reasons than Reasons returns.
 func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 	r := Report{Host: Host{Name: nodeName(n), State: StateReady, Reported: true, Version: n.Version,
 		Memory: n.Memory.Used(), MemoryLimit: n.Memory.DataLimit}}
@@ -30,8 +32,12 @@ func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 	for i := range n.Regions {
 		r.Host.Keys += n.Regions[i].Elements
 	}
+	// Each host detects relative conditions for itself, and the brief conditions are added from
+	// reasons below.
 	for _, p := range Of(*n).Select(func(c *Condition) bool { return !c.Relative && !c.brief }) {
-		if p.Code == cache.FaultUnwritable && n.Order != nil && p.Value == n.Order.Problem { // all ordered regions say the same
+		// All databases report this same problem. Clear the subject, so that the reports are merged
+		// into one.
+		if p.Code == cache.FaultUnwritable && n.Order != nil && p.Value == n.Order.Problem {
 			p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "no database takes writes"
 		}
 		r.Add(p, 0)
@@ -48,12 +54,14 @@ func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 
 func nodeName(n *cache.Status) string { return n.Host + "/" + n.Service }
 
-// HasCode reports whether one of some problems has a code.
+// HasCode reports whether list contains a problem with the given code.
 func HasCode(list []Problem, code string) bool {
 	return slices.ContainsFunc(list, func(p Problem) bool { return p.Code == code })
 }
 
-// Add files a problem that has lasted for some time. It alone decides what makes a cluster unhealthy.
+// Add files p, which has existed for the duration lasted, under Problems or Warnings. It ignores a
+// problem of level OK. This is the only place that decides which conditions make a cluster
+// unhealthy.
 func (r *Report) Add(p Problem, lasted time.Duration) {
 	switch c := p.Condition(); {
 	case p.Level == OK:
@@ -65,13 +73,16 @@ func (r *Report) Add(p Problem, lasted time.Duration) {
 	}
 }
 
-// addReason lists why the node is unready, once for all regions that wait for the same.
+// addReason marks the host as unready, and adds a problem for the reason. Regions that are unready
+// for the same reason share one problem.
 func (r *Report) addReason(n *cache.Status, reason cache.Reason) {
 	r.Host.State = StateUnready
 	text := textfmt.Host(r.Host.Name) + " is not ready: " + reason.Why
 	if slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Text == text || p.LocalText == reason.Why }) {
 		return
 	}
+	// If an obstacle already explains why the databases are unready, the reason becomes a detail of
+	// that problem.
 	for i := range r.Problems {
 		if p := &r.Problems[i]; p.Condition().obstacle && reason.Name == cache.ReasonRegion {
 			p.Details = []string{reason.Why}
@@ -85,7 +96,9 @@ func (r *Report) addReason(n *cache.Status, reason cache.Reason) {
 	}
 }
 
-// keepsAllOnDisk ignores the regions whose elements can be loaded from a source.
+// keepsAllOnDisk reports whether the node persists all of its exact and replicated regions, and has
+// no disk problems. Other regions do not count, because their elements can be reloaded from a
+// source.
 func keepsAllOnDisk(n *cache.Status) bool {
 	disk := n.OnDisk()
 	if disk == nil || len(disk.Problems) > 0 {
@@ -97,7 +110,8 @@ func keepsAllOnDisk(n *cache.Status) bool {
 	})
 }
 
-// NounsOf returns those of Redis for nodes that have nothing but the databases of lateral run.
+// NounsOf chooses the terminology for messages. It returns the Redis terms (host, database) if the
+// nodes have only the plain databases of lateral run, and the JCS terms (node, region) otherwise.
 func NounsOf(nodes ...cache.Status) textfmt.Nouns {
 	ofJCS := func(n cache.Status) bool {
 		declared := func(r cache.RegionStatus) bool { return !IsPlainDatabase(r.Region, r.Mode) }
@@ -109,7 +123,8 @@ func NounsOf(nodes ...cache.Status) textfmt.Nouns {
 	return textfmt.Redis
 }
 
-// IsPlainDatabase reports whether a region is a Redis database as it is without a JCS file.
+// IsPlainDatabase reports whether a region is a Redis database in the default mode, as it would be
+// without a JCS file.
 func IsPlainDatabase(region, mode string) bool {
 	return textfmt.IsDatabase(region) && mode == coherence.Ordered.String()
 }

@@ -16,7 +16,7 @@ import (
 // Codes that other packages look for.
 const (
 	Strangers = "strangers" // peers were refused
-	OpenHTTP  = "open-http" // a port bypasses the password
+	OpenHTTP  = "open-http" // an HTTP port serves keys without the Redis password
 )
 
 var securityConditions = []*Condition{
@@ -102,7 +102,7 @@ const (
 	certificateRemedy = "renew the certificate in CertFile"
 )
 
-// RotationObstacle says why a rotation of the secret has not ended.
+// RotationObstacle explains why a rotation of the cluster secret has not finished.
 func RotationObstacle(r *cache.Rotation) string {
 	var hosts []string
 	for _, h := range r.Awaited {
@@ -125,7 +125,8 @@ func findCertificates(expired bool) Finder {
 	})
 }
 
-// findOpen explains the consequences once; further endpoints refer to that.
+// findOpen reports the endpoints that accept peers without a secret. Only the first endpoint
+// without any secret gets the full explanation, and the later ones refer to it.
 func findOpen(c *Cluster, report func(Problem)) {
 	explained, nouns := false, NounsOf(c.Nodes...)
 	EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {

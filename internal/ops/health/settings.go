@@ -14,7 +14,8 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// Remark is the code of a difference in settings that changes no answer.
+// Remark is the code for a harmless difference in settings: one that does not affect what clients
+// see.
 const Remark = "remark"
 
 var settingConditions = []*Condition{
@@ -52,23 +53,27 @@ var settingConditions = []*Condition{
 	},
 }
 
-// ModeKey is the Key of a difference in the mode of a region.
+// ModeKey is the Problem.Key for hosts that differ in a region's mode.
 const ModeKey = "Mode"
 
-// PersistKey is the Key of a difference in whether a region is kept on disk.
+// PersistKey is the name of the setting that says whether a region is kept on disk, as it appears
+// in a difference between hosts.
 const PersistKey = "Persist"
 
-// maxPlaces bounds the nodes that are named for one value of a setting.
+// maxPlaces limits how many nodes a message lists for each value of a setting.
 const maxPlaces = 3
 
-// A settingConflict is one setting with its values on the nodes that differ in it.
+// A settingConflict is a setting whose value differs between nodes.
 type settingConflict struct {
+	// effect describes the consequence for clients. It is "" if the difference is harmless.
 	region, key, effect string
-	places              map[string][]string // value → nodes, each with its line
-	needsUpgrade        bool                // a node cannot have the value of the others
+	// value → the nodes that have it, with the location in their configuration
+	places       map[string][]string
+	needsUpgrade bool // a node is too old to support the other nodes' value
 }
 
-// settingConflicts joins the differences of all links, so that each setting is reported once.
+// settingConflicts groups the differences that all links report by setting, so that each setting is
+// reported once.
 func settingConflicts(nodes []cache.Status) (list []*settingConflict) {
 	bySetting := map[[3]string]*settingConflict{}
 	for _, n := range nodes {
@@ -117,8 +122,7 @@ func (d *settingConflict) String() string {
 	return text
 }
 
-// Remarks lists the differences in settings between some nodes and their peers that change no
-// answer.
+// Remarks describes the harmless differences in settings between the given nodes and their peers.
 func Remarks(nodes ...cache.Status) (list []string) {
 	for _, d := range settingConflicts(nodes) {
 		if d.effect == "" {
@@ -128,7 +132,8 @@ func Remarks(nodes ...cache.Status) (list []string) {
 	return list
 }
 
-// maxRemarks is how many remarks are listed. Services of different kinds have dozens.
+// maxRemarks is the most remarks that are listed individually. Services of different kinds can have
+// dozens, which are then only counted.
 const maxRemarks = 3
 
 func findRemarks(c *Cluster, report func(Problem)) {
@@ -154,10 +159,11 @@ func findSettings(c *Cluster, report func(Problem)) {
 	}
 }
 
-// findUnequalPersist finds the peers that keep a shared region on disk while the service does not, or the reverse.
+// findUnequalPersist reports the peers that persist a shared region while this service does not, or
+// the reverse.
 func findUnequalPersist(st *cache.Status, report func(Problem)) {
 	nouns := NounsOf(*st)
-	regions := map[string][]string{} // by the description of the two nodes
+	regions := map[string][]string{} // description of the difference → the regions that it affects
 	for _, e := range st.Endpoints {
 		for _, l := range e.Links {
 			for _, d := range l.Differences {
@@ -174,7 +180,8 @@ func findUnequalPersist(st *cache.Status, report func(Problem)) {
 	}
 }
 
-// findSmallPeer finds the replicated regions that a node evicts from and does not keep on disk, as a peer does.
+// findSmallPeer reports the replicated regions from which this node has evicted keys, and which a
+// peer persists but this node does not.
 func findSmallPeer(st *cache.Status, report func(Problem)) {
 	keptElsewhere := map[string]bool{}
 	for _, e := range st.Endpoints {
@@ -192,7 +199,8 @@ func findSmallPeer(st *cache.Status, report func(Problem)) {
 	}
 }
 
-// SettingsDiffer reports whether nodes differ in a setting that changes answers.
+// SettingsDiffer reports whether faults includes a difference in settings that affects what clients
+// see.
 func SettingsDiffer(faults []cache.Fault) bool {
 	return slices.ContainsFunc(faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 }

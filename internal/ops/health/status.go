@@ -8,57 +8,59 @@ import (
 	"lateral/cache"
 )
 
-// A Status is the verdict on a cluster, as one host sees it. It is the JSON of lateral status and of
-// GET /v1/cluster, which is a stable interface.
+// A Status is the health of a cluster, as one host sees it. Its JSON form is the output of lateral
+// status and of GET /v1/cluster, and must stay compatible.
 type Status struct {
 	Now     time.Time `json:"now"`
 	Healthy bool      `json:"healthy"` // there are no Problems
 	Summary string    `json:"summary"`
 
-	Hosts     []Host     `json:"hosts"`     // by name
-	Databases []Database `json:"databases"` // by number, and then the other regions
-	Backup    *Backup    `json:"backup"`    // the latest of all hosts; nil if none is known
+	Hosts     []Host     `json:"hosts"`     // sorted by name
+	Databases []Database `json:"databases"` // sorted by number, followed by the other regions
+	Backup    *Backup    `json:"backup"`    // the newest backup on any host; nil if none is known
 	Survives  Survival   `json:"survives"`
 
 	Problems []Problem `json:"problems"` // the worst first
-	Warnings []Problem `json:"warnings"` // they leave the cluster healthy
+	Warnings []Problem `json:"warnings"` // these do not make the cluster unhealthy
 }
 
-// A Host is a process of the cluster.
+// A Host describes one Lateral process in the cluster.
 type Host struct {
-	Name    string `json:"name"` // with /SERVICE, unless it is the default one and has only Redis databases
+	// includes /SERVICE, except for the default service with only Redis databases
+	Name    string `json:"name"`
 	Address string `json:"address,omitempty"`
 	Self    bool   `json:"self,omitempty"`
-	Role    string `json:"role"`  // primary, copy, witness or light; peer without ordered databases
-	State   string `json:"state"` // ready, unready, behind, missing, refused, or linked if it sends no report
+	// primary, copy (a replica), witness or light; peer if not in a member list
+	Role  string `json:"role"`
+	State string `json:"state"` // ready, unready, behind, missing, refused, or linked if it sends no report
 
 	// The other fields are known only if the host has reported.
 	Reported    bool   `json:"reported"`
 	Version     string `json:"version,omitempty"`
 	Memory      int64  `json:"memory"`       // bytes of data
-	MemoryLimit int64  `json:"memory_limit"` // for Memory; 0 is none
+	MemoryLimit int64  `json:"memory_limit"` // the limit for Memory; 0 means no limit
 	Keys        int    `json:"keys"`
 	Clients     int    `json:"clients"`
-	Lag         int64  `json:"lag_ms"`  // how long it takes to confirm a write
-	OnDisk      bool   `json:"on_disk"` // its data outlasts a restart of the machine
+	Lag         int64  `json:"lag_ms"`  // milliseconds that the host takes to confirm a write
+	OnDisk      bool   `json:"on_disk"` // its data survives a reboot
 
 	Light *cache.LightStatus `json:"light,omitempty"` // nil unless it is a light host
 }
 
-// The states of a Host, beside cache.HostBehind, HostMissing and HostRefused.
+// The states of a Host, in addition to cache.HostBehind, cache.HostMissing and cache.HostRefused.
 const (
 	StateReady   = "ready"
 	StateUnready = "unready"
 	StateLinked  = "linked"
 )
 
-// A Database is a Redis database, or a region that is none.
+// A Database describes a Redis database or any other region.
 type Database struct {
-	Name    string `json:"name"` // its number, or else the region
+	Name    string `json:"name"` // the database number, or else the region's name
 	Region  string `json:"region"`
 	Service string `json:"service"`
 	Mode    string `json:"mode"`
-	Policy  string `json:"policy"` // of eviction
+	Policy  string `json:"policy"` // the eviction policy
 	Keys    int    `json:"keys"`
 	Memory  int64  `json:"memory"`
 	OnDisk  bool   `json:"on_disk"`
@@ -72,10 +74,10 @@ type Backup struct {
 	Bytes int64     `json:"bytes,omitempty"`
 }
 
-// A Survival says which failures the cluster survives at present.
+// A Survival says which failures the cluster can currently survive.
 type Survival struct {
-	Hosts   int      `json:"hosts"`   // so many can fail at once, and the others go on with all data
-	Split   bool     `json:"split"`   // a split of the network loses no write
-	Restart bool     `json:"restart"` // the data outlasts a restart of all hosts
-	Text    []string `json:"text"`    // the same in sentences
+	Hosts   int      `json:"hosts"`   // how many hosts can fail at once while the rest keep serving all data
+	Split   bool     `json:"split"`   // a network partition loses no writes
+	Restart bool     `json:"restart"` // the data survives a restart of all hosts
+	Text    []string `json:"text"`    // the same facts as sentences
 }

@@ -19,10 +19,12 @@ func lacksSavedHosts(r Report) bool {
 	return HasCode(r.Problems, hostsUnsaved) || HasCode(r.Warnings, hostsUnsaved)
 }
 
-// survivalOf returns what the weakest of a node's regions survives.
+// survivalOf returns the failures that all of a node's regions survive. The weakest region
+// determines the result.
 func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	s := Survival{Hosts: math.MaxInt, Split: true}
-	// Only c582e3b has a primary without a list of hosts, and its ordered regions merge.
+	// Only release c582e3b has a primary but no member list. Its ordered regions merge writes, so
+	// they count as replicated regions below.
 	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Primary == "")
 	if listed {
 		s.limitTo(databaseSurvival(n.Order))
@@ -30,6 +32,7 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	for _, x := range ExactRegions([]cache.Status{*n}) {
 		s.limitTo(Survival{Hosts: x.SurvivesHosts, Split: true, Text: []string{"The " + x.Summary() + "."}})
 	}
+	// A replicated region survives the loss of as many hosts as it has other replicas.
 	var replicas []int
 	for i := range n.Regions {
 		mode := coherence.Mode(n.Regions[i].Mode)
@@ -44,19 +47,23 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 		s.Hosts = otherHostsWith(n, "")
 		s.Text = []string{"Regions that only cache survive the loss of any other host."}
 	}
+	// Surviving a restart of all hosts needs at least one host with complete, up-to-date files.
 	s.Restart = slices.ContainsFunc(hosts, func(h Host) bool {
-		outsider := listed && h.Role == "peer" // such as a removed host, whose files are outdated
+		outsider := listed && h.Role == "peer" // not in the member list, such as a removed host with outdated files
 		return h.OnDisk && !outsider && h.Role != "witness" && h.Role != "light" && h.State != cache.HostBehind && h.State != cache.HostRefused
 	})
 	switch {
-	case listed && primaryOf(n.Order) == "": // its own files may be outdated, and it knows nothing of the others'
+	// Without a primary, this host's files may be outdated, and it knows nothing about the files of
+	// the other hosts.
+	case listed && primaryOf(n.Order) == "":
 		s.Restart = false
 	case !s.Restart:
 		s.Text = append(s.Text, "It does not survive a restart of all hosts: none is known to have all data on a disk.")
 	case listed && !votesOf(n.Order).canStoreMajority():
 		s.Restart = false
 		s.Text = append(s.Text, "After a restart of all hosts, clients wait for lateral takeover: too few hosts can store a vote.")
-	case listed && votesOf(n.Order).all <= 2 && slices.ContainsFunc(reports, lacksSavedHosts): // an older list may let that host start alone
+	// A host whose saved member list is outdated might start serving alone after the restart.
+	case listed && votesOf(n.Order).all <= 2 && slices.ContainsFunc(reports, lacksSavedHosts):
 		s.Restart = false
 		s.Text = append(s.Text, "A restart of all hosts may lose writes: one of them cannot write the list of hosts.")
 	default:
@@ -65,6 +72,7 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	return s
 }
 
+// limitTo reduces s to the failures that both s and o survive, and adds o's sentences.
 func (s *Survival) limitTo(o Survival) {
 	s.Hosts, s.Split, s.Restart = min(s.Hosts, o.Hosts), s.Split && o.Split, s.Restart && o.Restart
 	for _, text := range o.Text {
@@ -74,7 +82,8 @@ func (s *Survival) limitTo(o Survival) {
 	}
 }
 
-// voteCounts counts those of the list of hosts.
+// voteCounts counts the voters in the member list: all of them, the missing voters, and the present
+// voters that cannot store a vote.
 type voteCounts struct{ all, missing, unstored int }
 
 func votesOf(o *cache.OrderStatus) (v voteCounts) {
@@ -93,12 +102,15 @@ func votesOf(o *cache.OrderStatus) (v voteCounts) {
 	return v
 }
 
-// spare returns how many more hosts may fail before the majority is lost. It is negative after that.
+// spare returns how many more voters can fail without losing the quorum. It is negative if the
+// quorum is already lost.
 func (v voteCounts) spare() int { return v.all - v.missing - v.unstored - v.all/2 - 1 }
 
+// canStoreMajority returns false if some voters cannot store a vote and there is no quorum without
+// them.
 func (v voteCounts) canStoreMajority() bool { return v.unstored == 0 || v.spare() >= 0 }
 
-// primaryOf returns the name of the primary that a host follows, or "".
+// primaryOf returns the name of this host's primary, or "" if the host has no working primary.
 func primaryOf(o *cache.OrderStatus) string {
 	i := slices.IndexFunc(o.Hosts, func(h cache.HostStatus) bool { return h.Primary && h.State == cache.HostCurrent })
 	if i < 0 || o.Obstacle != "" {
@@ -107,9 +119,12 @@ func primaryOf(o *cache.OrderStatus) string {
 	return textfmt.Host(o.Hosts[i].Name)
 }
 
-// databaseSurvival follows the rules of package replication/view.
+// databaseSurvival works out which failures the databases survive. It must match the failover rules
+// in package replication/view.
 func databaseSurvival(o *cache.OrderStatus) Survival {
 	votes := votesOf(o)
+	// copies counts the in-sync replicas including the primary, and heirs the replicas that could
+	// become primary.
 	copies, heirs, primary := 0, 0, primaryOf(o)
 	for _, h := range o.Hosts {
 		if h.State == cache.HostCurrent && !h.Witness {
@@ -119,7 +134,8 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 			}
 		}
 	}
-	s := Survival{Split: o.TakeoverAfter == 0 && len(o.Hosts) > 0} // without a list, it does not know the time
+	// without a member list, the host does not know the takeover time
+	s := Survival{Split: o.TakeoverAfter == 0 && len(o.Hosts) > 0}
 	var text string
 	switch spare := min(heirs, votes.spare()); {
 	case primary == "":
@@ -132,11 +148,13 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 		s.Hosts, text = spare, "It survives the loss of any "+textfmt.Count(spare, "host")+", with every answered write."
 	case votes.all > 2 && heirs > 0:
 		text = "The data survives the loss of a host, but the majority does not: clients would wait for lateral takeover."
-	case o.TakeoverAfter > 0 && heirs > 0 && votes.all-votes.missing > 1: // an ephemeral copy has no vote, and does not take over
+	// Two hosts fail over by a takeover. An ephemeral replica has no vote, and does not take over.
+	case o.TakeoverAfter > 0 && heirs > 0 && votes.all-votes.missing > 1:
 		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s falls silent, clients wait for %v.", primary, o.TakeoverAfter)
 	default:
 		text = "The data survives the loss of a host, but if " + primary + " falls silent, clients wait for lateral takeover."
 	}
+	// min-replicas-to-write can stop writes before the data itself is at risk.
 	if writable := max(copies-1-o.MinReplicas, 0); writable < s.Hosts {
 		text = fmt.Sprintf("The data survives the loss of %s, but with fewer than %d copies writes are refused (min-replicas-to-write).",
 			textfmt.Count(s.Hosts, "host"), o.MinReplicas+1)
@@ -161,14 +179,15 @@ func replicasSurvive(others int) Survival {
 		"In a network split both sides write to them, and the later write of each key wins."}}
 }
 
-// otherHostsWith counts the other machines that share a region with a node, or with "" are linked at all.
+// otherHostsWith counts the other machines that have a working link to n and share region with it.
+// If region is "", it counts all linked machines.
 func otherHostsWith(n *cache.Status, region string) int {
 	hosts := map[string]bool{}
 	for _, e := range n.Endpoints {
 		for _, l := range e.Links {
 			shares := region == "" || slices.Contains(l.Regions, region)
 			local, _, _ := net.SplitHostPort(l.Local)
-			here := l.To.Host == n.Host || (l.Protocol != "mesh" && l.To.Host == local) // a Java node has its address as its host
+			here := l.To.Host == n.Host || (l.Protocol != "mesh" && l.To.Host == local) // a Java node's Host is its IP address
 			if shares && !here && l.Trouble == "" {
 				hosts[l.To.Host] = true
 			}

@@ -10,7 +10,7 @@ import (
 	"lateral/cache"
 )
 
-// Unstored is the code of writes that a tier has dropped.
+// Unstored is the code for writes that a disk or remote tier has dropped.
 const Unstored = "tier"
 
 var tierConditions = []*Condition{
@@ -112,7 +112,8 @@ var tierConditions = []*Condition{
 	},
 }
 
-// findInBacking reports the first text that is not "", once for all databases of a node.
+// findInBacking returns a Finder that calls describe for the backing tiers of a node's databases.
+// It reports only the first non-empty description for each node, instead of one per database.
 func findInBacking(describe func(*cache.RemoteStatus) string) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		for _, r := range n.Regions {
@@ -126,7 +127,8 @@ func findInBacking(describe func(*cache.RemoteStatus) string) Finder {
 	})
 }
 
-// whyBackingFails ignores a short gap, which is a change of Valkey's masters.
+// whyBackingFails returns why the backing tier is unreachable or refuses writes, or "". It ignores
+// a short outage, which is normal when Valkey changes masters.
 func whyBackingFails(t *cache.RemoteStatus) string {
 	const usualGap = 3 * time.Second
 	if !t.Works && t.Missing > usualGap {

@@ -6,7 +6,7 @@ import (
 	"lateral/cache"
 )
 
-// The topics are the four questions of the first page, and the IDs of their charts.
+// The topics of the four tiles on the overview page. They are also the IDs of the tiles' charts.
 const (
 	TopicMesh      = "mesh"
 	TopicAgreement = "agreement"
@@ -14,7 +14,7 @@ const (
 	TopicSpeed     = "speed"
 )
 
-// A Tile answers the question of one topic.
+// A Tile shows the state of one topic on the overview page.
 type Tile struct {
 	Topic    string `json:"topic"`
 	Title    string `json:"title"`
@@ -23,10 +23,12 @@ type Tile struct {
 	Detail   string `json:"detail"`
 }
 
-// A Summary is the state of all services of a host. It covers nodes that record no samples.
+// A Summary is the overall state of all services on a host. Unlike the tiles, it also covers nodes
+// that record no samples.
 type Summary struct{ Complete, SettingsDiffer, Standalone bool }
 
-// With keeps a tile from being green beside a summary that is not.
+// With returns t adjusted for s, so that a tile does not show OK while the host's summary shows a
+// problem. It also labels the mesh tile of a standalone host.
 func (t Tile) With(s Summary) Tile {
 	switch {
 	case t.Level != OK:
