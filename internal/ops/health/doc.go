@@ -30,5 +30,5 @@
 //   - hosts.go: typical rows, with their Find functions.
 //   - problem.go: how a row and the facts become a message.
 //   - report.go: what one host reports.
-//   - judge.go: how the reports become one verdict.
+//   - evaluate.go: how the reports become one verdict.
 package health
