@@ -15,30 +15,31 @@ import (
 // Activity says which keys the clients of all hosts use most.
 type Activity struct {
 	Reads, Writes Traffic
-	Hosts         int      // that have contributed
-	Notes         []string // hosts that have not, and why
+	Hosts         int      // the number of hosts that contributed
+	Notes         []string // the hosts that did not contribute, and why
 }
 
-// Traffic is the reads or the writes of a second. A write counts where it is carried out, and not on the copies.
+// Traffic describes either the reads or the writes during a one-second sample. A write counts on
+// the host that executes it, and not on the replicas.
 type Traffic struct {
 	Rate float64   `json:"rate"`           // per second, of all keys
 	Keys []BusyKey `json:"keys,omitempty"` // the busiest first
 }
 
-// A BusyKey is a key with its part of some Traffic.
+// A BusyKey is a frequently used key, with its reads or writes per second.
 type BusyKey struct {
 	Key
 	Rate  float64    `json:"rate"`
 	Hosts []HostRate `json:"-"` // the busiest first
 }
 
-// A HostRate is the part of one host in the rate of a key.
+// A HostRate is one host's share of a key's rate.
 type HostRate struct {
 	Host string  `json:"host"`
 	Rate float64 `json:"rate"`
 }
 
-// A trafficSample is the traffic of one node.
+// A trafficSample holds the reads and writes that one node sampled.
 type trafficSample struct {
 	Reads  Traffic `json:"reads"`
 	Writes Traffic `json:"writes"`
@@ -46,14 +47,19 @@ type trafficSample struct {
 
 const (
 	sampleTime = time.Second
-	// maxBusyKeys is more than is shown, since a key may lead the sum and be far from the top on each host.
+	// maxBusyKeys is how many keys each host reports. It is more than are shown, because the
+	// busiest key of the cluster may be far from the top on every single host.
 	maxBusyKeys = 4 * maxRanked
-	// minSightings is how often a key must be in a thinned sample to be more than chance.
+	// minSightings is how often a key must occur in a subsampled list before it counts as busy
+	// rather than as chance.
 	minSightings = 4
-	maxRate      = 1e12 // that is believed of a peer, and keeps sums finite
+	// maxRate caps the rates that peers report, so that their sums stay finite.
+	maxRate = 1e12
 )
 
-// Activity has all hosts sample the keys of a region, or with "" of all, for a second. Outside a sample nothing is counted.
+// Activity asks all hosts to sample key accesses for one second, and returns the combined result.
+// It covers one region, or all regions if region is "". Accesses are not counted outside such a
+// sample.
 func (m *Monitor) Activity(ctx context.Context, region string) (Activity, error) {
 	st := m.nodeStatus()
 	parts, notes, err := m.gather(ctx, &st, m.newInquiry(topicActivity, &st, region))
@@ -73,6 +79,8 @@ func (m *Monitor) Activity(ctx context.Context, region string) (Activity, error)
 	return a, nil
 }
 
+// sampleTraffic samples this node's reads and writes in the given regions for sampleTime. Only one
+// sample runs at a time.
 func (m *Monitor) sampleTraffic(ctx context.Context, regions []Region) (*trafficSample, error) {
 	release, err := acquire(ctx, m.sampling)
 	if err != nil {
@@ -93,7 +101,8 @@ func (m *Monitor) sampleTraffic(ctx context.Context, regions []Region) (*traffic
 	return &s, ctx.Err()
 }
 
-// addRegionSample ends the sample of a region, and adds it.
+// addRegionSample stops a region's sampler and adds its result to t. Each key that stop returns
+// represents weight accesses.
 func (t *Traffic) addRegionSample(region string, stop func() (keys []string, weight int), began time.Time) {
 	keys, weight := stop()
 	each := float64(weight) / time.Since(began).Seconds()
@@ -117,10 +126,10 @@ func (t *Traffic) keepBusiest(n int) {
 	t.Keys = firstN(t.Keys, n)
 }
 
-// A trafficSum adds up the Traffic of hosts.
+// A trafficSum adds up the Traffic of several hosts.
 type trafficSum struct {
 	Traffic
-	index map[[2]string]int // of Keys, by region and key
+	index map[[2]string]int // region and key → position in Keys
 }
 
 func (s *trafficSum) add(host string, t Traffic) {

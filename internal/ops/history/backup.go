@@ -9,33 +9,35 @@ import (
 	"time"
 )
 
-// Each node copies the history of the member that follows it by name. The copy is shown while
-// that member is gone, and returns to it when it has restarted.
+// Each node keeps a copy of the history of the next member in name order. The copy is shown while
+// that member is unreachable, and the member fetches it back after a restart.
 
 const (
 	backupEvery = 30 * time.Second
 	maxCopies   = 4
 )
 
-// A historyCopy is a copy of a member's history, at the coarse resolutions.
+// A historyCopy is a copy of one member's history, at the coarse resolutions.
 type historyCopy struct {
 	store   *seriesStore
 	journal journal
 }
 
-// backUp updates the copy of the next member that keeps a history.
+// backUp updates this node's copy of the next member's history. It skips members that record no
+// history.
 func (m *Monitor) backUp(ctx context.Context) {
 	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return p.Peer == m.name })
 	next := max(slices.IndexFunc(peers, func(p peer) bool { return p.Peer > m.name }), 0)
 	for _, p := range slices.Concat(peers[next:], peers[:next]) {
 		if err := m.copyFrom(ctx, p, p.Peer); !keepsNoHistory(err) {
-			return // after another error, the next round continues where this one ended
+			return // after any other error, the next round resumes the copy
 		}
 	}
 }
 
-// restore fetches the history of this service's previous process, and reports whether there
-// is no need to try again.
+// restore fetches the history of this service's previous process from the peer that has the newest
+// copy. It returns true if it succeeded, or if all peers answered and none has a copy. Otherwise
+// the caller should try again later.
 func (m *Monitor) restore(ctx context.Context) bool {
 	peers := m.peers()
 	probe := &query{From: m.source.Now().Unix() - day, Step: 1, Points: 1, Metrics: []metric{metricUp}, Member: m.name}
@@ -54,8 +56,8 @@ func (m *Monitor) restore(ctx context.Context) bool {
 	return m.copyFrom(ctx, peers[holder], m.name) == nil
 }
 
-// copyFrom asks a peer for what the local copy of a member lacks: the day at the lower
-// resolution, then the last hour at the higher one.
+// copyFrom fetches from p the part of member's history that the local copy lacks. It requests the
+// last hour at the higher resolution, and the time before that at the lower resolution.
 func (m *Monitor) copyFrom(ctx context.Context, p peer, member string) error {
 	now := m.source.Now().Unix() - settleSeconds
 	low, high := coarse[1].step, coarse[0].step
@@ -82,12 +84,15 @@ func (m *Monitor) copyFrom(ctx context.Context, p peer, member string) error {
 	return nil
 }
 
+// storeCopy adds r, the answer to q, to the local copy of q.Member's history.
 func (m *Monitor) storeCopy(q *query, r *historyReport) {
 	t := r.table(q.Points)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := m.copies[q.Member]
 	if c == nil {
+		// At the limit, evict the copy that ends earliest, but never the restored history of this
+		// node.
 		if len(m.copies) == maxCopies {
 			others := slices.DeleteFunc(slices.Collect(maps.Keys(m.copies)), func(name string) bool { return name == m.name })
 			delete(m.copies, slices.MinFunc(others, func(a, b string) int { return int(m.copies[a].store.end - m.copies[b].store.end) }))
@@ -96,6 +101,8 @@ func (m *Monitor) storeCopy(q *query, r *historyReport) {
 		m.copies[q.Member] = c
 	}
 	values := map[seriesKey]float32{}
+	// Skip the intervals in which the member was not recording, so that they stay gaps instead of
+	// zeros.
 	for i, recorded := range t.total(metricUp, q.Points) {
 		if recorded == 0 {
 			continue

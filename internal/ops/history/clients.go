@@ -7,29 +7,31 @@ import (
 	"encoding/json"
 )
 
-// HostClients are the clients and slow commands of one host, as JSON that this package does not read.
+// HostClients holds one host's clients and slow commands, as JSON that is opaque to this package.
 type HostClients struct {
-	Host string // as its users know it
+	Host string // display name
 	JSON []byte
 }
 
-// Limits of the lists of clients and of slow commands.
+// Limits on the lists of clients and slow commands.
 const (
-	minClientRows  = 20   // of a host
-	maxClientRows  = 200  // of a host
-	allClientRows  = 2000 // are shared among the hosts
+	minClientRows  = 20   // per host
+	maxClientRows  = 200  // per host
+	allClientRows  = 2000 // divided among all hosts
 	maxClientBytes = 1 << 20
 )
 
-// ShareClients registers a function that returns at most so many clients and slow commands, for the dashboards of all hosts.
+// ShareClients registers the function that lists this host's clients and slow commands for the
+// dashboards of all hosts. most is the maximum number of rows in each list.
 func (m *Monitor) ShareClients(list func(most int) any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.listClients = list
 }
 
-// Clients returns what ShareClients offers on each host of this service, and a note for the hosts that are missing.
-// The first is this node, whose JSON is empty if it shares nothing.
+// Clients collects the client lists (see ShareClients) from each host of this service. notes
+// describes the hosts that did not answer. The first entry is this node's, and has empty JSON if
+// this node shares nothing.
 func (m *Monitor) Clients(ctx context.Context) (hosts []HostClients, notes []string, err error) {
 	st := m.nodeStatus()
 	q := &inquiry{Topic: topicClients, Service: serviceOf(m.name), Ordered: st.Order != nil}
@@ -43,7 +45,8 @@ func (m *Monitor) Clients(ctx context.Context) (hosts []HostClients, notes []str
 	return hosts, notes, err
 }
 
-// clientsFor answers the same service, and the other hosts of the same databases.
+// clientsFor returns this node's client list for q. It returns nil unless the asking node has the
+// same service name, or both nodes have databases.
 func (m *Monitor) clientsFor(q *inquiry) json.RawMessage {
 	m.mu.Lock()
 	list := m.listClients
@@ -52,6 +55,7 @@ func (m *Monitor) clientsFor(q *inquiry) json.RawMessage {
 	if list == nil || (!sameService && (!q.Ordered || m.nodeStatus().Order == nil)) {
 		return nil
 	}
+	// Halve the number of rows until the JSON fits the size limit.
 	for most := min(q.Most, maxClientRows); most > 0; most /= 2 {
 		data, err := json.Marshal(list(most))
 		if err == nil && len(data) <= maxClientBytes {

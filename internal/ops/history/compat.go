@@ -4,7 +4,8 @@ package history
 
 import "lateral/internal/ops/health"
 
-// reportOfLiveStatus is for peers of 513e499 and c582e3b, which send findings and no report.
+// reportOfLiveStatus builds a health report from a peer's findings. It is needed for releases
+// 513e499 and c582e3b, which send findings but no report.
 func reportOfLiveStatus(peer string, p liveStatus) (r health.Report) {
 	for _, f := range observedBy(peer, p.Findings) {
 		if c := health.Lookup(f.Kind); c.Sampled && !c.Relative {

@@ -1,15 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package history records a day of a node's measurements and events, and merges those of all
-// members for the dashboard and lateral top.
+// Package history records the last day of a node's measurements and events, and merges the records
+// of all members for the dashboard and lateral top.
 //
-// Once a second record.go turns the node's counters into series (store.go), and its findings
-// (finding.go) into events; package health declares what they mean.
-// Members query each other over their links (exchange.go): for the
-// present state (status.go, health.go, hosts.go, replicas.go), for plots (timeline.go), and to keep a copy of a
-// neighbour's history (backup.go).
+// Each node runs a [Monitor]. Once a second it converts the node's counters into time series, and
+// records the problems that it detects as events. Package health defines what those problems mean.
+// Members query each other over their mesh links for their current state and for the data of
+// charts. Each member also keeps a copy of one neighbour's history, so that the history survives a
+// restart.
 //
-// An inquiry (inquiry.go) asks for what names keys or clients: the busiest keys (activity.go), what fills memory
-// (usage.go, prefixes.go), and clients with their slow commands (clients.go). Nothing of that is recorded or counted until a
-// dashboard asks. A witness and a removed host are refused. 7ef80dee and earlier know no inquiries, and are named as missing.
+// An inquiry is a request whose answer reveals keys or clients: the busiest keys (activity.go), the
+// keys that use the most memory (usage.go, prefixes.go), or the clients and their slow commands
+// (clients.go). Nothing is recorded or counted for inquiries until a dashboard asks. Inquiries from
+// a witness or a removed host are refused. Release 7ef80dee and earlier do not support inquiries,
+// and are listed as missing from the result.
+//
+// To learn the package, read these files in order:
+//
+//   - monitor.go: the Monitor and its goroutines.
+//   - record.go: how one sample is taken.
+//   - store.go: how time series are kept in bounded memory.
+//   - exchange.go: the requests between members.
+//   - health.go: how the members' current states are merged. timeline.go does the same for charts.
 package history

@@ -23,22 +23,24 @@ import (
 
 const (
 	maxPoints  = 400
-	maxLabels  = 8   // of one metric in a member's report
-	maxSeries  = 200 // of a report
-	maxText    = 400 // bytes of a name or a sentence from a peer
+	maxLabels  = 8   // per metric in a member's report
+	maxSeries  = 200 // per report
+	maxText    = 400 // bytes of a name or message from a peer
 	askTimeout = 2 * time.Second
 )
 
-// A request is what members ask each other, as JSON. Unknown fields are ignored.
+// A request is the JSON message with which one member queries another. Unknown fields are ignored.
 type request struct {
 	LiveStatus bool     `json:"pulse,omitempty"`
-	Load       bool     `json:"load,omitempty"`   // with the pulse
-	Report     bool     `json:"report,omitempty"` // likewise
+	Load       bool     `json:"load,omitempty"`   // only together with LiveStatus
+	Report     bool     `json:"report,omitempty"` // only together with LiveStatus
 	Checksums  bool     `json:"checksums,omitempty"`
 	Query      *query   `json:"query,omitempty"`
-	Inquiry    *inquiry `json:"inquiry,omitempty"` // takes the place of all others
+	Inquiry    *inquiry `json:"inquiry,omitempty"` // takes precedence over the fields above
 
-	OnwardFrom cache.NodeID `json:"onward_from,omitempty"` // the spoke for which the receiver is to ask the others instead
+	// OnwardFrom, if set, is the light peer that sent the request. The receiver, its hub, forwards
+	// the request to the other light peers instead of answering it.
+	OnwardFrom cache.NodeID `json:"onward_from,omitempty"`
 }
 
 type response struct {
@@ -69,11 +71,12 @@ func (q *query) selects(k seriesKey) bool {
 
 var allMetrics = []metric{metricUp, metricGets, metricHits, metricWrites, metricLost, metricSize, metricRequests, metricLatency, metricRoundTrip, metricDelay, metricDown, metricBehind, metricFaults, metricProcess, metricSent}
 
-// A historyReport is one member's history.
+// A historyReport is one member's series and events, in reply to a query.
 type historyReport struct {
-	Member string            `json:"member"`
-	Copy   int64             `json:"copy,omitempty"` // it is from a backup, which ends at this time
-	Series map[string][]byte `json:"series"`         // "metric label" → little-endian float32s
+	Member string `json:"member"`
+	// for a copy held by another member, the Unix time at which it ends; otherwise 0
+	Copy   int64             `json:"copy,omitempty"`
+	Series map[string][]byte `json:"series"` // "metric label" → little-endian float32s
 	Events []Finding         `json:"events,omitempty"`
 }
 
@@ -90,7 +93,8 @@ func newHistoryReport(member string, t seriesTable, events []Finding) historyRep
 	return r
 }
 
-// table decodes the series. It skips what this version does not know or cannot plot.
+// table decodes the series in r. Because r may come from a peer, it skips series that are unknown
+// or malformed, and treats values that cannot be plotted as zero.
 func (r *historyReport) table(points int) seriesTable {
 	t := seriesTable{}
 	for name, data := range r.Series {
@@ -119,12 +123,13 @@ func clipText(text string) string {
 	return strings.ToValidUTF8(text[:maxText], "") + "…"
 }
 
-// Answer answers the request of a member that gets no keys.
+// Answer handles a request from a member that must not see keys, and returns the JSON response.
 func (m *Monitor) Answer(data []byte) ([]byte, error) {
 	return m.AnswerPeer(context.Background(), role.Witness, data)
 }
 
-// AnswerPeer answers the request of a member that has a role.
+// AnswerPeer handles a request from another member, and returns the JSON response. asker is that
+// member's role, which determines whether it may make inquiries.
 func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) ([]byte, error) {
 	var r request
 	if err := json.Unmarshal(data, &r); err != nil {
@@ -155,6 +160,7 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 		}
 	case r.Checksums:
 		a.Checksums = m.checksums()
+	// What remains must be a query. Its values come from a peer, so check that they are in range.
 	case q == nil || q.Points < 1 || q.Points > maxPoints || q.Step < 1 || q.Step > day || q.From < 0 || q.From > maxTime || len(q.Metrics) > maxSeries:
 		return nil, fmt.Errorf("history request: expected 1 to %d points, at most a day apart", maxPoints)
 	default:
@@ -166,13 +172,16 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 // maxTime keeps arithmetic on times from overflowing.
 const maxTime = 1 << 40
 
-// historyReports returns this node's history, and its copies of members that cannot answer.
+// historyReports answers q with this node's own history and its copies of other members' histories.
+// A copy is included if q asks for that member, or if q asks for all members and that member cannot
+// answer for itself.
 func (m *Monitor) historyReports(q *query) (out []historyReport) {
 	peers, end := m.peers(), q.time(q.Points)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if q.Member == "" || q.Member == m.name {
 		t, events := m.store.read(q), m.journal.between(q.From, end+eventGap)
+		// Fill the time before this process started from the history that was restored from a peer.
 		if earlier := m.copies[m.name]; earlier != nil {
 			t.fillFrom(earlier.store.read(q), q.Points)
 			events = append(earlier.journal.between(q.From, end), events...)
@@ -190,13 +199,14 @@ func (m *Monitor) historyReports(q *query) (out []historyReport) {
 	return out
 }
 
-// A peer is a linked process.
+// A peer is a process that this node has a link to.
 type peer struct {
 	*Link
 	stalled bool
 }
 
-// peers returns one link to each process, sorted by name.
+// peers returns one link for each connected process, sorted by name. It prefers a link that is not
+// stalled.
 func (m *Monitor) peers() (out []peer) {
 	index := map[cache.NodeID]int{}
 	for e, l := range links(m.source.Endpoints()) {
@@ -223,16 +233,20 @@ func keepsNoHistory(err error) bool {
 	return errors.Is(err, errNoHistorySupport) || errors.Is(err, errDisabled)
 }
 
+// A peerAnswer is the outcome of a request to one peer.
 type peerAnswer struct {
 	response
 	err     error
-	overdue bool // the peer was asked, and the time ran out
+	overdue bool // the request was sent but timed out
 }
 
+// ask sends r to the peer and waits for the response. It fails immediately if the link is stalled.
 func (p peer) ask(ctx context.Context, r request) (a peerAnswer) {
 	if p.stalled {
 		return peerAnswer{err: errNoAnswer}
 	}
+	// Sampling or scanning keys takes longer than other requests, and a hub needs extra time to
+	// forward.
 	timeout := askTimeout
 	if r.Inquiry != nil && r.Inquiry.Topic != topicClients {
 		timeout = inquiryTimeout
@@ -257,10 +271,12 @@ func (p peer) ask(ctx context.Context, r request) (a peerAnswer) {
 			return peerAnswer{err: err}
 		}
 	}
+	// A peer has at most its own history and maxCopies copies, so ignore anything beyond that.
 	a.Reports = a.Reports[:min(len(a.Reports), 1+maxCopies)]
 	return a
 }
 
+// askAll sends r to all peers concurrently, and returns their answers in the same order.
 func askAll(ctx context.Context, peers []peer, r request) []peerAnswer {
 	out := make([]peerAnswer, len(peers))
 	var all sync.WaitGroup

@@ -13,7 +13,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// A Finding is a condition or an event, in the three parts that lateral doctor prints.
+// A Finding is a problem or another event, with the period during which it was observed. As in
+// lateral doctor, its text has three parts: Saw, Why and Do.
 type Finding struct {
 	Kind    string       `json:"kind"`
 	Subject string       `json:"subject"` // a member or a region
@@ -27,26 +28,30 @@ type Finding struct {
 	Topic   string   `json:"topic,omitempty"`
 	Why     string   `json:"why,omitempty"`
 	Do      string   `json:"do,omitempty"`
-	Members []string `json:"members,omitempty"` // that observed it
+	Members []string `json:"members,omitempty"` // the members that observed it
 }
 
-// Kinds of events. The Kind of any other finding is the code of a condition.
+// The kinds of findings that are plain events. The Kind of any other finding is the code of a
+// health.Condition.
 const (
 	kindMark    = "mark"
 	kindLeft    = "left"
-	kindPrimary = "primary" // its subject is the new one
+	kindPrimary = "primary" // Subject is the new primary
 )
 
-// sampledFinding returns the finding of a sampled condition.
+// sampledFinding returns a finding for the health condition with the given code. subject and value
+// fill in the condition's message.
 func sampledFinding(code, subject, value, cause string) Finding {
 	p := health.Lookup(code).Describe(health.Problem{Subject: subject, Value: value})
 	return Finding{Kind: code, Subject: subject, Level: p.Level, Saw: p.Text, Cause: cause}
 }
 
-// A Reporter is a Source that has a status, in which conditions are found that no sample shows.
+// A Reporter is a Source that also provides the node's full status. The status reveals conditions
+// that samples do not.
 type Reporter interface{ Status() cache.Status }
 
-// statusFindings returns the problems in the node's status. As findings they reach the overview of every member.
+// statusFindings converts the problems in a node's status into findings, so that they appear in
+// every member's overview.
 func statusFindings(st *cache.Status) (out []Finding) {
 	wanted := func(c *health.Condition) bool { return c.Find != nil && !c.Sampled && c.ShownIn(health.InOverview) }
 	for _, p := range health.Of(*st).Select(wanted) {
@@ -55,20 +60,22 @@ func statusFindings(st *cache.Status) (out []Finding) {
 	return out
 }
 
-// remedy returns that of a condition, for a subject.
+// remedy returns the remedy of a condition for the given subject, on one line.
 func remedy(code, subject string) string {
 	p := health.Lookup(code).Describe(health.Problem{Subject: subject})
 	return p.RemedyLine()
 }
 
-// slowAfter is far above the round trips of a busy LAN, and above one TCP retransmission.
+// slowAfter is the delay at which a link or a request counts as slow. It is far above the
+// round-trip time of a busy LAN, and above one TCP retransmission.
 const slowAfter = 250 * time.Millisecond
 
-// behindHeartbeats is the age of the stable time, in heartbeats, beyond which a member is behind.
-// Progress is reported with heartbeats, so up to three are normal.
+// behindHeartbeats is how many heartbeat intervals old the stable time may be before a member
+// counts as behind. The stable time is the point up to which all members have confirmed changes.
+// Members report their progress with heartbeats, so an age of up to three intervals is normal.
 const behindHeartbeats = 6
 
-// linkFindings returns what is wrong with the node's own links.
+// linkFindings returns the problems of this node's own links. name is the node's name.
 func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 	for e, l := range links(endpoints) {
 		switch {
@@ -76,7 +83,8 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 			out = append(out, sampledFinding(health.Down, l.Peer, "", l.Down))
 		case l.Excluded != "":
 			out = append(out, sampledFinding(health.Excluded, l.Peer, "", l.Excluded))
-		case e.Holding != "", e.Stalls: // this node is the sick one, and its measurements would blame healthy peers
+		// This node is itself overloaded, so its measurements would blame healthy peers.
+		case e.Holding != "", e.Stalls:
 		case e.stalled(l):
 			out = append(out, sampledFinding(health.Stalled, l.Peer, "", ""))
 		case l.Delay >= slowAfter:
@@ -90,11 +98,12 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 		if e.Apart != "" {
 			out = append(out, sampledFinding(health.Apart, name, "", e.Apart))
 		}
-		// A linked member may only be waiting for a third one, which it reports itself.
+		// Blame the member that holds back the stable time only if it is not linked. A linked
+		// member may just be waiting for a third member, and reports that itself.
 		if s := e.Stable; s.Holder != "" && !s.Linked && s.Millis > behindHeartbeats*e.Heartbeat.Milliseconds() {
 			member := s.Holder
 			if dot := strings.LastIndexByte(member, '.'); strings.Contains(member[:dot+1], "/") {
-				member = member[:dot] // without the endpoint
+				member = member[:dot] // strip the endpoint from "host/service.endpoint"
 			}
 			out = append(out, sampledFinding(health.Behind, member, Seconds.Format(float64(s.Millis)/1000), ""))
 		}
@@ -102,8 +111,9 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 	return out
 }
 
-// mergeFindings combines what members have observed at about the same time, oldest first, and
-// adds the advice. Each finding has one member.
+// mergeFindings combines the findings of the same kind and subject that members observed at about
+// the same time, and fills in Topic, Why and Do. The result is sorted oldest first. Each input
+// finding must have exactly one entry in Members.
 func mergeFindings(all []Finding, nouns textfmt.Nouns) []Finding {
 	slices.SortStableFunc(all, func(a, b Finding) int { return int(a.Since - b.Since) })
 	out, latest := []Finding{}, map[[2]string]int{}
@@ -126,7 +136,8 @@ func mergeFindings(all []Finding, nouns textfmt.Nouns) []Finding {
 	return out
 }
 
-// observedBy returns findings with the name of their member. It bounds those of peers.
+// observedBy returns a copy of findings that is attributed to member. Because the findings may come
+// from a peer, it limits their number, text length and level.
 func observedBy(member string, findings []Finding) []Finding {
 	out := make([]Finding, min(len(findings), maxEvents))
 	for i := range out {
@@ -137,7 +148,8 @@ func observedBy(member string, findings []Finding) []Finding {
 	return out
 }
 
-// Remedy says what to do about a key that is missing or stale.
+// Remedy returns advice about a key that is missing or stale, based on what each host holds. It
+// returns "" if e has no such information.
 func Remedy(e *cache.Explanation) string {
 	if len(e.Held) == 0 {
 		return ""

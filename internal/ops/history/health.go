@@ -17,7 +17,7 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// Health is the present state of the cluster.
+// Health is the current state of the cluster, as the overview page shows it.
 type Health struct {
 	Now      int64         `json:"now"` // Unix time
 	Status   health.Status `json:"status"`
@@ -26,15 +26,15 @@ type Health struct {
 	Notes    []string      `json:"notes"`    // members that are not included, and why
 }
 
-// A liveStatus is the present state of one member.
+// A liveStatus is the current state of one member, as the member reports it to its peers.
 type liveStatus struct {
 	Findings    []Finding     `json:"findings,omitempty"`
-	Delay       time.Duration `json:"delay,omitempty"`  // of its slowest link
-	Behind      time.Duration `json:"behind,omitempty"` // age of the stable time, which released versions show
+	Delay       time.Duration `json:"delay,omitempty"`  // the delay of its slowest link
+	Behind      time.Duration `json:"behind,omitempty"` // the age of its stable time; older releases display this
 	Unconfirmed bool          `json:"unconfirmed,omitempty"`
 }
 
-// A peerLiveStatus is the latest answer of a peer.
+// A peerLiveStatus is a peer's latest answer to a live status request. It is guarded by Monitor.mu.
 type peerLiveStatus struct {
 	peerAnswer
 	name     string
@@ -43,15 +43,17 @@ type peerLiveStatus struct {
 }
 
 const (
-	// liveStatusWait is how long Health waits for peers. Later answers count for the next call, so
-	// a slow member does not delay the news about itself.
+	// liveStatusWait is how long Health waits for peers. An answer that arrives later is used by
+	// the next call, so that a slow member does not delay the report that it is slow.
 	liveStatusWait = 100 * time.Millisecond
-	// A peer is asked at most every liveStatusEvery plus liveStatusPerPeer for each member.
+	// The minimum interval between requests to one peer is liveStatusEvery, plus liveStatusPerPeer
+	// for each other member of the cluster.
 	liveStatusEvery   = 200 * time.Millisecond
 	liveStatusPerPeer = 4 * time.Millisecond
 )
 
-// liveStatus reads the links now, and takes the conditions of counters from the latest samples.
+// liveStatus returns this node's current state. It examines the links directly, and takes the
+// conditions that depend on counters from the latest samples.
 func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 	for e, l := range links(endpoints) {
 		if !e.stalled(l) {
@@ -67,14 +69,17 @@ func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 	for _, f := range append(linkFindings(m.name, endpoints), m.replicas.findings()...) {
 		p.Findings = append(p.Findings, m.journal.observe(now, f))
 	}
+	// A state (a condition without Linger) is current only if the latest sample found it.
 	for _, f := range m.recorder.findings {
-		if f.Kind != kindLeft && health.Lookup(f.Kind).Linger == 0 { // states, which end with the sample that finds them gone
+		if f.Kind != kindLeft && health.Lookup(f.Kind).Linger == 0 {
 			p.Findings = append(p.Findings, m.journal.observe(now, f))
 		}
 	}
+	// An event (a condition with Linger) stays current for a while after it happened, so take it
+	// from the journal.
 	for _, f := range m.journal {
 		if f.Kind == health.Colliding && m.recorder.regions[f.Subject].collisions == 0 {
-			continue // it is from before a restart, which may have changed the mode
+			continue // the collision predates a restart, which may have changed the mode
 		}
 		if f.ongoing(now) && health.Lookup(f.Kind).Linger > 0 {
 			p.Findings = append(p.Findings, f)
@@ -83,7 +88,7 @@ func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 	return p
 }
 
-// Sampled returns a code for each problem that this node has at present. It asks no peer.
+// Sampled returns the code of each problem that this node currently has. It does not query peers.
 func (m *Monitor) Sampled() (codes []string) {
 	for _, f := range m.liveStatus(m.source.Endpoints()).Findings {
 		if f.Level > health.OK {
@@ -93,7 +98,8 @@ func (m *Monitor) Sampled() (codes []string) {
 	return codes
 }
 
-// pollLiveStatuses asks the peers whenever Health wants it, with one open request to each at most.
+// pollLiveStatuses starts a round of live status requests each time that refreshLiveStatuses asks
+// for one, until ctx is done. A round can outlast the caller that asked for it.
 func (m *Monitor) pollLiveStatuses(ctx context.Context) {
 	var rounds sync.WaitGroup
 	defer rounds.Wait()
@@ -112,7 +118,8 @@ func (m *Monitor) pollLiveStatuses(ctx context.Context) {
 
 var liveStatusRequest = request{LiveStatus: true, Load: true, Report: true}
 
-// knownLiveStatuses returns those of the peers, and then those of the other spokes. It is called with Monitor.mu.
+// knownLiveStatuses returns the latest answers of the linked peers, followed by the answers that
+// the hub relayed from other light peers. The caller must hold m.mu.
 func (m *Monitor) knownLiveStatuses() (list []*peerLiveStatus) {
 	for _, id := range slices.Sorted(maps.Keys(m.liveStatuses)) {
 		list = append(list, m.liveStatuses[id])
@@ -120,15 +127,19 @@ func (m *Monitor) knownLiveStatuses() (list []*peerLiveStatus) {
 	return append(list, m.relayed.list...)
 }
 
+// askLiveStatuses requests the live status of each peer whose last answer is old enough, and waits
+// for the answers. At most one request per peer is in flight.
 func (m *Monitor) askLiveStatuses(ctx context.Context) {
 	peers := m.peers()
 	var all sync.WaitGroup
 	defer all.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	// Rebuild the map, so that peers that are no longer linked drop out.
 	before := m.liveStatuses
 	m.liveStatuses = make(map[cache.NodeID]*peerLiveStatus, len(peers))
 	interval := liveStatusEvery + time.Duration(m.clusterSize(peers)-1)*liveStatusPerPeer
+	// On a light peer, one request to the hub covers all other light peers.
 	if age := time.Since(m.relayed.at); !m.relayed.inFlight && age >= interval {
 		if age > 2*askTimeout {
 			m.relayed.list = nil
@@ -139,6 +150,8 @@ func (m *Monitor) askLiveStatuses(ctx context.Context) {
 	for _, p := range peers {
 		s := cmp.Or(before[p.Node], &peerLiveStatus{name: p.Peer})
 		m.liveStatuses[p.Node] = s
+		// Ask a peer without history only rarely. For any other peer, discard an answer that is too
+		// old to be shown as current.
 		pause := interval
 		if keepsNoHistory(s.err) {
 			pause = backupEvery
@@ -158,11 +171,11 @@ func (m *Monitor) askLiveStatuses(ctx context.Context) {
 	}
 }
 
-// refreshLiveStatuses asks the peers, and waits a moment for their answers.
+// refreshLiveStatuses starts a round of live status requests, and waits briefly for the answers.
 func (m *Monitor) refreshLiveStatuses(ctx context.Context) {
 	m.mu.Lock()
 	wait := liveStatusWait
-	if time.Since(m.lastRefresh) > 2*askTimeout { // there are no recent answers to fall back on
+	if time.Since(m.lastRefresh) > 2*askTimeout { // wait longer if there are no recent answers to fall back on
 		wait = askTimeout / 2
 	}
 	m.lastRefresh = time.Now()
@@ -181,7 +194,7 @@ func (m *Monitor) refreshLiveStatuses(ctx context.Context) {
 	}
 }
 
-// Health merges the present state of this node and of all members that are linked with it.
+// Health returns the combined current state of this node and all members that it can reach.
 func (m *Monitor) Health(ctx context.Context) Health {
 	m.refreshLiveStatuses(ctx)
 	sum := m.liveStatus(m.source.Endpoints())
@@ -206,6 +219,8 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	return Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, 1+len(reports), replicas, nouns), Findings: sum.Findings, Notes: absent.notes()}
 }
 
+// tiles builds the four tiles of the overview. sum is the merged live status of all members, with
+// the worst findings first.
 func tiles(sum *liveStatus, members int, replicas replicaComparison, nouns textfmt.Nouns) []health.Tile {
 	mesh := health.Tile{Topic: health.TopicMesh, Title: "Mesh", Headline: "All links up", Detail: textfmt.Count(members, nouns.Node())}
 	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Agreement", Headline: "In sync", Detail: "all peers confirm changes within " + Seconds.Format(sum.Delay.Seconds())}
@@ -220,6 +235,7 @@ func tiles(sum *liveStatus, members int, replicas replicaComparison, nouns textf
 	} else {
 		agreement.Detail += replicas.summary(nouns)
 	}
+	// The worst finding of a topic replaces the tile's all-clear text.
 	out := []health.Tile{mesh, agreement, loss, speed}
 	for i := range out {
 		t := &out[i]
@@ -237,7 +253,8 @@ func tiles(sum *liveStatus, members int, replicas replicaComparison, nouns textf
 	return out
 }
 
-// absences are the members that did not contribute, by reason.
+// absences maps an error message to the members that did not contribute to a result because of that
+// error.
 type absences map[string][]string
 
 func (a absences) add(member string, err error) {

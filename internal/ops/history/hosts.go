@@ -7,52 +7,56 @@ import (
 	"time"
 )
 
-// A Load is what a node reports of itself for the table of hosts. It names no keys and no clients.
+// A Load is a node's resource usage, for the dashboard's table of hosts. It reveals no keys and no
+// client details.
 type Load struct {
 	Name string `json:"name"` // host/service
 	PID  int    `json:"pid"`
 
 	Process   int64 `json:"process"`    // bytes that the Go runtime holds
-	Limit     int64 `json:"limit"`      // of the process; 0 is none
-	Data      int64 `json:"data"`       // what counts against DataLimit
-	DataLimit int64 `json:"data_limit"` // at which writes evict or are refused
+	Limit     int64 `json:"limit"`      // the memory limit of the process; 0 means no limit
+	Data      int64 `json:"data"`       // the bytes that count against DataLimit
+	DataLimit int64 `json:"data_limit"` // the size at which writes evict keys or are refused
 	Full      bool  `json:"full,omitempty"`
 	Refusing  bool  `json:"refusing,omitempty"`
 
-	// Operations are per second: the requests to its APIs, or else the reads and writes of its program.
+	// Operations is the number of API requests per second. For a node without APIs, it is the reads
+	// and writes of the embedding program.
 	Operations float32 `json:"operations"`
-	Clients    *int    `json:"clients,omitempty"` // of the Redis protocol; nil if it does not serve that
+	Clients    *int    `json:"clients,omitempty"` // connected Redis clients; nil if the node has no Redis server
 
-	Ordered bool `json:"ordered,omitempty"` // it has ordered regions
+	Ordered bool `json:"ordered,omitempty"` // the node has databases (ordered regions)
 	Primary bool `json:"primary,omitempty"`
 
 	Persists     bool     `json:"persists,omitempty"`
 	DiskBytes    int64    `json:"disk_bytes,omitempty"`
 	DiskProblems []string `json:"disk_problems,omitempty"` // a power failure would lose more than it should
-	DiskWarnings []string `json:"disk_warnings,omitempty"` // the start could not restore everything
+	DiskWarnings []string `json:"disk_warnings,omitempty"` // not everything could be restored at startup
 
-	// Delays are those of its links, by the name of the peer.
+	// Delays maps the name of each linked peer to the delay of its link.
 	Delays map[string]time.Duration `json:"delays,omitempty"`
 }
 
-// A Describer is a Source that fills in the memory, the role and the disk of a Load.
+// A Describer is a Source that can fill in the memory, role and disk fields of a Load.
 type Describer interface{ Describe(*Load) }
 
 // Limits of a Load.
 const (
-	loadAge      = time.Second // for how long it is reused
+	loadAge      = time.Second // how long a computed Load is reused
 	maxDelays    = 64
 	maxDiskTexts = 4
 )
 
-// CountClients registers a function that counts the connected clients, or returns false if none are served.
+// CountClients registers the function that counts the connected clients. The function returns
+// served == false if the node does not serve clients.
 func (m *Monitor) CountClients(count func() (n int, served bool)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.clients = count
 }
 
-// load returns the Load of this node. The caller must not change it.
+// load returns this node's Load. The result is cached for loadAge, so the caller must not modify
+// it.
 func (m *Monitor) load() *Load {
 	m.mu.Lock()
 	cached, fresh := m.cachedLoad, time.Since(m.cachedLoadAt) < loadAge
@@ -97,7 +101,7 @@ func (r *recorder) operations() (perSecond float32) {
 	return perSecond
 }
 
-// Loads returns those of this node, and of the linked nodes that report one.
+// Loads returns this node's Load, followed by the Load of each reachable node that reports one.
 func (m *Monitor) Loads(ctx context.Context) []Load {
 	m.refreshLiveStatuses(ctx)
 	loads := []Load{*m.load()}
@@ -108,7 +112,7 @@ func (m *Monitor) Loads(ctx context.Context) []Load {
 			continue
 		}
 		l := *p.Load
-		l.Name = p.name // a peer reports on itself alone
+		l.Name = p.name // do not let a peer report under another name
 		l.DiskProblems, l.DiskWarnings = clipAll(l.DiskProblems), clipAll(l.DiskWarnings)
 		loads = append(loads, l)
 	}

@@ -16,17 +16,18 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// An inquiry is a request whose answer names keys or clients. Access to one service must give none to the keys
-// of another, so an inquiry says what the asking node serves itself, and the answer covers no more.
+// An inquiry is a request whose answer reveals keys or clients. Access to one service must not
+// expose the keys of another, so the inquiry lists what the asking node serves itself, and the
+// answer is limited to that.
 type inquiry struct {
 	Topic inquiryTopic `json:"topic"`
 
-	Service string   `json:"service"`           // of the asking node
-	Ordered bool     `json:"ordered,omitempty"` // it has ordered regions, which are those of all its hosts
-	Regions []string `json:"regions,omitempty"` // its regions
-	Region  string   `json:"region,omitempty"`  // the only one that is wanted; "" is all
+	Service string   `json:"service"`           // the asking node's service
+	Ordered bool     `json:"ordered,omitempty"` // the asking node has databases, which all hosts of a cluster share
+	Regions []string `json:"regions,omitempty"` // the asking node's regions
+	Region  string   `json:"region,omitempty"`  // restricts the answer to one region; "" means all
 
-	Most int `json:"most,omitempty"` // rows of clients, and of slow commands
+	Most int `json:"most,omitempty"` // the maximum number of clients, and of slow commands
 }
 
 type inquiryTopic string
@@ -37,7 +38,8 @@ const (
 	topicClients  inquiryTopic = "clients"
 )
 
-// An inquiryResult answers an inquiry. It has the field of the topic, unless the peer has nothing to add.
+// An inquiryResult is the answer to an inquiry. The field for the inquiry's topic is set, unless
+// the peer has nothing to report.
 type inquiryResult struct {
 	Activity *trafficSample  `json:"activity,omitempty"`
 	Usage    *Usage          `json:"usage,omitempty"`
@@ -45,9 +47,11 @@ type inquiryResult struct {
 }
 
 const (
-	// inquiryTimeout leaves time for a sample that waits for another one, or for a scan.
+	// inquiryTimeout is long enough for a sample that must wait for another sample, or for a scan
+	// of the keys.
 	inquiryTimeout = 5 * time.Second
-	// maxKey is the length to which keys are cut, so that an answer fits a frame.
+	// maxKey is the length in bytes to which keys are truncated, so that an answer fits in one
+	// frame.
 	maxKey = 2 << 10
 )
 
@@ -69,7 +73,7 @@ func (m *Monitor) newInquiry(t inquiryTopic, st *cache.Status, region string) *i
 	return q
 }
 
-// regionsFor returns those of this node that an inquiry covers.
+// regionsFor returns the regions of this node that q may see and asks about.
 func (m *Monitor) regionsFor(q *inquiry) (covered []Region) {
 	for _, r := range m.source.Regions() {
 		if q.Region != "" && q.Region != r.Name() {
@@ -82,7 +86,8 @@ func (m *Monitor) regionsFor(q *inquiry) (covered []Region) {
 	return covered
 }
 
-// answerInquiry is also how a node gets its own part.
+// answerInquiry computes this node's result for q, which may come from a peer or from this node
+// itself.
 func (m *Monitor) answerInquiry(ctx context.Context, q *inquiry) (in inquiryResult, err error) {
 	switch q.Topic {
 	case topicActivity:
@@ -99,10 +104,12 @@ func (m *Monitor) answerInquiry(ctx context.Context, q *inquiry) (in inquiryResu
 	return in, err
 }
 
-// request adds the pulse, which is all that a release without inquiries answers.
+// request wraps q in a request. It also sets LiveStatus, so that a release without inquiries sends
+// a valid response instead of an error.
 func (q *inquiry) request() request { return request{LiveStatus: true, Inquiry: q} }
 
-// flagOldReleases gives the answers of such releases an error.
+// flagOldReleases sets errNoInquirySupport on the answers of peers that are too old to support
+// inquiries, and returns answers.
 func flagOldReleases(answers []peerAnswer) []peerAnswer {
 	for i := range answers {
 		a := &answers[i]
@@ -113,13 +120,14 @@ func flagOldReleases(answers []peerAnswer) []peerAnswer {
 	return answers
 }
 
-// A hostResult is the insight of one host.
+// A hostResult is one host's result of an inquiry.
 type hostResult struct {
 	*inquiryResult
-	host string // as its users know it
+	host string // display name
 }
 
-// gather returns the parts of this node and of all peers that serve clients, and a note for those that are missing.
+// gather runs q on this node and on all peers except witnesses, concurrently. This node's result
+// comes first. notes describes the hosts whose results are missing.
 func (m *Monitor) gather(ctx context.Context, st *cache.Status, q *inquiry) (parts []hostResult, notes []string, err error) {
 	release, err := acquire(ctx, m.inquiring)
 	if err != nil {
@@ -143,7 +151,8 @@ func (m *Monitor) gather(ctx context.Context, st *cache.Status, q *inquiry) (par
 	return parts, absent.notes(), err
 }
 
-// unlinked returns the members with clients that cannot be asked.
+// unlinked returns the known members that are not in asked, because there is no link to them. It
+// leaves out witnesses, which have no clients.
 func (m *Monitor) unlinked(st *cache.Status, asked []peer) absences {
 	var names []string
 	for _, l := range links(m.source.Endpoints()) {
@@ -164,7 +173,7 @@ func (m *Monitor) unlinked(st *cache.Status, asked []peer) absences {
 	return absent
 }
 
-// memberListEntry returns a member's entry in the list of hosts, which is zero if it has none.
+// memberListEntry returns member's entry in the member list, or the zero value if it is not listed.
 func memberListEntry(st *cache.Status, member string) cache.HostStatus {
 	if st.Order != nil {
 		for _, h := range st.Order.Hosts {
@@ -176,16 +185,17 @@ func memberListEntry(st *cache.Status, member string) cache.HostStatus {
 	return cache.HostStatus{}
 }
 
-// A Key names a key in an answer. It has bytes, because a string of JSON must be UTF-8.
+// A Key identifies a key in the answer to an inquiry. The name is a byte slice, because a JSON
+// string must be valid UTF-8.
 type Key struct {
 	Region string `json:"region"`
 	Bytes  []byte `json:"key"`
-	Cut    bool   `json:"cut,omitempty"` // the key is longer
+	Cut    bool   `json:"cut,omitempty"` // Bytes was truncated to maxKey
 }
 
 func keyIn(region, key string) Key {
 	return Key{region, []byte(key[:min(len(key), maxKey)]), len(key) > maxKey}
 }
 
-// firstN returns at most n items.
+// firstN returns the first n items of list, or all of them if there are fewer.
 func firstN[T any](list []T, n int) []T { return list[:min(len(list), n)] }

@@ -11,11 +11,13 @@ import (
 
 const (
 	maxEvents = 256
-	// eventGap is the longest pause, in seconds, within one episode of a condition without a longer Linger.
+	// eventGap is the longest pause, in seconds, between two observations of a condition that still
+	// count as one event. A condition's Linger can extend it.
 	eventGap = 5
 )
 
-// A journal holds events, oldest first. A lasting condition is one event that grows.
+// A journal holds events, oldest first. A condition that persists is a single event whose Until
+// advances.
 type journal []Finding
 
 func (j *journal) mark(now time.Time, f Finding) {
@@ -23,8 +25,8 @@ func (j *journal) mark(now time.Time, f Finding) {
 	j.append(f)
 }
 
-// append makes room by dropping the stalest event of the most frequent kind, so that a
-// flapping link does not displace a restart.
+// append adds an event. If the journal is full, it first drops the least recently observed event of
+// the most frequent kind, so that a flapping link cannot push out a rare event such as a restart.
 func (j *journal) append(f Finding) {
 	if len(*j) >= maxEvents {
 		count := map[string]int{}
@@ -42,7 +44,8 @@ func (j *journal) append(f Finding) {
 	*j = append(*j, f)
 }
 
-// rewind follows a clock that was set back. An event in the future would count as present until then.
+// rewind clamps the times of all events to now, after the clock was set back. Otherwise an event in
+// the future would count as ongoing until the clock caught up.
 func (j *journal) rewind(now time.Time) {
 	for i := range *j {
 		e := &(*j)[i]
@@ -50,12 +53,13 @@ func (j *journal) rewind(now time.Time) {
 	}
 }
 
-// ongoing reports whether a new observation would continue an event.
+// ongoing reports whether f was observed so recently that a new observation at now would extend it.
 func (f *Finding) ongoing(now time.Time) bool {
 	return now.Unix()-f.Until <= max(eventGap, int64(health.Lookup(f.Kind).Linger.Seconds()))
 }
 
-// observe starts or continues the event of a condition, and returns it.
+// observe records that the condition f is present at now, by extending its ongoing event or
+// starting a new event. It returns the event.
 func (j *journal) observe(now time.Time, f Finding) Finding {
 	for i := len(*j) - 1; i >= 0; i-- {
 		if e := &(*j)[i]; e.Subject == f.Subject && e.Kind == f.Kind && e.ongoing(now) {
@@ -68,7 +72,8 @@ func (j *journal) observe(now time.Time, f Finding) Finding {
 	return (*j)[len(*j)-1]
 }
 
-// update adds a copied event, or replaces an earlier copy of it.
+// update adds an event that was copied from another member, or replaces an earlier copy of that
+// event.
 func (j *journal) update(f Finding) {
 	if i := slices.IndexFunc(*j, func(e Finding) bool { return e.Since == f.Since && e.Kind == f.Kind && e.Subject == f.Subject }); i >= 0 {
 		(*j)[i] = f

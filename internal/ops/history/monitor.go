@@ -32,11 +32,14 @@ type Region interface {
 	Mode() coherence.Mode
 	// Counters returns sizes, counters and the state of disk and remote tiers.
 	Counters() cache.RegionStatus
-	// Checksum is equal on equal replicas, and "" if the region is not replicated.
+	// Checksum returns a value that is equal on identical replicas, or "" if the region is not
+	// replicated.
 	Checksum() string
-	// Footprints yields those of the keys in memory, and holds no lock meanwhile.
+	// Footprints yields the memory footprint of each key in memory. It holds no lock while it calls
+	// yield.
 	Footprints(yield func(Footprint) bool)
-	// SampleReads and SampleWrites are store.Sampler.Start.
+	// SampleReads and SampleWrites start sampling the region's key accesses; see
+	// store.Sampler.Start. Each key that stop returns represents weight accesses.
 	SampleReads() (stop func() (keys []string, weight int))
 	SampleWrites() (stop func() (keys []string, weight int))
 }
@@ -48,13 +51,13 @@ type Endpoint struct {
 	Stable    cache.StableStatus
 	Apart     string // see cache.EndpointStatus
 	Holding   string // see mesh.Vitals
-	Stalls    bool   // this process lacks a processor
+	Stalls    bool   // this process is starved of CPU time
 	Links     []Link
 
 	Refused, ProtocolErrors, BytesOut int64
 }
 
-// A Link is a mesh.LinkVitals.
+// A Link is the state of the link to one peer. Its fields mirror mesh.LinkVitals.
 type Link struct {
 	Peer     string
 	Node     cache.NodeID
@@ -65,14 +68,15 @@ type Link struct {
 	Excluded string
 	Ask      func(ctx context.Context, request []byte) ([]byte, error)
 
-	// See spokes.go.
-	LightPeer bool         // the peer is one
-	Address   string       // of the peer
-	HubOf     cache.NodeID // this node, if it is a spoke and the peer is its hub; else 0
+	// The following fields let light peers query each other through their hub; see spokes.go.
+	LightPeer bool   // the peer is a light peer
+	Address   string // the peer's address
+	// this node's ID, if this node is a light peer and the peer is its hub; otherwise 0
+	HubOf cache.NodeID
 }
 
-// stalled reports whether a heartbeat is overdue. This shows a partition seconds before
-// LinkTimeout ends the link.
+// stalled reports whether a heartbeat on l is overdue. This reveals a partition seconds before
+// LinkTimeout closes the link.
 func (e *Endpoint) stalled(l *Link) bool { return l.Silence > e.Heartbeat+slowAfter }
 
 // links yields the links of all endpoints.
@@ -97,14 +101,19 @@ type Monitor struct {
 	source Source
 
 	latency       [buckets]atomic.Uint64
-	indirectPeers atomic.Int64  // see clusterSize
-	querying      chan struct{} // held during a query of all members: a link serves few requests at once
-	inquiring     chan struct{} // likewise, during an inquiry
-	scanning      chan struct{} // held while this node's keys are scanned
-	sampling      chan struct{} // held while they are sampled
-	evaluating    chan struct{} // held during Status
-	refresh       chan chan struct{}
-	ended         chan struct{}
+	indirectPeers atomic.Int64 // light peers reached through the hub; see clusterSize
+	// The next five channels are semaphores of capacity 1. querying is held during a Timeline query
+	// of all members, because a link serves only a few requests at once.
+	querying   chan struct{}
+	inquiring  chan struct{} // held during an inquiry, for the same reason
+	scanning   chan struct{} // held while this node's keys are scanned
+	sampling   chan struct{} // held while this node's key accesses are sampled
+	evaluating chan struct{} // held during Status and ClusterStatus
+	// refresh asks pollLiveStatuses for a round of requests. The channel that is sent is closed
+	// when the round ends.
+	refresh chan chan struct{}
+	// ended is closed when Run returns.
+	ended chan struct{}
 
 	mu             sync.Mutex // guards the fields below
 	store          *seriesStore
@@ -113,19 +122,19 @@ type Monitor struct {
 	copies         map[string]*historyCopy
 	liveStatuses   map[cache.NodeID]*peerLiveStatus
 	relayed        relayedLiveStatuses
-	lastHealthCall time.Time // of the last call of Health
-	lastStatusCall time.Time // of the last call of Status
+	lastHealthCall time.Time
+	lastStatusCall time.Time
 	reasons        func(*cache.Status) []cache.Reason
-	lastRefresh    time.Time // of the last call of refreshLiveStatuses
+	lastRefresh    time.Time // the last call of refreshLiveStatuses
 	replicas       replicaComparison
 	clients        func() (n int, served bool) // may be nil
-	cachedLoad     *Load                       // as of cachedLoadAt
+	cachedLoad     *Load                       // see load
 	cachedLoadAt   time.Time
 
 	listClients func(most int) any // may be nil
 }
 
-// New returns the monitor of a node. It records while Run runs.
+// New returns a monitor for the node called name (host/service). Call Run to start recording.
 func New(name, version string, source Source) *Monitor {
 	m := &Monitor{name: name, source: source, store: newStore(12, 1250), recorder: newRecorder(),
 		querying: make(chan struct{}, 1), scanning: make(chan struct{}, 1), refresh: make(chan chan struct{}), ended: make(chan struct{}),
@@ -135,7 +144,7 @@ func New(name, version string, source Source) *Monitor {
 	return m
 }
 
-// Run records until ctx ends.
+// Run records a sample every second, and does the background work with peers, until ctx is done.
 func (m *Monitor) Run(ctx context.Context) {
 	defer close(m.ended)
 	var all sync.WaitGroup
@@ -151,16 +160,19 @@ func (m *Monitor) Run(ctx context.Context) {
 		case <-next.C:
 		}
 		m.record()
-		next.Reset(time.Second - time.Duration(m.source.Now().Nanosecond())) // all members sample at the same time
+		// Wake at the next full second, so that all members sample at the same time.
+		next.Reset(time.Second - time.Duration(m.source.Now().Nanosecond()))
 	}
 }
 
-// maintain does the periodic work that waits for peers.
+// maintain does the periodic work that has to wait for peers: it restores this node's history,
+// copies a neighbour's, and compares replicas.
 func (m *Monitor) maintain(ctx context.Context) {
 	restored, round := false, 0
 	sleep.Every(ctx, compareEvery, func() {
 		restored = restored || m.restore(ctx)
-		// Not in the first round: a neighbour that has just restarted restores its history first.
+		// Skip the copy in the first round, so that a neighbour that has just restarted can restore
+		// its own history first.
 		if round%int(backupEvery/compareEvery) == 1 {
 			m.backUp(ctx)
 		}
@@ -177,24 +189,26 @@ func (m *Monitor) Mark(text string) {
 	m.journal.mark(m.source.Now(), Finding{Kind: kindMark, Subject: text, Saw: text})
 }
 
-// Partition marks the end of a partition on the timeline. Its alert follows from the node's status.
+// Partition records the end of a network partition as an event on the timeline. The alert about it
+// comes separately from the node's status.
 func (m *Monitor) Partition(p cache.Partition) {
 	m.Mark("reports the end of a partition between " + textfmt.Host(p.With) + " and " + cmp.Or(textfmt.Host(p.Loser), "this host"))
 }
 
-// CountRequests registers the counter of an API's requests.
+// CountRequests registers a function that returns the total number of requests to the named API.
 func (m *Monitor) CountRequests(api string, total func() uint64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.recorder.apis[api] = total
 }
 
-// Observe records the duration of a request that was sampled as one of n.
+// Observe records the duration of a sampled request. The sample counts for n requests.
 func (m *Monitor) Observe(d time.Duration, n uint64) {
 	m.latency[min(bits.Len64(uint64(max(d.Microseconds(), 0))), buckets-1)].Add(n)
 }
 
-// acquire takes a semaphore, unless ctx ends first.
+// acquire takes a semaphore and returns the function that releases it. It fails if ctx is done
+// first.
 func acquire(ctx context.Context, semaphore chan struct{}) (release func(), err error) {
 	select {
 	case semaphore <- struct{}{}:

@@ -9,17 +9,19 @@ import (
 	"strings"
 )
 
-// A Prefix is a line in the outline of the keys. It is followed by the lines below it, which have a greater Depth.
+// A Prefix is one line in the outline of memory usage by key prefix. In a list, each line is
+// followed by its children, which have a greater Depth.
 type Prefix struct {
 	Amount
 	Region string `json:"region"`
-	Text   []byte `json:"text"`  // a star stands for any of many small parts, such as the ids in user:*:cart
-	Exact  int    `json:"exact"` // how many bytes of Text precede the first such star
+	Text   []byte `json:"text"`  // a star stands for many small parts, such as the IDs in user:*:cart
+	Exact  int    `json:"exact"` // the length of Text before the first such star
 	Depth  int    `json:"depth"`
 }
 
-// A prefixTree sums keys by their parts. Its size is bounded however many different parts there are: a node that gets too
-// many children folds the small ones into a star.
+// A prefixTree sums up memory usage by key prefix. Keys are split into parts at separators, so that
+// "user:42:cart" has the path "user:", "42:", "cart". To bound the tree's size, a node with too
+// many children folds the small children into a single wildcard child, called a star.
 type prefixTree struct {
 	root  *prefixNode
 	nodes int
@@ -27,37 +29,42 @@ type prefixTree struct {
 
 type prefixNode struct {
 	Amount
-	children map[string]*prefixNode // by their part
-	folded   bool                   // it has had more children than it keeps
-	newParts int                    // new parts that it has seen since
+	children map[string]*prefixNode // keyed by part
+	folded   bool                   // some children have been folded into a star
+	newParts int                    // unknown parts seen since the first fold
 }
 
-// The stars. Only after a colon is the rest of a key told apart: other separators also occur within random ids.
+// The two stars. anyFolder replaces a part that ends in a colon, and the rest of the key is still
+// split into parts. anyRest replaces the whole rest of the key, because other separators also occur
+// inside random IDs.
 const (
 	anyFolder = "*:"
 	anyRest   = "*"
 )
 
 const (
-	maxChildren  = 256 // of a node
-	keptChildren = 64  // by a fold
+	maxChildren  = 256 // per node
+	keptChildren = 64  // the children that remain after a fold
 	maxNodes     = 50_000
 	maxDepth     = 10
 	maxPart      = 128 // bytes
-	// A folded node admits one new part in admitEvery, and each that is so many times larger than its average key. A part
-	// that many keys have soon gets in, and ids cost few allocations.
+	// A folded node admits only one in admitEvery new parts, plus any part whose key is admitEvery
+	// times larger than the node's average. A part that many keys share is therefore admitted soon,
+	// while unique IDs cause few allocations.
 	admitEvery = 16
 
 	maxPrefixes = 300 // lines of the outline
-	maxBranches = 12  // below a line, without stars
-	// Among more than maxBranches, a part is shown only if it has 1/minShare of its parent's bytes.
+	maxBranches = 12  // children per line, not counting stars
+	// If a line has more than maxBranches children, a child is shown only if it has at least
+	// 1/minShare of the line's bytes.
 	minShare = 100
 )
 
 func newPrefixTree() *prefixTree { return &prefixTree{root: new(prefixNode)} }
 
-// nextPart returns the start of a text up to a colon, or else up to another separator, or else all of it. A separator
-// at the very start does not count, since Django's keys begin with ":1:".
+// nextPart returns the first part of text, including its separator. The part ends at the first
+// colon, or if there is none at the first other separator, or else at the end of text. A separator
+// in the first position does not count, because Django's keys begin with ":1:".
 func nextPart(text string) string {
 	for _, separators := range []string{":", "/|._"} {
 		if i := strings.IndexAny(text[1:], separators); i >= 0 {
@@ -96,7 +103,8 @@ func (t *prefixTree) add(key string, a Amount) {
 	}
 }
 
-// admits reports whether a new part gets a node of its own, and makes room for it.
+// admits reports whether a new part gets its own child under n. If so, and n has too many children,
+// it folds n first.
 func (t *prefixTree) admits(n *prefixNode, part string, a Amount) bool {
 	if len(part) > maxPart {
 		return false
@@ -113,7 +121,8 @@ func (t *prefixTree) admits(n *prefixNode, part string, a Amount) bool {
 	return true
 }
 
-// child finds or makes one. It returns nil if the tree is full.
+// child returns n's child for part, creating it if necessary. It returns nil if the child does not
+// exist and the tree is full.
 func (t *prefixTree) child(n *prefixNode, part string) *prefixNode {
 	c := n.children[part]
 	if c != nil || t.nodes >= maxNodes {
@@ -123,19 +132,21 @@ func (t *prefixTree) child(n *prefixNode, part string) *prefixNode {
 		n.children = map[string]*prefixNode{}
 	}
 	c = new(prefixNode)
-	n.children[strings.Clone(part)] = c // the key shares its memory with the value
+	// Clone the part, because the key shares its memory with the value and would keep it alive.
+	n.children[strings.Clone(part)] = c
 	t.nodes++
 	return c
 }
 
-// parts returns those of the children, the largest first.
+// parts returns the parts of n's children, sorted by size, largest first.
 func (n *prefixNode) parts() []string {
 	return slices.SortedFunc(maps.Keys(n.children), func(a, b string) int {
 		return cmp.Or(cmp.Compare(n.children[b].Bytes, n.children[a].Bytes), cmp.Compare(a, b))
 	})
 }
 
-// fold keeps at most so many children that have at least so many bytes, and moves the others into the stars.
+// fold merges n's small children into its stars. It keeps the largest keep children, as far as they
+// have at least least bytes.
 func (t *prefixTree) fold(n *prefixNode, keep int, least int64) {
 	n.folded = true
 	for i, part := range slices.DeleteFunc(n.parts(), isStar) {
@@ -146,7 +157,8 @@ func (t *prefixTree) fold(n *prefixNode, keep int, least int64) {
 	}
 }
 
-// move adds a node that has left the tree, with all below it, to a child of parent.
+// move merges the detached subtree n into parent's child for part. If parent is nil, the subtree is
+// only subtracted from the node count.
 func (t *prefixTree) move(n, parent *prefixNode, part string) {
 	t.nodes--
 	var to *prefixNode
@@ -156,6 +168,7 @@ func (t *prefixTree) move(n, parent *prefixNode, part string) {
 	if to != nil {
 		to.add(n.Amount)
 	}
+	// anyRest has no children, so the nodes below n are discarded.
 	if part == anyRest {
 		to = nil
 	}
@@ -167,15 +180,15 @@ func (t *prefixTree) move(n, parent *prefixNode, part string) {
 	}
 }
 
-// A outlineBranch is a node on its way into the outline.
+// An outlineBranch is a tree node that is a candidate for a line in the outline.
 type outlineBranch struct {
 	node   *prefixNode
 	region string
-	factor float64 // from the keys that were scanned to all
+	factor float64 // scales the scanned keys up to all keys of the region
 
 	text     string
 	exact    int
-	children []outlineBranch // once they are listed
+	children []outlineBranch // set once the branch is expanded
 }
 
 func (b outlineBranch) amount() Amount { return b.node.times(b.factor) }
@@ -188,16 +201,16 @@ func (b outlineBranch) descend(part string) outlineBranch {
 	return b
 }
 
-// parts returns those that are worth a line.
+// parts returns the parts of b's children that deserve a line, after folding the rest into stars.
 func (b outlineBranch) parts() []string {
 	if len(b.node.children) > maxBranches {
-		new(prefixTree).fold(b.node, maxBranches, b.node.Bytes/minShare) // the nodes need no counting any more
+		new(prefixTree).fold(b.node, maxBranches, b.node.Bytes/minShare) // a throwaway tree, since the node count no longer matters
 	}
 	return b.node.parts()
 }
 
-// below returns the lines under a branch. A part that all keys share gets no line of its own, so that
-// ":1:django.contrib.sessions.*" is one step.
+// below returns the lines directly under b. A part that all keys of a line share is appended to
+// that line instead of getting its own, so that ":1:django.contrib.sessions.*" is a single line.
 func (b outlineBranch) below() (lines []outlineBranch) {
 	for _, part := range b.parts() {
 		line := b.descend(part)
@@ -218,7 +231,8 @@ func largestBranches(list []outlineBranch) []outlineBranch {
 	return firstN(list, maxRanked)
 }
 
-// outline lists branches, and what is below them. While there is room it opens the largest one that is still closed.
+// outline returns the lines for the top-level branches and their descendants. It repeatedly expands
+// the largest unexpanded branch, provided that the total stays within maxPrefixes lines.
 func outline(tops []outlineBranch) []Prefix {
 	var closed []*outlineBranch
 	room := maxPrefixes

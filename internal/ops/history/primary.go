@@ -9,7 +9,7 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// newPrimary returns an event if the primary is another host than the last one that this node has known.
+// newPrimary returns an event and true if the primary has changed since this node last knew one.
 func (r *recorder) newPrimary(order *cache.OrderStatus) (event Finding, changed bool) {
 	if order == nil {
 		return event, false
@@ -26,8 +26,9 @@ func (r *recorder) newPrimary(order *cache.OrderStatus) (event Finding, changed 
 	return Finding{Kind: kindPrimary, Subject: is, Saw: textfmt.Host(is) + " became the primary in place of " + textfmt.Host(was)}, true
 }
 
-// dropRepeatedPrimaryEvents drops the events of hosts that were cut off, and have learned of a new primary after the others.
-// The events are in the order of time.
+// dropRepeatedPrimaryEvents removes the events that announce the same primary as the preceding
+// announcement. They come from hosts that were disconnected, and learned of the change late. events
+// must be sorted by time, and is modified in place.
 func dropRepeatedPrimaryEvents(events []Finding) []Finding {
 	kept, primary := events[:0], ""
 	for _, e := range events {

@@ -15,24 +15,25 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// A recorder turns counters into the values of one interval.
+// A recorder converts the node's cumulative counters into the values of one sampling interval. It
+// is guarded by Monitor.mu.
 type recorder struct {
 	apis  map[string]func() uint64
 	redis func() *cache.RespStatus
 
-	// As of the previous sample.
+	// The state at the previous sample.
 	at          time.Time
 	totals      map[seriesKey]uint64
 	regions     map[string]regionTotals
 	times       map[linkID]cache.Histogram
-	peers       map[string]bool // whether it was linked
+	peers       map[string]bool // known peer → whether it has ever been linked
 	redisBefore cache.RespStatus
-	partition   cache.Partition // the last whose writes this node has given up
-	primary     string          // the last that this node has known
+	partition   cache.Partition // the latest partition in which this node's writes were discarded
+	primary     string          // the latest primary that this node has known
 
-	seconds  float32 // length of the interval
+	seconds  float32 // the length of the interval
 	values   map[seriesKey]float32
-	findings []Finding // without those of links, which pulse reads anew
+	findings []Finding // excludes link findings, which liveStatus computes afresh
 }
 
 type linkID struct {
@@ -43,9 +44,10 @@ type linkID struct {
 type regionTotals struct {
 	gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, collisions, tierErrors uint64
 
-	refusing bool // an exact region cannot carry out commands
-	robust   bool // it has at some time been able to survive the loss of a host
-	fragile  bool // it works, but has lost that ability
+	refusing bool // the exact region refuses commands
+	// the exact region has at some time been able to survive the loss of a host
+	robust  bool
+	fragile bool // the exact region works, but can no longer survive the loss of a host
 }
 
 func newRecorder() recorder {
@@ -53,10 +55,12 @@ func newRecorder() recorder {
 		redis: func() *cache.RespStatus { return nil }}
 }
 
-// maxLate is how many seconds a late sample fills. A longer pause of the process is a gap.
+// maxLate is how many seconds of history a late sample fills in. If the process pauses for longer,
+// the history has a gap.
 const maxLate = 5
 
-// record takes one sample.
+// record takes one sample of the node, and adds its values to the store and its findings to the
+// journal.
 func (m *Monitor) record() {
 	now, endpoints, regions := m.source.Now(), m.source.Endpoints(), m.source.Regions()
 	status := m.nodeStatus()
@@ -65,12 +69,14 @@ func (m *Monitor) record() {
 	defer m.mu.Unlock()
 	r := &m.recorder
 	previous := r.at
+	// Take at most one sample per second, and allow for a clock that was set back.
 	if now.Unix() == previous.Unix() {
 		return
 	}
 	if now.Unix() < previous.Unix() {
 		m.journal.rewind(now)
 	}
+	// Compute the values and findings of this interval.
 	clear(r.values)
 	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), inStatus
 	r.values[seriesKey{metric: metricUp}], r.values[seriesKey{metric: metricProcess}] = 1, processBytes()
@@ -98,16 +104,20 @@ func (m *Monitor) record() {
 	if previous.IsZero() { // the first sample is only the baseline of the counters
 		return
 	}
+	// Store the values for each second since the previous sample, which may be several if this
+	// sample is late.
 	for at := max(previous.Unix(), now.Unix()-maxLate); at < now.Unix(); at++ {
 		m.store.add(at, 1, r.values)
 	}
 	all := append(linkFindings(m.name, endpoints), r.findings...)
-	for _, f := range all[:min(len(all), maxEvents/2)] { // more would displace each other every second
+	// Limit the findings per sample, or they would push each other out of the journal every second.
+	for _, f := range all[:min(len(all), maxEvents/2)] {
 		m.journal.observe(now, f)
 	}
 }
 
-// rate adds the growth of a counter to a series, and returns it per second.
+// rate converts a counter's increase from before to total into a rate per second, adds it to the
+// series k, and returns it. A counter that has decreased counts as zero.
 func (r *recorder) rate(k seriesKey, total, before uint64) float32 {
 	if total <= before {
 		return 0
@@ -117,6 +127,8 @@ func (r *recorder) rate(k seriesKey, total, before uint64) float32 {
 	return v
 }
 
+// counter records the current total of a counter, and adds and returns its rate since the previous
+// sample.
 func (r *recorder) counter(k seriesKey, total uint64) float32 {
 	before := r.totals[k]
 	r.totals[k] = total
@@ -128,7 +140,7 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 	t := regionTotals{gets: s.Hits + s.Misses + s.Expired + s.Bypassed + s.Unleased, hits: s.Hits, writes: s.Puts + s.Removes,
 		dropped: s.GapDrops, skewed: s.Skewed, conflicts: s.Overwrites, collisions: s.Collisions}
 	t.refusing = health.Refuses(st.Exact)
-	if len(st.Disks)+len(st.Remotes) == 0 { // otherwise the next tier has what memory evicts
+	if len(st.Disks)+len(st.Remotes) == 0 { // with a disk or remote tier, an eviction from memory loses nothing
 		t.evicted = s.Evictions
 	}
 	for _, d := range st.Disks {
@@ -140,6 +152,8 @@ func totalsOf(st *cache.RegionStatus) regionTotals {
 	return t
 }
 
+// recordRegion adds a region's counters to the current sample, and raises the conditions that they
+// reveal.
 func (r *recorder) recordRegion(st *cache.RegionStatus) {
 	name := st.Region
 	is, was := totalsOf(st), r.regions[name]
@@ -157,12 +171,15 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 	found := func(code, value, cause string) {
 		r.findings = append(r.findings, sampledFinding(code, name, value, cause))
 	}
-	if is.refusing && was.refusing { // an election is over before the second sample
+	// Require two samples in a row, so that a normal election is not reported.
+	if is.refusing && was.refusing {
 		found(health.Refusing, "", st.Exact.Problem)
 	}
 	if is.fragile && was.fragile {
 		found(health.Fragile, "", "")
 	}
+	// Each kind of loss adds to the region's "lost" series. Eviction is reported only if the
+	// operator has not made the region a cache.
 	evicts := r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted) > 0
 	if evicts && !health.HasEvictingPolicy(st) {
 		holds := fmt.Sprintf("it holds %d keys", st.Elements)
@@ -170,7 +187,7 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
 		}
 		f := sampledFinding(health.Evicting, name, "", holds+" in "+Bytes.Format(float64(st.Bytes)))
-		if !coherence.Mode(st.Mode).Replicated() { // there is a source to load the element from again
+		if !coherence.Mode(st.Mode).Replicated() { // harmless, because the element can be reloaded from its source
 			f.Level = health.OK
 		}
 		r.findings = append(r.findings, f)
@@ -193,7 +210,8 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 	}
 }
 
-// countDiscardedWrites counts the keys that a node has set aside after a partition among the lost ones. The other nodes list the same partition.
+// countDiscardedWrites adds the keys whose writes this node discarded after a partition to the
+// "lost" series. All nodes list the partition, so only the node that lost counts it.
 func (r *recorder) countDiscardedWrites(node string, order *cache.OrderStatus) {
 	if order == nil {
 		return
@@ -210,7 +228,8 @@ func (r *recorder) countDiscardedWrites(node string, order *cache.OrderStatus) {
 	}
 }
 
-// collisionsText names the most recent collisions, as in "pop from (queue:*) and lock (lock:*)".
+// collisionsText describes the most recent collisions, as in "pop from (queue:*) and lock
+// (lock:*)".
 func collisionsText(recent []cache.Collision) string {
 	const named = 3
 	var parts []string
@@ -222,6 +241,7 @@ func collisionsText(recent []cache.Collision) string {
 	return strings.Join(parts, " and ")
 }
 
+// recordMesh adds the state of the endpoints and their links to the current sample.
 func (r *recorder) recordMesh(endpoints []Endpoint) {
 	raise := func(k seriesKey, v float64) { r.values[k] = max(r.values[k], float32(v)) }
 	var refused, malformed, bytes int64
@@ -242,6 +262,8 @@ func (r *recorder) recordMesh(endpoints []Endpoint) {
 		raise(seriesKey{metricDelay, l.Peer}, l.Delay.Seconds())
 		id := linkID{e.Name, l.Node}
 		times[id] = l.Times
+		// Add the new round trips. The link's histogram starts at cache.TravelBounds[0], so shift
+		// its buckets to match this package's.
 		if before, ok := r.times[id]; ok {
 			first := bits.Len64(uint64(cache.TravelBounds[0].Microseconds())) - 1
 			for i := range len(l.Times.Under) + 1 {
@@ -249,6 +271,7 @@ func (r *recorder) recordMesh(endpoints []Endpoint) {
 			}
 		}
 	}
+	// A peer that was linked once and is no longer known has left the cluster.
 	for name, linked := range r.peers {
 		if _, known := peers[name]; linked && !known {
 			r.findings = append(r.findings, Finding{Kind: kindLeft, Subject: name, Saw: name + " left"})
@@ -257,8 +280,10 @@ func (r *recorder) recordMesh(endpoints []Endpoint) {
 	r.times, r.peers = times, peers
 }
 
-// unconfirmed returns the age of the oldest change that a peer may lack. The stable time advances with
-// heartbeats and so is seconds old on healthy links, where their own delays say more.
+// unconfirmed estimates the age of the oldest change that a peer may lack. While all links are
+// healthy, it is the largest link delay. Otherwise it is the age of the stable time, the point up
+// to which all members have confirmed changes. That age is too coarse for healthy links, because it
+// advances only with heartbeats.
 func (e *Endpoint) unconfirmed() (age time.Duration) {
 	stable := time.Duration(e.Stable.Millis) * time.Millisecond
 	if stable > behindHeartbeats*e.Heartbeat {
@@ -276,7 +301,7 @@ func (e *Endpoint) unconfirmed() (age time.Duration) {
 
 func bucketKey(m metric, i int) seriesKey { return seriesKey{m, strconv.Itoa(i)} }
 
-// bucketCount returns one bucket of a cumulative histogram.
+// bucketCount returns the count of bucket i alone in the cumulative histogram h.
 func bucketCount(h cache.Histogram, i int) uint64 {
 	n := h.Count
 	if i < len(h.Under) {

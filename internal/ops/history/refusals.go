@@ -10,14 +10,16 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// WatchRedis registers the counters of the node's Redis server. The function returns nil while there is none.
+// WatchRedis registers the function that returns the counters of the node's Redis server. The
+// function returns nil while there is no server.
 func (m *Monitor) WatchRedis(status func() *cache.RespStatus) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.recorder.redis = status
 }
 
-// recordRefusals finds what Redis clients were refused since the previous sample.
+// recordRefusals raises findings for the connections and commands that the Redis server has refused
+// since the previous sample.
 func (r *recorder) recordRefusals(member string) {
 	is, was := r.redis(), r.redisBefore
 	if is == nil {

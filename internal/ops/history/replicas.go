@@ -14,15 +14,16 @@ import (
 
 const compareEvery = 5 * time.Second
 
-// A replicaComparison is the result of comparing the checksums of replicated regions, by region.
+// A replicaComparison maps each replicated region to the result of comparing its checksum across
+// members.
 type replicaComparison map[string]regionComparison
 
 type regionComparison struct {
-	sums     string // of all members, concatenated
+	sums     string // the checksums of all members, concatenated
 	verdict  cache.Sameness
 	verified time.Time
-	checked  bool // a verification has found the verdict at these sums
-	keys     int  // that differ
+	checked  bool // verdict comes from a key-by-key verification with these same sums
+	keys     int  // the number of keys that differ
 }
 
 func (m *Monitor) checksums() map[string]string {
@@ -38,10 +39,13 @@ func (m *Monitor) checksums() map[string]string {
 // verifyEvery limits how often a region is verified, which may read all of its keys.
 const verifyEvery = time.Minute
 
-// compareReplicas compares checksums while the health is being watched. Unequal ones prove
-// nothing, as changes are in flight and members purge tombstones at different times. Of the
-// regions whose checksums stay unequal and unchanged, one per round is verified key by key.
-// Further writes do not end a proven difference; equal checksums or another verification do.
+// compareReplicas compares the checksums of replicated regions across members, but only if Health
+// or Status was called recently.
+//
+// Unequal checksums prove nothing, because changes may be in flight and members purge tombstones at
+// different times. So a region whose checksums stay unequal and unchanged is verified key by key,
+// at most one region per round. Once a difference is proven, further writes do not clear it; only
+// equal checksums or another verification do.
 func (m *Monitor) compareReplicas(ctx context.Context) {
 	m.mu.Lock()
 	before, watched := m.replicas, time.Since(m.lastHealthCall) < 2*compareEvery || time.Since(m.lastStatusCall) < monitorPeriod
@@ -59,6 +63,8 @@ func (m *Monitor) compareReplicas(ctx context.Context) {
 					}
 				}
 			}
+			// Carry the previous verdict over if nothing has changed or a difference was proven,
+			// and verify the region if that verdict is not confirmed for these checksums.
 			unequal, unchanged := c.verdict == cache.Unknown, c.sums == was.sums
 			if unequal && (unchanged || was.verdict == cache.Different) {
 				c.verdict, c.keys, c.checked = was.verdict, was.keys, was.checked && unchanged
@@ -100,7 +106,7 @@ func (c replicaComparison) findings() (out []Finding) {
 	return out
 }
 
-// summary continues the detail of the agreement tile.
+// summary returns text about the identical regions, to append to the detail of the agreement tile.
 func (c replicaComparison) summary(nouns textfmt.Nouns) string {
 	equal := 0
 	for _, r := range c {

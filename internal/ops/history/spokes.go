@@ -12,20 +12,25 @@ import (
 	"lateral/cache"
 )
 
-// Spokes have no links with each other (package mesh), so one asks the others through its hub, in a single request.
+// Light peers have no links to each other (see package mesh). A light peer therefore queries the
+// other light peers with a single request to its hub, a full host that forwards the request and
+// relays the answers.
 
 const (
-	// otherLightPeers stands for all of them when the hub does not answer.
+	// otherLightPeers is the name under which all other light peers are reported as missing if the
+	// hub does not answer.
 	otherLightPeers = "the other light hosts"
-	// maxRelayedBytes leaves room in the frame of the hub's answer.
+	// maxRelayedBytes limits the total size of the relayed answers, so that the hub's response fits
+	// in one frame.
 	maxRelayedBytes = 3 << 20
-	// relaySlack is how much longer than the hub a spoke waits.
+	// relaySlack is how much longer a light peer waits for its hub than the hub waits for the other
+	// light peers.
 	relaySlack = 500 * time.Millisecond
 )
 
 var errAnswerTooLarge = errors.New("its answer does not fit beside those of the others; ask a host with all keys")
 
-// An relayedAnswer is that of one spoke, as the hub passes it on.
+// A relayedAnswer is one light peer's answer, as the hub passes it on.
 type relayedAnswer struct {
 	Peer     string          `json:"peer"`
 	Node     cache.NodeID    `json:"node"`
@@ -34,13 +39,15 @@ type relayedAnswer struct {
 	Overdue  bool            `json:"overdue,omitempty"`
 }
 
-// askLightPeers is the hub's part.
+// askLightPeers runs on the hub. It forwards r to all linked light peers except the sender, and
+// returns their answers.
 func (m *Monitor) askLightPeers(ctx context.Context, r request) (out []relayedAnswer) {
 	lightPeers := slices.DeleteFunc(m.peers(), func(p peer) bool { return !p.LightPeer || p.Node == r.OnwardFrom })
 	r.OnwardFrom = 0
 	room := maxRelayedBytes
 	for i, a := range askAll(ctx, lightPeers, r) {
 		o := relayedAnswer{Peer: lightPeers[i].Peer, Node: lightPeers[i].Node, Overdue: a.overdue}
+		// The sender has no link to this light peer, and so does not know its address.
 		if a.Report != nil {
 			a.Report.Host.Address = lightPeers[i].Address
 		}
@@ -70,7 +77,8 @@ func (o *relayedAnswer) decode() (a peerAnswer) {
 	return a
 }
 
-// askViaHub asks the spokes that are not among some peers of this one. It returns nothing on other nodes.
+// askViaHub sends r through the hub to the light peers that are not in linked, and returns them
+// with their answers. It returns nothing if this node has no hub.
 func (m *Monitor) askViaHub(ctx context.Context, linked []peer, r request) (peers []peer, answers []peerAnswer) {
 	hub := slices.IndexFunc(linked, func(p peer) bool { return p.HubOf != 0 })
 	if hub < 0 {
@@ -90,7 +98,8 @@ func (m *Monitor) askViaHub(ctx context.Context, linked []peer, r request) (peer
 	return peers, answers
 }
 
-// askCluster is askAll with the other spokes, which it adds to the peers.
+// askCluster sends r to the linked peers and, if this node is a light peer, to the other light
+// peers through its hub. It returns all peers that were asked, and their answers in the same order.
 func (m *Monitor) askCluster(ctx context.Context, linked []peer, r request) ([]peer, []peerAnswer) {
 	direct := make(chan []peerAnswer, 1)
 	go func() { direct <- askAll(ctx, linked, r) }()
@@ -98,12 +107,14 @@ func (m *Monitor) askCluster(ctx context.Context, linked []peer, r request) ([]p
 	return slices.Concat(linked, peers), append(<-direct, answers...)
 }
 
-// clusterSize counts this node, its peers, and the other spokes as of the last request.
+// clusterSize counts this node, its linked peers, and the light peers that the last request through
+// the hub reached.
 func (m *Monitor) clusterSize(linked []peer) int {
 	return 1 + len(linked) + int(m.indirectPeers.Load())
 }
 
-// askLiveStatusesViaHub replaces the pulses of the other spokes.
+// askLiveStatusesViaHub fetches the live status of the other light peers through the hub, and
+// stores it in m.relayed.
 func (m *Monitor) askLiveStatusesViaHub(ctx context.Context, linked []peer) {
 	peers, answers := m.askViaHub(ctx, linked, liveStatusRequest)
 	m.mu.Lock()
@@ -114,7 +125,7 @@ func (m *Monitor) askLiveStatusesViaHub(ctx context.Context, linked []peer) {
 	}
 }
 
-// relayedLiveStatuses are the latest answers of the other spokes.
+// relayedLiveStatuses holds the latest live status of the other light peers.
 type relayedLiveStatuses struct {
 	list     []*peerLiveStatus
 	at       time.Time

@@ -14,18 +14,21 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// monitorPeriod is for how long replicas are compared after a call of Status, so that a monitor's next call has the result.
+// monitorPeriod is how long replicas keep being compared after a call of Status, so that the next
+// poll of a monitoring system finds a result.
 const monitorPeriod = 6 * time.Minute
 
-// Status returns the verdict on this node and its peers, which it asks anew. It is for a monitor that calls every
-// host: on a spoke it leaves the other spokes out, as the hub would else answer for the square of their number.
+// Status queries the linked peers and returns the cluster's health. It is meant for monitoring
+// systems, which poll every host. On a light peer it leaves out the other light peers, because the
+// hub's load would otherwise grow with the square of their number.
 func (m *Monitor) Status(ctx context.Context) (health.Status, error) {
 	return m.status(ctx, func(ctx context.Context, peers []peer, r request) ([]peer, []peerAnswer) {
 		return peers, askAll(ctx, peers, r)
 	})
 }
 
-// ClusterStatus is Status with all hosts, for an operator.
+// ClusterStatus queries all hosts, including light peers that are reachable only through the hub,
+// and returns the cluster's health. It is meant for an operator's request.
 func (m *Monitor) ClusterStatus(ctx context.Context) (health.Status, error) {
 	return m.status(ctx, m.askCluster)
 }
@@ -59,14 +62,15 @@ func (m *Monitor) nodeStatus() cache.Status {
 	return cache.Status{}
 }
 
-// UseReasons registers a function that knows more reasons why the node is unready than its status shows.
+// UseReasons registers the function that returns why the node is unready, for a node that knows
+// more reasons than its status shows. The default is health.Reasons.
 func (m *Monitor) UseReasons(reasons func(*cache.Status) []cache.Reason) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.reasons = reasons
 }
 
-// healthReport returns this node's part of the verdict.
+// healthReport builds this node's health report from its status and from the sampled findings in p.
 func (m *Monitor) healthReport(st *cache.Status, p liveStatus) health.Report {
 	m.mu.Lock()
 	reasons, clients := m.reasons, m.clients
@@ -77,7 +81,9 @@ func (m *Monitor) healthReport(st *cache.Status, p liveStatus) health.Report {
 		r.Host.Clients, _ = clients()
 	}
 	for _, f := range p.Findings {
-		if health.Lookup(f.Kind).Find == nil { // the status has the others, and is more recent
+		// Conditions with a Find function are already in r, taken from the status, which is more
+		// recent than the samples.
+		if health.Lookup(f.Kind).Find == nil {
 			f.addTo(&r)
 		}
 	}
@@ -93,10 +99,11 @@ func (f *Finding) addTo(r *health.Report) {
 	r.Add(p, time.Duration(f.Until-f.Since)*time.Second)
 }
 
-// maxProblems bounds those of one peer.
+// maxProblems limits how many problems, and how many warnings, are accepted from one peer.
 const maxProblems = 32
 
-// reportOf returns what the answer of a peer adds to the verdict.
+// reportOf extracts the health report from a peer's answer. If the request timed out, the report
+// says that the peer does not answer.
 func (a *peerAnswer) reportOf(peer string) (r health.Report) {
 	switch {
 	case a.overdue:
@@ -110,11 +117,12 @@ func (a *peerAnswer) reportOf(peer string) (r health.Report) {
 	default:
 		r = reportOfLiveStatus(peer, a.LiveStatus)
 	}
-	r.Host.Name = peer // a peer reports on itself alone
+	r.Host.Name = peer // do not let a peer report under another name
 	return r
 }
 
-// withProblems adds the problems of a verdict that no finding stands for, so that no tile is green beside them.
+// withProblems appends a finding for each problem in s whose code is not among findings yet, so
+// that no tile shows OK while the status has a problem of its topic.
 func withProblems(findings []Finding, s *health.Status) []Finding {
 	sampled := findings
 	for _, p := range s.Problems {

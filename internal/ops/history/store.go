@@ -4,7 +4,7 @@ package history
 
 import "maps"
 
-// A metric is a kind of measurement. Its name is part of the requests between members.
+// A metric is a kind of measurement. Its name is sent between members, and so must not change.
 type metric string
 
 // Counters are stored as rates per second, durations in seconds.
@@ -16,8 +16,8 @@ const (
 	metricLost      metric = "lost"      // by region: evicted or dropped elements
 	metricSize      metric = "size"      // by region
 	metricRequests  metric = "requests"  // by API
-	metricLatency   metric = "latency"   // of requests, by histogram bucket
-	metricRoundTrip metric = "roundtrip" // of replication, by histogram bucket
+	metricLatency   metric = "latency"   // request latency, by histogram bucket
+	metricRoundTrip metric = "roundtrip" // replication latency, by histogram bucket
 	metricDelay     metric = "delay"     // by peer
 	metricDown      metric = "down"      // by peer: 1 if a link to it is missing or stalled
 	metricBehind    metric = "behind"    // see Endpoint.unconfirmed
@@ -26,8 +26,8 @@ const (
 	metricSent      metric = "sent"      // bytes to peers
 )
 
-// usesPeak reports whether an interval has the maximum of its samples instead of the mean, so
-// that a short fault stays visible at any zoom.
+// usesPeak reports whether an interval shows the maximum of its samples instead of their mean, so
+// that a brief fault stays visible at every zoom level.
 func (m metric) usesPeak() bool { return m == metricDelay || m == metricDown || m == metricBehind }
 
 func (m metric) byRegion() bool {
@@ -44,22 +44,24 @@ func (m metric) combine(a, b float32) float32 {
 	return a + b
 }
 
-// A seriesKey names a time series.
+// A seriesKey identifies a time series.
 type seriesKey struct {
 	metric metric
 	label  string
 }
 
-// otherLabel is the label of everything that has no series of its own.
+// otherLabel is the label of the series that combines all labels without a series of their own.
 const otherLabel = "(other)"
 
 // day is the retention in seconds.
 const day = 24 * 60 * 60
 
-// A resolution is a number of slots of some seconds each.
+// A resolution describes a ring buffer: it has slots slots, each of which covers step seconds.
 type resolution struct{ step, slots int64 }
 
-// Each resolution has a few more slots than its period, as queries begin at a whole step.
+// The sets of resolutions at which a series can be kept. fine covers 15 minutes, an hour and a day,
+// and coarse an hour and a day. Each has a few spare slots, because a query is aligned to whole
+// steps.
 var (
 	fine   = []resolution{{1, 920}, {10, 370}, {120, 730}}
 	coarse = []resolution{{10, 370}, {240, 365}}
@@ -80,6 +82,8 @@ func newRings(of []resolution) []ring {
 	return rings
 }
 
+// add adds v to the slot for the Unix time at, or keeps the maximum if peak is set. It first clears
+// the slots that the ring advances over.
 func (r *ring) add(at int64, v float32, peak bool) {
 	n := at / r.step
 	for i := max(r.last, n-r.slots) + 1; i <= n; i++ {
@@ -93,7 +97,8 @@ func (r *ring) add(at int64, v float32, peak bool) {
 	}
 }
 
-// aggregate returns the sum or the maximum of the slots that overlap an interval.
+// aggregate returns the sum of the slots that overlap the interval [from, to), or their maximum if
+// peak is set.
 func (r *ring) aggregate(from, to int64, peak bool) (v float32) {
 	for n := max(from/r.step, r.last-r.slots+1, 0); n <= min((to-1)/r.step, r.last); n++ {
 		if peak {
@@ -105,17 +110,19 @@ func (r *ring) aggregate(from, to int64, peak bool) (v float32) {
 	return v
 }
 
-// A seriesStore holds a day of one member's series in bounded memory. A slot has the integral of a
-// value over time, and is divided by the recorded seconds when it is read: zeros need no
-// series and no work.
+// A seriesStore holds one day of a member's time series in bounded memory. Except for peak metrics,
+// a slot holds the integral of the value over time, and a read divides it by the seconds that were
+// recorded. A zero value therefore needs neither a series nor an update.
 type seriesStore struct {
-	maxFine   int // labels of a metric that get the fine resolutions
-	maxSeries int // beyond this, new labels are counted as other
+	maxFine   int // how many labels of each metric get the fine resolutions
+	maxSeries int // beyond this many series, new labels are counted under otherLabel
 
-	end     int64 // of the latest sample, Unix time
+	end int64 // the Unix time at which the latest sample ends
+	// seconds counts the recorded seconds in each slot of each resolution.
 	seconds map[resolution]*ring
 	series  map[seriesKey][]ring
-	labels  map[metric]int
+	// labels counts the series of each metric.
+	labels map[metric]int
 }
 
 func newStore(maxFine, maxSeries int) *seriesStore {
@@ -126,11 +133,13 @@ func newStore(maxFine, maxSeries int) *seriesStore {
 	return s
 }
 
-// add records the values of an interval. One that is not after the latest is ignored.
+// add records values for the interval that starts at the Unix time at and lasts for seconds. It
+// ignores an interval that starts before the previous one ended.
 func (s *seriesStore) add(at, seconds int64, values map[seriesKey]float32) {
 	if at < s.end {
 		return
 	}
+	// Free unused series once an hour.
 	if at/3600 != (s.end-1)/3600 {
 		s.expire(at)
 	}
@@ -153,12 +162,14 @@ func (s *seriesStore) add(at, seconds int64, values map[seriesKey]float32) {
 	}
 }
 
+// rings returns the ring buffers of the series k, creating them if necessary. If the store is full,
+// it may return the metric's otherLabel series instead.
 func (s *seriesStore) rings(k seriesKey) []ring {
 	if rings := s.series[k]; rings != nil {
 		return rings
 	}
-	// The first labels of a metric are always admitted: many regions must not keep a
-	// failing peer from being named.
+	// Always admit the first labels of a metric, so that a large number of regions cannot keep a
+	// failing peer from getting its own series.
 	first := s.labels[k.metric] < s.maxFine || k.metric.histogram()
 	if !first && len(s.series) >= s.maxSeries && k.label != otherLabel {
 		return s.rings(seriesKey{k.metric, otherLabel})
@@ -209,7 +220,8 @@ func (s *seriesStore) read(q *query) seriesTable {
 	return out
 }
 
-// finest returns the first ring that reaches back to a time.
+// finest returns the ring with the highest resolution that still covers the time at, or the
+// coarsest ring if none does.
 func (s *seriesStore) finest(rings []ring, at int64) *ring {
 	for i := range rings {
 		if r := &rings[i]; at/r.step > s.end/r.step-r.slots {

@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// A seriesTable has series with a common time axis.
+// A seriesTable holds time series that share one time axis.
 type seriesTable map[seriesKey][]float32
 
 func (t seriesTable) row(k seriesKey, points int) []float32 {
@@ -25,7 +25,8 @@ func (t seriesTable) merge(k seriesKey, values []float32) {
 	}
 }
 
-// mergeMax keeps the larger values.
+// mergeMax sets each point of the series k to the larger of its current value and the corresponding
+// entry in values.
 func (t seriesTable) mergeMax(k seriesKey, values []float32) {
 	row := t.row(k, len(values))
 	for i, v := range values {
@@ -44,7 +45,8 @@ func (t seriesTable) total(m metric, points int) []float32 {
 	return sum.row(seriesKey{metric: m}, points)
 }
 
-// trim keeps the n labels of a metric with the highest peaks and combines the rest as other.
+// trim keeps the n labels of a metric with the highest peaks, and combines the rest under
+// otherLabel.
 func (t seriesTable) trim(m metric, n int) {
 	peaks := map[string]float32{}
 	for k, values := range t {
@@ -59,7 +61,7 @@ func (t seriesTable) trim(m metric, n int) {
 	}
 }
 
-// fillFrom takes the values of another table wherever this one has not recorded.
+// fillFrom copies the values of earlier into t at the points where t's member was not recording.
 func (t seriesTable) fillFrom(earlier seriesTable, points int) {
 	recorded := t.total(metricUp, points)
 	for k, values := range earlier {

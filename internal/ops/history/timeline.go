@@ -45,7 +45,7 @@ type Chart struct {
 	ID    string  `json:"id"`
 	Title string  `json:"title"`
 	Unit  Unit    `json:"unit"`
-	Floor float32 `json:"floor"` // least height of the axis, so that normal noise looks flat
+	Floor float32 `json:"floor"` // minimum height of the axis, so that normal noise looks flat
 	Lines []Line  `json:"lines"`
 }
 
@@ -59,14 +59,14 @@ type Line struct {
 const NoData = -1
 
 const (
-	// settleSeconds is how many seconds timelines end before now: later intervals would lack the
-	// members that have not sampled yet, and their sums would dip.
+	// settleSeconds is how long before now a timeline ends. A more recent interval would lack the
+	// members that have not sampled yet, so sums would dip at the end of the chart.
 	settleSeconds = 1
-	maxLines      = 5 // of a chart, without other
+	maxLines      = 5 // per chart, not counting otherLabel
 )
 
-// newQuery chooses whole steps, so that a plot does not change shape as it moves. Large
-// clusters get fewer points, to bound the traffic.
+// newQuery converts a selection into a query. It aligns the intervals to whole steps, so that a
+// chart does not change shape as it scrolls. Large clusters get fewer points, to limit the traffic.
 func newQuery(s Selection, now int64, members int) *query {
 	span, end, points := min(max(s.Span, MinSpan), MaxSpan), now-settleSeconds, int64(360)
 	if s.End > 0 {
@@ -89,7 +89,8 @@ func newQuery(s Selection, now int64, members int) *query {
 	return q
 }
 
-// Timeline merges the histories of this node and of all members that are linked with it.
+// Timeline returns charts and events for the selected period, merged from the histories of this
+// node and all members that it can reach.
 func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	release, err := acquire(ctx, m.querying)
 	if err != nil {
@@ -100,6 +101,8 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	now := m.source.Now().Unix()
 	q := newQuery(s, now, m.clusterSize(peers))
 	out := Timeline{From: q.From, Step: q.Step, Points: q.Points, Members: []string{m.name}}
+	// Collect this node's reports and the peers' reports. missing maps each peer to its error,
+	// which is nil if the peer answered.
 	reports, missing := m.historyReports(q), map[string]error{}
 	for _, l := range links(m.source.Endpoints()) {
 		if l.Down != "" {
@@ -110,7 +113,8 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	for i, a := range answers {
 		reports, missing[peers[i].Peer] = append(reports, a.Reports...), a.err
 	}
-	// A member's own report comes first, then the newest copy.
+	// Sort the members' own reports first, and then the copies from newest to oldest. A copy is
+	// used only if no earlier report covers its member.
 	slices.SortStableFunc(reports, func(a, b historyReport) int {
 		return cmp.Compare(cmp.Or(b.Copy, math.MaxInt64), cmp.Or(a.Copy, math.MaxInt64))
 	})
@@ -125,10 +129,14 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 		}
 		seen[name] = true
 		for k, values := range r.table(q.Points) {
+			// Label the per-process metrics with the member's name, so that they are not summed
+			// across members.
 			if k.metric == metricProcess || k.metric == metricSent || k.metric == metricBehind {
 				k.label = name
 			}
-			if k.metric == metricSize { // a sum would count every replica, and fall when a host fails
+			// Take the maximum size. A sum would count every replica, and would drop when a host
+			// fails.
+			if k.metric == metricSize {
 				sum.mergeMax(k, values)
 			} else {
 				sum.merge(k, values)
@@ -175,10 +183,10 @@ func charts(p plotter, overview bool, nouns textfmt.Nouns) []Chart {
 	}...)
 }
 
-// A plotter makes lines of merged series.
+// A plotter builds chart lines from the merged series of all members.
 type plotter struct {
 	seriesTable
-	recorded []float32 // number of members
+	recorded []float32 // the number of members that were recording at each point
 }
 
 func (p plotter) sum(m metric) []float32 { return p.total(m, len(p.recorded)) }
@@ -222,7 +230,8 @@ func (p plotter) hitRatio() []Line {
 	return []Line{p.line("in memory", ratio)}
 }
 
-// percentiles are taken from the merged histogram: those of members cannot be averaged.
+// percentiles returns the p50, p90 and p99 lines of a histogram metric. They are computed from the
+// merged histogram, because the percentiles of individual members cannot be averaged.
 func (p plotter) percentiles(m metric) []Line {
 	lines := []Line{{Label: "p50"}, {Label: "p90"}, {Label: "p99"}}
 	for i := range p.recorded {
@@ -239,7 +248,8 @@ func (p plotter) percentiles(m metric) []Line {
 	return lines
 }
 
-// quantile returns seconds, interpolated within a bucket, or NoData.
+// quantile returns the q-quantile of a latency histogram in seconds, interpolated within its
+// bucket. It returns NoData for an empty histogram.
 func quantile(counts *[buckets]float32, q float64) float64 {
 	rank := 0.0
 	for _, n := range counts {

@@ -12,29 +12,30 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// Usage says what fills the memory of one node. Each list has the largest entries first.
+// Usage describes which keys use the memory of one node. Each list has the largest entries first.
 type Usage struct {
-	Host  string   `json:"-"` // the node, as its users know it
-	Notes []string `json:"-"` // why that is not one with all keys
+	Host  string   `json:"-"` // display name of the node that was scanned
+	Notes []string `json:"-"` // explains why a node without all keys was scanned, if so
 
-	Total    Amount     `json:"total"`
-	Scanned  int64      `json:"scanned"` // keys; if there are more, all but Largest are extrapolated
+	Total Amount `json:"total"`
+	// keys scanned; if there are more, everything but Largest is extrapolated
+	Scanned  int64      `json:"scanned"`
 	Regions  []Category `json:"regions"`
 	Types    []Category `json:"types"`
 	Prefixes []Prefix   `json:"prefixes"`
 	Largest  []LargeKey `json:"largest"`
 }
 
-// An Amount is the memory of some keys, with their overhead.
+// An Amount is a number of keys and the memory that they use, including overhead.
 type Amount struct {
 	Keys  int64 `json:"keys"`
 	Bytes int64 `json:"bytes"`
 
-	LastingKeys  int64 `json:"lasting_keys"` // those without a TTL
+	LastingKeys  int64 `json:"lasting_keys"` // the keys without a TTL
 	LastingBytes int64 `json:"lasting_bytes"`
 }
 
-// A Category is a region or a type.
+// A Category is the memory usage of one region or one data type.
 type Category struct {
 	Amount
 	Name string `json:"name"`
@@ -47,7 +48,7 @@ type LargeKey struct {
 	Size int64  `json:"size"`
 }
 
-// A Footprint is a store.Footprint.
+// A Footprint is the memory usage of one key. It mirrors store.Footprint.
 type Footprint struct {
 	Key     string
 	Type    string
@@ -73,18 +74,20 @@ func (a Amount) times(factor float64) Amount {
 }
 
 const (
-	maxRanked  = 15      // entries of a list
+	maxRanked  = 15      // entries per list
 	maxScanned = 1 << 20 // keys, over all regions
-	minScanned = 1000    // of each region
+	minScanned = 1000    // keys per region
 	maxSources = 3       // peers that are asked in turn for their Usage
 )
 
-// lacksKeys reports whether a node holds only a part of its databases.
+// lacksKeys reports whether a node does not hold a full replica of its databases, because it is a
+// light host or forwards commands to the primary.
 func lacksKeys(st *cache.Status) bool {
 	return st.Order != nil && (st.Order.Relays || st.Order.Light != nil)
 }
 
-// Usage scans a region, or with "" all, on this node. If this node lacks keys, it has a peer with all keys do that.
+// Usage scans this node's keys in one region, or in all regions if region is "". If this node does
+// not hold all keys, it asks a peer that does, and scans its own keys only if no peer answers.
 func (m *Monitor) Usage(ctx context.Context, region string) (*Usage, error) {
 	st := m.nodeStatus()
 	q, nouns := m.newInquiry(topicUsage, &st, region), health.NounsOf(st)
@@ -105,7 +108,8 @@ func (m *Monitor) Usage(ctx context.Context, region string) (*Usage, error) {
 	return u, nil
 }
 
-// usageOfPeer returns the first answer of a current copy. The primary is asked last, because it has the most work.
+// usageOfPeer asks in-sync replicas for their Usage one after another, and returns the first
+// result. The primary is asked last, because it has the most work.
 func (m *Monitor) usageOfPeer(ctx context.Context, st *cache.Status, q *inquiry) (u *Usage, source string, absent absences) {
 	release, err := acquire(ctx, m.inquiring)
 	if err != nil {
@@ -132,6 +136,7 @@ func (m *Monitor) usageOfPeer(ctx context.Context, st *cache.Status, q *inquiry)
 	return nil, "", absent
 }
 
+// scan computes the Usage of the given regions on this node. Only one scan runs at a time.
 func (m *Monitor) scan(ctx context.Context, regions []Region) (*Usage, error) {
 	release, err := acquire(ctx, m.scanning)
 	if err != nil {
@@ -145,6 +150,7 @@ func (m *Monitor) scan(ctx context.Context, regions []Region) (*Usage, error) {
 	}
 	u := new(Usage)
 	var tops []outlineBranch
+	// Divide the budget of maxScanned keys among the regions in proportion to their key counts.
 	for i, r := range regions {
 		if counts[i] > 0 {
 			tops = largestBranches(append(tops, u.addRegion(ctx, r, counts[i], max(maxScanned*counts[i]/all, minScanned))...))
@@ -157,8 +163,9 @@ func (m *Monitor) scan(ctx context.Context, regions []Region) (*Usage, error) {
 	return u.bounded(), ctx.Err()
 }
 
-// addRegion scans up to limit keys of a region, and returns its prefixes of the first level. The keys come shard by
-// shard, and a key's shard follows from its hash, so the first ones stand for all.
+// addRegion scans up to limit of a region's keys, adds the extrapolated totals to u, and returns
+// the region's top-level prefixes. keys is the region's key count. The scan proceeds shard by
+// shard, and a key's hash determines its shard, so the first keys are a representative sample.
 func (u *Usage) addRegion(ctx context.Context, r Region, keys, limit int64) []outlineBranch {
 	name, tree, types, factor := r.Name(), newPrefixTree(), []Category(nil), 1.0
 	for f := range r.Footprints {
@@ -189,7 +196,7 @@ func addTo(list []Category, name string, a Amount) []Category {
 	return append(list, Category{a, name})
 }
 
-// rank inserts a key into the list of the largest, if it belongs there.
+// rank inserts f into u.Largest if it is among the maxRanked largest keys so far.
 func (u *Usage) rank(region string, f *Footprint) {
 	if len(u.Largest) == maxRanked && f.Bytes <= u.Largest[maxRanked-1].Size {
 		return
@@ -201,7 +208,7 @@ func (u *Usage) rank(region string, f *Footprint) {
 	u.Largest = firstN(slices.Insert(u.Largest, at, key), maxRanked)
 }
 
-// bounded cuts the lists to what is shown.
+// bounded truncates u's lists to the lengths that are displayed, and returns u.
 func (u *Usage) bounded() *Usage {
 	u.Regions, u.Types, u.Largest = firstN(u.Regions, maxRanked), firstN(u.Types, maxRanked), firstN(u.Largest, maxRanked)
 	u.Prefixes = firstN(u.Prefixes, maxPrefixes)
