@@ -68,7 +68,7 @@ type Link struct {
 	Excluded string
 	Ask      func(ctx context.Context, request []byte) ([]byte, error)
 
-	// The following fields let light peers query each other through their hub; see spokes.go.
+	// The following fields let light peers query each other through their hub; see light_peers.go.
 	LightPeer bool   // the peer is a light peer
 	Address   string // the peer's address
 	// this node's ID, if this node is a light peer and the peer is its hub; otherwise 0
