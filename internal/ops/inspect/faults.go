@@ -11,20 +11,20 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// changeTime is for how long after the start of a service a difference in settings is taken for
+// rollingChangeWindow is for how long after the start of a service a difference in settings is taken for
 // a change that is being made host by host.
-const changeTime = 10 * time.Minute
+const rollingChangeWindow = 10 * time.Minute
 
-// justStarted reports whether one of some services has started within changeTime.
+// justStarted reports whether one of some services has started within rollingChangeWindow.
 func justStarted(nodes []cache.Status) bool {
-	return slices.ContainsFunc(nodes, func(n cache.Status) bool { return n.Now.Sub(n.Started) < changeTime })
+	return slices.ContainsFunc(nodes, func(n cache.Status) bool { return n.Now.Sub(n.Started) < rollingChangeWindow })
 }
 
 // AllowChange makes the report complete if nothing is wrong but what a change of settings brings
 // with it between the first restart and the last: settings that differ, and a region that is
 // served in another mode by other nodes. The faults stay in the report.
 func (r *Report) AllowChange() {
-	if len(r.Faults) == 0 || !r.linked || r.unsettled || !r.restarted {
+	if len(r.Faults) == 0 || !r.linksComplete || r.unsettled || !r.restarted {
 		return
 	}
 	for _, f := range r.Faults {

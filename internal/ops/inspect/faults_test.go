@@ -25,7 +25,7 @@ func TestAllowChange(t *testing.T) {
 		passes     bool
 	}{
 		"a limit, after a restart":     {difference: limit, passes: true},
-		"a limit, long after it":       {difference: limit, age: changeTime},
+		"a limit, long after it":       {difference: limit, age: rollingChangeWindow},
 		"a limit and too few nodes":    {difference: limit, wanted: 3},
 		"a limit and too few replicas": {difference: limit, unwritable: "too few replicas"},
 		"a mode, which is unwritable":  {difference: mode, unwritable: "its mode is being changed", passes: true},

@@ -25,8 +25,8 @@ type Group struct {
 	JavaNodes  int  `json:"java_nodes,omitempty"` // connected Java processes, which are not Members
 }
 
-// groups counts the links of each group separately.
-func groups(nodes []cache.Status) []Group {
+// groupReports counts the links of each group separately.
+func groupReports(nodes []cache.Status) []Group {
 	type name struct{ cluster, group, part string } // an observer is no member of the group that it listens to
 	meshes := staticMeshes(nodes)
 	of := func(e *cache.EndpointStatus) name {

@@ -20,7 +20,7 @@ func TestGroupMatrix(t *testing.T) {
 	d := member("d", "h4", false)
 	st := cache.Status{Endpoints: []cache.EndpointStatus{{Endpoint: "L", ID: "a", Cluster: "x", Group: "224.0.0.1:1", Members: []cache.Member{a, b, c, d},
 		Matrix: []cache.Row{{ID: "a", Up: []string{"b"}, Down: map[string]string{"c": "refused"}}, {ID: "b", Up: []string{"a", "c", "d"}}, {ID: "c", Up: []string{"b"}}, {ID: "d", Up: []string{"b"}}}}}}
-	gs := groups([]cache.Status{st})
+	gs := groupReports([]cache.Status{st})
 	if len(gs) != 1 || gs[0].Expected != 5 || gs[0].Present != 3 {
 		t.Fatalf("%+v", gs)
 	}

@@ -22,15 +22,15 @@ func AllStandalone(nodes []cache.Status) bool {
 	return len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n cache.Status) bool { return !Standalone(&n) })
 }
 
-// isolated reports whether an endpoint knows no peer, of Lateral or Java.
-func isolated(e cache.EndpointStatus) bool {
+// isIsolated reports whether an endpoint knows no peer, of Lateral or Java.
+func isIsolated(e cache.EndpointStatus) bool {
 	return !e.ListenOnly && len(e.Members) == 1 && len(e.Links) == 0 && len(e.JavaDown) == 0
 }
 
 // countIsolated returns the number of nodes whose endpoints are all isolated.
 func countIsolated(nodes []cache.Status) (n int) {
 	for _, st := range nodes {
-		if len(st.Endpoints) > 0 && !slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return !isolated(e) }) {
+		if len(st.Endpoints) > 0 && !slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return !isIsolated(e) }) {
 			n++
 		}
 	}
@@ -46,11 +46,11 @@ func expectIsolated(nodes []cache.Status) []cache.Status {
 	for i, st := range nodes {
 		out[i].Endpoints = slices.Clone(st.Endpoints)
 		for j, e := range st.Endpoints {
-			if e.Group != "" || e.Standalone || !isolated(e) {
+			if e.Group != "" || e.Standalone || !isIsolated(e) {
 				continue
 			}
 			row := cache.Row{ID: e.ID, Down: map[string]string{}}
-			others := namesakes(nodes, e)
+			others := unawareEndpoints(nodes, e)
 			for _, m := range others {
 				row.Down[m.ID] = why
 			}
@@ -61,9 +61,9 @@ func expectIsolated(nodes []cache.Status) []cache.Status {
 	return out
 }
 
-// namesakes returns the other endpoints with the cluster and name of e that do
+// unawareEndpoints returns the other endpoints with the cluster and name of e that do
 // not know it.
-func namesakes(nodes []cache.Status, e cache.EndpointStatus) (list []cache.Member) {
+func unawareEndpoints(nodes []cache.Status, e cache.EndpointStatus) (list []cache.Member) {
 	for _, st := range nodes {
 		for _, o := range st.Endpoints {
 			if o.ListenOnly || o.Standalone || o.Cluster != e.Cluster || o.Endpoint != e.Endpoint {

@@ -20,7 +20,7 @@ import (
 func printReplicated(s *console.Screen, r *Report) {
 	for _, e := range r.Replicated {
 		st := e.Stable
-		current := st.Linked && (!st.Known || st.Millis < 2*usualDelay.Milliseconds())
+		current := st.Linked && (!st.Known || st.Millis < 2*usualProgressAge.Milliseconds())
 		alone := st.Holder == ""
 		if (alone && !r.Complete) || (!alone && !current) {
 			s.Printf("%s: %s\n", e.Name, StableText(st))
@@ -67,7 +67,7 @@ func Print(s *console.Screen, r *Report) {
 	if s.Nouns == textfmt.JCS { // databases wait for no member
 		printReplicated(s, r)
 	}
-	if !r.alone {
+	if !r.allStandalone {
 		printReplications(s, r.Replication)
 	}
 	printNotes(s, r)
@@ -99,9 +99,9 @@ func printLinks(s *console.Screen, links []cache.LinkStatus) {
 	s.Table("", t)
 }
 
-// widest is the number of members up to which a group is printed as a matrix.
+// maxMatrixMembers is the number of members up to which a group is printed as a matrix.
 // Of larger ones the sums and the missing links are printed.
-const widest = 16
+const maxMatrixMembers = 16
 
 // printGroup prints a group as a matrix of its members.
 func printGroup(s *console.Screen, g Group) {
@@ -121,7 +121,7 @@ func printGroup(s *console.Screen, g Group) {
 		links += ", and " + java
 	}
 	s.Printf("%s in cluster %s: %s\n", groupName(g.Group), g.Cluster, s.Paint(c, links))
-	if len(g.Members) > widest {
+	if len(g.Members) > maxMatrixMembers {
 		s.Printf("  %s\n", console.Count(len(g.Members), s.Nouns.Node()))
 		return
 	}

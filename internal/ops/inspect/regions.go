@@ -19,17 +19,17 @@ func DiskEvents(d cache.DiskStatus) (parts []string) {
 	} else if d.Fault != "" {
 		parts = append(parts, "recovered; last fault: "+d.Fault)
 	}
-	return append(parts, occurred([]counter{{d.Lost, "values not written"}, {d.Wiped, "times cleared by a queue overflow"},
+	return append(parts, describeCounters([]eventCounter{{d.Lost, "values not written"}, {d.Wiped, "times cleared by a queue overflow"},
 		{d.Harmed, "corrupt files quarantined"}, {d.Unproven, "files of an earlier run not restored"}, {d.Restored, "elements restored"}})...)
 }
 
-type counter struct {
+type eventCounter struct {
 	n    uint64
 	what string
 }
 
-// occurred describes the counters that are not zero.
-func occurred(counters []counter) (parts []string) {
+// describeCounters describes the counters that are not zero.
+func describeCounters(counters []eventCounter) (parts []string) {
 	for _, c := range counters {
 		if c.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", c.n, c.what))
@@ -73,7 +73,7 @@ func RemoteEvents(d cache.RemoteStatus) (parts []string) {
 		parts = append(parts, "the server refuses writes, which are queued: "+d.Refuses)
 	}
 	gaps := max(d.Gaps, 1) - 1 // the first is the start
-	return append(parts, occurred([]counter{{d.Lost, "values not written"}, {d.Wiped, "times cleared on the server by a queue overflow"},
+	return append(parts, describeCounters([]eventCounter{{d.Lost, "values not written"}, {d.Wiped, "times cleared on the server by a queue overflow"},
 		{d.Odd, "odd answers"}, {gaps, "gaps"}})...)
 }
 

@@ -33,15 +33,15 @@ type Report struct {
 	Status *health.Status `json:"-"`
 	Nouns  textfmt.Nouns  `json:"-"`
 
-	answers   []Answer
-	changing  bool // see AllowChange
-	unsettled bool // see health.Condition
-	linked    bool // it would be complete without its faults
-	restarted bool // see justStarted
-	unready   bool // one of the services is
-	oneHost   bool // all known nodes are on this host
-	alone     bool // all nodes are standalone
-	refusing  bool // a neighbour was refused in the last minutes
+	answers       []Answer
+	changing      bool // see AllowChange
+	unsettled     bool // see health.Condition
+	linksComplete bool // it would be complete without its faults
+	restarted     bool // see justStarted
+	unready       bool // one of the services is
+	oneHost       bool // all known nodes are on this host
+	allStandalone bool // all nodes are standalone
+	refusesPeers  bool // a neighbour was refused in the last minutes
 }
 
 // AllReady reports whether every service that answered is ready.
@@ -92,12 +92,12 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	cluster := health.Cluster{Nodes: expected, Unanswered: unanswered, Wanted: wanted, Isolated: countIsolated(nodes)}
 	r.MeshStatus = cluster.Mesh()
 	r.Notes = append(r.Notes, notes...)
-	r.Groups = groups(expected)
+	r.Groups = groupReports(expected)
 	r.addExact(nodes)
 	r.Replication, r.Nouns = replications(nodes), health.NounsOf(nodes...)
-	r.alone = AllStandalone(nodes)
-	r.oneHost, r.refusing = onOneHost(nodes), refusesNeighbours(nodes)
-	r.linked, r.restarted = len(r.Missing) == 0, justStarted(nodes)
+	r.allStandalone = AllStandalone(nodes)
+	r.oneHost, r.refusesPeers = onOneHost(nodes), refusesNeighbours(nodes)
+	r.linksComplete, r.restarted = len(r.Missing) == 0, justStarted(nodes)
 	for _, p := range cluster.Problems() {
 		r.addProblem(p)
 	}
@@ -119,7 +119,7 @@ func (r *Report) addProblem(p health.Problem) {
 		r.Notes = append(r.Notes, p.Text)
 	}
 	if p.Code == health.TooFewNodes || p.Code == health.NoAnswer {
-		r.linked = false
+		r.linksComplete = false
 	}
 }
 
@@ -138,9 +138,9 @@ func (r *Report) Summary() string {
 // hint names the command that helps if links or nodes are missing.
 func (r *Report) hint() string {
 	switch {
-	case r.alone: // its line says how to add a host
+	case r.allStandalone: // its line says how to add a host
 		return ""
-	case r.Complete && r.refusing:
+	case r.Complete && r.refusesPeers:
 		return "refused neighbours are not counted. If they should be peers: lateral doctor"
 	case r.Complete && r.Nodes+r.JavaNodes == 1 && r.Expected == 0:
 		return "only this " + r.Nouns.Node() + " is known. If there should be others: lateral doctor"
@@ -148,7 +148,7 @@ func (r *Report) hint() string {
 		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
 	case slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Kind == health.HostMissing }):
 		return "start the missing host, or run lateral doctor here and there. If it is gone for good: lateral remove HOST"
-	case r.Complete, r.linked:
+	case r.Complete, r.linksComplete:
 		return ""
 	}
 	return "to find the cause, run lateral doctor here and on the missing host"

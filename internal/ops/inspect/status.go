@@ -19,7 +19,7 @@ const maxRows = 8
 
 // PrintStatus prints a verdict for people.
 func PrintStatus(s *console.Screen, st *health.Status) {
-	printRows(s, hostTable(withoutQuietLights(st.Hosts)))
+	printRows(s, hostTable(withoutHealthyLightHosts(st.Hosts)))
 	if text := lightText(st.Hosts); text != "" {
 		s.Printf("%s\n\n", text)
 	}
@@ -47,11 +47,11 @@ func printRows(s *console.Screen, t *console.Table) {
 	}
 	t.Rows = t.Rows[:min(all, maxRows)]
 	s.Table("", t)
-	printRest(s, all)
+	printOmittedCount(s, all)
 	s.Printf("\n")
 }
 
-func printRest(s *console.Screen, all int) {
+func printOmittedCount(s *console.Screen, all int) {
 	if all > maxRows {
 		s.Printf("and %d more, which --json lists\n", all-maxRows)
 	}
@@ -78,8 +78,8 @@ func hostTable(hosts []health.Host) *console.Table {
 	return t
 }
 
-// withoutQuietLights leaves the light hosts that work to lightText, if the table has no room for them.
-func withoutQuietLights(hosts []health.Host) []health.Host {
+// withoutHealthyLightHosts leaves the light hosts that work to lightText, if the table has no room for them.
+func withoutHealthyLightHosts(hosts []health.Host) []health.Host {
 	if len(hosts) <= maxRows {
 		return hosts
 	}
@@ -183,5 +183,5 @@ func printProblems(s *console.Screen, mark console.Cell, list []health.Problem) 
 		s.Hint("why", p.Why)
 		s.Hint("do", p.Remedy)
 	}
-	printRest(s, len(list))
+	printOmittedCount(s, len(list))
 }

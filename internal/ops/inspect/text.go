@@ -41,7 +41,7 @@ func StableText(s cache.StableStatus) string {
 
 // ProgressText is StableText for a place beside the lag of links, which the usual age of a report would seem to contradict.
 func ProgressText(s cache.StableStatus) string {
-	if s.Holder != "" && s.Known && s.Linked && s.Millis < usualDelay.Milliseconds() {
+	if s.Holder != "" && s.Known && s.Linked && s.Millis < usualProgressAge.Milliseconds() {
 		return "no peer is behind"
 	}
 	return StableText(s)
@@ -65,8 +65,8 @@ func TravelText(s cache.Spread) string {
 	return fmt.Sprintf("%v, %v, %v", round(s.P50), round(s.P99), round(s.Max))
 }
 
-// usualDelay is the age that reports of progress reach on healthy links, as they come with heartbeats.
-const usualDelay = 3 * time.Second
+// usualProgressAge is the age that reports of progress reach on healthy links, as they come with heartbeats.
+const usualProgressAge = 3 * time.Second
 
 // BehindText is how far a peer is behind at most, as it reports itself. While a third node is
 // unreachable the report is about that one, and so it is left out.
@@ -76,7 +76,7 @@ func BehindText(l cache.LinkStatus, s cache.StableStatus) string {
 		return ""
 	case s.Holder != "" && !s.Linked:
 		return ""
-	case l.Lag.Changes == 0 && l.Behind.Millis < usualDelay.Milliseconds():
+	case l.Lag.Changes == 0 && l.Behind.Millis < usualProgressAge.Milliseconds():
 		return "no"
 	}
 	return "≤ " + msText(l.Behind.Millis)

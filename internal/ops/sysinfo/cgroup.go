@@ -107,10 +107,10 @@ func memoryLimits(root fs.FS) (bounds []MemoryBound) {
 		}
 		// Above memory.high a process is not killed, but throttled until it hardly runs.
 		for _, file := range []string{"memory.max", "memory.high", "memory.limit_in_bytes"} {
-			add(file, number(readText(root, path.Join(g.dir, file))), !g.own)
+			add(file, parsePositive(readText(root, path.Join(g.dir, file))), !g.own)
 		}
 		if g.own { // version 1 also reports the limit of ancestors that a container does not see
-			add("memory.stat", number(valueOf(readText(root, path.Join(g.dir, "memory.stat")), "hierarchical_memory_limit")), true)
+			add("memory.stat", parsePositive(valueOf(readText(root, path.Join(g.dir, "memory.stat")), "hierarchical_memory_limit")), true)
 		}
 	}
 	return bounds
@@ -124,10 +124,10 @@ func cpuQuota(root fs.FS) (least float64) {
 			quota = readText(root, path.Join(g.dir, "cpu.cfs_quota_us"))
 			period = readText(root, path.Join(g.dir, "cpu.cfs_period_us"))
 		}
-		if number(quota) == 0 || number(period) == 0 {
+		if parsePositive(quota) == 0 || parsePositive(period) == 0 {
 			continue
 		}
-		if cpus := float64(number(quota)) / float64(number(period)); least == 0 || cpus < least {
+		if cpus := float64(parsePositive(quota)) / float64(parsePositive(period)); least == 0 || cpus < least {
 			least = cpus
 		}
 	}
@@ -140,8 +140,8 @@ func readText(root fs.FS, name string) string {
 	return string(b)
 }
 
-// number returns 0 for all but a positive number, such as for "max" and -1.
-func number(text string) int64 {
+// parsePositive returns 0 for all but a positive number, such as for "max" and -1.
+func parsePositive(text string) int64 {
 	n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	if err != nil {
 		return 0

@@ -31,7 +31,7 @@ func (b MemoryBound) usedByOthers(root fs.FS) int64 {
 }
 
 func ownAnonymousMemory(root fs.FS) int64 {
-	return number(valueOf(readText(root, "proc/self/status"), "RssAnon:")) << 10
+	return parsePositive(valueOf(readText(root, "proc/self/status"), "RssAnon:")) << 10
 }
 
 // unreclaimableMemory returns the use of the group in a directory. It takes all figures from one read of memory.stat.
@@ -43,8 +43,8 @@ func unreclaimableMemory(root fs.FS, dir string) int64 {
 		{"total_rss", "total_shmem"}, // version 1, where only the totals do
 	} {
 		if anonymous := valueOf(stat, names[0]); anonymous != "" {
-			return number(anonymous) + number(valueOf(stat, names[1]))
+			return parsePositive(anonymous) + parsePositive(valueOf(stat, names[1]))
 		}
 	}
-	return number(readText(root, path.Join(dir, "memory.current"))) // a sandbox may imitate only this file
+	return parsePositive(readText(root, path.Join(dir, "memory.current"))) // a sandbox may imitate only this file
 }

@@ -10,10 +10,10 @@ import (
 	"strconv"
 )
 
-// wordsAddr reads an address as the socket, route and igmp tables print it:
+// parseNativeHexAddr reads an address as the socket, route and igmp tables print it:
 // 32-bit words in the byte order of this machine, so that 127.0.0.1 is
 // "0100007F" on amd64 and arm64.
-func wordsAddr(s string) (netip.Addr, error) {
+func parseNativeHexAddr(s string) (netip.Addr, error) {
 	if len(s) != 8 && len(s) != 32 {
 		return netip.Addr{}, fmt.Errorf("address %q has %d hex digits, not 8 or 32", s, len(s))
 	}
@@ -29,9 +29,9 @@ func wordsAddr(s string) (netip.Addr, error) {
 	return a, nil
 }
 
-// plainAddr reads an IPv6 address as the ipv6_route and igmp6 tables print it:
+// parseHexAddr6 reads an IPv6 address as the ipv6_route and igmp6 tables print it:
 // 32 hex digits in network order.
-func plainAddr(s string) (netip.Addr, error) {
+func parseHexAddr6(s string) (netip.Addr, error) {
 	var b [16]byte
 	if len(s) != 32 {
 		return netip.Addr{}, fmt.Errorf("address %q has %d hex digits, not 32", s, len(s))

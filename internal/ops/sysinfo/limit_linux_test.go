@@ -40,7 +40,7 @@ func TestFileLimitText(t *testing.T) {
 		head + "Max open files            1024                 65536                files\n": 65536,
 		head: 0, "Max open files 1": 0, "Max open files 1024 many files": 0,
 	} {
-		if got, err := fileLimit(strings.NewReader(text)); got != want || (err == nil) != (want > 0) {
+		if got, err := parseFileLimit(strings.NewReader(text)); got != want || (err == nil) != (want > 0) {
 			t.Errorf("%q: %d, %v", text, got, err)
 		}
 	}

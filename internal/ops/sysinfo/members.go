@@ -22,7 +22,7 @@ type Membership struct {
 
 // Memberships returns the groups of all interfaces, IPv4 first.
 func Memberships() ([]Membership, error) {
-	p, err := system()
+	p, err := systemProcfs()
 	if err != nil {
 		return nil, fmt.Errorf("host: memberships: %w", err)
 	}
@@ -57,7 +57,7 @@ func ParseIGMP(r io.Reader) ([]Membership, error) {
 		}
 		m := at
 		var err1, err2 error
-		m.Group, err1 = wordsAddr(f[0])
+		m.Group, err1 = parseNativeHexAddr(f[0])
 		m.Users, err2 = strconv.Atoi(f[1])
 		all = append(all, m)
 		return errors.Join(err1, err2)
@@ -72,7 +72,7 @@ func ParseIGMP(r io.Reader) ([]Membership, error) {
 func ParseIGMP6(r io.Reader) ([]Membership, error) {
 	return parseTable(r, "IPv6 memberships", "", 4, func(f []string) (Membership, error) {
 		index, err1 := strconv.Atoi(f[0])
-		group, err2 := plainAddr(f[2])
+		group, err2 := parseHexAddr6(f[2])
 		users, err3 := strconv.Atoi(f[3])
 		return Membership{Interface: f[1], Index: index, Group: group, Users: users}, errors.Join(err1, err2, err3)
 	})

@@ -48,7 +48,7 @@ func OwnerOf(proto string, addr netip.Addr, port uint16) (Process, error) {
 // The error is ErrFree if there is no such socket and ErrHidden if some owner
 // cannot be seen; the visible ones are returned with it.
 func OwnersOf(proto string, addr netip.Addr, port uint16) ([]Process, error) {
-	p, err := system()
+	p, err := systemProcfs()
 	if err != nil {
 		return nil, fmt.Errorf("host: owner of %s port %d: %w", proto, port, err)
 	}
@@ -67,7 +67,7 @@ func (p procfs) ownersOf(proto string, addr netip.Addr, port uint16) ([]Process,
 	want := map[uint64]bool{}
 	uid := -1
 	for _, s := range all {
-		if s.clashes(proto, addr, port) {
+		if s.conflictsWith(proto, addr, port) {
 			want[s.Inode] = false
 			uid = s.UID
 		}
@@ -75,7 +75,7 @@ func (p procfs) ownersOf(proto string, addr netip.Addr, port uint16) ([]Process,
 	if len(want) == 0 {
 		return nil, fmt.Errorf("%s: %w", what, ErrFree)
 	}
-	pids, err := p.holders(want)
+	pids, err := p.socketHolders(want)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)
 	}
@@ -91,10 +91,10 @@ func (p procfs) ownersOf(proto string, addr netip.Addr, port uint16) ([]Process,
 	return owners, nil
 }
 
-// holders returns, in order, the pids that have one of the wanted sockets open
+// socketHolders returns, in order, the pids that have one of the wanted sockets open
 // and marks in want which were found. Processes that end meanwhile or may not
 // be looked into are passed over.
-func (p procfs) holders(want map[uint64]bool) ([]int, error) {
+func (p procfs) socketHolders(want map[uint64]bool) ([]int, error) {
 	dir, err := os.ReadDir(string(p))
 	if err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (p procfs) holders(want map[uint64]bool) ([]int, error) {
 		if err != nil {
 			continue
 		}
-		inodes, _ := p.inodes(pid) // not ours to look into, or gone
+		inodes, _ := p.socketInodes(pid) // not ours to look into, or gone
 		held := false
 		for _, inode := range inodes {
 			if _, ok := want[inode]; ok {
@@ -120,8 +120,8 @@ func (p procfs) holders(want map[uint64]bool) ([]int, error) {
 	return pids, nil
 }
 
-// inodes returns the sockets that a process has open.
-func (p procfs) inodes(pid int) ([]uint64, error) {
+// socketInodes returns the sockets that a process has open.
+func (p procfs) socketInodes(pid int) ([]uint64, error) {
 	fds := p.path(strconv.Itoa(pid), "fd")
 	d, err := os.Open(fds)
 	if err != nil {

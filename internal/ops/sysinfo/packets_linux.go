@@ -14,14 +14,14 @@ import (
 
 // What a packet of a TCP connection has besides what is sent, in bytes.
 const (
-	head4      = 20
-	head6      = 40
-	headTCP    = 20
-	timestamps = 12 // RFC 7323, section 3; the one option that data has
+	ipv4HeaderSize   = 20
+	ipv6HeaderSize   = 40
+	tcpHeaderSize    = 20
+	tcpTimestampSize = 12 // RFC 7323, section 3; the one option that data has
 )
 
-// ackEvery is how often Delivered looks whether a packet was acknowledged.
-const ackEvery = 2 * time.Millisecond
+// ackPollInterval is how often Delivered looks whether a packet was acknowledged.
+const ackPollInterval = 2 * time.Millisecond
 
 // PacketOf returns the size of the largest packets that a TCP connection sends
 // now, in bytes: the smaller MTU of its two ends, unless the kernel was told of
@@ -31,7 +31,7 @@ func PacketOf(c *net.TCPConn) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return int(info.Snd_mss) + heads(c, info), nil
+	return int(info.Snd_mss) + headerSize(c, info), nil
 }
 
 // Delivered sends packets of these sizes in bytes, each when the one before was acknowledged
@@ -45,7 +45,7 @@ func Delivered(ctx context.Context, c *net.TCPConn, opening string, sizes []int,
 		if err != nil {
 			return last, err
 		}
-		n := size - heads(c, info)
+		n := size - headerSize(c, info)
 		if n < len(opening) || n <= 0 || n > int(info.Snd_mss) {
 			continue
 		}
@@ -55,7 +55,7 @@ func Delivered(ctx context.Context, c *net.TCPConn, opening string, sizes []int,
 		if _, err := c.Write(b); err != nil {
 			return last, fmt.Errorf("host: send: %w", err)
 		}
-		if ok, err := acknowledged(ctx, c, wait); err != nil || !ok {
+		if ok, err := awaitAck(ctx, c, wait); err != nil || !ok {
 			return last, err
 		}
 		last = size
@@ -63,9 +63,9 @@ func Delivered(ctx context.Context, c *net.TCPConn, opening string, sizes []int,
 	return last, nil
 }
 
-// acknowledged waits until all that was sent is.
-func acknowledged(ctx context.Context, c *net.TCPConn, wait time.Duration) (bool, error) {
-	tick := time.NewTicker(ackEvery)
+// awaitAck waits until all that was sent is.
+func awaitAck(ctx context.Context, c *net.TCPConn, wait time.Duration) (bool, error) {
+	tick := time.NewTicker(ackPollInterval)
 	defer tick.Stop()
 	for end := time.Now().Add(wait); ; {
 		info, err := tcpInfo(c)
@@ -100,14 +100,14 @@ func tcpInfo(c *net.TCPConn) (info *unix.TCPInfo, err error) {
 	return info, nil
 }
 
-// heads are those of each packet with data.
-func heads(c *net.TCPConn, info *unix.TCPInfo) int {
-	n := head6 + headTCP
+// headerSize are those of each packet with data.
+func headerSize(c *net.TCPConn, info *unix.TCPInfo) int {
+	n := ipv6HeaderSize + tcpHeaderSize
 	if a, err := netip.ParseAddrPort(c.RemoteAddr().String()); err == nil && a.Addr().Unmap().Is4() {
-		n = head4 + headTCP
+		n = ipv4HeaderSize + tcpHeaderSize
 	}
 	if info.Options&1 != 0 { // TCPI_OPT_TIMESTAMPS
-		n += timestamps
+		n += tcpTimestampSize
 	}
 	return n
 }

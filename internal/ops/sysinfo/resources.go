@@ -39,7 +39,7 @@ func MemoryBounds() []MemoryBound {
 // resourceLimits reads ulimit -d and ulimit -v.
 func resourceLimits(root fs.FS) (bounds []MemoryBound) {
 	status := readText(root, "proc/self/status")
-	kib := func(name string) int64 { return number(valueOf(status, name)) << 10 }
+	kib := func(name string) int64 { return parsePositive(valueOf(status, name)) << 10 }
 	add := func(source string, limit, mapped int64) {
 		if limit > 0 {
 			bounds = append(bounds, MemoryBound{Source: source, Bytes: limit, Reserved: max(mapped-kib("RssAnon:"), 0)})
@@ -68,5 +68,5 @@ func RAM() int64 { return totalRAM(os.DirFS("/")) }
 // AvailableRAM returns what the machine can give to processes without swapping. known is false outside Linux.
 func AvailableRAM() (bytes int64, known bool) {
 	text := valueOf(readText(os.DirFS("/"), "proc/meminfo"), "MemAvailable:")
-	return number(text) << 10, text != ""
+	return parsePositive(text) << 10, text != ""
 }

@@ -98,16 +98,16 @@ const (
 
 // ParseRoutes reads /proc/net/route: IPv4, the main table.
 func ParseRoutes(r io.Reader) ([]Route, error) {
-	return parseTable(r, "IPv4 routes", "Iface", 8, route4)
+	return parseTable(r, "IPv4 routes", "Iface", 8, parseRoute4)
 }
 
-// route4 reads Iface Destination Gateway Flags RefCnt Use Metric Mask …
-func route4(f []string) (Route, error) {
-	dst, err1 := wordsAddr(f[1])
-	gw, err2 := wordsAddr(f[2])
+// parseRoute4 reads Iface Destination Gateway Flags RefCnt Use Metric Mask …
+func parseRoute4(f []string) (Route, error) {
+	dst, err1 := parseNativeHexAddr(f[1])
+	gw, err2 := parseNativeHexAddr(f[2])
 	flags, err3 := strconv.ParseUint(f[3], 16, 32)
 	metric, err4 := strconv.Atoi(f[6])
-	mask, err5 := wordsAddr(f[7])
+	mask, err5 := parseNativeHexAddr(f[7])
 	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
 		return Route{}, err
 	}
@@ -133,14 +133,14 @@ func route4(f []string) (Route, error) {
 // ParseRoutes6 reads /proc/net/ipv6_route: all tables, so that the kernel's
 // own ff00::/8 per interface is among them.
 func ParseRoutes6(r io.Reader) ([]Route, error) {
-	return parseTable(r, "IPv6 routes", "", 10, route6)
+	return parseTable(r, "IPv6 routes", "", 10, parseRoute6)
 }
 
-// route6 reads destination length source length gateway metric refs use flags iface.
-func route6(f []string) (Route, error) {
-	dst, err1 := plainAddr(f[0])
+// parseRoute6 reads destination length source length gateway metric refs use flags iface.
+func parseRoute6(f []string) (Route, error) {
+	dst, err1 := parseHexAddr6(f[0])
 	ones, err2 := strconv.ParseUint(f[1], 16, 8)
-	gw, err3 := plainAddr(f[4])
+	gw, err3 := parseHexAddr6(f[4])
 	metric, err4 := strconv.ParseUint(f[5], 16, 32)
 	flags, err5 := strconv.ParseUint(f[8], 16, 32)
 	if err := errors.Join(err1, err2, err3, err4, err5); err != nil {
@@ -163,7 +163,7 @@ func route6(f []string) (Route, error) {
 // Routes returns the routes that can match a multicast group, IPv4 first: what
 // route -n shows, without the rows that cannot matter.
 func Routes() ([]Route, error) {
-	p, err := system()
+	p, err := systemProcfs()
 	if err != nil {
 		return nil, fmt.Errorf("host: routes: %w", err)
 	}

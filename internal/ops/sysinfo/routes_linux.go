@@ -49,14 +49,14 @@ func RouteVia(group netip.Addr, dev string) (Route, error) {
 	if ifi, err := net.InterfaceByIndex(rt.Index); err == nil {
 		rt.Interface = ifi.Name
 	}
-	rt.Prefix = matching(ip, dev, group)
+	rt.Prefix = matchingPrefix(ip, dev, group)
 	return rt, nil
 }
 
-// matching returns the prefix of the table row behind a route. The kernel
+// matchingPrefix returns the prefix of the table row behind a route. The kernel
 // tells it only when asked again with RTM_F_FIB_MATCH, since Linux 4.13; it
 // has no row for an IPv4 group sent to a named interface.
-func matching(ip net.IP, dev string, group netip.Addr) netip.Prefix {
+func matchingPrefix(ip net.IP, dev string, group netip.Addr) netip.Prefix {
 	got, err := netlink.RouteGetWithOptions(ip, &netlink.RouteGetOptions{Oif: dev, FIBMatch: true})
 	if err == nil && len(got) > 0 && got[0].Dst != nil {
 		if p, ok := prefixOf(got[0].Dst); ok {

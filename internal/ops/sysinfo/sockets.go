@@ -30,18 +30,18 @@ type Socket struct {
 	Inode  uint64         `json:"inode"` // what /proc/PID/fd calls it; 0: no process has it
 }
 
-// tables are the four files, by the name of the protocol.
-var tables = []string{"tcp", "tcp6", "udp", "udp6"}
+// socketTables are the four files, by the name of the protocol.
+var socketTables = []string{"tcp", "tcp6", "udp", "udp6"}
 
 // ParseSockets reads one of the tables; proto is its name.
 func ParseSockets(r io.Reader, proto string) ([]Socket, error) {
-	return parseTable(r, proto+" sockets", "sl", 10, func(f []string) (Socket, error) { return socket(proto, f) })
+	return parseTable(r, proto+" sockets", "sl", 10, func(f []string) (Socket, error) { return parseSocket(proto, f) })
 }
 
-// socket reads sl local remote state queues timer retransmits uid timeout inode …
-func socket(proto string, f []string) (Socket, error) {
-	local, err1 := addrPort(f[1])
-	remote, err2 := addrPort(f[2])
+// parseSocket reads sl local remote state queues timer retransmits uid timeout inode …
+func parseSocket(proto string, f []string) (Socket, error) {
+	local, err1 := parseAddrPort(f[1])
+	remote, err2 := parseAddrPort(f[2])
 	state, err3 := strconv.ParseUint(f[3], 16, 8)
 	uid, err4 := strconv.ParseUint(f[7], 10, 32)
 	inode, err5 := strconv.ParseUint(f[9], 10, 64)
@@ -51,13 +51,13 @@ func socket(proto string, f []string) (Socket, error) {
 	return Socket{Proto: proto, Local: local, Remote: remote, State: State(state), UID: int(uid), Inode: inode}, nil
 }
 
-// addrPort reads "0100007F:1F90". The port is in the order people write it.
-func addrPort(s string) (netip.AddrPort, error) {
+// parseAddrPort reads "0100007F:1F90". The port is in the order people write it.
+func parseAddrPort(s string) (netip.AddrPort, error) {
 	a, p, ok := strings.Cut(s, ":")
 	if !ok {
 		return netip.AddrPort{}, fmt.Errorf("address %q has no port", s)
 	}
-	addr, err := wordsAddr(a)
+	addr, err := parseNativeHexAddr(a)
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
@@ -71,7 +71,7 @@ func addrPort(s string) (netip.AddrPort, error) {
 // sockets reads the tables in the given directory, net or PID/net.
 func (p procfs) sockets(dir string) ([]Socket, error) {
 	var all []Socket
-	for _, t := range tables {
+	for _, t := range socketTables {
 		some, err := parseFile(p.path(dir, t), func(r io.Reader) ([]Socket, error) { return ParseSockets(r, t) })
 		if err != nil {
 			return nil, err
@@ -81,10 +81,10 @@ func (p procfs) sockets(dir string) ([]Socket, error) {
 	return all, nil
 }
 
-// clashes reports whether s holds what a new socket of the family of protocols
+// conflictsWith reports whether s holds what a new socket of the family of protocols
 // (tcp, udp) would want: the port, on the same address or where either of the
 // two addresses means all.
-func (s Socket) clashes(family string, addr netip.Addr, port uint16) bool {
+func (s Socket) conflictsWith(family string, addr netip.Addr, port uint16) bool {
 	if !strings.HasPrefix(s.Proto, family) || s.Local.Port() != port {
 		return false
 	}

@@ -152,7 +152,7 @@ func TestOwnersPartlyHidden(t *testing.T) {
 
 // What this process opens, the machine's own tables must show.
 func TestOwnSockets(t *testing.T) {
-	if _, err := system(); err != nil {
+	if _, err := systemProcfs(); err != nil {
 		t.Skip(err)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")

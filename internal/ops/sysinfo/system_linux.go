@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// system returns the kernel's text.
-func system() (procfs, error) { return "/proc", nil }
+// systemProcfs returns the kernel's text.
+func systemProcfs() (procfs, error) { return "/proc", nil }
 
 // FileLimit returns how many files and sockets this process may have open:
 // soft is in force, hard is how far it may raise that itself.
@@ -41,7 +41,7 @@ func FileLimitOf(pid int) (hard uint64, err error) {
 		var f *os.File
 		if f, err = os.Open(fmt.Sprintf("/proc/%d/limits", pid)); err == nil {
 			defer f.Close()
-			hard, err = fileLimit(f)
+			hard, err = parseFileLimit(f)
 		}
 	}
 	if err != nil {
@@ -50,8 +50,8 @@ func FileLimitOf(pid int) (hard uint64, err error) {
 	return hard, nil
 }
 
-// fileLimit reads /proc/PID/limits.
-func fileLimit(r io.Reader) (hard uint64, err error) {
+// parseFileLimit reads /proc/PID/limits.
+func parseFileLimit(r io.Reader) (hard uint64, err error) {
 	err = eachLine(r, func(_ int, line string) error {
 		rest, ok := strings.CutPrefix(line, "Max open files")
 		if f := strings.Fields(rest); ok && len(f) >= 2 {
@@ -74,7 +74,7 @@ func InMemory(path string) bool {
 
 // totalRAM prefers /proc/meminfo, which LXC replaces by the container's figures.
 func totalRAM(root fs.FS) int64 {
-	if kib := number(valueOf(readText(root, "proc/meminfo"), "MemTotal:")); kib > 0 {
+	if kib := parsePositive(valueOf(readText(root, "proc/meminfo"), "MemTotal:")); kib > 0 {
 		return kib << 10
 	}
 	var info unix.Sysinfo_t // systemd's ProcSubset=pid hides the file

@@ -15,37 +15,37 @@ import (
 	"time"
 )
 
-// errHere is what every question gets that only Linux can answer.
-var errHere = fmt.Errorf("not on this system (%s), only on Linux: %w", runtime.GOOS, errors.ErrUnsupported)
+// errLinuxOnly is what every question gets that only Linux can answer.
+var errLinuxOnly = fmt.Errorf("not on this system (%s), only on Linux: %w", runtime.GOOS, errors.ErrUnsupported)
 
-func system() (procfs, error) { return "", errHere }
+func systemProcfs() (procfs, error) { return "", errLinuxOnly }
 
 // FileLimit is known on Linux only.
 func FileLimit() (soft, hard uint64, err error) {
-	return 0, 0, fmt.Errorf("host: file limit: %w", errHere)
+	return 0, 0, fmt.Errorf("host: file limit: %w", errLinuxOnly)
 }
 
 // RouteTo is known on Linux only.
 func RouteTo(group netip.Addr) (Route, error) {
-	return Route{}, fmt.Errorf("host: route to %s: %w", group, errHere)
+	return Route{}, fmt.Errorf("host: route to %s: %w", group, errLinuxOnly)
 }
 
 // RouteVia is known on Linux only.
 func RouteVia(group netip.Addr, dev string) (Route, error) {
-	return Route{}, fmt.Errorf("host: route to %s dev %s: %w", group, dev, errHere)
+	return Route{}, fmt.Errorf("host: route to %s dev %s: %w", group, dev, errLinuxOnly)
 }
 
 // PacketOf is known on Linux only.
-func PacketOf(*net.TCPConn) (int, error) { return 0, fmt.Errorf("host: packets: %w", errHere) }
+func PacketOf(*net.TCPConn) (int, error) { return 0, fmt.Errorf("host: packets: %w", errLinuxOnly) }
 
 // Delivered is known on Linux only.
 func Delivered(context.Context, *net.TCPConn, string, []int, time.Duration) (int, error) {
-	return 0, fmt.Errorf("host: packets: %w", errHere)
+	return 0, fmt.Errorf("host: packets: %w", errLinuxOnly)
 }
 
 // FileLimitOf is known on Linux only.
 func FileLimitOf(pid int) (hard uint64, err error) {
-	return 0, fmt.Errorf("host: file limit of pid %d: %w", pid, errHere)
+	return 0, fmt.Errorf("host: file limit of pid %d: %w", pid, errLinuxOnly)
 }
 
 // InMemory is known on Linux only.
