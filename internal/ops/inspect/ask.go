@@ -1,8 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package inspect asks the running services of this host for their status, and
-// merges the answers into one report on the mesh. Commands print the report;
-// the dashboard of a service shows it.
+// Package inspect queries the services that run on this host for their status, and merges the
+// answers into one report about the mesh. The command line prints the report, and a service's
+// dashboard displays it.
+//
+// To learn the package, read these files in order:
+//
+//   - ask.go: how services are found and queried.
+//   - report.go: how their answers are merged into a Report.
+//   - verdict.go: how the health of the whole cluster is added.
+//   - print.go: the output of lateral mesh.
+//   - status.go: the output of lateral status.
 package inspect
 
 import (
@@ -24,14 +32,14 @@ import (
 	"lateral/web"
 )
 
-// Timeout bounds a request to a service of this host.
+// Timeout is the time limit for a request to a service on this host.
 const Timeout = 5 * time.Second
 
-// MembersTimeout bounds a request for which a service asks all members.
+// MembersTimeout is the time limit for a request that makes a service query all members.
 const MembersTimeout = time.Minute
 
-// A Locator finds the running services of this host by their sockets. Its tags
-// are the flags of a command.
+// A Locator finds the running services on this host through their Unix sockets. Its struct tags
+// define command-line flags.
 type Locator struct {
 	RuntimeDir string `name:"runtime-dir" placeholder:"DIR" help:"Directory of the services' sockets; default $$LATERAL_RUNTIME_DIR, else /run/lateral for root, $$XDG_RUNTIME_DIR/lateral for others."`
 }
@@ -39,11 +47,11 @@ type Locator struct {
 // Dir returns the directory of the sockets.
 func (p *Locator) Dir() string { return web.RuntimeDir(p.RuntimeDir) }
 
-// Chosen reports whether a flag or the environment has set the directory.
+// Chosen reports whether the directory was set explicitly, by the flag or the environment.
 func (p *Locator) Chosen() bool { return p.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != "" }
 
-// Services returns clients of all running services, or of the one with the
-// name.
+// Services returns a client for the named service, or for every running service if name is "". If
+// there is none, the error wraps ErrNoService.
 func (p *Locator) Services(name string) ([]*web.Client, error) {
 	all, err := web.Discover(p.Dir())
 	if err != nil {
@@ -67,12 +75,12 @@ func (p *Locator) Services(name string) ([]*web.Client, error) {
 	return nil, &console.Problem{Saw: fmt.Sprintf("service %s does not run: there is no live socket for it in %s", name, p.Dir()), Do: do, Err: ErrNoService}
 }
 
-// packagedFlags exists on a host with the package.
+// packagedFlags is a file that exists only if Lateral was installed from the system package.
 const packagedFlags = "/usr/share/lateral/flags"
 
-// NoService returns the error for a host on which no service was found. A user who looked in
-// their own directory is told about services of the system, whose sockets only root and the
-// user of the services may open.
+// NoService returns the error for a host on which no service was found. system is the socket
+// directory of system services. If the user searched their own directory and system exists, the
+// error points out that only root and the services' user can open the sockets there.
 func (p *Locator) NoService(system string) error {
 	out := &console.Problem{Saw: "no service runs: there is no live socket in " + p.Dir(), Err: ErrNoService,
 		Why: "commands reach a service through its socket there, as the service's user or root",
@@ -91,10 +99,11 @@ func (p *Locator) NoService(system string) error {
 	return out
 }
 
-// ErrNoService is the error if the service, or any service, does not run.
+// ErrNoService is wrapped by the error that is returned if the requested service is not running, or
+// if no service is.
 var ErrNoService = errors.New("no such service runs")
 
-// Names lists the names of services in a text.
+// Names returns the names of the services, separated by commas.
 func Names(cs []*web.Client) string {
 	list := make([]string, len(cs))
 	for i, c := range cs {
@@ -103,14 +112,15 @@ func Names(cs []*web.Client) string {
 	return strings.Join(list, ", ")
 }
 
-// An Answer is the status of a service, or the error of the request.
+// An Answer holds the status of a service, or the error from requesting it.
 type Answer struct {
 	Client *web.Client
 	Status cache.Status
 	Err    error
 }
 
-// Each puts a question to services concurrently, and returns the answers in their order. It leaves no connection open.
+// Each calls ask for all services concurrently, and returns the results in the order of cs. It
+// closes each client's idle connections afterwards.
 func Each[T any](ctx context.Context, cs []*web.Client, timeout time.Duration, ask func(context.Context, *web.Client) T) []T {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -134,16 +144,17 @@ func Ask(ctx context.Context, cs []*web.Client) []Answer {
 	})
 }
 
-// A Selector finds the service of this host that has a region. Its tags are the
-// flags of a command.
+// A Selector chooses the service on this host that a command is addressed to. Its struct tags
+// define command-line flags.
 type Selector struct {
 	Locator
 	Service string `placeholder:"NAME" help:"The service to ask, if this host has several."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 }
 
-// Pick returns the service that has a region, or a database of that number: the one named by --service, or
-// else the only one. It also returns the name of the region.
+// Pick finds the service that holds name, which is a region's name or a database number. It uses
+// the service given with --service, or else the only service that holds the region. It also returns
+// the region's name.
 func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error) {
 	cs, err := o.Services(o.Service)
 	if err != nil {
@@ -156,7 +167,9 @@ func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error
 		if a.Err != nil {
 			return Answer{}, "", a.Err
 		}
-		if _, found := RegionOf(&a.Status, name); found || o.Service != "" { // it may create the region from jcs.default
+		// An explicitly chosen service need not have the region yet, because it can create it from
+		// jcs.default.
+		if _, found := RegionOf(&a.Status, name); found || o.Service != "" {
 			has, picked = append(has, a.Client), a
 		}
 	}
@@ -172,7 +185,8 @@ func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error
 		Why: "each holds keys of its own", Do: "choose one with --service"}
 }
 
-// RegionOf returns the region with a name, or else that of the database with that number.
+// RegionOf resolves name, which is a region's name or a database number, to a region's name. If it
+// is neither, RegionOf returns name and false.
 func RegionOf(st *cache.Status, name string) (region string, found bool) {
 	if slices.ContainsFunc(st.Regions, func(r cache.RegionStatus) bool { return r.Region == name }) {
 		return name, true
@@ -181,7 +195,8 @@ func RegionOf(st *cache.Status, name string) (region string, found bool) {
 	return cmp.Or(region, name), found
 }
 
-// PickUsed is Pick for a command that does not create a database.
+// PickUsed finds the service and region for name as Pick does, but fails if name is a database that
+// has never been used. It is for commands that must not create a database.
 func (o *Selector) PickUsed(ctx context.Context, name string) (Answer, string, error) {
 	a, region, err := o.Pick(ctx, name)
 	if _, exists := RegionOf(&a.Status, region); err == nil && region != name && !exists {
@@ -210,7 +225,7 @@ func noRegion(name string, nodes []cache.Status, cs []*web.Client) error {
 		Do: "check the spelling, or name the service that should create it from jcs.default with --service (" + Names(cs) + ")"}
 }
 
-// Statuses returns those of the services that have answered.
+// Statuses returns the status of each service that answered.
 func Statuses(answers []Answer) (nodes []cache.Status) {
 	for _, a := range answers {
 		if a.Err == nil {
@@ -220,7 +235,8 @@ func Statuses(answers []Answer) (nodes []cache.Status) {
 	return nodes
 }
 
-// PickHost returns the service that --service names, or else the only one with ordered regions.
+// PickHost returns the service that has databases (ordered regions), and hence a member list. If
+// there are several, --service must choose one.
 func (o *Selector) PickHost(ctx context.Context) (Answer, error) {
 	running, err := o.Services(o.Service)
 	if err != nil {
@@ -237,12 +253,12 @@ func (o *Selector) PickHost(ctx context.Context) (Answer, error) {
 	return Answer{}, &console.Problem{Saw: "several services run: " + Names(running), Do: "choose one with --service"}
 }
 
-// Do runs a command in the service that has its region.
+// Do runs c on the service that holds c's region.
 func (o *Selector) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return Send(ctx, o, c, (*web.Client).Do)
 }
 
-// Send hands a command to a method of the client of the service that has its region.
+// Send finds the service that holds c's region, and calls method on its client with c.
 func Send[T any](ctx context.Context, o *Selector, c cache.Command, method func(*web.Client, context.Context, cache.Command) (T, error)) (answer T, err error) {
 	node, region, err := o.Pick(ctx, c.Region)
 	if err != nil {
@@ -250,7 +266,7 @@ func Send[T any](ctx context.Context, o *Selector, c cache.Command, method func(
 	}
 	defer node.Client.Close()
 	c.Region = region
-	// Long enough for a miss that peers are asked for, and for a large value.
+	// The timeout allows for a miss that is forwarded to peers, and for a large value.
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	return method(node.Client, ctx, c)

@@ -9,22 +9,22 @@ import (
 
 func rolesNote(x *health.Exact) string { return "exact region " + x.Region + ": " + x.Roles() }
 
-// GoodNews returns those of the notes that only describe the groups of exact regions, and ask for nothing.
+// GoodNews returns the notes about exact regions that are purely informational and need no action.
 func (r *Report) GoodNews() (notes []string) {
 	for _, x := range r.Exact {
 		notes = append(notes, rolesNote(&x))
-		if x.Problem == "" { // a warning of its own says so if it survives nothing
+		if x.Problem == "" { // a region that survives no failure gets a separate warning
 			notes = append(notes, x.Summary())
 		}
 	}
 	return notes
 }
 
-// addExact adds the groups of exact regions.
+// addExact adds the exact regions of nodes to r, with notes about their Raft groups.
 func (r *Report) addExact(nodes []cache.Status) {
 	r.Exact = health.ExactRegions(nodes)
 	for _, x := range r.Exact {
-		if x.Problem == "" || x.Joining { // otherwise it is a fault
+		if x.Problem == "" || x.Joining { // otherwise the problem is already reported as a fault
 			r.Notes = append(r.Notes, x.Summary())
 		}
 		if x.Pending != "" {

@@ -11,18 +11,18 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// rollingChangeWindow is for how long after the start of a service a difference in settings is taken for
-// a change that is being made host by host.
+// rollingChangeWindow is how long after a service's start a difference in settings is assumed to be
+// part of a rolling change, in which hosts are restarted one at a time.
 const rollingChangeWindow = 10 * time.Minute
 
-// justStarted reports whether one of some services has started within rollingChangeWindow.
+// justStarted reports whether any of the services started within the last rollingChangeWindow.
 func justStarted(nodes []cache.Status) bool {
 	return slices.ContainsFunc(nodes, func(n cache.Status) bool { return n.Now.Sub(n.Started) < rollingChangeWindow })
 }
 
-// AllowChange makes the report complete if nothing is wrong but what a change of settings brings
-// with it between the first restart and the last: settings that differ, and a region that is
-// served in another mode by other nodes. The faults stay in the report.
+// AllowChange marks the report as complete if a service has just started, and the only faults are
+// expected during a rolling change of settings. Those are settings that differ between hosts, and
+// faults of a region whose mode differs between hosts. The faults stay in the report.
 func (r *Report) AllowChange() {
 	if len(r.Faults) == 0 || !r.linksComplete || r.unsettled || !r.restarted {
 		return
@@ -40,7 +40,8 @@ func (r *Report) modesDiffer(region string) bool {
 	return slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Region == region && f.Key == health.ModeKey })
 }
 
-// faultsText continues the summary of a report with faults.
+// faultsText counts the faults by kind, as text to append to the summary: ", 1 missing host, 2 disk
+// problems".
 func (r *Report) faultsText() (text string) {
 	hosts, settings, disks, others, regions := 0, 0, 0, 0, map[string]bool{}
 	for _, f := range r.Faults {

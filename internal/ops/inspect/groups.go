@@ -11,23 +11,26 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// A Group is a discovery group of a cluster, with the links that it should have
-// and those that are up.
+// A Group describes one discovery group of a cluster: its members, and how many of the expected
+// links are up.
 type Group struct {
 	Cluster  string             `json:"cluster"`
 	Group    string             `json:"group"` // "" if members are listed, not discovered
 	Expected int                `json:"expected"`
 	Present  int                `json:"present"`
 	Members  []cache.Member     `json:"members"`
-	Missing  map[[2]string]bool `json:"-"` // links, by the keys of their ends, in both directions
+	Missing  map[[2]string]bool `json:"-"` // the missing links, keyed by the PartyKey of both ends in either order
 
-	Standalone bool `json:"-"`                    // it is one endpoint that takes no peers
+	Standalone bool `json:"-"`                    // the group is a single endpoint that accepts no peers
 	JavaNodes  int  `json:"java_nodes,omitempty"` // connected Java processes, which are not Members
 }
 
-// groupReports counts the links of each group separately.
+// groupReports partitions the nodes' endpoints into groups, and counts the links of each group
+// separately.
 func groupReports(nodes []cache.Status) []Group {
-	type name struct{ cluster, group, part string } // an observer is no member of the group that it listens to
+	// part separates the endpoints that share a cluster and group name but not a mesh: each
+	// listen-only endpoint, and each set of statically listed peers.
+	type name struct{ cluster, group, part string }
 	meshes := staticMeshes(nodes)
 	of := func(e *cache.EndpointStatus) name {
 		if e.ListenOnly {
@@ -48,6 +51,7 @@ func groupReports(nodes []cache.Status) []Group {
 	}
 	out := []Group{}
 	for _, g := range names {
+		// Reduce each node's status to the endpoints of this group, and count the links among them.
 		var part []cache.Status
 		mg := Group{Cluster: g.cluster, Group: g.group, Members: []cache.Member{}, Missing: map[[2]string]bool{}}
 		for _, n := range nodes {
@@ -71,8 +75,8 @@ func groupReports(nodes []cache.Status) []Group {
 	return out
 }
 
-// add adds members. What a member reports about itself replaces what others
-// know.
+// add adds ms to the group's members, without duplicates. A member's own report replaces what other
+// members know about it.
 func (g *Group) add(ms []cache.Member) {
 	for _, m := range ms {
 		same := func(o cache.Member) bool { return cmp.Or(o.ID, o.Addr) == cmp.Or(m.ID, m.Addr) }
@@ -87,7 +91,7 @@ func (g *Group) add(ms []cache.Member) {
 	})
 }
 
-// PartyKey identifies an endpoint of a process.
+// PartyKey returns a string that identifies one endpoint of a process.
 func PartyKey(p cache.Party) string {
 	return fmt.Sprintf("%s|%s|%s|%d|%s", p.Host, p.Service, p.Endpoint, p.PID, p.Addr)
 }

@@ -9,10 +9,10 @@ import (
 	"lateral/cache"
 )
 
-// StandaloneText describes a standalone node, for which no peer is missing.
+// StandaloneText describes a standalone node, which is not expected to have peers.
 const StandaloneText = "standalone, with no port for peers. To add a host: lateral invite"
 
-// Standalone reports whether a node has endpoints, and none of them takes peers.
+// Standalone reports whether a node has endpoints, and none of them accepts peers.
 func Standalone(st *cache.Status) bool {
 	return len(st.Endpoints) > 0 && !slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return !e.Standalone })
 }
@@ -22,7 +22,7 @@ func AllStandalone(nodes []cache.Status) bool {
 	return len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n cache.Status) bool { return !Standalone(&n) })
 }
 
-// isIsolated reports whether an endpoint knows no peer, of Lateral or Java.
+// isIsolated reports whether an endpoint knows no peer, neither a Lateral node nor a Java node.
 func isIsolated(e cache.EndpointStatus) bool {
 	return !e.ListenOnly && len(e.Members) == 1 && len(e.Links) == 0 && len(e.JavaDown) == 0
 }
@@ -37,9 +37,9 @@ func countIsolated(nodes []cache.Status) (n int) {
 	return n
 }
 
-// expectIsolated returns the statuses with each isolated endpoint without
-// discovery expecting a link to its namesakes in the other services. Otherwise a
-// typing error in a peer list would pass as a complete mesh with no links.
+// expectIsolated returns a copy of nodes in which each isolated endpoint without discovery expects
+// a link to the endpoints of the same name in the other services. Otherwise a typo in a peer list
+// would look like a complete mesh with no links.
 func expectIsolated(nodes []cache.Status) []cache.Status {
 	const why = "neither lists the other, and discovery is off: see TcpServers and lateral config check; separate clusters need different values of ClusterName"
 	out := slices.Clone(nodes)
@@ -61,8 +61,8 @@ func expectIsolated(nodes []cache.Status) []cache.Status {
 	return out
 }
 
-// unawareEndpoints returns the other endpoints with the cluster and name of e that do
-// not know it.
+// unawareEndpoints returns the endpoints that have the same cluster and endpoint name as e, but do
+// not have e among their members.
 func unawareEndpoints(nodes []cache.Status, e cache.EndpointStatus) (list []cache.Member) {
 	for _, st := range nodes {
 		for _, o := range st.Endpoints {
@@ -81,8 +81,9 @@ func memberIndex(members []cache.Member, id string) int {
 	return slices.IndexFunc(members, func(m cache.Member) bool { return m.ID == id })
 }
 
-// staticMeshes labels the endpoints without discovery: those that know a common
-// member, directly or through others, have the same label.
+// staticMeshes finds the connected sets among the endpoints that have no discovery. It maps each
+// member to a label, such that endpoints that know a common member, directly or indirectly, have
+// the same label.
 func staticMeshes(nodes []cache.Status) map[string]string {
 	label := map[string]string{}
 	for _, st := range nodes {
@@ -90,6 +91,8 @@ func staticMeshes(nodes []cache.Status) map[string]string {
 			if e.Group != "" || e.ListenOnly {
 				continue
 			}
+			// Give all of e's members e's label, and then relabel everything that shared a label
+			// with one of them.
 			joined := map[string]bool{}
 			for _, m := range e.Members {
 				key := cmp.Or(m.ID, m.Addr)

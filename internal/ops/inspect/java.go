@@ -11,8 +11,8 @@ import (
 	"lateral/internal/app/console"
 )
 
-// lossNotes describes in one line for each kind what was not replicated between
-// Java nodes and others.
+// lossNotes summarizes what an endpoint could not replicate between Java nodes and other nodes,
+// with one line for each kind of loss.
 func lossNotes(n *cache.Status, e *cache.EndpointStatus) (notes []string) {
 	for _, kind := range []string{cache.LossUntold, cache.LossRefused, cache.LossClass} {
 		var sum int64
@@ -22,7 +22,7 @@ func lossNotes(n *cache.Status, e *cache.EndpointStatus) (notes []string) {
 				continue
 			}
 			if sum == 0 {
-				top = l // the most frequent
+				top = l // the list is sorted with the most frequent loss first
 			}
 			sum += l.Count
 		}
@@ -40,8 +40,8 @@ func lossNotes(n *cache.Status, e *cache.EndpointStatus) (notes []string) {
 	return slices.Clip(notes)
 }
 
-// javaLimits lists the limits of the Java nodes that are known, if there are
-// any.
+// javaLimits returns a note for each listen-only endpoint. If any Java nodes are known, it adds a
+// note that counts them by JCS version, and lists the guarantees that they lack.
 func javaLimits(nodes []cache.Status) (notes []string) {
 	gens := map[string]int{}
 	ends := map[string]bool{}
@@ -53,7 +53,9 @@ func javaLimits(nodes []cache.Status) (notes []string) {
 					gens[j.Generation]++
 				}
 			}
-			for _, l := range e.Links { // listed ones are not discovered
+			// Statically listed Java nodes are not discovered, so only their links reveal their
+			// version.
+			for _, l := range e.Links {
 				if l.Protocol != "mesh" && l.To.Service == "Java" && gens[l.Protocol] == 0 {
 					gens[l.Protocol] = 0
 				}

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// An Replication is the order of the ordered regions as a service of this host sees it.
+// A Replication is the replication status of the databases, as seen by one service on this host.
 type Replication struct {
 	Service string `json:"service"`
 	cache.OrderStatus
@@ -27,7 +27,9 @@ func replications(nodes []cache.Status) (all []Replication) {
 	return all
 }
 
-// printReplications prints the primary and the partitions, once where services agree. A problem is a fault.
+// printReplications prints the primary, the hosts and the past network partitions. What several
+// services report alike is printed once. Replication problems are not printed here, because they
+// appear as faults.
 func printReplications(s *console.Screen, all []Replication) {
 	var primaries []string
 	var partitions []cache.Partition
@@ -40,6 +42,8 @@ func printReplications(s *console.Screen, all []Replication) {
 			s.Printf("%s\n", console.Printable(o.PrimaryText()))
 			printHosts(s, o.Hosts)
 		}
+		// Compare only with the partitions of earlier services, since one service does not list a
+		// partition twice.
 		others := partitions
 		for _, p := range o.Partitions {
 			if !slices.ContainsFunc(others, func(q cache.Partition) bool { return samePartition(p, q) }) {
@@ -77,7 +81,8 @@ func printHosts(s *console.Screen, hosts []cache.HostStatus) {
 	s.Table("  ", t)
 }
 
-// samePartition reports whether two services report the same, although they linked at different moments.
+// samePartition reports whether a and b, from two services, describe the same partition. Their
+// times need only overlap, because the services reconnected at different moments.
 func samePartition(a, b cache.Partition) bool {
 	overlap := a.Began.Before(b.Ended) && b.Began.Before(a.Ended)
 	return overlap && a.Collisions == b.Collisions && slices.Equal(a.Keys, b.Keys)

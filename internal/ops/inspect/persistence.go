@@ -10,7 +10,8 @@ import (
 	"lateral/internal/app/console"
 )
 
-// PersistenceText says in a line what a node keeps on disk, and how current that is.
+// PersistenceText describes in one line how much a node keeps on disk, and how far its files lag
+// behind its memory.
 func PersistenceText(p *cache.PersistenceStatus, now time.Time) string {
 	text := fmt.Sprintf("%s in %s, %s behind", console.Bytes(p.Bytes), p.Dir, p.Behind.Round(10*time.Millisecond))
 	if !p.LastSnapshot.IsZero() {

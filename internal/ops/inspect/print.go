@@ -15,8 +15,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// printReplicated prints for each endpoint of this host up to which time all peers have all
-// changes, unless that is as usual.
+// printReplicated prints, for each endpoint on this host, the time up to which all peers have
+// received all changes. It skips endpoints whose progress is normal.
 func printReplicated(s *console.Screen, r *Report) {
 	for _, e := range r.Replicated {
 		st := e.Stable
@@ -28,7 +28,8 @@ func printReplicated(s *console.Screen, r *Report) {
 	}
 }
 
-// printNotes prints the notes. The voters of an exact region continue the line about what it survives.
+// printNotes prints the report's notes. For a working exact region, it joins the list of members to
+// the line that says which failures the region survives.
 func printNotes(s *console.Screen, r *Report) {
 	notes := slices.Clone(r.Notes)
 	for _, x := range r.Exact {
@@ -43,8 +44,8 @@ func printNotes(s *console.Screen, r *Report) {
 	}
 }
 
-// Print prints a report for people: the links, those that are missing with the
-// reason, and each group as a matrix.
+// Print prints a report as text: the links, each group as a matrix, the missing links with their
+// reasons, the notes and faults, and a summary.
 func Print(s *console.Screen, r *Report) {
 	if len(r.Links) > 0 {
 		printLinks(s, r.Links)
@@ -64,7 +65,7 @@ func Print(s *console.Screen, r *Report) {
 		s.Table("  ", t)
 	}
 	s.Printf("\n")
-	if s.Nouns == textfmt.JCS { // databases wait for no member
+	if s.Nouns == textfmt.JCS { // databases do not wait for the stable time
 		printReplicated(s, r)
 	}
 	if !r.allStandalone {
@@ -74,11 +75,12 @@ func Print(s *console.Screen, r *Report) {
 	for _, f := range r.Faults {
 		s.Printf("%s\n", s.Paint(console.Red, f.Text))
 	}
+	// End with the summary, coloured by the overall state.
 	c, hint := console.Green, r.hint()
 	switch {
 	case !r.Complete:
 		c = console.Red
-	case hint != "": // it may be complete only because the others are unknown
+	case hint != "": // the mesh may look complete only because other hosts are unknown
 		c = console.Yellow
 		hint = s.Paint(c, hint)
 	}
@@ -99,8 +101,8 @@ func printLinks(s *console.Screen, links []cache.LinkStatus) {
 	s.Table("", t)
 }
 
-// maxMatrixMembers is the number of members up to which a group is printed as a matrix.
-// Of larger ones the sums and the missing links are printed.
+// maxMatrixMembers is the size of the largest group that is printed as a matrix. For a larger
+// group, only the totals and the missing links are printed.
 const maxMatrixMembers = 16
 
 // printGroup prints a group as a matrix of its members.
@@ -125,6 +127,7 @@ func printGroup(s *console.Screen, g Group) {
 		s.Printf("  %s\n", console.Count(len(g.Members), s.Nouns.Node()))
 		return
 	}
+	// Print a numbered row for each member, with a column for each possible peer.
 	names := make([]string, len(g.Members))
 	width := 0
 	for i, m := range g.Members {
@@ -146,7 +149,7 @@ func printGroup(s *console.Screen, g Group) {
 			case g.Missing[[2]string{MemberKey(m), MemberKey(o)}]:
 				mark = console.Cell{Text: "✗", Color: console.Red}
 			case !m.Receive && !o.Receive && m.ID != "" && o.ID != "":
-				mark = console.Cell{Text: "–", Color: console.Faint} // two that only send
+				mark = console.Cell{Text: "–", Color: console.Faint} // two send-only members need no link
 			}
 			s.Printf("  %s", s.Paint(mark.Color, mark.Text))
 		}

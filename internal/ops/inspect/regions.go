@@ -11,8 +11,8 @@ import (
 	"lateral/internal/app/console"
 )
 
-// DiskEvents lists rare events of a disk tier since the start, and its present
-// fault.
+// DiskEvents describes a disk tier's current or last fault, and the rare events that it has counted
+// since startup.
 func DiskEvents(d cache.DiskStatus) (parts []string) {
 	if !d.Works {
 		parts = append(parts, "failed, the region continues in memory: "+d.Why)
@@ -28,7 +28,7 @@ type eventCounter struct {
 	what string
 }
 
-// describeCounters describes the counters that are not zero.
+// describeCounters formats the counters that are not zero.
 func describeCounters(counters []eventCounter) (parts []string) {
 	for _, c := range counters {
 		if c.n > 0 {
@@ -38,8 +38,8 @@ func describeCounters(counters []eventCounter) (parts []string) {
 	return parts
 }
 
-// DiskTrouble lists the events of all disk tiers of a region, but for restored
-// elements, which are no trouble.
+// DiskTrouble returns the DiskEvents of all of a region's disk tiers, except the count of restored
+// elements, which is not a problem.
 func DiskTrouble(r *cache.RegionStatus) (parts []string) {
 	for _, d := range r.Disks {
 		d.Restored = 0
@@ -50,7 +50,7 @@ func DiskTrouble(r *cache.RegionStatus) (parts []string) {
 	return parts
 }
 
-// ServerText names the servers of a remote tier in a few words.
+// ServerText returns a short description of a remote tier's servers: "10.0.0.1:6379 +2, cluster".
 func ServerText(d cache.RemoteStatus) string {
 	servers := strings.Split(d.Servers, ",")
 	text := servers[0]
@@ -63,8 +63,8 @@ func ServerText(d cache.RemoteStatus) string {
 	return text
 }
 
-// RemoteEvents lists rare events of a remote tier since the start, and its
-// present fault.
+// RemoteEvents describes a remote tier's current fault, and the rare events that it has counted
+// since startup.
 func RemoteEvents(d cache.RemoteStatus) (parts []string) {
 	if !d.Works {
 		parts = append(parts, fmt.Sprintf("invalidations are missing for %s: %s", d.Missing.Round(time.Millisecond), d.Why))
@@ -72,7 +72,7 @@ func RemoteEvents(d cache.RemoteStatus) (parts []string) {
 	if d.Refuses != "" {
 		parts = append(parts, "the server refuses writes, which are queued: "+d.Refuses)
 	}
-	gaps := max(d.Gaps, 1) - 1 // the first is the start
+	gaps := max(d.Gaps, 1) - 1 // the first gap is just the initial connection
 	return append(parts, describeCounters([]eventCounter{{d.Lost, "values not written"}, {d.Wiped, "times cleared on the server by a queue overflow"},
 		{d.Odd, "odd answers"}, {gaps, "gaps"}})...)
 }
@@ -87,8 +87,8 @@ func RemoteTrouble(r *cache.RegionStatus) (parts []string) {
 	return parts
 }
 
-// remoteTiers describes each remote tier of a node in one line. A mesh is
-// complete without them.
+// remoteTiers returns a one-line note for each remote tier of a node. Remote tiers do not affect
+// whether the mesh is complete.
 func remoteTiers(st cache.Status) (notes []string) {
 	seen := map[string]bool{}
 	for _, r := range st.Regions {
@@ -109,7 +109,7 @@ func remoteTiers(st cache.Status) (notes []string) {
 	return notes
 }
 
-// RegionEvents lists rare events of a region since the start.
+// RegionEvents describes the rare events that a region has counted since startup.
 func RegionEvents(x cache.Stats) (parts []string) {
 	for _, c := range []struct {
 		n         uint64
@@ -132,7 +132,8 @@ func RegionEvents(x cache.Stats) (parts []string) {
 	return parts
 }
 
-// Remarkable reports whether a region has had other events than syncs and gaps, which happen to all regions of a link.
+// Remarkable reports whether a region has had any rare events other than syncs and gaps. Those two
+// are ignored because they affect all regions of a link alike.
 func Remarkable(r *cache.RegionStatus) bool {
 	for _, d := range r.Remotes {
 		d.Gaps = 0

@@ -15,39 +15,39 @@ import (
 	"lateral/web"
 )
 
-// A Report is the state of the mesh as the services of this host know it. It is
-// the JSON of lateral mesh.
+// A Report is the state of the mesh, as the services on this host see it. Its JSON form is the
+// output of lateral mesh --json.
 type Report struct {
 	cache.MeshStatus
-	Healthy     bool           `json:"healthy"`                // as Status has it
+	Healthy     bool           `json:"healthy"`                // copied from Status
 	Wanted      int            `json:"nodes_wanted,omitempty"` // --nodes
-	Services    []Service      `json:"services"`               // that were asked
+	Services    []Service      `json:"services"`               // the services that were queried
 	Groups      []Group        `json:"groups"`
-	Replicated  []Replicated   `json:"seen"` // of each endpoint of this host
+	Replicated  []Replicated   `json:"seen"` // one for each endpoint on this host
 	Exact       []health.Exact `json:"exact,omitempty"`
-	Replication []Replication  `json:"order,omitempty"` // of each service with ordered regions
+	Replication []Replication  `json:"order,omitempty"` // one for each service that has databases
 
-	Problems []health.Problem `json:"problems,omitempty"` // all that the status of the services shows
+	Problems []health.Problem `json:"problems,omitempty"` // all problems found in the services' status
 
-	// Status is the verdict on all hosts. It is nil before Judge.
+	// Status is the health of the whole cluster. It is nil until Evaluate is called.
 	Status *health.Status `json:"-"`
 	Nouns  textfmt.Nouns  `json:"-"`
 
 	answers       []Answer
-	changing      bool // see AllowChange
-	unsettled     bool // see health.Condition
-	linksComplete bool // it would be complete without its faults
-	restarted     bool // see justStarted
-	unready       bool // one of the services is
+	changing      bool // AllowChange has accepted the faults as part of a rolling change
+	unsettled     bool // there is a problem whose health.Condition is Unsettled
+	linksComplete bool // no link, node or answer is missing
+	restarted     bool // a service has started recently; see justStarted
+	unready       bool // at least one service is not ready
 	oneHost       bool // all known nodes are on this host
 	allStandalone bool // all nodes are standalone
-	refusesPeers  bool // a neighbour was refused in the last minutes
+	refusesPeers  bool // a neighbour was refused in the last few minutes
 }
 
 // AllReady reports whether every service that answered is ready.
 func (r *Report) AllReady() bool { return !r.unready }
 
-// A Service is a service of this host that was asked.
+// A Service identifies a service on this host that was queried.
 type Service struct {
 	Host    string `json:"host,omitempty"`
 	Service string `json:"service"`
@@ -55,8 +55,8 @@ type Service struct {
 	Error   string `json:"error,omitempty"` // why it did not answer
 }
 
-// Survey asks services for their status and merges the answers. The report is
-// incomplete if fewer than wanted nodes are known.
+// Survey queries the services for their status and merges the answers. The report is incomplete if
+// fewer than wanted nodes are known.
 func Survey(ctx context.Context, cs []*web.Client, wanted int) *Report {
 	r, nodes := Merge(Ask(ctx, cs), wanted)
 	for _, n := range nodes {
@@ -67,11 +67,12 @@ func Survey(ctx context.Context, cs []*web.Client, wanted int) *Report {
 	return r
 }
 
-// Merge makes a report of the answers of services. It also returns the status
-// of each service that answered.
+// Merge builds a report from the answers of services. It also returns the status of each service
+// that answered.
 func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	r = &Report{Wanted: wanted, Services: []Service{}, answers: answers}
 	unanswered := map[string]error{}
+	// Separate the services that answered from those that did not.
 	for _, h := range answers {
 		if h.Err != nil {
 			r.Services = append(r.Services, Service{Service: h.Client.Service, Error: h.Err.Error()})
@@ -88,6 +89,8 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 		}
 	}
 	notes := append(r.Notes, javaLimits(nodes)...)
+	// Evaluate the links of all services together, including the links that isolated endpoints
+	// should have.
 	expected := expectIsolated(nodes)
 	cluster := health.Cluster{Nodes: expected, Unanswered: unanswered, Wanted: wanted, Isolated: countIsolated(nodes)}
 	r.MeshStatus = cluster.Mesh()
@@ -104,7 +107,8 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	return r, nodes
 }
 
-// addProblem lists a problem, and adds the effects that a MeshStatus lacks.
+// addProblem adds p to the report, and applies the effects of its condition that MeshStatus does
+// not cover.
 func (r *Report) addProblem(p health.Problem) {
 	r.Problems = append(r.Problems, p)
 	c := p.Condition()
@@ -123,19 +127,20 @@ func (r *Report) addProblem(p health.Problem) {
 	}
 }
 
-// Summary is the report in one line.
+// Summary returns the report as one line.
 func (r *Report) Summary() string {
 	word := "incomplete"
 	if r.Complete {
 		word = "complete"
 	}
-	if r.Expected == 0 && r.JavaNodes > 0 { // only links between Lateral's nodes are counted
+	// there are no links to count, because links to Java nodes are not counted
+	if r.Expected == 0 && r.JavaNodes > 0 {
 		return fmt.Sprintf("mesh %s: %s%s", word, r.nodesText(), r.faultsText())
 	}
 	return fmt.Sprintf("mesh %s: %d of %d links, %s%s", word, r.Present, r.Expected, r.nodesText(), r.faultsText())
 }
 
-// hint names the command that helps if links or nodes are missing.
+// hint returns advice on what to do if links or nodes are missing, or "" if there is none.
 func (r *Report) hint() string {
 	switch {
 	case r.allStandalone: // its line says how to add a host
@@ -154,16 +159,17 @@ func (r *Report) hint() string {
 	return "to find the cause, run lateral doctor here and on the missing host"
 }
 
-// onOneHost reports whether some nodes are on one host, and know no peer of Lateral or Java elsewhere.
+// onOneHost reports whether all of the nodes are on one host, and know no Lateral or Java peer on
+// any other host.
 func onOneHost(nodes []cache.Status) bool {
 	hosts := map[string]bool{}
 	for _, n := range nodes {
 		for _, e := range n.Endpoints {
 			if slices.ContainsFunc(e.Links, func(l cache.LinkStatus) bool { return l.Protocol != "mesh" }) {
-				return false // Java nodes do not name their hosts
+				return false // a Java node does not report its host name, so it may be elsewhere
 			}
 			if slices.ContainsFunc(e.Links, leavesHost) {
-				return false // cloned machines have one name
+				return false // check addresses too, because cloned machines share a host name
 			}
 			for _, m := range e.Members {
 				hosts[m.Host] = true
@@ -185,7 +191,8 @@ func refusesNeighbours(nodes []cache.Status) bool {
 	})
 }
 
-// nodesText is the number of nodes that are known.
+// nodesText formats the number of known nodes, compared with the wanted number if there are too
+// few.
 func (r *Report) nodesText() string {
 	known := r.Nodes + r.JavaNodes
 	text := console.Count(known, r.Nouns.Node())
@@ -198,8 +205,8 @@ func (r *Report) nodesText() string {
 	return text
 }
 
-// Replicated says up to which time all members have all changes, as an endpoint
-// of this host knows it.
+// Replicated holds the stable time of an endpoint on this host: the time up to which all members
+// have received all changes.
 type Replicated struct {
 	Name   string             `json:"name"`
 	Stable cache.StableStatus `json:"stable"`
@@ -209,7 +216,8 @@ func replicated(st cache.Status, e cache.EndpointStatus) Replicated {
 	return Replicated{Name: st.Host + "/" + st.Service + " " + e.Endpoint, Stable: e.Stable}
 }
 
-// nodeOf names the node that has a problem. A Redis user knows it by its host.
+// nodeOf returns the display name of the node that has the problem p: the host for Redis users, and
+// otherwise the service.
 func (r *Report) nodeOf(p health.Problem) string {
 	if r.Nouns == textfmt.Redis && p.Host != "" {
 		return r.Nouns.Name(p.Host + "/" + p.Service)

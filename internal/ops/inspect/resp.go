@@ -16,10 +16,12 @@ import (
 	"lateral/web"
 )
 
-// RESPSocket returns the path at which a service with Redis databases serves the commands of its own host.
+// RESPSocket returns the path of the Unix socket on which a service with Redis databases accepts
+// Redis commands from its own host.
 func RESPSocket(dir, service string) string { return filepath.Join(dir, service+".resp") }
 
-// DialRESP connects to the databases of the service that --service names, or else of the only one that has any.
+// DialRESP opens a Redis protocol connection to the service given with --service, or else to the
+// only service that has Redis databases.
 func (o *Selector) DialRESP(ctx context.Context) (net.Conn, error) {
 	running, err := o.Services(o.Service)
 	if err != nil {

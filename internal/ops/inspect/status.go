@@ -14,10 +14,11 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// maxRows keeps each part of a status on one screen. The JSON has all.
+// maxRows limits each table and list of a printed status, so that it fits on one screen. The JSON
+// output is complete.
 const maxRows = 8
 
-// PrintStatus prints a verdict for people.
+// PrintStatus prints the health of a cluster as text, for lateral status.
 func PrintStatus(s *console.Screen, st *health.Status) {
 	printRows(s, hostTable(withoutHealthyLightHosts(st.Hosts)))
 	if text := lightText(st.Hosts); text != "" {
@@ -60,7 +61,8 @@ func printOmittedCount(s *console.Screen, all int) {
 var stateColors = map[string]console.Color{health.StateReady: console.Green, health.StateLinked: console.Faint}
 
 func hostTable(hosts []health.Host) *console.Table {
-	if len(hosts) > maxRows { // those in trouble must not be cut off
+	// The table will be truncated, so sort the hosts with problems first.
+	if len(hosts) > maxRows {
 		hosts = slices.Clone(hosts)
 		slices.SortStableFunc(hosts, func(a, b health.Host) int { return cmp.Compare(hostRank(a), hostRank(b)) })
 	}
@@ -78,7 +80,8 @@ func hostTable(hosts []health.Host) *console.Table {
 	return t
 }
 
-// withoutHealthyLightHosts leaves the light hosts that work to lightText, if the table has no room for them.
+// withoutHealthyLightHosts removes the healthy light hosts, except this host, if the table would be
+// too long. lightText summarizes them instead.
 func withoutHealthyLightHosts(hosts []health.Host) []health.Host {
 	if len(hosts) <= maxRows {
 		return hosts
@@ -86,7 +89,7 @@ func withoutHealthyLightHosts(hosts []health.Host) []health.Host {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h health.Host) bool { return h.Role == "light" && hostRank(h) > 1 })
 }
 
-// lightText sums the light hosts up, or returns "" if there are none.
+// lightText summarizes the light hosts in one sentence, or returns "" if there are none.
 func lightText(hosts []health.Host) string {
 	var count, ready int
 	var local, all uint64
@@ -131,8 +134,9 @@ func memoryText(h health.Host) string {
 
 func isNumbered(d health.Database) bool { return d.Name != d.Region }
 
-// databaseTable leaves out the columns that say the same of every row.
+// databaseTable returns the table of databases, without the columns that add no information.
 func databaseTable(list []health.Database) *console.Table {
+	// If the table will be truncated, show the largest databases.
 	if len(list) > maxRows {
 		list = slices.Clone(list)
 		slices.SortStableFunc(list, func(a, b health.Database) int { return cmp.Compare(b.Memory, a.Memory) })
@@ -151,6 +155,8 @@ func databaseTable(list []health.Database) *console.Table {
 		plain = plain && isNumbered(d) && health.IsPlainDatabase(d.Region, d.Mode)
 		oneService = oneService && d.Service == list[0].Service
 	}
+	// needless covers the first four columns. Drop them from right to left, so that the indexes
+	// stay valid.
 	needless := []bool{oneService, !slices.ContainsFunc(list, isNumbered), plain, plain}
 	for column, drop := range slices.Backward(needless) {
 		if drop {

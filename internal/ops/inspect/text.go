@@ -17,7 +17,7 @@ func pidText(pid int) string {
 	return fmt.Sprint(pid)
 }
 
-// LagText is the data that waits to be sent to a peer.
+// LagText formats the changes that a peer has not yet received: their number, size and age.
 func LagText(l cache.Lag) string {
 	if l.Changes == 0 {
 		return "0"
@@ -25,8 +25,8 @@ func LagText(l cache.Lag) string {
 	return fmt.Sprintf("%d changes, %s, %d ms", l.Changes, console.Bytes(int64(l.Bytes)), l.Millis)
 }
 
-// StableText says up to which time all members have all changes, and which
-// member is the last.
+// StableText describes the stable time, up to which all members have received all changes, and the
+// member that is furthest behind.
 func StableText(s cache.StableStatus) string {
 	switch {
 	case s.Holder == "":
@@ -39,7 +39,9 @@ func StableText(s cache.StableStatus) string {
 	return fmt.Sprintf("replicated to all peers up to %s ago (slowest: %s)", msText(s.Millis), s.Holder)
 }
 
-// ProgressText is StableText for a place beside the lag of links, which the usual age of a report would seem to contradict.
+// ProgressText describes the stable time for display next to the lag of links. It says "no peer is
+// behind" while the stable time has its usual age of a few seconds, which would seem to contradict
+// a lag of zero. Otherwise it returns StableText.
 func ProgressText(s cache.StableStatus) string {
 	if s.Holder != "" && s.Known && s.Linked && s.Millis < usualProgressAge.Milliseconds() {
 		return "no peer is behind"
@@ -49,13 +51,13 @@ func ProgressText(s cache.StableStatus) string {
 
 func msText(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
 
-// TravelText is the round-trip time of changes in the last minute: median, 99th
-// percentile and maximum.
+// TravelText formats round-trip times as their median, 99th percentile and maximum. It returns ""
+// if there are no measurements.
 func TravelText(s cache.Spread) string {
 	if s.Count == 0 {
 		return ""
 	}
-	round := func(d time.Duration) time.Duration { // to three digits
+	round := func(d time.Duration) time.Duration { // to three significant digits
 		unit := time.Microsecond
 		for d/unit >= 1000 {
 			unit *= 10
@@ -65,11 +67,13 @@ func TravelText(s cache.Spread) string {
 	return fmt.Sprintf("%v, %v, %v", round(s.P50), round(s.P99), round(s.Max))
 }
 
-// usualProgressAge is the age that reports of progress reach on healthy links, as they come with heartbeats.
+// usualProgressAge is how old a progress report can get on a healthy link, because reports are sent
+// only with heartbeats.
 const usualProgressAge = 3 * time.Second
 
-// BehindText is how far a peer is behind at most, as it reports itself. While a third node is
-// unreachable the report is about that one, and so it is left out.
+// BehindText formats an upper bound on how far a peer is behind, from the peer's own progress
+// report. It returns "" while another member is unreachable, because the report then reflects that
+// member rather than the peer.
 func BehindText(l cache.LinkStatus, s cache.StableStatus) string {
 	switch {
 	case l.Protocol != "mesh", l.Behind.Millis < 0:

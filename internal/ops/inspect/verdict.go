@@ -12,7 +12,8 @@ import (
 	"lateral/web"
 )
 
-// Evaluate asks the services for their verdicts, which cover the other hosts too, and joins them in Status.
+// Evaluate asks each service for its view of the cluster's health, which covers the other hosts
+// too. It merges the results into r.Status and sets r.Healthy.
 func (r *Report) Evaluate(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
@@ -23,6 +24,8 @@ func (r *Report) Evaluate(ctx context.Context) {
 	}
 	all.Wait()
 	var given []health.Status
+	// The services do not know about --nodes, so carry over TooFewNodes from this report. A service
+	// that does not answer is a problem too.
 	problems := slices.DeleteFunc(slices.Clone(r.Problems), func(p health.Problem) bool { return p.Code != health.TooFewNodes })
 	for i, err := range errs {
 		if err == nil {
@@ -42,17 +45,24 @@ func (a *Answer) verdict(ctx context.Context) (health.Status, error) {
 	}
 	defer a.Client.Close()
 	verdict, err := a.Client.Cluster(ctx)
-	if errors.Is(err, web.ErrRequest) { // it lacks the route
+	// An older release lacks this route, so evaluate its status here instead.
+	if errors.Is(err, web.ErrRequest) {
 		return health.Evaluate(&a.Status, health.ReportOf(&a.Status, health.Reasons(&a.Status))), nil
 	}
 	return verdict, err
 }
 
-// Settled is the verdict of Judge for a script that waits. Just after a start on this host it asks only whether the
-// next host may be restarted: a problem such as a different setting ends with the restart of the last host.
+// Settled reports whether a script that waits for the cluster may continue. Evaluate must have been
+// called.
+//
+// Normally that requires a healthy cluster. Shortly after a service on this host has started, it
+// requires only that the next host can safely be restarted, because a problem such as differing
+// settings lasts until the last host has restarted.
 func (r *Report) Settled() bool {
 	loading := func(p health.Problem) bool { return p.Code == health.Loading }
-	if !r.changing && slices.ContainsFunc(r.Problems, loading) { // the verdict is newer than the report that would be printed
+	// Status is newer than the rest of the report. Keep waiting, so that the printed report does
+	// not show a host as still loading.
+	if !r.changing && slices.ContainsFunc(r.Problems, loading) {
 		return false
 	}
 	if !r.restarted {

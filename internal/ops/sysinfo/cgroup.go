@@ -10,16 +10,18 @@ import (
 	"strings"
 )
 
-// Control groups, as the kernel's admin-guide/cgroup-v2 and admin-guide/cgroup-v1 describe them. A
-// limit of any ancestor applies too, and a host may mount both versions at once.
+// This file reads control groups, as described in the kernel's admin-guide/cgroup-v2 and
+// admin-guide/cgroup-v1. The limits of a group's ancestors apply too, and a host may mount both
+// versions at once.
 
 // A cgroup is the directory of a control group that this process is in.
 type cgroup struct {
 	dir string // without the leading slash
-	own bool   // false: an ancestor, which may have other members
+	own bool   // false for an ancestor, which may contain other processes
 }
 
-// cgroups returns the visible groups of this process that may have a controller, innermost first.
+// cgroups returns this process's control groups for a controller, each followed by its visible
+// ancestors. Version 2 groups are always included, since they may have any controller.
 func cgroups(root fs.FS, controller string) (groups []cgroup) {
 	mounts := cgroupMounts(readText(root, "proc/self/mountinfo"))
 	for line := range strings.Lines(readText(root, "proc/self/cgroup")) {
@@ -40,14 +42,15 @@ func cgroups(root fs.FS, controller string) (groups []cgroup) {
 	return groups
 }
 
-// A cgroupMount shows one group of a hierarchy, and those below it.
+// A cgroupMount is a mounted cgroup file system. It makes group, and the groups below it, visible
+// at dir.
 type cgroupMount struct {
 	group, dir string
 	unified    bool     // version 2
 	options    []string // in version 1 they include the controllers
 }
 
-// usualMounts stand in where mountinfo names none, as in some sandboxes.
+// usualMounts are assumed if mountinfo lists no cgroup mounts, as in some sandboxes.
 var usualMounts = []cgroupMount{
 	{group: "/", dir: "/sys/fs/cgroup", unified: true},
 	{group: "/", dir: "/sys/fs/cgroup/memory", options: []string{"memory"}},
@@ -78,7 +81,8 @@ func cgroupMounts(mountinfo string) (mounts []cgroupMount) {
 	return mounts
 }
 
-// ancestry returns a group and its ancestors, as far as the mount shows them.
+// ancestry returns group and its ancestors, innermost first, as far as they are visible in the
+// mount.
 func (m cgroupMount) ancestry(root fs.FS, group string) (groups []cgroup) {
 	below, inside := strings.CutPrefix(group+"/", strings.TrimSuffix(m.group, "/")+"/")
 	if !inside || slices.Contains(strings.Split(below, "/"), "..") { // ".." leads out of the cgroup namespace
@@ -86,7 +90,8 @@ func (m cgroupMount) ancestry(root fs.FS, group string) (groups []cgroup) {
 	}
 	for below = path.Clean("/" + below); ; below = path.Dir(below) {
 		dir := strings.TrimPrefix(path.Join(m.dir, below), "/")
-		// A container may know its group by the host's path, of which it has only the last directory.
+		// Skip directories that do not exist: in a container, the group's path may be the host's,
+		// while only its last directory is mounted.
 		if _, err := fs.Stat(root, dir); err == nil {
 			groups = append(groups, cgroup{dir: dir, own: len(groups) == 0})
 		}
@@ -96,11 +101,11 @@ func (m cgroupMount) ancestry(root fs.FS, group string) (groups []cgroup) {
 	}
 }
 
-// memoryLimits returns the memory limits of the groups of this process.
+// memoryLimits returns the memory limits of this process's control groups.
 func memoryLimits(root fs.FS) (bounds []MemoryBound) {
 	for _, g := range cgroups(root, "memory") {
 		add := func(file string, n int64, shared bool) {
-			const unlimited = 1 << 62 // version 1 has the largest multiple of a page for it
+			const unlimited = 1 << 62 // version 1 reports "no limit" as the largest multiple of the page size
 			if n > 0 && n < unlimited {
 				bounds = append(bounds, MemoryBound{Source: "/" + path.Join(g.dir, file), Bytes: n, Shared: shared})
 			}
@@ -109,14 +114,16 @@ func memoryLimits(root fs.FS) (bounds []MemoryBound) {
 		for _, file := range []string{"memory.max", "memory.high", "memory.limit_in_bytes"} {
 			add(file, parsePositive(readText(root, path.Join(g.dir, file))), !g.own)
 		}
-		if g.own { // version 1 also reports the limit of ancestors that a container does not see
+		// version 1 also reports the limit of ancestors that are hidden from a container
+		if g.own {
 			add("memory.stat", parsePositive(valueOf(readText(root, path.Join(g.dir, "memory.stat")), "hierarchical_memory_limit")), true)
 		}
 	}
 	return bounds
 }
 
-// cpuQuota returns for how many processors the groups of this process have time; 0 is no limit.
+// cpuQuota returns the smallest CPU quota of this process's control groups, as a number of CPUs. 0
+// means no limit.
 func cpuQuota(root fs.FS) (least float64) {
 	for _, g := range cgroups(root, "cpu") {
 		quota, period, unified := strings.Cut(readText(root, path.Join(g.dir, "cpu.max")), " ")
@@ -140,7 +147,7 @@ func readText(root fs.FS, name string) string {
 	return string(b)
 }
 
-// parsePositive returns 0 for all but a positive number, such as for "max" and -1.
+// parsePositive parses a positive integer. It returns 0 for anything else, such as "max" and "-1".
 func parsePositive(text string) int64 {
 	n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
 	if err != nil {
@@ -149,7 +156,8 @@ func parsePositive(text string) int64 {
 	return max(n, 0)
 }
 
-// valueOf returns the second word of the line that begins with a name.
+// valueOf returns the second word of the first line whose first word is name, or "" if there is no
+// such line.
 func valueOf(text, name string) string {
 	for line := range strings.Lines(text) {
 		if words := strings.Fields(line); len(words) > 1 && words[0] == name {

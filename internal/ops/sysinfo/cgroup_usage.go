@@ -34,8 +34,9 @@ func ownAnonymousMemory(root fs.FS) int64 {
 	return parsePositive(valueOf(readText(root, "proc/self/status"), "RssAnon:")) << 10
 }
 
-// unreclaimableMemory returns the use of the group in a directory. It takes all figures from one read of memory.stat.
-// Subtracting the page cache from memory.current would go wrong whenever a large file is deleted between two reads.
+// unreclaimableMemory returns the memory of the cgroup in dir that the kernel cannot reclaim. It
+// takes all figures from one read of memory.stat. Subtracting the page cache from memory.current
+// would go wrong whenever a large file is deleted between the two reads.
 func unreclaimableMemory(root fs.FS, dir string) int64 {
 	stat := readText(root, path.Join(dir, "memory.stat"))
 	for _, names := range [][2]string{

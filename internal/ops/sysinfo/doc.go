@@ -1,10 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sysinfo knows this machine: interfaces, routes, multicast memberships,
-// sockets and the pid that owns them, the host's name and what it resolves to.
+// Package sysinfo reads facts about this machine: its interfaces, routes and multicast memberships,
+// its sockets and the processes that own them, its hostname, and its memory and CPU limits.
 //
-// It reads, and never changes anything; Delivered alone sends, on a connection
-// that it is given, and Knock alone connects. The sources are
+// The package never changes the system. Only Delivered sends data, on a connection that the caller
+// supplies, and only Knock opens a connection. The sources, and the commands that show the same
+// information, are:
 //
 //	interfaces      the Go runtime (rtnetlink on Linux)
 //	Routes          /proc/net/route, /proc/net/ipv6_route   what route -n prints
@@ -17,17 +18,23 @@
 //	MemoryBounds    /proc/meminfo, cgroups, getrlimit       what free and ulimit print
 //	CPUQuota        cgroups
 //
-// Each text source has a parser of an io.Reader; opening the file is the
-// caller's two lines. RouteTo is asked of the kernel because /proc shows one
-// table only and knows nothing of policy rules.
+// Each text source has a parser that takes an io.Reader, separate from the code that opens the
+// file. RouteTo queries the kernel instead, because /proc shows only one routing table and no
+// policy rules.
 //
-// Everything works without privileges but one thing: which process holds a
-// socket can only be seen for one's own processes, unless one is root or has
-// CAP_SYS_PTRACE. ErrHidden says so.
+// No function needs privileges, with one exception: without root or CAP_SYS_PTRACE, the owner of a
+// socket is visible only if it is one of the user's own processes. ErrHidden reports that case.
 //
-// Linux is the target. Elsewhere Interfaces and Identify work and the rest
-// returns an error that is errors.ErrUnsupported.
+// The package is written for Linux. On other systems Interfaces and Identify work, and the other
+// functions return zero values or an error that wraps errors.ErrUnsupported.
 //
-// Limits: a line of 64 KiB, a table of 1,048,576 rows; see limits.go.
-// All functions may be called by many goroutines.
+// The parsers accept lines of up to 64 KiB and tables of up to 1,048,576 rows. All functions are
+// safe for concurrent use.
+//
+// Good files to start with are:
+//
+//   - limits.go: the line and table parsing that the other files share.
+//   - routes.go: a typical parser of /proc, with routes_linux.go for the kernel query.
+//   - owners.go: how a port is traced to its process.
+//   - resources.go: the memory and CPU limits, which build on cgroup.go.
 package sysinfo

@@ -10,9 +10,9 @@ import (
 	"strconv"
 )
 
-// parseNativeHexAddr reads an address as the socket, route and igmp tables print it:
-// 32-bit words in the byte order of this machine, so that 127.0.0.1 is
-// "0100007F" on amd64 and arm64.
+// parseNativeHexAddr parses an address in the format of the socket, route and igmp tables:
+// hexadecimal 32-bit words in this machine's byte order. For example, 127.0.0.1 is "0100007F" on
+// amd64 and arm64.
 func parseNativeHexAddr(s string) (netip.Addr, error) {
 	if len(s) != 8 && len(s) != 32 {
 		return netip.Addr{}, fmt.Errorf("address %q has %d hex digits, not 8 or 32", s, len(s))
@@ -29,8 +29,8 @@ func parseNativeHexAddr(s string) (netip.Addr, error) {
 	return a, nil
 }
 
-// parseHexAddr6 reads an IPv6 address as the ipv6_route and igmp6 tables print it:
-// 32 hex digits in network order.
+// parseHexAddr6 parses an IPv6 address in the format of the ipv6_route and igmp6 tables: 32 hex
+// digits in network byte order.
 func parseHexAddr6(s string) (netip.Addr, error) {
 	var b [16]byte
 	if len(s) != 32 {

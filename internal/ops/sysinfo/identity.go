@@ -15,17 +15,17 @@ import (
 	"strings"
 )
 
-// An Identity is the name of this machine and where that name leads. Programs
-// that announce "the address of my own hostname" announce a loopback address
-// on machines whose /etc/hosts says so, which Debian's does (127.0.1.1).
+// An Identity is this machine's hostname and the addresses that it resolves to. This matters
+// because some programs announce the address of their own hostname to peers, and Debian's
+// /etc/hosts maps the hostname to a loopback address (127.0.1.1).
 type Identity struct {
 	Hostname string       `json:"hostname"`
-	Addrs    []netip.Addr `json:"addrs"`           // what the resolver answers; empty: nothing
-	Error    string       `json:"error,omitempty"` // why it answers nothing
-	Hosts    []HostsLine  `json:"hosts,omitempty"` // the lines of /etc/hosts that name it
+	Addrs    []netip.Addr `json:"addrs"`           // the resolver's answer; may be empty
+	Error    string       `json:"error,omitempty"` // why the name did not resolve
+	Hosts    []HostsLine  `json:"hosts,omitempty"` // the lines of /etc/hosts that list the hostname
 }
 
-// Loopback reports whether the name leads to loopback addresses and nowhere else.
+// Loopback reports whether the hostname resolves, but only to loopback addresses.
 func (i Identity) Loopback() bool {
 	return len(i.Addrs) > 0 && !slices.ContainsFunc(i.Addrs, func(a netip.Addr) bool { return !a.IsLoopback() })
 }
@@ -38,15 +38,14 @@ type HostsLine struct {
 	Names []string   `json:"names"`
 }
 
-// A Lookup answers a name with addresses, as net.Resolver.LookupNetIP does for
-// network "ip".
+// A Lookup resolves a name to its addresses, as net.Resolver.LookupNetIP does for the network "ip".
 type Lookup func(ctx context.Context, name string) ([]netip.Addr, error)
 
-// SystemLookup asks the system's resolver. IPv4 addresses are such, and each
-// stands once.
+// SystemLookup resolves name with the system's resolver. It returns IPv4 addresses in their 4-byte
+// form, and removes duplicates.
 func SystemLookup(ctx context.Context, name string) (all []netip.Addr, err error) {
 	list, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
-	for _, a := range list { // those of /etc/hosts come mapped into IPv6, and twice
+	for _, a := range list { // addresses from /etc/hosts arrive IPv4-mapped, and twice
 		if a = a.Unmap(); !slices.Contains(all, a) {
 			all = append(all, a)
 		}
@@ -54,11 +53,11 @@ func SystemLookup(ctx context.Context, name string) (all []netip.Addr, err error
 	return all, err
 }
 
-// HostsFile is where the system keeps fixed names.
+// HostsFile is the system's table of static host names.
 const HostsFile = "/etc/hosts"
 
-// Identify asks for this machine's name and what it leads to. A name that
-// leads nowhere is an answer, not an error.
+// Identify returns this machine's hostname and its addresses. If the name does not resolve, that is
+// reported in Identity.Error and not as an error.
 func Identify(ctx context.Context) (Identity, error) {
 	name, err := os.Hostname()
 	if err != nil {
@@ -75,7 +74,8 @@ func Identify(ctx context.Context) (Identity, error) {
 	return IdentityOf(ctx, name, f, SystemLookup)
 }
 
-// IdentityOf is Identify for a given name, text of /etc/hosts and resolver.
+// IdentityOf builds the Identity of name from the given contents of /etc/hosts and the given
+// resolver.
 func IdentityOf(ctx context.Context, name string, hosts io.Reader, lookup Lookup) (Identity, error) {
 	id := Identity{Hostname: name}
 	lines, err := ParseHosts(hosts)
@@ -100,8 +100,8 @@ func IdentityOf(ctx context.Context, name string, hosts io.Reader, lookup Lookup
 	return id, nil
 }
 
-// LookupError says why a name leads nowhere, without the question and the way
-// to the name server.
+// LookupError returns a short explanation of why a name did not resolve, without the queried name
+// and the connection details that a DNS error includes.
 func LookupError(err error) string {
 	d := (*net.DNSError)(nil)
 	switch {
@@ -115,8 +115,8 @@ func LookupError(err error) string {
 	return d.Err
 }
 
-// ParseHosts reads the text of /etc/hosts. Lines whose first word is not an
-// address are left out, as the resolver does.
+// ParseHosts parses the contents of /etc/hosts. Like the resolver, it skips lines whose first word
+// is not an address.
 func ParseHosts(r io.Reader) ([]HostsLine, error) {
 	var all []HostsLine
 	err := eachLine(r, func(n int, line string) error {

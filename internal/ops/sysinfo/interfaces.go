@@ -8,13 +8,13 @@ import (
 	"net/netip"
 )
 
-// An Interface is one network interface as it is now.
+// An Interface is a snapshot of one network interface.
 type Interface struct {
 	Name      string         `json:"name"`
 	Index     int            `json:"index"`
-	Up        bool           `json:"up"`        // an administrator switched it on
+	Up        bool           `json:"up"`        // administratively up
 	Running   bool           `json:"running"`   // it has a carrier
-	Multicast bool           `json:"multicast"` // it says it can send to groups; lo says it can't and yet can
+	Multicast bool           `json:"multicast"` // the multicast flag; lo lacks it, but can multicast anyway
 	Loopback  bool           `json:"loopback"`
 	MTU       int            `json:"mtu"` // bytes
 	Addrs     []netip.Prefix `json:"addrs"`
@@ -30,7 +30,7 @@ func (i Interface) Has(addr netip.Addr) bool {
 	return false
 }
 
-// Addr4 returns its first IPv4 address; the zero Addr if it has none.
+// Addr4 returns the interface's first IPv4 address, or the zero Addr if it has none.
 func (i Interface) Addr4() netip.Addr {
 	for _, p := range i.Addrs {
 		if p.Addr().Is4() {
@@ -57,8 +57,8 @@ func Interfaces() ([]Interface, error) {
 		}
 		addrs, err := ifi.Addrs()
 		if err != nil {
-			// The interface went away between the two questions, or the
-			// system hides its addresses: it is still there to be shown.
+			// The interface has just disappeared, or the system hides its addresses. List it
+			// anyway, without addresses.
 			addrs = nil
 		}
 		for _, a := range addrs {
@@ -71,7 +71,7 @@ func Interfaces() ([]Interface, error) {
 	return all, nil
 }
 
-// prefixOf turns what package net gives for an interface address into a Prefix.
+// prefixOf converts an interface address from package net into a Prefix.
 func prefixOf(a net.Addr) (netip.Prefix, bool) {
 	n, ok := a.(*net.IPNet)
 	if !ok {

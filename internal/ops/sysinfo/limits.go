@@ -9,14 +9,15 @@ import (
 	"strings"
 )
 
-// Limits of what is read from the system. /proc is the kernel's own text, but
-// the parsers are handed any reader, so they hold for any text.
+// Limits on the input of the parsers. The kernel's own files in /proc stay within them, but the
+// parsers accept any reader and must be safe for any text.
 const (
 	maxLine = 64 << 10 // bytes; a row of /proc/net is under 300, a line of /etc/hosts may be long
 	maxRows = 1 << 20  // rows of one table; a machine has at most 64 Ki ports per address
 )
 
-// eachLine calls row with every line and its number, from 1, until row fails.
+// eachLine calls row for every line of r, with line numbers starting at 1. It stops at the first
+// error.
 func eachLine(r io.Reader, row func(n int, line string) error) error {
 	sc := bufio.NewScanner(r)
 	sc.Buffer(make([]byte, 0, 512), maxLine)
@@ -35,8 +36,9 @@ func eachLine(r io.Reader, row func(n int, line string) error) error {
 	return nil
 }
 
-// parseTable reads a table of /proc/net with a row in each line. head is the first word of its heading, or ""
-// if it has none, and each row has at least so many columns.
+// parseTable parses a /proc/net table that has one row per line. name describes the table in
+// errors. head is the first word of its header line, or "" if it has no header. Each row must have
+// at least columns fields.
 func parseTable[T any](r io.Reader, name, head string, columns int, parseRow func(fields []string) (T, error)) ([]T, error) {
 	var all []T
 	err := eachLine(r, func(n int, line string) error {

@@ -11,13 +11,13 @@ import (
 	"strings"
 )
 
-// A Membership is a group that an interface listens to for some process of
-// this machine, or for the kernel itself (224.0.0.1 and ff02::1: always).
+// A Membership is a multicast group that is joined on an interface, either by a process or by the
+// kernel itself, which always joins 224.0.0.1 and ff02::1.
 type Membership struct {
 	Interface string     `json:"interface"`
 	Index     int        `json:"index"`
 	Group     netip.Addr `json:"group"`
-	Users     int        `json:"users"` // sockets that asked for it
+	Users     int        `json:"users"` // the number of sockets that joined the group
 }
 
 // Memberships returns the groups of all interfaces, IPv4 first.
@@ -34,8 +34,8 @@ func Memberships() ([]Membership, error) {
 	return append(all, six...), err
 }
 
-// ParseIGMP reads /proc/net/igmp: a row for each interface, and under it,
-// indented, one for each of its groups.
+// ParseIGMP parses /proc/net/igmp. The file has a line for each interface, followed by an indented
+// line for each of its groups.
 func ParseIGMP(r io.Reader) ([]Membership, error) {
 	var all []Membership
 	var at Membership
@@ -47,6 +47,7 @@ func ParseIGMP(r io.Reader) ([]Membership, error) {
 		if len(f) < 2 {
 			return errors.New("a single column, a row has at least 2")
 		}
+		// A line without indentation starts a new interface.
 		if line[0] != '\t' && line[0] != ' ' {
 			index, err := strconv.Atoi(f[0])
 			at = Membership{Interface: strings.TrimSuffix(f[1], ":"), Index: index}

@@ -13,16 +13,16 @@ import (
 	"strings"
 )
 
-// Errors of OwnersOf that callers branch on.
+// Errors that OwnersOf wraps, for callers to test with errors.Is.
 var (
-	// ErrFree: no socket holds the port.
+	// ErrFree means that no socket holds the port.
 	ErrFree = errors.New("no socket holds it")
-	// ErrHidden: a socket holds the port, but its process belongs to someone
-	// else; root, or CAP_SYS_PTRACE, would see it.
+	// ErrHidden means that a socket holds the port, but its process belongs to another user. Seeing
+	// the process requires root or CAP_SYS_PTRACE.
 	ErrHidden = errors.New("its process is not visible without root (or CAP_SYS_PTRACE)")
 )
 
-// A Process is one that holds a socket.
+// A Process identifies a process that holds a socket.
 type Process struct {
 	PID  int    `json:"pid"`
 	Name string `json:"name"` // the kernel's short name, at most 15 bytes
@@ -41,12 +41,12 @@ func OwnerOf(proto string, addr netip.Addr, port uint16) (Process, error) {
 	return all[0], nil
 }
 
-// OwnersOf returns the processes whose sockets would be in the way of a new
-// one on addr and port: for "tcp" listeners, for "udp" all that are bound to
-// it. A zero or unspecified addr means any. Several may share a UDP port.
+// OwnersOf returns the processes whose sockets would conflict with a new socket on addr and port.
+// For "tcp" these are the listeners, and for "udp" all sockets bound to the port, of which there
+// may be several. A zero or unspecified addr matches any address.
 //
-// The error is ErrFree if there is no such socket and ErrHidden if some owner
-// cannot be seen; the visible ones are returned with it.
+// The error wraps ErrFree if there is no such socket. It wraps ErrHidden if an owner cannot be
+// seen, in which case the visible owners are returned too.
 func OwnersOf(proto string, addr netip.Addr, port uint16) ([]Process, error) {
 	p, err := systemProcfs()
 	if err != nil {
@@ -64,6 +64,8 @@ func (p procfs) ownersOf(proto string, addr netip.Addr, port uint16) ([]Process,
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)
 	}
+	// /proc/net identifies each socket by its inode. Collect the inodes of the conflicting sockets,
+	// and then look for them among the open files of all processes.
 	want := map[uint64]bool{}
 	uid := -1
 	for _, s := range all {
@@ -83,6 +85,7 @@ func (p procfs) ownersOf(proto string, addr netip.Addr, port uint16) ([]Process,
 	for _, pid := range pids {
 		owners = append(owners, p.process(pid))
 	}
+	// A socket that was not found belongs to a process that this user may not inspect.
 	for inode, seen := range want {
 		if !seen {
 			return owners, fmt.Errorf("%s: socket %d of uid %d: %w", what, inode, uid, ErrHidden)
@@ -91,9 +94,9 @@ func (p procfs) ownersOf(proto string, addr netip.Addr, port uint16) ([]Process,
 	return owners, nil
 }
 
-// socketHolders returns, in order, the pids that have one of the wanted sockets open
-// and marks in want which were found. Processes that end meanwhile or may not
-// be looked into are passed over.
+// socketHolders returns the sorted PIDs of the processes that have any socket inode in want open,
+// and sets the entries that it finds to true. It skips processes that have exited or may not be
+// inspected.
 func (p procfs) socketHolders(want map[uint64]bool) ([]int, error) {
 	dir, err := os.ReadDir(string(p))
 	if err != nil {
@@ -105,7 +108,7 @@ func (p procfs) socketHolders(want map[uint64]bool) ([]int, error) {
 		if err != nil {
 			continue
 		}
-		inodes, _ := p.socketInodes(pid) // not ours to look into, or gone
+		inodes, _ := p.socketInodes(pid) // an error means no permission, or the process has exited
 		held := false
 		for _, inode := range inodes {
 			if _, ok := want[inode]; ok {
@@ -120,7 +123,7 @@ func (p procfs) socketHolders(want map[uint64]bool) ([]int, error) {
 	return pids, nil
 }
 
-// socketInodes returns the sockets that a process has open.
+// socketInodes returns the inodes of the sockets that a process has open.
 func (p procfs) socketInodes(pid int) ([]uint64, error) {
 	fds := p.path(strconv.Itoa(pid), "fd")
 	d, err := os.Open(fds)
@@ -145,7 +148,7 @@ func (p procfs) socketInodes(pid int) ([]uint64, error) {
 	return all, nil
 }
 
-// socketInode reads what an fd points to: "socket:[12345]".
+// socketInode parses the target of a /proc/PID/fd link that refers to a socket: "socket:[12345]".
 func socketInode(link string) (uint64, bool) {
 	s, ok := strings.CutPrefix(link, "socket:[")
 	if !ok {
@@ -159,7 +162,7 @@ func socketInode(link string) (uint64, bool) {
 	return n, err == nil
 }
 
-// process reads a process's name, which stays empty if it can't be read.
+// process returns the Process for pid. Its Name is empty if it cannot be read.
 func (p procfs) process(pid int) Process {
 	name, _ := os.ReadFile(p.path(strconv.Itoa(pid), "comm"))
 	return Process{PID: pid, Name: strings.TrimRight(string(name), "\n")}

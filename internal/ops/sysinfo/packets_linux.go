@@ -12,20 +12,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What a packet of a TCP connection has besides what is sent, in bytes.
+// The sizes in bytes of the headers in a TCP packet.
 const (
 	ipv4HeaderSize   = 20
 	ipv6HeaderSize   = 40
 	tcpHeaderSize    = 20
-	tcpTimestampSize = 12 // RFC 7323, section 3; the one option that data has
+	tcpTimestampSize = 12 // RFC 7323, section 3; the only option that data packets normally carry
 )
 
-// ackPollInterval is how often Delivered looks whether a packet was acknowledged.
+// ackPollInterval is how often Delivered checks whether a packet was acknowledged.
 const ackPollInterval = 2 * time.Millisecond
 
-// PacketOf returns the size of the largest packets that a TCP connection sends
-// now, in bytes: the smaller MTU of its two ends, unless the kernel was told of
-// a smaller one on the way.
+// PacketOf returns the size in bytes of the largest packet that a TCP connection currently sends.
+// That is the smaller MTU of its two ends, unless the kernel has learned of a smaller path MTU.
 func PacketOf(c *net.TCPConn) (int, error) {
 	info, err := tcpInfo(c)
 	if err != nil {
@@ -34,11 +33,13 @@ func PacketOf(c *net.TCPConn) (int, error) {
 	return int(info.Snd_mss) + headerSize(c, info), nil
 }
 
-// Delivered sends packets of these sizes in bytes, each when the one before was acknowledged
-// by the other end's kernel, whether they are read there or not. It returns the size of the
-// last one that was, within wait for each; 0 if none was. What is sent begins with opening,
-// and has zeros then. Sizes that the connection cannot send in one packet, or that opening
-// does not fit in, are left out. The connection is of no use afterwards.
+// Delivered probes which packet sizes reach the other end of c. It sends one packet of each size in
+// bytes, in order, and waits up to wait for the remote kernel to acknowledge it; the remote program
+// need not read it. It stops at the first packet that is not acknowledged, and returns the size of
+// the last packet that was, or 0.
+//
+// The data consists of opening, followed by zeros. A size is skipped if the connection cannot send
+// it as one packet, or if opening does not fit in it. The connection cannot be used afterwards.
 func Delivered(ctx context.Context, c *net.TCPConn, opening string, sizes []int, wait time.Duration) (last int, err error) {
 	for _, size := range sizes {
 		info, err := tcpInfo(c)
@@ -63,7 +64,8 @@ func Delivered(ctx context.Context, c *net.TCPConn, opening string, sizes []int,
 	return last, nil
 }
 
-// awaitAck waits until all that was sent is.
+// awaitAck waits up to wait for all data sent on c to be acknowledged. It reports whether that
+// happened while the connection was still open.
 func awaitAck(ctx context.Context, c *net.TCPConn, wait time.Duration) (bool, error) {
 	tick := time.NewTicker(ackPollInterval)
 	defer tick.Stop()
@@ -100,7 +102,7 @@ func tcpInfo(c *net.TCPConn) (info *unix.TCPInfo, err error) {
 	return info, nil
 }
 
-// headerSize are those of each packet with data.
+// headerSize returns the total size of the IP and TCP headers in each data packet of c.
 func headerSize(c *net.TCPConn, info *unix.TCPInfo) int {
 	n := ipv6HeaderSize + tcpHeaderSize
 	if a, err := netip.ParseAddrPort(c.RemoteAddr().String()); err == nil && a.Addr().Unmap().Is4() {

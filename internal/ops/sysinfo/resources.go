@@ -12,9 +12,9 @@ import (
 type MemoryBound struct {
 	Source string // the file or resource limit that sets it, or SourceRAM
 	Bytes  int64  // above 0
-	Shared bool   // other processes draw on it too
-	// Reserved is the part of Bytes that is taken by mappings without memory behind them. Only
-	// resource limits count those.
+	Shared bool   // other processes count against the bound too
+	// Reserved is the part of Bytes that is used up by mappings with no memory behind them. Such
+	// mappings count only against resource limits.
 	Reserved int64
 }
 
@@ -24,8 +24,8 @@ const SourceRAM = "RAM"
 // IsResourceLimit reports whether the bound is ulimit -d or ulimit -v.
 func (b MemoryBound) IsResourceLimit() bool { return strings.HasPrefix(b.Source, "RLIMIT_") }
 
-// MemoryBounds returns those of the machine, the control groups and the resource limits. What cannot be
-// read is left out.
+// MemoryBounds returns the limits that the machine's RAM, the control groups and the resource
+// limits place on this process. Limits that cannot be read are omitted.
 func MemoryBounds() []MemoryBound {
 	root := os.DirFS("/")
 	var bounds []MemoryBound
@@ -51,21 +51,24 @@ func resourceLimits(root fs.FS) (bounds []MemoryBound) {
 	return bounds
 }
 
-// CPUQuota returns for how many processors the control groups of this process give it time; 0 is no limit.
+// CPUQuota returns the CPU quota that control groups impose on this process, as a number of CPUs. 0
+// means no limit.
 func CPUQuota() float64 { return cpuQuota(os.DirFS("/")) }
 
-// ClientsFor returns how many clients a service admits under a limit of open files. A client that
-// blocks or reads slowly takes two descriptors, and a reserve stays for peers, files and the operator.
+// ClientsFor returns how many clients a service can accept, given its limit on open files. A client
+// that blocks or reads slowly uses two descriptors, and some descriptors are reserved for peers,
+// files and the operator.
 func ClientsFor(files uint64) int {
 	limit := int(min(files, 1<<30))
 	reserve := min(max(limit/4, 48), 1024)
 	return max((limit-reserve)/2, 1)
 }
 
-// RAM returns the memory of the machine; 0 if that is not known.
+// RAM returns the machine's total memory in bytes, or 0 if it is unknown.
 func RAM() int64 { return totalRAM(os.DirFS("/")) }
 
-// AvailableRAM returns what the machine can give to processes without swapping. known is false outside Linux.
+// AvailableRAM returns how many bytes processes can still allocate without swapping. known is false
+// on systems other than Linux.
 func AvailableRAM() (bytes int64, known bool) {
 	text := valueOf(readText(os.DirFS("/"), "proc/meminfo"), "MemAvailable:")
 	return parsePositive(text) << 10, text != ""

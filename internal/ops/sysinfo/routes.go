@@ -12,17 +12,17 @@ import (
 	"strings"
 )
 
-// ErrNoRoute is returned by RouteTo when the kernel would refuse to send:
-// there is no matching route, or one that forbids.
+// ErrNoRoute is returned by RouteTo if the kernel would refuse to send, because no route matches or
+// the matching route rejects the packet.
 var ErrNoRoute = errors.New("no route")
 
 // A Route is one row of the kernel's routing tables.
 type Route struct {
 	Prefix    netip.Prefix `json:"prefix"`              // 0.0.0.0/0 and ::/0 are the default route
-	Interface string       `json:"interface"`           // "" where nothing leaves: a reject route
-	Index     int          `json:"index,omitempty"`     // of the interface; RouteTo only
+	Interface string       `json:"interface"`           // "" for a reject route
+	Index     int          `json:"index,omitempty"`     // the interface's index; set only by RouteTo
 	Gateway   netip.Addr   `json:"gateway,omitzero"`    // zero: on-link
-	Source    netip.Addr   `json:"source,omitzero"`     // what packets carry; RouteTo only
+	Source    netip.Addr   `json:"source,omitzero"`     // the source address of packets; set only by RouteTo
 	Metric    int          `json:"metric"`              // smaller wins among equal prefixes
 	Reject    bool         `json:"reject,omitempty"`    // unreachable, prohibit or blackhole
 	Local     bool         `json:"local,omitempty"`     // the address is this machine's own
@@ -52,11 +52,11 @@ func (r Route) String() string {
 	return b.String()
 }
 
-// Classic prints an IPv4 route as a row of route -n, as operators know it:
+// Classic formats an IPv4 route as a row of route -n:
 //
 //	224.0.0.0       0.0.0.0         255.0.0.0       U     0      0        0 eth0
 //
-// An IPv6 route has no such row and prints as String does.
+// For an IPv6 route it returns the same as String.
 func (r Route) Classic() string {
 	if !r.Prefix.Addr().Is4() {
 		return r.String()
@@ -83,8 +83,8 @@ var (
 	multicast6 = netip.MustParsePrefix("ff00::/8")
 )
 
-// ForMulticast reports whether the route can match a multicast group: it
-// covers some of the range, as the default route does, or lies within it.
+// ForMulticast reports whether the route can match a multicast group, because its prefix overlaps a
+// multicast range. That includes the default route.
 func (r Route) ForMulticast() bool {
 	return r.Prefix.Overlaps(multicast4) || r.Prefix.Overlaps(multicast6)
 }
@@ -101,7 +101,8 @@ func ParseRoutes(r io.Reader) ([]Route, error) {
 	return parseTable(r, "IPv4 routes", "Iface", 8, parseRoute4)
 }
 
-// parseRoute4 reads Iface Destination Gateway Flags RefCnt Use Metric Mask …
+// parseRoute4 parses a row with the columns Iface, Destination, Gateway, Flags, RefCnt, Use, Metric
+// and Mask.
 func parseRoute4(f []string) (Route, error) {
 	dst, err1 := parseNativeHexAddr(f[1])
 	gw, err2 := parseNativeHexAddr(f[2])
@@ -114,6 +115,7 @@ func parseRoute4(f []string) (Route, error) {
 	if !dst.Is4() || !gw.Is4() || !mask.Is4() {
 		return Route{}, errors.New("an IPv4 route with an IPv6 address")
 	}
+	// Convert the netmask to a prefix length. Its one bits must be contiguous.
 	b := mask.As4()
 	m := uint32(b[0])<<24 | uint32(b[1])<<16 | uint32(b[2])<<8 | uint32(b[3])
 	ones := bits.LeadingZeros32(^m)
@@ -130,13 +132,14 @@ func parseRoute4(f []string) (Route, error) {
 	return rt, nil
 }
 
-// ParseRoutes6 reads /proc/net/ipv6_route: all tables, so that the kernel's
-// own ff00::/8 per interface is among them.
+// ParseRoutes6 parses /proc/net/ipv6_route. That file covers all routing tables, so it includes the
+// ff00::/8 route that the kernel adds for each interface.
 func ParseRoutes6(r io.Reader) ([]Route, error) {
 	return parseTable(r, "IPv6 routes", "", 10, parseRoute6)
 }
 
-// parseRoute6 reads destination length source length gateway metric refs use flags iface.
+// parseRoute6 parses a row with the columns destination, prefix length, source, prefix length,
+// gateway, metric, refs, use, flags and interface.
 func parseRoute6(f []string) (Route, error) {
 	dst, err1 := parseHexAddr6(f[0])
 	ones, err2 := strconv.ParseUint(f[1], 16, 8)
@@ -160,8 +163,7 @@ func parseRoute6(f []string) (Route, error) {
 	return rt, nil
 }
 
-// Routes returns the routes that can match a multicast group, IPv4 first: what
-// route -n shows, without the rows that cannot matter.
+// Routes returns the routes that can match a multicast group, IPv4 first.
 func Routes() ([]Route, error) {
 	p, err := systemProcfs()
 	if err != nil {
@@ -177,8 +179,8 @@ func Routes() ([]Route, error) {
 	}
 	var rel []Route
 	for _, r := range append(all, six...) {
-		// The kernel ends its IPv6 table with an unreachable default on lo, there on every
-		// machine: it tells nothing.
+		// Skip the unreachable default route that ends the IPv6 table on every machine, since it
+		// says nothing about this one.
 		if r.ForMulticast() && !(r.Reject && r.Prefix.Addr().Is6() && r.Prefix.Bits() == 0) {
 			rel = append(rel, r)
 		}

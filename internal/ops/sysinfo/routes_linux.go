@@ -12,18 +12,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// RouteTo returns the route that the kernel would use for packets to group, or
-// to any other address, when the sender names no interface: the interface, the
-// source address and the prefix that matches. The error is ErrNoRoute if it
-// would refuse to send.
+// RouteTo asks the kernel which route it would use for packets to group, if the sender does not
+// choose an interface. group may also be a unicast address. The result includes the interface, the
+// source address and the matching prefix. The error wraps ErrNoRoute if the kernel would refuse to
+// send.
 //
-// For an IPv6 group the kernel always finds the ff00::/8 that every interface
-// has, and takes the first: a zone in group names the one that is meant.
+// An IPv6 group matches the ff00::/8 route of every interface, and the kernel picks the first. Give
+// group a zone to select a specific interface.
 func RouteTo(group netip.Addr) (Route, error) { return RouteVia(group, group.Zone()) }
 
-// RouteVia is RouteTo for a sender that names its interface; "" is none.
-// An IPv4 sender that does needs no route for the group: then Prefix is the
-// whole range and the error is ErrNoRoute only if the interface is unusable.
+// RouteVia asks the kernel which route it would use for packets to group that are sent on the
+// interface dev. If dev is "", the kernel chooses the interface.
+//
+// An IPv4 sender that chooses its interface needs no route for the group. Prefix is then the whole
+// multicast range, and the error wraps ErrNoRoute only if the interface is unusable.
 func RouteVia(group netip.Addr, dev string) (Route, error) {
 	if !group.IsValid() {
 		return Route{}, errors.New("host: route to an empty address")
@@ -53,9 +55,10 @@ func RouteVia(group netip.Addr, dev string) (Route, error) {
 	return rt, nil
 }
 
-// matchingPrefix returns the prefix of the table row behind a route. The kernel
-// tells it only when asked again with RTM_F_FIB_MATCH, since Linux 4.13; it
-// has no row for an IPv4 group sent to a named interface.
+// matchingPrefix returns the prefix of the routing table entry that the kernel uses for group. This
+// takes a second query with RTM_F_FIB_MATCH, which requires Linux 4.13. If there is no entry, as
+// for an IPv4 group sent on a chosen interface, it falls back to the whole multicast range, or to
+// the single address.
 func matchingPrefix(ip net.IP, dev string, group netip.Addr) netip.Prefix {
 	got, err := netlink.RouteGetWithOptions(ip, &netlink.RouteGetOptions{Oif: dev, FIBMatch: true})
 	if err == nil && len(got) > 0 && got[0].Dst != nil {
@@ -71,17 +74,18 @@ func matchingPrefix(ip net.IP, dev string, group netip.Addr) netip.Prefix {
 	return netip.PrefixFrom(group.WithZone(""), group.BitLen())
 }
 
-// routeError tells refusals to send from failures to ask.
+// routeError adds context to the error of a route query. It wraps ErrNoRoute if the error means
+// that the kernel would refuse to send, as opposed to a failure of the query itself.
 func routeError(group netip.Addr, dev string, err error) error {
 	what := "host: route to " + group.String()
 	if dev != "" {
 		what += " dev " + dev
 	}
 	for _, refusal := range []error{
-		unix.ENETUNREACH,  // no row matches
-		unix.EHOSTUNREACH, // an unreachable row
-		unix.EACCES,       // a prohibit row
-		unix.EINVAL,       // a blackhole row
+		unix.ENETUNREACH,  // no route matches
+		unix.EHOSTUNREACH, // an unreachable route
+		unix.EACCES,       // a prohibit route
+		unix.EINVAL,       // a blackhole route
 		unix.ENODEV,       // the interface is down or has no IP
 		unix.ENETDOWN,
 	} {

@@ -6,5 +6,5 @@ package sysinfo
 
 import "time"
 
-// Suspended is 0, as only Linux is asked for how long the machine has been suspended.
+// Suspended returns 0, because the time spent suspended is available only on Linux.
 func Suspended() time.Duration { return 0 }

@@ -19,26 +19,28 @@ type State uint8
 // Listen is the state of a TCP socket that accepts connections.
 const Listen State = 10
 
-// A Socket is one row of /proc/net/{tcp,tcp6,udp,udp6}. IPv4 addresses that an
-// IPv6 socket carries are unmapped, so both ends of a link compare equal.
+// A Socket is one row of /proc/net/{tcp,tcp6,udp,udp6}. IPv4-mapped addresses of IPv6 sockets are
+// converted to plain IPv4, so that both ends of a connection show the same addresses.
 type Socket struct {
 	Proto  string         `json:"proto"` // tcp, tcp6, udp, udp6
 	Local  netip.AddrPort `json:"local"`
 	Remote netip.AddrPort `json:"remote"`
 	State  State          `json:"state"`
 	UID    int            `json:"uid"`   // the user it belongs to
-	Inode  uint64         `json:"inode"` // what /proc/PID/fd calls it; 0: no process has it
+	Inode  uint64         `json:"inode"` // identifies the socket in /proc/PID/fd; 0 if no process has it open
 }
 
-// socketTables are the four files, by the name of the protocol.
+// socketTables are the files in /proc/net that list sockets.
 var socketTables = []string{"tcp", "tcp6", "udp", "udp6"}
 
-// ParseSockets reads one of the tables; proto is its name.
+// ParseSockets parses one of the socket tables in /proc/net. proto is the table's file name, such
+// as "tcp6".
 func ParseSockets(r io.Reader, proto string) ([]Socket, error) {
 	return parseTable(r, proto+" sockets", "sl", 10, func(f []string) (Socket, error) { return parseSocket(proto, f) })
 }
 
-// parseSocket reads sl local remote state queues timer retransmits uid timeout inode …
+// parseSocket parses a row with the columns sl, local, remote, state, queues, timer, retransmits,
+// uid, timeout and inode.
 func parseSocket(proto string, f []string) (Socket, error) {
 	local, err1 := parseAddrPort(f[1])
 	remote, err2 := parseAddrPort(f[2])
@@ -51,7 +53,8 @@ func parseSocket(proto string, f []string) (Socket, error) {
 	return Socket{Proto: proto, Local: local, Remote: remote, State: State(state), UID: int(uid), Inode: inode}, nil
 }
 
-// parseAddrPort reads "0100007F:1F90". The port is in the order people write it.
+// parseAddrPort parses an address such as "0100007F:1F90". Unlike the address, the port is an
+// ordinary hex number.
 func parseAddrPort(s string) (netip.AddrPort, error) {
 	a, p, ok := strings.Cut(s, ":")
 	if !ok {
@@ -68,7 +71,7 @@ func parseAddrPort(s string) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(addr.Unmap(), uint16(port)), nil
 }
 
-// sockets reads the tables in the given directory, net or PID/net.
+// sockets reads all socket tables in dir, which is "net" or "PID/net".
 func (p procfs) sockets(dir string) ([]Socket, error) {
 	var all []Socket
 	for _, t := range socketTables {
@@ -81,23 +84,25 @@ func (p procfs) sockets(dir string) ([]Socket, error) {
 	return all, nil
 }
 
-// conflictsWith reports whether s holds what a new socket of the family of protocols
-// (tcp, udp) would want: the port, on the same address or where either of the
-// two addresses means all.
+// conflictsWith reports whether s would conflict with a new socket of the given protocol ("tcp" or
+// "udp") on addr and port. It does if it has the same port, and either the same address or one of
+// the two addresses is the wildcard.
 func (s Socket) conflictsWith(family string, addr netip.Addr, port uint16) bool {
 	if !strings.HasPrefix(s.Proto, family) || s.Local.Port() != port {
 		return false
 	}
 	if family == "tcp" && s.State != Listen {
-		return false // connections keep no listener from starting: Go sets SO_REUSEADDR
+		// a connection does not block a new listener, because Go sets SO_REUSEADDR
+		return false
 	}
 	addr = addr.Unmap().WithZone("")
 	here := s.Local.Addr()
 	return !addr.IsValid() || addr.IsUnspecified() || here.IsUnspecified() || here == addr
 }
 
-// Knock connects to a unix socket, and returns the pid of the listening process. That is 0 if this process
-// cannot see it, and on systems other than Linux.
+// Knock connects to a Unix socket, closes the connection, and returns the PID of the listening
+// process. The PID is 0 if that process is not visible to this one, and on systems other than
+// Linux.
 func Knock(path string) (pid int, err error) {
 	conn, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {

@@ -10,16 +10,16 @@ import (
 	"path/filepath"
 )
 
-// A procfs is where the kernel's text is mounted; tests have their own.
+// A procfs is the mount point of the proc file system. Tests use a directory of their own.
 type procfs string
 
-// path returns the path of a file within it.
+// path returns the path of a file below p.
 func (p procfs) path(elem ...string) string {
 	return filepath.Join(append([]string{string(p)}, elem...)...)
 }
 
-// parseFile parses the file at path. A file that is not there is an empty
-// table: a kernel without IPv6 has no tcp6.
+// parseFile opens the file at path and parses it. A missing file counts as an empty table; for
+// example, a kernel without IPv6 has no tcp6.
 func parseFile[T any](path string, parse func(io.Reader) ([]T, error)) ([]T, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -16,11 +16,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// systemProcfs returns the kernel's text.
+// systemProcfs returns the system's proc file system.
 func systemProcfs() (procfs, error) { return "/proc", nil }
 
-// FileLimit returns how many files and sockets this process may have open:
-// soft is in force, hard is how far it may raise that itself.
+// FileLimit returns this process's limits on open files and sockets. soft is the limit in force,
+// and hard is the maximum to which the process may raise it.
 func FileLimit() (soft, hard uint64, err error) {
 	var l unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &l); err != nil {
@@ -29,9 +29,9 @@ func FileLimit() (soft, hard uint64, err error) {
 	return l.Cur, l.Max, nil
 }
 
-// FileLimitOf returns how far another process may raise its own limit of open files. A user
-// who may not ask the kernel for it reads /proc/PID/limits, which is open to all unless /proc
-// is mounted with hidepid: then the error wraps fs.ErrPermission or fs.ErrNotExist.
+// FileLimitOf returns another process's hard limit on open files. If prlimit is not permitted, it
+// reads /proc/PID/limits instead. That file is world-readable unless /proc is mounted with hidepid,
+// in which case the error wraps fs.ErrPermission or fs.ErrNotExist.
 func FileLimitOf(pid int) (hard uint64, err error) {
 	var l unix.Rlimit
 	if err = unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &l); err == nil {
@@ -50,7 +50,7 @@ func FileLimitOf(pid int) (hard uint64, err error) {
 	return hard, nil
 }
 
-// parseFileLimit reads /proc/PID/limits.
+// parseFileLimit extracts the hard limit on open files from the contents of /proc/PID/limits.
 func parseFileLimit(r io.Reader) (hard uint64, err error) {
 	err = eachLine(r, func(_ int, line string) error {
 		rest, ok := strings.CutPrefix(line, "Max open files")
@@ -66,13 +66,15 @@ func parseFileLimit(r io.Reader) (hard uint64, err error) {
 	return hard, err
 }
 
-// InMemory reports whether a file that exists is on a file system that a reboot empties.
+// InMemory reports whether path exists and is on a tmpfs or ramfs, whose contents a reboot
+// discards.
 func InMemory(path string) bool {
 	var st unix.Statfs_t
 	return unix.Statfs(path, &st) == nil && (uint32(st.Type) == unix.TMPFS_MAGIC || uint32(st.Type) == unix.RAMFS_MAGIC)
 }
 
-// totalRAM prefers /proc/meminfo, which LXC replaces by the container's figures.
+// totalRAM returns the machine's memory in bytes, or 0 if it is unknown. It prefers /proc/meminfo
+// to the system call, because LXC replaces that file with the container's figures.
 func totalRAM(root fs.FS) int64 {
 	if kib := parsePositive(valueOf(readText(root, "proc/meminfo"), "MemTotal:")); kib > 0 {
 		return kib << 10
@@ -84,7 +86,7 @@ func totalRAM(root fs.FS) int64 {
 	return int64(info.Totalram) * int64(info.Unit)
 }
 
-// memoryRlimits returns the soft limits; 0 is none.
+// memoryRlimits returns the soft limits RLIMIT_DATA and RLIMIT_AS in bytes. 0 means no limit.
 func memoryRlimits() (data, addressSpace int64) {
 	soft := func(resource int) int64 {
 		var l unix.Rlimit
@@ -96,8 +98,8 @@ func memoryRlimits() (data, addressSpace int64) {
 	return soft(unix.RLIMIT_DATA), soft(unix.RLIMIT_AS)
 }
 
-// peerPID asks the kernel for the listening process: that works even if the process does not
-// answer.
+// peerPID returns the PID of the process at the other end of c, or 0 if it is unknown. It asks the
+// kernel, so it works even if that process is not responding.
 func peerPID(c *net.UnixConn) (pid int) {
 	raw, err := c.SyscallConn()
 	if err != nil {

@@ -15,40 +15,40 @@ import (
 	"time"
 )
 
-// errLinuxOnly is what every question gets that only Linux can answer.
+// errLinuxOnly is the error of the functions that are implemented only on Linux.
 var errLinuxOnly = fmt.Errorf("not on this system (%s), only on Linux: %w", runtime.GOOS, errors.ErrUnsupported)
 
 func systemProcfs() (procfs, error) { return "", errLinuxOnly }
 
-// FileLimit is known on Linux only.
+// FileLimit is supported only on Linux.
 func FileLimit() (soft, hard uint64, err error) {
 	return 0, 0, fmt.Errorf("host: file limit: %w", errLinuxOnly)
 }
 
-// RouteTo is known on Linux only.
+// RouteTo is supported only on Linux.
 func RouteTo(group netip.Addr) (Route, error) {
 	return Route{}, fmt.Errorf("host: route to %s: %w", group, errLinuxOnly)
 }
 
-// RouteVia is known on Linux only.
+// RouteVia is supported only on Linux.
 func RouteVia(group netip.Addr, dev string) (Route, error) {
 	return Route{}, fmt.Errorf("host: route to %s dev %s: %w", group, dev, errLinuxOnly)
 }
 
-// PacketOf is known on Linux only.
+// PacketOf is supported only on Linux.
 func PacketOf(*net.TCPConn) (int, error) { return 0, fmt.Errorf("host: packets: %w", errLinuxOnly) }
 
-// Delivered is known on Linux only.
+// Delivered is supported only on Linux.
 func Delivered(context.Context, *net.TCPConn, string, []int, time.Duration) (int, error) {
 	return 0, fmt.Errorf("host: packets: %w", errLinuxOnly)
 }
 
-// FileLimitOf is known on Linux only.
+// FileLimitOf is supported only on Linux.
 func FileLimitOf(pid int) (hard uint64, err error) {
 	return 0, fmt.Errorf("host: file limit of pid %d: %w", pid, errLinuxOnly)
 }
 
-// InMemory is known on Linux only.
+// InMemory returns false on systems other than Linux.
 func InMemory(string) bool { return false }
 
 func totalRAM(fs.FS) int64 { return 0 }
