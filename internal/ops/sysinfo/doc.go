@@ -33,7 +33,7 @@
 //
 // Good files to start with are:
 //
-//   - limits.go: the line and table parsing that the other files share.
+//   - parse.go: the line and table parsing that the other files share.
 //   - routes.go: a typical parser of /proc, with routes_linux.go for the kernel query.
 //   - owners.go: how a port is traced to its process.
 //   - resources.go: the memory and CPU limits, which build on cgroup.go.

@@ -6,11 +6,11 @@
 //
 // To learn the package, read these files in order:
 //
-//   - ask.go: how services are found and queried.
+//   - query.go: how services are found and queried.
 //   - report.go: how their answers are merged into a Report.
-//   - verdict.go: how the health of the whole cluster is added.
+//   - evaluate.go: how the health of the whole cluster is added.
 //   - print.go: the output of lateral mesh.
-//   - status.go: the output of lateral status.
+//   - print_status.go: the output of lateral status.
 package inspect
 
 import (
