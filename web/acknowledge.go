@@ -16,6 +16,6 @@ func (f *Front) acknowledge(r *http.Request) (any, error) {
 
 // Acknowledge is lateral.Node.Acknowledge at the service.
 func (c *Client) Acknowledge(ctx context.Context) (ended []cache.Partition, err error) {
-	err = c.ask(ctx, http.MethodPost, "/v1/acknowledge", nil, &ended)
+	err = c.requestJSON(ctx, http.MethodPost, "/v1/acknowledge", nil, &ended)
 	return ended, err
 }

@@ -17,7 +17,7 @@ import (
 // Admin returns Handler with what only those who run the service may use: profiles, which show
 // what is in memory, the log level, and changes of members and hosts.
 func (f *Front) Admin() http.Handler {
-	return guard(f.routes().grant(administers, notFound), overSocket)
+	return browserGuard(f.routes().grant(accessAdmin, notFound), overSocket)
 }
 
 // A Level is the log level of a service. Its methods may be called concurrently.
@@ -35,7 +35,7 @@ type LogLevel struct {
 func levelText(l slog.Level) string { return strings.ToLower(l.String()) }
 
 func (f *Front) level(w http.ResponseWriter, r *http.Request) {
-	answer(w, http.StatusOK, LogLevel{Level: levelText(f.Level.Level())})
+	writeJSON(w, http.StatusOK, LogLevel{Level: levelText(f.Level.Level())})
 }
 
 // setLevel takes one word.
@@ -43,22 +43,22 @@ func (f *Front) setLevel(w http.ResponseWriter, r *http.Request) {
 	word, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxLevel))
 	var l slog.Level
 	if err != nil || l.UnmarshalText([]byte(strings.TrimSpace(string(word)))) != nil {
-		fail(w, fmt.Errorf("%w: log level %.20q is none of debug, info, warn, error", ErrRequest, word))
+		writeError(w, fmt.Errorf("%w: log level %.20q is none of debug, info, warn, error", ErrRequest, word))
 		return
 	}
 	was := f.Level.Level()
 	f.Level.Set(l)
-	answer(w, http.StatusOK, LogLevel{levelText(l), levelText(was)})
+	writeJSON(w, http.StatusOK, LogLevel{levelText(l), levelText(was)})
 }
 
 // LogLevel returns the log level of the service.
 func (c *Client) LogLevel(ctx context.Context) (l LogLevel, err error) {
-	return l, c.ask(ctx, http.MethodGet, "/v1/loglevel", nil, &l)
+	return l, c.requestJSON(ctx, http.MethodGet, "/v1/loglevel", nil, &l)
 }
 
 // SetLogLevel sets the log level of the service: debug, info, warn, error.
 func (c *Client) SetLogLevel(ctx context.Context, level string) (l LogLevel, err error) {
-	return l, c.ask(ctx, http.MethodPut, "/v1/loglevel", strings.NewReader(level), &l)
+	return l, c.requestJSON(ctx, http.MethodPut, "/v1/loglevel", strings.NewReader(level), &l)
 }
 
 // blockProfile records waits only for the seconds that a request names, since that slows them down.

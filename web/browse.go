@@ -68,7 +68,7 @@ func nameOf(key string, limit int) (n Name) {
 		to   *string
 	}{{text, &n.Text}, {group, &n.Group}} {
 		s := strings.ToValidUTF8(part.from, "\uFFFD")
-		short, cut := start(s, limit)
+		short, cut := truncateUTF8(s, limit)
 		*part.to, n.Cut = short, n.Cut || cut
 	}
 	return n
@@ -94,14 +94,14 @@ func keyOfID(id string) (string, error) {
 	return key, nil
 }
 
-func (b *board) keys(r *http.Request) (any, error) {
+func (b *dashboardHandler) keys(r *http.Request) (any, error) {
 	q := r.URL.Query()
-	limit, err := number(q, "limit", defaultKeys, 1, maxKeys)
+	limit, err := intOption(q, "limit", defaultKeys, 1, maxKeys)
 	if err != nil {
 		return nil, err
 	}
 	region := q.Get("region")
-	if err := b.front.known(region); err != nil {
+	if err := b.front.checkRegionExists(region); err != nil {
 		return nil, err
 	}
 	rep, err := b.front.Do(r.Context(), cache.Command{Op: cache.Keys, Origin: cache.LocalOnly, Region: region, Pattern: q.Get("pattern")})
@@ -111,19 +111,19 @@ func (b *board) keys(r *http.Request) (any, error) {
 	slices.Sort(rep.Keys)
 	out := Listing{Region: region, Keys: []Listed{}, Total: len(rep.Keys)}
 	for _, k := range rep.Keys[:min(int(limit), len(rep.Keys))] {
-		out.Keys = append(out.Keys, b.listed(region, k))
+		out.Keys = append(out.Keys, b.listedKey(region, k))
 	}
 	return out, nil
 }
 
-// target reads which element a request refers to.
-func (b *board) target(q url.Values) (region, key string, err error) {
+// requestedElement reads which element a request refers to.
+func (b *dashboardHandler) requestedElement(q url.Values) (region, key string, err error) {
 	region, id := q.Get("region"), q.Get("id")
 	if q.Has("key") { // typed by the user: a key that is gone is in no listing
 		id = idOf(cache.PlainKey(q.Get("key")))
 	}
 	if key, err = keyOfID(id); err == nil {
-		err = b.front.known(region)
+		err = b.front.checkRegionExists(region)
 	}
 	return region, key, err
 }
@@ -138,12 +138,12 @@ type Shown struct {
 	Facts   *Facts `json:"facts,omitempty"` // nil without a Browser
 }
 
-func (b *board) element(r *http.Request) (any, error) {
-	region, key, err := b.target(r.URL.Query())
+func (b *dashboardHandler) element(r *http.Request) (any, error) {
+	region, key, err := b.requestedElement(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
-	e, err := b.look(r, region, key)
+	e, err := b.peekElement(r, region, key)
 	if err != nil {
 		return nil, err
 	}
@@ -156,19 +156,19 @@ func (b *board) element(r *http.Request) (any, error) {
 	if s.Facts != nil && s.Facts.Columns != nil {
 		s.Kind = "table"
 	} else {
-		s.Kind, s.Text, s.Cut = b.show(e.Value)
+		s.Kind, s.Text, s.Cut = b.formatValue(e.Value)
 	}
 	return s, nil
 }
 
-// look finds an element in memory of this node without counting as an access: it neither keeps
+// peekElement finds an element in memory of this node without counting as an access: it neither keeps
 // the element alive nor counts as a hit. Exception: without a Browser, a key that no pattern can
 // match is read by a normal Get.
-func (b *board) look(r *http.Request, region, key string) (cache.Element, error) {
+func (b *dashboardHandler) peekElement(r *http.Request, region, key string) (cache.Element, error) {
 	if b.Browser != nil {
 		e, found := b.Browser.Peek(region, key)
 		if !found {
-			return e, missed(cache.Command{Region: region, Key: key})
+			return e, missError(cache.Command{Region: region, Key: key})
 		}
 		return e, nil
 	}
@@ -188,23 +188,23 @@ func (b *board) look(r *http.Request, region, key string) (cache.Element, error)
 			return e, nil
 		}
 	}
-	return cache.Element{}, missed(cache.Command{Region: region, Key: key})
+	return cache.Element{}, missError(cache.Command{Region: region, Key: key})
 }
 
-// show converts a value to text.
-func (b *board) show(v cache.Value) (kind, text string, cut bool) {
+// formatValue converts a value to text.
+func (b *dashboardHandler) formatValue(v cache.Value) (kind, text string, cut bool) {
 	if b.Tree != nil {
 		if text, ok := b.Tree(v); ok {
-			text, cut = start(strings.ToValidUTF8(text, "\uFFFD"), maxText)
+			text, cut = truncateUTF8(strings.ToValidUTF8(text, "\uFFFD"), maxText)
 			return "tree", text, cut
 		}
 	}
 	if utf8.ValidString(v.Bytes) {
 		if indented, ok := indentedJSON(v.Bytes); ok {
-			text, cut = start(indented, maxText)
+			text, cut = truncateUTF8(indented, maxText)
 			return "json", text, cut
 		}
-		text, cut = start(v.Bytes, maxText)
+		text, cut = truncateUTF8(v.Bytes, maxText)
 		return "text", text, cut
 	}
 	n := min(len(v.Bytes), maxHex)
@@ -223,8 +223,8 @@ func indentedJSON(text string) (indented string, ok bool) {
 	return b.String(), err == nil
 }
 
-// start returns at most n bytes of valid UTF-8.
-func start(s string, n int) (string, bool) {
+// truncateUTF8 returns at most n bytes of valid UTF-8.
+func truncateUTF8(s string, n int) (string, bool) {
 	if len(s) <= n {
 		return s, false
 	}
@@ -234,8 +234,8 @@ func start(s string, n int) (string, bool) {
 	return s[:n], true
 }
 
-func (b *board) why(r *http.Request) (any, error) {
-	region, key, err := b.target(r.URL.Query())
+func (b *dashboardHandler) explainKey(r *http.Request) (any, error) {
+	region, key, err := b.requestedElement(r.URL.Query())
 	if err != nil {
 		return nil, err
 	}
@@ -253,9 +253,9 @@ type Action struct {
 	ID     string `json:"id,omitempty"` // of the key to remove
 }
 
-func (b *board) act(w http.ResponseWriter, r *http.Request) {
-	if !b.writes(r) || r.Header.Get(actionHeader) == "" {
-		refuse(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: "an action without write access",
+func (b *dashboardHandler) act(w http.ResponseWriter, r *http.Request) {
+	if !b.mayWrite(r) || r.Header.Get(actionHeader) == "" {
+		writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: "an action without write access",
 			Why: "this connection is read-only", Do: "use the command line on its host"})
 		return
 	}
@@ -263,20 +263,20 @@ func (b *board) act(w http.ResponseWriter, r *http.Request) {
 	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAct))
 	d.DisallowUnknownFields()
 	if err := d.Decode(&a); err != nil {
-		fail(w, fmt.Errorf("%w: action: %v", ErrRequest, err))
+		writeError(w, fmt.Errorf("%w: action: %v", ErrRequest, err))
 		return
 	}
 	v, err := b.perform(r, &a)
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	answer(w, http.StatusOK, v)
+	writeJSON(w, http.StatusOK, v)
 }
 
-func (b *board) perform(r *http.Request, a *Action) (any, error) {
+func (b *dashboardHandler) perform(r *http.Request, a *Action) (any, error) {
 	if a.Region != "" || a.Do == "remove" || a.Do == "clear" {
-		if err := b.front.known(a.Region); err != nil {
+		if err := b.front.checkRegionExists(a.Region); err != nil {
 			return nil, err
 		}
 	}

@@ -40,13 +40,13 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 // Status returns the status of the service.
 func (c *Client) Status(ctx context.Context) (cache.Status, error) {
 	var st cache.Status
-	err := c.ask(ctx, http.MethodGet, "/v1/status", nil, &st)
+	err := c.requestJSON(ctx, http.MethodGet, "/v1/status", nil, &st)
 	return st, err
 }
 
 // Alive returns nil if the service answers and its node does not hang.
 func (c *Client) Alive(ctx context.Context) error {
-	return c.ask(ctx, http.MethodGet, "/healthz", nil, &Alive{})
+	return c.requestJSON(ctx, http.MethodGet, "/healthz", nil, &Alive{})
 }
 
 // Ready reports whether the service is ready for work, and if not why.
@@ -78,22 +78,22 @@ func (c *Client) Verify(ctx context.Context, region string, repair bool) (v cach
 	if repair {
 		q.Set("repair", "")
 	}
-	err = c.ask(ctx, http.MethodPost, "/v1/verify"+query(q), nil, &v)
+	err = c.requestJSON(ctx, http.MethodPost, "/v1/verify"+query(q), nil, &v)
 	return v, err
 }
 
 // Survey tests the connections between the service and all members of its groups. It takes
 // some seconds.
 func (c *Client) Survey(ctx context.Context) (all []cache.Survey, err error) {
-	err = c.ask(ctx, http.MethodPost, "/v1/survey", nil, &all)
+	err = c.requestJSON(ctx, http.MethodPost, "/v1/survey", nil, &all)
 	return all, err
 }
 
 // Explain returns what all members have under a key.
 func (c *Client) Explain(ctx context.Context, region, key string) (e cache.Explanation, err error) {
 	q := url.Values{}
-	name := element(key, q)
-	err = c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/why/"+name+query(q), nil, &e)
+	name := keySegment(key, q)
+	err = c.requestJSON(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/why/"+name+query(q), nil, &e)
 	return e, err
 }
 
@@ -106,7 +106,7 @@ func (c *Client) AskJava(ctx context.Context, region, pattern string, values boo
 	if values {
 		q.Set("values", "")
 	}
-	err = c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/java"+query(q), nil, &all)
+	err = c.requestJSON(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/java"+query(q), nil, &all)
 	return all, err
 }
 
@@ -115,7 +115,7 @@ func (c *Client) AskJava(ctx context.Context, region, pattern string, values boo
 // of the service are *Failure and unwrap to the original error. Of the attributes only tags
 // and lifetimes are sent: of these 0 is the region's own, < 0 is unlimited.
 func (c *Client) Do(ctx context.Context, cmd cache.Command) (rep cache.Reply, err error) {
-	region, key, q := address(&cmd)
+	region, key, q := commandTarget(&cmd)
 	switch cmd.Op {
 	case cache.Get:
 		return c.get(ctx, http.MethodGet, cmd.Key, region+"/elements/"+key+query(q), cmd.Token)
@@ -141,7 +141,7 @@ func (c *Client) Do(ctx context.Context, cmd cache.Command) (rep cache.Reply, er
 
 // Change carries out a put, a removal or a touch at the service. Its answer also tells about the Java nodes.
 func (c *Client) Change(ctx context.Context, cmd cache.Command) (d Done, err error) {
-	region, key, q := address(&cmd)
+	region, key, q := commandTarget(&cmd)
 	method, path := http.MethodDelete, "/elements/"+key
 	var body io.Reader
 	switch cmd.Op {
@@ -163,12 +163,12 @@ func (c *Client) Change(ctx context.Context, cmd cache.Command) (d Done, err err
 	if method == http.MethodDelete && cmd.Op != cache.Remove {
 		q.Del("group")
 	}
-	err = c.ask(ctx, method, region+path+query(q), body, &d)
+	err = c.requestJSON(ctx, method, region+path+query(q), body, &d)
 	return d, err
 }
 
-// address returns the path of a command's region, its key as a segment of a path, and the common options.
-func address(cmd *cache.Command) (region, key string, q url.Values) {
+// commandTarget returns the path of a command's region, its key as a segment of a path, and the common options.
+func commandTarget(cmd *cache.Command) (region, key string, q url.Values) {
 	q = url.Values{}
 	if cmd.Origin == cache.LocalOnly {
 		q.Set("local", "")
@@ -176,17 +176,17 @@ func address(cmd *cache.Command) (region, key string, q url.Values) {
 	if cmd.Acks != cache.RegionAcks {
 		q.Set("acks", cmd.Acks.String())
 	}
-	return "/v1/regions/" + escape(cmd.Region), element(cmd.Key, q), q
+	return "/v1/regions/" + escape(cmd.Region), keySegment(cmd.Key, q), q
 }
 
 // JavaRemovals returns the latest removals that Java nodes have sent for a region.
 func (c *Client) JavaRemovals(ctx context.Context, region, pattern string) (all []cache.JavaRemoval, err error) {
-	err = c.ask(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/removals"+query(url.Values{"pattern": {pattern}}), nil, &all)
+	err = c.requestJSON(ctx, http.MethodGet, "/v1/regions/"+escape(region)+"/removals"+query(url.Values{"pattern": {pattern}}), nil, &all)
 	return all, err
 }
 
-// element encodes a key as part of a path; its group becomes an option.
-func element(key string, q url.Values) string {
+// keySegment encodes a key as part of a path; its group becomes an option.
+func keySegment(key string, q url.Values) string {
 	if g, name, ok := cache.SplitGroup(key); ok {
 		q.Set("group", g)
 		return escape(name)
@@ -224,15 +224,15 @@ func putOptions(cmd *cache.Command, q url.Values) {
 		if a.Eternal {
 			q.Set("eternal", "")
 		}
-		ttl(q, "max-life", a.MaxLife)
-		ttl(q, "max-idle", a.MaxIdle)
+		setTTLOption(q, "max-life", a.MaxLife)
+		setTTLOption(q, "max-idle", a.MaxIdle)
 		if a.Tags != "" {
 			q["tag"] = cache.SplitTags(a.Tags)
 		}
 	}
 }
 
-func ttl(q url.Values, name string, d time.Duration) {
+func setTTLOption(q url.Values, name string, d time.Duration) {
 	switch {
 	case d > 0:
 		q.Set(name, d.String())
@@ -268,7 +268,7 @@ func (c *Client) get(ctx context.Context, method, key, target string, t cache.To
 
 func (c *Client) keys(ctx context.Context, target string) (rep cache.Reply, err error) {
 	var ks Keys
-	if err := c.ask(ctx, http.MethodGet, target, nil, &ks); err != nil {
+	if err := c.requestJSON(ctx, http.MethodGet, target, nil, &ks); err != nil {
 		return rep, err
 	}
 	rep.Keys = make([]string, len(ks.Keys))
@@ -280,8 +280,8 @@ func (c *Client) keys(ctx context.Context, target string) (rep cache.Reply, err 
 	return rep, nil
 }
 
-// ask sends a request and decodes its JSON answer.
-func (c *Client) ask(ctx context.Context, method, target string, body io.Reader, out any) error {
+// requestJSON sends a request and decodes its JSON answer.
+func (c *Client) requestJSON(ctx context.Context, method, target string, body io.Reader, out any) error {
 	res, err := c.send(ctx, method, target, body, cache.Token{})
 	if err != nil {
 		return err
@@ -310,11 +310,11 @@ func (c *Client) send(ctx context.Context, method, target string, body io.Reader
 		return res, nil
 	}
 	defer res.Body.Close()
-	return nil, failureIn(res.StatusCode, io.LimitReader(res.Body, maxRefusal))
+	return nil, decodeFailure(res.StatusCode, io.LimitReader(res.Body, maxFailureBody))
 }
 
-// failureIn decodes an error response.
-func failureIn(status int, r io.Reader) error {
+// decodeFailure decodes an error response.
+func decodeFailure(status int, r io.Reader) error {
 	var w struct{ Error *Failure }
 	b, err := io.ReadAll(r)
 	if err == nil {

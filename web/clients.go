@@ -77,7 +77,7 @@ type slowCause struct {
 	Longest time.Duration `json:"longest_ns"`
 }
 
-func (b *board) clients(r *http.Request) (any, error) {
+func (b *dashboardHandler) clients(r *http.Request) (any, error) {
 	var all clusterClients
 	if b.History == nil {
 		all.add("", b.ownClients())
@@ -100,7 +100,7 @@ func (b *board) clients(r *http.Request) (any, error) {
 	return all.finish(), nil
 }
 
-func (b *board) ownClients() RedisClients {
+func (b *dashboardHandler) ownClients() RedisClients {
 	if b.Clients == nil {
 		return RedisClients{}
 	}

@@ -24,6 +24,6 @@ func (f *Front) cluster(r *http.Request) (any, error) {
 // Cluster returns the service's verdict on its cluster. An earlier release fails with ErrRequest.
 func (c *Client) Cluster(ctx context.Context) (ClusterStatus, error) {
 	var st ClusterStatus
-	err := c.ask(ctx, http.MethodGet, "/v1/cluster", nil, &st)
+	err := c.requestJSON(ctx, http.MethodGet, "/v1/cluster", nil, &st)
 	return st, err
 }

@@ -16,8 +16,8 @@ import (
 	"lateral/cache"
 )
 
-// options are the query parameters that each operation takes.
-var options = map[cache.Op][]string{
+// allowedOptions are the query parameters that each operation takes.
+var allowedOptions = map[cache.Op][]string{
 	cache.Get:         {"group", "local"},
 	cache.Touch:       {"group", "local"},
 	cache.Take:        {"group", "acks"},
@@ -30,15 +30,15 @@ var options = map[cache.Op][]string{
 	cache.GetMatching: {"pattern", "values"}, // of Java nodes
 }
 
-// command decodes a request into a command for the node, without the body.
-func command(r *http.Request, op cache.Op) (cache.Command, error) {
+// parseCommand decodes a request into a command for the node, without the body.
+func parseCommand(r *http.Request, op cache.Op) (cache.Command, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return cache.Command{}, fmt.Errorf("%w: query: %v", ErrRequest, err)
 	}
 	for name := range q {
-		if !slices.Contains(options[op], name) {
-			return cache.Command{}, fmt.Errorf("%w: option %.40q, where %s has %s", ErrRequest, name, op, strings.Join(options[op], ", "))
+		if !slices.Contains(allowedOptions[op], name) {
+			return cache.Command{}, fmt.Errorf("%w: option %.40q, where %s has %s", ErrRequest, name, op, strings.Join(allowedOptions[op], ", "))
 		}
 	}
 	c := cache.Command{Op: op, Region: r.PathValue("region"), Pattern: q.Get("pattern")}
@@ -62,11 +62,11 @@ func command(r *http.Request, op cache.Op) (cache.Command, error) {
 	case cache.RemoveTag:
 		c.Key = r.PathValue("tag")
 	}
-	return c, choose(&c, q)
+	return c, applyOptions(&c, q)
 }
 
-// flag reads an option that is true or false; one without a value is true.
-func flag(q url.Values, name string) (bool, error) {
+// boolOption reads an option that is true or false; one without a value is true.
+func boolOption(q url.Values, name string) (bool, error) {
 	if !q.Has(name) || q.Get(name) == "" {
 		return q.Has(name), nil
 	}
@@ -77,11 +77,11 @@ func flag(q url.Values, name string) (bool, error) {
 	return on, err
 }
 
-// choose applies the options to a command.
-func choose(c *cache.Command, q url.Values) error {
+// applyOptions applies the options to a command.
+func applyOptions(c *cache.Command, q url.Values) error {
 	var bad error
 	is := func(name string) bool {
-		on, err := flag(q, name)
+		on, err := boolOption(q, name)
 		bad = cmp.Or(bad, err)
 		return on
 	}
@@ -113,14 +113,14 @@ func choose(c *cache.Command, q url.Values) error {
 	case ifAbsent:
 		c.Op = cache.PutIfAbsent
 	}
-	return errors.Join(bad, ttls(c, q, is))
+	return errors.Join(bad, applyTTLOptions(c, q, is))
 }
 
 // unlimited is a lifetime without an end, in place of the region's.
 const unlimited = "unlimited"
 
-// ttls stores the lifetimes in the options in c.Attr, which stays nil if there are none.
-func ttls(c *cache.Command, q url.Values, is func(string) bool) error {
+// applyTTLOptions stores the lifetimes in the options in c.Attr, which stays nil if there are none.
+func applyTTLOptions(c *cache.Command, q url.Values, is func(string) bool) error {
 	if !q.Has("eternal") && !q.Has("max-life") && !q.Has("max-idle") {
 		return nil
 	}
@@ -143,8 +143,8 @@ func ttls(c *cache.Command, q url.Values, is func(string) bool) error {
 	return nil
 }
 
-// over applies the lifetimes of a request to a region's own attributes.
-func over(region cache.Attributes, chosen *cache.Attributes) cache.Attributes {
+// overrideTTLs applies the lifetimes of a request to a region's own attributes.
+func overrideTTLs(region cache.Attributes, chosen *cache.Attributes) cache.Attributes {
 	region.Eternal = chosen.Eternal
 	if chosen.MaxLife != 0 {
 		region.MaxLife = chosen.MaxLife

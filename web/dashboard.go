@@ -41,18 +41,18 @@ type Dashboard struct {
 	// members send and dial, so it is offered only where Writes allows actions.
 	Diagnose func(ctx context.Context) (string, error)
 
-	mu      sync.Mutex // guards the fields below
-	frame   *frame     // the last
-	looking chan struct{}
-	streams int
+	mu       sync.Mutex // guards the fields below
+	frame    *viewFrame // the last
+	building chan struct{}
+	streams  int
 }
 
 // readOnlyHeader is set by a proxy that gives its users fewer rights than it has itself.
 const readOnlyHeader = "Lateral-Read-Only"
 
-// policy lets the page load only what comes from this server, and forbids it to turn text into
+// contentSecurityPolicy lets the page load only what comes from this server, and forbids it to turn text into
 // markup.
-const policy = "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+const contentSecurityPolicy = "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
 
 //go:embed dashboard
 var pageFiles embed.FS
@@ -70,8 +70,8 @@ var pageNames = func() map[string]bool {
 	return names
 }()
 
-// A board is a dashboard with its Front.
-type board struct {
+// A dashboardHandler is a dashboard with its Front.
+type dashboardHandler struct {
 	*Dashboard
 	front *Front
 }
@@ -81,28 +81,28 @@ func (f *Front) dashboardRoutes() []route {
 	if f.Dashboard == nil {
 		return nil
 	}
-	b := &board{f.Dashboard, f}
+	b := &dashboardHandler{f.Dashboard, f}
 	list := []route{
-		{"GET /{$}", reads, http.HandlerFunc(redirectToDashboard)},
-		{"GET /dashboard/{$}", reads, page("dashboard/index.html", pageTypes[".html"])},
-		{"GET /dashboard/events", reads, http.HandlerFunc(b.events)},
-		{"GET /dashboard/keys", reads, jsonRoute(b.keys)},
-		{"GET /dashboard/element", reads, jsonRoute(b.element)},
-		{"GET /dashboard/why", reads, jsonRoute(b.why)},
-		{"GET /dashboard/clients", reads, jsonRoute(b.clients)},
-		{"POST /dashboard/act", writes, http.HandlerFunc(b.act)},
+		{"GET /{$}", accessRead, http.HandlerFunc(redirectToDashboard)},
+		{"GET /dashboard/{$}", accessRead, pageHandler("dashboard/index.html", pageTypes[".html"])},
+		{"GET /dashboard/events", accessRead, http.HandlerFunc(b.events)},
+		{"GET /dashboard/keys", accessRead, jsonRoute(b.keys)},
+		{"GET /dashboard/element", accessRead, jsonRoute(b.element)},
+		{"GET /dashboard/why", accessRead, jsonRoute(b.explainKey)},
+		{"GET /dashboard/clients", accessRead, jsonRoute(b.clients)},
+		{"POST /dashboard/act", accessWrite, http.HandlerFunc(b.act)},
 	}
 	for name, served := range pageNames {
 		if served {
-			list = append(list, route{"GET " + name, reads, page(name[1:], pageTypes[path.Ext(name)])})
+			list = append(list, route{"GET " + name, accessRead, pageHandler(name[1:], pageTypes[path.Ext(name)])})
 		}
 	}
-	list = appendIf(b.Browser != nil, list, route{"GET /dashboard/tree", reads, jsonRoute(b.tree)})
+	list = appendIf(b.Browser != nil, list, route{"GET /dashboard/tree", accessRead, jsonRoute(b.tree)})
 	return appendIf(b.History != nil, list,
-		route{"GET /dashboard/health", reads, http.HandlerFunc(b.health)},
-		route{"GET /dashboard/timeline", reads, jsonRoute(b.timeline)},
-		route{"GET /dashboard/activity", reads, jsonRoute(b.activity)},
-		route{"GET /dashboard/usage", reads, jsonRoute(b.usage)})
+		route{"GET /dashboard/health", accessRead, http.HandlerFunc(b.health)},
+		route{"GET /dashboard/timeline", accessRead, jsonRoute(b.timeline)},
+		route{"GET /dashboard/activity", accessRead, jsonRoute(b.activity)},
+		route{"GET /dashboard/usage", accessRead, jsonRoute(b.usage)})
 }
 
 func redirectToDashboard(w http.ResponseWriter, _ *http.Request) {
@@ -110,8 +110,8 @@ func redirectToDashboard(w http.ResponseWriter, _ *http.Request) {
 	w.WriteHeader(http.StatusSeeOther)
 }
 
-// page serves one file of the page.
-func page(name, kind string) http.HandlerFunc {
+// pageHandler serves one file of the page.
+func pageHandler(name, kind string) http.HandlerFunc {
 	body, err := pageFiles.ReadFile(name)
 	if err != nil {
 		panic(err) // it is embedded in the program
@@ -120,7 +120,7 @@ func page(name, kind string) http.HandlerFunc {
 	tag := `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
 	return func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", policy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
@@ -136,19 +136,19 @@ func page(name, kind string) http.HandlerFunc {
 	}
 }
 
-// writes reports whether a request may change something.
-func (b *board) writes(r *http.Request) bool {
+// mayWrite reports whether a request may change something.
+func (b *dashboardHandler) mayWrite(r *http.Request) bool {
 	return b.Writes != nil && r.Header.Get(readOnlyHeader) == "" && b.Writes(r)
 }
 
-// known refuses regions that do not exist: a command on one would create it.
-func (f *Front) known(region string) error {
+// checkRegionExists refuses regions that do not exist: a command on one would create it.
+func (f *Front) checkRegionExists(region string) error {
 	_, err := f.statusOf(region)
 	return err
 }
 
-// A frame is an encoded View, shared by all readers.
-type frame struct {
+// A viewFrame is an encoded View, shared by all readers.
+type viewFrame struct {
 	number  int
 	at      time.Time
 	data    []byte
@@ -157,23 +157,23 @@ type frame struct {
 
 // Limits of calls of Look.
 const (
-	period   = time.Second     // between two calls
-	lookTime = 2 * time.Second // for one call: services that have not answered by then are shown as such
+	viewInterval = time.Second     // between two calls
+	lookTimeout  = 2 * time.Second // for one call: services that have not answered by then are shown as such
 )
 
-// see returns the current frame. The first reader that needs a new one makes it.
-func (d *Dashboard) see(ctx context.Context) (*frame, error) {
+// currentFrame returns the current frame. The first reader that needs a new one makes it.
+func (d *Dashboard) currentFrame(ctx context.Context) (*viewFrame, error) {
 	for {
 		d.mu.Lock()
-		last, busy := d.frame, d.looking
-		if last != nil && time.Since(last.at) < period {
+		last, busy := d.frame, d.building
+		if last != nil && time.Since(last.at) < viewInterval {
 			d.mu.Unlock()
 			return last, nil
 		}
 		if busy == nil {
-			d.looking = make(chan struct{})
+			d.building = make(chan struct{})
 			d.mu.Unlock()
-			d.make(ctx, last)
+			d.buildFrame(ctx, last)
 			continue
 		}
 		d.mu.Unlock()
@@ -185,18 +185,18 @@ func (d *Dashboard) see(ctx context.Context) (*frame, error) {
 	}
 }
 
-// make calls Look. Other readers wait for the result, so it continues when its own reader
+// buildFrame calls Look. Other readers wait for the result, so it continues when its own reader
 // leaves.
-func (d *Dashboard) make(ctx context.Context, last *frame) {
-	f := &frame{number: 1}
+func (d *Dashboard) buildFrame(ctx context.Context, last *viewFrame) {
+	f := &viewFrame{number: 1}
 	if last != nil {
 		f.number += last.number
 	}
 	defer func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		close(d.looking)
-		d.looking = nil
+		close(d.building)
+		d.building = nil
 		if f.data != nil {
 			d.frame = f
 		}
@@ -206,7 +206,7 @@ func (d *Dashboard) make(ctx context.Context, last *frame) {
 	if d.History != nil {
 		loads = d.History.Loads(ctx)
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	view := d.Look(ctx)
 	view.addLoads(loads)

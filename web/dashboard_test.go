@@ -69,7 +69,7 @@ func TestPage(t *testing.T) {
 	for _, name := range files {
 		w := ask(f, "GET", "/"+name, "")
 		h := w.Header()
-		if w.Code != 200 || h.Get("Content-Security-Policy") != policy || h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Content-Type") != pageTypes[path.Ext(name)] && name != "dashboard/" {
+		if w.Code != 200 || h.Get("Content-Security-Policy") != contentSecurityPolicy || h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Content-Type") != pageTypes[path.Ext(name)] && name != "dashboard/" {
 			t.Errorf("%s: %d %v", name, w.Code, h)
 		}
 		text := strings.NewReplacer("http://www.w3.org/2000/svg", "").Replace(w.Body.String())
@@ -83,8 +83,8 @@ func TestPage(t *testing.T) {
 			t.Errorf("%s again: %d", name, w.Code)
 		}
 	}
-	if len(files) < 10 || !strings.HasPrefix(policy, "default-src 'self';") {
-		t.Errorf("%v, %s", files, policy)
+	if len(files) < 10 || !strings.HasPrefix(contentSecurityPolicy, "default-src 'self';") {
+		t.Errorf("%v, %s", files, contentSecurityPolicy)
 	}
 	if w := ask(f, "GET", "/", ""); w.Code != http.StatusSeeOther || w.Header().Get("Location") != "dashboard/" {
 		t.Errorf("%d %v", w.Code, w.Header())

@@ -46,7 +46,7 @@ func TestEntered(t *testing.T) {
 	n := newNode()
 	f := n.front()
 	f.Dashboard = &Dashboard{Look: func(context.Context) View { return View{} }, Writes: func(*http.Request) bool { return true }}
-	h := f.routes().behind(doorOf(t, "all", "reads"))
+	h := f.routes().tcpHandler(doorOf(t, "all", "reads"))
 	for _, x := range []struct {
 		method, path, token string
 		want                int
@@ -126,13 +126,13 @@ func TestEntered(t *testing.T) {
 func TestReaderIsToldSo(t *testing.T) {
 	f := newNode().front()
 	f.Dashboard = &Dashboard{Writes: func(*http.Request) bool { return true }}
-	b := &board{f.Dashboard, f}
+	b := &dashboardHandler{f.Dashboard, f}
 	for token, want := range map[string]bool{"all": true, "reads": false} {
 		var got bool
-		h := http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { got = b.writes(r) }))
+		h := http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { got = b.mayWrite(r) }))
 		r := httptest.NewRequest("GET", "/x", nil)
 		r.Header.Set("Authorization", "Bearer "+token)
-		judged(doorOf(t, "all", "reads"), h, h).ServeHTTP(httptest.NewRecorder(), r)
+		requireToken(doorOf(t, "all", "reads"), h, h).ServeHTTP(httptest.NewRecorder(), r)
 		if got != want {
 			t.Errorf("with %q: writes %v", token, got)
 		}
@@ -142,7 +142,7 @@ func TestReaderIsToldSo(t *testing.T) {
 // TestLoopbackAlone: without a door only names of this machine are answered, since DNS can
 // make a browser use another name for this machine.
 func TestLoopbackAlone(t *testing.T) {
-	h := newNode().front().routes().behind(nil)
+	h := newNode().front().routes().tcpHandler(nil)
 	for host, want := range map[string]int{"127.0.0.1:8080": 200, "localhost:8080": 200, "[::1]:8080": 200, "evil.example.com": 421, "10.0.0.7": 421} {
 		r := httptest.NewRequest("GET", "/v1/status", nil)
 		r.Host = host
@@ -210,8 +210,8 @@ func TestLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer raw.Close()
-	ln := limit(raw, 3, 2)
-	dial := func() (out net.Conn, in *counted) {
+	ln := newLimitListener(raw, 3, 2)
+	dial := func() (out net.Conn, in *limitedConn) {
 		out, err := net.Dial("tcp", raw.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -221,13 +221,13 @@ func TestLimit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return out, c.(*counted)
+		return out, c.(*limitedConn)
 	}
-	other := &counted{Conn: absent{}, of: ln}
+	other := &limitedConn{Conn: absent{}, listener: ln}
 	ln.conns.Add(other, netconn.IP("10.0.0.1:1"), ln.limits)
 	_, a := dial()
 	out, b := dial()
-	letIn((&http.Request{}).WithContext(withConn(t.Context(), a)))
+	markAuthenticated((&http.Request{}).WithContext(withConn(t.Context(), a)))
 	_, c := dial() // the unauthenticated b is closed for it
 	out.SetReadDeadline(time.Now().Add(20 * time.Second))
 	if _, err := out.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
@@ -236,15 +236,15 @@ func TestLimit(t *testing.T) {
 	if ln.conns.Len() != 3 || ln.conns.Oldest() != other {
 		t.Error("the connection of another address was closed")
 	}
-	letIn((&http.Request{}).WithContext(withConn(t.Context(), c)))
-	if next := (&counted{Conn: absent{}, of: ln}); ln.conns.Add(next, netconn.RemoteIP(a), ln.limits) != next {
+	markAuthenticated((&http.Request{}).WithContext(withConn(t.Context(), c)))
+	if next := (&limitedConn{Conn: absent{}, listener: ln}); ln.conns.Add(next, netconn.RemoteIP(a), ln.limits) != next {
 		t.Error("an authenticated connection was closed")
 	}
-	third := &counted{Conn: absent{}, of: ln}
+	third := &limitedConn{Conn: absent{}, listener: ln}
 	if ln.conns.Add(third, netconn.IP("10.0.0.2:1"), ln.limits) != other {
 		t.Error("an older unauthenticated connection blocks a newer one")
 	}
-	for _, x := range []*counted{a, b, c, third, third} {
+	for _, x := range []*limitedConn{a, b, c, third, third} {
 		x.Close()
 	}
 	if ln.conns.Len() != 0 {

@@ -12,18 +12,18 @@ import (
 
 // Limits of streams.
 const (
-	maxStreams = 16                     // concurrent streams
-	writeTime  = 5 * time.Second        // for one write; slower readers are disconnected
-	feedPeriod = 250 * time.Millisecond // between two batches of the feed
+	maxStreams         = 16                     // concurrent streams
+	streamWriteTimeout = 5 * time.Second        // for one write; slower readers are disconnected
+	feedPeriod         = 250 * time.Millisecond // between two batches of the feed
 )
 
-// endKey is the key in the context for the channel that is closed when Serve ends.
-type endKey struct{}
+// shutdownKey is the key in the context for the channel that is closed when Serve ends.
+type shutdownKey struct{}
 
-// withEnd returns a context for requests which is not cancelled when Serve ends, so that they
+// withShutdownSignal returns a context for requests which is not cancelled when Serve ends, so that they
 // can finish; streams watch the channel in it and end at once.
-func withEnd(ctx context.Context) context.Context {
-	return context.WithValue(context.WithoutCancel(ctx), endKey{}, ctx.Done())
+func withShutdownSignal(ctx context.Context) context.Context {
+	return context.WithValue(context.WithoutCancel(ctx), shutdownKey{}, ctx.Done())
 }
 
 // Hello is the first event of a stream.
@@ -39,20 +39,20 @@ type Hello struct {
 
 // events streams a View each second, and the changes of the regions that are asked for with
 // feed=REGION; feed alone is all of them.
-func (b *board) events(w http.ResponseWriter, r *http.Request) {
-	if !b.enter() {
+func (b *dashboardHandler) events(w http.ResponseWriter, r *http.Request) {
+	if !b.acquireStream() {
 		w.Header().Set("Retry-After", "5")
-		refuse(w, &Failure{Status: http.StatusServiceUnavailable, Code: "busy", Saw: fmt.Sprintf("%d dashboards are already connected to this service", maxStreams),
+		writeFailure(w, &Failure{Status: http.StatusServiceUnavailable, Code: "busy", Saw: fmt.Sprintf("%d dashboards are already connected to this service", maxStreams),
 			Why: "each costs memory and a connection", Do: "close one, or use the dashboard of another service"})
 		return
 	}
-	defer b.leave()
-	hello := Hello{Writes: b.writes(r), Feed: []string{}, History: b.History != nil, Diagnose: b.Diagnose != nil}
+	defer b.releaseStream()
+	hello := Hello{Writes: b.mayWrite(r), Feed: []string{}, History: b.History != nil, Diagnose: b.Diagnose != nil}
 	hello.Tree = b.Browser != nil
 	if q := r.URL.Query(); q.Has("feed") {
 		var err error
-		if hello.Feed, hello.More, err = b.wanted(q["feed"]); err != nil {
-			fail(w, err)
+		if hello.Feed, hello.More, err = b.feedRegions(q["feed"]); err != nil {
+			writeError(w, err)
 			return
 		}
 	}
@@ -63,23 +63,23 @@ func (b *board) events(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	for _, name := range hello.Feed {
 		if err := fd.follow(ctx, b.Watch, name); err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
 	}
-	s := &stream{w: w, c: http.NewResponseController(w)}
+	s := &eventStream{w: w, c: http.NewResponseController(w)}
 	s.c.SetReadDeadline(time.Time{}) // the deadline for requests would end the stream after a minute
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no")
 	if s.send("hello", hello) == nil {
-		b.tell(ctx, s, fd)
+		b.streamEvents(ctx, s, fd)
 	}
 }
 
-// enter takes one of the limited number of streams.
-func (d *Dashboard) enter() bool {
+// acquireStream takes one of the limited number of streams.
+func (d *Dashboard) acquireStream() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.streams == maxStreams {
@@ -89,15 +89,15 @@ func (d *Dashboard) enter() bool {
 	return true
 }
 
-func (d *Dashboard) leave() {
+func (d *Dashboard) releaseStream() {
 	d.mu.Lock()
 	d.streams--
 	d.mu.Unlock()
 }
 
-// tell writes events until the reader disconnects, is too slow, or Serve ends.
-func (b *board) tell(ctx context.Context, s *stream, fd *feed) {
-	end, _ := ctx.Value(endKey{}).(<-chan struct{})
+// streamEvents writes events until the reader disconnects, is too slow, or Serve ends.
+func (b *dashboardHandler) streamEvents(ctx context.Context, s *eventStream, fd *changeFeed) {
+	end, _ := ctx.Value(shutdownKey{}).(<-chan struct{})
 	look := time.NewTimer(0)
 	defer look.Stop()
 	var batch <-chan time.Time
@@ -119,12 +119,12 @@ func (b *board) tell(ctx context.Context, s *stream, fd *feed) {
 				err = s.send("feed", events)
 			}
 		case <-look.C:
-			var f *frame
-			if f, err = b.see(ctx); err == nil && f.number != sent {
+			var f *viewFrame
+			if f, err = b.currentFrame(ctx); err == nil && f.number != sent {
 				sent, err = f.number, s.write("view", f.data)
 			}
 			if f != nil {
-				look.Reset(time.Until(f.at.Add(period)))
+				look.Reset(time.Until(f.at.Add(viewInterval)))
 			}
 		}
 		if err != nil {
@@ -133,13 +133,13 @@ func (b *board) tell(ctx context.Context, s *stream, fd *feed) {
 	}
 }
 
-// A stream writes events to one reader.
-type stream struct {
+// A eventStream writes events to one reader.
+type eventStream struct {
 	w http.ResponseWriter
 	c *http.ResponseController
 }
 
-func (s *stream) send(event string, v any) error {
+func (s *eventStream) send(event string, v any) error {
 	data, err := json.Marshal(v)
 	if err != nil {
 		return err
@@ -148,8 +148,8 @@ func (s *stream) send(event string, v any) error {
 }
 
 // write sends an event. JSON has no line breaks.
-func (s *stream) write(event string, data []byte) error {
-	s.c.SetWriteDeadline(time.Now().Add(writeTime)) // only writers of tests do not support it
+func (s *eventStream) write(event string, data []byte) error {
+	s.c.SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // only writers of tests do not support it
 	if _, err := fmt.Fprintf(s.w, "event: %s\ndata: %s\n\n", event, data); err != nil {
 		return err
 	}

@@ -159,7 +159,7 @@ func TestOneLookForAll(t *testing.T) {
 		}
 		pass(2 * readTimeout)
 		for i, r := range rs {
-			if n, want := r.count("view"), int(2*readTimeout/period); n < want-1 || n > want+2 {
+			if n, want := r.count("view"), int(2*readTimeout/viewInterval); n < want-1 || n > want+2 {
 				t.Errorf("reader %d got %d views in %v, and looks were %d", i, n, 2*readTimeout, len(s.looks))
 			}
 			if !strings.Contains(r.got[0], `hello {"writes":true`) {
@@ -167,14 +167,14 @@ func TestOneLookForAll(t *testing.T) {
 			}
 		}
 		for i, at := range s.looks[1:] {
-			if d := at.Sub(s.looks[i]); d < period {
+			if d := at.Sub(s.looks[i]); d < viewInterval {
 				t.Errorf("looks %v apart", d)
 			}
 		}
 		for _, r := range rs {
 			r.conn.Close()
 		}
-		pass(2 * period)
+		pass(2 * viewInterval)
 		n := len(s.looks)
 		pass(time.Minute)
 		if len(s.looks) != n || s.f.Dashboard.streams != 0 {
@@ -190,7 +190,7 @@ func TestSlowLook(t *testing.T) {
 		a, b := s.open(""), s.open("")
 		go a.read()
 		go b.read()
-		pass(20*time.Second + period/2)
+		pass(20*time.Second + viewInterval/2)
 		if len(s.looks) != 6 || a.count("view") != 5 || b.count("view") != 5 {
 			t.Errorf("%d looks, %d and %d views", len(s.looks), a.count("view"), b.count("view"))
 		}
@@ -216,7 +216,7 @@ func TestStreamsAreBounded(t *testing.T) {
 			r.conn.Close()
 		}
 		rs[3].conn.Close()
-		pass(2 * period)
+		pass(2 * viewInterval)
 		if rs[3] = s.open(""); rs[3].code != http.StatusOK {
 			t.Errorf("after one has left: %d", rs[3].code)
 		}
@@ -250,7 +250,7 @@ func TestStreamsEndWithServe(t *testing.T) {
 		r := s.open("?feed")
 		done := make(chan struct{})
 		go func() { defer close(done); r.read() }()
-		pass(3 * period)
+		pass(3 * viewInterval)
 		began := time.Now()
 		s.stop()
 		<-done

@@ -124,21 +124,21 @@ func failureOf(err error) *Failure {
 // transient are the codes of failures that did nothing, and that pass without a change of the request.
 var transient = []string{"closed", "loading", "no_majority", "not_ready", "stopping"}
 
-// advise tells clients to repeat the request, if that may help.
-func (f *Failure) advise(w http.ResponseWriter) {
+// setRetryAfter tells clients to repeat the request, if that may help.
+func (f *Failure) setRetryAfter(w http.ResponseWriter) {
 	if slices.Contains(transient, f.Code) {
 		w.Header().Set("Retry-After", "1")
 	}
 }
 
-// fail answers with a failure.
-func fail(w http.ResponseWriter, err error) {
+// writeError answers with a failure.
+func writeError(w http.ResponseWriter, err error) {
 	f := failureOf(err)
-	f.advise(w)
-	refuse(w, f)
+	f.setRetryAfter(w)
+	writeFailure(w, f)
 }
 
-func answer(w http.ResponseWriter, status int, v any) {
+func writeJSON(w http.ResponseWriter, status int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
 	enc := json.NewEncoder(w)
@@ -152,8 +152,8 @@ type jsonRoute func(*http.Request) (any, error)
 func (route jsonRoute) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v, err := route(r)
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	answer(w, http.StatusOK, v)
+	writeJSON(w, http.StatusOK, v)
 }

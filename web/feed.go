@@ -14,10 +14,10 @@ import (
 
 // Limits of a feed.
 const (
-	maxFollowed = 64  // regions
-	watchRoom   = 512 // events of a region that may be queued
-	maxBatch    = 200 // events in a batch; further ones are only counted
-	maxFeedKey  = 200 // bytes of a key that are shown
+	maxFollowed    = 64  // regions
+	watchQueueSize = 512 // events of a region that may be queued
+	maxBatch       = 200 // events in a batch; further ones are only counted
+	maxFeedKey     = 200 // bytes of a key that are shown
 )
 
 // A FeedEvent is a change in a region, without the value.
@@ -39,11 +39,11 @@ type Batch struct {
 	Missed int         `json:"missed,omitempty"` // events beyond those in the batch
 }
 
-// wanted returns the regions that a reader asks for; the name "" selects all.
-func (b *board) wanted(asked []string) (names []string, more int, err error) {
+// feedRegions returns the regions that a reader asks for; the name "" selects all.
+func (b *dashboardHandler) feedRegions(asked []string) (names []string, more int, err error) {
 	if !slices.Contains(asked, "") {
 		for _, name := range asked {
-			if err := b.front.known(name); err != nil {
+			if err := b.front.checkRegionExists(name); err != nil {
 				return nil, 0, err
 			}
 		}
@@ -57,19 +57,19 @@ func (b *board) wanted(asked []string) (names []string, more int, err error) {
 	return names[:n], len(names) - n, nil
 }
 
-// A feed collects the events of some regions until they are taken.
-type feed struct {
+// A changeFeed collects the events of some regions until they are taken.
+type changeFeed struct {
 	regions int
 	wg      sync.WaitGroup
 	mu      sync.Mutex
 	batch   Batch
 }
 
-func newFeed() *feed { return &feed{batch: Batch{Events: []FeedEvent{}}} }
+func newFeed() *changeFeed { return &changeFeed{batch: Batch{Events: []FeedEvent{}}} }
 
 // follow adds the events of a region until ctx ends.
-func (f *feed) follow(ctx context.Context, watch func(string, int) (cache.Watcher, error), region string) error {
-	w, err := watch(region, watchRoom)
+func (f *changeFeed) follow(ctx context.Context, watch func(string, int) (cache.Watcher, error), region string) error {
+	w, err := watch(region, watchQueueSize)
 	if err != nil {
 		return err
 	}
@@ -88,9 +88,9 @@ func (f *feed) follow(ctx context.Context, watch func(string, int) (cache.Watche
 }
 
 // wait returns when follow has returned for all regions.
-func (f *feed) wait() { f.wg.Wait() }
+func (f *changeFeed) wait() { f.wg.Wait() }
 
-func (f *feed) add(region string, events []cache.Event) {
+func (f *changeFeed) add(region string, events []cache.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := time.Now().UTC()
@@ -104,7 +104,7 @@ func (f *feed) add(region string, events []cache.Event) {
 }
 
 // take returns the events since the last call.
-func (f *feed) take() Batch {
+func (f *changeFeed) take() Batch {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b := f.batch

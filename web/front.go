@@ -64,12 +64,16 @@ const metaHeader = "Lateral-Element"
 const tokenHeader = "X-Mesh-Stamp"
 
 // Handler returns the interface that the package comment describes.
-func (f *Front) Handler() http.Handler { return guard(f.routes().grant(writes, notFound), overSocket) }
+func (f *Front) Handler() http.Handler {
+	return browserGuard(f.routes().grant(accessWrite, notFound), overSocket)
+}
 
-func (f *Front) status(w http.ResponseWriter, r *http.Request) { answer(w, http.StatusOK, f.Status()) }
+func (f *Front) status(w http.ResponseWriter, r *http.Request) {
+	writeJSON(w, http.StatusOK, f.Status())
+}
 
 func (f *Front) regions(w http.ResponseWriter, r *http.Request) {
-	answer(w, http.StatusOK, f.Status().Regions)
+	writeJSON(w, http.StatusOK, f.Status().Regions)
 }
 
 func (f *Front) region(r *http.Request) (any, error) { return f.statusOf(r.PathValue("region")) }
@@ -84,9 +88,9 @@ func (f *Front) statusOf(region string) (cache.RegionStatus, error) {
 }
 
 func (f *Front) keys(r *http.Request) (any, error) {
-	c, err := command(r, cache.Keys)
+	c, err := parseCommand(r, cache.Keys)
 	if err == nil {
-		err = f.mayName(r, c.Region)
+		err = f.checkRegionAccess(r, c.Region)
 	}
 	if err != nil {
 		return nil, err
@@ -103,41 +107,41 @@ func (f *Front) keys(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// mayName refuses regions that do not exist to read-only clients.
-func (f *Front) mayName(r *http.Request, region string) error {
+// checkRegionAccess refuses regions that do not exist to read-only clients.
+func (f *Front) checkRegionAccess(r *http.Request, region string) error {
 	if r.Header.Get(readOnlyHeader) == "" {
 		return nil
 	}
-	return f.known(region)
+	return f.checkRegionExists(region)
 }
 
-// value answers with the element that a Get or a Take returns.
-func (f *Front) value(op cache.Op) http.HandlerFunc {
+// valueHandler answers with the element that a Get or a Take returns.
+func (f *Front) valueHandler(op cache.Op) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		c, err := command(r, op)
+		c, err := parseCommand(r, op)
 		if err == nil {
 			c.Token, err = cache.ParseToken(r.Header.Get(tokenHeader))
 		}
 		if err == nil {
-			err = f.mayName(r, c.Region)
+			err = f.checkRegionAccess(r, c.Region)
 		}
 		var rep cache.Reply
 		if err == nil {
 			rep, err = f.find(r.Context(), c)
 		}
 		if err == nil && !rep.Found {
-			err = missed(c)
+			err = missError(c)
 		}
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
-		f.send(w, r, &rep)
+		f.writeElement(w, r, &rep)
 	}
 }
 
-// ascii escapes JSON so that a header may hold it, including tags in any language.
-func ascii(text string) string {
+// escapeNonASCII escapes JSON so that a header may hold it, including tags in any language.
+func escapeNonASCII(text string) string {
 	var b strings.Builder
 	for _, c := range utf16.Encode([]rune(text)) {
 		if c < 0x7f {
@@ -150,29 +154,29 @@ func ascii(text string) string {
 }
 
 func (f *Front) put(w http.ResponseWriter, r *http.Request) {
-	c, err := command(r, cache.Put)
+	c, err := parseCommand(r, cache.Put)
 	if err == nil {
-		err = f.complete(&c, r.URL.Query()["tag"])
+		err = f.completeAttributes(&c, r.URL.Query()["tag"])
 	}
 	if err == nil {
-		c.Value.Bytes, err = body(w, r)
+		c.Value.Bytes, err = readValue(w, r)
 	}
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	f.change(w, r, c)
 }
 
-// complete fills in all attributes of a put that has its own lifetimes or tags.
-func (f *Front) complete(c *cache.Command, tags []string) error {
+// completeAttributes fills in all attributes of a put that has its own lifetimes or tags.
+func (f *Front) completeAttributes(c *cache.Command, tags []string) error {
 	joined, err := cache.JoinTags(tags...)
 	if err != nil || c.Attr == nil && joined == "" {
 		return err
 	}
 	a, err := f.Attributes(c.Region)
 	if c.Attr != nil {
-		a = over(a, c.Attr)
+		a = overrideTTLs(a, c.Attr)
 	}
 	a.Tags = joined
 	c.Attr = &a
@@ -181,23 +185,23 @@ func (f *Front) complete(c *cache.Command, tags []string) error {
 
 // touch answers like a change, though it is none.
 func (f *Front) touch(r *http.Request) (any, error) {
-	c, err := command(r, cache.Touch)
+	c, err := parseCommand(r, cache.Touch)
 	if err != nil {
 		return nil, err
 	}
 	rep, err := f.find(r.Context(), c)
 	if err == nil && !rep.Found {
-		err = missed(c)
+		err = missError(c)
 	}
 	return DoneOf(c.Op, &rep), err
 }
 
-func missed(c cache.Command) error {
+func missError(c cache.Command) error {
 	return fmt.Errorf("%w: %s has nothing under %q", errMiss, textfmt.Region(c.Region), cache.KeyText(c.Key))
 }
 
-// body reads a value. The buffer grows as bytes arrive: the declared length is not trusted.
-func body(w http.ResponseWriter, r *http.Request) (string, error) {
+// readValue reads a value. The buffer grows as bytes arrive: the declared length is not trusted.
+func readValue(w http.ResponseWriter, r *http.Request) (string, error) {
 	if r.ContentLength > maxBody {
 		return "", fmt.Errorf("%w: a value of %d bytes, at most %d are allowed", cache.ErrTooLarge, r.ContentLength, maxBody)
 	}
@@ -215,9 +219,9 @@ func body(w http.ResponseWriter, r *http.Request) (string, error) {
 
 func (f *Front) remove(op cache.Op) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		c, err := command(r, op)
+		c, err := parseCommand(r, op)
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
 		f.change(w, r, c)
@@ -227,9 +231,9 @@ func (f *Front) remove(op cache.Op) http.HandlerFunc {
 func (f *Front) change(w http.ResponseWriter, r *http.Request, c cache.Command) {
 	d, err := f.write(r.Context(), c)
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
 	w.Header().Set(tokenHeader, d.Token)
-	answer(w, http.StatusOK, d)
+	writeJSON(w, http.StatusOK, d)
 }

@@ -207,7 +207,7 @@ func TestFailures(t *testing.T) {
 	if f := failureOf(errors.New("boom")); f.Status != 500 || f.Code != "internal" || f.Unwrap() != nil {
 		t.Errorf("unknown error: %+v", f)
 	}
-	if err := failureIn(502, strings.NewReader("<html>")); !strings.Contains(err.Error(), "502") {
+	if err := decodeFailure(502, strings.NewReader("<html>")); !strings.Contains(err.Error(), "502") {
 		t.Errorf("an answer that is no JSON: %v", err)
 	}
 }

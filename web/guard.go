@@ -9,20 +9,20 @@ import (
 	"strings"
 )
 
-// guard protects users' browsers from being used against this server: pages of other sites can
+// browserGuard protects users' browsers from being used against this server: pages of other sites can
 // send it requests, though not read the answers, and with DNS rebinding they could do both.
 // alone reports whether a request is admitted only because it comes from this machine.
-func guard(h http.Handler, alone func(*http.Request) bool) http.Handler {
+func browserGuard(h http.Handler, alone func(*http.Request) bool) http.Handler {
 	cross := http.NewCrossOriginProtection() // programs send neither Origin nor Sec-Fetch-Site, and pass
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if alone(r) && !localName(r.Host) {
-			refuse(w, &Failure{Status: http.StatusMisdirectedRequest, Code: "bad_host", Saw: "a request for host " + r.Host,
+		if alone(r) && !isLocalHostName(r.Host) {
+			writeFailure(w, &Failure{Status: http.StatusMisdirectedRequest, Code: "bad_host", Saw: "a request for host " + r.Host,
 				Why: "this listener is for this machine alone; another host name may be DNS rebinding", Do: "use http://localhost or http://127.0.0.1"})
 			return
 		}
 		if err := cross.Check(r); err != nil {
-			refuse(w, &Failure{Status: http.StatusForbidden, Code: "cross_origin", Saw: err.Error(),
+			writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "cross_origin", Saw: err.Error(),
 				Why: "a page of another site may not change anything here", Do: "use the dashboard, or a program"})
 			return
 		}
@@ -39,9 +39,9 @@ func overSocket(r *http.Request) bool {
 	return ok && a.Network() == "unix"
 }
 
-// localName reports whether a Host header names this machine and cannot name another. Client
+// isLocalHostName reports whether a Host header names this machine and cannot name another. Client
 // sends "lateral".
-func localName(host string) bool {
+func isLocalHostName(host string) bool {
 	name := host
 	if h, _, err := net.SplitHostPort(host); err == nil {
 		name = h
@@ -53,9 +53,9 @@ func localName(host string) bool {
 	return name == "" || name == "localhost" || name == "lateral"
 }
 
-// refuse answers with a failure that is not an error of the node.
-func refuse(w http.ResponseWriter, f *Failure) {
-	answer(w, f.Status, struct {
+// writeFailure answers with a failure that is not an error of the node.
+func writeFailure(w http.ResponseWriter, f *Failure) {
+	writeJSON(w, f.Status, struct {
 		Error *Failure `json:"error"`
 	}{f})
 }

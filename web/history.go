@@ -16,7 +16,7 @@ import (
 
 // health answers with the overview. With the parameter view, its tiles agree with the last View, which the
 // page shows beside them. It waits for no new one, as a service that hangs would delay the news about itself.
-func (b *board) health(w http.ResponseWriter, r *http.Request) {
+func (b *dashboardHandler) health(w http.ResponseWriter, r *http.Request) {
 	h := b.History.Health(r.Context())
 	b.mu.Lock()
 	last := b.frame
@@ -27,13 +27,13 @@ func (b *board) health(w http.ResponseWriter, r *http.Request) {
 			h.Tiles[i] = t.With(last.summary)
 		}
 	}
-	answer(w, http.StatusOK, h)
+	writeJSON(w, http.StatusOK, h)
 }
 
-func (b *board) timeline(r *http.Request) (any, error) {
+func (b *dashboardHandler) timeline(r *http.Request) (any, error) {
 	q := r.URL.Query()
-	span, spanErr := number(q, "span", 3600, history.MinSpan, history.MaxSpan)
-	end, endErr := number(q, "end", 0, 0, math.MaxInt64)
+	span, spanErr := intOption(q, "span", 3600, history.MinSpan, history.MaxSpan)
+	end, endErr := intOption(q, "end", 0, 0, math.MaxInt64)
 	if err := cmp.Or(spanErr, endErr); err != nil {
 		return nil, err
 	}
@@ -47,8 +47,8 @@ func (b *board) timeline(r *http.Request) (any, error) {
 // maxName bounds names that are forwarded to all members, and keys in rankings.
 const maxName = 1024
 
-// number reads an optional parameter.
-func number(q url.Values, name string, preset, least, most int64) (int64, error) {
+// intOption reads an optional parameter.
+func intOption(q url.Values, name string, preset, least, most int64) (int64, error) {
 	if !q.Has(name) {
 		return preset, nil
 	}
@@ -62,5 +62,5 @@ func number(q url.Values, name string, preset, least, most int64) (int64, error)
 // Dashboard decodes the answer to a GET of a path below /dashboard/, such as "health". These
 // paths are not a stable interface.
 func (c *Client) Dashboard(ctx context.Context, path string, into any) error {
-	return c.ask(ctx, http.MethodGet, "/dashboard/"+path, nil, into)
+	return c.requestJSON(ctx, http.MethodGet, "/dashboard/"+path, nil, into)
 }

@@ -35,7 +35,7 @@ func TestHistoryRequests(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"health", "timeline", "usage", "activity", "clients"} {
-		if w := ask(f.routes().behind(new(secret.Door)), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
+		if w := ask(f.routes().tcpHandler(new(secret.Door)), "GET", "/dashboard/"+path, ""); w.Code != http.StatusUnauthorized {
 			t.Errorf("%s without a token: %d", path, w.Code)
 		}
 	}
@@ -51,7 +51,7 @@ func TestTilesAgreeWithTheView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newNode().board(true)
 		f.Dashboard.Look = func(context.Context) View { return View{SettingsDiffer: true} }
-		if _, err := f.Dashboard.see(t.Context()); err != nil {
+		if _, err := f.Dashboard.currentFrame(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		f.Dashboard.History = history.New("a", "1", unlinked{})

@@ -47,13 +47,13 @@ func (f *Front) failover(r *http.Request) (any, error) {
 
 // RemoveHost is lateral.Node.RemoveHost at the service.
 func (c *Client) RemoveHost(ctx context.Context, name string) (host cache.HostStatus, err error) {
-	err = c.ask(ctx, http.MethodPost, "/v1/remove?host="+url.QueryEscape(name), nil, &host)
+	err = c.requestJSON(ctx, http.MethodPost, "/v1/remove?host="+url.QueryEscape(name), nil, &host)
 	return host, err
 }
 
 // Leave is lateral.Node.Leave at the service.
 func (c *Client) Leave(ctx context.Context) error {
-	return c.ask(ctx, http.MethodPost, "/v1/leave", nil, &struct{}{})
+	return c.requestJSON(ctx, http.MethodPost, "/v1/leave", nil, &struct{}{})
 }
 
 // Reset is lateral.Node.Reset at the service.
@@ -62,7 +62,7 @@ func (c *Client) Reset(ctx context.Context, rejoin bool) error {
 	if rejoin {
 		path += "?rejoin"
 	}
-	return c.ask(ctx, http.MethodPost, path, nil, &struct{}{})
+	return c.requestJSON(ctx, http.MethodPost, path, nil, &struct{}{})
 }
 
 // Takeover is lateral.Node.Takeover at the service.
@@ -71,12 +71,12 @@ func (c *Client) Takeover(ctx context.Context, confirm bool) (t Takeover, err er
 	if confirm {
 		method = http.MethodPost
 	}
-	err = c.ask(ctx, method, "/v1/takeover", nil, &t)
+	err = c.requestJSON(ctx, method, "/v1/takeover", nil, &t)
 	return t, err
 }
 
 // Failover is lateral.Node.Failover at the service.
 func (c *Client) Failover(ctx context.Context, name string) (primary cache.HostStatus, err error) {
-	err = c.ask(ctx, http.MethodPost, "/v1/failover?host="+url.QueryEscape(name), nil, &primary)
+	err = c.requestJSON(ctx, http.MethodPost, "/v1/failover?host="+url.QueryEscape(name), nil, &primary)
 	return primary, err
 }

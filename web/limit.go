@@ -15,35 +15,35 @@ import (
 // oldest unauthenticated connection is closed.
 const (
 	maxConns      = 512
-	maxConnsOfOne = 64 // per address: beyond it, only connections of that address are closed
+	maxConnsPerIP = 64 // per address: beyond it, only connections of that address are closed
 )
 
-// A limited listener limits the number of its open connections.
-type limited struct {
+// A limitListener listener limits the number of its open connections.
+type limitListener struct {
 	net.Listener
 	limits netconn.Limits
-	conns  netconn.Set[*counted]
+	conns  netconn.Set[*limitedConn]
 }
 
-// A counted connection is one of a limited listener, until it is closed.
-type counted struct {
+// A limitedConn connection is one of a limited listener, until it is closed.
+type limitedConn struct {
 	net.Conn
-	of *limited
+	listener *limitListener
 }
 
-func limit(ln net.Listener, most, ofOne int) *limited {
-	return &limited{Listener: ln, limits: netconn.Limits{Total: most, PerIP: ofOne, CountKept: true}}
+func newLimitListener(ln net.Listener, most, ofOne int) *limitListener {
+	return &limitListener{Listener: ln, limits: netconn.Limits{Total: most, PerIP: ofOne, CountKept: true}}
 }
 
 // Accept accepts a connection. Beyond the limits it closes the oldest unauthenticated one, or
 // the new one if there is none.
-func (l *limited) Accept() (net.Conn, error) {
+func (l *limitListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
-		c := &counted{Conn: conn, of: l}
+		c := &limitedConn{Conn: conn, listener: l}
 		drop := l.conns.Add(c, netconn.RemoteIP(conn), l.limits)
 		if drop != nil {
 			drop.Close()
@@ -55,8 +55,8 @@ func (l *limited) Accept() (net.Conn, error) {
 }
 
 // Close implements net.Conn.
-func (c *counted) Close() error {
-	c.of.conns.Remove(c)
+func (c *limitedConn) Close() error {
+	c.listener.conns.Remove(c)
 	return c.Conn.Close()
 }
 
@@ -70,9 +70,9 @@ func withConn(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, conn)
 }
 
-// letIn records that a request on the connection was authenticated.
-func letIn(r *http.Request) {
-	if c, ok := r.Context().Value(connKey{}).(*counted); ok {
-		c.of.conns.Keep(c)
+// markAuthenticated records that a request on the connection was authenticated.
+func markAuthenticated(r *http.Request) {
+	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok {
+		c.listener.conns.Keep(c)
 	}
 }

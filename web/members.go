@@ -18,34 +18,34 @@ type Members interface {
 	Forget(member string) ([]cache.SilentMember, error)
 }
 
-// longestMember is host/service.endpoint, each of which has at most 255 bytes.
-const longestMember = 3*255 + 2
+// maxMemberName is host/service.endpoint, each of which has at most 255 bytes.
+const maxMemberName = 3*255 + 2
 
 func (f *Front) silent(w http.ResponseWriter, r *http.Request) {
-	answer(w, http.StatusOK, f.Members.Silent())
+	writeJSON(w, http.StatusOK, f.Members.Silent())
 }
 
 // forget reads the name of a member.
 func (f *Front) forget(w http.ResponseWriter, r *http.Request) {
-	name, err := io.ReadAll(http.MaxBytesReader(w, r.Body, longestMember))
+	name, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxMemberName))
 	if err != nil {
-		fail(w, fmt.Errorf("%w: the name of a member has at most %d bytes", ErrRequest, longestMember))
+		writeError(w, fmt.Errorf("%w: the name of a member has at most %d bytes", ErrRequest, maxMemberName))
 		return
 	}
 	gone, err := f.Members.Forget(string(name))
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	answer(w, http.StatusOK, gone)
+	writeJSON(w, http.StatusOK, gone)
 }
 
 // Silent returns the members that are still counted though no link to them exists.
 func (c *Client) Silent(ctx context.Context) (s []cache.SilentMember, err error) {
-	return s, c.ask(ctx, http.MethodGet, "/v1/silent", nil, &s)
+	return s, c.requestJSON(ctx, http.MethodGet, "/v1/silent", nil, &s)
 }
 
 // Forget makes the service forget an unreachable member: see lateral.Node.Forget.
 func (c *Client) Forget(ctx context.Context, member string) (gone []cache.SilentMember, err error) {
-	return gone, c.ask(ctx, http.MethodPost, "/v1/forget", strings.NewReader(member), &gone)
+	return gone, c.requestJSON(ctx, http.MethodPost, "/v1/forget", strings.NewReader(member), &gone)
 }

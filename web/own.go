@@ -53,8 +53,8 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 	return v
 }
 
-// partitionNoted is for how long after its end a partition is among the warnings.
-const partitionNoted = 24 * time.Hour
+// partitionWarningPeriod is for how long after its end a partition is among the warnings.
+const partitionWarningPeriod = 24 * time.Hour
 
 // AddOrder adds the primary of a node's ordered regions and their partitions, with a warning about the
 // last one if that is recent and not acknowledged.
@@ -64,7 +64,7 @@ func (v *View) AddOrder(st *cache.Status) {
 		return
 	}
 	last := &st.Order.Partitions[len(st.Order.Partitions)-1]
-	if !last.Acknowledged && st.Now.Sub(last.Ended) < partitionNoted {
+	if !last.Acknowledged && st.Now.Sub(last.Ended) < partitionWarningPeriod {
 		v.Warnings = append(v.Warnings, Warning{Kind: WarnNote, Text: last.Summary() + ". lateral mesh has the details"})
 	}
 }

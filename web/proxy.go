@@ -17,7 +17,7 @@ import (
 func Showcase(socket string, log *slog.Logger) http.Handler {
 	p := socketProxy(socket, false, log)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if shows(w, r) {
+		if allowDashboardRead(w, r) {
 			p.ServeHTTP(w, r)
 		}
 	})
@@ -40,19 +40,19 @@ func socketProxy(socket string, writes bool, log *slog.Logger) http.Handler {
 		FlushInterval: -1,
 		ErrorLog:      slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
-			refuse(w, &Failure{Status: http.StatusBadGateway, Code: "gone", Saw: fmt.Sprintf("the service does not answer: %v", err),
+			writeFailure(w, &Failure{Status: http.StatusBadGateway, Code: "gone", Saw: fmt.Sprintf("the service does not answer: %v", err),
 				Why: "what is shown comes from it", Do: "see whether it runs: lateral status"})
 		},
 	}
 }
 
-// shows refuses all requests except reading the dashboard under a name of this machine.
-func shows(w http.ResponseWriter, r *http.Request) bool {
+// allowDashboardRead refuses all requests except reading the dashboard under a name of this machine.
+func allowDashboardRead(w http.ResponseWriter, r *http.Request) bool {
 	shown := r.URL.Path == "/" || strings.HasPrefix(r.URL.Path, "/dashboard/")
-	if localName(r.Host) && shown && r.Method == http.MethodGet {
+	if isLocalHostName(r.Host) && shown && r.Method == http.MethodGet {
 		return true
 	}
-	refuse(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: fmt.Sprintf("%s %.100s at host %.100s", r.Method, r.URL.Path, r.Host),
+	writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: fmt.Sprintf("%s %.100s at host %.100s", r.Method, r.URL.Path, r.Host),
 		Why: "only the dashboard is shown here", Do: "use the command line for all else"})
 	return false
 }
@@ -60,9 +60,9 @@ func shows(w http.ResponseWriter, r *http.Request) bool {
 // ServeView serves the dashboard, read-only, and nothing else on a listener until ctx ends or
 // the listener fails, and closes it. It is for the socket of ListenView.
 func (f *Front) ServeView(ctx context.Context, ln net.Listener, log *slog.Logger) error {
-	h := guard(f.routes().grant(reads, notFound), overSocket)
+	h := browserGuard(f.routes().grant(accessRead, notFound), overSocket)
 	return f.serve(ctx, ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if shows(w, r) {
+		if allowDashboardRead(w, r) {
 			r.Header.Set(readOnlyHeader, "true")
 			h.ServeHTTP(w, r)
 		}

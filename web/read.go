@@ -24,32 +24,32 @@ type Reading struct {
 // errNoText is wrapped by errors for values without a text.
 var errNoText = errors.New("no text")
 
-// accepted is the first media type of the Accept header. Others are ignored, as each would be
+// acceptedMediaType is the first media type of the Accept header. Others are ignored, as each would be
 // an answer with another meaning.
-func accepted(r *http.Request) string {
+func acceptedMediaType(r *http.Request) string {
 	first, _, _ := strings.Cut(r.Header.Get("Accept"), ",")
 	kind, _, _ := strings.Cut(first, ";")
 	return strings.ToLower(strings.TrimSpace(kind))
 }
 
-// send answers with an element: its bytes, unless JSON or text is asked for.
-func (f *Front) send(w http.ResponseWriter, r *http.Request, rep *cache.Reply) {
+// writeElement answers with an element: its bytes, unless JSON or text is asked for.
+func (f *Front) writeElement(w http.ResponseWriter, r *http.Request, rep *cache.Reply) {
 	w.Header().Set(tokenHeader, cache.Token{Stamp: rep.Element.Stamp}.String())
 	w.Header().Set("Vary", "Accept")
-	kind, body := accepted(r), rep.Element.Value.Bytes
+	kind, body := acceptedMediaType(r), rep.Element.Value.Bytes
 	s := metaOf(rep.Element)
 	switch kind {
 	case "application/json":
 		if len(body) > cache.MaxValue {
-			fail(w, fmt.Errorf("%w for JSON: accept application/octet-stream", cache.ErrTooLarge))
+			writeError(w, fmt.Errorf("%w for JSON: accept application/octet-stream", cache.ErrTooLarge))
 			return
 		}
-		answer(w, http.StatusOK, f.element(rep.Element))
+		writeJSON(w, http.StatusOK, f.element(rep.Element))
 		return
 	case "text/plain":
 		read, err := f.text(rep.Element.Value)
 		if err != nil {
-			fail(w, err)
+			writeError(w, err)
 			return
 		}
 		s.Type, body, kind = read.Type, read.Text, "text/plain; charset=utf-8"
@@ -59,10 +59,10 @@ func (f *Front) send(w http.ResponseWriter, r *http.Request, rep *cache.Reply) {
 	s.Key, s.KeyEncoding, s.Group = "", "", "" // they may be any bytes, which a header cannot hold
 	meta, err := json.Marshal(s)
 	if err != nil {
-		fail(w, err)
+		writeError(w, err)
 		return
 	}
-	w.Header().Set(metaHeader, ascii(string(meta)))
+	w.Header().Set(metaHeader, escapeNonASCII(string(meta)))
 	w.Header().Set("Content-Type", kind)
 	w.Header().Set("Content-Length", fmt.Sprint(len(body)))
 	io.WriteString(w, body) // this fails only if the client has disconnected

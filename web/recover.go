@@ -27,6 +27,6 @@ func (c *Client) Recover(ctx context.Context, region string, confirm bool) (r Re
 	if confirm {
 		method = http.MethodPost
 	}
-	err = c.ask(ctx, method, "/v1/recover?region="+url.QueryEscape(region), nil, &r)
+	err = c.requestJSON(ctx, method, "/v1/recover?region="+url.QueryEscape(region), nil, &r)
 	return r, err
 }

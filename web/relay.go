@@ -26,20 +26,20 @@ type Relay struct {
 func (y Relay) Handler(log *slog.Logger) http.Handler {
 	socket := filepath.Join(y.Dir, y.Service+viewSuffix)
 	if y.Writes {
-		socket = filepath.Join(y.Dir, y.Service+suffix)
+		socket = filepath.Join(y.Dir, y.Service+socketSuffix)
 	}
 	proxy := socketProxy(socket, y.Writes, log)
-	return guard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return browserGuard(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case !y.allows(r):
-			refuse(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: fmt.Sprintf("%s %.100s", r.Method, r.URL.Path),
+			writeFailure(w, &Failure{Status: http.StatusForbidden, Code: "read_only", Saw: fmt.Sprintf("%s %.100s", r.Method, r.URL.Path),
 				Why: "only the dashboard is served here", Do: "its actions need lateral dashboard --write; use the command line for all else"})
-		case open(r) || y.hasToken(r):
+		case isPublicRequest(r) || y.hasToken(r):
 			proxy.ServeHTTP(w, r)
 		default:
 			w.Header().Set("WWW-Authenticate", "Bearer")
 			w.Header().Set("Connection", "close")
-			refuse(w, &Failure{Status: http.StatusUnauthorized, Code: "no_entry", Saw: "no token, or a wrong one",
+			writeFailure(w, &Failure{Status: http.StatusUnauthorized, Code: "no_entry", Saw: "no token, or a wrong one",
 				Why: "other users of this machine can reach this port", Do: "open the whole address that lateral dashboard has printed"})
 		}
 	}), func(*http.Request) bool { return true })

@@ -32,7 +32,7 @@ func (f *Front) find(ctx context.Context, c cache.Command) (rep cache.Reply, err
 
 // explain describes the likeliest key that a request stands for.
 func (f *Front) explain(ctx context.Context, region, key string) (cache.Explanation, error) {
-	if f.known(region) != nil { // resolving would create the region
+	if f.checkRegionExists(region) != nil { // resolving would create the region
 		return f.Explain(ctx, region, key)
 	}
 	res, err := f.resolve(ctx, cache.Command{Op: cache.Get, Region: region, Key: key})
@@ -66,9 +66,9 @@ func (f *Front) write(ctx context.Context, c cache.Command) (Done, error) {
 }
 
 func (f *Front) removals(r *http.Request) (any, error) {
-	c, err := command(r, cache.Keys)
+	c, err := parseCommand(r, cache.Keys)
 	if err == nil {
-		err = f.mayName(r, c.Region)
+		err = f.checkRegionAccess(r, c.Region)
 	}
 	if err != nil || f.JavaRemovals == nil {
 		return []cache.JavaRemoval{}, err

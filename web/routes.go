@@ -16,10 +16,10 @@ import (
 type access int
 
 const (
-	monitors access = iota + 1 // metrics and probes, which show no key
-	reads                      // keys, values and the state of the cluster
-	writes
-	administers // only by the socket: profiles, which show what is in memory, and changes of the cluster
+	accessMonitor access = iota + 1 // metrics and probes, which show no key
+	accessRead                      // keys, values and the state of the cluster
+	accessWrite
+	accessAdmin // only by the socket: profiles, which show what is in memory, and changes of the cluster
 )
 
 // A route is a row of the table of requests.
@@ -39,64 +39,64 @@ func (f *Front) routes() routeTable {
 
 func (f *Front) monitorRoutes() []route {
 	list := []route{
-		{"GET /healthz", monitors, http.HandlerFunc((&prober{f: f}).alive)},
-		{"GET /readyz", monitors, http.HandlerFunc(f.ready)},
+		{"GET /healthz", accessMonitor, http.HandlerFunc((&prober{f: f}).alive)},
+		{"GET /readyz", accessMonitor, http.HandlerFunc(f.ready)},
 	}
-	return appendIf(f.Metrics != nil, list, route{"GET /metrics", monitors, f.Metrics})
+	return appendIf(f.Metrics != nil, list, route{"GET /metrics", accessMonitor, f.Metrics})
 }
 
 func (f *Front) dataRoutes() []route {
 	return []route{
-		{"GET /v1/status", reads, http.HandlerFunc(f.status)},
-		{"GET /v1/cluster", reads, jsonRoute(f.cluster)},
-		{"GET /v1/regions", reads, http.HandlerFunc(f.regions)},
-		{"GET /v1/regions/{region}", reads, jsonRoute(f.region)},
-		{"GET /v1/regions/{region}/keys", reads, jsonRoute(f.keys)},
-		{"GET /v1/regions/{region}/elements/{key...}", reads, f.value(cache.Get)},
-		{"GET /v1/regions/{region}/why/{key...}", reads, jsonRoute(f.why)},
-		{"GET /v1/regions/{region}/java", reads, jsonRoute(f.java)},
-		{"GET /v1/regions/{region}/removals", reads, jsonRoute(f.removals)},
-		{"PUT /v1/regions/{region}/elements/{key...}", writes, http.HandlerFunc(f.put)},
-		{"POST /v1/regions/{region}/touch/{key...}", writes, jsonRoute(f.touch)},
-		{"POST /v1/regions/{region}/take/{key...}", writes, f.value(cache.Take)},
-		{"DELETE /v1/regions/{region}/elements", writes, f.remove(cache.RemoveAll)},
-		{"DELETE /v1/regions/{region}/elements/{key...}", writes, f.remove(cache.Remove)},
-		{"DELETE /v1/regions/{region}/groups/{group}", writes, f.remove(cache.RemoveGroup)},
-		{"DELETE /v1/regions/{region}/tags/{tag}", writes, f.remove(cache.RemoveTag)},
-		{"POST /v1/verify", writes, jsonRoute(f.verify)},
-		{"POST /v1/survey", writes, jsonRoute(f.survey)},
+		{"GET /v1/status", accessRead, http.HandlerFunc(f.status)},
+		{"GET /v1/cluster", accessRead, jsonRoute(f.cluster)},
+		{"GET /v1/regions", accessRead, http.HandlerFunc(f.regions)},
+		{"GET /v1/regions/{region}", accessRead, jsonRoute(f.region)},
+		{"GET /v1/regions/{region}/keys", accessRead, jsonRoute(f.keys)},
+		{"GET /v1/regions/{region}/elements/{key...}", accessRead, f.valueHandler(cache.Get)},
+		{"GET /v1/regions/{region}/why/{key...}", accessRead, jsonRoute(f.explainKey)},
+		{"GET /v1/regions/{region}/java", accessRead, jsonRoute(f.java)},
+		{"GET /v1/regions/{region}/removals", accessRead, jsonRoute(f.removals)},
+		{"PUT /v1/regions/{region}/elements/{key...}", accessWrite, http.HandlerFunc(f.put)},
+		{"POST /v1/regions/{region}/touch/{key...}", accessWrite, jsonRoute(f.touch)},
+		{"POST /v1/regions/{region}/take/{key...}", accessWrite, f.valueHandler(cache.Take)},
+		{"DELETE /v1/regions/{region}/elements", accessWrite, f.remove(cache.RemoveAll)},
+		{"DELETE /v1/regions/{region}/elements/{key...}", accessWrite, f.remove(cache.Remove)},
+		{"DELETE /v1/regions/{region}/groups/{group}", accessWrite, f.remove(cache.RemoveGroup)},
+		{"DELETE /v1/regions/{region}/tags/{tag}", accessWrite, f.remove(cache.RemoveTag)},
+		{"POST /v1/verify", accessWrite, jsonRoute(f.verify)},
+		{"POST /v1/survey", accessWrite, jsonRoute(f.survey)},
 	}
 }
 
 func (f *Front) adminRoutes() []route {
 	list := []route{
-		{"GET /debug/pprof/", administers, http.HandlerFunc(pprof.Index)},
-		{"GET /debug/pprof/block", administers, http.HandlerFunc(blockProfile)},
-		{"GET /debug/pprof/cmdline", administers, http.HandlerFunc(pprof.Cmdline)},
-		{"GET /debug/pprof/profile", administers, http.HandlerFunc(pprof.Profile)},
-		{"GET /debug/pprof/symbol", administers, http.HandlerFunc(pprof.Symbol)},
-		{"GET /debug/pprof/trace", administers, http.HandlerFunc(pprof.Trace)},
+		{"GET /debug/pprof/", accessAdmin, http.HandlerFunc(pprof.Index)},
+		{"GET /debug/pprof/block", accessAdmin, http.HandlerFunc(blockProfile)},
+		{"GET /debug/pprof/cmdline", accessAdmin, http.HandlerFunc(pprof.Cmdline)},
+		{"GET /debug/pprof/profile", accessAdmin, http.HandlerFunc(pprof.Profile)},
+		{"GET /debug/pprof/symbol", accessAdmin, http.HandlerFunc(pprof.Symbol)},
+		{"GET /debug/pprof/trace", accessAdmin, http.HandlerFunc(pprof.Trace)},
 	}
 	list = appendIf(f.Level != nil, list,
-		route{"GET /v1/loglevel", administers, http.HandlerFunc(f.level)},
-		route{"PUT /v1/loglevel", administers, http.HandlerFunc(f.setLevel)})
+		route{"GET /v1/loglevel", accessAdmin, http.HandlerFunc(f.level)},
+		route{"PUT /v1/loglevel", accessAdmin, http.HandlerFunc(f.setLevel)})
 	list = appendIf(f.Recover != nil, list,
-		route{"GET /v1/recover", administers, jsonRoute(f.recoverRegion)},
-		route{"POST /v1/recover", administers, jsonRoute(f.recoverRegion)})
+		route{"GET /v1/recover", accessAdmin, jsonRoute(f.recoverRegion)},
+		route{"POST /v1/recover", accessAdmin, jsonRoute(f.recoverRegion)})
 	list = appendIf(f.Hosts != nil, list,
-		route{"POST /v1/remove", administers, jsonRoute(f.removeHost)},
-		route{"POST /v1/leave", administers, jsonRoute(f.leave)},
-		route{"POST /v1/reset", administers, jsonRoute(f.reset)},
-		route{"GET /v1/takeover", administers, jsonRoute(f.takeover)},
-		route{"POST /v1/takeover", administers, jsonRoute(f.takeover)})
-	list = appendIf(f.Failover != nil, list, route{"POST /v1/failover", administers, jsonRoute(f.failover)})
-	list = appendIf(f.Acknowledge != nil, list, route{"POST /v1/acknowledge", administers, jsonRoute(f.acknowledge)})
+		route{"POST /v1/remove", accessAdmin, jsonRoute(f.removeHost)},
+		route{"POST /v1/leave", accessAdmin, jsonRoute(f.leave)},
+		route{"POST /v1/reset", accessAdmin, jsonRoute(f.reset)},
+		route{"GET /v1/takeover", accessAdmin, jsonRoute(f.takeover)},
+		route{"POST /v1/takeover", accessAdmin, jsonRoute(f.takeover)})
+	list = appendIf(f.Failover != nil, list, route{"POST /v1/failover", accessAdmin, jsonRoute(f.failover)})
+	list = appendIf(f.Acknowledge != nil, list, route{"POST /v1/acknowledge", accessAdmin, jsonRoute(f.acknowledge)})
 	list = appendIf(f.Secrets != nil, list,
-		route{"GET /v1/secret", administers, jsonRoute(f.secret)},
-		route{"POST /v1/rotate", administers, jsonRoute(f.rotate)})
+		route{"GET /v1/secret", accessAdmin, jsonRoute(f.secret)},
+		route{"POST /v1/rotate", accessAdmin, jsonRoute(f.rotate)})
 	return appendIf(f.Members != nil, list,
-		route{"GET /v1/silent", administers, http.HandlerFunc(f.silent)},
-		route{"POST /v1/forget", administers, http.HandlerFunc(f.forget)})
+		route{"GET /v1/silent", accessAdmin, http.HandlerFunc(f.silent)},
+		route{"POST /v1/forget", accessAdmin, http.HandlerFunc(f.forget)})
 }
 
 func appendIf(offered bool, list []route, rows ...route) []route {
@@ -111,7 +111,7 @@ func appendIf(offered bool, list []route, rows ...route) []route {
 func (t routeTable) grant(granted access, refuse http.HandlerFunc) http.Handler {
 	m := http.NewServeMux()
 	for _, r := range t {
-		if r.needs >= monitors && r.needs <= granted {
+		if r.needs >= accessMonitor && r.needs <= granted {
 			m.Handle(r.pattern, r.handler)
 		}
 	}
@@ -120,5 +120,5 @@ func (t routeTable) grant(granted access, refuse http.HandlerFunc) http.Handler 
 }
 
 func notFound(w http.ResponseWriter, r *http.Request) {
-	fail(w, fmt.Errorf("%w: nothing is at %s %.100q", ErrRequest, r.Method, r.URL.Path))
+	writeError(w, fmt.Errorf("%w: nothing is at %s %.100q", ErrRequest, r.Method, r.URL.Path))
 }

@@ -37,13 +37,13 @@ func TestAccessToEveryRoute(t *testing.T) {
 	for i, row := range routes {
 		routes[i].handler = http.HandlerFunc(func(http.ResponseWriter, *http.Request) { reached = row.pattern })
 	}
-	withDoor := routes.behind(doorOf(t, "all", "reads"))
+	withDoor := routes.tcpHandler(doorOf(t, "all", "reads"))
 	for _, row := range routes {
 		method, path, _ := strings.Cut(row.pattern, " ")
 		path = strings.NewReplacer("{$}", "", "{", "", "...}", "", "}", "").Replace(path)
 		isProbe := slices.Contains([]string{"/metrics", "/healthz", "/readyz"}, path)
 		isPage := path == "/" || path == "/dashboard/" || pageNames[path]
-		byTCP := row.needs != administers
+		byTCP := row.needs != accessAdmin
 		if row.needs == 0 {
 			t.Errorf("%s has no rule of access", row.pattern)
 		}
@@ -58,8 +58,8 @@ func TestAccessToEveryRoute(t *testing.T) {
 			{"a wrong token", "guess", withDoor, isPage || path == "/healthz"},
 			{"the token for reading", "reads", withDoor, byTCP && method == http.MethodGet},
 			{"the token", "all", withDoor, byTCP},
-			{"a port without a token", "", routes.behind(nil), byTCP},
-			{"the socket", "", routes.grant(administers, notFound), true},
+			{"a port without a token", "", routes.tcpHandler(nil), byTCP},
+			{"the socket", "", routes.grant(accessAdmin, notFound), true},
 		} {
 			r := httptest.NewRequest(method, "http://localhost"+path, nil)
 			r.Header.Set("Authorization", "Bearer "+caller.token)
@@ -74,7 +74,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 
 func TestRouteWithoutRuleIsNotServed(t *testing.T) {
 	routes := routeTable{{pattern: "GET /new", handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}}
-	if w := ask(routes.grant(administers, notFound), "GET", "/new", ""); w.Code != http.StatusBadRequest {
+	if w := ask(routes.grant(accessAdmin, notFound), "GET", "/new", ""); w.Code != http.StatusBadRequest {
 		t.Errorf("status %d", w.Code)
 	}
 }

@@ -48,7 +48,7 @@ func userDir(xdg, usual, temporary string) string {
 	default:
 		return filepath.Join(xdg, "lateral")
 	}
-	if !hasSockets(own) && hasSockets(other) && trusted(other) == nil {
+	if !hasSockets(own) && hasSockets(other) && checkRuntimeDir(other) == nil {
 		return other
 	}
 	return own
@@ -63,12 +63,12 @@ func makeDir(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return fmt.Errorf("runtime directory: %w", err)
 	}
-	return trusted(dir)
+	return checkRuntimeDir(dir)
 }
 
-// trusted refuses a directory in which other users could replace the socket of a service. One
+// checkRuntimeDir refuses a directory in which other users could replace the socket of a service. One
 // that does not exist is accepted.
-func trusted(dir string) error {
+func checkRuntimeDir(dir string) error {
 	st, err := os.Stat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -36,12 +36,12 @@ func (f *Front) rotate(r *http.Request) (any, error) {
 
 // Secret returns the secrets that the service accepts.
 func (c *Client) Secret(ctx context.Context) (s Secret, err error) {
-	err = c.ask(ctx, http.MethodGet, "/v1/secret", nil, &s)
+	err = c.requestJSON(ctx, http.MethodGet, "/v1/secret", nil, &s)
 	return s, err
 }
 
 // Rotate begins to replace the cluster's secret, and returns the new one.
 func (c *Client) Rotate(ctx context.Context) (s Secret, err error) {
-	err = c.ask(ctx, http.MethodPost, "/v1/rotate", nil, &s)
+	err = c.requestJSON(ctx, http.MethodPost, "/v1/rotate", nil, &s)
 	return s, err
 }

@@ -23,7 +23,7 @@ func (f *Front) verify(r *http.Request) (any, error) {
 			err = fmt.Errorf("%w: option %.40q, where verify has region, repair", ErrRequest, name)
 		}
 	}
-	repair, flagErr := flag(q, "repair")
+	repair, flagErr := boolOption(q, "repair")
 	if err := cmp.Or(err, flagErr); err != nil {
 		return nil, err
 	}
@@ -43,13 +43,13 @@ func (f *Front) survey(r *http.Request) (any, error) {
 
 // java answers with what Java nodes hold: keys, or with values complete elements.
 func (f *Front) java(r *http.Request) (any, error) {
-	c, err := command(r, cache.GetMatching)
+	c, err := parseCommand(r, cache.GetMatching)
 	if err == nil {
-		err = f.mayName(r, c.Region)
+		err = f.checkRegionAccess(r, c.Region)
 	}
 	if err == nil {
 		var values bool
-		if values, err = flag(r.URL.Query(), "values"); !values {
+		if values, err = boolOption(r.URL.Query(), "values"); !values {
 			c.Op = cache.Keys
 		}
 	}
@@ -72,8 +72,8 @@ func (f *Front) java(r *http.Request) (any, error) {
 	return out, nil
 }
 
-func (f *Front) why(r *http.Request) (any, error) {
-	c, err := command(r, cache.Get)
+func (f *Front) explainKey(r *http.Request) (any, error) {
+	c, err := parseCommand(r, cache.Get)
 	if err != nil {
 		return nil, err
 	}

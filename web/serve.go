@@ -15,11 +15,11 @@ import (
 
 // Limits of requests; see the package comment.
 const (
-	maxHeader  = 256 << 10              // bytes: a key of 64 KiB may be escaped threefold
-	maxBody    = cache.MaxValue         // bytes: a value
-	maxAct     = 6*cache.MaxKey + 4<<10 // bytes of an action of the dashboard: JSON writes a byte of a key as six at most
-	maxLevel   = 16                     // bytes of the name of a log level
-	maxRefusal = 64 << 10               // bytes of a failure, as a client reads it
+	maxHeader      = 256 << 10              // bytes: a key of 64 KiB may be escaped threefold
+	maxBody        = cache.MaxValue         // bytes: a value
+	maxAct         = 6*cache.MaxKey + 4<<10 // bytes of an action of the dashboard: JSON writes a byte of a key as six at most
+	maxLevel       = 16                     // bytes of the name of a log level
+	maxFailureBody = 64 << 10               // bytes of a failure, as a client reads it
 )
 
 // Time limits of a connection.
@@ -48,7 +48,7 @@ func (f *Front) serve(ctx context.Context, ln net.Listener, handler http.Handler
 	}
 	fresh := &newConns{all: map[net.Conn]bool{}}
 	s := &http.Server{Handler: handler, ConnState: fresh.track, MaxHeaderBytes: maxHeader, ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout,
-		WriteTimeout: readTimeout, IdleTimeout: idleTimeout, BaseContext: func(net.Listener) context.Context { return withEnd(ctx) }, ConnContext: withConn,
+		WriteTimeout: readTimeout, IdleTimeout: idleTimeout, BaseContext: func(net.Listener) context.Context { return withShutdownSignal(ctx) }, ConnContext: withConn,
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug)}
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(ln) }()

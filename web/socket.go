@@ -16,8 +16,8 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// suffix of a service's socket.
-const suffix = ".sock"
+// socketSuffix of a service's socket.
+const socketSuffix = ".sock"
 
 // viewSuffix of the socket for the read-only dashboard. It is no longer than the other.
 const viewSuffix = ".view"
@@ -26,8 +26,8 @@ const viewSuffix = ".view"
 // 104 elsewhere, with a NUL).
 const maxSocket = 103
 
-// inTmp has the length of the temporary name under which bind makes a socket.
-const inTmp = "/.1234567890/s"
+// tmpSocketPattern has the length of the temporary name under which bind makes a socket.
+const tmpSocketPattern = "/.1234567890/s"
 
 var serviceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
@@ -41,8 +41,8 @@ func Listen(dir, service string) (net.Listener, error) {
 	if !serviceName.MatchString(service) {
 		return nil, fmt.Errorf("service name %.80q: it names a socket, so it has 1 to 64 letters, digits, dots, dashes and underscores, and starts with a letter or digit", service)
 	}
-	path := filepath.Join(dir, service+suffix)
-	if n := max(len(path), len(dir)+len(inTmp)); n > maxSocket {
+	path := filepath.Join(dir, service+socketSuffix)
+	if n := max(len(path), len(dir)+len(tmpSocketPattern)); n > maxSocket {
 		return nil, fmt.Errorf("socket %s: its path is %d bytes too long for a socket", path, n-maxSocket)
 	}
 	if err := makeDir(dir); err != nil {
@@ -89,20 +89,20 @@ func bind(dir, path string) (net.Listener, error) {
 		ln.Close()
 		return nil, fmt.Errorf("socket %s: %w", path, err)
 	}
-	return &socket{ln, path}, nil
+	return &unixListener{ln, path}, nil
 }
 
-// A socket removes its file when it is closed.
-type socket struct {
+// A unixListener removes its file when it is closed.
+type unixListener struct {
 	*net.UnixListener
 	path string
 }
 
 // Addr returns the path of the socket.
-func (s *socket) Addr() net.Addr { return &net.UnixAddr{Name: s.path, Net: "unix"} }
+func (s *unixListener) Addr() net.Addr { return &net.UnixAddr{Name: s.path, Net: "unix"} }
 
 // Close implements net.Listener.
-func (s *socket) Close() error {
+func (s *unixListener) Close() error {
 	// Remove the file first: until the listener is closed, a successor sees that this service
 	// is running.
 	if err := os.Remove(s.path); errors.Is(err, fs.ErrNotExist) {
@@ -116,17 +116,17 @@ func (s *socket) Close() error {
 // Sockets of dead processes are removed if permissions allow it. A directory that does not
 // exist has no services.
 func Discover(dir string) ([]*Client, error) {
-	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*"+suffix))
+	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*"+socketSuffix))
 	if err != nil {
 		return nil, fmt.Errorf("runtime directory %s: %w", dir, err)
 	}
-	if err := trusted(dir); err != nil {
+	if err := checkRuntimeDir(dir); err != nil {
 		return nil, err
 	}
 	slices.Sort(paths)
 	var cs []*Client
 	for _, p := range paths {
-		name := strings.TrimSuffix(filepath.Base(p), suffix)
+		name := strings.TrimSuffix(filepath.Base(p), socketSuffix)
 		if !serviceName.MatchString(name) {
 			continue
 		}

@@ -75,14 +75,14 @@ func cellText(member string) string {
 	if !utf8.ValidString(member) {
 		text = "0x" + hex.EncodeToString([]byte(member[:min(len(member), maxCell)]))
 	}
-	if short, cut := start(text, maxCell); cut {
+	if short, cut := truncateUTF8(text, maxCell); cut {
 		return short + " …"
 	}
 	return text
 }
 
-// listed returns a key for a list, with its facts if there is a Browser and the key still exists.
-func (b *board) listed(region, key string) Listed {
+// listedKey returns a key for a list, with its facts if there is a Browser and the key still exists.
+func (b *dashboardHandler) listedKey(region, key string) Listed {
 	k := Listed{ID: idOf(key), Name: nameOf(key, maxText)}
 	if b.Browser == nil {
 		return k
@@ -109,23 +109,23 @@ type Folder struct {
 	Bytes int64 `json:"bytes,omitempty"` // of those keys, with their overhead
 }
 
-// A branch is the keys that continue a prefix alike, up to the next colon.
-type branch struct {
+// A keyBranch is the keys that continue a prefix alike, up to the next colon.
+type keyBranch struct {
 	keys  int
 	bytes int64
 	first string
 }
 
-// A sorter puts the keys with a prefix into branches.
-type sorter struct {
+// A keyGrouper puts the keys with a prefix into branches.
+type keyGrouper struct {
 	prefix   string
-	branches map[string]*branch // by their prefix
-	leaves   []string           // keys without a further colon; at most maxBranches
+	branches map[string]*keyBranch // by their prefix
+	leaves   []string              // keys without a further colon; at most maxBranches
 	matched  int
 }
 
 // addAll adds the keys that have the prefix. sizes may be nil.
-func (s *sorter) addAll(keys []string, sizes func(keys []string) []int64) {
+func (s *keyGrouper) addAll(keys []string, sizes func(keys []string) []int64) {
 	keys = slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(cache.KeyText(key), s.prefix) })
 	bytes := make([]int64, len(keys))
 	if sizes != nil {
@@ -136,7 +136,7 @@ func (s *sorter) addAll(keys []string, sizes func(keys []string) []int64) {
 	}
 }
 
-func (s *sorter) add(key string, bytes int64) {
+func (s *keyGrouper) add(key string, bytes int64) {
 	text := cache.KeyText(key)
 	rest := text[len(s.prefix):]
 	s.matched++
@@ -154,12 +154,12 @@ func (s *sorter) add(key string, bytes int64) {
 		b.keys++
 		b.bytes += bytes
 	} else if len(s.branches) < maxBranches {
-		s.branches[prefix] = &branch{1, bytes, key}
+		s.branches[prefix] = &keyBranch{1, bytes, key}
 	}
 }
 
 // finish returns the largest branches, and the keys that are shown by themselves.
-func (s *sorter) finish() (folders []Folder, keys []string) {
+func (s *keyGrouper) finish() (folders []Folder, keys []string) {
 	keys, folders = s.leaves, []Folder{}
 	larger := func(a, b string) int { return cmp.Or(s.branches[b].keys-s.branches[a].keys, strings.Compare(a, b)) }
 	for _, prefix := range slices.SortedFunc(maps.Keys(s.branches), larger) {
@@ -175,7 +175,7 @@ func (s *sorter) finish() (folders []Folder, keys []string) {
 }
 
 // tree answers with a TreeLevel. The keys are in the order of their hashes, so a part of a region is a fair sample.
-func (b *board) tree(r *http.Request) (any, error) {
+func (b *dashboardHandler) tree(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	region := q.Get("region")
 	prefix, prefixErr := base64.RawURLEncoding.DecodeString(q.Get("prefix"))
@@ -183,10 +183,10 @@ func (b *board) tree(r *http.Request) (any, error) {
 	if prefixErr != nil || cursorErr != nil {
 		return nil, fmt.Errorf("%w: prefix and cursor are those of an earlier answer", ErrRequest)
 	}
-	if err := b.front.known(region); err != nil {
+	if err := b.front.checkRegionExists(region); err != nil {
 		return nil, err
 	}
-	s := sorter{prefix: string(prefix), branches: map[string]*branch{}}
+	s := keyGrouper{prefix: string(prefix), branches: map[string]*keyBranch{}}
 	var sizes func(keys []string) []int64
 	if b.Browser.Bytes != nil {
 		sizes = func(keys []string) []int64 { return b.Browser.Bytes(region, keys) }
@@ -210,7 +210,7 @@ func (b *board) tree(r *http.Request) (any, error) {
 		level.Omitted -= f.Keys
 	}
 	for _, key := range keys {
-		level.Keys = append(level.Keys, b.listed(region, key))
+		level.Keys = append(level.Keys, b.listedKey(region, key))
 	}
 	return level, nil
 }

@@ -26,12 +26,12 @@ func rankedKeyOf(k history.Key) rankedKey {
 }
 
 // regionOf reads the optional parameter that limits a request to one region. A light host may not have opened a database yet.
-func (b *board) regionOf(r *http.Request) (string, error) {
+func (b *dashboardHandler) regionOf(r *http.Request) (string, error) {
 	region := r.URL.Query().Get("region")
 	if region == "" || textfmt.IsDatabase(region) {
 		return region, nil
 	}
-	return region, b.front.known(region)
+	return region, b.front.checkRegionExists(region)
 }
 
 // A usage is a history.Usage with keys in readable form.
@@ -57,7 +57,7 @@ type largeKey struct {
 	Bytes int64  `json:"bytes"`
 }
 
-func (b *board) usage(r *http.Request) (any, error) {
+func (b *dashboardHandler) usage(r *http.Request) (any, error) {
 	region, err := b.regionOf(r)
 	if err != nil {
 		return nil, err
@@ -104,7 +104,7 @@ func trafficOf(t history.Traffic) traffic {
 	return out
 }
 
-func (b *board) activity(r *http.Request) (any, error) {
+func (b *dashboardHandler) activity(r *http.Request) (any, error) {
 	region, err := b.regionOf(r)
 	if err != nil {
 		return nil, err

@@ -20,16 +20,16 @@ import (
 
 // ServeMetrics is Serve for a TCP listener that offers metrics and probes to everyone, and nothing else.
 func (f *Front) ServeMetrics(ctx context.Context, ln net.Listener, log *slog.Logger) error {
-	return f.serve(ctx, limit(ln, maxConns, maxConnsOfOne), f.routes().forMetrics(), log)
+	return f.serve(ctx, newLimitListener(ln, maxConns, maxConnsPerIP), f.routes().forMetrics(), log)
 }
 
 // forMetrics answers under any host name, since a scraper may know the machine by one.
 func (t routeTable) forMetrics() http.Handler {
-	return guard(t.grant(monitors, refuseAllButMetrics), func(*http.Request) bool { return false })
+	return browserGuard(t.grant(accessMonitor, refuseAllButMetrics), func(*http.Request) bool { return false })
 }
 
 func refuseAllButMetrics(w http.ResponseWriter, r *http.Request) {
-	refuse(w, &Failure{Status: http.StatusNotFound, Code: "metrics_only", Saw: fmt.Sprintf("%s %.100q", r.Method, r.URL.Path),
+	writeFailure(w, &Failure{Status: http.StatusNotFound, Code: "metrics_only", Saw: fmt.Sprintf("%s %.100q", r.Method, r.URL.Path),
 		Why: "this port serves only /metrics, /healthz and /readyz", Do: "use --http for the HTTP API and the dashboard"})
 }
 
@@ -86,9 +86,9 @@ func (p *prober) probe() <-chan struct{} {
 func (p *prober) alive(w http.ResponseWriter, r *http.Request) {
 	select {
 	case <-p.probe():
-		answer(w, http.StatusOK, Alive{true})
+		writeJSON(w, http.StatusOK, Alive{true})
 	case <-time.After(probeTimeout):
-		fail(w, fmt.Errorf("%w within %v", errHangs, probeTimeout))
+		writeError(w, fmt.Errorf("%w within %v", errHangs, probeTimeout))
 	case <-r.Context().Done():
 	}
 }
@@ -120,12 +120,12 @@ func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 		disk = slices.Concat(p.Problems, p.Warnings)
 	}
 	if len(reasons) == 0 {
-		answer(w, http.StatusOK, Ready{Ready: true, Notes: st.Alone(), Disk: disk})
+		writeJSON(w, http.StatusOK, Ready{Ready: true, Notes: st.Alone(), Disk: disk})
 		return
 	}
 	serves := health.Serves(&st, reasons)
 	if serves && r.URL.Query().Has("serving") {
-		answer(w, http.StatusOK, Ready{Serves: true, Reasons: reasons, Disk: disk})
+		writeJSON(w, http.StatusOK, Ready{Serves: true, Reasons: reasons, Disk: disk})
 		return
 	}
 	var why []string
@@ -133,6 +133,6 @@ func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 		why = append(why, x.String())
 	}
 	failure := failureOf(fmt.Errorf("%w: %s", cache.ErrNotReady, strings.Join(why, "; ")))
-	failure.advise(w)
-	answer(w, failure.Status, Ready{Serves: serves, Reasons: reasons, Error: failure, Disk: disk})
+	failure.setRetryAfter(w)
+	writeJSON(w, failure.Status, Ready{Serves: serves, Reasons: reasons, Error: failure, Disk: disk})
 }

@@ -125,7 +125,7 @@ func TestForgetByHTTP(t *testing.T) {
 	if code, body := asked(f.Admin(), "POST", "/v1/forget", "h/s"); code != 404 || !strings.Contains(body, "no_member") {
 		t.Errorf("no such member: %d %s", code, body)
 	}
-	if code, body := asked(f.Admin(), "POST", "/v1/forget", strings.Repeat("x", longestMember+1)); code != 400 || !strings.Contains(body, "767 bytes") {
+	if code, body := asked(f.Admin(), "POST", "/v1/forget", strings.Repeat("x", maxMemberName+1)); code != 400 || !strings.Contains(body, "767 bytes") {
 		t.Errorf("too long: %d %s", code, body)
 	}
 }
