@@ -14,7 +14,8 @@ func (f *Front) acknowledge(r *http.Request) (any, error) {
 	return append([]cache.Partition{}, ended...), err
 }
 
-// Acknowledge is lateral.Node.Acknowledge at the service.
+// Acknowledge clears the alerts about past network partitions, and returns those partitions. See
+// lateral.Node.Acknowledge.
 func (c *Client) Acknowledge(ctx context.Context) (ended []cache.Partition, err error) {
 	err = c.requestJSON(ctx, http.MethodPost, "/v1/acknowledge", nil, &ended)
 	return ended, err

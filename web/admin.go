@@ -14,8 +14,9 @@ import (
 	"time"
 )
 
-// Admin returns Handler with what only those who run the service may use: profiles, which show
-// what is in memory, the log level, and changes of members and hosts.
+// Admin returns a handler with all routes of Handler, plus the routes that only the service's
+// operator may use: profiles, which expose the contents of memory, the log level, and changes to
+// members and hosts.
 func (f *Front) Admin() http.Handler {
 	return browserGuard(f.routes().grant(accessAdmin, notFound), overSocket)
 }
@@ -26,10 +27,10 @@ type Level interface {
 	Set(slog.Level)
 }
 
-// LogLevel is a Level as JSON: debug, info, warn or error.
+// LogLevel is the JSON form of a Level: debug, info, warn or error.
 type LogLevel struct {
 	Level string `json:"level"`
-	Was   string `json:"was,omitempty"` // before it was changed
+	Was   string `json:"was,omitempty"` // the previous level, in the response to a change
 }
 
 func levelText(l slog.Level) string { return strings.ToLower(l.String()) }
@@ -38,7 +39,7 @@ func (f *Front) level(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, LogLevel{Level: levelText(f.Level.Level())})
 }
 
-// setLevel takes one word.
+// setLevel sets the log level to the name in the request body.
 func (f *Front) setLevel(w http.ResponseWriter, r *http.Request) {
 	word, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxLevel))
 	var l slog.Level
@@ -61,7 +62,8 @@ func (c *Client) SetLogLevel(ctx context.Context, level string) (l LogLevel, err
 	return l, c.requestJSON(ctx, http.MethodPut, "/v1/loglevel", strings.NewReader(level), &l)
 }
 
-// blockProfile records waits only for the seconds that a request names, since that slows them down.
+// blockProfile serves the block profile. It enables block profiling only for the duration of the
+// request, because profiling slows down blocking operations.
 func blockProfile(w http.ResponseWriter, r *http.Request) {
 	runtime.SetBlockProfileRate(int(10 * time.Microsecond))
 	defer runtime.SetBlockProfileRate(0)

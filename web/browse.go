@@ -20,42 +20,44 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// Limits of what a page shows.
+// Limits on what the dashboard shows.
 const (
 	defaultKeys = 200
 	maxKeys     = 2000
-	maxText     = 64 << 10 // of a value as text
-	maxHex      = 4 << 10  // of a value as bytes
+	maxText     = 64 << 10 // bytes of a value that are shown as text
+	maxHex      = 4 << 10  // bytes of a value that are shown as a hex dump
 )
 
-// actionHeader is a header that the page sends with actions. A page of another site can send
-// it only if this server allows it in a CORS preflight, which it never does.
+// actionHeader must be present in a request for a dashboard action. A page from another site could
+// send the header only if this server allowed it in a CORS preflight, which it never does.
 const actionHeader = "Lateral-Action"
 
-// Listing is the answer to a search for keys.
+// Listing is the result of a search for keys.
 type Listing struct {
 	Region string   `json:"region"`
 	Keys   []Listed `json:"keys"`
-	Total  int      `json:"total"` // number of matching keys; Keys has the first of them
+	Total  int      `json:"total"` // the number of matching keys, which may be more than Keys holds
 }
 
-// A Listed key has a readable name, and an ID for requests about it. A name would not do in a
-// URL: browsers normalise dots in paths, and a key need not be UTF-8.
+// Listed describes a key in a list. It has a readable name, and an ID to use in requests about the
+// key. The name is unsuitable for URLs, because browsers normalise dots in paths and a key need not
+// be UTF-8.
 type Listed struct {
 	ID    string `json:"id"`
 	Name  Name   `json:"name"`
 	Facts *Facts `json:"facts,omitempty"` // nil without a Browser
 }
 
-// A Name is a key in readable form. Different keys may have the same.
+// A Name is a key in readable form. Different keys may have the same Name.
 type Name struct {
 	Text   string `json:"key"`
 	Group  string `json:"group,omitempty"`
-	Binary bool   `json:"binary,omitempty"` // it is not text: bytes that cannot be shown are replaced
-	Cut    bool   `json:"cut,omitempty"`    // the key is longer
+	Binary bool   `json:"binary,omitempty"` // the key is not valid UTF-8, and invalid bytes were replaced
+	Cut    bool   `json:"cut,omitempty"`    // the name was truncated
 }
 
-// nameOf returns the name of a key, limited to some bytes.
+// nameOf returns the readable name of a key. The text and the group are each truncated to limit
+// bytes.
 func nameOf(key string, limit int) (n Name) {
 	group, text, ok := cache.SplitGroup(key)
 	if !ok {
@@ -74,10 +76,11 @@ func nameOf(key string, limit int) (n Name) {
 	return n
 }
 
-// idOf encodes the bytes of a key, whatever they are.
+// idOf encodes an arbitrary key as a URL-safe ID.
 func idOf(key string) string { return base64.RawURLEncoding.EncodeToString([]byte(key)) }
 
-// keyOfID is the inverse. Keys that only the region itself makes are refused.
+// keyOfID decodes an ID from idOf. It rejects keys that are empty, too long, or reserved for the
+// region's internal use.
 func keyOfID(id string) (string, error) {
 	raw, err := base64.RawURLEncoding.DecodeString(id)
 	key := string(raw)
@@ -116,10 +119,11 @@ func (b *dashboardHandler) keys(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// requestedElement reads which element a request refers to.
+// requestedElement returns the region and key that the query parameters refer to. The key is given
+// either as id or as key.
 func (b *dashboardHandler) requestedElement(q url.Values) (region, key string, err error) {
 	region, id := q.Get("region"), q.Get("id")
-	if q.Has("key") { // typed by the user: a key that is gone is in no listing
+	if q.Has("key") { // typed by the user, for example because the key is no longer listed
 		id = idOf(cache.PlainKey(q.Get("key")))
 	}
 	if key, err = keyOfID(id); err == nil {
@@ -132,9 +136,9 @@ func (b *dashboardHandler) requestedElement(q url.Values) (region, key string, e
 type Shown struct {
 	Element        // without key and value
 	Name    Name   `json:"name"`
-	Kind    string `json:"kind"` // text, json, tree (Java's, a hash), table (in Facts) or hex
+	Kind    string `json:"kind"` // text, json, tree (a Java value or a hash), table (see Facts) or hex
 	Text    string `json:"text"`
-	Cut     bool   `json:"cut,omitempty"`   // the value is longer
+	Cut     bool   `json:"cut,omitempty"`   // Text was truncated
 	Facts   *Facts `json:"facts,omitempty"` // nil without a Browser
 }
 
@@ -161,9 +165,8 @@ func (b *dashboardHandler) element(r *http.Request) (any, error) {
 	return s, nil
 }
 
-// peekElement finds an element in memory of this node without counting as an access: it neither keeps
-// the element alive nor counts as a hit. Exception: without a Browser, a key that no pattern can
-// match is read by a normal Get.
+// peekElement returns an element from this node's memory without counting as an access, so it
+// neither resets the idle time nor counts as a hit.
 func (b *dashboardHandler) peekElement(r *http.Request, region, key string) (cache.Element, error) {
 	if b.Browser != nil {
 		e, found := b.Browser.Peek(region, key)
@@ -172,6 +175,9 @@ func (b *dashboardHandler) peekElement(r *http.Request, region, key string) (cac
 		}
 		return e, nil
 	}
+	// Without a Browser, search with a pattern that matches just this key, since that is not an
+	// access. A key that is not UTF-8 cannot be written as a pattern, so it is read with a normal
+	// Get, which does count.
 	c := cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Region: region, Pattern: regexp.QuoteMeta(cache.KeyText(key))}
 	if !utf8.ValidString(c.Pattern) {
 		c.Op, c.Key, c.Pattern = cache.Get, key, ""
@@ -191,7 +197,8 @@ func (b *dashboardHandler) peekElement(r *http.Request, region, key string) (cac
 	return cache.Element{}, missError(cache.Command{Region: region, Key: key})
 }
 
-// formatValue converts a value to text.
+// formatValue converts a value to text for display. kind is as in Shown.Kind, and cut reports
+// whether the text was truncated.
 func (b *dashboardHandler) formatValue(v cache.Value) (kind, text string, cut bool) {
 	if b.Tree != nil {
 		if text, ok := b.Tree(v); ok {
@@ -211,7 +218,8 @@ func (b *dashboardHandler) formatValue(v cache.Value) (kind, text string, cut bo
 	return "hex", hex.Dump([]byte(v.Bytes[:n])), n < len(v.Bytes)
 }
 
-// indentedJSON indents a short JSON object or array, and changes nothing else of it.
+// indentedJSON indents text if it is a reasonably small JSON object or array. It changes only
+// whitespace.
 func indentedJSON(text string) (indented string, ok bool) {
 	const maxBrackets = 1000 // the indentation grows with the square of the depth
 	structured := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[")
@@ -223,7 +231,8 @@ func indentedJSON(text string) (indented string, ok bool) {
 	return b.String(), err == nil
 }
 
-// truncateUTF8 returns at most n bytes of valid UTF-8.
+// truncateUTF8 shortens s, which must be valid UTF-8, to at most n bytes without splitting a
+// character. It reports whether s was shortened.
 func truncateUTF8(s string, n int) (string, bool) {
 	if len(s) <= n {
 		return s, false
@@ -246,11 +255,11 @@ func (b *dashboardHandler) explainKey(r *http.Request) (any, error) {
 	}{e, history.Remedy(&e)}, err
 }
 
-// An Action is a change that the page requests, after its user confirmed it.
+// An Action is an operation that the dashboard requests after the user has confirmed it.
 type Action struct {
 	Do     string `json:"do"` // remove, clear, verify, repair, diagnose
 	Region string `json:"region"`
-	ID     string `json:"id,omitempty"` // of the key to remove
+	ID     string `json:"id,omitempty"` // the ID of the key to remove
 }
 
 func (b *dashboardHandler) act(w http.ResponseWriter, r *http.Request) {
@@ -274,12 +283,15 @@ func (b *dashboardHandler) act(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, v)
 }
 
+// perform executes a dashboard action, and returns the body of the response.
 func (b *dashboardHandler) perform(r *http.Request, a *Action) (any, error) {
 	if a.Region != "" || a.Do == "remove" || a.Do == "clear" {
 		if err := b.front.checkRegionExists(a.Region); err != nil {
 			return nil, err
 		}
 	}
+	// verify, repair and diagnose return from within the switch. remove and clear become the
+	// command c.
 	c := cache.Command{Op: cache.RemoveAll, Region: a.Region}
 	switch a.Do {
 	case "verify", "repair":

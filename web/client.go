@@ -24,8 +24,8 @@ type Client struct {
 	http    *http.Client
 }
 
-// NewClient returns a client of the service behind a socket. It connects with the first
-// request.
+// NewClient returns a client for the service that listens on the given Unix socket. It does not
+// connect until the first request.
 func NewClient(service, socket string) *Client {
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		var d net.Dialer
@@ -34,7 +34,7 @@ func NewClient(service, socket string) *Client {
 	return &Client{Service: service, Socket: socket, http: &http.Client{Transport: &http.Transport{DialContext: dial}}}
 }
 
-// Close ends idle connections.
+// Close closes idle connections. The client can still be used afterwards.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Status returns the status of the service.
@@ -63,13 +63,13 @@ func (c *Client) Ready(ctx context.Context) (r Ready, err error) {
 	if err := json.NewDecoder(io.LimitReader(res.Body, 1<<20)).Decode(&r); err != nil {
 		return r, fmt.Errorf("answer of service %s: %w", c.Service, err)
 	}
-	if !r.Ready && len(r.Reasons) == 0 { // some other failure
+	if !r.Ready && len(r.Reasons) == 0 { // the response is an error that is unrelated to readiness
 		return r, fmt.Errorf("answer of service %s: HTTP status %d without a reason", c.Service, res.StatusCode)
 	}
 	return r, nil
 }
 
-// Verify compares the replicas of a region, or with "" of all.
+// Verify compares the replicas of a region, or of all regions if region is "".
 func (c *Client) Verify(ctx context.Context, region string, repair bool) (v cache.Verification, err error) {
 	q := url.Values{}
 	if region != "" {
@@ -89,7 +89,7 @@ func (c *Client) Survey(ctx context.Context) (all []cache.Survey, err error) {
 	return all, err
 }
 
-// Explain returns what all members have under a key.
+// Explain returns what each member holds under a key.
 func (c *Client) Explain(ctx context.Context, region, key string) (e cache.Explanation, err error) {
 	q := url.Values{}
 	name := keySegment(key, q)
@@ -97,7 +97,8 @@ func (c *Client) Explain(ctx context.Context, region, key string) (e cache.Expla
 	return e, err
 }
 
-// AskJava asks Java nodes what they hold of a region: keys, or with values complete elements.
+// AskJava asks the Java nodes which keys of a region they hold. If values is true, it fetches the
+// complete elements.
 func (c *Client) AskJava(ctx context.Context, region, pattern string, values bool) (all []JavaHeld, err error) {
 	q := url.Values{}
 	if pattern != "" {
@@ -110,10 +111,12 @@ func (c *Client) AskJava(ctx context.Context, region, pattern string, values boo
 	return all, err
 }
 
-// Do carries out a command at the service: it is a remote cache.Do. It supports Get, Touch,
-// Take, Put, PutIfAbsent, Update, Remove, RemoveAll, RemoveGroup, RemoveTag and Keys. Errors
-// of the service are *Failure and unwrap to the original error. Of the attributes only tags
-// and lifetimes are sent: of these 0 is the region's own, < 0 is unlimited.
+// Do executes a command on the service, and has the signature of cache.Do. It supports Get, Touch,
+// Take, Put, PutIfAbsent, Update, Remove, RemoveAll, RemoveGroup, RemoveTag and Keys. An error from
+// the service is a *Failure, which unwraps to the original error.
+//
+// Of the command's attributes, only Tags, Eternal, MaxLife and MaxIdle are sent. For the last two,
+// 0 means the region's setting, and a negative value means unlimited.
 func (c *Client) Do(ctx context.Context, cmd cache.Command) (rep cache.Reply, err error) {
 	region, key, q := commandTarget(&cmd)
 	switch cmd.Op {
@@ -139,7 +142,8 @@ func (c *Client) Do(ctx context.Context, cmd cache.Command) (rep cache.Reply, er
 	return rep, err
 }
 
-// Change carries out a put, a removal or a touch at the service. Its answer also tells about the Java nodes.
+// Change executes a put, a removal or a touch on the service. Unlike the reply of Do, its result
+// also reports on the Java nodes.
 func (c *Client) Change(ctx context.Context, cmd cache.Command) (d Done, err error) {
 	region, key, q := commandTarget(&cmd)
 	method, path := http.MethodDelete, "/elements/"+key
@@ -160,6 +164,7 @@ func (c *Client) Change(ctx context.Context, cmd cache.Command) (d Done, err err
 	default:
 		return d, fmt.Errorf("%w: operation %s is not offered over HTTP", ErrRequest, cmd.Op)
 	}
+	// Only the removal of a single key accepts the group parameter.
 	if method == http.MethodDelete && cmd.Op != cache.Remove {
 		q.Del("group")
 	}
@@ -167,7 +172,8 @@ func (c *Client) Change(ctx context.Context, cmd cache.Command) (d Done, err err
 	return d, err
 }
 
-// commandTarget returns the path of a command's region, its key as a segment of a path, and the common options.
+// commandTarget returns the URL path of a command's region, its key as a path segment, and the
+// query parameters that all operations share.
 func commandTarget(cmd *cache.Command) (region, key string, q url.Values) {
 	q = url.Values{}
 	if cmd.Origin == cache.LocalOnly {
@@ -185,7 +191,7 @@ func (c *Client) JavaRemovals(ctx context.Context, region, pattern string) (all 
 	return all, err
 }
 
-// keySegment encodes a key as part of a path; its group becomes an option.
+// keySegment encodes a key as a path segment. If the key is in a group, it adds the group to q.
 func keySegment(key string, q url.Values) string {
 	if g, name, ok := cache.SplitGroup(key); ok {
 		q.Set("group", g)
@@ -194,8 +200,8 @@ func keySegment(key string, q url.Values) string {
 	return escape(cache.KeyText(key))
 }
 
-// escape encodes any text as one segment of a path. Dots alone would be interpreted as
-// directories.
+// escape encodes arbitrary text as one path segment. It also escapes "." and "..", which would
+// otherwise be treated as directories.
 func escape(s string) string {
 	if s == "." || s == ".." {
 		return strings.ReplaceAll(s, ".", "%2E")
@@ -241,6 +247,8 @@ func setTTLOption(q url.Values, name string, d time.Duration) {
 	}
 }
 
+// get requests a value with GET or take, and converts the response to a Reply. A miss is a Reply
+// with Found false, and not an error.
 func (c *Client) get(ctx context.Context, method, key, target string, t cache.Token) (rep cache.Reply, err error) {
 	res, err := c.send(ctx, method, target, nil, t)
 	if errors.Is(err, errMiss) {
@@ -280,7 +288,7 @@ func (c *Client) keys(ctx context.Context, target string) (rep cache.Reply, err 
 	return rep, nil
 }
 
-// requestJSON sends a request and decodes its JSON answer.
+// requestJSON sends a request, and decodes the JSON response into out.
 func (c *Client) requestJSON(ctx context.Context, method, target string, body io.Reader, out any) error {
 	res, err := c.send(ctx, method, target, body, cache.Token{})
 	if err != nil {
@@ -293,7 +301,8 @@ func (c *Client) requestJSON(ctx context.Context, method, target string, body io
 	return nil
 }
 
-// send returns the response if it is a success, otherwise the error in it.
+// send sends a request, with the token t unless t is zero. It returns the response if its status is
+// 200, and otherwise the Failure that the response contains.
 func (c *Client) send(ctx context.Context, method, target string, body io.Reader, t cache.Token) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, "http://lateral"+target, body)
 	if err != nil {
@@ -313,7 +322,7 @@ func (c *Client) send(ctx context.Context, method, target string, body io.Reader
 	return nil, decodeFailure(res.StatusCode, io.LimitReader(res.Body, maxFailureBody))
 }
 
-// decodeFailure decodes an error response.
+// decodeFailure decodes the body of an error response into a *Failure.
 func decodeFailure(status int, r io.Reader) error {
 	var w struct{ Error *Failure }
 	b, err := io.ReadAll(r)

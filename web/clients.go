@@ -14,7 +14,7 @@ import (
 
 // RedisClients are the Redis clients of one service, and their slow commands.
 type RedisClients struct {
-	Served  bool          `json:"served"` // it serves the Redis protocol
+	Served  bool          `json:"served"` // the service has a Redis server
 	Total   int           `json:"total"`
 	Clients []ClientView  `json:"clients"` // the most recently active ones
 	Slow    []SlowCommand `json:"slow"`    // the newest first
@@ -34,7 +34,7 @@ type ClientView struct {
 	Idle     int64  `json:"idle_s"`
 }
 
-// A SlowCommand is an entry of SLOWLOG. Its words are shortened, and have no passwords.
+// A SlowCommand is an entry of SLOWLOG. Its arguments are truncated, and contain no passwords.
 type SlowCommand struct {
 	ID    int64         `json:"id"`
 	At    time.Time     `json:"at"`
@@ -44,16 +44,16 @@ type SlowCommand struct {
 	Name  string        `json:"name"`
 }
 
-// maxClientRows bounds each list of clients and of slow commands.
+// maxClientRows limits the length of each list of clients or slow commands.
 const maxClientRows = 200
 
-// clusterClients are the RedisClients of all hosts.
+// clusterClients combines the RedisClients of all hosts.
 type clusterClients struct {
-	Hosts   int           `json:"hosts"` // that serve the Redis protocol and have answered
+	Hosts   int           `json:"hosts"` // the number of hosts that have a Redis server and answered
 	Total   int           `json:"total"`
 	Clients []hostClient  `json:"clients"` // the most recently active ones
 	Slow    []hostCommand `json:"slow"`    // the newest first
-	Causes  []slowCause   `json:"causes"`  // the one that has taken the most time first
+	Causes  []slowCause   `json:"causes"`  // sorted by total time, largest first
 	Notes   []string      `json:"notes"`   // hosts that are not included, and why
 }
 
@@ -67,7 +67,7 @@ type hostCommand struct {
 	Host string `json:"host"`
 }
 
-// A slowCause sums the entries of the slow logs that have the same command and client.
+// A slowCause sums up the slow log entries that have the same command and client.
 type slowCause struct {
 	Command string        `json:"command"`
 	Client  string        `json:"client"`
@@ -125,7 +125,7 @@ func (all *clusterClients) add(host string, c RedisClients) {
 	}
 }
 
-// finish sums the slow commands, and keeps the rows that are shown.
+// finish computes Causes, and sorts and truncates the lists for display.
 func (all *clusterClients) finish() *clusterClients {
 	all.Causes = firstRows(causesOf(all.Slow))
 	slices.SortStableFunc(all.Clients, func(a, b hostClient) int { return cmp.Compare(a.Idle, b.Idle) })
@@ -154,7 +154,8 @@ func causesOf(slow []hostCommand) (causes []slowCause) {
 	return causes
 }
 
-// client returns the name of the client, or else its address without the port, which differs for each connection.
+// client identifies the command's client by its name, or else by its IP address. The port is left
+// out, because it differs for each connection.
 func (e *SlowCommand) client() string {
 	if e.Name != "" {
 		return e.Name

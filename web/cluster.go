@@ -9,10 +9,12 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// ClusterStatus is the verdict on a cluster, with its hosts, databases and problems. Its JSON form is a stable interface.
+// ClusterStatus is the health of a cluster, with its hosts, databases and problems. Its JSON form
+// is a stable interface.
 type ClusterStatus = health.Status
 
-// cluster asks the peers through the history. A node without one judges by what it sees itself.
+// cluster returns the ClusterStatus. Peers are queried through the history monitor; without a
+// monitor, the result is based on this node's status alone.
 func (f *Front) cluster(r *http.Request) (any, error) {
 	if f.Dashboard == nil || f.Dashboard.History == nil {
 		st := f.Status()
@@ -21,7 +23,8 @@ func (f *Front) cluster(r *http.Request) (any, error) {
 	return f.Dashboard.History.ClusterStatus(r.Context())
 }
 
-// Cluster returns the service's verdict on its cluster. An earlier release fails with ErrRequest.
+// Cluster returns the health of the cluster, as the service sees it. If the service runs a release
+// that lacks this route, the error wraps ErrRequest.
 func (c *Client) Cluster(ctx context.Context) (ClusterStatus, error) {
 	var st ClusterStatus
 	err := c.requestJSON(ctx, http.MethodGet, "/v1/cluster", nil, &st)

@@ -16,7 +16,7 @@ import (
 	"lateral/cache"
 )
 
-// allowedOptions are the query parameters that each operation takes.
+// allowedOptions lists the query parameters that each operation accepts.
 var allowedOptions = map[cache.Op][]string{
 	cache.Get:         {"group", "local"},
 	cache.Touch:       {"group", "local"},
@@ -27,15 +27,17 @@ var allowedOptions = map[cache.Op][]string{
 	cache.RemoveGroup: {"local", "acks"},
 	cache.RemoveTag:   {"local", "acks"},
 	cache.Keys:        {"pattern", "local"},
-	cache.GetMatching: {"pattern", "values"}, // of Java nodes
+	cache.GetMatching: {"pattern", "values"}, // used only to query Java nodes
 }
 
-// parseCommand decodes a request into a command for the node, without the body.
+// parseCommand converts a request's path and query parameters into a command with the operation op.
+// It does not read the body.
 func parseCommand(r *http.Request, op cache.Op) (cache.Command, error) {
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return cache.Command{}, fmt.Errorf("%w: query: %v", ErrRequest, err)
 	}
+	// Reject unknown parameters, so that a typo is not silently ignored.
 	for name := range q {
 		if !slices.Contains(allowedOptions[op], name) {
 			return cache.Command{}, fmt.Errorf("%w: option %.40q, where %s has %s", ErrRequest, name, op, strings.Join(allowedOptions[op], ", "))
@@ -45,6 +47,7 @@ func parseCommand(r *http.Request, op cache.Op) (cache.Command, error) {
 	if len(c.Region) > cache.MaxRegion || c.Region == "" {
 		return c, fmt.Errorf("%w: the name of a region has 1 to %d bytes, this one %d", ErrRequest, cache.MaxRegion, len(c.Region))
 	}
+	// Depending on the operation, c.Key is an element's key, a group or a tag.
 	switch op {
 	case cache.Get, cache.Touch, cache.Take, cache.Put, cache.Remove:
 		text := r.PathValue("key")
@@ -65,7 +68,7 @@ func parseCommand(r *http.Request, op cache.Op) (cache.Command, error) {
 	return c, applyOptions(&c, q)
 }
 
-// boolOption reads an option that is true or false; one without a value is true.
+// boolOption parses a boolean query parameter. A parameter without a value is true.
 func boolOption(q url.Values, name string) (bool, error) {
 	if !q.Has(name) || q.Get(name) == "" {
 		return q.Has(name), nil
@@ -77,8 +80,9 @@ func boolOption(q url.Values, name string) (bool, error) {
 	return on, err
 }
 
-// applyOptions applies the options to a command.
+// applyOptions applies the query parameters to c. The parameters update and if-absent change c.Op.
 func applyOptions(c *cache.Command, q url.Values) error {
+	// is parses a boolean parameter, and remembers the first error in bad.
 	var bad error
 	is := func(name string) bool {
 		on, err := boolOption(q, name)
@@ -116,10 +120,11 @@ func applyOptions(c *cache.Command, q url.Values) error {
 	return errors.Join(bad, applyTTLOptions(c, q, is))
 }
 
-// unlimited is a lifetime without an end, in place of the region's.
+// unlimited is the value of max-life or max-idle that removes the region's limit.
 const unlimited = "unlimited"
 
-// applyTTLOptions stores the lifetimes in the options in c.Attr, which stays nil if there are none.
+// applyTTLOptions stores the parameters eternal, max-life and max-idle in c.Attr. If none is given,
+// c.Attr stays nil. is parses a boolean parameter.
 func applyTTLOptions(c *cache.Command, q url.Values, is func(string) bool) error {
 	if !q.Has("eternal") && !q.Has("max-life") && !q.Has("max-idle") {
 		return nil
@@ -143,7 +148,8 @@ func applyTTLOptions(c *cache.Command, q url.Values, is func(string) bool) error
 	return nil
 }
 
-// overrideTTLs applies the lifetimes of a request to a region's own attributes.
+// overrideTTLs returns the region's attributes with the expiry settings that a request has chosen.
+// A zero MaxLife or MaxIdle keeps the region's value.
 func overrideTTLs(region cache.Attributes, chosen *cache.Attributes) cache.Attributes {
 	region.Eternal = chosen.Eternal
 	if chosen.MaxLife != 0 {

@@ -19,48 +19,54 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// A Dashboard is the web page for people, with the functions that it needs beside those of
-// Front.
+// A Dashboard configures the web page that a Front serves. It holds the functions that the page
+// needs in addition to the Front's.
 type Dashboard struct {
-	// Look returns what is to be shown now. It is called once a second at most, however many
-	// readers there are, and never concurrently.
+	// Look returns the current View. It is called at most once a second, regardless of the number
+	// of readers, and never concurrently.
 	Look func(ctx context.Context) View
-	// Watch opens a queue of events of a region; see lateral.Node.WatchRegion.
+	// Watch subscribes to a region's events, with a queue of the given capacity. See
+	// lateral.Node.WatchRegion.
 	Watch func(region string, room int) (cache.Watcher, error)
-	// Tree returns a value as readable text; ok is false if it is only bytes.
+	// Tree formats a structured value as readable text. ok is false for a value that is just bytes.
 	Tree func(v cache.Value) (text string, ok bool)
-	// Writes reports whether a request may change something. nil: none may.
+	// Writes reports whether a request may make changes. If it is nil, no request may.
 	Writes func(r *http.Request) bool
-	// History is lateral.Node.History. nil: the page has no overview, plots, busiest keys or memory analysis.
+	// History is the result of lateral.Node.History. If it is nil, the page has no overview,
+	// charts, busiest keys or memory analysis.
 	History *history.Monitor
-	// Browser lets the page show keys as a tree, with their types and lifetimes. It may be nil.
+	// Browser lets the page show keys as a tree, with their types and TTLs. It may be nil.
 	Browser *Browser
-	// Clients returns at most so many Redis clients and slow commands. It may be nil.
+	// Clients returns the Redis clients and slow commands, with up to most entries in each list. It
+	// may be nil.
 	Clients func(most int) RedisClients
-	// Diagnose returns what lateral doctor --cluster prints; it may be nil. It makes all
-	// members send and dial, so it is offered only where Writes allows actions.
+	// Diagnose returns the output of lateral doctor --cluster. It may be nil. Because it makes all
+	// members send packets and open connections, it is offered only to requests that Writes allows.
 	Diagnose func(ctx context.Context) (string, error)
 
-	mu       sync.Mutex // guards the fields below
-	frame    *viewFrame // the last
+	mu    sync.Mutex // guards the fields below
+	frame *viewFrame // the latest frame; nil before the first
+	// building is non-nil while a frame is being built, and is closed when that ends.
 	building chan struct{}
-	streams  int
+	// streams is the number of open event streams.
+	streams int
 }
 
-// readOnlyHeader is set by a proxy that gives its users fewer rights than it has itself.
+// readOnlyHeader marks a request as read-only. A proxy sets it to give its users fewer rights than
+// it has itself, and so do the access checks in this package.
 const readOnlyHeader = "Lateral-Read-Only"
 
-// contentSecurityPolicy lets the page load only what comes from this server, and forbids it to turn text into
-// markup.
+// contentSecurityPolicy allows the page to load resources only from this server, and forbids it to
+// turn strings into markup.
 const contentSecurityPolicy = "default-src 'self'; object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
 
 //go:embed dashboard
 var pageFiles embed.FS
 
-// pageTypes are the types of the files that are served, by extension.
+// pageTypes maps the extensions of the dashboard files that are served to their content types.
 var pageTypes = map[string]string{".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 
-// pageNames are the paths of these files.
+// pageNames maps the URL path of each embedded file to whether the file is served.
 var pageNames = func() map[string]bool {
 	names := map[string]bool{}
 	fs.WalkDir(pageFiles, "dashboard", func(name string, _ fs.DirEntry, err error) error {
@@ -70,13 +76,14 @@ var pageNames = func() map[string]bool {
 	return names
 }()
 
-// A dashboardHandler is a dashboard with its Front.
+// A dashboardHandler implements the dashboard's routes, using both the Dashboard and its Front.
 type dashboardHandler struct {
 	*Dashboard
 	front *Front
 }
 
-// dashboardRoutes returns the page and the requests that it makes, if there is one.
+// dashboardRoutes returns the routes for the dashboard's files and for the requests that its page
+// makes. It returns nil if f has no Dashboard.
 func (f *Front) dashboardRoutes() []route {
 	if f.Dashboard == nil {
 		return nil
@@ -110,11 +117,11 @@ func redirectToDashboard(w http.ResponseWriter, _ *http.Request) {
 	w.WriteHeader(http.StatusSeeOther)
 }
 
-// pageHandler serves one file of the page.
+// pageHandler returns a handler for the embedded file name, with the content type kind.
 func pageHandler(name, kind string) http.HandlerFunc {
 	body, err := pageFiles.ReadFile(name)
 	if err != nil {
-		panic(err) // it is embedded in the program
+		panic(err) // cannot happen, because the file is embedded
 	}
 	sum := sha256.Sum256(body)
 	tag := `"` + base64.RawURLEncoding.EncodeToString(sum[:12]) + `"`
@@ -131,23 +138,24 @@ func pageHandler(name, kind string) http.HandlerFunc {
 			return
 		}
 		h.Set("Content-Type", kind)
-		body, _ := pageFiles.ReadFile(name) // again, so that the heap keeps no copy
+		body, _ := pageFiles.ReadFile(name) // read for each request, so that no copy stays on the heap
 		w.Write(body)                       // this fails only if the client has disconnected
 	}
 }
 
-// mayWrite reports whether a request may change something.
+// mayWrite reports whether a request may make changes.
 func (b *dashboardHandler) mayWrite(r *http.Request) bool {
 	return b.Writes != nil && r.Header.Get(readOnlyHeader) == "" && b.Writes(r)
 }
 
-// checkRegionExists refuses regions that do not exist: a command on one would create it.
+// checkRegionExists returns an error if the region does not exist. Handlers call it before a
+// command that would otherwise create the region.
 func (f *Front) checkRegionExists(region string) error {
 	_, err := f.statusOf(region)
 	return err
 }
 
-// A viewFrame is an encoded View, shared by all readers.
+// A viewFrame is a View encoded as JSON, which all readers share.
 type viewFrame struct {
 	number  int
 	at      time.Time
@@ -155,13 +163,15 @@ type viewFrame struct {
 	summary health.Summary
 }
 
-// Limits of calls of Look.
+// Limits on calls of Dashboard.Look.
 const (
-	viewInterval = time.Second     // between two calls
-	lookTimeout  = 2 * time.Second // for one call: services that have not answered by then are shown as such
+	viewInterval = time.Second // the minimum time between two calls
+	// for one call; services that have not answered by then are shown as not answering
+	lookTimeout = 2 * time.Second
 )
 
-// currentFrame returns the current frame. The first reader that needs a new one makes it.
+// currentFrame returns a frame that is less than viewInterval old. The first reader that needs a
+// new frame builds it, and other readers wait for the result.
 func (d *Dashboard) currentFrame(ctx context.Context) (*viewFrame, error) {
 	for {
 		d.mu.Lock()
@@ -185,13 +195,14 @@ func (d *Dashboard) currentFrame(ctx context.Context) (*viewFrame, error) {
 	}
 }
 
-// buildFrame calls Look. Other readers wait for the result, so it continues when its own reader
-// leaves.
+// buildFrame calls Look and publishes the result as the frame after last. It ignores the
+// cancellation of ctx, because other readers may be waiting for the frame.
 func (d *Dashboard) buildFrame(ctx context.Context, last *viewFrame) {
 	f := &viewFrame{number: 1}
 	if last != nil {
 		f.number += last.number
 	}
+	// Wake the waiting readers even if Look panics.
 	defer func() {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -211,6 +222,8 @@ func (d *Dashboard) buildFrame(ctx context.Context, last *viewFrame) {
 	view := d.Look(ctx)
 	view.addLoads(loads)
 	f.summary = health.Summary{Complete: view.Complete, SettingsDiffer: view.SettingsDiffer, Standalone: view.Standalone}
-	data, _ := json.Marshal(view)   // a View has only plain fields
-	f.data, f.at = data, time.Now() // after Look: a slow one is not followed by the next at once
+	data, _ := json.Marshal(view) // a View has only plain fields
+	// Take the time after Look has returned, so that a slow call is not followed immediately by the
+	// next.
+	f.data, f.at = data, time.Now()
 }

@@ -14,15 +14,17 @@ import (
 	"lateral/secret"
 )
 
-// An Entrance configures the TCP listener of a Front and access to it.
+// An Entrance configures authentication and TLS for a Front's TCP listener.
 type Entrance struct {
-	// Door checks bearer tokens; nil gives everyone full access, which is for loopback.
+	// Door checks bearer tokens. If it is nil, every client has full access, which is suitable only
+	// for loopback listeners.
 	Door *secret.Door
-	TLS  *tls.Config // nil: none
+	TLS  *tls.Config // nil disables TLS
 }
 
-// ServeTCP is Serve for a TCP listener with access control. What is only for the socket is not
-// served.
+// ServeTCP serves the HTTP API on a TCP listener, with the access control in e, until ctx is done
+// or the listener fails. It then closes the listener, as Serve does. The administrative routes of
+// the Unix socket are not served.
 func (f *Front) ServeTCP(ctx context.Context, ln net.Listener, e Entrance, log *slog.Logger) error {
 	ln = net.Listener(newLimitListener(ln, maxConns, maxConnsPerIP))
 	if e.TLS != nil {
@@ -31,7 +33,8 @@ func (f *Front) ServeTCP(ctx context.Context, ln net.Listener, e Entrance, log *
 	return f.serve(ctx, ln, f.routes().tcpHandler(e.Door), log)
 }
 
-// tcpHandler returns the handler of a TCP listener with a Door, or without one.
+// tcpHandler returns the handler for a TCP listener. If d is nil, it requires a local Host header
+// instead of a token.
 func (t routeTable) tcpHandler(d *secret.Door) http.Handler {
 	h := t.grant(accessWrite, notFound)
 	if d == nil {
@@ -43,7 +46,8 @@ func (t routeTable) tcpHandler(d *secret.Door) http.Handler {
 	return browserGuard(requireToken(d, t.grant(accessRead, refuseReader), h), func(*http.Request) bool { return false })
 }
 
-// requireToken admits requests with a valid token, as far as its rights go.
+// requireToken returns a handler that checks the bearer token, and passes the request to forReader
+// or forWriter according to the token's rights. Public requests need no token.
 func requireToken(d *secret.Door, forReader, forWriter http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isPublicRequest(r) {
@@ -51,7 +55,9 @@ func requireToken(d *secret.Door, forReader, forWriter http.Handler) http.Handle
 			return
 		}
 		word, bearer := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-		if !bearer || word == "" { // no failed attempt: a browser sends its first request without a token
+		// A missing token does not count as a failed guess, because a browser sends its first
+		// request without one.
+		if !bearer || word == "" {
 			rejectUnauthenticated(w, http.StatusUnauthorized, "no token", "")
 			return
 		}
@@ -74,7 +80,7 @@ func requireToken(d *secret.Door, forReader, forWriter http.Handler) http.Handle
 	})
 }
 
-// refuseReader answers a request that has no route for the token for reading.
+// refuseReader answers a request that matches none of the routes that the read-only token allows.
 func refuseReader(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		notFound(w, r)
@@ -84,8 +90,8 @@ func refuseReader(w http.ResponseWriter, r *http.Request) {
 		Why: "it may look and change nothing", Do: "use the token of --http-token-file"})
 }
 
-// isPublicRequest reports whether a request needs no token: those for the health of the process, and the
-// page with which a browser asks for a token. Neither reveals anything.
+// isPublicRequest reports whether r needs no token. That applies to /healthz and to the dashboard's
+// static files, with which a browser prompts for the token. Neither reveals any data.
 func isPublicRequest(r *http.Request) bool {
 	if r.Method != http.MethodGet {
 		return false
@@ -93,8 +99,8 @@ func isPublicRequest(r *http.Request) bool {
 	return r.URL.Path == "/healthz" || r.URL.Path == "/" || r.URL.Path == "/dashboard/" || pageNames[r.URL.Path]
 }
 
-// rejectUnauthenticated refuses a request without a valid token and closes the connection, so that an
-// unauthenticated client cannot hold many.
+// rejectUnauthenticated rejects a request that has no valid token. It closes the connection, so
+// that an unauthenticated client cannot keep many connections open.
 func rejectUnauthenticated(w http.ResponseWriter, status int, saw, more string) {
 	w.Header().Set("WWW-Authenticate", "Bearer")
 	w.Header().Set("Connection", "close")

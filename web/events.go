@@ -10,35 +10,37 @@ import (
 	"time"
 )
 
-// Limits of streams.
+// Limits on event streams.
 const (
 	maxStreams         = 16                     // concurrent streams
 	streamWriteTimeout = 5 * time.Second        // for one write; slower readers are disconnected
 	feedPeriod         = 250 * time.Millisecond // between two batches of the feed
 )
 
-// shutdownKey is the key in the context for the channel that is closed when Serve ends.
+// shutdownKey is the context key for a channel that is closed when the server starts to shut down.
 type shutdownKey struct{}
 
-// withShutdownSignal returns a context for requests which is not cancelled when Serve ends, so that they
-// can finish; streams watch the channel in it and end at once.
+// withShutdownSignal returns the base context for requests. It is not cancelled with ctx, so that
+// requests in progress can finish during shutdown. Event streams would never finish, so they watch
+// the channel under shutdownKey and stop immediately.
 func withShutdownSignal(ctx context.Context) context.Context {
 	return context.WithValue(context.WithoutCancel(ctx), shutdownKey{}, ctx.Done())
 }
 
 // Hello is the first event of a stream.
 type Hello struct {
-	Writes bool     `json:"writes"` // this reader may change something
-	Feed   []string `json:"feed"`   // the regions whose changes follow
-	More   int      `json:"more"`   // regions that were asked for beyond the limit
+	Writes bool     `json:"writes"` // this reader may make changes
+	Feed   []string `json:"feed"`   // the regions whose changes the stream reports
+	// the number of requested regions that were left out because of the limit
+	More int `json:"more"`
 
 	History  bool `json:"history,omitempty"`  // the node records a history
 	Diagnose bool `json:"diagnose,omitempty"` // the action diagnose exists
 	Tree     bool `json:"tree,omitempty"`     // there is a Browser
 }
 
-// events streams a View each second, and the changes of the regions that are asked for with
-// feed=REGION; feed alone is all of them.
+// events serves the server-sent event stream. It sends a View every second, and the changes of the
+// regions that are requested with feed=REGION. A bare feed parameter requests all regions.
 func (b *dashboardHandler) events(w http.ResponseWriter, r *http.Request) {
 	if !b.acquireStream() {
 		w.Header().Set("Retry-After", "5")
@@ -59,8 +61,11 @@ func (b *dashboardHandler) events(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	fd := newFeed()
-	defer fd.wait() // after cancel
+	// Deferred calls run in reverse order, so the watchers are cancelled before this waits for
+	// them.
+	defer fd.wait()
 	defer cancel()
+	// Subscribe before writing any output, while an error can still be sent as a normal response.
 	for _, name := range hello.Feed {
 		if err := fd.follow(ctx, b.Watch, name); err != nil {
 			writeError(w, err)
@@ -68,7 +73,7 @@ func (b *dashboardHandler) events(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	s := &eventStream{w: w, c: http.NewResponseController(w)}
-	s.c.SetReadDeadline(time.Time{}) // the deadline for requests would end the stream after a minute
+	s.c.SetReadDeadline(time.Time{}) // the usual read deadline would end the stream after a minute
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
@@ -78,7 +83,7 @@ func (b *dashboardHandler) events(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// acquireStream takes one of the limited number of streams.
+// acquireStream reserves one of the maxStreams streams, and reports whether one was free.
 func (d *Dashboard) acquireStream() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,11 +100,13 @@ func (d *Dashboard) releaseStream() {
 	d.mu.Unlock()
 }
 
-// streamEvents writes events until the reader disconnects, is too slow, or Serve ends.
+// streamEvents writes views and feed batches to s until the reader disconnects or is too slow, or
+// the server shuts down.
 func (b *dashboardHandler) streamEvents(ctx context.Context, s *eventStream, fd *changeFeed) {
 	end, _ := ctx.Value(shutdownKey{}).(<-chan struct{})
 	look := time.NewTimer(0)
 	defer look.Stop()
+	// Without a feed, batch stays nil and never fires.
 	var batch <-chan time.Time
 	if fd.regions > 0 {
 		t := time.NewTicker(feedPeriod)
@@ -119,6 +126,7 @@ func (b *dashboardHandler) streamEvents(ctx context.Context, s *eventStream, fd 
 				err = s.send("feed", events)
 			}
 		case <-look.C:
+			// Send each frame only once, and wake up again when the next frame is due.
 			var f *viewFrame
 			if f, err = b.currentFrame(ctx); err == nil && f.number != sent {
 				sent, err = f.number, s.write("view", f.data)
@@ -133,7 +141,7 @@ func (b *dashboardHandler) streamEvents(ctx context.Context, s *eventStream, fd 
 	}
 }
 
-// A eventStream writes events to one reader.
+// An eventStream writes server-sent events to one reader.
 type eventStream struct {
 	w http.ResponseWriter
 	c *http.ResponseController
@@ -147,9 +155,10 @@ func (s *eventStream) send(event string, v any) error {
 	return s.write(event, data)
 }
 
-// write sends an event. JSON has no line breaks.
+// write sends one event and flushes it. data must not contain line breaks, which holds for compact
+// JSON.
 func (s *eventStream) write(event string, data []byte) error {
-	s.c.SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // only writers of tests do not support it
+	s.c.SetWriteDeadline(time.Now().Add(streamWriteTimeout)) // fails only for the ResponseWriters of tests
 	if _, err := fmt.Fprintf(s.w, "event: %s\ndata: %s\n\n", event, data); err != nil {
 		return err
 	}

@@ -12,16 +12,17 @@ import (
 	"lateral/cache"
 )
 
-// A Failure explains why a request was not carried out.
+// A Failure is the error response of the API. It says what was found (Saw), why that matters (Why),
+// and what to do (Do).
 type Failure struct {
 	Status int    `json:"-"`    // HTTP status
-	Code   string `json:"code"` // for programs
+	Code   string `json:"code"` // a stable identifier for programs
 	Saw    string `json:"saw"`
 	Why    string `json:"why"`
 	Do     string `json:"do"`
 }
 
-// Error returns the three texts.
+// Error joins Saw, Why and Do with semicolons.
 func (f *Failure) Error() string {
 	s := f.Saw
 	for _, t := range []string{f.Why, f.Do} {
@@ -32,7 +33,7 @@ func (f *Failure) Error() string {
 	return s
 }
 
-// Unwrap returns the original error, for errors.Is.
+// Unwrap returns the sentinel error that corresponds to f.Code, for errors.Is.
 func (f *Failure) Unwrap() error {
 	for _, k := range failures {
 		if k.Code == f.Code {
@@ -42,13 +43,13 @@ func (f *Failure) Unwrap() error {
 	return nil
 }
 
-// ErrRequest is wrapped by errors in the request itself.
+// ErrRequest is wrapped by the errors for malformed requests.
 var ErrRequest = errors.New("bad request")
 
-// errMiss is used only within this package: for clients a miss is an answer.
+// errMiss reports a missing key over HTTP. Client.Do converts it to a Reply with Found false.
 var errMiss = errors.New("no such key")
 
-// failures are the kinds of failures. Codes are a stable interface.
+// failures maps each sentinel error to its Failure. The codes are a stable interface.
 var failures = []struct {
 	is error
 	Failure
@@ -121,17 +122,18 @@ func failureOf(err error) *Failure {
 		Why: "the service could not do what was asked", Do: "its log says more"}
 }
 
-// transient are the codes of failures that did nothing, and that pass without a change of the request.
+// transient lists the codes of failures that had no effect, and after which the same request may
+// succeed later.
 var transient = []string{"closed", "loading", "no_majority", "not_ready", "stopping"}
 
-// setRetryAfter tells clients to repeat the request, if that may help.
+// setRetryAfter adds a Retry-After header if the failure is transient.
 func (f *Failure) setRetryAfter(w http.ResponseWriter) {
 	if slices.Contains(transient, f.Code) {
 		w.Header().Set("Retry-After", "1")
 	}
 }
 
-// writeError answers with a failure.
+// writeError responds with the Failure that corresponds to err.
 func writeError(w http.ResponseWriter, err error) {
 	f := failureOf(err)
 	f.setRetryAfter(w)
@@ -146,7 +148,8 @@ func writeJSON(w http.ResponseWriter, status int, v any) {
 	enc.Encode(v) // this fails only if the client has disconnected
 }
 
-// A jsonRoute returns the answer to a request, which is sent as JSON, or the error with which it fails.
+// A jsonRoute is a handler that returns its response as a value, which is sent as JSON. If it
+// returns an error, that is sent as a Failure.
 type jsonRoute func(*http.Request) (any, error)
 
 func (route jsonRoute) ServeHTTP(w http.ResponseWriter, r *http.Request) {

@@ -12,9 +12,9 @@ import (
 	"lateral/cache"
 )
 
-// Limits of a feed.
+// Limits on a feed of changes.
 const (
-	maxFollowed    = 64  // regions
+	maxFollowed    = 64  // regions per feed
 	watchQueueSize = 512 // events of a region that may be queued
 	maxBatch       = 200 // events in a batch; further ones are only counted
 	maxFeedKey     = 200 // bytes of a key that are shown
@@ -22,24 +22,25 @@ const (
 
 // A FeedEvent is a change in a region, without the value.
 type FeedEvent struct {
-	At     time.Time `json:"at"` // when this service reported it
+	At     time.Time `json:"at"` // when this service received the event
 	Region string    `json:"region"`
 	Kind   string    `json:"kind"` // written, removed, expired, evicted, missed
 	Op     string    `json:"op,omitempty"`
 	Name   Name      `json:"name"`
-	Peer   bool      `json:"peer"`           // it was made on another node
-	Node   string    `json:"node,omitempty"` // the id of the node that made it
+	Peer   bool      `json:"peer"`           // the change was made on another node
+	Node   string    `json:"node,omitempty"` // the ID of the node that made the change
 	Bytes  int       `json:"bytes,omitempty"`
 	Stamp  string    `json:"stamp,omitempty"`
 }
 
-// A Batch is some events, in order.
+// A Batch is a list of feed events, oldest first.
 type Batch struct {
 	Events []FeedEvent `json:"events"`
-	Missed int         `json:"missed,omitempty"` // events beyond those in the batch
+	Missed int         `json:"missed,omitempty"` // the number of events that were dropped because the batch was full
 }
 
-// feedRegions returns the regions that a reader asks for; the name "" selects all.
+// feedRegions returns up to maxFollowed of the requested regions, and the number that were left
+// out. The name "" requests all regions.
 func (b *dashboardHandler) feedRegions(asked []string) (names []string, more int, err error) {
 	if !slices.Contains(asked, "") {
 		for _, name := range asked {
@@ -57,7 +58,8 @@ func (b *dashboardHandler) feedRegions(asked []string) (names []string, more int
 	return names[:n], len(names) - n, nil
 }
 
-// A changeFeed collects the events of some regions until they are taken.
+// A changeFeed collects the events of the regions that one stream follows, until the stream takes
+// them.
 type changeFeed struct {
 	regions int
 	wg      sync.WaitGroup
@@ -67,7 +69,7 @@ type changeFeed struct {
 
 func newFeed() *changeFeed { return &changeFeed{batch: Batch{Events: []FeedEvent{}}} }
 
-// follow adds the events of a region until ctx ends.
+// follow starts a goroutine that adds a region's events to the feed until ctx is done.
 func (f *changeFeed) follow(ctx context.Context, watch func(string, int) (cache.Watcher, error), region string) error {
 	w, err := watch(region, watchQueueSize)
 	if err != nil {
@@ -87,7 +89,7 @@ func (f *changeFeed) follow(ctx context.Context, watch func(string, int) (cache.
 	return nil
 }
 
-// wait returns when follow has returned for all regions.
+// wait waits for the goroutines that follow has started.
 func (f *changeFeed) wait() { f.wg.Wait() }
 
 func (f *changeFeed) add(region string, events []cache.Event) {
@@ -103,7 +105,7 @@ func (f *changeFeed) add(region string, events []cache.Event) {
 	}
 }
 
-// take returns the events since the last call.
+// take returns and clears the events that were collected since the last call.
 func (f *changeFeed) take() Batch {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -128,7 +130,7 @@ func feedEvent(now time.Time, region string, e *cache.Event) FeedEvent {
 	return v
 }
 
-// String is for error messages of tests.
+// String formats the event for error messages in tests.
 func (e FeedEvent) String() string {
 	return fmt.Sprintf("%s %s %s/%s peer:%v", e.Region, e.Kind, e.Name.Group, e.Name.Text, e.Peer)
 }

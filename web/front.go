@@ -16,54 +16,64 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A Front answers HTTP requests for one node, through the functions below.
+// A Front serves the HTTP API of one node. It accesses the node only through the functions in its
+// fields.
 type Front struct {
 	Do     cache.Do
 	Status func() cache.Status
-	// Attributes returns those of a region: a put with its own lifetimes keeps the others.
+	// Attributes returns a region's default attributes. A put that sets its own TTL or tags takes
+	// the remaining attributes from there.
 	Attributes func(region string) (cache.Attributes, error)
-	// Verify compares the replicas of a region, or with "" of all; see lateral.Node.
+	// Verify compares the replicas of a region, or of all regions if region is "". See
+	// lateral.Node.Verify.
 	Verify func(ctx context.Context, region string, repair bool) (cache.Verification, error)
 	// Survey tests the connections between all members of the node's groups.
 	Survey func(ctx context.Context) []cache.Survey
-	// Recover is lateral.Node.Recover; nil: exact regions cannot be recovered here.
+	// Recover is lateral.Node.Recover. If it is nil, the routes that recover exact regions are not
+	// served.
 	Recover func(ctx context.Context, region string, confirm bool) (risk string, err error)
 	// Failover is lateral.Node.Failover, for Admin. It may be nil.
 	Failover func(ctx context.Context, name string) (cache.HostStatus, error)
 
 	// Acknowledge is lateral.Node.Acknowledge, for Admin. It may be nil.
 	Acknowledge func() ([]cache.Partition, error)
-	// Explain returns what all linked members have under a key.
+	// Explain returns what each linked member holds under a key.
 	Explain func(ctx context.Context, region, key string) (cache.Explanation, error)
-	// AskJava asks Java nodes what they hold; nil: there are none. See lateral.Node.
+	// AskJava asks the Java nodes what they hold; see lateral.Node.AskJava. It may be nil if there
+	// are no Java nodes.
 	AskJava func(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error)
-	// Resolve is lateral.Node.Resolve; nil: the key of a request is only text.
+	// Resolve is lateral.Node.Resolve, which maps a key's text to the Java keys that it may mean.
+	// If it is nil, the text is used as the key.
 	Resolve func(ctx context.Context, c cache.Command) (cache.Resolution, error)
-	// JavaRemovals is lateral.Node.JavaRemovals; nil: there are none.
+	// JavaRemovals is lateral.Node.JavaRemovals. If it is nil, no removals are reported.
 	JavaRemovals func(region, pattern string) ([]cache.JavaRemoval, error)
-	// Read returns a Java value as text; nil: it is not converted. See Reading.
+	// Read converts a Java value to text. If it is nil, Java values have no text form.
 	Read func(v cache.Value) Reading
-	// Reasons returns why the node is not ready; nil: the reasons follow from its Status.
+	// Reasons returns why the node is not ready. If it is nil, the reasons are derived from the
+	// status alone.
 	Reasons func(*cache.Status) []cache.Reason
-	// Probe returns unless the node hangs; nil: /healthz does not ask the node.
+	// Probe is called by /healthz, and must block if the node hangs. If it is nil, /healthz does
+	// not check the node.
 	Probe   func()
 	Metrics http.Handler // answers scrapes; nil: no metrics
 	Members Members      // nil: members cannot be forgotten here
 	Hosts   Hosts        // nil: the list of hosts cannot be changed here
 	Secrets Secrets      // nil: the secret can be neither read nor rotated here
 	Level   Level        // the log level; nil: it cannot be changed here
-	// Dashboard is the web page for people; nil: none.
+	// Dashboard configures the web page. If it is nil, there is no dashboard.
 	Dashboard *Dashboard
 }
 
-// metaHeader has the metadata of an element beside its value.
+// metaHeader is the response header that carries an element's metadata, while the body carries its
+// value.
 const metaHeader = "Lateral-Element"
 
-// tokenHeader has a token: in responses for the version that was written or read, in gets for
-// the oldest acceptable version.
+// tokenHeader is the header that carries a cache.Token. In a response it identifies the version
+// that was written or read. In a get request it identifies the oldest acceptable version.
 const tokenHeader = "X-Mesh-Stamp"
 
-// Handler returns the interface that the package comment describes.
+// Handler returns a handler for the API that the package comment describes, without the routes that
+// are only for the Unix socket.
 func (f *Front) Handler() http.Handler {
 	return browserGuard(f.routes().grant(accessWrite, notFound), overSocket)
 }
@@ -107,7 +117,8 @@ func (f *Front) keys(r *http.Request) (any, error) {
 	return out, nil
 }
 
-// checkRegionAccess refuses regions that do not exist to read-only clients.
+// checkRegionAccess returns an error if a read-only request refers to a region that does not exist,
+// because the command would create the region.
 func (f *Front) checkRegionAccess(r *http.Request, region string) error {
 	if r.Header.Get(readOnlyHeader) == "" {
 		return nil
@@ -115,7 +126,7 @@ func (f *Front) checkRegionAccess(r *http.Request, region string) error {
 	return f.checkRegionExists(region)
 }
 
-// valueHandler answers with the element that a Get or a Take returns.
+// valueHandler returns the handler for op, a Get or a Take, which responds with the element.
 func (f *Front) valueHandler(op cache.Op) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		c, err := parseCommand(r, op)
@@ -140,7 +151,8 @@ func (f *Front) valueHandler(op cache.Op) http.HandlerFunc {
 	}
 }
 
-// escapeNonASCII escapes JSON so that a header may hold it, including tags in any language.
+// escapeNonASCII escapes the non-ASCII characters in JSON text, such as those in tags, so that the
+// text can be sent in a header.
 func escapeNonASCII(text string) string {
 	var b strings.Builder
 	for _, c := range utf16.Encode([]rune(text)) {
@@ -168,7 +180,8 @@ func (f *Front) put(w http.ResponseWriter, r *http.Request) {
 	f.change(w, r, c)
 }
 
-// completeAttributes fills in all attributes of a put that has its own lifetimes or tags.
+// completeAttributes sets c.Attr for a put that has its own TTL or tags, taking the remaining
+// attributes from the region. For any other put, c.Attr stays nil.
 func (f *Front) completeAttributes(c *cache.Command, tags []string) error {
 	joined, err := cache.JoinTags(tags...)
 	if err != nil || c.Attr == nil && joined == "" {
@@ -183,7 +196,7 @@ func (f *Front) completeAttributes(c *cache.Command, tags []string) error {
 	return err
 }
 
-// touch answers like a change, though it is none.
+// touch marks an element as accessed. It responds with a Done, although it changes no value.
 func (f *Front) touch(r *http.Request) (any, error) {
 	c, err := parseCommand(r, cache.Touch)
 	if err != nil {
@@ -200,7 +213,8 @@ func missError(c cache.Command) error {
 	return fmt.Errorf("%w: %s has nothing under %q", errMiss, textfmt.Region(c.Region), cache.KeyText(c.Key))
 }
 
-// readValue reads a value. The buffer grows as bytes arrive: the declared length is not trusted.
+// readValue reads the request body as a value. It does not trust the declared length, and grows the
+// buffer as bytes arrive.
 func readValue(w http.ResponseWriter, r *http.Request) (string, error) {
 	if r.ContentLength > maxBody {
 		return "", fmt.Errorf("%w: a value of %d bytes, at most %d are allowed", cache.ErrTooLarge, r.ContentLength, maxBody)

@@ -9,11 +9,15 @@ import (
 	"strings"
 )
 
-// browserGuard protects users' browsers from being used against this server: pages of other sites can
-// send it requests, though not read the answers, and with DNS rebinding they could do both.
-// alone reports whether a request is admitted only because it comes from this machine.
+// browserGuard wraps h with protection against attacks through a user's browser. A page from
+// another site can send requests to this server, though it cannot read the responses; with DNS
+// rebinding it could do both.
+//
+// alone reports whether a request is trusted only because it comes from this machine. Such a
+// request must have a local Host header, which defeats DNS rebinding.
 func browserGuard(h http.Handler, alone func(*http.Request) bool) http.Handler {
-	cross := http.NewCrossOriginProtection() // programs send neither Origin nor Sec-Fetch-Site, and pass
+	// programs send neither Origin nor Sec-Fetch-Site, and so pass this check
+	cross := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
 		if alone(r) && !isLocalHostName(r.Host) {
@@ -27,7 +31,9 @@ func browserGuard(h http.Handler, alone func(*http.Request) bool) http.Handler {
 			return
 		}
 		if from := r.Header.Get("Sec-Fetch-Site"); from == "cross-site" || from == "same-site" {
-			r.Header.Set(readOnlyHeader, "true") // a GET on a region that does not exist would create it
+			// Even a GET from another site could create a region that does not exist yet, so mark
+			// it read-only.
+			r.Header.Set(readOnlyHeader, "true")
 		}
 		h.ServeHTTP(w, r)
 	})
@@ -39,8 +45,8 @@ func overSocket(r *http.Request) bool {
 	return ok && a.Network() == "unix"
 }
 
-// isLocalHostName reports whether a Host header names this machine and cannot name another. Client
-// sends "lateral".
+// isLocalHostName reports whether a Host header can refer only to this machine. It accepts
+// "lateral" because Client sends that name.
 func isLocalHostName(host string) bool {
 	name := host
 	if h, _, err := net.SplitHostPort(host); err == nil {
@@ -53,7 +59,7 @@ func isLocalHostName(host string) bool {
 	return name == "" || name == "localhost" || name == "lateral"
 }
 
-// writeFailure answers with a failure that is not an error of the node.
+// writeFailure sends f as the JSON error response, with f's HTTP status.
 func writeFailure(w http.ResponseWriter, f *Failure) {
 	writeJSON(w, f.Status, struct {
 		Error *Failure `json:"error"`

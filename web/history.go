@@ -14,8 +14,9 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// health answers with the overview. With the parameter view, its tiles agree with the last View, which the
-// page shows beside them. It waits for no new one, as a service that hangs would delay the news about itself.
+// health serves the data of the overview page. With the query parameter view, the tiles are
+// adjusted to agree with the latest View, which the page shows next to them. It does not wait for a
+// new View, because a hanging service would then delay the report that it hangs.
 func (b *dashboardHandler) health(w http.ResponseWriter, r *http.Request) {
 	h := b.History.Health(r.Context())
 	b.mu.Lock()
@@ -44,10 +45,12 @@ func (b *dashboardHandler) timeline(r *http.Request) (any, error) {
 	return b.History.Timeline(r.Context(), s)
 }
 
-// maxName bounds names that are forwarded to all members, and keys in rankings.
+// maxName limits the length in bytes of names that are forwarded to all members, and of keys in
+// rankings.
 const maxName = 1024
 
-// intOption reads an optional parameter.
+// intOption parses an integer query parameter in the range from least to most. It returns preset if
+// the parameter is absent.
 func intOption(q url.Values, name string, preset, least, most int64) (int64, error) {
 	if !q.Has(name) {
 		return preset, nil
@@ -59,8 +62,8 @@ func intOption(q url.Values, name string, preset, least, most int64) (int64, err
 	return n, nil
 }
 
-// Dashboard decodes the answer to a GET of a path below /dashboard/, such as "health". These
-// paths are not a stable interface.
+// Dashboard requests a path below /dashboard/, such as "health", and decodes the JSON response into
+// into. These paths are not a stable interface.
 func (c *Client) Dashboard(ctx context.Context, path string, into any) error {
 	return c.requestJSON(ctx, http.MethodGet, "/dashboard/"+path, nil, into)
 }

@@ -10,7 +10,8 @@ import (
 	"lateral/cache"
 )
 
-// Hosts changes the list of hosts of the ordered regions. A *lateral.Node implements it.
+// Hosts changes the cluster's member list, which holds the hosts that share the databases. A
+// *lateral.Node implements it.
 type Hosts interface {
 	RemoveHost(ctx context.Context, name string) (cache.HostStatus, error)
 	Leave(ctx context.Context) error
@@ -18,7 +19,8 @@ type Hosts interface {
 	Takeover(ctx context.Context, confirm bool) (risk string, err error)
 }
 
-// A Takeover is the answer about a host that is to go on without the missing ones.
+// A Takeover is the response to a request that this host continue without the missing hosts. Done
+// is false if the takeover was only described.
 type Takeover struct {
 	Done bool   `json:"done"`
 	Risk string `json:"risk"` // what may be lost
@@ -34,7 +36,7 @@ func (f *Front) reset(r *http.Request) (any, error) {
 	return struct{}{}, f.Hosts.Reset(r.URL.Query().Has("rejoin"))
 }
 
-// takeover describes one for GET, and carries it out for POST.
+// takeover describes the risk of a takeover for GET, and performs the takeover for POST.
 func (f *Front) takeover(r *http.Request) (any, error) {
 	confirm := r.Method == http.MethodPost
 	risk, err := f.Hosts.Takeover(r.Context(), confirm)
@@ -45,18 +47,18 @@ func (f *Front) failover(r *http.Request) (any, error) {
 	return f.Failover(r.Context(), r.URL.Query().Get("host"))
 }
 
-// RemoveHost is lateral.Node.RemoveHost at the service.
+// RemoveHost removes a host from the cluster's member list. See lateral.Node.RemoveHost.
 func (c *Client) RemoveHost(ctx context.Context, name string) (host cache.HostStatus, err error) {
 	err = c.requestJSON(ctx, http.MethodPost, "/v1/remove?host="+url.QueryEscape(name), nil, &host)
 	return host, err
 }
 
-// Leave is lateral.Node.Leave at the service.
+// Leave removes the service's own host from the cluster's member list. See lateral.Node.Leave.
 func (c *Client) Leave(ctx context.Context) error {
 	return c.requestJSON(ctx, http.MethodPost, "/v1/leave", nil, &struct{}{})
 }
 
-// Reset is lateral.Node.Reset at the service.
+// Reset makes the service start as a new host next time. See lateral.Node.Reset.
 func (c *Client) Reset(ctx context.Context, rejoin bool) error {
 	path := "/v1/reset"
 	if rejoin {
@@ -65,7 +67,8 @@ func (c *Client) Reset(ctx context.Context, rejoin bool) error {
 	return c.requestJSON(ctx, http.MethodPost, path, nil, &struct{}{})
 }
 
-// Takeover is lateral.Node.Takeover at the service.
+// Takeover reports what may be lost if the service continues without the missing hosts, and does so
+// if confirm is true. See lateral.Node.Takeover.
 func (c *Client) Takeover(ctx context.Context, confirm bool) (t Takeover, err error) {
 	method := http.MethodGet
 	if confirm {
@@ -75,7 +78,8 @@ func (c *Client) Takeover(ctx context.Context, confirm bool) (t Takeover, err er
 	return t, err
 }
 
-// Failover is lateral.Node.Failover at the service.
+// Failover makes the named host the primary, or the fastest replica if name is "". See
+// lateral.Node.Failover.
 func (c *Client) Failover(ctx context.Context, name string) (primary cache.HostStatus, err error) {
 	err = c.requestJSON(ctx, http.MethodPost, "/v1/failover?host="+url.QueryEscape(name), nil, &primary)
 	return primary, err

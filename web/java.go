@@ -8,8 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// A LossView is a reason why something was not exchanged between Java nodes and others, or not
-// in a form that all can read: a cache.JavaLoss.
+// A LossView is a cache.JavaLoss as the dashboard shows it: a reason why changes were not exchanged
+// between Java nodes and other nodes, or not in a form that all can read.
 type LossView struct {
 	Service string    `json:"service"` // host/service endpoint
 	Kind    string    `json:"kind"`
@@ -32,7 +32,7 @@ type DisputeView struct {
 	Last    time.Time `json:"last"`
 }
 
-// maxJavaRows is how many rows per endpoint each table shows.
+// maxJavaRows limits the rows that one endpoint contributes to the tables of losses and disputes.
 const maxJavaRows = 50
 
 // AddJava adds the losses and disputes among Java nodes that a service reports.

@@ -11,21 +11,21 @@ import (
 	"lateral/internal/cluster/netconn"
 )
 
-// Limits of TCP connections. A browser has six, a stream among them. Beyond the limits the
-// oldest unauthenticated connection is closed.
+// Limits on TCP connections. A browser opens up to six, one of which is the event stream. Beyond a
+// limit, the oldest unauthenticated connection is closed.
 const (
 	maxConns      = 512
-	maxConnsPerIP = 64 // per address: beyond it, only connections of that address are closed
+	maxConnsPerIP = 64 // beyond this, only connections from the same address are closed
 )
 
-// A limitListener listener limits the number of its open connections.
+// A limitListener is a listener that limits the number of its open connections.
 type limitListener struct {
 	net.Listener
 	limits netconn.Limits
 	conns  netconn.Set[*limitedConn]
 }
 
-// A limitedConn connection is one of a limited listener, until it is closed.
+// A limitedConn is a connection that counts against a limitListener's limits until it is closed.
 type limitedConn struct {
 	net.Conn
 	listener *limitListener
@@ -35,8 +35,8 @@ func newLimitListener(ln net.Listener, most, ofOne int) *limitListener {
 	return &limitListener{Listener: ln, limits: netconn.Limits{Total: most, PerIP: ofOne, CountKept: true}}
 }
 
-// Accept accepts a connection. Beyond the limits it closes the oldest unauthenticated one, or
-// the new one if there is none.
+// Accept returns the next connection. If that exceeds a limit, it closes the oldest unauthenticated
+// connection. If there is none, it closes the new connection and waits for another.
 func (l *limitListener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
@@ -70,7 +70,8 @@ func withConn(ctx context.Context, conn net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, conn)
 }
 
-// markAuthenticated records that a request on the connection was authenticated.
+// markAuthenticated records that r's connection has been authenticated, so that it is not closed to
+// make way for new connections.
 func markAuthenticated(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(*limitedConn); ok {
 		c.listener.conns.Keep(c)

@@ -8,8 +8,8 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// addLoads adds what the nodes report of themselves: their rows of the table of hosts, and the lags that
-// only the sending end of a link knows.
+// addLoads adds the nodes' own reports to v: each node's resource usage in the table of hosts, and
+// the lag of its links, which only the sending end knows.
 func (v *View) addLoads(loads []history.Load) {
 	byName := map[string]history.Load{}
 	for _, l := range loads {
@@ -20,11 +20,12 @@ func (v *View) addLoads(loads []history.Load) {
 			s := &h.Services[i]
 			s.Load = nil
 			if l, found := byName[h.Name+"/"+s.Name]; found && l.PID == s.PID {
-				l.Delays = nil // the matrix has them
+				l.Delays = nil // the delays are shown in the link matrix instead
 				s.Load = &l
 			}
 		}
 	}
+	// Fill in the lag of links from members that were not queried directly.
 	for _, g := range v.Grids {
 		for i, row := range g.Rows {
 			delays := byName[g.Members[i].process()].Delays
@@ -39,7 +40,7 @@ func (v *View) addLoads(loads []history.Load) {
 	}
 }
 
-// process returns host/service.
+// process returns the member's name without the endpoint, as host/service.
 func (m *GridMember) process() string {
 	name, _, _ := strings.Cut(m.Name, " ")
 	return name

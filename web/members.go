@@ -12,20 +12,22 @@ import (
 	"lateral/cache"
 )
 
-// Members are the unreachable members of a node's meshes. A *lateral.Node implements it.
+// Members lists and forgets the unreachable members of a node's meshes. A *lateral.Node implements
+// it.
 type Members interface {
 	Silent() []cache.SilentMember
 	Forget(member string) ([]cache.SilentMember, error)
 }
 
-// maxMemberName is host/service.endpoint, each of which has at most 255 bytes.
+// maxMemberName is the maximum length of "host/service.endpoint", where each of the three parts has
+// at most 255 bytes.
 const maxMemberName = 3*255 + 2
 
 func (f *Front) silent(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, f.Members.Silent())
 }
 
-// forget reads the name of a member.
+// forget makes the node forget the member whose name is in the request body.
 func (f *Front) forget(w http.ResponseWriter, r *http.Request) {
 	name, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxMemberName))
 	if err != nil {
@@ -40,7 +42,7 @@ func (f *Front) forget(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, http.StatusOK, gone)
 }
 
-// Silent returns the members that are still counted though no link to them exists.
+// Silent returns the members that are unreachable, but still count as part of the mesh.
 func (c *Client) Silent(ctx context.Context) (s []cache.SilentMember, err error) {
 	return s, c.requestJSON(ctx, http.MethodGet, "/v1/silent", nil, &s)
 }

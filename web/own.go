@@ -12,9 +12,9 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// NodeView is what one node can show of the cluster, for programs that embed one: the members
-// that it knows, the links that they report, and its own regions. The program lateral combines
-// the views of all services of a host. The mesh is that of lateral.Node.Mesh.
+// NodeView builds a View from what a single node knows: its members, the links that they report,
+// and its own regions. It is for programs that embed a node; the lateral program instead combines
+// all services of a host. m is the result of lateral.Node.Mesh.
 //
 //	Look: func(context.Context) web.View { return web.NodeView(n.Status(), n.Mesh()) }
 func NodeView(st cache.Status, m cache.MeshStatus) View {
@@ -30,12 +30,13 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 	for i := range st.Endpoints {
 		e := &st.Endpoints[i]
 		switch s := e.Security; {
-		case e.Standalone: // it has no port
+		case e.Standalone: // a standalone endpoint has no port to protect
 		case s.Open != "":
 			v.Warnings = append(v.Warnings, Warning{Kind: WarnSecret, Text: "endpoint " + e.Endpoint + ": " + s.Open})
 		case len(s.Secrets) == 0 && s.CertFile == "":
 			v.Warnings = append(v.Warnings, Warning{Kind: WarnLoopback, Text: "endpoint " + e.Endpoint + ": no cluster secret; only this machine reaches it"})
 		}
+		// Add the endpoint's link matrix, and add up each member's links in the table of hosts.
 		g := gridOf(e)
 		v.Grids = append(v.Grids, g)
 		for k, member := range e.Members {
@@ -53,11 +54,13 @@ func NodeView(st cache.Status, m cache.MeshStatus) View {
 	return v
 }
 
-// partitionWarningPeriod is for how long after its end a partition is among the warnings.
+// partitionWarningPeriod is how long a warning about a network partition is shown after the
+// partition has ended.
 const partitionWarningPeriod = 24 * time.Hour
 
-// AddOrder adds the primary of a node's ordered regions and their partitions, with a warning about the
-// last one if that is recent and not acknowledged.
+// AddOrder adds a node's replication status to v, including its primary and past network
+// partitions. It also adds a warning about the last partition if that is recent and has not been
+// acknowledged.
 func (v *View) AddOrder(st *cache.Status) {
 	v.Order = st.Order
 	if st.Order == nil || len(st.Order.Partitions) == 0 {
@@ -78,7 +81,7 @@ func FaultWarnings(faults []cache.Fault) []Warning {
 	return list
 }
 
-// NodeRegion returns one region for NodeView.
+// NodeRegion builds the RegionView of r, a region of the node whose status is st.
 func NodeRegion(st *cache.Status, r *cache.RegionStatus) RegionView {
 	x := r.Stats
 	v := RegionView{Region: r.Region, Service: st.Host + "/" + st.Service, Here: true, Mode: r.Mode, Elements: r.Elements, MaxObjects: r.MaxObjects, Bytes: r.Bytes,
@@ -101,7 +104,7 @@ func NodeRegion(st *cache.Status, r *cache.RegionStatus) RegionView {
 	return v
 }
 
-// service finds or adds a process of a host.
+// service returns the entry for a process in v.Hosts, adding the host and the process if necessary.
 func (v *View) service(host, name string, pid int) *ServiceView {
 	i := slices.IndexFunc(v.Hosts, func(h HostView) bool { return h.Name == host })
 	if i < 0 {
@@ -117,8 +120,9 @@ func (v *View) service(host, name string, pid int) *ServiceView {
 	return &h.Services[k]
 }
 
-// gridOf returns the group of an endpoint as its members describe it.
+// gridOf builds the link matrix of an endpoint's group from what its members report.
 func gridOf(e *cache.EndpointStatus) Grid {
+	// A link counts as up if either end reports it.
 	linked := map[[2]string]bool{}
 	link := func(a, b string) { linked[[2]string{a, b}], linked[[2]string{b, a}] = true, true }
 	for _, row := range e.Matrix {
@@ -142,6 +146,7 @@ func gridOf(e *cache.EndpointStatus) Grid {
 				c.State = CellSelf
 			case linked[[2]string{m.ID, o.ID}]:
 				c = Cell{State: CellUp, Protocol: "mesh"}
+				// Only this endpoint's own links have a known lag.
 				if l := own[o.ID]; m.ID == e.ID && l != nil {
 					c.Lag, c.Changes = &l.Lag.Millis, l.Lag.Changes
 				}

@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// Showcase serves the dashboard of the service behind a socket, and nothing else of it, under
-// the names of this machine. Nothing can be changed through it.
+// Showcase returns a read-only proxy for the dashboard of the service that listens on socket. It
+// serves no other routes, and only requests whose Host header refers to this machine.
 func Showcase(socket string, log *slog.Logger) http.Handler {
 	p := socketProxy(socket, false, log)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -23,12 +23,15 @@ func Showcase(socket string, log *slog.Logger) http.Handler {
 	})
 }
 
-// socketProxy passes requests on to the socket of a service. Without writes it marks them as read-only.
+// socketProxy returns a reverse proxy to a service's Unix socket. If writes is false, it marks all
+// requests as read-only.
 func socketProxy(socket string, writes bool, log *slog.Logger) http.Handler {
 	return &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
 			r.Out.URL.Scheme, r.Out.URL.Host, r.Out.Host = "http", "lateral", "lateral"
-			r.Out.Header.Del("Origin") // it was checked against this host, and would not match the socket's name
+			// The Origin header names this proxy, and would fail the service's cross-origin check
+			// against the host "lateral".
+			r.Out.Header.Del("Origin")
 			if !writes {
 				r.Out.Header.Set(readOnlyHeader, "true")
 			}
@@ -36,7 +39,7 @@ func socketProxy(socket string, writes bool, log *slog.Logger) http.Handler {
 		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
 			return d.DialContext(ctx, "unix", socket)
-		}, DisableKeepAlives: true}, // there is no code that closes idle ones
+		}, DisableKeepAlives: true}, // nothing would close idle connections
 		FlushInterval: -1,
 		ErrorLog:      slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {
@@ -46,7 +49,8 @@ func socketProxy(socket string, writes bool, log *slog.Logger) http.Handler {
 	}
 }
 
-// allowDashboardRead refuses all requests except reading the dashboard under a name of this machine.
+// allowDashboardRead reports whether r is a GET for the dashboard with a local Host header. If it
+// is not, allowDashboardRead writes the error response.
 func allowDashboardRead(w http.ResponseWriter, r *http.Request) bool {
 	shown := r.URL.Path == "/" || strings.HasPrefix(r.URL.Path, "/dashboard/")
 	if isLocalHostName(r.Host) && shown && r.Method == http.MethodGet {
@@ -57,8 +61,8 @@ func allowDashboardRead(w http.ResponseWriter, r *http.Request) bool {
 	return false
 }
 
-// ServeView serves the dashboard, read-only, and nothing else on a listener until ctx ends or
-// the listener fails, and closes it. It is for the socket of ListenView.
+// ServeView serves only the dashboard, read-only, until ctx is done or the listener fails, and then
+// closes the listener. It is meant for the socket that ListenView opens.
 func (f *Front) ServeView(ctx context.Context, ln net.Listener, log *slog.Logger) error {
 	h := browserGuard(f.routes().grant(accessRead, notFound), overSocket)
 	return f.serve(ctx, ln, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

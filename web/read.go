@@ -17,22 +17,25 @@ import (
 // A Reading is a Java value as text.
 type Reading struct {
 	Type string // int, date, list … or the name of a class
-	Text string // as RESP and the command line have it; lists, sets and maps are JSON
-	OK   bool   // false: objects of classes that only Java can read have no text
+	// as Redis clients and the command line see it; lists, sets and maps are JSON
+	Text string
+	// false if the value has no text form, because only Java can read its class
+	OK bool
 }
 
-// errNoText is wrapped by errors for values without a text.
+// errNoText is wrapped by the errors for values that have no text form.
 var errNoText = errors.New("no text")
 
-// acceptedMediaType is the first media type of the Accept header. Others are ignored, as each would be
-// an answer with another meaning.
+// acceptedMediaType returns the first media type in the Accept header. Later types are not used as
+// fallbacks, because each type gives the response a different meaning.
 func acceptedMediaType(r *http.Request) string {
 	first, _, _ := strings.Cut(r.Header.Get("Accept"), ",")
 	kind, _, _ := strings.Cut(first, ";")
 	return strings.ToLower(strings.TrimSpace(kind))
 }
 
-// writeElement answers with an element: its bytes, unless JSON or text is asked for.
+// writeElement responds with the element in rep. The body is the value's raw bytes, unless the
+// Accept header asks for JSON or text.
 func (f *Front) writeElement(w http.ResponseWriter, r *http.Request, rep *cache.Reply) {
 	w.Header().Set(tokenHeader, cache.Token{Stamp: rep.Element.Stamp}.String())
 	w.Header().Set("Vary", "Accept")
@@ -56,7 +59,9 @@ func (f *Front) writeElement(w http.ResponseWriter, r *http.Request, rep *cache.
 	default:
 		kind = "application/octet-stream"
 	}
-	s.Key, s.KeyEncoding, s.Group = "", "", "" // they may be any bytes, which a header cannot hold
+	// Send the metadata in a header. Leave out the key and group, which may contain bytes that a
+	// header cannot hold.
+	s.Key, s.KeyEncoding, s.Group = "", "", ""
 	meta, err := json.Marshal(s)
 	if err != nil {
 		writeError(w, err)
@@ -68,7 +73,7 @@ func (f *Front) writeElement(w http.ResponseWriter, r *http.Request, rep *cache.
 	io.WriteString(w, body) // this fails only if the client has disconnected
 }
 
-// element is ElementOf, with the text of a Java value.
+// element converts e to its JSON form, and adds the type and text of a Java value.
 func (f *Front) element(e cache.Element) Element {
 	s := ElementOf(e)
 	if e.Value.Form == cache.FormJava && f.Read != nil {

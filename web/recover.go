@@ -8,20 +8,22 @@ import (
 	"net/url"
 )
 
-// A Recovery is the answer about an exact region without a majority.
+// A Recovery is the response to a request to recover an exact region that has lost its majority.
+// Recovered is false if the recovery was only described.
 type Recovery struct {
 	Recovered bool   `json:"recovered"`
 	Risk      string `json:"risk"` // what may be lost
 }
 
-// recoverRegion describes a recovery for GET, and carries it out for POST.
+// recoverRegion describes the risk of a recovery for GET, and performs the recovery for POST.
 func (f *Front) recoverRegion(r *http.Request) (any, error) {
 	confirm := r.Method == http.MethodPost
 	risk, err := f.Recover(r.Context(), r.URL.Query().Get("region"), confirm)
 	return Recovery{confirm, risk}, err
 }
 
-// Recover is lateral.Node.Recover at the service.
+// Recover reports what recovering an exact region may lose, and recovers the region if confirm is
+// true. See lateral.Node.Recover.
 func (c *Client) Recover(ctx context.Context, region string, confirm bool) (r Recovery, err error) {
 	method := http.MethodGet
 	if confirm {

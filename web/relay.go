@@ -12,17 +12,19 @@ import (
 	"strings"
 )
 
-// A Relay brings the dashboard of a service from its socket to a loopback port. Any user and any
-// web page can reach such a port, so all but the page's own files need a token.
+// A Relay makes a service's dashboard available on a loopback port, by proxying to the service's
+// Unix socket. Any local user and any web page can reach such a port, so every request except for
+// the page's static files needs a token.
 type Relay struct {
 	Dir, Service string // the runtime directory, and the name of the service
-	// Token must be sent as a bearer token. The page takes it from the fragment of its URL, #token=….
-	// An empty one admits no request.
+	// Token is the bearer token that requests must send. The page reads it from the fragment of its
+	// URL, #token=…. If Token is empty, no request that needs a token is accepted.
 	Token  string
 	Writes bool // the dashboard's actions are allowed
 }
 
-// Handler serves the dashboard, and nothing else of the service, under the names of this machine.
+// Handler returns the proxy. It serves only the dashboard, and only requests whose Host header
+// refers to this machine.
 func (y Relay) Handler(log *slog.Logger) http.Handler {
 	socket := filepath.Join(y.Dir, y.Service+viewSuffix)
 	if y.Writes {
@@ -45,7 +47,7 @@ func (y Relay) Handler(log *slog.Logger) http.Handler {
 	}), func(*http.Request) bool { return true })
 }
 
-// allows reports whether a request is one of the dashboard, and within the rights of the relay.
+// allows reports whether r is a dashboard request that the relay's rights permit.
 func (y Relay) allows(r *http.Request) bool {
 	if r.Method == http.MethodPost {
 		return y.Writes && r.URL.Path == "/dashboard/act"

@@ -9,7 +9,8 @@ import (
 	"lateral/cache"
 )
 
-// resolve returns the keys that the key of a request stands for.
+// resolve returns the keys that c.Key may mean. There can be several, because Java keys of
+// different types can have the same text.
 func (f *Front) resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
 	if f.Resolve == nil {
 		return cache.Resolution{Keys: []string{c.Key}}, nil
@@ -17,7 +18,8 @@ func (f *Front) resolve(ctx context.Context, c cache.Command) (cache.Resolution,
 	return f.Resolve(ctx, c)
 }
 
-// find carries out a get, a touch or a take for each key that the request stands for, until one is found.
+// find runs a get, touch or take for each key that c.Key resolves to, and stops at the first key
+// that exists.
 func (f *Front) find(ctx context.Context, c cache.Command) (rep cache.Reply, err error) {
 	res, err := f.resolve(ctx, c)
 	for _, key := range res.Keys {
@@ -30,7 +32,7 @@ func (f *Front) find(ctx context.Context, c cache.Command) (rep cache.Reply, err
 	return rep, err
 }
 
-// explain describes the likeliest key that a request stands for.
+// explain returns the explanation for the most likely key that key resolves to.
 func (f *Front) explain(ctx context.Context, region, key string) (cache.Explanation, error) {
 	if f.checkRegionExists(region) != nil { // resolving would create the region
 		return f.Explain(ctx, region, key)
@@ -42,7 +44,8 @@ func (f *Front) explain(ctx context.Context, region, key string) (cache.Explanat
 	return f.Explain(ctx, region, res.Keys[0])
 }
 
-// write carries out a change for the first key that the request stands for. A removal and an update also remove the others.
+// write applies a change to the first key that c.Key resolves to. A removal or an update also
+// removes the other keys that it resolves to.
 func (f *Front) write(ctx context.Context, c cache.Command) (Done, error) {
 	res, err := f.resolve(ctx, c)
 	if err != nil {

@@ -11,28 +11,30 @@ import (
 	"lateral/cache"
 )
 
-// An access is what a route requires of its caller, and what a listener or a token grants. Each includes the lower ones.
-// The zero value is none of them, so that a route without a rule is served nowhere.
+// An access is a permission level. A route requires one, and a listener or token grants one. Each
+// level includes the lower levels. The zero value is invalid, so that a route that declares no
+// access is never served.
 type access int
 
 const (
-	accessMonitor access = iota + 1 // metrics and probes, which show no key
+	accessMonitor access = iota + 1 // metrics and probes, which reveal no keys
 	accessRead                      // keys, values and the state of the cluster
 	accessWrite
-	accessAdmin // only by the socket: profiles, which show what is in memory, and changes of the cluster
+	// Unix socket only: profiles, which expose memory, and changes to the cluster
+	accessAdmin
 )
 
-// A route is a row of the table of requests.
+// A route is a request pattern with its handler and the access that it requires.
 type route struct {
-	pattern string // of http.ServeMux
+	pattern string // in the syntax of http.ServeMux
 	needs   access
 	handler http.Handler
 }
 
-// A routeTable has all requests that a Front answers.
+// A routeTable lists all routes that a Front serves.
 type routeTable []route
 
-// routes returns the table, without the rows for which the Front lacks a function.
+// routes returns f's routes. It omits the routes whose optional function is nil in f.
 func (f *Front) routes() routeTable {
 	return slices.Concat(f.monitorRoutes(), f.dataRoutes(), f.dashboardRoutes(), f.adminRoutes())
 }
@@ -106,8 +108,8 @@ func appendIf(offered bool, list []route, rows ...route) []route {
 	return append(list, rows...)
 }
 
-// grant serves the routes that an access suffices for, and has refuse answer all other requests. It is the one
-// place that compares the two.
+// grant returns a handler for the routes that the granted access permits. All other requests go to
+// refuse. This is the only place that compares a route's required access with the granted access.
 func (t routeTable) grant(granted access, refuse http.HandlerFunc) http.Handler {
 	m := http.NewServeMux()
 	for _, r := range t {

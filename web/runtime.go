@@ -16,13 +16,17 @@ import (
 // (the unit's RuntimeDirectory), and those that root starts.
 const SystemDir = "/run/lateral"
 
-// RuntimeDir returns the directory for the sockets of this user's services. It is asked, if
-// that is not "", else $LATERAL_RUNTIME_DIR, for root SystemDir, lateral in $XDG_RUNTIME_DIR,
-// or a private directory among the temporary files; of these two, the one that has sockets.
+// RuntimeDir returns the directory for the sockets of this user's services. It uses the first of
+// these that applies:
 //
-// For root $XDG_RUNTIME_DIR is ignored. systemd's PAM module sets it when root logs in by ssh,
-// and not when a unit is started or sudo is used: the same user would look for services in two
-// places.
+//   - asked, if it is not ""
+//   - $LATERAL_RUNTIME_DIR
+//   - SystemDir, for root
+//   - $XDG_RUNTIME_DIR/lateral, or if the variable is unset, a private directory among the
+//     temporary files. If only the other of these two has sockets, RuntimeDir may choose that one.
+//
+// $XDG_RUNTIME_DIR is ignored for root. systemd's PAM module sets it when root logs in by ssh, but
+// not for a unit or under sudo, so root would look for its services in two different places.
 func RuntimeDir(asked string) string {
 	if asked != "" {
 		return asked
@@ -37,8 +41,12 @@ func RuntimeDir(asked string) string {
 	return userDir(os.Getenv("XDG_RUNTIME_DIR"), "/run/user/"+user, filepath.Join(os.TempDir(), "lateral-"+user))
 }
 
-// userDir lets cron, which does not set $XDG_RUNTIME_DIR, and a login find each other's services. usual is the
-// value that a login has.
+// userDir chooses the runtime directory of a user other than root. xdg is the value of
+// $XDG_RUNTIME_DIR, usual is the value that it has in a login session, and temporary is the
+// directory to use if it is unset.
+//
+// Cron does not set the variable. So that cron jobs and login sessions find each other's services,
+// userDir switches to the other's directory if only that one has sockets.
 func userDir(xdg, usual, temporary string) string {
 	own, other := temporary, filepath.Join(usual, "lateral")
 	switch xdg {
@@ -66,8 +74,8 @@ func makeDir(dir string) error {
 	return checkRuntimeDir(dir)
 }
 
-// checkRuntimeDir refuses a directory in which other users could replace the socket of a service. One
-// that does not exist is accepted.
+// checkRuntimeDir returns an error if other users could replace a service's socket in dir. A
+// directory that does not exist yet is accepted.
 func checkRuntimeDir(dir string) error {
 	st, err := os.Stat(dir)
 	switch {

@@ -9,17 +9,18 @@ import (
 	"net/http"
 )
 
-// Secrets is the cluster's secret, for Admin.
+// Secrets gives the Admin routes access to the cluster's secret.
 type Secrets interface {
-	// Rotate begins to replace it on all hosts, unless that is under way.
+	// Rotate starts replacing the secret on all hosts, unless a rotation is already in progress.
 	Rotate(ctx context.Context) error
 	Secret() Secret
 }
 
-// A Secret has the cluster's secrets themselves.
+// A Secret holds the cluster's secrets in plain text.
 type Secret struct {
-	Valid []string `json:"valid"` // as lines of a file of secrets; the first is for invitations
-	// Invitation is that of run --join with the first secret, or "" without the flag.
+	Valid []string `json:"valid"` // in the format of a secrets file; the first is used for invitations
+	// Invitation is the invitation given to lateral run --join, updated with the first secret. It
+	// is "" if the service was started without that flag.
 	Invitation string `json:"invitation,omitempty"`
 }
 

@@ -13,7 +13,8 @@ import (
 	"lateral/cache"
 )
 
-// verifyTimeout limits a comparison: it is less than the time limit of an answer.
+// verifyTimeout limits the requests that involve other members, such as a verification. It is
+// shorter than the server's write timeout, so that the response can still be sent.
 const verifyTimeout = 50 * time.Second
 
 func (f *Front) verify(r *http.Request) (any, error) {
@@ -41,7 +42,8 @@ func (f *Front) survey(r *http.Request) (any, error) {
 	return f.Survey(ctx), nil
 }
 
-// java answers with what Java nodes hold: keys, or with values complete elements.
+// java responds with the keys that the Java nodes hold, or with complete elements if the parameter
+// values is set.
 func (f *Front) java(r *http.Request) (any, error) {
 	c, err := parseCommand(r, cache.GetMatching)
 	if err == nil {

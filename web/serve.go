@@ -13,27 +13,29 @@ import (
 	"lateral/cache"
 )
 
-// Limits of requests; see the package comment.
+// Size limits on requests and responses; see the package comment.
 const (
-	maxHeader      = 256 << 10              // bytes: a key of 64 KiB may be escaped threefold
-	maxBody        = cache.MaxValue         // bytes: a value
-	maxAct         = 6*cache.MaxKey + 4<<10 // bytes of an action of the dashboard: JSON writes a byte of a key as six at most
-	maxLevel       = 16                     // bytes of the name of a log level
-	maxFailureBody = 64 << 10               // bytes of a failure, as a client reads it
+	maxHeader = 256 << 10      // bytes; escaping can triple the size of a 64 KiB key
+	maxBody   = cache.MaxValue // bytes: a value
+	// bytes of a dashboard action; JSON needs up to six for each byte of a key
+	maxAct         = 6*cache.MaxKey + 4<<10
+	maxLevel       = 16       // bytes of the name of a log level
+	maxFailureBody = 64 << 10 // bytes of an error response that a Client reads
 )
 
 // Time limits of a connection.
 const (
-	headerTimeout       = 5 * time.Second
-	readTimeout         = time.Minute
-	idleTimeout         = 2 * time.Minute
-	drainTimeout        = 5 * time.Second        // for requests in progress when Serve ends; one may wait 4 s for its region
-	firstRequestTimeout = 250 * time.Millisecond // for connections that are new when Serve ends
+	headerTimeout = 5 * time.Second
+	readTimeout   = time.Minute
+	idleTimeout   = 2 * time.Minute
+	// for requests in progress at shutdown; a request may wait 4 s for its region
+	drainTimeout        = 5 * time.Second
+	firstRequestTimeout = 250 * time.Millisecond // for connections that were accepted just before shutdown
 )
 
-// Serve answers on a listener until ctx ends or the listener fails, and closes it. Requests in
-// progress are finished, for at most five seconds. On a unix socket, which only this user and
-// root can open, it serves Admin, on any other listener Handler.
+// Serve serves HTTP on ln until ctx is done or the listener fails, and then closes the listener.
+// When ctx is done, requests in progress get up to five seconds to finish. On a Unix socket, which
+// only this user and root can open, it serves Admin. On any other listener it serves Handler.
 func (f *Front) Serve(ctx context.Context, ln net.Listener, log *slog.Logger) error {
 	handler := f.Handler()
 	if ln.Addr().Network() == "unix" {
@@ -57,11 +59,13 @@ func (f *Front) serve(ctx context.Context, ln net.Listener, handler http.Handler
 		return err
 	case <-ctx.Done():
 	}
-	// Shutdown would drop the request of a connection that has just been accepted.
+	// Shutdown would drop a connection that was just accepted and has not sent its request yet. So
+	// stop accepting first, and give such connections a moment.
 	ln.Close()
 	<-ended
 	s.SetKeepAlivesEnabled(false)
 	fresh.await()
+	// Let the remaining requests finish, and then close whatever is still open.
 	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTimeout)
 	defer cancel()
 	if s.Shutdown(drain) != nil {
@@ -70,10 +74,10 @@ func (f *Front) serve(ctx context.Context, ln net.Listener, handler http.Handler
 	return nil
 }
 
-// newConns are the connections whose first request has not been answered.
+// newConns tracks the connections whose first request has not been answered yet.
 type newConns struct {
 	mu  sync.Mutex
-	all map[net.Conn]bool // true: no request has arrived
+	all map[net.Conn]bool // true if no request has arrived yet
 }
 
 func (n *newConns) track(c net.Conn, state http.ConnState) {
@@ -97,7 +101,9 @@ func (n *newConns) len() int {
 	return len(n.all)
 }
 
-// await waits for them for firstRequestTimeout at most, and closes those that have sent nothing.
+// await waits up to firstRequestTimeout for the new connections to finish their first request. It
+// then expires the deadline of the connections that have sent nothing, so that the server closes
+// them.
 func (n *newConns) await() {
 	for end := time.Now().Add(firstRequestTimeout); n.len() > 0 && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)

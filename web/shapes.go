@@ -12,18 +12,18 @@ import (
 	"lateral/cache"
 )
 
-// Element is an element as JSON. Keys and values that are not UTF-8 are encoded in base64, and
-// marked so.
+// Element is the JSON form of a cache element. A key or value that is not UTF-8 is encoded in
+// base64, as KeyEncoding or ValueEncoding indicates.
 type Element struct {
 	Key           string    `json:"key,omitempty"`
-	KeyEncoding   string    `json:"key_encoding,omitempty"` // base64, of key and group, or absent
+	KeyEncoding   string    `json:"key_encoding,omitempty"` // "base64" if Key and Group are encoded
 	Group         string    `json:"group,omitempty"`
 	Value         *string   `json:"value,omitempty"`
-	ValueEncoding string    `json:"value_encoding,omitempty"` // base64, or absent
+	ValueEncoding string    `json:"value_encoding,omitempty"` // "base64" if Value is encoded
 	Type          string    `json:"type,omitempty"`           // of a Java value, see Reading
 	Text          string    `json:"text,omitempty"`           // the Java value as text
 	Form          string    `json:"form"`                     // bytes, java, hash, byte-array
-	Bytes         int       `json:"bytes"`                    // of the value
+	Bytes         int       `json:"bytes"`                    // the size of the value
 	Stamp         string    `json:"stamp"`
 	Written       time.Time `json:"written"`
 	Accessed      time.Time `json:"accessed"`
@@ -41,20 +41,20 @@ type Key struct {
 	Group       string `json:"group,omitempty"`
 }
 
-// Keys are the live keys of a region.
+// Keys lists the keys of a region that have not expired.
 type Keys struct {
 	Region string `json:"region"`
 	Keys   []Key  `json:"keys"`
 }
 
-// JavaHeld is what one Java node reports to hold, as JSON.
+// JavaHeld is the JSON form of one Java node's report of what it holds.
 type JavaHeld struct {
 	Addr       string    `json:"addr"`
 	Generation string    `json:"generation"`
 	ID         string    `json:"id,omitempty"`       // requester id
-	Keys       []Key     `json:"keys"`               // also of Elements
-	Elements   []Element `json:"elements,omitempty"` // where values were asked for
-	Error      string    `json:"error,omitempty"`    // why it could not be asked
+	Keys       []Key     `json:"keys"`               // includes the keys of Elements
+	Elements   []Element `json:"elements,omitempty"` // only if values were requested
+	Error      string    `json:"error,omitempty"`    // why the node could not be queried
 }
 
 // JavaHeldOf converts the report of a Java node.
@@ -69,12 +69,14 @@ func JavaHeldOf(h *cache.JavaHeld) JavaHeld {
 	return s
 }
 
-// Done is the answer to a change.
+// Done is the response to a put, a removal or a touch.
 type Done struct {
-	Found bool   `json:"found"` // put if-absent: there was an element already; delete: something was removed; touch: the element exists
-	Count int    `json:"count"` // number of elements removed by a prefix, a group, a tag or a clearing
-	Stamp string `json:"stamp"` // of the change; "-" is none
-	// Token lets gets on other nodes wait for the change (X-Mesh-Stamp).
+	Found bool `json:"found"` // put if-absent: there was an element already; delete: something was removed; touch: the element exists
+	// the number of elements removed by prefix, group or tag, or by clearing the region
+	Count int    `json:"count"`
+	Stamp string `json:"stamp"` // the version of the change; "-" if there is none
+	// Token can be sent in the X-Mesh-Stamp header of a get on another node, which then waits for
+	// this change.
 	Token string `json:"token,omitempty"`
 
 	// These are set for a removal or an update, as in cache.Resolution.
@@ -83,7 +85,7 @@ type Done struct {
 	Unmatched string `json:"unmatched,omitempty"`
 }
 
-// DoneOf converts the reply to an operation.
+// DoneOf converts the reply to the operation op into a Done.
 func DoneOf(op cache.Op, rep *cache.Reply) Done {
 	t := cache.Token{Stamp: rep.Stamp}
 	switch op {
@@ -95,7 +97,7 @@ func DoneOf(op cache.Op, rep *cache.Reply) Done {
 
 const base64Encoding = "base64"
 
-// encode returns a text in a form that JSON can represent.
+// encode returns s unchanged if it is valid UTF-8, which JSON requires, and otherwise in base64.
 func encode(s string) (text, encoding string) {
 	if utf8.ValidString(s) {
 		return s, ""
@@ -111,8 +113,8 @@ func decode(text, encoding string) (string, error) {
 	return string(b), err
 }
 
-// keyOf returns the key with a text and a group. The text cannot turn it into a key of another
-// kind.
+// keyOf builds the internal key for a key's text and optional group. No text can be mistaken for
+// another kind of key, such as a group key or a Java key.
 func keyOf(text, group string) string {
 	if group != "" {
 		return cache.GroupKey(group, text)
@@ -120,7 +122,7 @@ func keyOf(text, group string) string {
 	return cache.PlainKey(text)
 }
 
-// KeyOf converts a key.
+// KeyOf converts an internal key to its JSON form.
 func KeyOf(key string) Key {
 	g, name, ok := cache.SplitGroup(key)
 	if !ok {
@@ -152,7 +154,7 @@ func formOf(name string) cache.Form {
 	return cache.FormBytes
 }
 
-// ElementOf converts an element, with its value.
+// ElementOf converts an element, including its value, to its JSON form.
 func ElementOf(e cache.Element) Element {
 	s := metaOf(e)
 	v, enc := encode(e.Value.Bytes)
@@ -160,7 +162,7 @@ func ElementOf(e cache.Element) Element {
 	return s
 }
 
-// Content returns the value of an element that ElementOf has made.
+// Content decodes the value of an Element that ElementOf has produced.
 func (s *Element) Content() (cache.Value, error) {
 	if s.Value == nil {
 		return cache.Value{}, nil
@@ -169,7 +171,7 @@ func (s *Element) Content() (cache.Value, error) {
 	return cache.Value{Bytes: b, Form: formOf(s.Form)}, err
 }
 
-// metaOf is ElementOf without the value.
+// metaOf converts an element's key and metadata to JSON form, without the value.
 func metaOf(e cache.Element) Element {
 	k := KeyOf(e.Key)
 	s := Element{Key: k.Key, KeyEncoding: k.KeyEncoding, Group: k.Group, Form: formNames[e.Value.Form],
@@ -182,7 +184,7 @@ func metaOf(e cache.Element) Element {
 	return s
 }
 
-// seconds converts a lifetime; without a limit it is -1.
+// seconds converts a TTL to seconds, or to -1 if it is unlimited.
 func seconds(d time.Duration) float64 {
 	if d <= 0 {
 		return -1
@@ -197,7 +199,7 @@ func duration(s float64) time.Duration {
 	return time.Duration(s * float64(time.Second))
 }
 
-// element is the reverse of metaOf, with the bytes of the value.
+// element rebuilds a cache.Element from the metadata in s and the given key and value.
 func (s *Element) element(key, value string) (cache.Element, error) {
 	e := cache.Element{Key: key, Value: cache.Value{Bytes: value}, Accessed: s.Accessed.UnixMilli()}
 	e.Value.Form = formOf(s.Form)

@@ -16,17 +16,19 @@ import (
 	"lateral/internal/ops/sysinfo"
 )
 
-// socketSuffix of a service's socket.
+// socketSuffix is the file name extension of a service's socket.
 const socketSuffix = ".sock"
 
-// viewSuffix of the socket for the read-only dashboard. It is no longer than the other.
+// viewSuffix is the extension of the socket for the read-only dashboard. It is no longer than
+// socketSuffix, so Listen's check of the path length covers it too.
 const viewSuffix = ".view"
 
-// maxSocket bytes of a path fit into sockaddr_un (sun_path has 108 on Linux,
-// 104 elsewhere, with a NUL).
+// maxSocket is the longest socket path, in bytes, that fits into sockaddr_un. Its sun_path holds
+// 108 bytes on Linux and 104 elsewhere, including the final NUL.
 const maxSocket = 103
 
-// tmpSocketPattern has the length of the temporary name under which bind makes a socket.
+// tmpSocketPattern is as long as the temporary path, below the runtime directory, at which bind
+// creates a socket.
 const tmpSocketPattern = "/.1234567890/s"
 
 var serviceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
@@ -34,9 +36,9 @@ var serviceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 // ErrRunning is wrapped when a second service with the same name is refused.
 var ErrRunning = errors.New("a service of this name is running")
 
-// Listen opens the socket of a service in the runtime directory, which is made if necessary.
-// Only this user can open the socket. If a service with that name is already running the error
-// is a *Failure that wraps ErrRunning and names the pid.
+// Listen opens a service's Unix socket in the runtime directory dir, which it creates if necessary.
+// Only this user can connect to the socket. If a service with that name is already running, the
+// error is a *Failure that wraps ErrRunning and includes the service's PID.
 func Listen(dir, service string) (net.Listener, error) {
 	if !serviceName.MatchString(service) {
 		return nil, fmt.Errorf("service name %.80q: it names a socket, so it has 1 to 64 letters, digits, dots, dashes and underscores, and starts with a letter or digit", service)
@@ -48,6 +50,8 @@ func Listen(dir, service string) (net.Listener, error) {
 	if err := makeDir(dir); err != nil {
 		return nil, err
 	}
+	// Hold the directory lock from the check until the bind, so that two starting services cannot
+	// both replace a dead socket.
 	unlock, err := lockDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("runtime directory %s: %w", dir, err)
@@ -62,14 +66,14 @@ func Listen(dir, service string) (net.Listener, error) {
 	return bind(dir, path)
 }
 
-// ListenView opens the socket for a service's read-only dashboard, beside that of Listen,
-// which must be open. Only this user can open it, too.
+// ListenView opens the socket for a service's read-only dashboard. The service's main socket (see
+// Listen) must already be open. Only this user can connect to either socket.
 func ListenView(dir, service string) (net.Listener, error) {
 	return bind(dir, filepath.Join(dir, service+viewSuffix))
 }
 
-// bind makes the socket in a private directory, and moves it to its path once it listens:
-// other processes may connect as soon as they see it.
+// bind creates the socket in a private directory, and moves it to path only once it is listening
+// and has its final permissions. Other processes may connect as soon as they see the file.
 func bind(dir, path string) (net.Listener, error) {
 	tmp, err := os.MkdirTemp(dir, ".")
 	if err != nil {
@@ -92,7 +96,7 @@ func bind(dir, path string) (net.Listener, error) {
 	return &unixListener{ln, path}, nil
 }
 
-// A unixListener removes its file when it is closed.
+// A unixListener is a Unix socket listener that removes its socket file when it is closed.
 type unixListener struct {
 	*net.UnixListener
 	path string
@@ -103,8 +107,8 @@ func (s *unixListener) Addr() net.Addr { return &net.UnixAddr{Name: s.path, Net:
 
 // Close implements net.Listener.
 func (s *unixListener) Close() error {
-	// Remove the file first: until the listener is closed, a successor sees that this service
-	// is running.
+	// Remove the file before closing the listener. In the other order, a successor could find the
+	// socket dead and replace it, and this would remove the successor's file.
 	if err := os.Remove(s.path); errors.Is(err, fs.ErrNotExist) {
 		s.UnixListener.Close()
 		return nil
@@ -112,9 +116,9 @@ func (s *unixListener) Close() error {
 	return s.UnixListener.Close()
 }
 
-// Discover returns a client for each service that listens in the runtime directory, by name.
-// Sockets of dead processes are removed if permissions allow it. A directory that does not
-// exist has no services.
+// Discover returns a client for each service that listens in the runtime directory, sorted by name.
+// It removes the sockets of dead processes if permissions allow. If the directory does not exist,
+// there are no services.
 func Discover(dir string) ([]*Client, error) {
 	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*"+socketSuffix))
 	if err != nil {
@@ -142,7 +146,8 @@ func Discover(dir string) ([]*Client, error) {
 	return cs, nil
 }
 
-// removeStaleSocket removes the socket of a dead process, unless another has just replaced it.
+// removeStaleSocket removes the socket of a dead process. It checks the socket again under the
+// directory lock, because a new service may just have replaced it.
 func removeStaleSocket(dir, path string) {
 	unlock, err := lockDir(dir)
 	if err != nil {

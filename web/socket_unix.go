@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// isDead reports whether an error of connecting means that no process listens.
+// isDead reports whether a connection error means that no process listens on the socket.
 func isDead(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
 }
 
-// lockDir locks the directory until unlock: only one process at a time checks whether a socket
-// is dead and replaces it. Nothing is written.
+// lockDir takes an exclusive flock on the directory, so that only one process at a time can find a
+// socket dead and replace it. It creates no lock file.
 func lockDir(dir string) (unlock func(), err error) {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -37,7 +37,8 @@ func lockDir(dir string) (unlock func(), err error) {
 	return func() { f.Close() }, nil
 }
 
-// ownedByUs reports whether this user, or root, owns the file; root trusts all owners.
+// ownedByUs reports whether the file belongs to this user or to root. If this process runs as root,
+// any owner is accepted.
 func ownedByUs(st fs.FileInfo) bool {
 	s, ok := st.Sys().(*syscall.Stat_t)
 	return !ok || s.Uid == 0 || int(s.Uid) == os.Getuid() || os.Getuid() == 0

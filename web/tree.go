@@ -17,40 +17,41 @@ import (
 	"lateral/cache"
 )
 
-// A Browser reads the memory of a node for the page. None of its calls counts as an access. They are
-// made only for regions that exist.
+// A Browser lets the dashboard read a node's memory. None of its functions counts as an access to
+// an element. They are called only for regions that exist.
 type Browser struct {
-	// Scan returns about n keys from a cursor on, and the next cursor, 0 at the end.
+	// Scan returns about n keys starting at the cursor from, and the next cursor, which is 0 at the
+	// end.
 	Scan func(region string, from uint64, n int) (keys []string, next uint64)
 	Peek func(region, key string) (cache.Element, bool)
-	// Now is the clock of lifetimes, in ms since 1970.
+	// Now returns the time that TTLs are measured against, in Unix milliseconds.
 	Now func() int64
-	// Contents describes a value, with at most so many rows.
+	// Contents describes a value, and lists up to rows of its members.
 	Contents func(v cache.Value, rows int) Contents
-	// Bytes returns the memory that each of some keys takes. nil: folders have no sizes.
+	// Bytes returns the memory that each of the keys uses. If it is nil, folders show no sizes.
 	Bytes func(region string, keys []string) []int64
 }
 
-// Contents are the type of a value and, if it has members, some of them.
+// Contents holds the type of a value and, for a collection, some of its members.
 type Contents struct {
-	Type    string     `json:"type"` // as the command TYPE has it, or java
+	Type    string     `json:"type"` // as the Redis command TYPE reports it, or java
 	Members int        `json:"members,omitempty"`
 	Columns []string   `json:"columns,omitempty"`
 	Rows    [][]string `json:"rows,omitempty"`
 }
 
-// Facts are what a list shows beside a key.
+// Facts are the details that a list shows next to a key.
 type Facts struct {
 	Contents
-	Bytes int    `json:"bytes"`             // of the value
-	Left  *int64 `json:"left_ms,omitempty"` // of its lifetime; nil if it has none
+	Bytes int    `json:"bytes"`             // the size of the value
+	Left  *int64 `json:"left_ms,omitempty"` // the remaining TTL in milliseconds; nil if the key does not expire
 }
 
-// Limits of the tree and of a table.
+// Limits on the key tree and on tables of members.
 const (
-	maxScanned  = 200_000 // keys for one request, so that it ends soon
+	maxScanned  = 200_000 // keys per request, to keep requests short
 	scanStep    = 4096
-	maxBranches = 5000 // that one request counts apart
+	maxBranches = 5000 // distinct prefixes that one request tracks
 	maxFolders  = 200
 	maxRows     = 200
 	maxCell     = 1 << 10 // bytes
@@ -81,7 +82,8 @@ func cellText(member string) string {
 	return text
 }
 
-// listedKey returns a key for a list, with its facts if there is a Browser and the key still exists.
+// listedKey returns the list entry for a key. It includes Facts if there is a Browser and the key
+// still exists.
 func (b *dashboardHandler) listedKey(region, key string) Listed {
 	k := Listed{ID: idOf(key), Name: nameOf(key, maxText)}
 	if b.Browser == nil {
@@ -93,33 +95,36 @@ func (b *dashboardHandler) listedKey(region, key string) Listed {
 	return k
 }
 
-// A TreeLevel is what lies directly below a prefix, among the keys that one request has scanned.
+// A TreeLevel lists the folders and keys directly below a prefix, as far as one request has scanned
+// the region.
 type TreeLevel struct {
-	Folders []Folder `json:"folders"` // the largest
+	Folders []Folder `json:"folders"` // the folders with the most keys
 	Keys    []Listed `json:"keys"`
 	Omitted int      `json:"omitted"` // keys with the prefix that are in neither list
 	Scanned int      `json:"scanned"`
-	Next    string   `json:"next,omitempty"` // the cursor for the rest of the region; a number of JSON would lose digits
+	// the cursor for the rest of the region; a string, because a JSON number would lose digits
+	Next string `json:"next,omitempty"`
 }
 
-// A Folder is a prefix that several keys have.
+// A Folder is a prefix that several keys share.
 type Folder struct {
 	Listed
 	Keys  int   `json:"keys"`
-	Bytes int64 `json:"bytes,omitempty"` // of those keys, with their overhead
+	Bytes int64 `json:"bytes,omitempty"` // the memory that its keys use, including overhead
 }
 
-// A keyBranch is the keys that continue a prefix alike, up to the next colon.
+// A keyBranch counts the keys that share one more colon-terminated part after the prefix. For the
+// prefix "shop:", one branch might be "shop:cart:".
 type keyBranch struct {
 	keys  int
 	bytes int64
 	first string
 }
 
-// A keyGrouper puts the keys with a prefix into branches.
+// A keyGrouper groups the keys that start with prefix into branches.
 type keyGrouper struct {
 	prefix   string
-	branches map[string]*keyBranch // by their prefix
+	branches map[string]*keyBranch // keyed by the branch's full prefix
 	leaves   []string              // keys without a further colon; at most maxBranches
 	matched  int
 }
@@ -158,7 +163,8 @@ func (s *keyGrouper) add(key string, bytes int64) {
 	}
 }
 
-// finish returns the largest branches, and the keys that are shown by themselves.
+// finish returns the largest branches as folders, and the keys to list individually. A branch with
+// a single key, or with an overlong prefix, is listed as its first key.
 func (s *keyGrouper) finish() (folders []Folder, keys []string) {
 	keys, folders = s.leaves, []Folder{}
 	larger := func(a, b string) int { return cmp.Or(s.branches[b].keys-s.branches[a].keys, strings.Compare(a, b)) }
@@ -174,7 +180,8 @@ func (s *keyGrouper) finish() (folders []Folder, keys []string) {
 	return folders, keys[:min(len(keys), defaultKeys)]
 }
 
-// tree answers with a TreeLevel. The keys are in the order of their hashes, so a part of a region is a fair sample.
+// tree responds with the TreeLevel for a prefix. Keys are scanned in hash order, so a partial scan
+// is a fair sample of the region.
 func (b *dashboardHandler) tree(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	region := q.Get("region")
@@ -192,6 +199,7 @@ func (b *dashboardHandler) tree(r *http.Request) (any, error) {
 		sizes = func(keys []string) []int64 { return b.Browser.Bytes(region, keys) }
 	}
 	level := TreeLevel{Keys: []Listed{}}
+	// Scan up to maxScanned keys. If the region has more, the client can continue at level.Next.
 	for range maxScanned / scanStep {
 		var keys []string
 		keys, cursor = b.Browser.Scan(region, cursor, scanStep)
@@ -204,6 +212,7 @@ func (b *dashboardHandler) tree(r *http.Request) (any, error) {
 	if cursor != 0 {
 		level.Next = strconv.FormatUint(cursor, 10)
 	}
+	// Count as omitted the matching keys that are neither listed nor in a listed folder.
 	folders, keys := s.finish()
 	level.Folders, level.Omitted = folders, s.matched-len(keys)
 	for _, f := range folders {

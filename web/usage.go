@@ -10,7 +10,8 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// A rankedKey is a key in a ranking. One that was cut has no ID.
+// A rankedKey is a key in a list of the largest or busiest keys. If the key was truncated, it has
+// no ID.
 type rankedKey struct {
 	Listed
 	Region string `json:"region"`
@@ -25,7 +26,8 @@ func rankedKeyOf(k history.Key) rankedKey {
 	return ranked
 }
 
-// regionOf reads the optional parameter that limits a request to one region. A light host may not have opened a database yet.
+// regionOf returns the optional query parameter that limits a request to one region. The region
+// must exist unless it is a Redis database, which a light host may not have opened yet.
 func (b *dashboardHandler) regionOf(r *http.Request) (string, error) {
 	region := r.URL.Query().Get("region")
 	if region == "" || textfmt.IsDatabase(region) {
@@ -47,7 +49,7 @@ type prefixLine struct {
 	history.Amount
 	Region string `json:"region"`
 	Name   Name   `json:"name"`
-	Start  string `json:"start"` // with which all its keys begin
+	Start  string `json:"start"` // the literal text that all its keys begin with
 	Depth  int    `json:"depth"`
 }
 

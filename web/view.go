@@ -9,19 +9,19 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// MaxGrid is the largest number of members of a group that is drawn as a matrix; of a larger
-// one the totals and the missing links are shown.
+// MaxGrid is the size of the largest group that is drawn as a matrix. For a larger group, only the
+// totals and the missing links are shown.
 const MaxGrid = 48
 
-// A View is all that the dashboard shows of the cluster at one moment. It is made once for all
-// readers.
+// A View is a snapshot of everything that the dashboard shows about the cluster. One View is shared
+// by all readers.
 type View struct {
 	Now      time.Time     `json:"now"`
-	Host     string        `json:"host"` // of the service that answers
+	Host     string        `json:"host"` // the host of the service that serves the dashboard
 	Service  string        `json:"service"`
 	Version  string        `json:"version"`
 	Complete bool          `json:"complete"`
-	Expected int           `json:"expected"` // links
+	Expected int           `json:"expected"` // the number of expected links
 	Present  int           `json:"present"`
 	Nodes    int           `json:"nodes"`
 	Warnings []Warning     `json:"warnings"`
@@ -32,14 +32,16 @@ type View struct {
 	Disputes []DisputeView `json:"disputes"`
 	Hosts    []HostView    `json:"hosts"`
 	Regions  []RegionView  `json:"regions"`
-	Stable   []string      `json:"stable"` // per endpoint, the time up to which all changes are replicated to all members, in words
+	// for each endpoint, a sentence about how far all members have replicated
+	Stable []string `json:"stable"`
 
-	Order *cache.OrderStatus `json:"order,omitempty"` // of the service that answers; nil without ordered regions
+	// the replication status of the serving service; nil if it has no databases
+	Order *cache.OrderStatus `json:"order,omitempty"`
 
-	SettingsDiffer bool `json:"settings_differ,omitempty"` // one of the faults is a setting that changes answers
+	SettingsDiffer bool `json:"settings_differ,omitempty"` // hosts differ in a setting that affects what clients see
 	JavaNodes      int  `json:"java_nodes,omitempty"`      // connected Java processes, in addition to Nodes
-	Standalone     bool `json:"standalone,omitempty"`      // all nodes that were asked take no peers
-	Redis          bool `json:"redis,omitempty"`           // they have only Redis databases, and the page uses the words of Redis
+	Standalone     bool `json:"standalone,omitempty"`      // none of the queried nodes accepts peers
+	Redis          bool `json:"redis,omitempty"`           // the nodes have only Redis databases, so the page uses Redis terms
 }
 
 // The kinds of warnings.
@@ -48,11 +50,11 @@ const (
 	WarnLoopback = "loopback" // there is no secret, but only this machine can connect
 	WarnMemory   = "memory"   // a service is at its memory limit
 	WarnNote     = "note"
-	WarnRemark   = "remark" // settings differ, and change no answer
+	WarnRemark   = "remark" // settings differ, but harmlessly
 	WarnFault    = "fault"  // a cache.Fault: the mesh is not complete
 )
 
-// A Warning is shown above everything else.
+// A Warning is a message that the dashboard shows at the top of the page.
 type Warning struct {
 	Kind string `json:"kind"`
 	Text string `json:"text"`
@@ -75,7 +77,7 @@ type GridMember struct {
 	Addr  string `json:"addr,omitempty"`
 	PID   int    `json:"pid,omitempty"`
 	Stale bool   `json:"stale,omitempty"` // unseen for several announcement periods
-	Asked bool   `json:"asked,omitempty"` // its row has what the member itself reports
+	Asked bool   `json:"asked,omitempty"` // the member was queried, so its row is its own report
 	Up    int    `json:"up"`              // existing links
 	Want  int    `json:"want"`            // expected links
 }
@@ -92,10 +94,11 @@ const (
 type Cell struct {
 	State    string `json:"state"`
 	Protocol string `json:"protocol,omitempty"`
-	Lag      *int64 `json:"lag_ms,omitempty"` // absent: neither end was asked
-	Most     bool   `json:"most,omitempty"`   // an upper bound of the lag, by the last heartbeats of the receiver
-	Changes  uint64 `json:"changes,omitempty"`
-	Why      string `json:"why,omitempty"`
+	Lag      *int64 `json:"lag_ms,omitempty"` // nil if neither end was queried
+	// Lag is only an upper bound, derived from the receiver's last heartbeats
+	Most    bool   `json:"most,omitempty"`
+	Changes uint64 `json:"changes,omitempty"`
+	Why     string `json:"why,omitempty"`
 }
 
 // A MissingView is a missing link with its cause and what to do about it.
@@ -106,7 +109,8 @@ type MissingView struct {
 	Remedy string `json:"remedy"`
 }
 
-// A JavaView is a link with a Java node. Which links such nodes should have is unknown.
+// A JavaView is a link to a Java node. Such links are only listed, because it is unknown which of
+// them should exist.
 type JavaView struct {
 	From      string `json:"from"`
 	To        string `json:"to"`
@@ -127,25 +131,26 @@ type ServiceView struct {
 	Name      string    `json:"name"`
 	PID       int       `json:"pid,omitempty"`
 	Endpoints []string  `json:"endpoints"` // name and address
-	Up        int       `json:"up"`        // links
+	Up        int       `json:"up"`        // the number of links that are up
 	Want      int       `json:"want"`
 	Heard     time.Time `json:"heard,omitzero"`
 	Stale     bool      `json:"stale,omitempty"`
-	Asked     bool      `json:"asked,omitempty"` // it is on this host, and answered; otherwise the fields below are unknown
-	Version   string    `json:"version,omitempty"`
-	Started   time.Time `json:"started,omitzero"`
-	Unready   []string  `json:"unready,omitempty"`
-	Error     string    `json:"error,omitempty"` // why it did not answer
+	// the service is on this host and answered; otherwise Version, Started and Unready are unknown
+	Asked   bool      `json:"asked,omitempty"`
+	Version string    `json:"version,omitempty"`
+	Started time.Time `json:"started,omitzero"`
+	Unready []string  `json:"unready,omitempty"`
+	Error   string    `json:"error,omitempty"` // why it did not answer
 
-	Node string        `json:"node,omitempty"` // its id
-	Load *history.Load `json:"load,omitempty"` // nil if it reports none
+	Node string        `json:"node,omitempty"` // the node's ID
+	Load *history.Load `json:"load,omitempty"` // nil if the node reports no load
 }
 
 // A RegionView is a region of one of the services that were asked.
 type RegionView struct {
 	Region     string        `json:"region"`
 	Service    string        `json:"service"`        // host/service
-	Here       bool          `json:"here,omitempty"` // of the service that answers: its keys can be listed
+	Here       bool          `json:"here,omitempty"` // the region belongs to the serving service, so its keys can be listed
 	Mode       string        `json:"mode"`
 	Elements   int           `json:"elements"`
 	MaxObjects int           `json:"max_objects"`
@@ -156,21 +161,22 @@ type RegionView struct {
 	Expired    uint64        `json:"expired"`
 	Disks      int           `json:"disks,omitempty"` // disk auxiliaries
 	OnDisk     int           `json:"on_disk,omitempty"`
-	DiskBytes  int64         `json:"disk_bytes,omitempty"` // of the files
-	Lag        int64         `json:"lag_ms"`               // of the peer that is furthest behind
+	DiskBytes  int64         `json:"disk_bytes,omitempty"` // the size of the disk files
+	Lag        int64         `json:"lag_ms"`               // the lag of the peer that is furthest behind
 	Changes    uint64        `json:"changes"`
 	StaleMost  time.Duration `json:"stale_most_ns,omitempty"`
 	StaleNow   time.Duration `json:"stale_now_ns,omitempty"`
 	Unready    string        `json:"unready,omitempty"`
 	Trouble    string        `json:"trouble,omitempty"`    // counters of events that should be rare
-	Remarkable bool          `json:"remarkable,omitempty"` // Trouble has more than syncs and gaps
+	Remarkable bool          `json:"remarkable,omitempty"` // Trouble includes events other than syncs and gaps
 
-	Persists bool `json:"persists,omitempty"` // it is kept in the state directory
+	Persists bool `json:"persists,omitempty"` // the region is saved in the state directory
 
-	Exact    *cache.ExactStatus `json:"exact,omitempty"`
-	Recovery string             `json:"recovery,omitempty"` // continues its Problem with the command, if it advises a recovery
+	Exact *cache.ExactStatus `json:"exact,omitempty"`
+	// the recovery command to append to Exact.Problem, if a recovery is advised
+	Recovery string `json:"recovery,omitempty"`
 
-	// Databases are the numbers of the Redis databases, and prefixes with a star, that are mapped to it. The
-	// pointer keeps the type comparable.
+	// Databases lists the Redis database numbers and the key prefixes (ending in a star) that are
+	// mapped to this region. It is a pointer so that RegionView stays comparable.
 	Databases *[]string `json:"databases,omitempty"`
 }

@@ -18,12 +18,14 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// ServeMetrics is Serve for a TCP listener that offers metrics and probes to everyone, and nothing else.
+// ServeMetrics serves only /metrics, /healthz and /readyz on a TCP listener, without
+// authentication. Like Serve, it runs until ctx is done or the listener fails.
 func (f *Front) ServeMetrics(ctx context.Context, ln net.Listener, log *slog.Logger) error {
 	return f.serve(ctx, newLimitListener(ln, maxConns, maxConnsPerIP), f.routes().forMetrics(), log)
 }
 
-// forMetrics answers under any host name, since a scraper may know the machine by one.
+// forMetrics returns the handler for ServeMetrics. It accepts any Host header, because a scraper
+// may know the machine by any name.
 func (t routeTable) forMetrics() http.Handler {
 	return browserGuard(t.grant(accessMonitor, refuseAllButMetrics), func(*http.Request) bool { return false })
 }
@@ -33,30 +35,33 @@ func refuseAllButMetrics(w http.ResponseWriter, r *http.Request) {
 		Why: "this port serves only /metrics, /healthz and /readyz", Do: "use --http for the HTTP API and the dashboard"})
 }
 
-// Alive is the answer of a process that serves requests.
+// Alive is the response of /healthz if the node is responsive.
 type Alive struct {
 	Alive bool `json:"alive"`
 }
 
 const (
-	// probeTimeout is how long the node may take before it counts as hanging.
+	// probeTimeout is how long a probe may take before the node counts as hanging.
 	probeTimeout = 3 * time.Second
-	// probeReuse is how long a probe counts: /healthz needs no token, and must not cost much.
+	// probeReuse is how long the result of a probe is reused. /healthz needs no token, so it must
+	// be cheap to call.
 	probeReuse = 100 * time.Millisecond
 )
 
 var errHangs = errors.New("the host does not respond")
 
-// A prober runs one probe at a time, so that a hanging node collects no goroutines.
+// A prober runs the probes for /healthz one at a time, so that goroutines do not pile up while the
+// node hangs.
 type prober struct {
 	f *Front
 
 	mu    sync.Mutex    // guards the fields below
-	done  chan struct{} // closed when the last probe has returned; nil: there was none
+	done  chan struct{} // closed when the latest probe returns; nil before the first probe
 	began time.Time
 }
 
-// probe begins a probe, unless one is running or has just run.
+// probe returns a channel that is closed when a probe has returned. It starts a new probe, unless
+// one is still running or started less than probeReuse ago.
 func (p *prober) probe() <-chan struct{} {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -81,8 +86,8 @@ func (p *prober) probe() <-chan struct{} {
 	return done
 }
 
-// alive is for supervisors that restart a hanging process. It ignores what the node says: a restart
-// does not help one that is loading, or has no peers.
+// alive serves /healthz, for supervisors that restart a hanging process. It checks only that the
+// node responds, because a restart would not help a node that is loading or has no peers.
 func (p *prober) alive(w http.ResponseWriter, r *http.Request) {
 	select {
 	case <-p.probe():
@@ -93,14 +98,15 @@ func (p *prober) alive(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Ready reports whether a node is ready for work, and if not why.
+// Ready is the response of /readyz. It says whether a node is ready for work, and if not, why.
 type Ready struct {
-	Ready   bool           `json:"ready"`
-	Serves  bool           `json:"serves,omitempty"` // it is not ready, but the primary answers its clients
+	Ready bool `json:"ready"`
+	// the node is not ready, but forwards its clients' commands to the primary
+	Serves  bool           `json:"serves,omitempty"`
 	Reasons []cache.Reason `json:"reasons,omitempty"`
-	Error   *Failure       `json:"error,omitempty"` // the same as readable text, and for clients of the other paths
-	Notes   []string       `json:"notes,omitempty"` // problems of a node that is ready all the same
-	// Disk has the problems and warnings of the regions with Persist. They leave a node ready.
+	Error   *Failure       `json:"error,omitempty"` // Reasons in the error format of the other routes
+	Notes   []string       `json:"notes,omitempty"` // problems that do not make the node unready
+	// Disk lists the persistence problems and warnings. They do not make a node unready.
 	Disk []string `json:"disk,omitempty"`
 }
 
@@ -111,7 +117,8 @@ func (f *Front) reasons(st *cache.Status) []cache.Reason {
 	return health.Reasons(st)
 }
 
-// ready is for load balancers.
+// ready serves /readyz, for load balancers. With the parameter serving, a node that can forward its
+// clients to the primary also gets status 200.
 func (f *Front) ready(w http.ResponseWriter, r *http.Request) {
 	st := f.Status()
 	reasons := f.reasons(&st)
