@@ -106,7 +106,7 @@
 // read, and the actual length while it is read; the buffer grows only as bytes arrive. The request
 // line and headers may have 256 KiB, because escaping can triple the size of a 64 KiB key. Headers
 // must arrive within 5 s, and a body within 60 s. An event stream stays open as long as its reader
-// keeps up (events.go).
+// keeps up (dashboard_events.go).
 //
 // A TCP listener allows 512 connections, and 64 per address. Beyond that, it closes the oldest
 // unauthenticated connection.
@@ -115,7 +115,7 @@
 //
 //   - routes.go: the table of routes, and the access that each requires.
 //   - front.go: the Front, and the handlers for elements.
-//   - serve.go: the HTTP server and its shutdown; door.go adds token checks.
+//   - serve.go: the HTTP server and its shutdown; tcp_auth.go adds token checks.
 //   - client.go: the client side.
 //   - dashboard.go: the dashboard's routes, and the View that all readers share.
 package web
