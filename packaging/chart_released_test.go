@@ -51,7 +51,7 @@ func TestChartTakesReleasedValues(t *testing.T) {
 			p := in.pods[0]
 			dist, _ := versions(t)
 			for i, program := range []string{r.Program(t), filepath.Join(dist, p.im.copies[0][0])} {
-				if err := place(program, filepath.Join(p.root, p.im.entrypoint[0]), 0o755, time.Now()); err != nil {
+				if err := copyFile(program, filepath.Join(p.root, p.im.entrypoint[0]), 0o755, time.Now()); err != nil {
 					t.Fatal(err)
 				}
 				in.run(p)

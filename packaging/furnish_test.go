@@ -20,7 +20,7 @@ func TestUnlinked(t *testing.T) {
 		"![p](x/p.png) [w](https://example.org/b.md)": "![p](x/p.png) [w](https://example.org/b.md)",
 		"f(x)[1](y)": "f(x)1",
 	} {
-		if got := unlinked(text, there); got != want {
+		if got := withoutDeadLinks(text, there); got != want {
 			t.Errorf("%q: %q", text, got)
 		}
 	}
@@ -33,8 +33,8 @@ func TestDocsWhole(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(stage, "lateral"), nil, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	j := job{when: time.Unix(1_795_000_000, 0)}
-	if err := j.furnish(stage); err != nil {
+	j := job{commitTime: time.Unix(1_795_000_000, 0)}
+	if err := j.stageFiles(stage); err != nil {
 		t.Fatal(err)
 	}
 	links, pictures := 0, 0
@@ -49,7 +49,7 @@ func TestDocsWhole(t *testing.T) {
 		if strings.Contains(string(text), "](/") {
 			t.Errorf("%s links to a path of some machine", file)
 		}
-		for _, m := range link.FindAllStringSubmatch(string(text), -1) {
+		for _, m := range markdownLink.FindAllStringSubmatch(string(text), -1) {
 			links++
 			if ext := filepath.Ext(m[2]); ext == ".png" || ext == ".svg" {
 				pictures++

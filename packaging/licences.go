@@ -24,8 +24,8 @@ type licences struct {
 // licenceFile matches what modules call such files. ATTRIB names works that a module has parts of.
 var licenceFile = regexp.MustCompile(`(?i)^(licen[cs]es?|copying|copyright|notice|patents|attrib)(\.(txt|md))?$`)
 
-// linked collects the licences of what the program of one architecture is built from.
-func linked(ctx context.Context, arch string) (*licences, error) {
+// collectLicences collects the licences of what the program of one architecture is built from.
+func collectLicences(ctx context.Context, arch string) (*licences, error) {
 	toolchain, err := pinned("toolchain")
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func linked(ctx context.Context, arch string) (*licences, error) {
 	// Not .Root: for a package that Go vendors, that is the directory of this module's copy of it.
 	c := exec.CommandContext(ctx, "go", "list", "-deps", "-f",
 		"{{if .Standard}}Go "+strings.TrimPrefix(toolchain, "go")+"\t{{context.GOROOT}}{{else if .Module.Main}}Lateral\t{{.Module.Dir}}{{else}}{{.Module.Path}} {{.Module.Version}}\t{{.Module.Dir}}{{end}}\t{{.Dir}}", "lateral/cmd/lateral")
-	c.Env = building(toolchain, "linux", arch)
+	c.Env = buildEnv(toolchain, "linux", arch)
 	c.Stderr = os.Stderr
 	out, err := c.Output()
 	if err != nil {
@@ -125,12 +125,12 @@ func (l *licences) debian() string {
 // debianLog is the file changelog.gz of a .deb, in the form that Debian's tools read (Policy 4.4).
 func (j *job) debianLog() string {
 	return fmt.Sprintf("lateral (%s) unstable; urgency=medium\n\n  * What is new is told in /usr/share/doc/lateral/CHANGELOG.md.\n\n -- The Lateral maintainers <maintainers@lateral.invalid>  %s\n",
-		j.version, j.when.UTC().Format("Mon, 02 Jan 2006 15:04:05 -0700"))
+		j.version, j.commitTime.UTC().Format("Mon, 02 Jan 2006 15:04:05 -0700"))
 }
 
-// license writes the licences beside the program and, for packages, into the stage.
-func (j *job) license(ctx context.Context, stage, arch string) error {
-	l, err := linked(ctx, arch)
+// writeLicences writes the licences beside the program and, for packages, into the stage.
+func (j *job) writeLicences(ctx context.Context, stage, arch string) error {
+	l, err := collectLicences(ctx, arch)
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (j *job) license(ctx context.Context, stage, arch string) error {
 		filepath.Join(stage, "copyright"):                       []byte(l.debian()),
 		filepath.Join(stage, "changelog.gz"):                    gzipped([]byte(j.debianLog())),
 	} {
-		if err := writeFile(file, text, 0o644, j.when); err != nil {
+		if err := writeFile(file, text, 0o644, j.commitTime); err != nil {
 			return err
 		}
 	}

@@ -41,7 +41,7 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := j.commitOf(ctx); err != nil {
+	if err := j.readCommit(ctx); err != nil {
 		fail(err)
 	}
 	if !versionForm.MatchString(j.version) {
@@ -62,14 +62,14 @@ func fail(err error) {
 // A job is what is built for each architecture.
 type job struct {
 	version, commit string
-	when            time.Time // of the commit
+	commitTime      time.Time // of the commit
 	out             string
 }
 
-// commitOf asks git what is built. In a source archive without git, commit and
+// readCommit asks git what is built. In a source archive without git, commit and
 // time stay unknown, and -version is needed.
-func (j *job) commitOf(ctx context.Context) error {
-	j.when = time.Unix(0, 0)
+func (j *job) readCommit(ctx context.Context) error {
+	j.commitTime = time.Unix(0, 0)
 	line, err := output(ctx, "git", "log", "-1", "--format=%h %ct")
 	if err != nil {
 		if j.version == "" {
@@ -82,7 +82,7 @@ func (j *job) commitOf(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("git log: %q is no time of a commit", seconds)
 	}
-	j.commit, j.when = hash, time.Unix(n, 0)
+	j.commit, j.commitTime = hash, time.Unix(n, 0)
 	if changed, err := output(ctx, "git", "status", "--porcelain", "--untracked-files=no"); err == nil && changed != "" {
 		j.commit += "+changes"
 	}
@@ -90,7 +90,7 @@ func (j *job) commitOf(ctx context.Context) error {
 		if tag, err := output(ctx, "git", "describe", "--tags", "--exact-match"); err == nil {
 			j.version = strings.TrimPrefix(tag, "v")
 		} else {
-			j.version = "0.1.0~dev" + j.when.UTC().Format("20060102150405")
+			j.version = "0.1.0~dev" + j.commitTime.UTC().Format("20060102150405")
 		}
 	}
 	return nil
@@ -111,17 +111,17 @@ func (j *job) build(ctx context.Context, arch string, formats []string) error {
 		return err
 	}
 	plain := filepath.Join(j.out, "lateral-linux-"+arch)
-	if err := place(program, plain, 0o755, j.when); err != nil {
+	if err := copyFile(program, plain, 0o755, j.commitTime); err != nil {
 		return err
 	}
 	fmt.Println(plain)
-	if err := j.furnish(stage); err != nil {
+	if err := j.stageFiles(stage); err != nil {
 		return err
 	}
-	if err := j.license(ctx, stage, arch); err != nil {
+	if err := j.writeLicences(ctx, stage, arch); err != nil {
 		return err
 	}
-	if err := j.explain(ctx, stage); err != nil {
+	if err := j.writeManAndCompletions(ctx, stage); err != nil {
 		return err
 	}
 	for _, format := range formats {
@@ -144,21 +144,21 @@ func (j *job) compile(ctx context.Context, program, system, arch string) error {
 	if err != nil {
 		return err
 	}
-	c.Env = building(toolchain, system, arch)
-	if err := loud(c); err != nil {
+	c.Env = buildEnv(toolchain, system, arch)
+	if err := runWithOutput(c); err != nil {
 		return fmt.Errorf("go build for %s/%s: %w", system, arch, err)
 	}
 	return nil
 }
 
-// building is the environment in which Go builds, and lists, what is packaged.
-func building(toolchain, system, arch string) []string {
+// buildEnv is the environment in which Go builds, and lists, what is packaged.
+func buildEnv(toolchain, system, arch string) []string {
 	return append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch, "GOFLAGS=", "GOAMD64=v1", "GOTOOLCHAIN="+toolchain)
 }
 
-// explain has the program write its manual page and completions: that of this
+// writeManAndCompletions has the program write its manual page and completions: that of this
 // machine, as the packaged one may be for another.
-func (j *job) explain(ctx context.Context, stage string) error {
+func (j *job) writeManAndCompletions(ctx context.Context, stage string) error {
 	program := filepath.Join(stage, "lateral")
 	if out, err := output(ctx, program, "version"); err != nil || out == "" {
 		program = filepath.Join(stage, "lateral-here")
@@ -170,7 +170,7 @@ func (j *job) explain(ctx context.Context, stage string) error {
 		"lateral.1": {"man"}, "lateral.bash": {"completion", "bash"}, "_lateral": {"completion", "zsh"}, "lateral.fish": {"completion", "fish"},
 	} {
 		c := exec.CommandContext(ctx, program, args...)
-		c.Env = append(os.Environ(), fmt.Sprintf("SOURCE_DATE_EPOCH=%d", j.when.Unix()))
+		c.Env = append(os.Environ(), fmt.Sprintf("SOURCE_DATE_EPOCH=%d", j.commitTime.Unix()))
 		text, err := c.Output()
 		if err != nil {
 			return fmt.Errorf("lateral %s: %w", strings.Join(args, " "), err)
@@ -179,7 +179,7 @@ func (j *job) explain(ctx context.Context, stage string) error {
 			file += ".gz" // Debian Policy 12.1
 			text = gzipped(text)
 		}
-		if err := writeFile(filepath.Join(stage, file), text, 0o644, j.when); err != nil {
+		if err := writeFile(filepath.Join(stage, file), text, 0o644, j.commitTime); err != nil {
 			return err
 		}
 	}
@@ -212,12 +212,12 @@ func (j *job) pack(ctx context.Context, stage, arch, format string) error {
 		return err
 	}
 	run := exec.CommandContext(ctx, "go", "run", nfpm, "package", "--config", config, "--packager", format, "--target", j.out)
-	run.Env = append(os.Environ(), fmt.Sprintf("SOURCE_DATE_EPOCH=%d", j.when.Unix()))
-	return loud(run)
+	run.Env = append(os.Environ(), fmt.Sprintf("SOURCE_DATE_EPOCH=%d", j.commitTime.Unix()))
+	return runWithOutput(run)
 }
 
-// place copies a file.
-func place(from, to string, mode os.FileMode, when time.Time) error {
+// copyFile copies a file.
+func copyFile(from, to string, mode os.FileMode, when time.Time) error {
 	text, err := os.ReadFile(from)
 	if err != nil {
 		return err
@@ -252,8 +252,8 @@ func output(ctx context.Context, name string, args ...string) (string, error) {
 	return strings.TrimSpace(string(b)), err
 }
 
-// loud runs a command whose words are for people.
-func loud(c *exec.Cmd) error {
+// runWithOutput runs a command whose words are for people.
+func runWithOutput(c *exec.Cmd) error {
 	c.Stdout, c.Stderr = os.Stdout, os.Stderr
 	return c.Run()
 }

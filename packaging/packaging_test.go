@@ -28,7 +28,7 @@ func packed(t *testing.T, version, formats string, when time.Time) string {
 
 func packedIn(t *testing.T, dir, version, formats string, when time.Time) string {
 	t.Helper()
-	j := job{version: version, commit: "0123abc", when: when, out: dir}
+	j := job{version: version, commit: "0123abc", commitTime: when, out: dir}
 	if err := j.build(t.Context(), "amd64", strings.Split(formats, ",")); err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +209,7 @@ func analyze(t *testing.T, prefix, name string) {
 		t.Fatal(err)
 	}
 	socket := filepath.Join(dir, name+".socket")
-	if err := place(prefix+".socket", socket, 0o644, time.Now()); err != nil {
+	if err := copyFile(prefix+".socket", socket, 0o644, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command("systemd-analyze", "verify", "--man=no", unit, socket).CombinedOutput(); err != nil || len(out) > 0 {

@@ -45,8 +45,8 @@ func newPod(t *testing.T, h *lab.Host, im image, dist, nameserver string) *pod {
 		}
 	}
 	err := errors.Join(
-		place(filepath.Join(dist, im.copies[0][0]), filepath.Join(p.root, im.copies[0][1]), 0o755, time.Now()),
-		place(filepath.Join(dist, im.copies[1][0]), filepath.Join(p.root, im.copies[1][1]), 0o644, time.Now()),
+		copyFile(filepath.Join(dist, im.copies[0][0]), filepath.Join(p.root, im.copies[0][1]), 0o755, time.Now()),
+		copyFile(filepath.Join(dist, im.copies[1][0]), filepath.Join(p.root, im.copies[1][1]), 0o644, time.Now()),
 		os.Chmod(filepath.Join(p.root, "tmp"), 0o777|os.ModeSticky),
 		os.WriteFile(filepath.Join(p.root, "etc/resolv.conf"), []byte("nameserver "+nameserver+"\noptions timeout:1\n"), 0o644))
 	if err != nil {
@@ -290,7 +290,7 @@ func TestDefaultContainer(t *testing.T) {
 	}
 
 	p = newPod(t, inside, im, dist, outside.Addr.String()) // only /tmp is writable
-	if err := place("testdata/released.ccf", filepath.Join(p.root, "etc/lateral/cache.ccf"), 0o644, time.Now()); err != nil {
+	if err := copyFile("testdata/released.ccf", filepath.Join(p.root, "etc/lateral/cache.ccf"), 0o644, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	p.mountSecret("jcs.auxiliary.LTCP.attributes.ClusterSecretFile=/run/secrets/lateral/cluster.secret\n", secret.New())

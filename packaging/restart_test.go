@@ -33,7 +33,7 @@ func TestUpgradeUnderApplications(t *testing.T) {
 func TestConnectionsUnderSystemd(t *testing.T) {
 	packages := packagesForSystemd(t, "/usr/bin/php", "/usr/bin/openssl")
 	earlier := filepath.Join(t.TempDir(), "earlier")
-	if err := place(release.Latest().Program(t), earlier, 0o755, time.Now()); err != nil {
+	if err := copyFile(release.Latest().Program(t), earlier, 0o755, time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	out := boot(t, "boot.sh", "restart.sh", append(packages, earlier, "testdata/applications/through.php")...)

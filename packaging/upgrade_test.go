@@ -92,17 +92,17 @@ func (s *station) count() int {
 func releasedPackage(t *testing.T, r release.Release) string {
 	t.Helper()
 	stage := t.TempDir()
-	j := job{version: "0.0.1", when: time.Unix(1_795_000_000, 0), out: t.TempDir()}
+	j := job{version: "0.0.1", commitTime: time.Unix(1_795_000_000, 0), out: t.TempDir()}
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	check(place(r.Program(t), filepath.Join(stage, "lateral"), 0o755, j.when))
-	check(j.furnish(stage))
-	check(j.license(t.Context(), stage, "amd64"))
-	check(j.explain(t.Context(), stage))
+	check(copyFile(r.Program(t), filepath.Join(stage, "lateral"), 0o755, j.commitTime))
+	check(j.stageFiles(stage))
+	check(j.writeLicences(t.Context(), stage, "amd64"))
+	check(j.writeManAndCompletions(t.Context(), stage))
 	check(j.pack(t.Context(), stage, "amd64", "deb"))
 	return filepath.Join(j.out, "lateral_0.0.1_amd64.deb")
 }

@@ -52,7 +52,7 @@ func TestOnlyImportsAreRenamed(t *testing.T) {
 func TestPublishAgain(t *testing.T) {
 	dir := t.TempDir()
 	add := func(version, file string) error {
-		return publish(module.Version{Path: "example.com/X", Version: version}, source{"go.mod": []byte(generated + "module example.com/X\n"), file: nil}, dir)
+		return publish(module.Version{Path: "example.com/X", Version: version}, source{"go.mod": []byte(generatedHeader + "module example.com/X\n"), file: nil}, dir)
 	}
 	exists := func(name string) bool {
 		_, err := os.Stat(filepath.Join(dir, name))

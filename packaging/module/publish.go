@@ -43,7 +43,7 @@ func replaceable(tree string) ([]fs.DirEntry, error) {
 	}
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), ".") })
 	mod, _ := os.ReadFile(filepath.Join(tree, "go.mod")) // without it the tree is not ours
-	if len(entries) > 0 && !bytes.HasPrefix(mod, []byte(strings.TrimSpace(generated))) {
+	if len(entries) > 0 && !bytes.HasPrefix(mod, []byte(strings.TrimSpace(generatedHeader))) {
 		return nil, fmt.Errorf("%s has files that this command did not write, such as %s: move them, or name another directory", tree, entries[0].Name())
 	}
 	return entries, nil

@@ -28,8 +28,8 @@ var notPublic = []string{"benchmarks", "examples", "internal", "packaging", "tes
 // A source has the contents of a module's files by their relative names.
 type source map[string][]byte
 
-// listed is a package as go list describes it.
-type listed struct {
+// listedPackage is a package as go list describes it.
+type listedPackage struct {
 	ImportPath                                string
 	GoFiles, IgnoredGoFiles, EmbedFiles, Deps []string
 	SFiles, HFiles, IgnoredOtherFiles         []string // assembly, for all architectures
@@ -72,17 +72,17 @@ func renamedSource(path string) (source, error) {
 }
 
 // shippedPackages lists the public packages and those of this module that they import.
-func shippedPackages() ([]listed, error) {
+func shippedPackages() ([]listedPackage, error) {
 	list := exec.Command("go", "list", "-json=ImportPath,GoFiles,IgnoredGoFiles,EmbedFiles,Deps,SFiles,HFiles,IgnoredOtherFiles,Module", ownPath+"/...")
 	list.Stderr = os.Stderr
 	out, err := list.Output()
 	if err != nil {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
-	var all []listed
+	var all []listedPackage
 	var needed []string
 	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
-		var p listed
+		var p listedPackage
 		if err := d.Decode(&p); err != nil {
 			return nil, fmt.Errorf("go list: %w", err)
 		}
@@ -94,11 +94,11 @@ func shippedPackages() ([]listed, error) {
 	if len(needed) == 0 {
 		return nil, fmt.Errorf("no packages of module %s here: run this in its checkout", ownPath)
 	}
-	return slices.DeleteFunc(all, func(p listed) bool { return !slices.Contains(needed, p.ImportPath) }), nil
+	return slices.DeleteFunc(all, func(p listedPackage) bool { return !slices.Contains(needed, p.ImportPath) }), nil
 }
 
-// generated starts the go.mod of a tree that this command may replace.
-const generated = "// Lateral with changed import paths, written by its command packaging/module. DO NOT EDIT.\n\n"
+// generatedHeader starts the go.mod of a tree that this command may replace.
+const generatedHeader = "// Lateral with changed import paths, written by its command packaging/module. DO NOT EDIT.\n\n"
 
 func renameModule(text []byte, path string) ([]byte, error) {
 	f, err := modfile.Parse("go.mod", text, nil)
@@ -108,7 +108,7 @@ func renameModule(text []byte, path string) ([]byte, error) {
 	if err := f.AddModuleStmt(path); err != nil {
 		return nil, err
 	}
-	return append([]byte(generated), modfile.Format(f.Syntax)...), nil
+	return append([]byte(generatedHeader), modfile.Format(f.Syntax)...), nil
 }
 
 // renameImports changes import declarations only: elsewhere "lateral" is the name

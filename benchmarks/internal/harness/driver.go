@@ -21,8 +21,8 @@ const MaxLine = 32 << 20
 // begins with "error " if the question has failed.
 type Driver struct {
 	*Process
-	questions *os.File
-	answers   *bufio.Scanner
+	requests *os.File
+	answers  *bufio.Scanner
 }
 
 // Drive starts a driver, whose standard error is appended to a file.
@@ -44,7 +44,7 @@ func (r *Run) Drive(name, log string, cmd *exec.Cmd) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Driver{Process: p, questions: questions, answers: bufio.NewScanner(answers)}
+	d := &Driver{Process: p, requests: questions, answers: bufio.NewScanner(answers)}
 	d.answers.Buffer(nil, MaxLine)
 	return d, nil
 }
@@ -61,7 +61,7 @@ func (d *Driver) Ready() error {
 // Tell sends a question without waiting. Numbers reads its answer.
 func (d *Driver) Tell(format string, args ...any) (question string) {
 	question = fmt.Sprintf(format, args...)
-	fmt.Fprintln(d.questions, question) // after a failure there is no answer, which reports it
+	fmt.Fprintln(d.requests, question) // after a failure there is no answer, which reports it
 	return question
 }
 

@@ -30,7 +30,7 @@ func (g Group) threads() (ids []int) {
 // WakeUps returns how often the threads have gone to sleep so far, and so have been woken.
 func (g Group) WakeUps() (n int) {
 	for _, id := range g.threads() {
-		switches, _ := strconv.Atoi(field(fmt.Sprintf("/proc/%d/status", id), "voluntary_ctxt_switches"))
+		switches, _ := strconv.Atoi(procField(fmt.Sprintf("/proc/%d/status", id), "voluntary_ctxt_switches"))
 		n += switches
 	}
 	return n

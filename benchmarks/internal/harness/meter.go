@@ -20,7 +20,7 @@ import (
 
 // Machine describes the hardware and the Go version.
 func Machine() string {
-	return fmt.Sprintf("%s, %d cores, %s/%s, %s", field("/proc/cpuinfo", "model name"), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
+	return fmt.Sprintf("%s, %d cores, %s/%s, %s", procField("/proc/cpuinfo", "model name"), runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
 }
 
 // PrintMachine prints the first line of a result: machine, date and load.
@@ -63,8 +63,8 @@ func CPU(pid int) time.Duration {
 // OwnCPU is the CPU time of this process.
 func OwnCPU() time.Duration { return CPU(os.Getpid()) }
 
-// forksCPU is the time of the forks that have ended: cutime and cstime of proc(5).
-func forksCPU(pid int) time.Duration {
+// childrenCPU is the time of the forks that have ended: cutime and cstime of proc(5).
+func childrenCPU(pid int) time.Duration {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	if len(fields) < 15 {
@@ -91,7 +91,7 @@ func Peak(pid int) int64 { return statusBytes(pid, "VmHWM") }
 
 func statusBytes(pid int, name string) int64 {
 	var kb int64
-	fmt.Sscan(field(fmt.Sprintf("/proc/%d/status", pid), name), &kb)
+	fmt.Sscan(procField(fmt.Sprintf("/proc/%d/status", pid), name), &kb)
 	return kb << 10
 }
 
@@ -104,8 +104,8 @@ func LiveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// field returns the value of a file's first "name: value" line, or "?".
-func field(path, name string) string {
+// procField returns the value of a file's first "name: value" line, or "?".
+func procField(path, name string) string {
 	b, _ := os.ReadFile(path)
 	for line := range strings.Lines(string(b)) {
 		if k, v, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(k) == name {

@@ -154,7 +154,7 @@ func (g Group) Explain(err error) error {
 // CPU is the time of all processes, and of their forks that have ended.
 func (g Group) CPU() (used time.Duration) {
 	for _, p := range g {
-		used += CPU(p.PID) + forksCPU(p.PID)
+		used += CPU(p.PID) + childrenCPU(p.PID)
 	}
 	return used
 }

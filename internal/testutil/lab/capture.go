@@ -25,13 +25,13 @@ const (
 
 // A Capture keeps the frames that pass an interface of a host.
 type Capture struct {
-	host *Host
-	what string
-	keep func(Packet) bool
-	f    *os.File
-	lo   bool
-	done chan struct{}
-	once sync.Once
+	host   *Host
+	ifname string
+	keep   func(Packet) bool
+	f      *os.File
+	lo     bool
+	done   chan struct{}
+	once   sync.Once
 
 	mu      sync.Mutex // guards what follows
 	packets []Packet
@@ -49,8 +49,8 @@ func (h *Host) Capture(keep func(Packet) bool) *Capture {
 // CaptureOn is Capture on another interface, "lo".
 func (h *Host) CaptureOn(ifname string, keep func(Packet) bool) *Capture {
 	h.lab.t.Helper()
-	c := &Capture{host: h, what: ifname, keep: keep, lo: ifname == "lo", done: make(chan struct{})}
-	if err := h.space.doErr(func() error { return c.open(ifname) }); err != nil {
+	c := &Capture{host: h, ifname: ifname, keep: keep, lo: ifname == "lo", done: make(chan struct{})}
+	if err := h.ns.doErr(func() error { return c.open(ifname) }); err != nil {
 		h.lab.t.Fatalf("%s: capture on %s: %v", h.Name, ifname, err)
 	}
 	h.captures = append(h.captures, c)
@@ -174,7 +174,7 @@ func (c *Capture) Stop() {
 		}
 		c.f.Close()
 		if c.err != nil {
-			c.host.lab.t.Errorf("%s: capture on %s is not complete: %v", c.host.Name, c.what, c.err)
+			c.host.lab.t.Errorf("%s: capture on %s is not complete: %v", c.host.Name, c.ifname, c.err)
 		}
 	})
 }

@@ -38,18 +38,18 @@ func Cgroup(t testing.TB) *os.File {
 	t.Cleanup(func() {
 		f.Close()
 		_ = os.WriteFile(dir+"/cgroup.kill", []byte("1"), 0)
-		Eventually(t, MaxWait, func() error { return unplant(dir) })
+		Eventually(t, MaxWait, func() error { return removeCgroupTree(dir) })
 	})
 	return f
 }
 
-// unplant removes a tree of control groups, in which directories alone can be
+// removeCgroupTree removes a tree of control groups, in which directories alone can be
 // removed.
-func unplant(dir string) error {
+func removeCgroupTree(dir string) error {
 	inner, err := os.ReadDir(dir)
 	for _, d := range inner {
 		if d.IsDir() {
-			err = errors.Join(err, unplant(filepath.Join(dir, d.Name())))
+			err = errors.Join(err, removeCgroupTree(filepath.Join(dir, d.Name())))
 		}
 	}
 	return errors.Join(err, unix.Rmdir(dir))

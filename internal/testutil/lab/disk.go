@@ -72,14 +72,14 @@ func (d *Disk) mountPool(flags uintptr, bytes uint64) error {
 // do runs f in the namespaces of the host, and ends the test if it fails.
 func (d *Disk) do(what string, f func() error) {
 	d.host.lab.t.Helper()
-	if err := d.host.space.doErr(f); err != nil {
+	if err := d.host.ns.doErr(f); err != nil {
 		d.host.lab.t.Fatalf("%s: %s: %v", d.host.Name, what, err)
 	}
 }
 
 // Path returns the path by which the test's own process reaches a file of the disk.
 func (d *Disk) Path(name string) string {
-	return filepath.Join(fmt.Sprintf("/proc/%d/task/%d/root", os.Getpid(), d.host.space.tid), d.dir, name)
+	return filepath.Join(fmt.Sprintf("/proc/%d/task/%d/root", os.Getpid(), d.host.ns.tid), d.dir, name)
 }
 
 // CutPower stops the file system at once, without writing its dirty pages or its journal. Until Reboot, all access fails.
@@ -114,7 +114,7 @@ func (d *Disk) checkMounted() error {
 func (d *Disk) Reboot() {
 	d.host.lab.t.Helper()
 	Eventually(d.host.lab.t, MaxWait, func() error { // a process that has ended may still be closing its files
-		return d.host.space.doErr(func() error { return unix.Unmount(d.dir, 0) })
+		return d.host.ns.doErr(func() error { return unix.Unmount(d.dir, 0) })
 	})
 	d.mount()
 }

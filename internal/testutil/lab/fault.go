@@ -21,13 +21,13 @@ import (
 // eth0 are gone with it.
 func (h *Host) LinkDown() {
 	h.lab.t.Helper()
-	h.link("eth0 down", h.space, "eth0", netlink.LinkSetDown)
+	h.link("eth0 down", h.ns, "eth0", netlink.LinkSetDown)
 }
 
 // LinkUp is what ifup does: link, addresses and the multicast route are back.
 func (h *Host) LinkUp() {
 	h.lab.t.Helper()
-	if err := errors.Join(h.space.doErr(h.up), h.settle()); err != nil {
+	if err := errors.Join(h.ns.doErr(h.up), h.awaitLinkUp()); err != nil {
 		h.lab.t.Fatalf("%s: eth0 up: %v", h.Name, err)
 	}
 }
@@ -43,7 +43,7 @@ func (h *Host) CableOut() {
 func (h *Host) CableIn() {
 	h.lab.t.Helper()
 	h.link("cable in", h.lab.bridge, h.port(), netlink.LinkSetUp)
-	if err := h.settle(); err != nil {
+	if err := h.awaitLinkUp(); err != nil {
 		h.lab.t.Fatalf("%s: cable in: %v", h.Name, err)
 	}
 }
@@ -60,10 +60,10 @@ func (h *Host) SwitchMTU(bytes int) {
 // normalMTU is that of Ethernet, which the lab has.
 const normalMTU = 1500
 
-// settle waits until what was put up is up. The kernel is done with that later
+// awaitLinkUp waits until what was put up is up. The kernel is done with that later
 // than with the call: till then the bridge drops packets, and IPv6 addresses
 // are tentative. A link or cable that is down is left as it is.
-func (h *Host) settle() error {
+func (h *Host) awaitLinkUp() error {
 	var state string
 	var err error
 	for start := time.Now(); time.Since(start) < MaxWait; time.Sleep(time.Millisecond + time.Since(start)/10) {
@@ -72,7 +72,7 @@ func (h *Host) settle() error {
 			there, state, err = linkState(h.port())
 			return err
 		})
-		errHere := h.space.doErr(func() (err error) {
+		errHere := h.ns.doErr(func() (err error) {
 			var s string
 			here, s, err = linkState("eth0")
 			state += s
@@ -105,7 +105,7 @@ func linkState(name string) (up bool, missing string, err error) {
 	return l.Attrs().Flags&net.FlagUp != 0, missing, err
 }
 
-func (h *Host) link(what string, in *space, name string, f func(netlink.Link) error) {
+func (h *Host) link(what string, in *namespaceThread, name string, f func(netlink.Link) error) {
 	h.lab.t.Helper()
 	if err := in.doErr(func() error { return setLink(name, f) }); err != nil {
 		h.lab.t.Fatalf("%s: %s: %v", h.Name, what, err)
@@ -120,27 +120,27 @@ func setLink(name string, f func(netlink.Link) error) error {
 	return f(l)
 }
 
-// A verdict is what a firewall does with the packets of another host, in the
+// A firewallRule is what a firewall does with the packets of another host, in the
 // words of nft and of iptables: match and target.
-type verdict struct {
+type firewallRule struct {
 	nft       string
 	match, to []string
 }
 
-var dropAll = verdict{nft: "drop", to: []string{"DROP"}}
+var dropAll = firewallRule{nft: "drop", to: []string{"DROP"}}
 
 // reset answers each segment as if the connection were not known any more.
-var reset = verdict{nft: "meta l4proto tcp reject with tcp reset", match: []string{"-p", "tcp"}, to: []string{"REJECT", "--reject-with", "tcp-reset"}}
+var reset = firewallRule{nft: "meta l4proto tcp reject with tcp reset", match: []string{"-p", "tcp"}, to: []string{"REJECT", "--reject-with", "tcp-reset"}}
 
-func lose(percent int) verdict {
-	return verdict{nft: fmt.Sprintf("numgen random mod 100 < %d drop", percent), to: []string{"DROP"},
+func lose(percent int) firewallRule {
+	return firewallRule{nft: fmt.Sprintf("numgen random mod 100 < %d drop", percent), to: []string{"DROP"},
 		match: []string{"-m", "statistic", "--mode", "random", "--probability", fmt.Sprintf("0.%02d", percent)}}
 }
 
-// judge has h treat so the IP packets of another host, whatever their source
+// addFirewallRule has h treat so the IP packets of another host, whatever their source
 // address: link-local ones too. Neighbour discovery, which is ICMPv6, passes.
-func (h *Host) judge(from *Host, v verdict) error {
-	h.rules = true
+func (h *Host) addFirewallRule(from *Host, v firewallRule) error {
+	h.hasFirewallRules = true
 	if h.firewall() == "nft" {
 		_, err := h.run(strings.NewReader(fmt.Sprintf(`
 			add table inet lateral
@@ -185,8 +185,8 @@ func (h *Host) Netem(args ...string) {
 	}
 }
 
-// unwire takes a bad cable away.
-func (h *Host) unwire() error {
+// removeWire takes a bad cable away.
+func (h *Host) removeWire() error {
 	x := h.wire
 	if h.wire = nil; x == nil {
 		return nil
@@ -197,7 +197,7 @@ func (h *Host) unwire() error {
 // heal makes the host as it was built.
 func (h *Host) heal() error {
 	var errs []error
-	if h.rules {
+	if h.hasFirewallRules {
 		if h.firewall() == "nft" {
 			_, err := h.run(nil, "nft", "delete", "table", "inet", "lateral")
 			errs = append(errs, err)
@@ -206,19 +206,19 @@ func (h *Host) heal() error {
 			_, err6 := h.run(nil, "ip6tables", "-w", "-F", "INPUT")
 			errs = append(errs, err4, err6)
 		}
-		h.rules = false
+		h.hasFirewallRules = false
 	}
 	if h.netem {
 		_, err := h.run(nil, "tc", "qdisc", "del", "dev", "eth0", "root")
 		errs = append(errs, err)
 		h.netem = false
 	}
-	errs = append(errs, h.lab.bridge.doErr(h.unwire),
+	errs = append(errs, h.lab.bridge.doErr(h.removeWire),
 		h.lab.bridge.doErr(func() error { return setLink(h.port(), netlink.LinkSetUp) }),
 		h.lab.bridge.doErr(func() error {
 			return setLink(h.port(), func(l netlink.Link) error { return netlink.LinkSetMTU(l, normalMTU) })
 		}),
-		h.space.doErr(h.up),
-		h.settle())
+		h.ns.doErr(h.up),
+		h.awaitLinkUp())
 	return errors.Join(errs...)
 }

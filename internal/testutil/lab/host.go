@@ -26,42 +26,42 @@ type Host struct {
 	MAC   net.HardwareAddr // of eth0
 	Dir   string           // a place for files of this host; its processes start there
 
-	lab      *Lab
-	space    *space
-	n        int
-	rules    bool // there are firewall rules
-	netem    bool
-	wire     *wire      // a bad cable, if any
-	procsMu  sync.Mutex // guards procs: tests start processes at the same instant
-	procs    []*Proc
-	captures []*Capture
+	lab              *Lab
+	ns               *namespaceThread
+	n                int
+	hasFirewallRules bool // there are firewall rules
+	netem            bool
+	wire             *wire      // a bad cable, if any
+	procsMu          sync.Mutex // guards procs: tests start processes at the same instant
+	procs            []*Proc
+	captures         []*Capture
 }
 
 // build gives the host its name and its network.
 func (h *Host) build() error {
-	ns, err := os.Open(h.space.path("net"))
+	ns, err := os.Open(h.ns.path("net"))
 	if err != nil {
 		return err
 	}
 	defer ns.Close()
-	if err := h.space.doErr(h.furnish); err != nil {
+	if err := h.ns.doErr(h.configureNamespace); err != nil {
 		return err
 	}
-	if err := h.lab.bridge.doErr(func() error { return h.plug(int(ns.Fd())) }); err != nil {
+	if err := h.lab.bridge.doErr(func() error { return h.createVeth(int(ns.Fd())) }); err != nil {
 		return fmt.Errorf("veth: %w", err)
 	}
-	err = h.space.doErr(func() error {
+	err = h.ns.doErr(func() error {
 		lo, err := netlink.LinkByName("lo")
 		if err != nil {
 			return err
 		}
 		return errors.Join(netlink.LinkSetUp(lo), h.up())
 	})
-	return errors.Join(err, h.settle())
+	return errors.Join(err, h.awaitLinkUp())
 }
 
-// furnish sets what a process sees of the host besides its network.
-func (h *Host) furnish() error {
+// configureNamespace sets what a process sees of the host besides its network.
+func (h *Host) configureNamespace() error {
 	if err := unix.Sethostname([]byte(h.Name)); err != nil {
 		return fmt.Errorf("hostname: %w", err)
 	}
@@ -80,8 +80,8 @@ func (h *Host) furnish() error {
 	return nil
 }
 
-// plug makes the cable, in the namespace of the bridge.
-func (h *Host) plug(ns int) error {
+// createVeth makes the cable, in the namespace of the bridge.
+func (h *Host) createVeth(ns int) error {
 	br, err := netlink.LinkByName("br0")
 	if err != nil {
 		return err
@@ -138,7 +138,7 @@ func (h *Host) DropRoute(p netip.Prefix) { h.lab.t.Helper(); h.route("drop", p, 
 
 func (h *Host) route(what string, p netip.Prefix, f func(*netlink.Route) error) {
 	h.lab.t.Helper()
-	err := h.space.doErr(func() error {
+	err := h.ns.doErr(func() error {
 		eth0, err := netlink.LinkByName("eth0")
 		if err != nil {
 			return err
@@ -153,7 +153,7 @@ func (h *Host) route(what string, p netip.Prefix, f func(*netlink.Route) error) 
 // Do runs f in the host: sockets that f opens itself, not in a goroutine, are
 // the host's for good, wherever they are used afterwards. f must not call
 // methods of the same host, nor end the goroutine (t.Fatal).
-func (h *Host) Do(f func()) { h.space.do(f) }
+func (h *Host) Do(f func()) { h.ns.do(f) }
 
 // Command returns a command that will run in the host when it is started, in
 // Dir unless that is changed. Its pid is first that of nsenter, which becomes
@@ -162,7 +162,7 @@ func (h *Host) Command(name string, args ...string) *exec.Cmd {
 	h.lab.t.Helper()
 	enter := h.lab.tool("nsenter", "util-linux")
 	cmd := exec.Command(enter, append([]string{
-		"--net=" + h.space.path("net"), "--uts=" + h.space.path("uts"), "--mount=" + h.space.path("mnt"),
+		"--net=" + h.ns.path("net"), "--uts=" + h.ns.path("uts"), "--mount=" + h.ns.path("mnt"),
 		"--wd=.", "--", name}, args...)...) // entering mounts would change to the root
 	cmd.Dir = h.Dir
 	return cmd
@@ -188,7 +188,7 @@ func (h *Host) run(stdin *strings.Reader, name string, args ...string) (string, 
 	if stdin != nil {
 		cmd.Stdin = stdin
 	}
-	err := h.space.doErr(cmd.Start)
+	err := h.ns.doErr(cmd.Start)
 	if err == nil {
 		err = cmd.Wait()
 	}

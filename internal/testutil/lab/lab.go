@@ -43,7 +43,7 @@ type Lab struct {
 	t      testing.TB
 	opts   Options
 	dir    string
-	bridge *space
+	bridge *namespaceThread
 }
 
 // New builds the network and has t clean it up. Without the means it skips t.
@@ -58,7 +58,7 @@ func New(t testing.TB, opts Options) *Lab {
 	}
 	l := &Lab{t: t, opts: opts, dir: t.TempDir()} // before Cleanup: removed after the processes
 	var err error
-	if l.bridge, err = newSpace(); err != nil {
+	if l.bridge, err = newNamespaceThread(); err != nil {
 		if errors.Is(err, unix.EPERM) {
 			Missing(t, "needs root: "+err.Error())
 		}
@@ -90,7 +90,7 @@ func (l *Lab) AddHost() *Host {
 	if n > MaxHosts {
 		l.t.Fatalf("host %d: only %d addresses in 10.77.0.0/24", n, MaxHosts)
 	}
-	s, err := newSpace()
+	s, err := newNamespaceThread()
 	if err != nil {
 		l.t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func (l *Lab) AddHost() *Host {
 		Addr:  netip.AddrFrom4([4]byte{10, 77, 0, byte(n)}),
 		Addr6: netip.AddrFrom16([16]byte{0: 0xfd, 1: 0x77, 15: byte(n)}),
 		MAC:   net.HardwareAddr{0x02, 0x77, 0, 0, 0, byte(n)},
-		lab:   l, space: s, n: n,
+		lab:   l, ns: s, n: n,
 	}
 	h.Dir = l.dir + "/" + h.Name
 	l.Hosts = append(l.Hosts, h) // now, so that close ends its thread
@@ -126,14 +126,14 @@ func (l *Lab) close() {
 		for _, c := range h.captures {
 			c.Stop()
 		}
-		h.space.killRest()
+		h.ns.killProcesses()
 		for _, p := range h.procs { // nothing starts any more
-			p.end()
+			p.cleanUp()
 		}
-		if err := l.bridge.doErr(h.unwire); err != nil {
+		if err := l.bridge.doErr(h.removeWire); err != nil {
 			l.t.Errorf("%s: wire: %v", h.Name, err)
 		}
-		h.space.close()
+		h.ns.close()
 	}
 	l.bridge.close()
 }
@@ -142,7 +142,7 @@ func (l *Lab) close() {
 // firewall there would. ARP and neighbour discovery pass: the way back works.
 func (l *Lab) Block(from, to *Host) {
 	l.t.Helper()
-	if err := to.judge(from, dropAll); err != nil {
+	if err := to.addFirewallRule(from, dropAll); err != nil {
 		l.t.Fatalf("block %s → %s: %v", from.Name, to.Name, err)
 	}
 }
@@ -158,7 +158,7 @@ func (l *Lab) Partition(a, b *Host) {
 // chance; 1 to 99 percent.
 func (l *Lab) Lose(from, to *Host, percent int) {
 	l.t.Helper()
-	if err := to.judge(from, lose(percent)); err != nil {
+	if err := to.addFirewallRule(from, lose(percent)); err != nil {
 		l.t.Fatalf("lose %d %% of %s → %s: %v", percent, from.Name, to.Name, err)
 	}
 }
@@ -167,7 +167,7 @@ func (l *Lab) Lose(from, to *Host, percent int) {
 // what is under way in them, and refuses new ones, until Heal.
 func (l *Lab) Reset(from, to *Host) {
 	l.t.Helper()
-	if err := to.judge(from, reset); err != nil {
+	if err := to.addFirewallRule(from, reset); err != nil {
 		l.t.Fatalf("reset %s → %s: %v", from.Name, to.Name, err)
 	}
 }

@@ -421,7 +421,7 @@ func TestFirstThreadStays(t *testing.T) {
 	defer all.Wait()
 	defer close(held)
 	onFirst := make(chan bool)
-	var s *space
+	var s *namespaceThread
 	var err error
 	for first, n := false, 0; !first; first = <-onFirst { // each that is another thread holds it, until the first is next
 		if n++; n > 100 {
@@ -436,7 +436,7 @@ func TestFirstThreadStays(t *testing.T) {
 				return
 			}
 			runtime.UnlockOSThread()
-			s, err = newSpace()
+			s, err = newNamespaceThread()
 			runtime.LockOSThread()
 			onFirst <- true
 		})

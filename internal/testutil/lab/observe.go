@@ -112,7 +112,7 @@ func cutLast(s, sep string) (before, after string, ok bool) {
 // those of the kernel itself: 224.0.0.1, ff02::1 and more.
 func (h *Host) Groups() (gs []netip.Addr) {
 	h.lab.t.Helper()
-	err := h.space.doErr(func() error {
+	err := h.ns.doErr(func() error {
 		for name, parse := range map[string]func(io.Reader, string) ([]netip.Addr, error){"igmp": parseIGMP, "igmp6": parseIGMP6} {
 			f, err := os.Open("/proc/thread-self/net/" + name)
 			if err != nil {

@@ -26,9 +26,9 @@ const maxLine = 64 << 10
 type Proc struct {
 	PID int
 
-	host *Host
-	what string
-	cmd  *exec.Cmd
+	host        *Host
+	commandLine string
+	cmd         *exec.Cmd
 
 	mu    sync.Mutex // guards lines and more
 	lines []string   // of both outputs, in order of arrival
@@ -67,9 +67,9 @@ func (h *Host) StartCmd(cmd *exec.Cmd) (*Proc, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Proc{host: h, what: cmd.String(), cmd: cmd, more: make(chan struct{}), ended: make(chan struct{})}
-	if err := h.space.doErr(cmd.Start); err != nil {
-		return nil, fmt.Errorf("%s: %s: %w", h.Name, p.what, err)
+	p := &Proc{host: h, commandLine: cmd.String(), cmd: cmd, more: make(chan struct{}), ended: make(chan struct{})}
+	if err := h.ns.doErr(cmd.Start); err != nil {
+		return nil, fmt.Errorf("%s: %s: %w", h.Name, p.commandLine, err)
 	}
 	p.PID = cmd.Process.Pid
 	h.procsMu.Lock()
@@ -131,7 +131,7 @@ func (p *Proc) WaitLine(text string, timeout time.Duration) string {
 			}
 		}
 		if why != "" {
-			p.host.lab.t.Fatalf("%s: %s: no line with %q %s; it printed\n%s", p.host.Name, p.what, text, why, strings.Join(lines, "\n"))
+			p.host.lab.t.Fatalf("%s: %s: no line with %q %s; it printed\n%s", p.host.Name, p.commandLine, text, why, strings.Join(lines, "\n"))
 		}
 		select {
 		case <-more:
@@ -155,7 +155,7 @@ func (p *Proc) Wait(timeout time.Duration) error {
 	case <-p.ended:
 		return p.err
 	case <-late.C:
-		return fmt.Errorf("%s: %s: pid %d %w after %v", p.host.Name, p.what, p.PID, ErrRunning, timeout)
+		return fmt.Errorf("%s: %s: pid %d %w after %v", p.host.Name, p.commandLine, p.PID, ErrRunning, timeout)
 	}
 }
 
@@ -163,7 +163,7 @@ func (p *Proc) Wait(timeout time.Duration) error {
 func (p *Proc) Signal(s syscall.Signal) {
 	p.host.lab.t.Helper()
 	if err := p.cmd.Process.Signal(s); err != nil {
-		p.host.lab.t.Fatalf("%s: %s: signal %v: %v", p.host.Name, p.what, s, err)
+		p.host.lab.t.Fatalf("%s: %s: signal %v: %v", p.host.Name, p.commandLine, s, err)
 	}
 }
 
@@ -171,11 +171,11 @@ func (p *Proc) Signal(s syscall.Signal) {
 func (p *Proc) Kill() {
 	p.host.lab.t.Helper()
 	p.Signal(syscall.SIGKILL)
-	p.gone()
+	p.awaitExit()
 }
 
-// gone waits for the process alone: a child of its own may hold the outputs.
-func (p *Proc) gone() {
+// awaitExit waits for the process alone: a child of its own may hold the outputs.
+func (p *Proc) awaitExit() {
 	for {
 		// WNOWAIT leaves the reaping to cmd.Wait.
 		err := unix.Waitid(unix.P_PID, p.PID, nil, unix.WEXITED|unix.WNOWAIT, nil)
@@ -200,19 +200,19 @@ func (p *Proc) Stop() {
 // Cont lets a stopped process go on.
 func (p *Proc) Cont() { p.host.lab.t.Helper(); p.Signal(syscall.SIGCONT) }
 
-// end is the end of the test.
-func (p *Proc) end() {
+// cleanUp is the end of the test.
+func (p *Proc) cleanUp() {
 	t := p.host.lab.t
 	select {
 	case <-p.ended:
 	default:
 		_ = p.cmd.Process.Kill() // it may just have ended
-		p.gone()
+		p.awaitExit()
 		if err := p.Wait(MaxWait); errors.Is(err, ErrRunning) {
-			t.Errorf("%s: %s left a child that holds its output", p.host.Name, p.what)
+			t.Errorf("%s: %s left a child that holds its output", p.host.Name, p.commandLine)
 		}
 	}
 	if t.Failed() {
-		t.Logf("%s: %s (pid %d, %v) printed\n%s", p.host.Name, p.what, p.PID, p.cmd.ProcessState, strings.Join(p.Lines(), "\n"))
+		t.Logf("%s: %s (pid %d, %v) printed\n%s", p.host.Name, p.commandLine, p.PID, p.cmd.ProcessState, strings.Join(p.Lines(), "\n"))
 	}
 }

@@ -15,17 +15,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A space is a thread with namespaces of its own: network, mounts, hostname.
+// A namespaceThread is a thread with namespaces of its own: network, mounts, hostname.
 // They last as long as the thread and the processes it forked.
-type space struct {
+type namespaceThread struct {
 	tid  int
 	work chan func()
 	done chan struct{}
 }
 
-// newSpace starts the thread; close ends it.
-func newSpace() (*space, error) {
-	s := &space{work: make(chan func()), done: make(chan struct{})}
+// newNamespaceThread starts the thread; close ends it.
+func newNamespaceThread() (*namespaceThread, error) {
+	s := &namespaceThread{work: make(chan func()), done: make(chan struct{})}
 	ready := make(chan error)
 	go s.run(ready)
 	if err := <-ready; err != nil {
@@ -35,7 +35,7 @@ func newSpace() (*space, error) {
 	return s, nil
 }
 
-func (s *space) run(ready chan<- error) {
+func (s *namespaceThread) run(ready chan<- error) {
 	// Never unlocked: the runtime ends the thread with the goroutine, and
 	// starts no other thread from it.
 	runtime.LockOSThread()
@@ -69,7 +69,7 @@ func (s *space) run(ready chan<- error) {
 }
 
 // do runs f on the thread.
-func (s *space) do(f func()) {
+func (s *namespaceThread) do(f func()) {
 	done := make(chan struct{})
 	s.work <- func() {
 		defer close(done)
@@ -78,19 +78,19 @@ func (s *space) do(f func()) {
 	<-done
 }
 
-func (s *space) doErr(f func() error) (err error) {
+func (s *namespaceThread) doErr(f func() error) (err error) {
 	s.do(func() { err = f() })
 	return err
 }
 
 // path names one of the namespaces, e.g. "net".
-func (s *space) path(ns string) string {
+func (s *namespaceThread) path(ns string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/ns/%s", os.Getpid(), s.tid, ns)
 }
 
-// killRest kills every process in the namespace: those that were started here and what they
+// killProcesses kills every process in the namespace: those that were started here and what they
 // started in turn. No other process can be in it.
-func (s *space) killRest() {
+func (s *namespaceThread) killProcesses() {
 	own, err := os.Readlink(s.path("net"))
 	if err != nil {
 		return
@@ -107,7 +107,7 @@ func (s *space) killRest() {
 	}
 }
 
-func (s *space) close() {
+func (s *namespaceThread) close() {
 	close(s.work)
 	<-s.done
 }

@@ -17,14 +17,14 @@ import (
 type testSwitch struct{ given, inherited string }
 
 var (
-	fullSwitch       = takeSwitch("LATERAL_FULL")
-	exhaustiveSwitch = takeSwitch("LATERAL_EXHAUSTIVE")
-	requireSwitch    = takeSwitch("LATERAL_REQUIRE")
-	checkoutsSwitch  = takeSwitch("LATERAL_CHECKOUTS")
-	mutantSwitch     = takeSwitch("LATERAL_MUTANT")
+	fullSwitch       = newTestSwitch("LATERAL_FULL")
+	exhaustiveSwitch = newTestSwitch("LATERAL_EXHAUSTIVE")
+	requireSwitch    = newTestSwitch("LATERAL_REQUIRE")
+	checkoutsSwitch  = newTestSwitch("LATERAL_CHECKOUTS")
+	mutantSwitch     = newTestSwitch("LATERAL_MUTANT")
 )
 
-func takeSwitch(name string) testSwitch {
+func newTestSwitch(name string) testSwitch {
 	s := testSwitch{name, strings.Replace(name, "LATERAL", "LAB", 1)}
 	if value, isSet := os.LookupEnv(name); isSet {
 		_ = os.Setenv(s.inherited, value) // both calls fail only for an invalid name

@@ -148,7 +148,7 @@ func (x *wire) carry(w Wire, from, to *os.File) {
 			}
 		}
 	})
-	var way onWay
+	var way frameQueue
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -157,12 +157,12 @@ func (x *wire) carry(w Wire, from, to *os.File) {
 			if !ok {
 				return
 			}
-			way.take(w, f, time.Now())
+			way.enqueue(w, f, time.Now())
 		case <-timer.C:
 		}
 		for len(way) > 0 && !time.Now().Before(way[0].at) {
 			// What a tap does not take is lost, as by any cable.
-			_, _ = to.Write(heap.Pop(&way).(due).frame)
+			_, _ = to.Write(heap.Pop(&way).(delayedFrame).frame)
 		}
 		if len(way) > 0 {
 			timer.Reset(time.Until(way[0].at))
@@ -170,8 +170,8 @@ func (x *wire) carry(w Wire, from, to *os.File) {
 	}
 }
 
-// take puts a frame on its way, or loses it.
-func (o *onWay) take(w Wire, f []byte, now time.Time) {
+// enqueue puts a frame on its way, or loses it.
+func (o *frameQueue) enqueue(w Wire, f []byte, now time.Time) {
 	times := 1
 	switch p := rand.IntN(100); {
 	case p < w.Lose || len(*o) >= maxOnWire:
@@ -184,23 +184,23 @@ func (o *onWay) take(w Wire, f []byte, now time.Time) {
 		if w.Jitter > 0 {
 			at = at.Add(rand.N(w.Jitter))
 		}
-		heap.Push(o, due{at, f})
+		heap.Push(o, delayedFrame{at, f})
 	}
 }
 
-// onWay are frames by when they arrive.
-type onWay []due
+// frameQueue are frames by when they arrive.
+type frameQueue []delayedFrame
 
-type due struct {
+type delayedFrame struct {
 	at    time.Time
 	frame []byte
 }
 
-func (o onWay) Len() int           { return len(o) }
-func (o onWay) Less(i, j int) bool { return o[i].at.Before(o[j].at) }
-func (o onWay) Swap(i, j int)      { o[i], o[j] = o[j], o[i] }
-func (o *onWay) Push(x any)        { *o = append(*o, x.(due)) }
-func (o *onWay) Pop() any {
+func (o frameQueue) Len() int           { return len(o) }
+func (o frameQueue) Less(i, j int) bool { return o[i].at.Before(o[j].at) }
+func (o frameQueue) Swap(i, j int)      { o[i], o[j] = o[j], o[i] }
+func (o *frameQueue) Push(x any)        { *o = append(*o, x.(delayedFrame)) }
+func (o *frameQueue) Pop() any {
 	last := len(*o) - 1
 	x := (*o)[last]
 	*o = (*o)[:last]

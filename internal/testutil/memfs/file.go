@@ -15,8 +15,8 @@ import (
 // unsynced changes gives the durable content instead.
 type inode struct {
 	dir      bool
-	data     []byte   // the page cache, which is what reads return
-	unsynced []change // since the last sync, in order
+	data     []byte       // the page cache, which is what reads return
+	unsynced []undoRecord // since the last sync, in order
 
 	// onDisk is the durable content while a failed sync has left bytes that are only in the page cache. Otherwise it is nil.
 	onDisk []byte
@@ -25,8 +25,8 @@ type inode struct {
 	stuck []bool
 }
 
-// A change has what it takes to undo a write.
-type change struct {
+// A undoRecord has what it takes to undo a write.
+type undoRecord struct {
 	offset, length int // of the bytes that were written
 	truncates      bool
 	oldSize        int
@@ -54,7 +54,7 @@ func (w write) applyTo(data []byte) []byte {
 }
 
 func (n *inode) change(w write) {
-	c := change{offset: int(w.offset), length: len(w.bytes), truncates: w.truncates, oldSize: len(n.data)}
+	c := undoRecord{offset: int(w.offset), length: len(w.bytes), truncates: w.truncates, oldSize: len(n.data)}
 	lost := n.data[min(c.offset, c.oldSize):]
 	if !w.truncates {
 		lost = lost[:min(c.length, len(lost))]
@@ -87,7 +87,7 @@ func (n *inode) undoAll() []write {
 
 // isDirty reports whether a sync would have bytes to write.
 func (n *inode) isDirty() bool {
-	return slices.ContainsFunc(n.unsynced, func(c change) bool { return c.length > 0 })
+	return slices.ContainsFunc(n.unsynced, func(c undoRecord) bool { return c.length > 0 })
 }
 
 func (n *inode) sync() {
@@ -244,7 +244,7 @@ func (f file) Truncate(size int64) error {
 }
 
 func (f file) Sync() error {
-	f.m.pause()
+	f.m.awaitSync()
 	return f.m.do("sync", f.path, func() error {
 		failure := f.m.failure
 		if failure == nil && f.inode.isDirty() {

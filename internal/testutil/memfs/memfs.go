@@ -30,18 +30,18 @@ import (
 
 // A Disk outlasts the processes that use it. Its methods may be called concurrently.
 type Disk struct {
-	mu       sync.Mutex // guards everything, also the files
-	boot     int        // mounts of an earlier one fail
-	names    map[string]*inode
-	durable  map[string]*inode // names, as of each directory's last sync
-	unsynced []rename          // what makes durable into names, in order
-	locks    map[string]bool
-	capacity int64 // 0 is unlimited
-	delay    time.Duration
-	failure  error
-	resumed  chan struct{} // nil unless the disk hangs
-	faulted  time.Time     // see FirstFault
-	syncs    int
+	mu         sync.Mutex // guards everything, also the files
+	boot       int        // mounts of an earlier one fail
+	names      map[string]*inode
+	durable    map[string]*inode // names, as of each directory's last sync
+	unsynced   []nameChange      // what makes durable into names, in order
+	locks      map[string]bool
+	capacity   int64 // 0 is unlimited
+	syncDelay  time.Duration
+	failure    error
+	resumed    chan struct{} // nil unless the disk hangs
+	firstFault time.Time     // see FirstFault
+	syncs      int
 
 	syncFailure error // see SetSyncFailure
 
@@ -49,8 +49,8 @@ type Disk struct {
 	loadDelay  atomic.Int64
 }
 
-// A rename moves an inode. Without from it is a creation, and without to a removal.
-type rename struct {
+// A nameChange moves an inode. Without from it is a creation, and without to a removal.
+type nameChange struct {
 	from, to string
 	inode    *inode
 }
@@ -138,7 +138,7 @@ func (d *Disk) SetLoadDelay(delay time.Duration) { d.loadDelay.Store(int64(delay
 func (d *Disk) SetDelay(delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.delay = delay
+	d.syncDelay = delay
 }
 
 // SetFailure makes all writes and syncs of files fail with an error, or with nil succeed again.
@@ -169,7 +169,7 @@ func (d *Disk) Hang() {
 func (d *Disk) Repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.capacity, d.failure, d.syncFailure, d.faulted = 0, nil, nil, time.Time{}
+	d.capacity, d.failure, d.syncFailure, d.firstFault = 0, nil, nil, time.Time{}
 	d.resumeLocked()
 }
 
@@ -177,12 +177,12 @@ func (d *Disk) Repair() {
 func (d *Disk) FirstFault() time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.faulted
+	return d.firstFault
 }
 
 func (d *Disk) faultLocked() {
-	if d.faulted.IsZero() {
-		d.faulted = time.Now()
+	if d.firstFault.IsZero() {
+		d.firstFault = time.Now()
 	}
 }
 
@@ -268,12 +268,12 @@ func (d *Disk) used() (bytes int64) {
 	return bytes
 }
 
-func (d *Disk) change(r rename) {
+func (d *Disk) changeName(r nameChange) {
 	r.apply(d.names)
 	d.unsynced = append(d.unsynced, r)
 }
 
-func (r rename) apply(names map[string]*inode) {
+func (r nameChange) apply(names map[string]*inode) {
 	delete(names, r.from)
 	if r.to != "" {
 		names[r.to] = r.inode
@@ -309,9 +309,9 @@ func (m mount) do(op, path string, f func() error) error {
 	return nil
 }
 
-func (m mount) pause() {
+func (m mount) awaitSync() {
 	m.mu.Lock()
-	delay := m.delay
+	delay := m.syncDelay
 	m.mu.Unlock()
 	time.Sleep(delay)
 	m.awaitResume()
@@ -330,7 +330,7 @@ func (m mount) OpenFile(path string, flag int) (f vfs.File, err error) {
 			return fs.ErrNotExist
 		default:
 			n = new(inode)
-			m.change(rename{to: path, inode: n})
+			m.changeName(nameChange{to: path, inode: n})
 		}
 		f = file{m, path, n}
 		return nil
@@ -347,7 +347,7 @@ func (m mount) Rename(from, to string) error {
 		if n.dir {
 			return syscall.EISDIR // not simulated
 		}
-		m.change(rename{from, to, n})
+		m.changeName(nameChange{from, to, n})
 		return nil
 	})
 }
@@ -360,7 +360,7 @@ func (m mount) Link(from, to string) error {
 		case m.names[to] != nil:
 			return fs.ErrExist
 		}
-		m.change(rename{to: to, inode: m.names[from]})
+		m.changeName(nameChange{to: to, inode: m.names[from]})
 		return nil
 	})
 }
@@ -381,7 +381,7 @@ func (m mount) Remove(path string) error {
 		if len(m.children(path)) > 0 {
 			return syscall.ENOTEMPTY
 		}
-		m.change(rename{from: path})
+		m.changeName(nameChange{from: path})
 		return nil
 	})
 }
@@ -408,9 +408,9 @@ func (m mount) MkdirAll(dir string) error {
 }
 
 func (m mount) SyncDir(dir string) error {
-	m.pause()
+	m.awaitSync()
 	return m.do("sync", dir, func() error {
-		m.unsynced = slices.DeleteFunc(m.unsynced, func(r rename) bool {
+		m.unsynced = slices.DeleteFunc(m.unsynced, func(r nameChange) bool {
 			inDir := filepath.Dir(r.from) == dir || filepath.Dir(r.to) == dir
 			if inDir {
 				r.apply(m.durable)

@@ -20,14 +20,14 @@ type conn struct {
 	peer          *conn
 	in, out       *stream
 
-	closed  bool // by its owner, or with it
-	reset   bool // by the peer, or by Cut
-	ended   bool // FIN was sent
-	writing bool // a Write is under way: others wait, so that each is whole
-	abrupt  bool // SetLinger(0)
-	heard   bool // something was read
+	closed      bool // by its owner, or with it
+	reset       bool // by the peer, or by Cut
+	writeClosed bool // FIN was sent
+	writing     bool // a Write is under way: others wait, so that each is whole
+	abrupt      bool // SetLinger(0)
+	hasRead     bool // something was read
 
-	readBy, writeBy deadline
+	readDeadline, writeDeadline deadline
 }
 
 // gone reports that this end takes no more data: what arrives is answered
@@ -63,14 +63,14 @@ func (c *conn) Read(p []byte) (int, error) {
 		switch {
 		case c.closed:
 			return 0, c.err("read", net.ErrClosed)
-		case c.readBy.over:
+		case c.readDeadline.expired:
 			return 0, c.err("read", os.ErrDeadlineExceeded)
 		case len(p) == 0:
 			return 0, nil
 		case c.in.ready.Len() > 0:
 			k, _ := c.in.ready.Read(p) // not empty: no error
 			c.in.read += k
-			c.heard = true
+			c.hasRead = true
 			c.in.releaseLocked()
 			return k, nil
 		case c.in.fin:
@@ -90,12 +90,12 @@ func (c *conn) Write(p []byte) (int, error) {
 		if err := c.writeErr(); err != nil {
 			return 0, err
 		}
-		c.out.room.Wait()
+		c.out.writable.Wait()
 	}
 	c.writing = true
 	defer func() {
 		c.writing = false
-		c.out.room.Broadcast()
+		c.out.writable.Broadcast()
 	}()
 	for done := 0; ; {
 		if err := c.writeErr(); err != nil {
@@ -106,7 +106,7 @@ func (c *conn) Write(p []byte) (int, error) {
 		}
 		if room := Buffer - c.out.size; room > 0 {
 			k := min(room, len(p)-done)
-			if c.out.way.rate > 0 {
+			if c.out.route.rate > 0 {
 				k = min(k, ratedSegment)
 			}
 			c.out.sendLocked(segment{data: append([]byte(nil), p[done:done+k]...)})
@@ -115,7 +115,7 @@ func (c *conn) Write(p []byte) (int, error) {
 			}
 			continue
 		}
-		c.out.room.Wait()
+		c.out.writable.Wait()
 	}
 }
 
@@ -133,9 +133,9 @@ func (c *conn) writeErr() error {
 	switch {
 	case c.closed:
 		return c.err("write", net.ErrClosed)
-	case c.writeBy.over:
+	case c.writeDeadline.expired:
 		return c.err("write", os.ErrDeadlineExceeded)
-	case c.ended, c.reset && c.in.fin:
+	case c.writeClosed, c.reset && c.in.fin:
 		return c.err("write", os.NewSyscallError("write", syscall.EPIPE))
 	case c.reset:
 		return c.err("write", os.NewSyscallError("write", syscall.ECONNRESET))
@@ -164,13 +164,13 @@ func (c *conn) closeLocked(abrupt bool) {
 	case c.reset:
 	case abrupt, c.in.ready.Len() > 0:
 		c.resetPeerLocked()
-	case !c.ended:
+	case !c.writeClosed:
 		c.out.sendLocked(segment{fin: true})
 	}
-	c.ended = true
+	c.writeClosed = true
 	c.in.ready.Reset()
-	c.readBy.stop()
-	c.writeBy.stop()
+	c.readDeadline.stop()
+	c.writeDeadline.stop()
 	c.wakeLocked()
 	delete(c.owner.conns, c)
 	c.n.forgetLocked(c)
@@ -183,8 +183,8 @@ func (c *conn) CloseWrite() error {
 	if c.closed {
 		return c.err("close", net.ErrClosed)
 	}
-	if !c.ended && !c.reset {
-		c.ended = true
+	if !c.writeClosed && !c.reset {
+		c.writeClosed = true
 		c.out.sendLocked(segment{fin: true})
 	}
 	c.wakeLocked()
@@ -202,10 +202,10 @@ func (c *conn) SetLinger(sec int) error {
 
 // resetPeerLocked sends RST instead of whatever is still in flight.
 func (c *conn) resetPeerLocked() {
-	if len(c.out.flight) > 0 && c.out.flight[0].rst {
+	if len(c.out.inFlight) > 0 && c.out.inFlight[0].rst {
 		return // under way: a second one would only arrive later
 	}
-	c.out.flight = nil
+	c.out.inFlight = nil
 	c.out.sendLocked(segment{rst: true})
 }
 
@@ -215,23 +215,25 @@ func (c *conn) abortLocked() {
 		return
 	}
 	c.reset = true
-	c.out.flight = nil
+	c.out.inFlight = nil
 	c.wakeLocked()
 }
 
 func (c *conn) wakeLocked() {
 	c.in.arrived.Broadcast()
-	c.out.room.Broadcast()
+	c.out.writable.Broadcast()
 }
 
 // SetDeadline sets both deadlines.
-func (c *conn) SetDeadline(t time.Time) error { return c.setDeadlines(t, &c.readBy, &c.writeBy) }
+func (c *conn) SetDeadline(t time.Time) error {
+	return c.setDeadlines(t, &c.readDeadline, &c.writeDeadline)
+}
 
 // SetReadDeadline bounds present and future calls of Read.
-func (c *conn) SetReadDeadline(t time.Time) error { return c.setDeadlines(t, &c.readBy) }
+func (c *conn) SetReadDeadline(t time.Time) error { return c.setDeadlines(t, &c.readDeadline) }
 
 // SetWriteDeadline bounds present and future calls of Write.
-func (c *conn) SetWriteDeadline(t time.Time) error { return c.setDeadlines(t, &c.writeBy) }
+func (c *conn) SetWriteDeadline(t time.Time) error { return c.setDeadlines(t, &c.writeDeadline) }
 
 func (c *conn) setDeadlines(t time.Time, ds ...*deadline) error {
 	c.n.mu.Lock()
@@ -252,22 +254,22 @@ func (c *conn) err(op string, err error) error {
 // A deadline turns a time into a condition. It is guarded by the lock it is
 // set with.
 type deadline struct {
-	over  bool
-	timer *time.Timer
-	gen   int // a timer that was stopped too late finds another number
+	expired bool
+	timer   *time.Timer
+	gen     int // a timer that was stopped too late finds another number
 }
 
 // set replaces the deadline and calls wake, under mu, when it is over; the
 // zero time is none.
 func (d *deadline) set(mu *sync.Mutex, t time.Time, wake func()) {
 	d.stop()
-	d.over = false
+	d.expired = false
 	if t.IsZero() {
 		return
 	}
 	wait := time.Until(t)
 	if wait <= 0 {
-		d.over = true
+		d.expired = true
 		wake()
 		return
 	}
@@ -276,7 +278,7 @@ func (d *deadline) set(mu *sync.Mutex, t time.Time, wake func()) {
 		mu.Lock()
 		defer mu.Unlock()
 		if d.gen == gen {
-			d.over = true
+			d.expired = true
 			wake()
 		}
 	})

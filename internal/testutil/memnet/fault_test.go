@@ -360,7 +360,7 @@ func TestPacketLossDelaysConnections(t *testing.T) {
 			}
 			counts[time.Since(began)]++
 		}
-		for took, want := range map[time.Duration]int{0: 700, minRepeat: 210, 3 * minRepeat: 63} {
+		for took, want := range map[time.Duration]int{0: 700, minRetransmit: 210, 3 * minRetransmit: 63} {
 			if counts[took] < want*2/3 || counts[took] > want*4/3 {
 				t.Errorf("%d packets took %v, want about %d", counts[took], took, want)
 			}

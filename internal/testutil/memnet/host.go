@@ -86,7 +86,7 @@ func (h *Host) end(abrupt bool) {
 		return cmp.Or(a.local.Compare(b.local), a.remote.Compare(b.remote))
 	})
 	for _, c := range cs {
-		idle := len(c.out.flight) == 0 && !c.out.way.blocked
+		idle := len(c.out.inFlight) == 0 && !c.out.route.blocked
 		c.closeLocked(abrupt && !idle)
 	}
 	for _, g := range slices.Clone(h.n.groups) {
@@ -102,7 +102,7 @@ func (h *Host) Listen(port int) (net.Listener, error) {
 	h.n.mu.Lock()
 	defer h.n.mu.Unlock()
 	if port == 0 {
-		port = h.m.takeLocked(nil)
+		port = h.m.allocPortLocked(nil)
 	}
 	l := &Listener{h: h, addr: netip.AddrPortFrom(h.m.addr, uint16(port)), arrived: sync.NewCond(&h.n.mu)}
 	if port <= 0 || port > 65535 {
@@ -115,8 +115,8 @@ func (h *Host) Listen(port int) (net.Listener, error) {
 	return l, nil
 }
 
-// takeLocked finds a free port, or 0.
-func (m *machine) takeLocked(l *Listener) int {
+// allocPortLocked finds a free port, or 0.
+func (m *machine) allocPortLocked(l *Listener) int {
 	for range lastPort - firstPort + 1 {
 		port := m.next
 		if m.next++; m.next > lastPort {
@@ -130,7 +130,7 @@ func (m *machine) takeLocked(l *Listener) int {
 	return 0
 }
 
-func (m *machine) freeLocked(port int) {
+func (m *machine) freePortLocked(port int) {
 	if l, ok := m.ports[port]; ok && l == nil {
 		delete(m.ports, port)
 	}
@@ -161,16 +161,16 @@ func (h *Host) dial(ctx context.Context, to netip.AddrPort) (*conn, error) {
 	defer cancel()
 	for {
 		h.n.mu.Lock()
-		end := h.n.leadsLocked(h.m.addr, to.Addr())
-		there, _ := h.n.wayLocked(h.m.addr, end).transit()
-		back, _ := h.n.wayLocked(end, h.m.addr).transit()
+		end := h.n.destinationLocked(h.m.addr, to.Addr())
+		there, _ := h.n.routeLocked(h.m.addr, end).transit()
+		back, _ := h.n.routeLocked(end, h.m.addr).transit()
 		trip := there + back
 		_, known := h.n.machines[end]
 		h.n.mu.Unlock()
 		if !known {
 			trip = noRouteAfter
 		}
-		if err := pause(ctx, trip); err != nil {
+		if err := sleepContext(ctx, trip); err != nil {
 			return nil, err
 		}
 		c, changed, err := h.connect(to)
@@ -180,14 +180,14 @@ func (h *Host) dial(ctx context.Context, to netip.AddrPort) (*conn, error) {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return nil, ended(ctx)
+			return nil, dialContextError(ctx)
 		}
 	}
 }
 
-func pause(ctx context.Context, d time.Duration) error {
+func sleepContext(ctx context.Context, d time.Duration) error {
 	if ctx.Err() != nil {
-		return ended(ctx)
+		return dialContextError(ctx)
 	}
 	if d <= 0 {
 		return nil
@@ -198,12 +198,12 @@ func pause(ctx context.Context, d time.Duration) error {
 	case <-t.C:
 		return nil
 	case <-ctx.Done():
-		return ended(ctx)
+		return dialContextError(ctx)
 	}
 }
 
-// ended tells our own limit, which is the kernel's, from the caller's.
-func ended(ctx context.Context) error {
+// dialContextError tells our own limit, which is the kernel's, from the caller's.
+func dialContextError(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, errNoReply) {
 		return cause
 	}
@@ -216,12 +216,12 @@ func (h *Host) connect(to netip.AddrPort) (*conn, <-chan struct{}, error) {
 	n := h.n
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	end := n.leadsLocked(h.m.addr, to.Addr())
+	end := n.destinationLocked(h.m.addr, to.Addr())
 	m := n.machines[end]
 	if m == nil {
 		return nil, nil, os.NewSyscallError("connect", syscall.EHOSTUNREACH)
 	}
-	there, back := n.wayLocked(h.m.addr, end), n.wayLocked(end, h.m.addr)
+	there, back := n.routeLocked(h.m.addr, end), n.routeLocked(end, h.m.addr)
 	if there.blocked && there.rejects {
 		return nil, nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}
@@ -235,13 +235,13 @@ func (h *Host) connect(to netip.AddrPort) (*conn, <-chan struct{}, error) {
 	if len(l.queue) >= Backlog {
 		return nil, n.changed, nil
 	}
-	port := h.m.takeLocked(nil)
+	port := h.m.allocPortLocked(nil)
 	if port == 0 {
 		return nil, nil, os.NewSyscallError("connect", syscall.EADDRNOTAVAIL)
 	}
 	from := netip.AddrPortFrom(h.m.addr, uint16(port))
 	c := &conn{n: n, owner: h, local: from, remote: to}
-	d := &conn{n: n, owner: l.h, local: netip.AddrPortFrom(end, to.Port()), remote: netip.AddrPortFrom(n.seenLocked(h.m.addr, end), uint16(port)), peer: c}
+	d := &conn{n: n, owner: l.h, local: netip.AddrPortFrom(end, to.Port()), remote: netip.AddrPortFrom(n.sourceAddrLocked(h.m.addr, end), uint16(port)), peer: c}
 	c.peer = d
 	c.out, d.out = newStream(n, d, there, back), newStream(n, c, back, there)
 	c.in, d.in = d.out, c.out

@@ -12,12 +12,12 @@ import (
 
 // A Listener accepts the connections to one port of a machine.
 type Listener struct {
-	h       *Host
-	addr    netip.AddrPort
-	queue   []*conn
-	closed  bool
-	by      deadline
-	arrived *sync.Cond
+	h              *Host
+	addr           netip.AddrPort
+	queue          []*conn
+	closed         bool
+	acceptDeadline deadline
+	arrived        *sync.Cond
 }
 
 // Accept waits for the next connection.
@@ -28,7 +28,7 @@ func (l *Listener) Accept() (net.Conn, error) {
 		switch {
 		case l.closed:
 			return nil, l.err("accept", net.ErrClosed)
-		case l.by.over:
+		case l.acceptDeadline.expired:
 			return nil, l.err("accept", os.ErrDeadlineExceeded)
 		case len(l.queue) > 0:
 			c := l.queue[0]
@@ -48,7 +48,7 @@ func (l *Listener) SetDeadline(t time.Time) error {
 	if l.closed {
 		return l.err("set", net.ErrClosed)
 	}
-	l.by.set(&l.h.n.mu, t, l.arrived.Broadcast)
+	l.acceptDeadline.set(&l.h.n.mu, t, l.arrived.Broadcast)
 	return nil
 }
 
@@ -65,7 +65,7 @@ func (l *Listener) Close() error {
 
 func (l *Listener) closeLocked() {
 	l.closed = true
-	l.by.stop()
+	l.acceptDeadline.stop()
 	delete(l.h.m.ports, int(l.addr.Port()))
 	for _, c := range l.queue {
 		c.closeLocked(true)

@@ -45,7 +45,7 @@ func (h *Host) Multicast(group netip.AddrPort) (*Group, error) {
 	if !group.Addr().IsMulticast() || group.Port() == 0 {
 		return nil, fmt.Errorf("join %s: not a multicast address and port", group)
 	}
-	port := h.m.takeLocked(nil)
+	port := h.m.allocPortLocked(nil)
 	if port == 0 {
 		return nil, &net.OpError{Op: "listen", Net: "udp", Err: os.NewSyscallError("bind", syscall.EADDRNOTAVAIL)}
 	}
@@ -95,7 +95,7 @@ func (g *Group) Send(p []byte) error {
 		if to.group != g.group {
 			continue
 		}
-		w := n.wayLocked(g.h.m.addr, to.h.m.addr)
+		w := n.routeLocked(g.h.m.addr, to.h.m.addr)
 		w.traffic.Datagrams++
 		lost := w.loss > 0 && w.rnd.Float64() < w.loss
 		if lost || w.blocked {
@@ -104,19 +104,19 @@ func (g *Group) Send(p []byte) error {
 		}
 		pk := packet{data, g.source}
 		if w.delay <= 0 {
-			to.hearLocked(pk, w)
+			to.deliverLocked(pk, w)
 			continue
 		}
 		time.AfterFunc(w.delay, func() {
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			to.hearLocked(pk, w)
+			to.deliverLocked(pk, w)
 		})
 	}
 	return nil
 }
 
-func (g *Group) hearLocked(p packet, w *way) {
+func (g *Group) deliverLocked(p packet, w *route) {
 	if g.closed || len(g.queue) >= Packets {
 		w.traffic.Lost++
 		return
@@ -147,7 +147,7 @@ func (g *Group) closeLocked() {
 	g.closed = true
 	g.status.Joined = false
 	g.queue = nil
-	g.h.m.freeLocked(int(g.source.Port()))
+	g.h.m.freePortLocked(int(g.source.Port()))
 	g.h.n.groups = slices.DeleteFunc(g.h.n.groups, func(o *Group) bool { return o == g })
 	g.arrived.Broadcast()
 }

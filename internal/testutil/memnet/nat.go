@@ -15,9 +15,9 @@ func (n *Net) Lead(addr netip.Addr, to func(from netip.Addr) netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if to == nil {
-		delete(n.leads, addr)
+		delete(n.redirects, addr)
 	} else {
-		n.leads[addr] = to
+		n.redirects[addr] = to
 	}
 	n.wakeDialsLocked()
 }
@@ -28,23 +28,23 @@ func (n *Net) Lead(addr netip.Addr, to func(from netip.Addr) netip.Addr) {
 func (n *Net) Masquerade(inner, outer netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.behind[inner] = outer
+	n.natGateways[inner] = outer
 }
 
-// leadsLocked returns where a dial to an address ends.
-func (n *Net) leadsLocked(from, to netip.Addr) netip.Addr {
-	if lead := n.leads[to]; lead != nil {
+// destinationLocked returns where a dial to an address ends.
+func (n *Net) destinationLocked(from, to netip.Addr) netip.Addr {
+	if lead := n.redirects[to]; lead != nil {
 		return lead(from)
 	}
-	if outer, inner := n.behind[to]; inner && from != to && from != outer && n.behind[from] != outer {
+	if outer, inner := n.natGateways[to]; inner && from != to && from != outer && n.natGateways[from] != outer {
 		return netip.Addr{}
 	}
 	return to
 }
 
-// seenLocked returns the address from which one host sees another.
-func (n *Net) seenLocked(from, by netip.Addr) netip.Addr {
-	if outer, inner := n.behind[from]; inner && by != from && by != outer && n.behind[by] != outer {
+// sourceAddrLocked returns the address from which one host sees another.
+func (n *Net) sourceAddrLocked(from, by netip.Addr) netip.Addr {
+	if outer, inner := n.natGateways[from]; inner && by != from && by != outer && n.natGateways[by] != outer {
 		return outer
 	}
 	return from

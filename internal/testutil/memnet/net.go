@@ -25,31 +25,31 @@ const (
 // A Net is a set of hosts and the ways between them. Its methods may be called
 // by many goroutines at once.
 type Net struct {
-	mu        sync.Mutex // guards everything in this package but what says otherwise
-	seed      uint64
-	machines  map[netip.Addr]*machine
-	names     map[string][]netip.Addr
-	ways      map[[2]netip.Addr]*way
-	leads     map[netip.Addr]func(from netip.Addr) netip.Addr // see Lead
-	behind    map[netip.Addr]netip.Addr                       // see Masquerade
-	throttles map[netip.Addr]*throttle
-	conns     []*conn // one per connection that is still held: its dialling end
-	groups    []*Group
-	changed   chan struct{} // closed, and replaced, whenever a dial may go on
+	mu          sync.Mutex // guards everything in this package but what says otherwise
+	seed        uint64
+	machines    map[netip.Addr]*machine
+	names       map[string][]netip.Addr
+	routes      map[[2]netip.Addr]*route
+	redirects   map[netip.Addr]func(from netip.Addr) netip.Addr // see Lead
+	natGateways map[netip.Addr]netip.Addr                       // see Masquerade
+	throttles   map[netip.Addr]*throttle
+	conns       []*conn // one per connection that is still held: its dialling end
+	groups      []*Group
+	changed     chan struct{} // closed, and replaced, whenever a dial may go on
 }
 
-// A way is one direction between two hosts.
-type way struct {
-	blocked bool
-	rejects bool // while blocked: the sender gets RST
-	delay   time.Duration
-	rate    int       // bytes per second of all connections together; 0: no limit
-	free    time.Time // when the bytes sent so far have passed at that rate
-	largest int       // segments above this size stay on the way; 0: no limit
-	loss    float64   // probability, datagrams only
-	repeats float64   // probability that a packet of a connection has to be sent again
-	rnd     *rand.Rand
-	traffic Traffic
+// A route is one direction between two hosts.
+type route struct {
+	blocked    bool
+	rejects    bool // while blocked: the sender gets RST
+	delay      time.Duration
+	rate       int       // bytes per second of all connections together; 0: no limit
+	busyUntil  time.Time // when the bytes sent so far have passed at that rate
+	maxSegment int       // segments above this size stay on the way; 0: no limit
+	loss       float64   // probability, datagrams only
+	packetLoss float64   // probability that a packet of a connection has to be sent again
+	rnd        *rand.Rand
+	traffic    Traffic
 
 	sender, receiver *throttle
 }
@@ -64,14 +64,14 @@ type Traffic struct {
 // New returns a network with no host on it, seeded with 1.
 func New() *Net {
 	return &Net{
-		seed:      1,
-		machines:  make(map[netip.Addr]*machine),
-		names:     make(map[string][]netip.Addr),
-		ways:      make(map[[2]netip.Addr]*way),
-		leads:     make(map[netip.Addr]func(netip.Addr) netip.Addr),
-		behind:    make(map[netip.Addr]netip.Addr),
-		throttles: make(map[netip.Addr]*throttle),
-		changed:   make(chan struct{}),
+		seed:        1,
+		machines:    make(map[netip.Addr]*machine),
+		names:       make(map[string][]netip.Addr),
+		routes:      make(map[[2]netip.Addr]*route),
+		redirects:   make(map[netip.Addr]func(netip.Addr) netip.Addr),
+		natGateways: make(map[netip.Addr]netip.Addr),
+		throttles:   make(map[netip.Addr]*throttle),
+		changed:     make(chan struct{}),
 	}
 }
 
@@ -81,7 +81,7 @@ func (n *Net) Seed(seed uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.seed = seed
-	for k, w := range n.ways {
+	for k, w := range n.routes {
 		w.rnd = n.randFor(k)
 	}
 }
@@ -90,7 +90,7 @@ func (n *Net) Seed(seed uint64) {
 func (n *Net) Block(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	w := n.wayLocked(from, to)
+	w := n.routeLocked(from, to)
 	w.blocked, w.rejects = true, false
 }
 
@@ -99,9 +99,9 @@ func (n *Net) Block(from, to netip.Addr) {
 func (n *Net) Reject(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	w := n.wayLocked(from, to)
+	w := n.routeLocked(from, to)
 	w.blocked, w.rejects = true, true
-	n.flowLocked()
+	n.resumeTrafficLocked()
 }
 
 // Partition blocks both ways between a and b.
@@ -114,27 +114,27 @@ func (n *Net) Partition(a, b netip.Addr) {
 func (n *Net) Unblock(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.wayLocked(from, to).blocked = false
-	n.flowLocked()
+	n.routeLocked(from, to).blocked = false
+	n.resumeTrafficLocked()
 }
 
 // Heal opens both ways between a and b: what was held up arrives.
 func (n *Net) Heal(a, b netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.wayLocked(a, b).blocked = false
-	n.wayLocked(b, a).blocked = false
-	n.flowLocked()
+	n.routeLocked(a, b).blocked = false
+	n.routeLocked(b, a).blocked = false
+	n.resumeTrafficLocked()
 }
 
 // HealAll opens every way.
 func (n *Net) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, w := range n.ways {
+	for _, w := range n.routes {
 		w.blocked = false
 	}
-	n.flowLocked()
+	n.resumeTrafficLocked()
 }
 
 // SetDelay sets how long whatever is sent from now on takes from one host to
@@ -142,7 +142,7 @@ func (n *Net) HealAll() {
 func (n *Net) SetDelay(from, to netip.Addr, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.wayLocked(from, to).delay = d
+	n.routeLocked(from, to).delay = d
 }
 
 // SetRate limits the bytes per second that connections carry from one host to the other; 0 is no
@@ -150,7 +150,7 @@ func (n *Net) SetDelay(from, to netip.Addr, d time.Duration) {
 func (n *Net) SetRate(from, to netip.Addr, bytesPerSecond int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.wayLocked(from, to).rate = bytesPerSecond
+	n.routeLocked(from, to).rate = bytesPerSecond
 }
 
 // DropLarge makes the way from one host to the other an MTU black hole: a write of more than size
@@ -158,8 +158,8 @@ func (n *Net) SetRate(from, to netip.Addr, bytesPerSecond int) {
 func (n *Net) DropLarge(from, to netip.Addr, size int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.wayLocked(from, to).largest = size
-	n.flowLocked()
+	n.routeLocked(from, to).maxSegment = size
+	n.resumeTrafficLocked()
 }
 
 // SetLoss sets the probability, 0 to 1, that a datagram from one host to the
@@ -167,7 +167,7 @@ func (n *Net) DropLarge(from, to netip.Addr, size int) {
 func (n *Net) SetLoss(from, to netip.Addr, p float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.wayLocked(from, to).loss = p
+	n.routeLocked(from, to).loss = p
 }
 
 // SetPacketLoss is SetLoss for all packets. A connection repeats a lost one after a timeout that doubles
@@ -175,8 +175,8 @@ func (n *Net) SetLoss(from, to netip.Addr, p float64) {
 func (n *Net) SetPacketLoss(from, to netip.Addr, p float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	w := n.wayLocked(from, to)
-	w.loss, w.repeats = p, p
+	w := n.routeLocked(from, to)
+	w.loss, w.packetLoss = p, p
 }
 
 // Cut breaks every connection between a and b at once: both ends see a reset,
@@ -187,8 +187,8 @@ func (n *Net) Cut(a, b netip.Addr) {
 	for _, c := range slices.Clone(n.conns) {
 		l, r := c.local.Addr(), c.peer.local.Addr() // whatever address was dialled
 		if l == a && r == b || l == b && r == a {
-			c.in.loseLocked()
-			c.out.loseLocked()
+			c.in.discardLocked()
+			c.out.discardLocked()
 			c.abortLocked()
 			c.peer.abortLocked()
 		}
@@ -199,7 +199,7 @@ func (n *Net) Cut(a, b netip.Addr) {
 func (n *Net) Traffic(from, to netip.Addr) Traffic {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.wayLocked(from, to).traffic
+	return n.routeLocked(from, to).traffic
 }
 
 // A Link is an established connection, from its dialler.
@@ -217,7 +217,7 @@ func (n *Net) Established() []Link {
 	var ls []Link
 	for _, c := range n.conns {
 		if !c.gone() && !c.peer.gone() {
-			ls = append(ls, Link{c.local, c.peer.local, c.heard && c.peer.heard})
+			ls = append(ls, Link{c.local, c.peer.local, c.hasRead && c.peer.hasRead})
 		}
 	}
 	slices.SortFunc(ls, func(a, b Link) int {
@@ -226,8 +226,8 @@ func (n *Net) Established() []Link {
 	return ls
 }
 
-// flowLocked moves on whatever waited for an open way.
-func (n *Net) flowLocked() {
+// resumeTrafficLocked moves on whatever waited for an open way.
+func (n *Net) resumeTrafficLocked() {
 	for _, c := range slices.Clone(n.conns) {
 		for _, s := range []*stream{c.out, c.in} {
 			s.releaseLocked()
@@ -252,20 +252,20 @@ func (n *Net) forgetLocked(c *conn) {
 		if d != c && d != c.peer {
 			return false
 		}
-		d.owner.m.freeLocked(int(d.local.Port()))
+		d.owner.m.freePortLocked(int(d.local.Port()))
 		return true
 	})
 }
 
-func (n *Net) wayLocked(from, to netip.Addr) *way {
+func (n *Net) routeLocked(from, to netip.Addr) *route {
 	k := [2]netip.Addr{from, to}
-	w := n.ways[k]
+	w := n.routes[k]
 	if w == nil {
-		w = &way{rnd: n.randFor(k), sender: new(throttle), receiver: new(throttle)}
+		w = &route{rnd: n.randFor(k), sender: new(throttle), receiver: new(throttle)}
 		if from != to {
 			w.sender, w.receiver = n.throttleLocked(from), n.throttleLocked(to)
 		}
-		n.ways[k] = w
+		n.routes[k] = w
 	}
 	return w
 }
