@@ -1,4 +1,4 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dashboard looks at the dashboard of running services in a browser.
+// Package dashboard tests the web dashboard of running services in a real browser.
 package dashboard

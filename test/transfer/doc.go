@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package transfer moves data between real servers of Redis and Valkey and the program, by lateral import,
-// lateral backup, MIGRATE and redis-cli. Its tests are part of the full suite, and skip a server that
-// is not installed.
+// Package transfer tests moving data between Lateral and real Redis and Valkey servers, using
+// "lateral import", "lateral backup", MIGRATE and redis-cli. The tests need LATERAL_FULL=1, and
+// skip any server that is not installed.
 package transfer
