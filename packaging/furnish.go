@@ -10,17 +10,17 @@ import (
 	"strings"
 )
 
-// docPatterns are the files of the module that are in a package as documentation, at
-// the same place below /usr/share/doc/lateral.
+// docPatterns match the repository files that a package installs as documentation. The files keep
+// their relative paths under /usr/share/doc/lateral.
 var docPatterns = []string{"LICENSE", "*.md", "docs/*.md", "docs/*/*.md", "docs/*/*.png", "docs/*/*.svg", "benchmarks/results/*.txt", "benchmarks/results/*.md",
 	"contrib/*/*.*", "contrib/container/Containerfile", "contrib/helm/lateral/*.*", "contrib/helm/lateral/templates/*"}
 
-// installedFiles are the files of this directory that nfpm.yaml names.
+// installedFiles are the files in this directory that nfpm.yaml refers to.
 var installedFiles = []string{"lateral.service", "lateral.socket", "lateral@.service", "lateral@.socket", "system-lateral.slice", "flags",
 	"sysusers.conf", "tmpfiles.conf", "postinst", "prerm", "postrm"}
 
-// stageFiles puts beside the program what else is in a package, with the modes
-// and times that it has there.
+// stageFiles copies the systemd units, maintainer scripts, configuration and documentation into the
+// staging directory, with the modes and timestamps that they have in the package.
 func (j *job) stageFiles(stage string) error {
 	here := filepath.Join(root(), "packaging")
 	for _, name := range installedFiles {
@@ -50,8 +50,8 @@ func (j *job) stageFiles(stage string) error {
 	return os.Chtimes(filepath.Join(stage, "lateral"), j.commitTime, j.commitTime)
 }
 
-// removeDeadLinks takes out of the pages below dir what links to the source, which is
-// not there.
+// removeDeadLinks rewrites the Markdown files under dir to remove links to files that are not in
+// the package, such as source code.
 func (j *job) removeDeadLinks(dir string) error {
 	return filepath.WalkDir(dir, func(file string, d os.DirEntry, err error) error {
 		if err != nil || filepath.Ext(file) != ".md" {
@@ -69,10 +69,11 @@ func (j *job) removeDeadLinks(dir string) error {
 	})
 }
 
-// markdownLink is one of Markdown, to a file: [text](path#part).
+// markdownLink matches a Markdown link to a local file: [text](path#part).
 var markdownLink = regexp.MustCompile(`\[([^\][]*)\]\(([^()\s:#]+)(#[^()\s]*)?\)`)
 
-// withoutDeadLinks leaves of links to what is not there their text.
+// withoutDeadLinks replaces each relative link whose target does not exist with the link's text.
+// The function there reports whether a target exists.
 func withoutDeadLinks(text string, there func(target string) bool) string {
 	return markdownLink.ReplaceAllStringFunc(text, func(all string) string {
 		m := markdownLink.FindStringSubmatch(all)

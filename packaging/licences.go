@@ -14,23 +14,26 @@ import (
 	"strings"
 )
 
-// licences has the texts that must accompany the program: of this module, of Go and of each
-// module that is linked in. Each distinct text is there once.
+// licences holds the licence texts that must be distributed with the program. They cover Lateral,
+// Go, and every linked module. Identical texts are stored once.
 type licences struct {
-	texts []string            // in the order of the modules that have them first
-	of    map[string][]string // text → modules, with their versions
+	texts []string            // the distinct texts, in order of first appearance
+	of    map[string][]string // maps each text to the modules that use it, with their versions
 }
 
-// licenceFile matches what modules call such files. ATTRIB names works that a module has parts of.
+// licenceFile matches the usual names of licence files. An ATTRIB file credits other works that a
+// module includes.
 var licenceFile = regexp.MustCompile(`(?i)^(licen[cs]es?|copying|copyright|notice|patents|attrib)(\.(txt|md))?$`)
 
-// collectLicences collects the licences of what the program of one architecture is built from.
+// collectLicences collects the licences of all code that is linked into the program for one
+// architecture.
 func collectLicences(ctx context.Context, arch string) (*licences, error) {
 	toolchain, err := pinned("toolchain")
 	if err != nil {
 		return nil, err
 	}
-	// Not .Root: for a package that Go vendors, that is the directory of this module's copy of it.
+	// Use GOROOT for standard packages instead of .Root. For a package that Go vendors, .Root is
+	// the directory of this module's own copy of that package.
 	c := exec.CommandContext(ctx, "go", "list", "-deps", "-f",
 		"{{if .Standard}}Go "+strings.TrimPrefix(toolchain, "go")+"\t{{context.GOROOT}}{{else if .Module.Main}}Lateral\t{{.Module.Dir}}{{else}}{{.Module.Path}} {{.Module.Version}}\t{{.Module.Dir}}{{end}}\t{{.Dir}}", "lateral/cmd/lateral")
 	c.Env = buildEnv(toolchain, "linux", arch)
@@ -47,7 +50,8 @@ func collectLicences(ctx context.Context, arch string) (*licences, error) {
 		if len(f) != 3 {
 			return nil, fmt.Errorf("go list: %q", line)
 		}
-		// Parts of a module may have a licence of their own, beside them.
+		// A subdirectory of a module may have its own licence, so search from the package's
+		// directory up to the module's root.
 		for dir := f[2]; strings.HasPrefix(dir, f[1]); dir = filepath.Dir(dir) {
 			n, err := l.add(f[0], dir)
 			if err != nil {
@@ -62,7 +66,7 @@ func collectLicences(ctx context.Context, arch string) (*licences, error) {
 	return l, nil
 }
 
-// add takes in the licences in one directory of a module and returns how many there are.
+// add records the licence files in one directory of a module, and returns how many it found.
 func (l *licences) add(module, dir string) (n int, err error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
@@ -90,7 +94,7 @@ func (l *licences) add(module, dir string) (n int, err error) {
 
 const intro = "The program lateral is built from the modules below. These are their licences and notices.\n"
 
-// String has all texts.
+// String returns all licence texts, each preceded by the modules that use it.
 func (l *licences) String() string { return l.write(func(text string) string { return text }) }
 
 func (l *licences) write(shown func(text string) string) string {
@@ -107,8 +111,8 @@ var (
 	holder = regexp.MustCompile(`(?m)^\s*(Copyright .*\d{4}.*)$`)
 )
 
-// debian is the file copyright of a .deb. Debian has the text of the Apache License in one place
-// for all packages, and wants it left out here (Policy 12.5).
+// debian returns the content of a .deb's copyright file. It replaces the text of the Apache License
+// with a reference to Debian's shared copy, as Debian Policy 12.5 requires.
 func (l *licences) debian() string {
 	return "Copyright: the authors of Lateral, and of the modules below\n\n" + l.write(func(text string) string {
 		if !apache.MatchString(text) {
@@ -122,13 +126,15 @@ func (l *licences) debian() string {
 	})
 }
 
-// debianLog is the file changelog.gz of a .deb, in the form that Debian's tools read (Policy 4.4).
+// debianLog returns the uncompressed content of a .deb's changelog.gz, in the format of Debian
+// Policy 4.4.
 func (j *job) debianLog() string {
 	return fmt.Sprintf("lateral (%s) unstable; urgency=medium\n\n  * What is new is told in /usr/share/doc/lateral/CHANGELOG.md.\n\n -- The Lateral maintainers <maintainers@lateral.invalid>  %s\n",
 		j.version, j.commitTime.UTC().Format("Mon, 02 Jan 2006 15:04:05 -0700"))
 }
 
-// writeLicences writes the licences beside the program and, for packages, into the stage.
+// writeLicences writes the licence file next to the standalone binary, and writes the packages'
+// licence, copyright and changelog files into the staging directory.
 func (j *job) writeLicences(ctx context.Context, stage, arch string) error {
 	l, err := collectLicences(ctx, arch)
 	if err != nil {

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command packaging builds what is given to operators: the static program, and
-// .deb and .rpm of it.
+// Command packaging builds the release artifacts: a static lateral binary, and .deb and .rpm
+// packages that contain it.
 //
 //	go run ./packaging                     # dist/, for amd64 and arm64
 //	go run ./packaging -version 1.2.3 -out /tmp/dist -arch amd64
 //
-// The same commit, version and Go release make the same bytes, wherever and
-// whenever they are built: paths are trimmed, times are those of the commit.
-// nfpm is run by its version, so that this module does not depend on it.
+// Builds are reproducible: the same commit, version and Go release produce the same bytes on any
+// machine, because paths are trimmed and all timestamps are set to the commit time. nfpm is run
+// with "go run" at a pinned version, so that this module does not depend on it.
 package main
 
 import (
@@ -28,7 +28,8 @@ import (
 	"time"
 )
 
-// versionForm is what .deb and .rpm both take, and a linker's flag in one word.
+// versionForm matches the versions that both .deb and .rpm accept, and that can be passed in a
+// linker flag without quoting.
 var versionForm = regexp.MustCompile(`^[0-9][0-9A-Za-z.+~-]*$`)
 
 func main() {
@@ -59,15 +60,16 @@ func fail(err error) {
 	os.Exit(1)
 }
 
-// A job is what is built for each architecture.
+// A job holds the build parameters that all architectures share.
 type job struct {
 	version, commit string
-	commitTime      time.Time // of the commit
+	commitTime      time.Time // the timestamp of every packaged file
 	out             string
 }
 
-// readCommit asks git what is built. In a source archive without git, commit and
-// time stay unknown, and -version is needed.
+// readCommit gets the commit hash and time from git, and derives the version unless -version was
+// given. In a source archive without git, the commit and time stay unknown and -version is
+// required.
 func (j *job) readCommit(ctx context.Context) error {
 	j.commitTime = time.Unix(0, 0)
 	line, err := output(ctx, "git", "log", "-1", "--format=%h %ct")
@@ -96,7 +98,7 @@ func (j *job) readCommit(ctx context.Context) error {
 	return nil
 }
 
-// build makes the program and the packages of one architecture.
+// build builds the binary and the packages for one architecture.
 func (j *job) build(ctx context.Context, arch string, formats []string) error {
 	stage, err := os.MkdirTemp("", "lateral-packaging-")
 	if err != nil {
@@ -115,6 +117,8 @@ func (j *job) build(ctx context.Context, arch string, formats []string) error {
 		return err
 	}
 	fmt.Println(plain)
+	// Stage the rest of the packages' contents, then build a package in each format from the same
+	// directory.
 	if err := j.stageFiles(stage); err != nil {
 		return err
 	}
@@ -135,9 +139,10 @@ func (j *job) build(ctx context.Context, arch string, formats []string) error {
 	return nil
 }
 
-// compile makes the program.
+// compile builds the lateral binary for a platform, and writes it to the path program.
 func (j *job) compile(ctx context.Context, program, system, arch string) error {
-	// It has no -pgo, which gains little for minutes of CPU time; benchmarks/README.md has the figures.
+	// The build does not use -pgo, which costs minutes of CPU time and gains little. See
+	// benchmarks/README.md for the measurements.
 	c := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags",
 		"-s -w -buildid= -X lateral.Version="+j.version+" -X lateral.Commit="+j.commit, "-o", program, "lateral/cmd/lateral")
 	toolchain, err := pinned("toolchain")
@@ -151,13 +156,15 @@ func (j *job) compile(ctx context.Context, program, system, arch string) error {
 	return nil
 }
 
-// buildEnv is the environment in which Go builds, and lists, what is packaged.
+// buildEnv returns the environment for the go commands that build the packaged binary or list its
+// dependencies.
 func buildEnv(toolchain, system, arch string) []string {
 	return append(os.Environ(), "CGO_ENABLED=0", "GOOS="+system, "GOARCH="+arch, "GOFLAGS=", "GOAMD64=v1", "GOTOOLCHAIN="+toolchain)
 }
 
-// writeManAndCompletions has the program write its manual page and completions: that of this
-// machine, as the packaged one may be for another.
+// writeManAndCompletions runs lateral to generate its manual page and shell completions. If the
+// packaged binary cannot run on this machine, for example because it targets another architecture,
+// a native binary is built for the purpose.
 func (j *job) writeManAndCompletions(ctx context.Context, stage string) error {
 	program := filepath.Join(stage, "lateral")
 	if out, err := output(ctx, program, "version"); err != nil || out == "" {
@@ -186,23 +193,25 @@ func (j *job) writeManAndCompletions(ctx context.Context, stage string) error {
 	return nil
 }
 
-// gzipped compresses a file of a package. No name and no time is in it.
+// gzipped compresses text. The gzip header contains no file name or timestamp, so the result is
+// reproducible.
 func gzipped(text []byte) []byte {
 	var b bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is a known one
+	z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is valid
 	z.Write(text)                                         // a Buffer does not fail
 	z.Close()
 	return b.Bytes()
 }
 
-// pack has nfpm write one package.
+// pack runs nfpm to build one package.
 func (j *job) pack(ctx context.Context, stage, arch, format string) error {
 	text, err := os.ReadFile(filepath.Join(root(), "packaging", "nfpm.yaml"))
 	if err != nil {
 		return err
 	}
 	values := map[string]string{"LATERAL_STAGE": stage, "LATERAL_ARCH": arch, "LATERAL_VERSION": j.version}
-	config := filepath.Join(stage, "nfpm.yaml") // nfpm itself fills in some places only
+	// Expand the variables here, because nfpm expands them only in some fields.
+	config := filepath.Join(stage, "nfpm.yaml")
 	filled := os.Expand(string(text), func(name string) string { return values[name] })
 	if err := os.WriteFile(config, []byte(filled), 0o644); err != nil {
 		return err
@@ -216,7 +225,7 @@ func (j *job) pack(ctx context.Context, stage, arch, format string) error {
 	return runWithOutput(run)
 }
 
-// copyFile copies a file.
+// copyFile copies a file, and sets the copy's mode and modification time.
 func copyFile(from, to string, mode os.FileMode, when time.Time) error {
 	text, err := os.ReadFile(from)
 	if err != nil {
@@ -225,7 +234,8 @@ func copyFile(from, to string, mode os.FileMode, when time.Time) error {
 	return writeFile(to, text, mode, when)
 }
 
-// writeFile writes a file with the mode and time that it has in a package.
+// writeFile writes a file with the given mode and modification time, and creates its parent
+// directories.
 func writeFile(to string, text []byte, mode os.FileMode, when time.Time) error {
 	if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 		return err
@@ -233,13 +243,14 @@ func writeFile(to string, text []byte, mode os.FileMode, when time.Time) error {
 	if err := os.WriteFile(to, text, mode); err != nil {
 		return err
 	}
-	if err := os.Chmod(to, mode); err != nil { // whatever the umask
+	if err := os.Chmod(to, mode); err != nil { // override the umask
 		return err
 	}
 	return os.Chtimes(to, when, when)
 }
 
-// root is the directory of the module, from the root itself or from here.
+// root returns the module's root directory. The working directory must be the root or the packaging
+// directory.
 func root() string {
 	if _, err := os.Stat("go.mod"); err == nil {
 		return "."
@@ -252,7 +263,7 @@ func output(ctx context.Context, name string, args ...string) (string, error) {
 	return strings.TrimSpace(string(b)), err
 }
 
-// runWithOutput runs a command whose words are for people.
+// runWithOutput runs a command, and passes its stdout and stderr through to the user.
 func runWithOutput(c *exec.Cmd) error {
 	c.Stdout, c.Stderr = os.Stdout, os.Stderr
 	return c.Run()

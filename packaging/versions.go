@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// pinned returns the version of a tool from .ci/versions, the one place for them.
+// pinned returns a tool's version from .ci/versions, where all tool versions are pinned.
 func pinned(tool string) (string, error) {
 	file := filepath.Join(root(), ".ci", "versions")
 	text, err := os.ReadFile(file)

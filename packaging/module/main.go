@@ -81,8 +81,9 @@ func parseModule(path, version string) (module.Version, error) {
 	return m, module.Check(m.Path, m.Version)
 }
 
-// fileURL returns an absolute path as an element of GOPROXY, where commas separate
-// elements, that is safe between the double quotes of a shell.
+// fileURL converts an absolute path to a file URL for GOPROXY. It escapes commas, which separate
+// the entries of GOPROXY, and dollar signs, so that the URL is safe inside double quotes in a
+// shell.
 func fileURL(path string) string {
 	u := url.URL{Scheme: "file", Path: "/" + strings.TrimPrefix(filepath.ToSlash(path), "/")}
 	return strings.NewReplacer(",", "%2C", "$", "%24").Replace(u.String())

@@ -17,7 +17,8 @@ import (
 	"golang.org/x/mod/zip"
 )
 
-// publish writes dir/tree and dir/proxy. If it refuses one, it changes neither.
+// publish writes the module to dir/tree and dir/proxy. If either has conflicting content, publish
+// changes neither.
 func publish(m module.Version, files source, dir string) error {
 	tree := filepath.Join(dir, "tree")
 	old, err := replaceable(tree)
@@ -35,14 +36,15 @@ func publish(m module.Version, files source, dir string) error {
 	return files.write(tree)
 }
 
-// replaceable lists what an earlier run left in the tree.
+// replaceable returns the entries that an earlier run wrote to tree, ignoring names that start with
+// a dot. It returns an error if tree is not empty and was not written by this command.
 func replaceable(tree string) ([]fs.DirEntry, error) {
 	entries, err := os.ReadDir(tree)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), ".") })
-	mod, _ := os.ReadFile(filepath.Join(tree, "go.mod")) // without it the tree is not ours
+	mod, _ := os.ReadFile(filepath.Join(tree, "go.mod")) // a missing go.mod means that this command did not write the tree
 	if len(entries) > 0 && !bytes.HasPrefix(mod, []byte(strings.TrimSpace(generatedHeader))) {
 		return nil, fmt.Errorf("%s has files that this command did not write, such as %s: move them, or name another directory", tree, entries[0].Name())
 	}
@@ -55,7 +57,7 @@ func addToProxy(m module.Version, files source, proxy string) error {
 	if err != nil {
 		return err
 	}
-	path, _ := module.EscapePath(m.Path) // zip has checked both
+	path, _ := module.EscapePath(m.Path) // files.zip has already validated the path and the version
 	version, _ := module.EscapeVersion(m.Version)
 	dir := filepath.Join(proxy, path, "@v")
 	if old, err := os.ReadFile(filepath.Join(dir, version+".zip")); err == nil && !bytes.Equal(old, archive) {

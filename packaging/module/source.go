@@ -22,13 +22,14 @@ import (
 // ownPath is the module's path in the checkout.
 const ownPath = "lateral"
 
-// notPublic are the directories whose packages are copied only if another one imports them.
+// notPublic lists the top-level directories whose packages are copied only if a public package
+// depends on them.
 var notPublic = []string{"benchmarks", "examples", "internal", "packaging", "test"}
 
-// A source has the contents of a module's files by their relative names.
+// A source maps the relative paths of a module's files to their contents.
 type source map[string][]byte
 
-// listedPackage is a package as go list describes it.
+// A listedPackage is a package as described by "go list -json".
 type listedPackage struct {
 	ImportPath                                string
 	GoFiles, IgnoredGoFiles, EmbedFiles, Deps []string
@@ -36,9 +37,9 @@ type listedPackage struct {
 	Module                                    struct{ Dir string }
 }
 
-// renamedSource returns the library and the program under another module path. It
-// takes only what the compiler reads, so secrets and build results that lie in the
-// checkout are not published.
+// renamedSource returns the source of the library and the program, rewritten to use the given
+// module path. Apart from LICENSE, go.mod and go.sum, it includes only files that the compiler
+// reads, so secrets and build results in the checkout are not published.
 func renamedSource(path string) (source, error) {
 	packages, err := shippedPackages()
 	if err != nil {
@@ -71,7 +72,7 @@ func renamedSource(path string) (source, error) {
 	return files, nil
 }
 
-// shippedPackages lists the public packages and those of this module that they import.
+// shippedPackages returns the public packages and their dependencies within this module.
 func shippedPackages() ([]listedPackage, error) {
 	list := exec.Command("go", "list", "-json=ImportPath,GoFiles,IgnoredGoFiles,EmbedFiles,Deps,SFiles,HFiles,IgnoredOtherFiles,Module", ownPath+"/...")
 	list.Stderr = os.Stderr
@@ -97,7 +98,8 @@ func shippedPackages() ([]listedPackage, error) {
 	return slices.DeleteFunc(all, func(p listedPackage) bool { return !slices.Contains(needed, p.ImportPath) }), nil
 }
 
-// generatedHeader starts the go.mod of a tree that this command may replace.
+// generatedHeader starts the go.mod that this command writes. It marks a tree that a later run may
+// replace.
 const generatedHeader = "// Lateral with changed import paths, written by its command packaging/module. DO NOT EDIT.\n\n"
 
 func renameModule(text []byte, path string) ([]byte, error) {
@@ -111,8 +113,9 @@ func renameModule(text []byte, path string) ([]byte, error) {
 	return append([]byte(generatedHeader), modfile.Format(f.Syntax)...), nil
 }
 
-// renameImports changes import declarations only: elsewhere "lateral" is the name
-// of a protocol, a key prefix or a directory, on which all nodes must agree.
+// renameImports rewrites a file's imports to use the given module path. It changes nothing else,
+// because elsewhere "lateral" is the name of a protocol, a key prefix or a directory, on which all
+// nodes must agree.
 func renameImports(text []byte, path string) ([]byte, error) {
 	positions := token.NewFileSet()
 	f, err := parser.ParseFile(positions, "", text, parser.ImportsOnly)

@@ -14,21 +14,23 @@ import (
 	"time"
 )
 
-// MaxLine bounds a question and an answer, in bytes.
+// MaxLine is the maximum length of a driver's request or response, in bytes.
 const MaxLine = 32 << 20
 
-// A Driver is a process that embeds a system. It answers each line of its standard input with a line of output, which
-// begins with "error " if the question has failed.
+// A Driver is a child process that embeds a system under test. It reads one request per line from
+// stdin and writes one response per line to stdout. The response begins with "error " if the
+// request failed.
 type Driver struct {
 	*Process
 	requests *os.File
 	answers  *bufio.Scanner
 }
 
-// Drive starts a driver, whose standard error is appended to a file.
+// Drive starts a driver, and appends its stderr to the file log.
 func (r *Run) Drive(name, log string, cmd *exec.Cmd) (*Driver, error) {
-	// The pipes of package exec would be closed at the exit, with the last answer unread.
-	// Of these pipes, the garbage collector closes this program's ends.
+	// Create the pipes here, because package exec would close its own pipes when the process exits,
+	// possibly before the last response is read. The garbage collector closes this program's ends
+	// of the pipes.
 	stdin, questions, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -49,7 +51,7 @@ func (r *Run) Drive(name, log string, cmd *exec.Cmd) (*Driver, error) {
 	return d, nil
 }
 
-// Ready waits for a first line "ready".
+// Ready waits for the driver's first line of output, which must be "ready".
 func (d *Driver) Ready() error {
 	answer, err := d.answer("(start)", 2*time.Minute)
 	if err == nil && answer != "ready" {
@@ -58,14 +60,15 @@ func (d *Driver) Ready() error {
 	return err
 }
 
-// Tell sends a question without waiting. Numbers reads its answer.
+// Tell sends a request without waiting for the response, and returns the request's text. Pass the
+// text to Numbers to read the response.
 func (d *Driver) Tell(format string, args ...any) (question string) {
 	question = fmt.Sprintf(format, args...)
-	fmt.Fprintln(d.requests, question) // after a failure there is no answer, which reports it
+	fmt.Fprintln(d.requests, question) // a failed write is reported later, as a missing response
 	return question
 }
 
-// answer reads a line, and kills the process if that takes longer than the limit.
+// answer reads one response. It kills the process if the response takes longer than limit.
 func (d *Driver) answer(question string, limit time.Duration) (string, error) {
 	late := time.AfterFunc(limit, d.Kill)
 	defer late.Stop()
@@ -79,18 +82,18 @@ func (d *Driver) answer(question string, limit time.Duration) (string, error) {
 	return text, nil
 }
 
-// Words sends a question, and returns the words of its answer.
+// Words sends a request and returns the response, split into words.
 func (d *Driver) Words(limit time.Duration, format string, args ...any) ([]string, error) {
 	text, err := d.answer(d.Tell(format, args...), limit)
 	return strings.Fields(text), err
 }
 
-// Ask sends a question, and returns the numbers of its answer. The answer "ok" has none.
+// Ask sends a request and returns the numbers in the response. The response "ok" yields no numbers.
 func (d *Driver) Ask(limit time.Duration, format string, args ...any) ([]int64, error) {
 	return d.Numbers(d.Tell(format, args...), limit)
 }
 
-// Numbers reads the answer to a question that Tell has sent.
+// Numbers reads the response to a request sent with Tell, and returns the numbers in it.
 func (d *Driver) Numbers(question string, limit time.Duration) (numbers []int64, err error) {
 	text, err := d.answer(question, limit)
 	if err != nil || text == "ok" {

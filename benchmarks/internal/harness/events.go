@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// threads returns the ids of the threads that the processes have now.
+// threads returns the IDs of all current threads of the group's processes.
 func (g Group) threads() (ids []int) {
 	for _, p := range g {
-		entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.PID)) // a process that has ended has none
+		entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", p.PID)) // a process that has exited has no threads
 		for _, e := range entries {
 			id, _ := strconv.Atoi(e.Name())
 			ids = append(ids, id)
@@ -27,7 +27,8 @@ func (g Group) threads() (ids []int) {
 	return ids
 }
 
-// WakeUps returns how often the threads have gone to sleep so far, and so have been woken.
+// WakeUps returns the number of voluntary context switches of the group's threads. Each switch is a
+// sleep, and so corresponds to one wake-up.
 func (g Group) WakeUps() (n int) {
 	for _, id := range g.threads() {
 		switches, _ := strconv.Atoi(procField(fmt.Sprintf("/proc/%d/status", id), "voluntary_ctxt_switches"))
@@ -36,8 +37,9 @@ func (g Group) WakeUps() (n int) {
 	return n
 }
 
-// SystemCalls counts the system calls of the processes while a function runs. Counting slows them down. Without access to the
-// kernel's tracepoints, which usually needs root, the result is NaN and the function is not called.
+// SystemCalls counts the system calls that the group's processes make while during runs. Counting
+// slows the processes down. It needs access to kernel tracepoints, which usually requires root;
+// without access it returns NaN and does not call during.
 func (g Group) SystemCalls(during func()) (n float64) {
 	text, _ := os.ReadFile("/sys/kernel/tracing/events/raw_syscalls/sys_enter/id")
 	tracepoint, err := strconv.ParseUint(strings.TrimSpace(string(text)), 10, 64)

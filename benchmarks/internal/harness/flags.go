@@ -21,7 +21,7 @@ func Count(flags *flag.FlagSet, n *int, name string, value int, usage string) {
 	})
 }
 
-// Counts defines a flag for positive numbers with commas between them.
+// Counts defines a flag for a comma-separated list of positive numbers.
 func Counts(flags *flag.FlagSet, list *[]int, name string, value []int, usage string) {
 	*list = value
 	shown := strings.ReplaceAll(strings.Trim(fmt.Sprint(value), "[]"), " ", ",")
@@ -46,8 +46,9 @@ func parseCount(text string) (int, error) {
 	return n, nil
 }
 
-// Choice defines a flag for some of the names, with commas between them. The result has them in the order of all.
-// The default is the list's present content, or all names if it is empty.
+// Choice defines a flag for a comma-separated subset of all. The chosen names are stored in list,
+// in the same order as in all. The default is the current content of list, or every name if list is
+// empty.
 func Choice(flags *flag.FlagSet, list *[]string, name string, all []string, usage string) {
 	usage += ": some of " + strings.Join(all, ",")
 	if len(*list) == 0 {

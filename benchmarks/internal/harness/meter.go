@@ -28,7 +28,7 @@ func PrintMachine() {
 	fmt.Printf("machine: %s, %s; load average before %s\n", Machine(), time.Now().UTC().Format(time.DateOnly), Load())
 }
 
-// Load is the load average of the last minute, or "?" without /proc.
+// Load returns the one-minute load average, or "?" if /proc is unavailable.
 func Load() string {
 	b, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -40,7 +40,7 @@ func Load() string {
 
 var versionNumber = regexp.MustCompile(`\d+\.\d+[.\d]*`)
 
-// Version is the first version number in a command's output, or "?".
+// Version runs a command and returns the first version number in its output, or "?".
 func Version(name string, args ...string) string {
 	out, err := exec.Command(name, args...).CombinedOutput()
 	if n := versionNumber.Find(out); err == nil && n != nil {
@@ -49,8 +49,8 @@ func Version(name string, args ...string) string {
 	return "?"
 }
 
-// CPU is the CPU time of all threads of a process, or 0 if it has ended. It reads
-// the clock of clock_getcpuclockid(3): /proc/PID/stat counts in ticks of 10 ms.
+// CPU returns the CPU time used by all threads of a process, or 0 if the process has exited. It
+// reads the clock of clock_getcpuclockid(3), because /proc/PID/stat has a resolution of only 10 ms.
 func CPU(pid int) time.Duration {
 	const schedulerClock = 2
 	var t unix.Timespec
@@ -60,10 +60,11 @@ func CPU(pid int) time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// OwnCPU is the CPU time of this process.
+// OwnCPU returns the CPU time used by this process.
 func OwnCPU() time.Duration { return CPU(os.Getpid()) }
 
-// childrenCPU is the time of the forks that have ended: cutime and cstime of proc(5).
+// childrenCPU returns the CPU time used by a process's children that have exited: cutime and cstime
+// in proc(5).
 func childrenCPU(pid int) time.Duration {
 	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
@@ -83,10 +84,10 @@ func Pause(d time.Duration) {
 	unix.Nanosleep(&t, nil) // an interrupted sleep only polls earlier
 }
 
-// Resident is a process's resident set in bytes, or 0 if it has ended.
+// Resident returns a process's resident set size in bytes, or 0 if the process has exited.
 func Resident(pid int) int64 { return statusBytes(pid, "VmRSS") }
 
-// Peak is the largest resident set that a process has had, or 0 if it has ended.
+// Peak returns a process's peak resident set size in bytes, or 0 if the process has exited.
 func Peak(pid int) int64 { return statusBytes(pid, "VmHWM") }
 
 func statusBytes(pid int, name string) int64 {
@@ -104,7 +105,8 @@ func LiveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// procField returns the value of a file's first "name: value" line, or "?".
+// procField returns the value of the first "name: value" line with the given name in a file, or
+// "?".
 func procField(path, name string) string {
 	b, _ := os.ReadFile(path)
 	for line := range strings.Lines(string(b)) {

@@ -18,14 +18,15 @@ import (
 	"time"
 )
 
-// A Process ends with its run at the latest, and with this program even if that is killed.
+// A Process is a child process of a benchmark. It is killed when its Run ends, or when the
+// benchmark program dies.
 type Process struct {
 	Name string
 	PID  int
-	Log  string // the file with its output, if Launch or Drive has started it
+	Log  string // the output file, if the process was started by Launch or Drive
 
 	ended chan struct{}
-	err   error // of the exit; set before ended is closed
+	err   error // the result of cmd.Wait; set before ended is closed
 }
 
 // Start starts a command in a process group of its own.
@@ -57,7 +58,7 @@ func (r *Run) Start(name string, cmd *exec.Cmd) (*Process, error) {
 	return p, nil
 }
 
-// Complete starts a command, and waits for its end.
+// Complete runs a command and waits for it to exit.
 func (r *Run) Complete(name string, cmd *exec.Cmd) error {
 	p, err := r.Start(name, cmd)
 	if err != nil {
@@ -94,7 +95,7 @@ func (r *Run) end() {
 	}
 }
 
-// Wait returns when the process has ended, with an error unless its status is 0.
+// Wait waits for the process to exit. It returns an error unless the exit status is 0.
 func (p *Process) Wait() error {
 	<-p.ended
 	if p.err != nil {
@@ -103,7 +104,7 @@ func (p *Process) Wait() error {
 	return nil
 }
 
-// HasEnded reports whether Wait would return at once.
+// HasEnded reports whether the process has exited.
 func (p *Process) HasEnded() bool {
 	select {
 	case <-p.ended:
@@ -113,14 +114,14 @@ func (p *Process) HasEnded() bool {
 	}
 }
 
-// Signal reaches the process and its forks.
+// Signal sends a signal to the process's group, which includes its children.
 func (p *Process) Signal(s syscall.Signal) {
-	if !p.HasEnded() { // afterwards the number may be that of another process
+	if !p.HasEnded() { // after the exit, another process may reuse the PID
 		syscall.Kill(-p.PID, s)
 	}
 }
 
-// Kill ends the process as kill -9 does, and waits for that.
+// Kill sends SIGKILL and waits until the process has exited.
 func (p *Process) Kill() {
 	p.Signal(syscall.SIGKILL)
 	<-p.ended
@@ -133,10 +134,10 @@ func (p *Process) Explain(err error) error {
 	return fmt.Errorf("%w\nlog of %s:\n%s", err, p.Name, strings.Join(lines[max(0, len(lines)-10):], "\n"))
 }
 
-// A Group is the processes of one system.
+// A Group holds the processes of one system under test.
 type Group []*Process
 
-// Kill ends all processes.
+// Kill kills all processes in the group.
 func (g Group) Kill() {
 	for _, p := range g {
 		p.Kill()
@@ -151,7 +152,7 @@ func (g Group) Explain(err error) error {
 	return err
 }
 
-// CPU is the time of all processes, and of their forks that have ended.
+// CPU returns the CPU time used by the group's processes and by their children that have exited.
 func (g Group) CPU() (used time.Duration) {
 	for _, p := range g {
 		used += CPU(p.PID) + childrenCPU(p.PID)
@@ -159,7 +160,7 @@ func (g Group) CPU() (used time.Duration) {
 	return used
 }
 
-// Most returns the largest reading among the processes, such as that of Resident.
+// Most returns the largest value of read, such as Resident or Peak, among the group's processes.
 func (g Group) Most(read func(pid int) int64) (most int64) {
 	for _, p := range g {
 		most = max(most, read(p.PID))
@@ -167,15 +168,17 @@ func (g Group) Most(read func(pid int) int64) (most int64) {
 	return most
 }
 
-// ResetPeaks has Peak begin anew. A system without that file has no Peak either.
+// ResetPeaks resets the values that Peak reports. It ignores errors, because a system without
+// clear_refs does not report peaks either.
 func (g Group) ResetPeaks() {
 	for _, p := range g {
 		os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.PID), []byte("5"), 0)
 	}
 }
 
-// Settle waits, up to a limit, until the processes use less than a tenth of a core. Deferred work, such as a
-// garbage collection, then counts for this system and does not slow down the next.
+// Settle waits, for at most limit, until the processes use less than a tenth of a core. Deferred
+// work, such as a garbage collection, is then charged to this system and does not slow down the
+// next one.
 func (g Group) Settle(limit time.Duration) {
 	const step = 20 * time.Millisecond
 	for range limit / step {
@@ -187,7 +190,8 @@ func (g Group) Settle(limit time.Duration) {
 	}
 }
 
-// Await polls a condition. It fails after the limit, or as soon as a process has ended.
+// Await polls until done returns true. It returns an error after limit, or as soon as one of the
+// processes exits.
 func (g Group) Await(what string, limit time.Duration, done func() bool) error {
 	for began := time.Now(); !done(); time.Sleep(min(5*time.Millisecond+time.Since(began)/50, 200*time.Millisecond)) {
 		if slices.ContainsFunc(g, (*Process).HasEnded) {
@@ -200,8 +204,9 @@ func (g Group) Await(what string, limit time.Duration, done func() bool) error {
 	return nil
 }
 
-// FreePorts finds TCP ports of loopback. The port after each is free too, for the failure detector of JGroups.
-// It outlasts the minute for which the short connections of an earlier measurement keep all ports in TIME_WAIT.
+// FreePorts finds n free TCP ports on loopback. The port after each one is also free, for the
+// failure detector of JGroups. FreePorts retries for up to 70 seconds, because the short
+// connections of an earlier measurement can keep all ports in TIME_WAIT for a minute.
 func FreePorts(n int) (ports []int, err error) {
 	for deadline := time.Now().Add(70 * time.Second); len(ports) < n; {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")

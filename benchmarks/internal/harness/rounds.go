@@ -13,14 +13,14 @@ import (
 // Figures are the results of one measurement, by name.
 type Figures map[string]float64
 
-// Samples are the figures of one system, by name and then by round.
+// Samples hold the results of one system: for each figure's name, one value per round.
 type Samples map[string][]float64
 
-// Median is that of a figure over the rounds.
+// Median returns the median of the named figure over all rounds.
 func (s Samples) Median(name string) float64 { return Median(s[name]) }
 
-// Interleave measures each system once in every round, so that other load on the machine affects them alike.
-// It returns the samples of each system, without those of the rounds that warm up.
+// Interleave measures each system once per round, so that other load on the machine affects all
+// systems equally. It returns the samples of each system, excluding the warm-up rounds.
 func Interleave[S any](systems []S, warmUps, rounds int, measure func(S) (Figures, error)) ([]Samples, error) {
 	all := make([]Samples, len(systems))
 	for i := range all {
@@ -43,7 +43,7 @@ func Interleave[S any](systems []S, warmUps, rounds int, measure func(S) (Figure
 	return all, nil
 }
 
-// Median is NaN if there are no values or one of them is NaN.
+// Median returns the median of values. It returns NaN if values is empty or contains NaN.
 func Median[F ~float64](values []F) float64 {
 	s := slices.Sorted(slices.Values(values)) // NaN sorts first
 	if len(s) == 0 || math.IsNaN(float64(s[0])) {
@@ -52,7 +52,8 @@ func Median[F ~float64](values []F) float64 {
 	return float64(s[(len(s)-1)/2]+s[len(s)/2]) / 2
 }
 
-// Ratio is the median of the ratios within each round, since the speed of a shared machine drifts.
+// Ratio returns the median of a[i]/b[i]. It compares values from the same round, because the speed
+// of a shared machine drifts over time.
 func Ratio(a, b []float64) float64 {
 	all := make([]float64, min(len(a), len(b)))
 	for i := range all {
@@ -61,7 +62,8 @@ func Ratio(a, b []float64) float64 {
 	return Median(all)
 }
 
-// Percentile is infinite if there are no values: what was waited for has never happened.
+// Percentile returns the given percentile of values. It returns +Inf if values is empty, which
+// means that the awaited event never happened.
 func Percentile(values []float64, percent int) float64 {
 	if len(values) == 0 {
 		return math.Inf(1)

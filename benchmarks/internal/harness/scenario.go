@@ -2,8 +2,9 @@
 
 //go:build linux
 
-// Package harness is what the two benchmark programs share: the command line, the processes of a run, their CPU time
-// and memory, interleaved rounds, and Markdown tables. It imports nothing of the product.
+// Package harness holds the code that the two benchmark programs share. It parses the command line,
+// manages child processes, measures their CPU time and memory, interleaves rounds, and prints
+// Markdown tables. It imports no other package of Lateral.
 package harness
 
 import (
@@ -21,14 +22,15 @@ import (
 	"syscall"
 )
 
-// A Scenario is a measurement that the command line names.
+// A Scenario is a benchmark that the user selects by name on the command line.
 type Scenario struct {
 	Name, About string
 	Dir         string // the default of -dir; empty for the system's temporary directory
 	Job         Job
 }
 
-// A Job holds the flags of a scenario, and prints its figures. It returns an error if a figure is out of its bounds.
+// A Job implements a Scenario. Flags registers the scenario's flags. Measure runs the benchmark and
+// prints the results, and returns an error if a result is out of bounds.
 type Job interface {
 	Flags(*flag.FlagSet)
 	Measure(*Run) error
@@ -38,17 +40,17 @@ type Job interface {
 type Run struct {
 	Dir  string
 	Line []string // the scenario's name and flags
-	Step []string // the arguments of Again in a process that it has started, and else empty
+	Step []string // the arguments of Again, in a process started by Again; otherwise empty
 
-	mu        sync.Mutex // guards the rest
+	mu        sync.Mutex // guards the fields below
 	processes []*Process
 	ended     bool
 }
 
-// These variables carry Run.Dir and Run.Step to a process of Again.
+// These environment variables pass Run.Dir and Run.Step to a process started by Run.Again.
 const dirVariable, stepVariable = "BENCHMARK_DIR", "BENCHMARK_STEP"
 
-// Main runs the scenario that the command line names, or lists all.
+// Main runs the scenario named on the command line. Without arguments, it lists the scenarios.
 func Main(program string, scenarios []Scenario) {
 	log.SetFlags(0)
 	if len(os.Args) < 2 || slices.Contains([]string{"-h", "-help", "--help"}, os.Args[1]) {
@@ -67,7 +69,9 @@ func Main(program string, scenarios []Scenario) {
 	}
 }
 
-// Execute runs the scenario of a command line until it ends or is interrupted. No process or file of it remains.
+// Execute runs the scenario named by line[0], with the rest of line as flags, until it finishes or
+// is interrupted. It then kills the scenario's processes and, unless -keep is given, removes its
+// files.
 func Execute(scenarios []Scenario, line []string, interrupt <-chan os.Signal) error {
 	i := slices.IndexFunc(scenarios, func(s Scenario) bool { return s.Name == line[0] })
 	if i < 0 {
@@ -84,6 +88,8 @@ func Execute(scenarios []Scenario, line []string, interrupt <-chan os.Signal) er
 	if flags.NArg() > 0 {
 		return fmt.Errorf("%q is no flag", flags.Arg(0))
 	}
+	// A process started by Run.Again reuses its parent's directory. Only the top-level process
+	// creates and removes one.
 	r := &Run{Dir: os.Getenv(dirVariable), Line: line, Step: strings.Fields(os.Getenv(stepVariable))}
 	if len(r.Step) == 0 {
 		dir, err := os.MkdirTemp(*parent, s.Name)
@@ -111,11 +117,12 @@ func Execute(scenarios []Scenario, line []string, interrupt <-chan os.Signal) er
 	}
 }
 
-// Self is the path at which Linux offers a process its own program.
+// Self is the path through which a Linux process can run its own executable.
 const Self = "/proc/self/exe"
 
-// Again returns a command that runs a step of the same scenario, with the same flags and directory. A step has a heap
-// of its own, so that no measurement of memory or of the collector includes what an earlier one has left.
+// Again returns a command that runs one step of the scenario in a new process, with the same flags
+// and directory. Each step gets a fresh heap, so that earlier steps cannot distort its measurements
+// of memory or garbage collection.
 func (r *Run) Again(step ...string) *exec.Cmd {
 	cmd := exec.Command(Self, r.Line...)
 	cmd.Env = append(os.Environ(), dirVariable+"="+r.Dir, stepVariable+"="+strings.Join(step, " "))
@@ -123,7 +130,7 @@ func (r *Run) Again(step ...string) *exec.Cmd {
 	return cmd
 }
 
-// Root returns the top of the clone in which the program runs.
+// Root returns the root directory of the Lateral checkout that contains the working directory.
 func Root() (string, error) {
 	out, err := exec.Command("go", "list", "-m", "-f", "{{.Dir}}", "lateral").Output()
 	if err != nil {
@@ -132,7 +139,8 @@ func Root() (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// Lateral returns the given path of the program, or else that of a new build from this tree.
+// Lateral returns the path of the lateral binary to benchmark. If given is empty, it builds one
+// from the working tree.
 func (r *Run) Lateral(given string) (string, error) {
 	if given != "" {
 		return given, nil

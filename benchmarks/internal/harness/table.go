@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Table formats rows as Markdown. The first row is the head.
+// Table formats rows as a Markdown table. The first row is the header.
 func Table(rows [][]string) string {
 	var b strings.Builder
 	for i, row := range rows {
@@ -32,13 +32,13 @@ func line(cells []string) string {
 	return text + "\n"
 }
 
-// PrintHead begins a table, whose rows PrintRow adds as soon as they are measured.
+// PrintHead prints the header of a table. Call PrintRow to add each row as soon as it is measured.
 func PrintHead(cells ...string) { fmt.Print("\n", Table([][]string{cells})) }
 
 // PrintRow prints a row of the table that PrintHead has begun.
 func PrintRow(cells ...string) { fmt.Print(line(cells)) }
 
-// Fixed formats a figure with a number of decimals, and a missing one as a dash.
+// Fixed formats v with the given number of decimals. It formats NaN and infinity as a dash.
 func Fixed(v float64, decimals int) string {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return "–"
@@ -55,18 +55,19 @@ func Time(d time.Duration) string {
 	return d.Round(unit).String()
 }
 
-// A Section is the part of a page that a scenario writes. It stands between two comments.
+// A Section is the part of a Markdown page that a scenario generates. Two HTML comments mark its
+// start and end.
 type Section struct{ Name, Command string }
 
-// Begin is the line before the section.
+// Begin returns the marker line that precedes the section.
 func (s Section) Begin() string {
 	return fmt.Sprintf("<!-- %s: what follows is written by %s -->\n", s.Name, s.Command)
 }
 
-// End is the line after the section.
+// End returns the marker line that follows the section.
 func (s Section) End() string { return fmt.Sprintf("<!-- %s: end -->\n", s.Name) }
 
-// Replace writes the section of a page anew.
+// Replace replaces the section's content in the file at path with text.
 func (s Section) Replace(path, text string) error {
 	page, err := os.ReadFile(path)
 	if err != nil {

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// BuildSetting returns a flag or a variable with which the test was built, or "".
+// BuildSetting returns the value of a build flag or variable of the test binary, such as "-tags".
+// It returns "" if the setting is absent.
 func BuildSetting(key string) string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {
@@ -25,8 +26,9 @@ func BuildSetting(key string) string {
 // Race reports whether the race detector is on.
 func Race() bool { return BuildSetting("-race") == "true" }
 
-// DependOnSource is for a test that has another process read or build the source. It lists the
-// directories of the repository, so go test reuses no result after a file in them has changed.
+// DependOnSource keeps go test from reusing a cached result after any source file has changed. Call
+// it in a test that starts another process to read or build the source. It works by listing the
+// repository's directories, which go test records as inputs of the test.
 func DependOnSource(t testing.TB) {
 	t.Helper()
 	root := Root(t)

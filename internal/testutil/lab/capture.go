@@ -18,12 +18,12 @@ import (
 
 // Limits of a capture.
 const (
-	maxFrame   = 256 << 10 // bytes: with segmentation offload a "packet" on a veth is up to 64 KiB, or more
+	maxFrame   = 256 << 10 // with segmentation offload, a frame on a veth can be 64 KiB or more
 	maxCapture = 512 << 20 // bytes kept in memory
-	captureBuf = 64 << 20  // bytes the kernel keeps while we are busy
+	captureBuf = 64 << 20  // the kernel's receive buffer, in bytes
 )
 
-// A Capture keeps the frames that pass an interface of a host.
+// A Capture records the frames that pass through one interface of a host.
 type Capture struct {
 	host   *Host
 	ifname string
@@ -33,20 +33,21 @@ type Capture struct {
 	done   chan struct{}
 	once   sync.Once
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	packets []Packet
 	size    int
 	err     error
 }
 
-// Capture begins to keep what goes in and out of eth0; keep selects, nil is
-// everything. When it returns the kernel is capturing already.
+// Capture starts recording the frames that enter or leave eth0. It records the frames that keep
+// accepts, or all frames if keep is nil. The kernel is already capturing when Capture returns.
 func (h *Host) Capture(keep func(Packet) bool) *Capture {
 	h.lab.t.Helper()
 	return h.CaptureOn("eth0", keep)
 }
 
-// CaptureOn is Capture on another interface, "lo".
+// CaptureOn starts recording the frames on the named interface, such as "lo". It records the frames
+// that keep accepts, or all frames if keep is nil.
 func (h *Host) CaptureOn(ifname string, keep func(Packet) bool) *Capture {
 	h.lab.t.Helper()
 	c := &Capture{host: h, ifname: ifname, keep: keep, lo: ifname == "lo", done: make(chan struct{})}
@@ -59,8 +60,8 @@ func (h *Host) CaptureOn(ifname string, keep func(Packet) bool) *Capture {
 }
 
 func (c *Capture) open(ifname string) error {
-	// Protocol 0 receives nothing yet; bind then starts all of it on one
-	// interface at once.
+	// A socket with protocol 0 receives nothing. Bind then selects the interface and all protocols
+	// in one step.
 	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -94,7 +95,8 @@ func htons(v uint16) uint16 {
 	return binary.NativeEndian.Uint16(binary.BigEndian.AppendUint16(nil, v))
 }
 
-// run reads until Stop, and then what the kernel still has.
+// run reads frames until Stop interrupts it. Stop reads the frames that remain in the kernel's
+// buffer.
 func (c *Capture) run() {
 	defer close(c.done)
 	raw, err := c.f.SyscallConn()
@@ -117,11 +119,12 @@ func (c *Capture) run() {
 	}
 }
 
-// add keeps a frame; false means that there was none.
+// add handles the result of one Recvfrom call, and records the frame if there is one. It returns
+// false if no more frames are waiting or the read failed.
 func (c *Capture) add(n int, from unix.Sockaddr, err error, buf []byte) bool {
 	switch err {
 	case nil:
-	case unix.EINTR, unix.ENETDOWN: // the link went down: the capture goes on when it is up
+	case unix.EINTR, unix.ENETDOWN: // after ENETDOWN, the capture resumes when the link is up again
 		return true
 	default:
 		if err != unix.EAGAIN {
@@ -130,7 +133,7 @@ func (c *Capture) add(n int, from unix.Sockaddr, err error, buf []byte) bool {
 		return false
 	}
 	if ll, ok := from.(*unix.SockaddrLinklayer); ok && c.lo && ll.Pkttype == unix.PACKET_OUTGOING {
-		return true // on loopback everything passes twice
+		return true // loopback shows every frame twice, outgoing and incoming
 	}
 	p := parsePacket(time.Now(), bytes.Clone(buf[:n]))
 	if c.keep != nil && !c.keep(p) {
@@ -152,8 +155,8 @@ func (c *Capture) fail(err error) {
 	c.err = errors.Join(c.err, err)
 }
 
-// Stop ends the capture: everything that had passed is in it. It fails the
-// test if the capture is not complete. Stopping twice does nothing.
+// Stop ends the capture, after recording every frame that has passed so far. It fails the test if
+// frames were lost. Further calls do nothing.
 func (c *Capture) Stop() {
 	c.host.lab.t.Helper()
 	c.once.Do(func() {
@@ -186,7 +189,7 @@ func (c *Capture) Packets() []Packet {
 	return c.packets[:len(c.packets):len(c.packets)]
 }
 
-// Count returns how many packets f selects; nil is all.
+// Count returns the number of captured packets that f accepts, or of all packets if f is nil.
 func (c *Capture) Count(f func(Packet) bool) (n int) {
 	for _, p := range c.Packets() {
 		if f == nil || f(p) {
@@ -196,8 +199,8 @@ func (c *Capture) Count(f func(Packet) bool) (n int) {
 	return n
 }
 
-// Contains reports whether the bytes passed, in one frame or spread over the
-// segments of a TCP connection, in whatever order and however often these came.
+// Contains reports whether b appears in a captured frame or in a reassembled TCP stream. Reassembly
+// handles reordered and retransmitted segments.
 func (c *Capture) Contains(b []byte) bool {
 	ps := c.Packets()
 	for _, p := range ps {
@@ -213,7 +216,7 @@ func (c *Capture) Contains(b []byte) bool {
 	return false
 }
 
-// Save writes a file that tcpdump -r and Wireshark read.
+// Save writes the capture to a pcap file, for tcpdump -r or Wireshark.
 func (c *Capture) Save(path string) error {
 	b := make([]byte, 0, 1<<20)
 	le := binary.LittleEndian

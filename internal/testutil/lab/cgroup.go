@@ -13,8 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cgroup returns a new control group of version 2, in which a systemd may make its
-// own, and which is removed with all that is in it.
+// Cgroup creates a cgroup v2 group, in which a nested systemd can create its own groups, and
+// returns the open directory. When the test ends, the group's processes are killed and the group is
+// removed.
 func Cgroup(t testing.TB) *os.File {
 	t.Helper()
 	dir := ""
@@ -43,8 +44,8 @@ func Cgroup(t testing.TB) *os.File {
 	return f
 }
 
-// removeCgroupTree removes a tree of control groups, in which directories alone can be
-// removed.
+// removeCgroupTree removes a control group and its descendants. It removes only directories,
+// because the control files cannot be deleted.
 func removeCgroupTree(dir string) error {
 	inner, err := os.ReadDir(dir)
 	for _, d := range inner {

@@ -18,21 +18,22 @@ const (
 	diskBytes = 64 << 20
 	diskBlock = 4096
 
-	// The ioctls of the kernel's headers that package unix lacks.
+	// These ioctl constants from the kernel headers are missing from package unix.
 	ext4Shutdown           = 0x8004587d // EXT4_IOC_SHUTDOWN
 	ext4ShutdownNoLogFlush = 2          // EXT4_GOING_FLAGS_NOLOGFLUSH
 	fileBlockMap           = 1          // FIBMAP
 )
 
-// A Disk is an ext4 file system on a loop device, which only one host sees. It is a thin volume: its image is a sparse
-// file in a tmpfs, the pool, and a block takes space there when it is first written.
+// A Disk is an ext4 file system on a loop device, mounted in only one host. It simulates a
+// thin-provisioned volume: the image is a sparse file in a tmpfs, called the pool, and a block
+// takes space in the pool when it is first written.
 type Disk struct {
 	host             *Host
 	dir, pool, image string
 }
 
-// MountDisk gives the host a new disk at a directory, which it creates. The test's cleanup unmounts the disk, and the
-// kernel then detaches the loop device.
+// MountDisk creates the directory dir and mounts a new disk on it. When the test ends the disk is
+// unmounted, and the kernel then detaches the loop device.
 func (h *Host) MountDisk(dir string) *Disk {
 	t := h.lab.t
 	t.Helper()
@@ -45,14 +46,15 @@ func (h *Host) MountDisk(dir string) *Disk {
 		return errors.Join(os.Mkdir(d.dir, 0o700), os.Mkdir(d.pool, 0o700), d.mountPool(0, 2*diskBytes))
 	})
 	t.Cleanup(func() {
-		h.Do(func() { // lazily, because the host's processes end later
+		h.Do(func() { // unmount lazily, because the host's processes are killed later
 			unix.Unmount(d.dir, unix.MNT_DETACH)
 			unix.Unmount(d.pool, unix.MNT_DETACH)
 		})
 	})
 
-	// The journal and the inode tables are backed from the start, and only the free blocks are thin. A failed write of
-	// metadata would make the whole file system read-only.
+	// Allocate the whole image and then trim it, so that the journal and the inode tables always
+	// have space in the pool and only the free blocks are thin. A failed metadata write would make
+	// the whole file system read-only.
 	h.Run("mkfs.ext4", "-q", "-b", fmt.Sprint(diskBlock), "-E", "lazy_itable_init=0,lazy_journal_init=0", d.image, fmt.Sprint(diskBytes/diskBlock))
 	h.Run("fallocate", "--length", fmt.Sprint(diskBytes), d.image)
 	d.mount()
@@ -69,7 +71,7 @@ func (d *Disk) mountPool(flags uintptr, bytes uint64) error {
 	return unix.Mount("tmpfs", d.pool, "tmpfs", flags, fmt.Sprint("size=", bytes))
 }
 
-// do runs f in the namespaces of the host, and ends the test if it fails.
+// do runs f in the host's namespaces, and fails the test if f returns an error.
 func (d *Disk) do(what string, f func() error) {
 	d.host.lab.t.Helper()
 	if err := d.host.ns.doErr(f); err != nil {
@@ -77,7 +79,7 @@ func (d *Disk) do(what string, f func() error) {
 	}
 }
 
-// Path returns the path by which the test's own process reaches a file of the disk.
+// Path returns a path through which the test process can open a file on the disk.
 func (d *Disk) Path(name string) string {
 	return filepath.Join(fmt.Sprintf("/proc/%d/task/%d/root", os.Getpid(), d.host.ns.tid), d.dir, name)
 }
@@ -96,8 +98,9 @@ func (d *Disk) CutPower() {
 	})
 }
 
-// checkMounted precedes each operation on the whole file system. Unless the disk is mounted, its directory belongs to a
-// file system of the real machine.
+// checkMounted returns an error unless the disk is mounted. Call it before any operation on the
+// whole file system, which would otherwise hit the real machine's file system that contains the
+// mount point.
 func (d *Disk) checkMounted() error {
 	var own, parent unix.Stat_t
 	if err := errors.Join(unix.Stat(d.dir, &own), unix.Stat(filepath.Dir(d.dir), &parent)); err != nil {
@@ -113,18 +116,19 @@ func (d *Disk) checkMounted() error {
 // shutdown. No file of the disk may be open.
 func (d *Disk) Reboot() {
 	d.host.lab.t.Helper()
-	Eventually(d.host.lab.t, MaxWait, func() error { // a process that has ended may still be closing its files
+	Eventually(d.host.lab.t, MaxWait, func() error { // a process that has exited may still be closing its files
 		return d.host.ns.doErr(func() error { return unix.Unmount(d.dir, 0) })
 	})
 	d.mount()
 }
 
-// FillPool leaves the pool without free space. Writes still succeed, because ext4 has free blocks, but each sync fails
-// that has to store a block for the first time.
+// FillPool removes all free space from the pool. Writes still succeed, because ext4 has free
+// blocks, but a sync fails if it must store a block for the first time.
 func (d *Disk) FillPool() {
 	d.host.lab.t.Helper()
 	d.do("fill the pool", d.checkMounted)
-	// A freeze writes the journal back, so that no metadata is left to fail later.
+	// Freezing the file system flushes the journal, so that no pending metadata write can fail
+	// later.
 	d.host.Run("fsfreeze", "--freeze", d.dir)
 	defer d.host.Run("fsfreeze", "--unfreeze", d.dir)
 	d.do("fill the pool", d.shrinkPool)
@@ -138,8 +142,8 @@ func (d *Disk) shrinkPool() error {
 	return d.mountPool(unix.MS_REMOUNT, (pool.Blocks-pool.Bfree)*uint64(pool.Bsize))
 }
 
-// FailBlocks follows FillPool. It takes the first blocks of a file out of the pool, so that overwriting them fails too.
-// Their content remains only in the page cache.
+// FailBlocks removes the first count blocks of a file from the pool, so that overwriting them also
+// fails. Their content remains only in the page cache. Call it after FillPool.
 func (d *Disk) FailBlocks(name string, count int) {
 	d.host.lab.t.Helper()
 	d.do("discard blocks of "+name, func() error {
@@ -154,7 +158,8 @@ func (d *Disk) FailBlocks(name string, count int) {
 		}
 		defer image.Close()
 		for index := range count {
-			block := int32(index) // FIBMAP replaces the index in the file by that on the device
+			// FIBMAP replaces the block's index in the file with its number on the device
+			block := int32(index)
 			_, _, errno := unix.Syscall(unix.SYS_IOCTL, file.Fd(), fileBlockMap, uintptr(unsafe.Pointer(&block)))
 			if errno != 0 {
 				return errno
@@ -164,11 +169,12 @@ func (d *Disk) FailBlocks(name string, count int) {
 				return err
 			}
 		}
+		// Punching the holes freed space in the pool, so fill the pool again.
 		return d.shrinkPool()
 	})
 }
 
-// FreePool gives the pool free space again.
+// FreePool undoes FillPool.
 func (d *Disk) FreePool() {
 	d.host.lab.t.Helper()
 	d.do("free the pool", func() error { return d.mountPool(unix.MS_REMOUNT, 2*diskBytes) })

@@ -1,23 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lab makes hosts for real processes out of network namespaces, for
-// integration tests.
+// Package lab builds virtual hosts out of Linux network namespaces, for integration tests that run
+// real processes. It also has helpers that many other tests use, such as Long and Slow to select
+// tests, Eventually to poll, and Port to reserve a port.
 //
-// A Lab is a bridge, in a namespace of its own, and hosts oxgw01, oxgw02, …
-// each with its own network, hostname and /etc/hosts, and an eth0 on that
-// bridge: 10.77.0.N/24 and fd77::N/64, no default route, and, unless told
-// otherwise, the one route that the page asks for, 224.0.0.0/8 dev eth0.
-// Nothing reaches the interfaces of the machine itself.
+// A Lab is a bridge in its own namespace, plus hosts named oxgw01, oxgw02, and so on. Each host has
+// its own network stack, hostname and /etc/hosts, and an eth0 on the bridge with the addresses
+// 10.77.0.N/24 and fd77::N/64. There is no default route. By default each host has the multicast
+// route that Open-Xchange's setup instructions require, 224.0.0.0/8 dev eth0. No traffic reaches
+// the real machine's interfaces.
 //
-// The namespaces have no names: each is held by one thread of the test, so
-// that nothing is left of them, nor of the processes in them (PR_SET_PDEATHSIG),
-// when the test ends, is killed or crashes, and labs in parallel cannot meet.
-// A process started by Start is forked by that thread: its pid is its own from
-// the first moment, with no wrapper that a signal could hit instead.
+// The namespaces are anonymous, and each is kept alive by one thread of the test process. When the
+// test ends, crashes or is killed, the namespaces disappear along with their processes
+// (PR_SET_PDEATHSIG), and parallel labs cannot interfere with each other. Host.Start forks a
+// process directly from that thread, so there is no wrapper process that could receive a signal
+// meant for the program.
 //
-// A host can have a Disk of its own: ext4 on a loop device, whose power can be cut
-// and whose syncs can fail.
+// A host can have its own Disk: an ext4 file system on a loop device, with simulated power failures
+// and sync failures.
 //
-// Linux and root only. Elsewhere a test is skipped with the reason, or fails
-// with LATERAL_REQUIRE, so that CI cannot skip in silence.
+// A Lab needs Linux and root. Without root the test is skipped with the reason. If LATERAL_REQUIRE
+// is set the test fails instead, so that CI cannot skip it silently.
+//
+// To read the code, start with these files:
+//
+//   - switches.go: the environment variables and build tags that select tests
+//   - lab.go: creating a network, partitions, and Eventually
+//   - host.go: setting up a host and running commands on it
+//   - proc.go: background processes and their output
+//   - fault.go: link failures and firewall rules
 package lab

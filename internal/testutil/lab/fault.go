@@ -17,14 +17,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LinkDown is "ip link set eth0 down": the routes and the IPv6 addresses of
-// eth0 are gone with it.
+// LinkDown runs the equivalent of "ip link set eth0 down", which also removes eth0's routes and
+// IPv6 addresses.
 func (h *Host) LinkDown() {
 	h.lab.t.Helper()
 	h.link("eth0 down", h.ns, "eth0", netlink.LinkSetDown)
 }
 
-// LinkUp is what ifup does: link, addresses and the multicast route are back.
+// LinkUp brings eth0 up and restores its addresses and multicast route, as ifup does.
 func (h *Host) LinkUp() {
 	h.lab.t.Helper()
 	if err := errors.Join(h.ns.doErr(h.up), h.awaitLinkUp()); err != nil {
@@ -32,14 +32,14 @@ func (h *Host) LinkUp() {
 	}
 }
 
-// CableOut pulls the cable: eth0 stays up and keeps its routes, but has no
+// CableOut simulates pulling the network cable: eth0 stays up and keeps its routes, but has no
 // carrier.
 func (h *Host) CableOut() {
 	h.lab.t.Helper()
 	h.link("cable out", h.lab.bridge, h.port(), netlink.LinkSetDown)
 }
 
-// CableIn puts it back.
+// CableIn reconnects the cable after CableOut, and waits until the link works.
 func (h *Host) CableIn() {
 	h.lab.t.Helper()
 	h.link("cable in", h.lab.bridge, h.port(), netlink.LinkSetUp)
@@ -48,21 +48,20 @@ func (h *Host) CableIn() {
 	}
 }
 
-// SwitchMTU has the switch port of h lose frames of larger packets, in bytes,
-// either way and without a word, as one does that was never told of the MTU
-// that its hosts have. What the kernel hands on in one piece, to be cut up by
-// a network card, passes (is_skb_forwardable).
+// SwitchMTU makes the host's switch port silently drop packets larger than bytes, in both
+// directions, like a switch whose MTU is smaller than the hosts'. Packets that the kernel leaves
+// for the network card to segment still pass (see is_skb_forwardable in Linux).
 func (h *Host) SwitchMTU(bytes int) {
 	h.lab.t.Helper()
 	h.link("MTU of the switch", h.lab.bridge, h.port(), func(l netlink.Link) error { return netlink.LinkSetMTU(l, bytes) })
 }
 
-// normalMTU is that of Ethernet, which the lab has.
+// normalMTU is the standard Ethernet MTU, and the lab's default.
 const normalMTU = 1500
 
-// awaitLinkUp waits until what was put up is up. The kernel is done with that later
-// than with the call: till then the bridge drops packets, and IPv6 addresses
-// are tentative. A link or cable that is down is left as it is.
+// awaitLinkUp waits until the host's link is usable. The kernel finishes bringing a link up
+// asynchronously, and until then the bridge drops packets and IPv6 addresses are tentative.
+// awaitLinkUp returns at once if eth0 or its bridge port is administratively down.
 func (h *Host) awaitLinkUp() error {
 	var state string
 	var err error
@@ -86,8 +85,8 @@ func (h *Host) awaitLinkUp() error {
 	return fmt.Errorf("after %v %s", MaxWait, state)
 }
 
-// linkState says whether an interface is set up, and what keeps it from
-// working if so.
+// linkState reports whether an interface is administratively up. The result missing describes why
+// the interface is not usable yet, and is "" if it is usable.
 func linkState(name string) (up bool, missing string, err error) {
 	l, err := netlink.LinkByName(name)
 	if err != nil {
@@ -120,8 +119,8 @@ func setLink(name string, f func(netlink.Link) error) error {
 	return f(l)
 }
 
-// A firewallRule is what a firewall does with the packets of another host, in the
-// words of nft and of iptables: match and target.
+// A firewallRule says what a firewall does with another host's packets. It holds the rule both in
+// nft syntax and as the match and target arguments of iptables.
 type firewallRule struct {
 	nft       string
 	match, to []string
@@ -129,7 +128,7 @@ type firewallRule struct {
 
 var dropAll = firewallRule{nft: "drop", to: []string{"DROP"}}
 
-// reset answers each segment as if the connection were not known any more.
+// reset answers every TCP segment with RST, as if the connection were unknown.
 var reset = firewallRule{nft: "meta l4proto tcp reject with tcp reset", match: []string{"-p", "tcp"}, to: []string{"REJECT", "--reject-with", "tcp-reset"}}
 
 func lose(percent int) firewallRule {
@@ -137,8 +136,9 @@ func lose(percent int) firewallRule {
 		match: []string{"-m", "statistic", "--mode", "random", "--probability", fmt.Sprintf("0.%02d", percent)}}
 }
 
-// addFirewallRule has h treat so the IP packets of another host, whatever their source
-// address: link-local ones too. Neighbour discovery, which is ICMPv6, passes.
+// addFirewallRule applies a rule to the IP packets that h receives from another host. It matches on
+// the MAC address, so link-local source addresses are covered too. ICMPv6 is exempt, so that
+// neighbour discovery keeps working.
 func (h *Host) addFirewallRule(from *Host, v firewallRule) error {
 	h.hasFirewallRules = true
 	if h.firewall() == "nft" {
@@ -168,9 +168,8 @@ func (h *Host) firewall() string {
 	return "iptables"
 }
 
-// Netem has eth0 delay, lose or reorder what the host sends: the arguments are
-// those of "tc qdisc … netem", e.g. "delay", "50ms". Without netem in the
-// kernel the test is skipped.
+// Netem makes eth0 delay, drop or reorder outgoing packets. The arguments are passed to "tc qdisc …
+// netem", for example "delay", "50ms". The test is skipped if the kernel has no netem support.
 func (h *Host) Netem(args ...string) {
 	h.lab.t.Helper()
 	tc := h.lab.tool("tc", "iproute2")
@@ -185,7 +184,7 @@ func (h *Host) Netem(args ...string) {
 	}
 }
 
-// removeWire takes a bad cable away.
+// removeWire removes the faulty cable that Host.Wire installed, if any.
 func (h *Host) removeWire() error {
 	x := h.wire
 	if h.wire = nil; x == nil {
@@ -194,7 +193,8 @@ func (h *Host) removeWire() error {
 	return x.close()
 }
 
-// heal makes the host as it was built.
+// heal removes the host's firewall rules, netem settings and faulty cable, and restores its link
+// and MTU.
 func (h *Host) heal() error {
 	var errs []error
 	if h.hasFirewallRules {

@@ -24,20 +24,20 @@ type Host struct {
 	Addr  netip.Addr       // 10.77.0.N
 	Addr6 netip.Addr       // fd77::N
 	MAC   net.HardwareAddr // of eth0
-	Dir   string           // a place for files of this host; its processes start there
+	Dir   string           // the host's files, and the working directory of its processes
 
 	lab              *Lab
 	ns               *namespaceThread
 	n                int
-	hasFirewallRules bool // there are firewall rules
+	hasFirewallRules bool
 	netem            bool
-	wire             *wire      // a bad cable, if any
-	procsMu          sync.Mutex // guards procs: tests start processes at the same instant
+	wire             *wire      // the faulty cable that Wire installed, or nil
+	procsMu          sync.Mutex // guards procs, because tests start processes concurrently
 	procs            []*Proc
 	captures         []*Capture
 }
 
-// build gives the host its name and its network.
+// build configures the host's namespaces and connects the host to the bridge.
 func (h *Host) build() error {
 	ns, err := os.Open(h.ns.path("net"))
 	if err != nil {
@@ -60,7 +60,8 @@ func (h *Host) build() error {
 	return errors.Join(err, h.awaitLinkUp())
 }
 
-// configureNamespace sets what a process sees of the host besides its network.
+// configureNamespace sets the hostname, /etc/hosts, /sys and IPv6 options. It must run on the
+// host's thread.
 func (h *Host) configureNamespace() error {
 	if err := unix.Sethostname([]byte(h.Name)); err != nil {
 		return fmt.Errorf("hostname: %w", err)
@@ -68,10 +69,10 @@ func (h *Host) configureNamespace() error {
 	if err := unix.Mount(h.lab.dir+"/hosts", "/etc/hosts", "", unix.MS_BIND, ""); err != nil {
 		return fmt.Errorf("bind /etc/hosts: %w", err)
 	}
-	// /sys/class/net shows the network it was mounted in. Some containers
-	// forbid it, and few programs look there.
+	// Remount /sys, because /sys/class/net shows the network namespace in which it was mounted.
+	// Ignore errors: some containers forbid the mount, and few programs look there.
 	_ = unix.Mount("none", "/sys", "sysfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")
-	// Duplicate detection keeps addresses back for over a second.
+	// Turn off IPv6 duplicate address detection, which delays new addresses by more than a second.
 	for _, k := range []string{"all", "default"} {
 		if err := os.WriteFile("/proc/sys/net/ipv6/conf/"+k+"/accept_dad", []byte("0"), 0); err != nil {
 			return err
@@ -80,7 +81,8 @@ func (h *Host) configureNamespace() error {
 	return nil
 }
 
-// createVeth makes the cable, in the namespace of the bridge.
+// createVeth creates the veth pair that connects the bridge to eth0 in the network namespace ns. It
+// must run on the bridge's thread.
 func (h *Host) createVeth(ns int) error {
 	br, err := netlink.LinkByName("br0")
 	if err != nil {
@@ -101,7 +103,8 @@ func (h *Host) createVeth(ns int) error {
 
 func (h *Host) port() string { return fmt.Sprintf("port%d", h.n) }
 
-// up is what ifup does: link, addresses, and the post-up route of the page.
+// up brings eth0 up and adds its addresses and the multicast route, as ifup would. It must run on
+// the host's thread.
 func (h *Host) up() error {
 	eth0, err := netlink.LinkByName("eth0")
 	if err != nil {
@@ -133,7 +136,7 @@ func route(dev netlink.Link, p netip.Prefix) *netlink.Route {
 // AddRoute adds a route through eth0.
 func (h *Host) AddRoute(p netip.Prefix) { h.lab.t.Helper(); h.route("add", p, netlink.RouteReplace) }
 
-// DropRoute removes it.
+// DropRoute removes a route through eth0.
 func (h *Host) DropRoute(p netip.Prefix) { h.lab.t.Helper(); h.route("drop", p, netlink.RouteDel) }
 
 func (h *Host) route(what string, p netip.Prefix, f func(*netlink.Route) error) {
@@ -150,27 +153,26 @@ func (h *Host) route(what string, p netip.Prefix, f func(*netlink.Route) error) 
 	}
 }
 
-// Do runs f in the host: sockets that f opens itself, not in a goroutine, are
-// the host's for good, wherever they are used afterwards. f must not call
-// methods of the same host, nor end the goroutine (t.Fatal).
+// Do runs f on the thread that is in the host's namespaces. Sockets that f opens belong to the host
+// permanently, wherever they are used later; sockets opened by other goroutines do not. f must not
+// call methods of the same host, and must not exit its goroutine, for example with t.Fatal.
 func (h *Host) Do(f func()) { h.ns.do(f) }
 
-// Command returns a command that will run in the host when it is started, in
-// Dir unless that is changed. Its pid is first that of nsenter, which becomes
-// the program; Start has no such moment.
+// Command returns a command that runs on the host, in Dir by default. The process begins as nsenter
+// and then execs the program, so a very early signal may hit nsenter. Start avoids that.
 func (h *Host) Command(name string, args ...string) *exec.Cmd {
 	h.lab.t.Helper()
 	enter := h.lab.tool("nsenter", "util-linux")
 	cmd := exec.Command(enter, append([]string{
 		"--net=" + h.ns.path("net"), "--uts=" + h.ns.path("uts"), "--mount=" + h.ns.path("mnt"),
-		"--wd=.", "--", name}, args...)...) // entering mounts would change to the root
+		// without --wd, entering the mount namespace changes to the root directory
+		"--wd=.", "--", name}, args...)...)
 	cmd.Dir = h.Dir
 	return cmd
 }
 
-// Run runs a program in the host to its end and returns what it printed. A
-// failure fails the test; where the machine has no such program it is skipped,
-// like all that the lab needs.
+// Run runs a program on the host, waits for it to exit, and returns its output. The test fails if
+// the program fails, and is skipped (see Missing) if the program is not installed.
 func (h *Host) Run(name string, args ...string) string {
 	h.lab.t.Helper()
 	out, err := h.run(nil, h.lab.tool(name, name), args...)

@@ -19,24 +19,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// PageRoute is the one multicast route that the page has the operator add.
+// PageRoute is the multicast route that Open-Xchange's setup instructions tell the operator to add.
 var PageRoute = netip.MustParsePrefix("224.0.0.0/8")
 
-// MaxHosts is how many fit into 10.77.0.0/24.
+// MaxHosts is the number of host addresses in 10.77.0.0/24.
 const MaxHosts = 254
 
-// Options say how the hosts are connected. The zero value is the page's
-// network: two hosts.
+// Options describe a lab's network. The zero value gives two hosts with PageRoute.
 type Options struct {
-	Hosts    int          // 0 is 2
-	Route    netip.Prefix // of multicast, on eth0; zero is PageRoute
+	Hosts    int          // the number of hosts; 0 means 2
+	Route    netip.Prefix // the multicast route on eth0; zero means PageRoute
 	NoRoute  bool         // no multicast route at all
-	Snooping bool         // the bridge forwards only groups that it saw a host join
-	Firewall string       // "nft" or "iptables"; "" is whichever exists
+	Snooping bool         // the bridge forwards only multicast groups that a host has joined
+	Firewall string       // "nft" or "iptables"; "" uses nft if it is installed
 }
 
-// A Lab is a bridge and its hosts. Its methods belong to the goroutine of the
-// test.
+// A Lab is a bridge and the hosts connected to it. Only the test's goroutine may call its methods.
 type Lab struct {
 	Hosts []*Host // oxgw01 is Hosts[0]
 
@@ -46,7 +44,8 @@ type Lab struct {
 	bridge *namespaceThread
 }
 
-// New builds the network and has t clean it up. Without the means it skips t.
+// New builds a network that is removed when the test ends. It skips the test without root or
+// LATERAL_FULL.
 func New(t testing.TB, opts Options) *Lab {
 	t.Helper()
 	Long(t)
@@ -56,7 +55,9 @@ func New(t testing.TB, opts Options) *Lab {
 	if !opts.Route.IsValid() {
 		opts.Route = PageRoute
 	}
-	l := &Lab{t: t, opts: opts, dir: t.TempDir()} // before Cleanup: removed after the processes
+	// Create the directory before registering l.close, so that it is removed after the processes
+	// have exited.
+	l := &Lab{t: t, opts: opts, dir: t.TempDir()}
 	var err error
 	if l.bridge, err = newNamespaceThread(); err != nil {
 		if errors.Is(err, unix.EPERM) {
@@ -79,11 +80,11 @@ func (l *Lab) makeBridge() error {
 	if err := netlink.LinkAdd(b); err != nil {
 		return err
 	}
-	os.WriteFile("/proc/sys/net/ipv6/conf/br0/disable_ipv6", []byte("1"), 0) // it only forwards
+	os.WriteFile("/proc/sys/net/ipv6/conf/br0/disable_ipv6", []byte("1"), 0) // the bridge only forwards, and needs no address
 	return netlink.LinkSetUp(b)
 }
 
-// AddHost connects one more host. It is in the /etc/hosts of all.
+// AddHost connects one more host, and adds it to every host's /etc/hosts.
 func (l *Lab) AddHost() *Host {
 	l.t.Helper()
 	n := len(l.Hosts) + 1
@@ -102,22 +103,24 @@ func (l *Lab) AddHost() *Host {
 		lab:   l, ns: s, n: n,
 	}
 	h.Dir = l.dir + "/" + h.Name
-	l.Hosts = append(l.Hosts, h) // now, so that close ends its thread
+	l.Hosts = append(l.Hosts, h) // before anything can fail, so that close stops the host's thread
 	if err := errors.Join(os.Mkdir(h.Dir, 0o755), l.writeHosts(), h.build()); err != nil {
 		l.t.Fatalf("%s: %v", h.Name, err)
 	}
 	return h
 }
 
-// writeHosts keeps the /etc/hosts of each host: names as on the page, and
-// with "-6" the IPv6 addresses, so that a name means one address.
+// writeHosts writes the file that all hosts see as /etc/hosts. A host's name maps to its IPv4
+// address, and the name with the suffix "-6" to its IPv6 address, so every name has exactly one
+// address.
 func (l *Lab) writeHosts() error {
 	var b strings.Builder
 	b.WriteString("127.0.0.1 localhost\n::1 ip6-localhost\n")
 	for _, h := range l.Hosts {
 		fmt.Fprintf(&b, "%s %s\n%s %s-6\n", h.Addr, h.Name, h.Addr6, h.Name)
 	}
-	// In place: the file is bound over /etc/hosts, and another file would not be.
+	// Overwrite the file in place. It is bind-mounted on /etc/hosts, and the mount would not follow
+	// a rename.
 	return os.WriteFile(l.dir+"/hosts", []byte(b.String()), 0o644)
 }
 
@@ -127,7 +130,7 @@ func (l *Lab) close() {
 			c.Stop()
 		}
 		h.ns.killProcesses()
-		for _, p := range h.procs { // nothing starts any more
+		for _, p := range h.procs { // no lock is needed, because no more processes are started
 			p.cleanUp()
 		}
 		if err := l.bridge.doErr(h.removeWire); err != nil {
@@ -138,8 +141,8 @@ func (l *Lab) close() {
 	l.bridge.close()
 }
 
-// Block drops silently every IP packet that one host sends to the other, as a
-// firewall there would. ARP and neighbour discovery pass: the way back works.
+// Block silently drops every IP packet that one host sends to the other, using the receiver's
+// firewall. ARP and neighbour discovery still pass, so the opposite direction keeps working.
 func (l *Lab) Block(from, to *Host) {
 	l.t.Helper()
 	if err := to.addFirewallRule(from, dropAll); err != nil {
@@ -147,15 +150,14 @@ func (l *Lab) Block(from, to *Host) {
 	}
 }
 
-// Partition blocks both ways.
+// Partition blocks both directions between a and b.
 func (l *Lab) Partition(a, b *Host) {
 	l.t.Helper()
 	l.Block(a, b)
 	l.Block(b, a)
 }
 
-// Lose drops a share of the packets that one host sends to the other, by
-// chance; 1 to 99 percent.
+// Lose randomly drops a percentage, from 1 to 99, of the packets that one host sends to the other.
 func (l *Lab) Lose(from, to *Host, percent int) {
 	l.t.Helper()
 	if err := to.addFirewallRule(from, lose(percent)); err != nil {
@@ -163,8 +165,8 @@ func (l *Lab) Lose(from, to *Host, percent int) {
 	}
 }
 
-// Reset breaks the TCP connections on which one host sends to the other, with
-// what is under way in them, and refuses new ones, until Heal.
+// Reset answers every TCP segment from one host to the other with RST, until Heal. A connection
+// breaks when it sends, losing the data in flight, and new connections are refused.
 func (l *Lab) Reset(from, to *Host) {
 	l.t.Helper()
 	if err := to.addFirewallRule(from, reset); err != nil {
@@ -172,8 +174,8 @@ func (l *Lab) Reset(from, to *Host) {
 	}
 }
 
-// Heal takes back every Block, Lose, Reset, Wire and Netem of the lab, and puts cables and links
-// back.
+// Heal undoes every Block, Lose, Reset, Wire and Netem in the lab, reconnects all cables, and
+// brings all links up.
 func (l *Lab) Heal() {
 	l.t.Helper()
 	for _, h := range l.Hosts {
@@ -183,7 +185,8 @@ func (l *Lab) Heal() {
 	}
 }
 
-// tool returns the path of a program that the test can't do without.
+// tool returns the path of a required program from the package pkg. If the program is not
+// installed, tool calls Missing.
 func (l *Lab) tool(name, pkg string) string {
 	l.t.Helper()
 	path, err := exec.LookPath(name)
@@ -197,15 +200,16 @@ func (l *Lab) tool(name, pkg string) string {
 // waits that long, so it is far beyond any stall of a busy machine.
 const MaxWait = time.Minute
 
-// Polls often start processes, so the pause between them grows with the wait.
+// Eventually lengthens the pause between polls as it waits, within these bounds, because a poll
+// often starts a process.
 const (
 	minPause = 20 * time.Millisecond
 	maxPause = 250 * time.Millisecond
 )
 
-// Eventually calls f until it returns nil, and fails t with the error of the
-// first call that begins after the timeout. It is the one place where tests
-// with real processes poll.
+// Eventually calls f until it returns nil. If a call that starts after the timeout still returns an
+// error, Eventually fails the test with that error. Tests with real processes should use it for all
+// polling.
 func Eventually(t testing.TB, timeout time.Duration, f func() error) {
 	t.Helper()
 	start := time.Now()

@@ -17,10 +17,9 @@ import (
 	"strings"
 )
 
-// A Conn is a socket as ss shows it. IPv4 addresses are written as such even
-// where the socket is an IPv6 one.
+// A Conn is a socket as reported by ss. IPv4-mapped IPv6 addresses are converted to plain IPv4.
 type Conn struct {
-	Local, Remote netip.AddrPort // Remote is zero for one that listens
+	Local, Remote netip.AddrPort // Remote is zero for a listening socket
 	PID           int            // 0 if no process owns it any more
 	Prog          string
 }
@@ -28,10 +27,10 @@ type Conn struct {
 // Established returns the established TCP connections of the host.
 func (h *Host) Established() []Conn { h.lab.t.Helper(); return h.ss("-tnpH", "state", "established") }
 
-// Listening returns its listening TCP sockets.
+// Listening returns the host's listening TCP sockets.
 func (h *Host) Listening() []Conn { h.lab.t.Helper(); return h.ss("-tnpH", "state", "listening") }
 
-// Bound returns its UDP sockets that are not connected.
+// Bound returns the host's unconnected UDP sockets.
 func (h *Host) Bound() []Conn { h.lab.t.Helper(); return h.ss("-unpH", "state", "unconnected") }
 
 func (h *Host) ss(args ...string) []Conn {
@@ -47,11 +46,12 @@ func (h *Host) ss(args ...string) []Conn {
 	return cs
 }
 
-// The first owner: users:(("lateral",pid=3706,fd=7),…).
+// ssOwner matches the first owner of a socket in the output of ss:
+// users:(("lateral",pid=3706,fd=7),…).
 var ssOwner = regexp.MustCompile(`users:\(\("([^"]*)",pid=(\d+),`)
 
-// parseSS reads what ss -nH prints when it is asked for one state: two queue
-// lengths, two addresses, the owners.
+// parseSS parses the output of "ss -nH" with a filter for a single state. Each line has two queue
+// lengths, the local and remote addresses, and the owners.
 func parseSS(r io.Reader) (cs []Conn, err error) {
 	sc := bufio.NewScanner(r)
 	for sc.Scan() {
@@ -75,8 +75,8 @@ func parseSS(r io.Reader) (cs []Conn, err error) {
 	return cs, sc.Err()
 }
 
-// parseSSAddr reads address:port; "*" is any of both families, and a port "*"
-// means that there is no peer.
+// parseSSAddr parses an address:port from ss. The address "*" is the wildcard for both IPv4 and
+// IPv6, and the port "*" means that there is no peer.
 func parseSSAddr(s string) (netip.AddrPort, error) {
 	host, port, ok := cutLast(s, ":")
 	if !ok {
@@ -108,8 +108,8 @@ func cutLast(s, sep string) (before, after string, ok bool) {
 	return s[:i], s[i+len(sep):], true
 }
 
-// Groups returns the multicast groups that are joined on eth0, among them
-// those of the kernel itself: 224.0.0.1, ff02::1 and more.
+// Groups returns the multicast groups joined on eth0, including the kernel's own, such as 224.0.0.1
+// and ff02::1.
 func (h *Host) Groups() (gs []netip.Addr) {
 	h.lab.t.Helper()
 	err := h.ns.doErr(func() error {
@@ -133,8 +133,9 @@ func (h *Host) Groups() (gs []netip.Addr) {
 	return gs
 }
 
-// parseIGMP reads /proc/net/igmp: a line per device, then one per group, its
-// address in hexadecimal, in the byte order of the machine.
+// parseIGMP returns the groups of device dev from /proc/net/igmp. The file has a line for each
+// device, followed by an indented line for each group, with the address in hexadecimal and native
+// byte order.
 func parseIGMP(r io.Reader, dev string) (gs []netip.Addr, err error) {
 	here := false
 	sc := bufio.NewScanner(r)
@@ -157,7 +158,8 @@ func parseIGMP(r io.Reader, dev string) (gs []netip.Addr, err error) {
 	return gs, sc.Err()
 }
 
-// parseIGMP6 reads /proc/net/igmp6: index, device, address.
+// parseIGMP6 returns the groups of device dev from /proc/net/igmp6, whose lines begin with the
+// index, the device and the address.
 func parseIGMP6(r io.Reader, dev string) (gs []netip.Addr, err error) {
 	sc := bufio.NewScanner(r)
 	for sc.Scan() {

@@ -4,8 +4,9 @@ package lab
 
 import "testing"
 
-// OnlyExhaustive skips a case of a test unless the run is exhaustive. A case that is skipped with its reason
-// shows in the results, whereas a case that is cut from its list looks as if it had passed.
+// OnlyExhaustive skips a test case unless LATERAL_EXHAUSTIVE is set. Prefer it to leaving the case
+// out of a list: a skipped case appears in the results with its reason, whereas an omitted case
+// looks as if it had passed.
 func OnlyExhaustive(t testing.TB, reason string) {
 	t.Helper()
 	if !Exhaustive() {

@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// Overlay writes texts into a directory, and returns the argument of go build -overlay with which each stands for the
-// file at its absolute path. That file need not exist.
+// Overlay prepares a build overlay in dir and returns the path to pass to "go build -overlay". The
+// map texts gives the replacement content of each source file, by absolute path. The replaced files
+// need not exist.
 func Overlay(t testing.TB, dir string, texts map[string]string) string {
 	t.Helper()
 	replace := map[string]string{}

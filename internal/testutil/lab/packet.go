@@ -18,8 +18,8 @@ const (
 	UDP = 17
 )
 
-// A Packet is one captured frame, as far as it is understood: IPv4 and IPv6
-// without extension headers, TCP and UDP.
+// A Packet is one captured frame. Only IPv4, IPv6 without extension headers, TCP and UDP are
+// parsed.
 type Packet struct {
 	Time     time.Time
 	Frame    []byte // with its Ethernet header
@@ -31,7 +31,8 @@ type Packet struct {
 	syn bool
 }
 
-// parsePacket fills in what it can; a frame cut short or unknown stays a frame.
+// parsePacket parses as much of a frame as it can. For a truncated or unknown frame, only Time and
+// Frame may be set.
 func parsePacket(t time.Time, frame []byte) Packet {
 	p := Packet{Time: t, Frame: frame}
 	if len(frame) < 14 {
@@ -41,6 +42,7 @@ func parsePacket(t time.Time, frame []byte) Packet {
 	var src, dst netip.Addr
 	switch binary.BigEndian.Uint16(frame[12:]) {
 	case 0x0800:
+		// IPv4.
 		if len(ip) < 20 {
 			return p
 		}
@@ -52,6 +54,7 @@ func parsePacket(t time.Time, frame []byte) Packet {
 		dst, _ = netip.AddrFromSlice(ip[16:20])
 		p.Proto, ip = int(ip[9]), ip[head:total] // Ethernet pads short packets
 	case 0x86dd:
+		// IPv6.
 		if len(ip) < 40 || int(binary.BigEndian.Uint16(ip[4:])) > len(ip)-40 {
 			return p
 		}
@@ -86,8 +89,8 @@ func (p *Packet) transport(b []byte) {
 // A flow is one direction of a TCP connection.
 type flow struct{ src, dst netip.AddrPort }
 
-// streams puts the bytes of TCP connections together: each direction as runs
-// of bytes without a gap. A new SYN on the same ports begins anew.
+// streams reassembles the TCP connections in ps. It returns each direction as one or more runs of
+// contiguous bytes. A new SYN on the same ports starts a new stream.
 func streams(ps []Packet) (runs [][]byte) {
 	flows := make(map[flow][]Packet)
 	finish := func(f flow) {
@@ -116,7 +119,8 @@ func assemble(ps []Packet) (runs [][]byte) {
 	if len(ps) == 0 {
 		return nil
 	}
-	base := ps[0].seq // sequence numbers wrap: order them by their distance
+	// Sequence numbers wrap around, so sort by the signed distance from the first one.
+	base := ps[0].seq
 	slices.SortStableFunc(ps, func(a, b Packet) int { return cmp.Compare(int32(a.seq-base), int32(b.seq-base)) })
 	var run []byte
 	next := ps[0].seq
@@ -126,7 +130,7 @@ func assemble(ps []Packet) (runs [][]byte) {
 		case ahead > 0: // a gap
 			runs = append(runs, run)
 			run, next = nil, p.seq
-		case int(-ahead) >= len(p.Payload): // a repetition
+		case int(-ahead) >= len(p.Payload): // a retransmission with no new bytes
 			continue
 		case ahead < 0:
 			p.Payload = p.Payload[-ahead:]

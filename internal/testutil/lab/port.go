@@ -4,11 +4,11 @@ package lab
 
 import "testing"
 
-// Port returns a TCP port, the test's own until it ends: a socket is bound to it that doesn't
-// listen. With SO_REUSEADDR, which Go, Java and redis-server set, another socket may listen to
-// the port all the same, while Linux gives it to no connection and to no listener that asks
-// for any port. A port that was merely free a moment ago is taken now and then by a connection
-// of another process; on Windows it is no more than that.
+// Port reserves a TCP port until the test ends, by binding a socket to it without listening. A
+// server can still listen on the port if it sets SO_REUSEADDR, as Go, Java and redis-server do, but
+// Linux does not hand the port out as an ephemeral port. That is safer than a port that was free a
+// moment ago, which another process's connection occasionally takes. On Windows, Port only finds a
+// port that is free at the time.
 func Port(t testing.TB) int {
 	t.Helper()
 	release, port, err := Reserve(0)
@@ -19,7 +19,8 @@ func Port(t testing.TB) int {
 	return port
 }
 
-// PortPair returns a port that is the test's own, and so is the one distance higher.
+// PortPair reserves two ports that are distance apart until the test ends, and returns the lower
+// port.
 func PortPair(t testing.TB, distance int) int {
 	t.Helper()
 	for range 1000 {

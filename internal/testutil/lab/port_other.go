@@ -9,7 +9,8 @@ import (
 	"strconv"
 )
 
-// Reserve finds a port on which nothing listens.
+// Reserve checks that a port is free, or finds a free port if port is 0. On this platform it does
+// not hold the port.
 func Reserve(port int) (release func(), bound int, err error) {
 	ln, err := net.Listen("tcp", ":"+strconv.Itoa(port))
 	if err != nil {

@@ -6,11 +6,11 @@ package lab
 
 import "syscall"
 
-// Reserve binds a socket to a port of all addresses, or to any port for 0. It sets
-// SO_REUSEADDR after that: the port isn't shared with another that is reserved, but with
-// processes that listen later.
+// Reserve binds a socket to a port on all addresses, or to any free port if port is 0. It sets
+// SO_REUSEADDR only after binding, so two reservations cannot share a port, but a server can listen
+// on it later.
 func Reserve(port int) (release func(), bound int, err error) {
-	syscall.ForkLock.RLock() // SOCK_CLOEXEC is not known everywhere
+	syscall.ForkLock.RLock() // not every Unix has SOCK_CLOEXEC
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err == nil {
 		syscall.CloseOnExec(fd)

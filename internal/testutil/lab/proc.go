@@ -18,11 +18,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxLine is where a line of output is cut, so that one without end cannot
-// fill the memory of the test.
+// maxLine is the length in bytes at which a line of output is split, so that an endless line does
+// not need an unbounded read buffer.
 const maxLine = 64 << 10
 
-// A Proc is a process in a host. Its methods may be called by many goroutines.
+// A Proc is a process running on a host. Its methods are safe for concurrent use.
 type Proc struct {
 	PID int
 
@@ -31,14 +31,15 @@ type Proc struct {
 	cmd         *exec.Cmd
 
 	mu    sync.Mutex // guards lines and more
-	lines []string   // of both outputs, in order of arrival
+	lines []string   // stdout and stderr, in order of arrival
+	// more is closed and replaced whenever a line is added.
 	more  chan struct{}
-	ended chan struct{} // closed when the process is gone and its output is read
-	err   error         // of its end; read after ended
+	ended chan struct{} // closed when the process has exited and all its output has been read
+	err   error         // the result of cmd.Wait; valid once ended is closed
 }
 
-// Start starts a program in the host. It is killed at the end of the test,
-// and what it printed is logged if the test failed.
+// Start starts a program on the host. When the test ends, the process is killed, and its output is
+// logged if the test failed.
 func (h *Host) Start(name string, args ...string) *Proc {
 	h.lab.t.Helper()
 	cmd := exec.Command(name, args...)
@@ -49,8 +50,8 @@ func (h *Host) Start(name string, args ...string) *Proc {
 	return p
 }
 
-// StartCmd is Start for a command with an environment or directory of its own,
-// and returns the error of a program that can't be started.
+// StartCmd starts a prepared command on the host, or returns an error if it cannot be started. When
+// the test ends, the process is killed, and its output is logged if the test failed.
 func (h *Host) StartCmd(cmd *exec.Cmd) (*Proc, error) {
 	if cmd.Dir == "" {
 		cmd.Dir = h.Dir
@@ -58,7 +59,9 @@ func (h *Host) StartCmd(cmd *exec.Cmd) (*Proc, error) {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
-	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL // of the host's thread: it lives as long as the lab
+	// The signal is sent when the parent thread exits. That is the host's thread, which lives as
+	// long as the lab.
+	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -78,6 +81,7 @@ func (h *Host) StartCmd(cmd *exec.Cmd) (*Proc, error) {
 	var reading sync.WaitGroup
 	reading.Go(func() { p.read(out) })
 	reading.Go(func() { p.read(errout) })
+	// cmd.Wait closes the pipes, so call it only after all output has been read.
 	go func() {
 		defer close(p.ended)
 		reading.Wait()
@@ -103,7 +107,7 @@ func (p *Proc) read(r io.Reader) {
 	}
 }
 
-// Lines returns what the process has printed so far, on both outputs.
+// Lines returns what the process has written to stdout and stderr so far.
 func (p *Proc) Lines() []string {
 	lines, _ := p.seen()
 	return lines
@@ -115,9 +119,9 @@ func (p *Proc) seen() ([]string, <-chan struct{}) {
 	return p.lines[:len(p.lines):len(p.lines)], p.more
 }
 
-// WaitLine returns the first line that contains the text, of those printed
-// already or to come. It fails the test if there is none within the timeout,
-// or the process ends without.
+// WaitLine waits for an output line that contains text and returns the first such line, which may
+// have been printed before the call. It fails the test if the timeout expires or the process exits
+// first.
 func (p *Proc) WaitLine(text string, timeout time.Duration) string {
 	p.host.lab.t.Helper()
 	late := time.NewTimer(timeout)
@@ -143,11 +147,11 @@ func (p *Proc) WaitLine(text string, timeout time.Duration) string {
 	}
 }
 
-// ErrRunning is what Wait returns for a process that did not end in time.
+// ErrRunning is wrapped by the error from Wait if the process does not exit in time.
 var ErrRunning = errors.New("still running")
 
-// Wait waits for the process to end. Its error is that of exec.Cmd.Wait, or
-// ErrRunning.
+// Wait waits for the process to exit and returns the result of exec.Cmd.Wait. After the timeout it
+// returns an error that wraps ErrRunning.
 func (p *Proc) Wait(timeout time.Duration) error {
 	late := time.NewTimer(timeout)
 	defer late.Stop()
@@ -159,7 +163,7 @@ func (p *Proc) Wait(timeout time.Duration) error {
 	}
 }
 
-// Signal sends a signal to the process itself.
+// Signal sends a signal to the process, but not to its children.
 func (p *Proc) Signal(s syscall.Signal) {
 	p.host.lab.t.Helper()
 	if err := p.cmd.Process.Signal(s); err != nil {
@@ -167,25 +171,26 @@ func (p *Proc) Signal(s syscall.Signal) {
 	}
 }
 
-// Kill is kill -9; the process is gone when it returns.
+// Kill sends SIGKILL and waits until the process has exited.
 func (p *Proc) Kill() {
 	p.host.lab.t.Helper()
 	p.Signal(syscall.SIGKILL)
 	p.awaitExit()
 }
 
-// awaitExit waits for the process alone: a child of its own may hold the outputs.
+// awaitExit waits for the process to exit. It does not wait for the output pipes to close, because
+// a child process may keep them open.
 func (p *Proc) awaitExit() {
 	for {
 		// WNOWAIT leaves the reaping to cmd.Wait.
 		err := unix.Waitid(unix.P_PID, p.PID, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if err != unix.EINTR {
-			return // ended just now, or ECHILD: reaped
+			return // the process has exited, or was already reaped (ECHILD)
 		}
 	}
 }
 
-// Stop is SIGSTOP; the process stands still when it returns.
+// Stop sends SIGSTOP and waits until the process has stopped.
 func (p *Proc) Stop() {
 	p.host.lab.t.Helper()
 	p.Signal(syscall.SIGSTOP)
@@ -197,16 +202,17 @@ func (p *Proc) Stop() {
 	}
 }
 
-// Cont lets a stopped process go on.
+// Cont resumes a stopped process with SIGCONT.
 func (p *Proc) Cont() { p.host.lab.t.Helper(); p.Signal(syscall.SIGCONT) }
 
-// cleanUp is the end of the test.
+// cleanUp runs at the end of the test. It kills the process if necessary, and logs the output if
+// the test failed.
 func (p *Proc) cleanUp() {
 	t := p.host.lab.t
 	select {
 	case <-p.ended:
 	default:
-		_ = p.cmd.Process.Kill() // it may just have ended
+		_ = p.cmd.Process.Kill() // the process may have just exited
 		p.awaitExit()
 		if err := p.Wait(MaxWait); errors.Is(err, ErrRunning) {
 			t.Errorf("%s: %s left a child that holds its output", p.host.Name, p.commandLine)

@@ -15,15 +15,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A namespaceThread is a thread with namespaces of its own: network, mounts, hostname.
-// They last as long as the thread and the processes it forked.
+// A namespaceThread is an OS thread with its own network, mount and hostname namespaces. The
+// namespaces exist as long as the thread or any process that it forked.
 type namespaceThread struct {
 	tid  int
 	work chan func()
 	done chan struct{}
 }
 
-// newNamespaceThread starts the thread; close ends it.
+// newNamespaceThread starts a thread in new namespaces. The caller must close it.
 func newNamespaceThread() (*namespaceThread, error) {
 	s := &namespaceThread{work: make(chan func()), done: make(chan struct{})}
 	ready := make(chan error)
@@ -36,12 +36,12 @@ func newNamespaceThread() (*namespaceThread, error) {
 }
 
 func (s *namespaceThread) run(ready chan<- error) {
-	// Never unlocked: the runtime ends the thread with the goroutine, and
-	// starts no other thread from it.
+	// Stay locked to the thread after changing its namespaces. The runtime then terminates the
+	// thread when this goroutine exits, and never clones other threads from it.
 	runtime.LockOSThread()
 	if unix.Gettid() == os.Getpid() {
-		// The first thread stands for the process in /proc/self: it must stay
-		// where it is. While this one holds it, another goroutine gets another.
+		// This is the main thread, which represents the process in /proc/self and must keep its
+		// namespaces. Keep it locked, so that a new goroutine is forced onto a different thread.
 		held := make(chan struct{})
 		go func() {
 			defer close(held)
@@ -57,7 +57,8 @@ func (s *namespaceThread) run(ready chan<- error) {
 		ready <- fmt.Errorf("unshare network, mounts and hostname: %w", err)
 		return
 	}
-	// Else mounts made here would show on the machine too.
+	// Make all mounts private, or mounts made in this namespace would also appear on the real
+	// machine.
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		ready <- fmt.Errorf("make mounts private: %w", err)
 		return
@@ -83,26 +84,27 @@ func (s *namespaceThread) doErr(f func() error) (err error) {
 	return err
 }
 
-// path names one of the namespaces, e.g. "net".
+// path returns the /proc path of one of the thread's namespaces, such as "net".
 func (s *namespaceThread) path(ns string) string {
 	return fmt.Sprintf("/proc/%d/task/%d/ns/%s", os.Getpid(), s.tid, ns)
 }
 
-// killProcesses kills every process in the namespace: those that were started here and what they
-// started in turn. No other process can be in it.
+// killProcesses kills every process in the thread's network namespace. These can only be the
+// processes that the test started there, and their descendants.
 func (s *namespaceThread) killProcesses() {
 	own, err := os.Readlink(s.path("net"))
 	if err != nil {
 		return
 	}
-	links, _ := filepath.Glob("/proc/[0-9]*/ns/net") // the pattern is right
+	links, _ := filepath.Glob("/proc/[0-9]*/ns/net") // the pattern is valid
 	for _, l := range links {
-		// Of this process it is the network of its first thread: another.
+		// The test process itself never matches, because /proc shows the namespace of its main
+		// thread.
 		if ns, err := os.Readlink(l); err != nil || ns != own {
 			continue
 		}
 		if pid, err := strconv.Atoi(strings.Split(l, "/")[2]); err == nil {
-			_ = unix.Kill(pid, unix.SIGKILL) // it may just have ended
+			_ = unix.Kill(pid, unix.SIGKILL) // the process may have just exited
 		}
 	}
 }

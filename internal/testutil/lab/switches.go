@@ -12,8 +12,10 @@ import (
 	"testing"
 )
 
-// A testSwitch is a variable that steers the tests. The program warns of each variable with its prefix that it does not
-// know, so a test process renames the switches before it starts anything. Child tests inherit the new names.
+// A testSwitch is an environment variable that controls which tests run. The lateral program warns
+// about unknown variables that begin with LATERAL, so a test process renames each switch from
+// LATERAL_X (given) to LAB_X (inherited) before it starts anything. Child test processes inherit
+// the new names.
 type testSwitch struct{ given, inherited string }
 
 var (
@@ -33,17 +35,20 @@ func newTestSwitch(name string) testSwitch {
 	return s
 }
 
-// value also reads the given name, because go test caches a result by the variables that the test has read.
+// value returns the switch's value. It also reads the original name, because go test keys its
+// cached results on the variables that a test reads.
 func (s testSwitch) value() string { return cmp.Or(os.Getenv(s.given), os.Getenv(s.inherited)) }
 
 // Mutant returns the rule that LATERAL_MUTANT asks a soak run to turn off, or "".
 func Mutant() string { return mutantSwitch.value() }
 
-// CI reports whether the test was built with the tag ci, which adds the tests that go test ./... leaves to .ci/run.
+// CI reports whether the test was built with the tag ci. The tag enables tests that .ci/run
+// includes and a plain "go test ./..." leaves out.
 func CI() bool { return slices.Contains(strings.Split(BuildSetting("-tags"), ","), "ci") }
 
-// Slow leaves a single test that computes for about a second or more to the gate. A whole file of such
-// tests gets the build tag ci instead, which also saves compiling it.
+// Slow skips a test unless it was built with the tag ci, as in the checks that run for each commit.
+// Use it for a single test that computes for about a second or more. Give a whole file of slow
+// tests the build tag ci instead, which also avoids compiling the file.
 func Slow(t testing.TB) {
 	t.Helper()
 	if !CI() {
@@ -51,11 +56,11 @@ func Slow(t testing.TB) {
 	}
 }
 
-// Full reports whether LATERAL_FULL asks for the tests of real processes, Java nodes,
-// browsers and packages.
+// Full reports whether LATERAL_FULL is set, which enables the tests that use real processes, Java
+// nodes, browsers and packages.
 func Full() bool { return fullSwitch.value() != "" }
 
-// Long skips such a test unless the run is full: go test ./... is to stay quick.
+// Long skips the test unless LATERAL_FULL is set. It keeps "go test ./..." fast.
 func Long(t testing.TB) {
 	t.Helper()
 	if !Full() {
@@ -63,10 +68,11 @@ func Long(t testing.TB) {
 	}
 }
 
-// Exhaustive reports whether LATERAL_EXHAUSTIVE asks for all seeds, sizes and clients.
+// Exhaustive reports whether LATERAL_EXHAUSTIVE is set, which makes tests use all their seeds,
+// sizes and clients.
 func Exhaustive() bool { return exhaustiveSwitch.value() != "" }
 
-// Count returns all in an exhaustive run, and else few.
+// Count returns all if LATERAL_EXHAUSTIVE is set, and few otherwise.
 func Count[T any](few, all T) T {
 	if Exhaustive() {
 		return all
@@ -74,8 +80,8 @@ func Count[T any](few, all T) T {
 	return few
 }
 
-// Heavy skips a test that computes for seconds and has no smaller form, unless the
-// run is exhaustive.
+// Heavy skips the test unless LATERAL_EXHAUSTIVE is set. Use it for a test that computes for
+// seconds and cannot be scaled down.
 func Heavy(t testing.TB) {
 	t.Helper()
 	if !Exhaustive() {
@@ -83,9 +89,9 @@ func Heavy(t testing.TB) {
 	}
 }
 
-// Missing skips a test that lacks root or a tool that .ci/run installs, with the reason:
-// "needs …". With LATERAL_REQUIRE the test fails instead, so that CI omits nothing silently.
-// A test that lacks what no installation provides, such as a kernel feature, calls t.Skip.
+// Missing skips a test that needs root or a tool that .ci/run installs. The reason should begin
+// with "needs". If LATERAL_REQUIRE is set the test fails instead, so that CI skips nothing
+// silently. For something that cannot be installed, such as a kernel feature, call t.Skip directly.
 func Missing(t testing.TB, reason string) {
 	t.Helper()
 	if requireSwitch.value() != "" {
@@ -94,8 +100,8 @@ func Missing(t testing.TB, reason string) {
 	t.Skip(reason)
 }
 
-// Sequential skips a test that computes on one goroutine if the race detector is on, which could
-// find nothing there and takes ten times as long.
+// Sequential skips a single-goroutine test when the race detector is on. The detector could find
+// nothing in that test, and makes it ten times slower.
 func Sequential(t testing.TB) {
 	t.Helper()
 	if Race() {
@@ -129,8 +135,9 @@ func Tool(t testing.TB, name string) string {
 	return filepath.Join(Root(t), ".ci", ".tools", name)
 }
 
-// Checkouts returns the directory with checkouts of other projects, each under the name of its
-// repository: LATERAL_CHECKOUTS, or the one that ".ci/run checkouts" fills. It need not exist.
+// Checkouts returns the directory that holds checkouts of other projects, each named after its
+// repository. It is LATERAL_CHECKOUTS if set, and otherwise the directory that ".ci/run checkouts"
+// fills. It need not exist.
 func Checkouts(t testing.TB) string {
 	t.Helper()
 	if dir := checkoutsSwitch.value(); dir != "" {
@@ -139,12 +146,13 @@ func Checkouts(t testing.TB) string {
 	return Tool(t, "checkouts")
 }
 
-// Child is the environment variable by which a test binary tells a copy of itself what to do.
-// Each package defines its values. It is no switch for people.
+// Child is the environment variable through which a test binary passes instructions to a child
+// process. Each package defines its own values. It is not meant to be set by hand.
 const Child = "LAB_TEST_CHILD"
 
-// SkipLikeChild takes the output of a child that has run this test with -test.v and succeeded.
-// Success alone is also the result of a test that was skipped, or not found.
+// SkipLikeChild checks the output of a child process that ran this test with -test.v and exited
+// successfully. It skips the test if the child skipped it, and fails the test if the child did not
+// run it. The exit status alone does not distinguish those cases from a pass.
 func SkipLikeChild(t testing.TB, output []byte) {
 	t.Helper()
 	if bytes.Contains(output, []byte("--- SKIP")) {

@@ -17,20 +17,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A Wire says what a bad cable does with each frame, in both directions. It is
-// for kernels without netem: frames go through this process.
+// A Wire describes a faulty cable that delays, drops and duplicates frames in both directions. The
+// frames pass through the test process, so it works on kernels without netem.
 type Wire struct {
 	Delay  time.Duration
-	Jitter time.Duration // added, up to this, to each frame by itself: frames overtake each other
-	Lose   int           // percent
-	Twice  int           // percent that come twice
+	Jitter time.Duration // the largest random extra delay of a frame; causes reordering
+	Lose   int           // the percentage of frames that are dropped
+	Twice  int           // the percentage of frames that are duplicated
 }
 
-// maxOnWire is how many frames one direction holds; more are lost, as in a
-// switch.
+// maxOnWire is the number of frames that one direction can hold. Further frames are dropped, as in
+// a switch.
 const maxOnWire = 4096
 
-// Wire puts a bad cable between the host and the bridge until Heal.
+// Wire inserts a faulty cable between the host and the bridge, until Lab.Heal.
 func (h *Host) Wire(w Wire) {
 	h.lab.t.Helper()
 	if err := h.lab.bridge.doErr(func() (err error) {
@@ -41,9 +41,9 @@ func (h *Host) Wire(w Wire) {
 	}
 }
 
-// A wire is a second bridge, with the host's port, and a tap on each of the
-// two bridges; what comes out of one tap goes into the other. Bridges, so that
-// the kernel fills in what checksums it has left to the hardware.
+// A wire implements a faulty cable. The host's port moves to a second bridge, each of the two
+// bridges gets a tap device, and the wire copies frames between the taps. Going through bridges
+// makes the kernel fill in the checksums that it would otherwise leave to the hardware.
 type wire struct {
 	host  *Host
 	taps  [2]*os.File
@@ -82,7 +82,8 @@ func (h *Host) openWire(w Wire) (_ *wire, err error) {
 	return x, nil
 }
 
-// openTap makes a tap in the namespace of this thread; it goes with the file.
+// openTap creates a tap device in the calling thread's namespace. Closing the file removes the
+// device.
 func openTap(name string) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -96,10 +97,12 @@ func openTap(name string) (*os.File, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("tap %s: %w", name, err), unix.Close(fd))
 	}
-	return os.NewFile(uintptr(fd), name), nil // polled, as it does not block and is a tap by now
+	// The descriptor is non-blocking and already attached to the tap, so the runtime's poller can
+	// manage it.
+	return os.NewFile(uintptr(fd), name), nil
 }
 
-// plugInto makes an interface a port of a bridge, and sets it up.
+// plugInto attaches an interface to a bridge and brings the interface up.
 func plugInto(port, bridge string) error {
 	l, err := netlink.LinkByName(port)
 	if err != nil {
@@ -114,7 +117,7 @@ func plugInto(port, bridge string) error {
 	return errors.Join(netlink.LinkSetMaster(l, b), netlink.LinkSetUp(l))
 }
 
-// close makes the host a port of the lab's bridge again.
+// close removes the wire and reconnects the host directly to the lab's bridge.
 func (x *wire) close() error {
 	errs := []error{plugInto(x.host.port(), "br0")}
 	close(x.stop)
@@ -130,9 +133,11 @@ func (x *wire) close() error {
 	return errors.Join(errs...)
 }
 
-// carry takes frames from one tap to the other, each at its time.
+// carry copies frames from one tap to the other, applying the faults in w.
 func (x *wire) carry(w Wire, from, to *os.File) {
 	frames := make(chan []byte)
+	// Read in a separate goroutine, so that the loop below can wait for both new frames and the
+	// timer.
 	x.loops.Go(func() {
 		defer close(frames)
 		buf := make([]byte, maxFrame)
@@ -161,7 +166,7 @@ func (x *wire) carry(w Wire, from, to *os.File) {
 		case <-timer.C:
 		}
 		for len(way) > 0 && !time.Now().Before(way[0].at) {
-			// What a tap does not take is lost, as by any cable.
+			// If the tap rejects the frame, the frame is lost, as it could be on a real cable.
 			_, _ = to.Write(heap.Pop(&way).(delayedFrame).frame)
 		}
 		if len(way) > 0 {
@@ -170,7 +175,8 @@ func (x *wire) carry(w Wire, from, to *os.File) {
 	}
 }
 
-// enqueue puts a frame on its way, or loses it.
+// enqueue schedules a frame for delivery. Depending on w, it may instead drop the frame or schedule
+// it twice.
 func (o *frameQueue) enqueue(w Wire, f []byte, now time.Time) {
 	times := 1
 	switch p := rand.IntN(100); {
@@ -188,7 +194,7 @@ func (o *frameQueue) enqueue(w Wire, f []byte, now time.Time) {
 	}
 }
 
-// frameQueue are frames by when they arrive.
+// A frameQueue is a min-heap of frames, ordered by delivery time.
 type frameQueue []delayedFrame
 
 type delayedFrame struct {

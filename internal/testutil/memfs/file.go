@@ -11,29 +11,32 @@ import (
 	"time"
 )
 
-// An inode normally keeps no second copy of what is durable, because tests write logs of many megabytes. Undoing the
-// unsynced changes gives the durable content instead.
+// An inode is a file or directory. It normally keeps no separate copy of the durable content,
+// because tests write logs of many megabytes. The durable content is reconstructed by undoing the
+// unsynced changes.
 type inode struct {
 	dir      bool
 	data     []byte       // the page cache, which is what reads return
-	unsynced []undoRecord // since the last sync, in order
+	unsynced []undoRecord // the changes since the last sync, oldest first
 
-	// onDisk is the durable content while a failed sync has left bytes that are only in the page cache. Otherwise it is nil.
+	// onDisk holds the durable content after a failed sync has left some bytes only in the page
+	// cache. Otherwise it is nil.
 	onDisk []byte
-	// stuck marks the bytes that a failed sync was to store for the first time. No sync stores them, even
-	// if they are written again, until they have left the page cache. Bytes beyond its length are not stuck.
+	// stuck marks the bytes that a failed sync should have stored for the first time. No later sync
+	// stores these bytes, even if they are rewritten, until they have been dropped from the page
+	// cache. Bytes beyond len(stuck) are not stuck.
 	stuck []bool
 }
 
-// A undoRecord has what it takes to undo a write.
+// An undoRecord holds what is needed to undo one write or truncation.
 type undoRecord struct {
-	offset, length int // of the bytes that were written
+	offset, length int // the range that was written
 	truncates      bool
 	oldSize        int
-	oldBytes       []byte // that were overwritten or cut off at the offset
+	oldBytes       []byte // the bytes from offset on that were overwritten or truncated
 }
 
-// A write puts bytes at an offset, or makes that the size.
+// A write stores bytes at offset. If truncates is set, it sets the file's size to offset instead.
 type write struct {
 	offset    int64
 	bytes     []byte
@@ -43,7 +46,9 @@ type write struct {
 func (w write) applyTo(data []byte) []byte {
 	end := int(w.offset) + len(w.bytes)
 	if end > cap(data) {
-		data = slices.Grow(data, max(end-len(data), len(data))) // append alone would copy a long log five times
+		// Double the capacity. With the growth rate of append, a long log would be copied about
+		// five times over.
+		data = slices.Grow(data, max(end-len(data), len(data)))
 	}
 	data = append(data, make([]byte, max(end-len(data), 0))...)
 	if w.truncates {
@@ -53,6 +58,7 @@ func (w write) applyTo(data []byte) []byte {
 	return data
 }
 
+// change applies a write to the page cache and records how to undo it.
 func (n *inode) change(w write) {
 	c := undoRecord{offset: int(w.offset), length: len(w.bytes), truncates: w.truncates, oldSize: len(n.data)}
 	lost := n.data[min(c.offset, c.oldSize):]
@@ -65,7 +71,7 @@ func (n *inode) change(w write) {
 	n.unsynced = append(n.unsynced, c)
 }
 
-// undo takes the last change back, and returns its write.
+// undo reverts the most recent unsynced change and returns it as a write.
 func (n *inode) undo() write {
 	last := len(n.unsynced) - 1
 	c := n.unsynced[last]
@@ -76,7 +82,7 @@ func (n *inode) undo() write {
 	return w
 }
 
-// undoAll takes all unsynced changes back, and returns their writes in the original order.
+// undoAll reverts all unsynced changes and returns them as writes, oldest first.
 func (n *inode) undoAll() []write {
 	writes := make([]write, len(n.unsynced))
 	for i := range slices.Backward(writes) {
@@ -90,11 +96,13 @@ func (n *inode) isDirty() bool {
 	return slices.ContainsFunc(n.unsynced, func(c undoRecord) bool { return c.length > 0 })
 }
 
+// sync makes the unsynced changes durable, except for stuck bytes.
 func (n *inode) sync() {
 	if n.onDisk == nil {
 		n.unsynced = nil
 		return
 	}
+	// An earlier sync failed, so the disk differs from the page cache. Store only the new writes.
 	for _, w := range n.undoAll() {
 		n.data, n.onDisk = w.applyTo(n.data), w.applyTo(n.onDisk)
 	}
@@ -108,11 +116,12 @@ func (n *inode) sync() {
 	}
 }
 
-// failSync marks the unsynced writes as clean without storing them. The size of the file does reach the disk, because
-// it is metadata, so the bytes of a lost append read as zeros after a reboot.
+// failSync marks the unsynced writes as clean without storing them. The file's size does reach the
+// disk, because it is metadata, so the bytes of a lost append read as zeros after a reboot.
 //
-// Linux loses whole pages, and a later write to a page saves all of it. Here only the bytes that are written again are
-// saved, so that a test with small records finds the same faults as one with large records.
+// Linux loses whole pages, and a later write to a page stores the whole page. This simulation
+// stores only the bytes that are rewritten, so that a test with small records finds the same bugs
+// as a test with large records.
 func (n *inode) failSync() {
 	writes := n.undoAll()
 	if n.onDisk == nil {
@@ -123,12 +132,12 @@ func (n *inode) failSync() {
 		n.onDisk = resized(n.onDisk, len(n.data))
 		n.stuck = resized(n.stuck, len(n.data))
 		for i := int(w.offset); i < int(w.offset)+len(w.bytes); i++ {
-			n.stuck[i] = n.onDisk[i] == 0 // a zero stands for a block that the disk has never stored
+			n.stuck[i] = n.onDisk[i] == 0 // a zero byte represents a block that the disk has never stored
 		}
 	}
 }
 
-// resized cuts a slice off, or extends it with zeros.
+// resized truncates s to size, or extends it with zero values.
 func resized[T any](s []T, size int) []T {
 	return append(s[:min(size, len(s))], make([]T, max(size-len(s), 0))...)
 }
@@ -155,6 +164,8 @@ func (n *inode) dropCache() {
 	}
 }
 
+// powerFail keeps a random prefix of the unsynced writes, and may tear the last write that it
+// keeps.
 func (n *inode) powerFail(random *rand.Rand) {
 	writes := n.undoAll()
 	n.dropCache()
@@ -167,8 +178,9 @@ func (n *inode) powerFail(random *rand.Rand) {
 	}
 }
 
-// tear leaves a write whole, cuts it short, or loses its beginning or its end: a file system may store the size
-// before the data, and a disk its sectors in any order. The lost part keeps the file's old bytes, or zeros beyond them.
+// tear randomly leaves a write intact, shortens it, or loses its beginning or its end. These cases
+// occur because a file system may store the size before the data, and a disk may store sectors in
+// any order. The lost part keeps the file's old bytes, or zeros beyond the old end of the file.
 func (w *write) tear(random *rand.Rand, old []byte) {
 	lose := func(from, to int) {
 		clear(w.bytes[from:to])
@@ -214,6 +226,8 @@ func (f file) WriteAt(p []byte, offset int64) (n int, err error) {
 			return f.m.failure
 		}
 		n = len(p)
+		// On a full disk, write as many bytes as fit. Overwriting existing bytes needs no free
+		// space.
 		if f.m.capacity > 0 {
 			room := max(f.m.capacity-f.m.used(), 0) + int64(len(f.inode.data)) - offset
 			n = int(min(int64(n), max(room, 0)))

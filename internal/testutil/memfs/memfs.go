@@ -1,14 +1,16 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package memfs is a simulated disk. A power failure takes what was not synced, and tears the last
-// write. The disk can also be full, slow, hanging or damaged.
+// Package memfs is an in-memory disk with fault injection. A simulated power failure loses a random
+// part of the unsynced data and may tear the last surviving write. The disk can also be full, slow,
+// hung or corrupted.
 //
-// A failed sync behaves as on Linux. The bytes that it should have written count as clean, so no later sync saves them
-// unless they are written again. They stay readable from the page cache, also for the next process. After a power
-// failure or a reboot the file has what the disk held before, or zeros if the lost write had extended it.
+// A failed sync behaves as it does on Linux. The bytes that it should have written are marked
+// clean, so no later sync stores them unless they are rewritten. They remain readable from the page
+// cache, even by the next process. After a power failure or a reboot, the file contains what the
+// disk held before, or zeros if the lost write had extended the file.
 //
-// As on the ext4 of Linux 6.12, the bytes of a lost append are not even saved by writing them again, unless they were
-// truncated or dropped from the page cache before.
+// As with ext4 on Linux 6.12, the bytes of a lost append are not stored even when they are
+// rewritten, unless they were first truncated or dropped from the page cache.
 package memfs
 
 import (
@@ -28,13 +30,14 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A Disk outlasts the processes that use it. Its methods may be called concurrently.
+// A Disk holds files across the simulated processes that mount it. Its methods are safe for
+// concurrent use.
 type Disk struct {
-	mu         sync.Mutex // guards everything, also the files
-	boot       int        // mounts of an earlier one fail
+	mu         sync.Mutex // guards the non-atomic fields and all inodes
+	boot       int        // incremented when processes are killed; invalidates older mounts
 	names      map[string]*inode
-	durable    map[string]*inode // names, as of each directory's last sync
-	unsynced   []nameChange      // what makes durable into names, in order
+	durable    map[string]*inode // the directory entries as of each directory's last sync
+	unsynced   []nameChange      // the changes that turn durable into names, oldest first
 	locks      map[string]bool
 	capacity   int64 // 0 is unlimited
 	syncDelay  time.Duration
@@ -49,7 +52,8 @@ type Disk struct {
 	loadDelay  atomic.Int64
 }
 
-// A nameChange moves an inode. Without from it is a creation, and without to a removal.
+// A nameChange is a change to the directory entries. It renames an inode, creates a name if from is
+// empty, or removes a name if to is empty.
 type nameChange struct {
 	from, to string
 	inode    *inode
@@ -60,15 +64,17 @@ func New() *Disk {
 	return &Disk{names: map[string]*inode{}, durable: map[string]*inode{}, locks: map[string]bool{}}
 }
 
-// Mount returns the file system for one process. It fails from the next Kill or PowerFail on, so that
-// the process may be ended afterwards without a trace.
+// Mount returns a file system for one simulated process. After the next Kill, PowerFail or Reboot,
+// every operation on it fails, so the process's goroutines can be shut down without changing the
+// disk.
 func (d *Disk) Mount() vfs.FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return mount{d, d.boot}
 }
 
-// Kill is the end of all processes. What they have written stays, and is still not synced.
+// Kill simulates the death of all processes that have mounted the disk. Their writes stay in the
+// page cache, and unsynced writes remain unsynced.
 func (d *Disk) Kill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -81,7 +87,8 @@ func (d *Disk) killLocked() {
 	d.resumeLocked()
 }
 
-// PowerFail is Kill, and keeps a random beginning of what was not synced, of names and of each file.
+// PowerFail kills all processes and loses unsynced data. A random prefix of the unsynced directory
+// changes survives, as does a random prefix of each file's unsynced writes.
 func (d *Disk) PowerFail(random *rand.Rand) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -95,7 +102,8 @@ func (d *Disk) PowerFail(random *rand.Rand) {
 	}
 }
 
-// Reboot is a clean shutdown and a boot. It ends all processes, syncs all names and files, and empties the page cache.
+// Reboot simulates a clean shutdown and restart. It kills all processes, syncs all directories and
+// files, and empties the page cache.
 func (d *Disk) Reboot() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -111,8 +119,8 @@ func (d *Disk) Reboot() {
 	}
 }
 
-// EvictCleanPages drops the cached bytes that failed syncs have lost, so that reads return what the disk holds. The
-// kernel may do that at any time.
+// EvictCleanPages drops the cached bytes that failed syncs did not store, so that reads return what
+// the disk holds. A real kernel may do this at any time.
 func (d *Disk) EvictCleanPages() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -121,42 +129,45 @@ func (d *Disk) EvictCleanPages() {
 	}
 }
 
-// SetCapacity limits the bytes in all files; 0 is unlimited.
+// SetCapacity limits the total size of all files. Zero means unlimited.
 func (d *Disk) SetCapacity(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.capacity = bytes
 }
 
-// SetWriteDelay makes each write take that long.
+// SetWriteDelay sets how long each write takes.
 func (d *Disk) SetWriteDelay(delay time.Duration) { d.writeDelay.Store(int64(delay)) }
 
-// SetLoadDelay makes the next read of a snapshot or a log take that long, as if the file were large.
+// SetLoadDelay delays the next read of a snapshot or log file, to simulate a large file.
 func (d *Disk) SetLoadDelay(delay time.Duration) { d.loadDelay.Store(int64(delay)) }
 
-// SetDelay makes each sync take that long.
+// SetDelay sets how long each sync takes.
 func (d *Disk) SetDelay(delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncDelay = delay
 }
 
-// SetFailure makes all writes and syncs of files fail with an error, or with nil succeed again.
+// SetFailure makes all file writes and file syncs fail with err. A nil error makes them succeed
+// again.
 func (d *Disk) SetFailure(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.failure = err
 }
 
-// SetSyncFailure imitates a thin volume whose pool is full: writes succeed, because they only reach the page cache,
-// and each sync that has bytes to write fails with the error. With nil, syncs succeed again.
+// SetSyncFailure simulates a thin-provisioned volume whose pool is full. Writes succeed, because
+// they only reach the page cache, but every sync that has bytes to write fails with err. A nil
+// error makes syncs succeed again.
 func (d *Disk) SetSyncFailure(err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncFailure = err
 }
 
-// Hang has all writes and syncs wait until Repair, or fail at the next Kill or PowerFail.
+// Hang blocks all writes and syncs. Blocked calls continue after Repair, or fail at the next Kill
+// or PowerFail.
 func (d *Disk) Hang() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -165,7 +176,7 @@ func (d *Disk) Hang() {
 	}
 }
 
-// Repair ends a Hang, a failure and a limit of the capacity.
+// Repair undoes Hang, SetFailure, SetSyncFailure and SetCapacity.
 func (d *Disk) Repair() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -173,7 +184,8 @@ func (d *Disk) Repair() {
 	d.resumeLocked()
 }
 
-// FirstFault returns when a write or sync first hung, failed or found no room since the last Repair, or zero.
+// FirstFault returns the first time since the last Repair that a write or sync hung, failed or ran
+// out of space. It returns the zero time if that has not happened.
 func (d *Disk) FirstFault() time.Time {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -193,7 +205,7 @@ func (d *Disk) resumeLocked() {
 	}
 }
 
-// awaitResume returns when the disk does not hang.
+// awaitResume blocks while the disk is hung.
 func (d *Disk) awaitResume() {
 	d.mu.Lock()
 	resumed := d.resumed
@@ -243,14 +255,14 @@ func (d *Disk) Files() map[string]int64 {
 	return sizes
 }
 
-// Used returns the bytes in all files.
+// Used returns the total size of all files, in bytes.
 func (d *Disk) Used() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.used()
 }
 
-// Syncs counts the syncs of files.
+// Syncs returns the number of successful file syncs.
 func (d *Disk) Syncs() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -290,12 +302,14 @@ func (d *Disk) children(dir string) (names []string) {
 	return names
 }
 
+// A mount is one simulated process's view of a Disk. It is valid while mounted equals Disk.boot.
 type mount struct {
 	*Disk
 	mounted int
 }
 
-// do runs an operation under the lock, unless the process has ended.
+// do runs f with the disk locked. If the mount's process has been killed, do fails with EIO
+// instead.
 func (m mount) do(op, path string, f func() error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

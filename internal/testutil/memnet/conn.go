@@ -20,18 +20,17 @@ type conn struct {
 	peer          *conn
 	in, out       *stream
 
-	closed      bool // by its owner, or with it
+	closed      bool // by Close, or because the owning process has ended
 	reset       bool // by the peer, or by Cut
-	writeClosed bool // FIN was sent
-	writing     bool // a Write is under way: others wait, so that each is whole
-	abrupt      bool // SetLinger(0)
-	hasRead     bool // something was read
+	writeClosed bool // no more writes are allowed; set by CloseWrite and Close
+	writing     bool // a Write is in progress; others wait, so that writes do not interleave
+	abrupt      bool // SetLinger(0) was called, so Close sends RST
+	hasRead     bool // Read has returned at least one byte
 
 	readDeadline, writeDeadline deadline
 }
 
-// gone reports that this end takes no more data: what arrives is answered
-// with RST.
+// gone reports whether this end has been closed or reset, and so answers incoming data with RST.
 func (c *conn) gone() bool { return c.closed || c.reset }
 
 // HungUp reports whether FIN or RST has arrived, as POLLRDHUP does.
@@ -55,7 +54,7 @@ func (c *conn) LocalAddr() net.Addr { return net.TCPAddrFromAddrPort(c.local) }
 // RemoteAddr returns a *net.TCPAddr.
 func (c *conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.remote) }
 
-// Read returns what has arrived, waiting until something has.
+// Read returns the bytes that have arrived, and blocks while there are none.
 func (c *conn) Read(p []byte) (int, error) {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
@@ -82,10 +81,11 @@ func (c *conn) Read(p []byte) (int, error) {
 	}
 }
 
-// Write waits until all of p has a place in the buffer.
+// Write blocks until all of p has been copied into the connection's buffer.
 func (c *conn) Write(p []byte) (int, error) {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
+	// Wait for any concurrent Write to finish, so that the bytes of two calls do not interleave.
 	for c.writing {
 		if err := c.writeErr(); err != nil {
 			return 0, err
@@ -97,6 +97,7 @@ func (c *conn) Write(p []byte) (int, error) {
 		c.writing = false
 		c.out.writable.Broadcast()
 	}()
+	// Send as much as fits into the buffer, then wait for the reader to free more space.
 	for done := 0; ; {
 		if err := c.writeErr(); err != nil {
 			return done, err
@@ -111,7 +112,7 @@ func (c *conn) Write(p []byte) (int, error) {
 			}
 			c.out.sendLocked(segment{data: append([]byte(nil), p[done:done+k]...)})
 			if done += k; done == len(p) {
-				return done, nil // a reset that these bytes provoked is the next call's
+				return done, nil // If these bytes provoked a reset, the next call reports it.
 			}
 			continue
 		}
@@ -119,7 +120,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	}
 }
 
-// WriteRoom returns how many bytes a Write takes without waiting.
+// WriteRoom returns how many bytes Write can accept without blocking.
 func (c *conn) WriteRoom() int {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
@@ -143,8 +144,8 @@ func (c *conn) writeErr() error {
 	return nil
 }
 
-// Close ends both directions. The peer still gets what was written, unless
-// there are unread bytes here or SetLinger(0) was called.
+// Close closes both directions. The peer still receives the bytes already written, unless this end
+// has unread bytes or SetLinger(0) was called.
 func (c *conn) Close() error {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
@@ -176,7 +177,7 @@ func (c *conn) closeLocked(abrupt bool) {
 	c.n.forgetLocked(c)
 }
 
-// CloseWrite sends FIN and goes on reading, as (*net.TCPConn).CloseWrite does.
+// CloseWrite sends FIN but leaves the connection open for reading, like (*net.TCPConn).CloseWrite.
 func (c *conn) CloseWrite() error {
 	c.n.mu.Lock()
 	defer c.n.mu.Unlock()
@@ -200,16 +201,16 @@ func (c *conn) SetLinger(sec int) error {
 	return nil
 }
 
-// resetPeerLocked sends RST instead of whatever is still in flight.
+// resetPeerLocked discards the outgoing segments that are still in flight, and sends RST.
 func (c *conn) resetPeerLocked() {
 	if len(c.out.inFlight) > 0 && c.out.inFlight[0].rst {
-		return // under way: a second one would only arrive later
+		return // an RST is already in flight, and replacing it would only delay it
 	}
 	c.out.inFlight = nil
 	c.out.sendLocked(segment{rst: true})
 }
 
-// abortLocked is the arrival of RST.
+// abortLocked handles the arrival of RST at this end.
 func (c *conn) abortLocked() {
 	if c.reset {
 		return
@@ -229,10 +230,10 @@ func (c *conn) SetDeadline(t time.Time) error {
 	return c.setDeadlines(t, &c.readDeadline, &c.writeDeadline)
 }
 
-// SetReadDeadline bounds present and future calls of Read.
+// SetReadDeadline sets the deadline for pending and future calls of Read.
 func (c *conn) SetReadDeadline(t time.Time) error { return c.setDeadlines(t, &c.readDeadline) }
 
-// SetWriteDeadline bounds present and future calls of Write.
+// SetWriteDeadline sets the deadline for pending and future calls of Write.
 func (c *conn) SetWriteDeadline(t time.Time) error { return c.setDeadlines(t, &c.writeDeadline) }
 
 func (c *conn) setDeadlines(t time.Time, ds ...*deadline) error {
@@ -251,16 +252,17 @@ func (c *conn) err(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 }
 
-// A deadline turns a time into a condition. It is guarded by the lock it is
-// set with.
+// A deadline sets a flag at a given time, so that code waiting on a sync.Cond can check for a
+// timeout. It is guarded by the mutex passed to set.
 type deadline struct {
 	expired bool
 	timer   *time.Timer
-	gen     int // a timer that was stopped too late finds another number
+	// incremented by stop, so that a timer which has already fired can tell it is obsolete
+	gen int
 }
 
-// set replaces the deadline and calls wake, under mu, when it is over; the
-// zero time is none.
+// set replaces the deadline. When the deadline expires, wake is called with mu held. The zero time
+// means no deadline.
 func (d *deadline) set(mu *sync.Mutex, t time.Time, wake func()) {
 	d.stop()
 	d.expired = false

@@ -10,14 +10,15 @@ import (
 	"strings"
 )
 
-// Name replaces the addresses of a DNS name. A dial of the name goes to the first.
+// Name sets the addresses of a DNS name. Dialling the name connects to the first address.
 func (n *Net) Name(name string, addrs ...netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.names[name] = slices.Clone(addrs)
 }
 
-// LookupNetIP is that of net.Resolver. It takes no time, and no fault of the network affects it.
+// LookupNetIP resolves a name like net.Resolver.LookupNetIP. It takes no time and is not affected
+// by network faults.
 func (n *Net) LookupNetIP(_ context.Context, _, name string) ([]netip.Addr, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -27,7 +28,7 @@ func (n *Net) LookupNetIP(_ context.Context, _, name string) ([]netip.Addr, erro
 	return slices.Clone(n.names[name]), nil
 }
 
-// LookupSRV is that of net.Resolver. There are no such records.
+// LookupSRV always reports "no such host", because the network has no SRV records.
 func (n *Net) LookupSRV(_ context.Context, _, _, name string) (string, []*net.SRV, error) {
 	return "", nil, notFound(name)
 }
@@ -36,7 +37,8 @@ func notFound(name string) error {
 	return &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
 }
 
-// resolve turns "name:port" into what is dialled.
+// resolve replaces the name in "name:port" with its first address. It returns addr unchanged if the
+// name is not registered.
 func (n *Net) resolve(addr string) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -1,37 +1,43 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package memnet is a network in memory: hosts, TCP-like connections and
-// multicast, with faults on demand. It is the twin of the real edges, for
-// tests in testing/synctest bubbles and for seeded simulations.
+// Package memnet is an in-memory network with hosts, TCP-like connections, multicast and fault
+// injection. It replaces the real network in testing/synctest bubbles and in seeded simulations.
+// Faults apply to a route, which is one direction between two hosts.
 //
-// What it promises, and what a real network would do there:
+// The network behaves like a real one in these ways:
 //
-//   - A connection holds at most Buffer bytes per direction that were written
-//     and not yet read; further writes block, as they do on a full TCP window.
-//   - Close sends FIN: the peer reads what is left, then io.EOF. Close with
-//     unread bytes, or with SetLinger(0), sends RST instead (RFC 2525, 2.17).
-//     Data that reaches an end that is gone is answered with RST.
-//   - Block, one way, and Partition, both ways, drop silently, as a firewall
-//     does. Bytes stay on the way and arrive after Heal, at once: the growing
-//     pauses of TCP's retransmission are not imitated. A lost RST stays lost,
-//     so a peer of a killed host learns of it from its next write. Where only
-//     the way back is blocked, bytes arrive and the writer's buffer fills up,
-//     since no acknowledgement frees it.
-//   - Dial needs both ways, and takes one round trip. It is refused where
-//     nothing listens, fails after 3 s (no route to host) where there is no
-//     host, and after 127 s (timed out) where nothing answers: the times of
-//     Linux.
-//   - Datagrams are lost by SetLoss, by a blocked way and by a full socket.
-//     Whether the n-th datagram from one host to another is lost depends on
-//     the seed alone, not on what other hosts do meanwhile.
-//   - SetPacketLoss also holds connections up, by TCP's timeouts. Each write
-//     counts as one packet, whose fate is drawn when it is sent.
-//   - Throttle holds the connections of a host up as a CPU quota would.
-//   - A Net is its own DNS server, with the records that Name has given it.
+//   - Each direction of a connection holds at most Buffer bytes that have been written but not yet
+//     read. Further writes block, as with a full TCP window.
+//   - Close sends FIN, so the peer reads the remaining bytes and then io.EOF. If there are unread
+//     bytes, or after SetLinger(0), Close sends RST instead (RFC 2525, 2.17). A closed end answers
+//     incoming data with RST.
+//   - Block (one direction) and Partition (both directions) drop packets silently, like a firewall.
+//     The bytes of a connection stay in flight and arrive immediately after Heal, without TCP's
+//     retransmission backoff. A dropped RST is not resent, so the peer of a killed host finds out
+//     on its next write. If only the reverse route is blocked, bytes still arrive, but the writer's
+//     buffer fills up because no acknowledgement frees it.
+//   - Dial needs both directions and takes one round trip. It is refused if nothing listens on the
+//     port. As on Linux, it fails after 3 s (no route to host) if the host does not exist, and
+//     after 127 s (timed out) if nothing answers.
+//   - Datagrams are lost because of SetLoss, a blocked route or a full socket. Whether SetLoss
+//     drops the n-th datagram from one host to another depends only on the seed, not on what other
+//     hosts do.
+//   - SetPacketLoss also delays connections, by TCP's retransmission timeouts. Each write counts as
+//     one packet, and its losses are decided when it is sent.
+//   - Throttle stalls a host's connections as a CPU quota would.
+//   - A Net is also a DNS resolver, for the names registered with Net.Name.
 //
-// Not imitated: congestion control, reordering, keep-alive, and the end of a connection
-// after 15 minutes of unanswered retransmission.
+// The network does not simulate congestion control, reordering, keep-alive, or the failure of a
+// connection after 15 minutes of unanswered retransmissions.
 //
-// There is no goroutine here. All waiting is on a sync.Cond or a channel, so
-// that synctest sees it as idle; make the Net inside the bubble that uses it.
+// The package starts no goroutines of its own. It blocks only on a sync.Cond or a channel, so
+// synctest recognizes a waiting goroutine as idle. Create the Net inside the bubble that uses it.
+//
+// To read the code, start with these files:
+//
+//   - net.go: the Net, its routes and most faults
+//   - host.go: processes, listening and dialling
+//   - conn.go: one end of a connection
+//   - stream.go: how bytes travel in one direction
+//   - edge.go: the adapter that a Lateral node uses
 package memnet

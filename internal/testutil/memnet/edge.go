@@ -11,26 +11,27 @@ import (
 	"lateral/beacon"
 )
 
-// An Edge is a process as the network of a node (lateral.Network), for as long
-// as it lives.
+// An Edge is one simulated process's access to the network. It implements lateral.Network, so a
+// node can run on it.
 type Edge struct {
 	h    *Host
 	dead atomic.Bool
 }
 
-// Edge returns a new process on the machine of h as a node's network.
+// Edge returns the network access of a new process on h's machine.
 func (h *Host) Edge() *Edge { return &Edge{h: h.Process()} }
 
-// Listen opens a port of the machine; it has only one address.
+// Listen listens on a TCP port. It ignores the address argument, because a machine has only one
+// address.
 func (e *Edge) Listen(_ string, port int) (net.Listener, error) { return e.h.Listen(port) }
 
-// Dial is that of Host. A process that has died cannot dial.
+// Dial connects to an address like Host.Dial. It fails with net.ErrClosed after Die.
 func (e *Edge) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if e.dead.Load() {
 		return nil, net.ErrClosed
 	}
 	c, err := e.h.Dial(ctx, addr)
-	if err == nil && e.dead.Load() { // it died while it dialled
+	if err == nil && e.dead.Load() { // Die was called during the dial
 		c.Close()
 		return nil, net.ErrClosed
 	}
@@ -43,18 +44,18 @@ func (e *Edge) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) er
 	return g, nil, err
 }
 
-// LookupNetIP is that of Net.
+// LookupNetIP resolves a name registered with Net.Name.
 func (e *Edge) LookupNetIP(ctx context.Context, network, name string) ([]netip.Addr, error) {
 	return e.h.n.LookupNetIP(ctx, network, name)
 }
 
-// LookupSRV is that of Net.
+// LookupSRV always reports "no such host", because the network has no SRV records.
 func (e *Edge) LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error) {
 	return e.h.n.LookupSRV(ctx, service, proto, name)
 }
 
-// Die has nothing of the process reach the network any more, whatever its
-// goroutines go on to do: see Host.Kill.
+// Die simulates a crash of the process. It closes the process's sockets with Host.Kill, and makes
+// Dial fail even if the process's goroutines keep running.
 func (e *Edge) Die() {
 	e.dead.Store(true)
 	e.h.Kill()
@@ -63,5 +64,5 @@ func (e *Edge) Die() {
 // Dead reports whether Die was called.
 func (e *Edge) Dead() bool { return e.dead.Load() }
 
-// Addr returns that of its host.
+// Addr returns the IP address of the process's host.
 func (e *Edge) Addr() netip.Addr { return e.h.Addr() }

@@ -17,32 +17,33 @@ import (
 	"time"
 )
 
-// How long Linux tries to connect.
+// These are the times after which connect fails on Linux.
 const (
-	noRouteAfter = 3 * time.Second   // nothing answers for the address itself
+	noRouteAfter = 3 * time.Second   // no host has the address
 	noReplyAfter = 127 * time.Second // tcp_syn_retries = 6
 )
 
-// Ports given where none is asked for (ip_local_port_range).
+// firstPort and lastPort bound the ephemeral ports, like Linux's ip_local_port_range.
 const firstPort, lastPort = 32768, 60999
 
-// A machine is what processes of one address share: its ports.
+// A machine holds the ports of one IP address, which all processes at that address share.
 type machine struct {
 	addr  netip.Addr
 	main  *Host
-	ports map[int]*Listener // nil for the port of a dialled connection
+	ports map[int]*Listener // the ports in use; the value is nil unless a listener has the port
 	next  int
 }
 
-// A Host is a process on a machine of the network: what Kill ends at once.
+// A Host is one process on a simulated machine. It owns listeners, connections and multicast
+// sockets, which Kill closes together.
 type Host struct {
 	n     *Net
 	m     *machine
 	conns map[*conn]struct{}
 }
 
-// Host returns the host with this address; the first call puts it on the
-// network.
+// Host returns the main process of the machine with the given address. The first call for an
+// address adds the machine to the network.
 func (n *Net) Host(addr netip.Addr) *Host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -55,8 +56,8 @@ func (n *Net) Host(addr netip.Addr) *Host {
 	return m.main
 }
 
-// Process returns another process on the same machine: it shares address and
-// ports, and survives the other's Kill.
+// Process returns a new process on the same machine. It shares h's address and port space, but is
+// not affected by h.Kill.
 func (h *Host) Process() *Host {
 	return &Host{n: h.n, m: h.m, conns: make(map[*conn]struct{})}
 }
@@ -64,14 +65,14 @@ func (h *Host) Process() *Host {
 // Addr returns the address of the host.
 func (h *Host) Addr() netip.Addr { return h.m.addr }
 
-// Kill ends the process the hard way: listeners close, idle connections on an open way get a FIN, the others
-// are reset, and what is in flight from here is lost. A machine that is alive does a
-// little more for a process that dies of kill -9, see Exit. The host may
-// listen and dial again at once: that is the restarted service.
+// Kill ends the process abruptly. Its listeners close, idle connections on an unblocked route send
+// FIN, and all other connections are reset and lose their outgoing bytes in flight. That is harsher
+// than kill -9 on a machine that keeps running, which Exit simulates. The Host can listen and dial
+// again at once, as a restarted service would.
 func (h *Host) Kill() { h.end(true) }
 
-// Exit ends the process as the kernel does, also after kill -9: what was
-// written still goes out, then FIN; RST only where bytes were left unread.
+// Exit ends the process as a real kernel does, even after kill -9. Connections deliver the bytes
+// already written and then send FIN. Only connections with unread bytes send RST.
 func (h *Host) Exit() { h.end(false) }
 
 func (h *Host) end(abrupt bool) {
@@ -96,8 +97,8 @@ func (h *Host) end(abrupt bool) {
 	}
 }
 
-// Listen takes a TCP port; 0 takes a free one. It fails with EADDRINUSE where
-// another listener of the machine has it.
+// Listen listens on a TCP port, or on a free port if port is 0. It fails with EADDRINUSE if another
+// listener on the machine has the port.
 func (h *Host) Listen(port int) (net.Listener, error) {
 	h.n.mu.Lock()
 	defer h.n.mu.Unlock()
@@ -115,7 +116,8 @@ func (h *Host) Listen(port int) (net.Listener, error) {
 	return l, nil
 }
 
-// allocPortLocked finds a free port, or 0.
+// allocPortLocked assigns a free ephemeral port to l and returns it. It returns 0 if all ports are
+// in use.
 func (m *machine) allocPortLocked(l *Listener) int {
 	for range lastPort - firstPort + 1 {
 		port := m.next
@@ -136,9 +138,9 @@ func (m *machine) freePortLocked(port int) {
 	}
 }
 
-// Dial connects to "address:port" or "name:port"; a loopback address is this machine. It
-// blocks until ctx ends while either way is blocked, and is refused (ECONNREFUSED) where
-// nothing listens.
+// Dial connects to "address:port" or "name:port". A loopback address refers to h's own machine.
+// While either direction is blocked, Dial waits until ctx is done or the connect timeout expires.
+// It fails with ECONNREFUSED if nothing listens on the port.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	to, err := netip.ParseAddrPort(h.n.resolve(addr))
 	if err != nil {
@@ -160,6 +162,7 @@ func (h *Host) dial(ctx context.Context, to netip.AddrPort) (*conn, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, noReplyAfter, errNoReply)
 	defer cancel()
 	for {
+		// Simulate the handshake's round trip, or the wait for an address that no host has.
 		h.n.mu.Lock()
 		end := h.n.destinationLocked(h.m.addr, to.Addr())
 		there, _ := h.n.routeLocked(h.m.addr, end).transit()
@@ -177,6 +180,7 @@ func (h *Host) dial(ctx context.Context, to netip.AddrPort) (*conn, error) {
 		if c != nil || err != nil {
 			return c, err
 		}
+		// The handshake got no answer. Try again when a route opens or a backlog changes.
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -202,7 +206,8 @@ func sleepContext(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// dialContextError tells our own limit, which is the kernel's, from the caller's.
+// dialContextError returns the error for a dial whose context is done: ETIMEDOUT if the simulated
+// connect timeout expired, and otherwise the caller's context error.
 func dialContextError(ctx context.Context) error {
 	if cause := context.Cause(ctx); errors.Is(cause, errNoReply) {
 		return cause
@@ -210,8 +215,8 @@ func dialContextError(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// connect is the handshake. Without connection and error it got no answer,
-// and may be tried again when the channel is closed.
+// connect attempts the TCP handshake. If the handshake gets no answer, connect returns neither a
+// connection nor an error, but a channel that is closed when a retry may succeed.
 func (h *Host) connect(to netip.AddrPort) (*conn, <-chan struct{}, error) {
 	n := h.n
 	n.mu.Lock()
@@ -232,6 +237,7 @@ func (h *Host) connect(to netip.AddrPort) (*conn, <-chan struct{}, error) {
 	if l == nil {
 		return nil, nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}
+	// Like Linux, do not answer while the listener's backlog is full.
 	if len(l.queue) >= Backlog {
 		return nil, n.changed, nil
 	}
@@ -239,6 +245,7 @@ func (h *Host) connect(to netip.AddrPort) (*conn, <-chan struct{}, error) {
 	if port == 0 {
 		return nil, nil, os.NewSyscallError("connect", syscall.EADDRNOTAVAIL)
 	}
+	// Create both ends. The accepting end sees the dialler's address after any masquerading.
 	from := netip.AddrPortFrom(h.m.addr, uint16(port))
 	c := &conn{n: n, owner: h, local: from, remote: to}
 	d := &conn{n: n, owner: l.h, local: netip.AddrPortFrom(end, to.Port()), remote: netip.AddrPortFrom(n.sourceAddrLocked(h.m.addr, end), uint16(port)), peer: c}

@@ -33,15 +33,15 @@ func (l *Listener) Accept() (net.Conn, error) {
 		case len(l.queue) > 0:
 			c := l.queue[0]
 			l.queue = l.queue[1:]
-			l.h.n.wakeDialsLocked() // there is room in the backlog
+			l.h.n.wakeDialsLocked() // a slot in the backlog has become free
 			return c, nil
 		}
 		l.arrived.Wait()
 	}
 }
 
-// SetDeadline bounds present and future calls of Accept, as
-// (*net.TCPListener).SetDeadline does.
+// SetDeadline sets the deadline for pending and future calls of Accept, like
+// (*net.TCPListener).SetDeadline.
 func (l *Listener) SetDeadline(t time.Time) error {
 	l.h.n.mu.Lock()
 	defer l.h.n.mu.Unlock()
@@ -72,10 +72,10 @@ func (l *Listener) closeLocked() {
 	}
 	l.queue = nil
 	l.arrived.Broadcast()
-	l.h.n.wakeDialsLocked() // dials that wait for the backlog are refused now
+	l.h.n.wakeDialsLocked() // refuse the dials that were waiting for a slot in the backlog
 }
 
-// ListenerID is what no two open listeners have in common (mesh.IdentifiedListener).
+// ListenerID implements mesh.IdentifiedListener. The ID is unique among open listeners.
 func (l *Listener) ListenerID() string { return "memnet " + l.addr.String() }
 
 // Addr returns a *net.TCPAddr.

@@ -18,9 +18,9 @@ import (
 // Interface is the name of the one interface each host has.
 const Interface = "eth0"
 
-// A Group is a socket that has joined a multicast group: the twin of
-// beacon.Beacon. Like that one it hears its own packets, shares its port, and
-// may be used by several goroutines.
+// A Group is a socket that has joined a multicast group. It is the in-memory counterpart of
+// beacon.Beacon: it receives its own packets, shares the group's port with other sockets, and is
+// safe for concurrent use.
 type Group struct {
 	h       *Host
 	group   netip.AddrPort
@@ -76,8 +76,9 @@ func (g *Group) Read(buf []byte) (int, beacon.Source, error) {
 	}
 }
 
-// Send sends p to every member of the group, on this host too. Whether a way
-// is blocked and what is lost is decided now; a full socket loses it later.
+// Send sends p to every member of the group, including members on this host. Blocked routes and
+// random loss are applied at the time of sending. A datagram is also lost if the receiver's queue
+// is full when it arrives.
 func (g *Group) Send(p []byte) error {
 	n := g.h.n
 	n.mu.Lock()
@@ -125,7 +126,7 @@ func (g *Group) deliverLocked(p packet, w *route) {
 	g.arrived.Signal()
 }
 
-// Status returns that of the one interface.
+// Status returns the status of the host's only interface.
 func (g *Group) Status() []beacon.InterfaceStatus {
 	g.h.n.mu.Lock()
 	defer g.h.n.mu.Unlock()

@@ -13,19 +13,18 @@ import (
 	"time"
 )
 
-// Limits, in the order of those of Linux.
+// These limits are of the same order of magnitude as Linux's.
 const (
 	Buffer       = 256 << 10 // bytes written and not yet read, per direction
 	Backlog      = 128       // connections that wait for Accept, per listener
-	ratedSegment = 32 << 10  // bytes that arrive together on a way with a rate
+	ratedSegment = 32 << 10  // the largest segment on a route with a rate limit, in bytes
 	Packets      = 256       // datagrams that wait for Read, per multicast socket
 	MaxSend      = 65507     // bytes of one datagram over IPv4
 )
 
-// A Net is a set of hosts and the ways between them. Its methods may be called
-// by many goroutines at once.
+// A Net is a set of hosts and the routes between them. Its methods are safe for concurrent use.
 type Net struct {
-	mu          sync.Mutex // guards everything in this package but what says otherwise
+	mu          sync.Mutex // guards all state in this package, unless noted otherwise
 	seed        uint64
 	machines    map[netip.Addr]*machine
 	names       map[string][]netip.Addr
@@ -33,21 +32,21 @@ type Net struct {
 	redirects   map[netip.Addr]func(from netip.Addr) netip.Addr // see Lead
 	natGateways map[netip.Addr]netip.Addr                       // see Masquerade
 	throttles   map[netip.Addr]*throttle
-	conns       []*conn // one per connection that is still held: its dialling end
+	conns       []*conn // the dialling end of each connection, until both ends are closed
 	groups      []*Group
-	changed     chan struct{} // closed, and replaced, whenever a dial may go on
+	changed     chan struct{} // closed and replaced whenever a waiting dial should retry
 }
 
-// A route is one direction between two hosts.
+// A route is one direction between two hosts, together with its faults.
 type route struct {
 	blocked    bool
-	rejects    bool // while blocked: the sender gets RST
+	rejects    bool // while the route is blocked, the sender gets RST
 	delay      time.Duration
-	rate       int       // bytes per second of all connections together; 0: no limit
-	busyUntil  time.Time // when the bytes sent so far have passed at that rate
-	maxSegment int       // segments above this size stay on the way; 0: no limit
-	loss       float64   // probability, datagrams only
-	packetLoss float64   // probability that a packet of a connection has to be sent again
+	rate       int       // bytes per second, shared by all connections; 0 means no limit
+	busyUntil  time.Time // when the bytes sent so far will have passed the rate limit
+	maxSegment int       // larger segments do not arrive; 0 means no limit
+	loss       float64   // the probability that a datagram is lost
+	packetLoss float64   // the probability that a connection's packet must be retransmitted
 	rnd        *rand.Rand
 	traffic    Traffic
 
@@ -56,8 +55,8 @@ type route struct {
 
 // Traffic counts what was sent from one host to another.
 type Traffic struct {
-	Bytes     uint64 // of connections, whether or not they arrived yet
-	Datagrams uint64 // one per member of the group
+	Bytes     uint64 // bytes sent on connections, whether or not they have arrived
+	Datagrams uint64 // counted once for each receiving socket
 	Lost      uint64 // datagrams that will not arrive
 }
 
@@ -75,8 +74,7 @@ func New() *Net {
 	}
 }
 
-// Seed decides which packets are lost. It is to be called before the first
-// is sent.
+// Seed sets the seed that decides which packets are lost. Call it before the first packet is sent.
 func (n *Net) Seed(seed uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -86,7 +84,7 @@ func (n *Net) Seed(seed uint64) {
 	}
 }
 
-// Block drops silently whatever goes from one host to the other.
+// Block silently drops all packets from one host to the other.
 func (n *Net) Block(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -94,8 +92,9 @@ func (n *Net) Block(from, to netip.Addr) {
 	w.blocked, w.rejects = true, false
 }
 
-// Reject is Block by a firewall that answers with RST: a dial is refused, and a connection is reset at the
-// sender's end when that sends. An idle connection notices nothing.
+// Reject blocks packets from one host to the other, like a firewall that answers with RST. Dials
+// are refused, and the sender's end of a connection is reset when it sends. Idle connections are
+// not affected.
 func (n *Net) Reject(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,13 +103,13 @@ func (n *Net) Reject(from, to netip.Addr) {
 	n.resumeTrafficLocked()
 }
 
-// Partition blocks both ways between a and b.
+// Partition blocks both directions between a and b.
 func (n *Net) Partition(a, b netip.Addr) {
 	n.Block(a, b)
 	n.Block(b, a)
 }
 
-// Unblock opens the way from one host to the other, and leaves the way back as it is.
+// Unblock unblocks the route from one host to the other. The reverse route is not changed.
 func (n *Net) Unblock(from, to netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -118,7 +117,7 @@ func (n *Net) Unblock(from, to netip.Addr) {
 	n.resumeTrafficLocked()
 }
 
-// Heal opens both ways between a and b: what was held up arrives.
+// Heal unblocks both directions between a and b, and delivers the bytes that were held up.
 func (n *Net) Heal(a, b netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -127,7 +126,7 @@ func (n *Net) Heal(a, b netip.Addr) {
 	n.resumeTrafficLocked()
 }
 
-// HealAll opens every way.
+// HealAll unblocks all routes.
 func (n *Net) HealAll() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -137,24 +136,25 @@ func (n *Net) HealAll() {
 	n.resumeTrafficLocked()
 }
 
-// SetDelay sets how long whatever is sent from now on takes from one host to
-// the other. Bytes of one connection never overtake each other.
+// SetDelay sets the latency from one host to the other, for packets sent after the call. The bytes
+// of a connection are never reordered.
 func (n *Net) SetDelay(from, to netip.Addr, d time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.routeLocked(from, to).delay = d
 }
 
-// SetRate limits the bytes per second that connections carry from one host to the other; 0 is no
-// limit. What is waiting takes room in their buffers.
+// SetRate limits the total bytes per second that connections carry from one host to the other. Zero
+// means no limit. Bytes that wait for bandwidth count against their connection's buffer.
 func (n *Net) SetRate(from, to netip.Addr, bytesPerSecond int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.routeLocked(from, to).rate = bytesPerSecond
 }
 
-// DropLarge makes the way from one host to the other an MTU black hole: a write of more than size
-// bytes does not arrive, nor does anything after it on that connection. 0 ends that.
+// DropLarge makes the route from one host to the other an MTU black hole: a write of more than size
+// bytes does not arrive, and neither do later writes on that connection. A size of 0 removes the
+// fault.
 func (n *Net) DropLarge(from, to netip.Addr, size int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -162,16 +162,17 @@ func (n *Net) DropLarge(from, to netip.Addr, size int) {
 	n.resumeTrafficLocked()
 }
 
-// SetLoss sets the probability, 0 to 1, that a datagram from one host to the
-// other is lost. Connections lose nothing: TCP repeats.
+// SetLoss sets the probability, from 0 to 1, that a datagram from one host to the other is lost. It
+// does not affect connections.
 func (n *Net) SetLoss(from, to netip.Addr, p float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.routeLocked(from, to).loss = p
 }
 
-// SetPacketLoss is SetLoss for all packets. A connection repeats a lost one after a timeout that doubles
-// with each attempt, and all later bytes wait for it.
+// SetPacketLoss sets the probability that any packet from one host to the other is lost, for both
+// datagrams and connections. A connection retransmits a lost packet after a timeout that doubles
+// with each attempt, and all later bytes wait for that packet.
 func (n *Net) SetPacketLoss(from, to netip.Addr, p float64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -185,7 +186,7 @@ func (n *Net) Cut(a, b netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range slices.Clone(n.conns) {
-		l, r := c.local.Addr(), c.peer.local.Addr() // whatever address was dialled
+		l, r := c.local.Addr(), c.peer.local.Addr() // the real hosts, even if a redirected address was dialled
 		if l == a && r == b || l == b && r == a {
 			c.in.discardLocked()
 			c.out.discardLocked()
@@ -202,15 +203,14 @@ func (n *Net) Traffic(from, to netip.Addr) Traffic {
 	return n.routeLocked(from, to).traffic
 }
 
-// A Link is an established connection, from its dialler.
+// A Link describes an established connection.
 type Link struct {
-	Dialler, Listener netip.AddrPort // each as its own host has it
-	Answered          bool           // each end has read something of the other's
+	Dialler, Listener netip.AddrPort // each end's local address
+	Answered          bool           // both ends have read at least one byte
 }
 
-// Established returns the connections of which neither end is closed or
-// reset, in order of their addresses: what ss shows on a real host. One that
-// waits for Accept counts, as it does there.
+// Established returns the connections of which neither end is closed or reset, sorted by address.
+// Like ss on a real host, it includes connections that are waiting for Accept.
 func (n *Net) Established() []Link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -226,7 +226,8 @@ func (n *Net) Established() []Link {
 	return ls
 }
 
-// resumeTrafficLocked moves on whatever waited for an open way.
+// resumeTrafficLocked retries all segments, acknowledgements and dials after a route's faults have
+// changed.
 func (n *Net) resumeTrafficLocked() {
 	for _, c := range slices.Clone(n.conns) {
 		for _, s := range []*stream{c.out, c.in} {
@@ -243,7 +244,8 @@ func (n *Net) wakeDialsLocked() {
 	n.changed = make(chan struct{})
 }
 
-// forgetLocked drops a connection that neither end holds any more.
+// forgetLocked removes a connection from the network and frees its ephemeral port, once both ends
+// are closed.
 func (n *Net) forgetLocked(c *conn) {
 	if !c.closed || !c.peer.closed {
 		return
@@ -270,8 +272,8 @@ func (n *Net) routeLocked(from, to netip.Addr) *route {
 	return w
 }
 
-// randFor gives each way its own sequence, so that the losses of one do not
-// depend on how goroutines that use another are scheduled.
+// randFor returns a separate random sequence for each route, so that the losses on one route do not
+// depend on the scheduling of goroutines that use other routes.
 func (n *Net) randFor(k [2]netip.Addr) *rand.Rand {
 	h := fnv.New64a()
 	b, _ := k[0].MarshalBinary() // never fails

@@ -8,28 +8,28 @@ import (
 	"time"
 )
 
-// A segment is what travels on a stream: bytes, FIN or RST.
+// A segment is the unit that travels on a stream: data, FIN or RST.
 type segment struct {
 	data []byte
-	due  time.Time // when it arrives, if the way is open then
+	due  time.Time // when the segment arrives, unless the route is blocked
 	fin  bool
 	rst  bool
 }
 
-// A stream is one direction of a connection. Bytes are first in flight, then
-// ready at the receiver, then read; size counts them until the news that they
-// were read has travelled back.
+// A stream is one direction of a connection. Written bytes are first in flight, then ready at the
+// receiver, and finally read. They count against the writer's buffer until the acknowledgement of
+// the read has travelled back.
 type stream struct {
 	to             *conn
 	route, reverse *route
 
-	inFlight []segment   // the first holds up the others: none overtakes another
+	inFlight []segment   // delivered strictly in order, so the first segment holds up the rest
 	timer    *time.Timer // set while the first segment in flight is not due
 	ready    bytes.Buffer
-	fin      bool // everything has arrived
+	fin      bool // FIN has arrived, after all the data
 
 	size int // bytes written and, as far as the writer knows, not read
-	read int // of these, bytes whose acknowledgement has not travelled back
+	read int // the part of size that has been read but not yet acknowledged
 
 	packets, lostPackets uint32 // see conn.PacketCounts
 
@@ -40,7 +40,8 @@ func newStream(n *Net, to *conn, way, back *route) *stream {
 	return &stream{to: to, route: way, reverse: back, arrived: sync.NewCond(&n.mu), writable: sync.NewCond(&n.mu)}
 }
 
-// sendLocked puts a segment on its way.
+// sendLocked queues a segment. Its arrival time reflects the route's rate limit, latency and packet
+// loss, and the throttling of both hosts.
 func (s *stream) sendLocked(g segment) {
 	sent := s.route.sender.next(s.route.reserveBandwidth(len(g.data)))
 	transit, losses := s.route.transit()
@@ -52,10 +53,11 @@ func (s *stream) sendLocked(g segment) {
 	s.pumpLocked()
 }
 
-// The first timeout after which Linux repeats a packet, and the longest.
+// minRetransmit and maxRetransmit are Linux's first and longest retransmission timeouts.
 const minRetransmit, maxRetransmit = 200 * time.Millisecond, 2 * time.Minute
 
-// transit draws how long a packet of a connection takes, with its repetitions, and how often it is lost.
+// transit randomly decides how often a connection's packet is lost. It returns the packet's total
+// travel time, including retransmissions, and the number of losses.
 func (w *route) transit() (total time.Duration, losses uint32) {
 	total = w.delay
 	for timeout := minRetransmit; timeout < maxRetransmit && w.losesPacket(); timeout *= 2 {
@@ -65,10 +67,12 @@ func (w *route) transit() (total time.Duration, losses uint32) {
 	return total, losses
 }
 
-// losesPacket draws nothing on a sound way, so that connections do not change which datagrams are lost.
+// losesPacket decides whether a connection's packet is lost. It draws no random number on a route
+// without packet loss, so that connection traffic does not change which datagrams are lost.
 func (w *route) losesPacket() bool { return w.packetLoss > 0 && w.rnd.Float64() < w.packetLoss }
 
-// reserveBandwidth returns when n more bytes have entered the way.
+// reserveBandwidth queues n bytes at the route's rate limit, and returns the time at which they
+// will have been sent.
 func (w *route) reserveBandwidth(n int) time.Time {
 	now := time.Now()
 	if w.rate == 0 || n == 0 {
@@ -81,12 +85,13 @@ func (w *route) reserveBandwidth(n int) time.Time {
 	return w.busyUntil
 }
 
-// drops reports whether a segment does not get through now.
+// drops reports whether the route currently drops the segment.
 func (w *route) drops(g segment) bool {
 	return w.blocked || w.maxSegment > 0 && len(g.data) > w.maxSegment
 }
 
-// pumpLocked lets everything arrive that is due and not blocked.
+// pumpLocked delivers the segments that are due, in order, and stops at the first segment that
+// cannot be delivered.
 func (s *stream) pumpLocked() {
 	now := time.Now()
 	for len(s.inFlight) > 0 {
@@ -95,29 +100,30 @@ func (s *stream) pumpLocked() {
 			s.wakeIn(wait)
 			break
 		}
+		// A rejecting firewall resets the sender's end.
 		if s.route.blocked && s.route.rejects && !g.rst {
 			s.to.peer.abortLocked()
 			break
 		}
 		if s.route.drops(g) && !g.rst {
-			break // TCP would repeat it until it arrives
+			break // keep the segment, as TCP would retransmit it until it arrives
 		}
 		if !s.arriveLocked(g) {
 			break
 		}
-		if len(s.inFlight) > 0 { // a reset in answer may have emptied it
+		if len(s.inFlight) > 0 { // the receiver may have answered with RST, which empties the queue
 			s.inFlight = s.inFlight[1:]
 		}
 	}
 	s.arrived.Broadcast()
 }
 
-// arriveLocked hands one segment to the receiver. False means that no noticed, so the segment
-// is to be repeated.
+// arriveLocked delivers one segment to the receiver. It returns false if the segment must be
+// retransmitted, because the receiver is closed and its RST cannot get back.
 func (s *stream) arriveLocked(g segment) bool {
 	switch {
 	case g.rst:
-		if !s.route.blocked { // RST is not repeated: a dropped one is lost
+		if !s.route.blocked { // an RST is not retransmitted, so a blocked route loses it
 			s.to.abortLocked()
 		}
 	case g.fin:
@@ -132,10 +138,10 @@ func (s *stream) arriveLocked(g segment) bool {
 	return true
 }
 
-// wakeIn pumps again when the first segment is due.
+// wakeIn schedules a call of pumpLocked after d.
 func (s *stream) wakeIn(d time.Duration) {
 	if s.timer != nil {
-		s.timer.Reset(d) // a reset may be due before the bytes it replaced
+		s.timer.Reset(d) // an RST may be due earlier than the data that it replaced
 		return
 	}
 	mu := s.arrived.L
@@ -147,8 +153,9 @@ func (s *stream) wakeIn(d time.Duration) {
 	})
 }
 
-// releaseLocked gives the writer the room of bytes that were read, if the
-// acknowledgement gets through. It takes no time: only data is delayed.
+// releaseLocked acknowledges the bytes that have been read, which frees space in the writer's
+// buffer. It does nothing while the reverse route is blocked. Acknowledgements take no time; only
+// data is delayed.
 func (s *stream) releaseLocked() {
 	if s.reverse.blocked || s.read == 0 {
 		return
@@ -158,17 +165,18 @@ func (s *stream) releaseLocked() {
 	s.writable.Broadcast()
 }
 
-// probeLocked is the probe of a writer that waits for room: a receiver that is
-// gone answers it with RST.
+// probeLocked simulates TCP's zero-window probe from a writer whose buffer is full. If the receiver
+// is closed, it answers with RST.
 func (s *stream) probeLocked() {
 	if s.size >= Buffer && s.to.gone() && !s.route.blocked && !s.reverse.blocked {
 		s.to.resetPeerLocked()
 	}
 }
 
-// discardLocked drops everything that was not read.
+// discardLocked drops all bytes that have not been read.
 func (s *stream) discardLocked() {
 	s.inFlight = nil
 	s.ready.Reset()
-	s.fin = false // else the reader would take the rest for complete
+	// otherwise the reader would mistake the truncated stream for a complete one
+	s.fin = false
 }

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// A throttle is a CPU quota of a host. The zero value is none.
+// A throttle is a host's CPU quota. The zero value means no quota.
 type throttle struct {
 	since        time.Time
 	runs, period time.Duration
 }
 
-// next returns the first moment from t on at which the host runs.
+// next returns the earliest time, at or after t, at which the host is running.
 func (q *throttle) next(t time.Time) time.Time {
 	if q.period == 0 {
 		return t
@@ -25,9 +25,10 @@ func (q *throttle) next(t time.Time) time.Time {
 	return t.Add(q.period - phase)
 }
 
-// Throttle imitates a host that runs only at the beginning of each period, from now on. A period of 0 ends that.
-// Goroutines cannot be stopped, so its connections with other hosts carry nothing in between, and Host.Stall tells
-// its processes how late their timers would be.
+// Throttle simulates a CPU quota under which a host runs only for the duration runs at the start of
+// each period. A period of 0 removes the quota. Goroutines cannot be paused, so instead the host's
+// connections to other hosts carry no data for the rest of each period, and Host.Stall reports how
+// late its timers would fire.
 func (n *Net) Throttle(addr netip.Addr, runs, period time.Duration) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -41,7 +42,8 @@ func (n *Net) throttleLocked(addr netip.Addr) *throttle {
 	return n.throttles[addr]
 }
 
-// Stall returns for how long the process would not run from now on, because of Throttle.
+// Stall returns how long Net.Throttle would keep the process from running, starting from the
+// present time.
 func (h *Host) Stall() time.Duration {
 	n := h.n
 	n.mu.Lock()
@@ -49,5 +51,6 @@ func (h *Host) Stall() time.Duration {
 	return time.Until(n.throttleLocked(h.m.addr).next(time.Now()))
 }
 
-// Stall is that of Host.
+// Stall returns how long Net.Throttle would keep the process from running, starting from the
+// present time.
 func (e *Edge) Stall() time.Duration { return e.h.Stall() }
