@@ -19,7 +19,7 @@ type Node struct {
 	channels Channels
 }
 
-type ownHandle = node.OwnHandle
+type ownHandle = node.NodeHandle
 
 // Open reads the configuration, opens the listeners and joins the cluster. The node runs until ctx
 // is done or Close is called. If the ccf files are invalid, the error lists every problem with its
@@ -231,7 +231,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) { return n.n.
 
 // Incomplete returns an error that describes what keeps the mesh in st from being complete with at
 // least the given number of nodes. It returns nil if nothing is missing.
-func Incomplete(st cache.MeshStatus, nodes int) error { return node.Incomplete(st, nodes) }
+func Incomplete(st cache.MeshStatus, nodes int) error { return node.IncompleteError(st, nodes) }
 
 // ProbeRemote tests the connection to a remote tier, by connecting as a node would. It returns the
 // master servers from which invalidations arrive, or the reason for the failure. It waits at most

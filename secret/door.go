@@ -41,7 +41,7 @@ type Door struct {
 	fixed     *[sha256.Size]byte
 	now       func() time.Time
 	passwords atomic.Pointer[passwordHashes]
-	guesses   netconn.Guesses
+	guesses   netconn.PasswordGuesses
 }
 
 // passwordHashes holds the hashes of the current passwords. Comparing hashes does not reveal the

@@ -95,7 +95,7 @@ func (r largeRun) check(t *testing.T, f *fullCache, c largeCase) {
 
 func TestLargeOutcomesAreJudged(t *testing.T) {
 	queue, cache, container := largeRun{"noeviction", 128, 1, ""}, largeRun{"volatile-lru", 128, 1, ""}, largeRun{"volatile-lru", 512, 1, "cgroup"}
-	full, noRoom := errors.New("OOM command not allowed"), wire.NoRoomToWork(1)
+	full, noRoom := errors.New("OOM command not allowed"), wire.NoWorkingMemory(1)
 	for _, x := range []struct {
 		run      largeRun
 		request  string

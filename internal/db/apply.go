@@ -136,9 +136,9 @@ func (w *Write) setTTL(c *cache.Command) cache.Reply {
 	return cache.Reply{Found: true, Stamp: w.at.Entry.Stamp()}
 }
 
-// Renew sets the key's TTL from attr, if the key holds a string or a collection. If it returns
+// SetTTL sets the key's TTL from attr, if the key holds a string or a collection. If it returns
 // false, nothing has changed and the caller must use Apply.
-func (w *Write) Renew(attr *cache.Attributes) (done bool) {
+func (w *Write) SetTTL(attr *cache.Attributes) (done bool) {
 	if !w.heldByAllReplicas() || (w.at.Entry.Form() != cache.FormBytes && w.at.Entry.Form() != cache.FormCollection) {
 		return false
 	}
@@ -287,7 +287,7 @@ func (d *DB) sweep(op cache.Op, name string, stamp cache.Stamp, keep bool) (coun
 		if keep {
 			dropped = append(dropped, *rec)
 		}
-		if op == cache.RemoveTag && rec.Shared && d.table.Stored().Lacks(rec.Key, rec.Stamp.Time) {
+		if op == cache.RemoveTag && rec.Shared && d.table.TierPosition().Lacks(rec.Key, rec.Stamp.Time) {
 			// The tier may have an older version without the tag, which must stay hidden.
 			return store.Tombstone
 		}

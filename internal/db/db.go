@@ -40,8 +40,8 @@ type Log interface {
 	Announce(region, key, note string)
 	// IsSendingFullSync reports whether this host is sending a full sync to a replica.
 	IsSendingFullSync() bool
-	// CopiesAreEqual reports whether every host holds only data that came through the log.
-	CopiesAreEqual() bool
+	// ReplicasAreEqual reports whether every host holds only data that came through the log.
+	ReplicasAreEqual() bool
 }
 
 // Files writes changes to disk. It is implemented by persist.Journal.
@@ -109,9 +109,9 @@ func (d *DB) Tx() *Tx {
 	return d.config.Tx
 }
 
-// Complete reports whether memory holds all keys, that is, there is no tier. A collection is then
+// HasAllKeys reports whether memory holds all keys, that is, there is no tier. A collection is then
 // limited only by memory, and a string by changelog.MaxString.
-func (d *DB) Complete() bool { return !d.tiered.Load() }
+func (d *DB) HasAllKeys() bool { return !d.tiered.Load() }
 
 // Sweeping reports whether a removal of many keys is in progress. The log shows such a removal only
 // after it has finished.
@@ -160,7 +160,7 @@ func (d *DB) check(c *cache.Command) error {
 // journal.Source, so that the log need not carry the value.
 func (d *DB) CopiesFrom(other *DB, v *cache.Value) bool {
 	alike := d.keys.Copies == other.keys.Copies && d.keys.Shared == other.keys.Shared
-	return alike && d.Complete() && other.Complete() && v.Size() >= minPatched && v.Form != cache.FormHash
+	return alike && d.HasAllKeys() && other.HasAllKeys() && v.Size() >= minPatched && v.Form != cache.FormHash
 }
 
 // Source returns a put value that refers to the element e of this database, for copying e to

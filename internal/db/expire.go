@@ -46,14 +46,14 @@ func (w *Write) expire(now int64, fields int) {
 		// This host may remove the key on its own. It logs the removal only for a full sync in
 		// progress.
 		w.noteExpiry(now)
-		logged := w.db.isSendingFullSync() && e.IsShared() && !w.db.table.Unwritten(e) && w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
+		logged := w.db.isSendingFullSync() && e.IsShared() && !w.db.table.Unwritten(e) && w.db.table.IfMayEvict(func() { w.evict(cache.Expired, idleHeat) })
 		if !logged {
 			w.dropUnlogged(cache.Expired, 0)
 		}
 		return
 	// The key is idle. Only the primary may remove it, and on replicas it stays live.
 	default:
-		removed := w.db.table.Decide(func() { w.evict(cache.Expired, idleHeat) })
+		removed := w.db.table.IfMayEvict(func() { w.evict(cache.Expired, idleHeat) })
 		if removed {
 			w.noteExpiry(now)
 			return
@@ -169,9 +169,9 @@ func (d *DB) Evicted(rec store.Record, version cache.Stamp) {
 	d.watchers.NotifyGone(cache.Evicted, rec.Key, rec.Stamp)
 }
 
-// Outdate evicts the key on all replicas if it still has the given version, because a tier has a
+// EvictOutdated evicts the key on all replicas if it still has the given version, because a tier has a
 // newer one. It must be called on the primary.
-func (d *DB) Outdate(now int64, key string, version cache.Stamp) {
+func (d *DB) EvictOutdated(now int64, key string, version cache.Stamp) {
 	w := d.lock(key, cache.Application)
 	defer w.unlock()
 	w.by.Now = now

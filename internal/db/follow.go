@@ -206,12 +206,12 @@ func (d *DB) Reset() {
 	d.keys.DropParts()
 	d.partial.dropped.Store(false)
 	d.partial.inFullSync.Store(true)
-	d.watchers.Doubt()
+	d.watchers.SendMissed()
 }
 
 // BeginImport must be called before the first record of a full sync. It tells watchers that they
 // have missed events, which matters for those added since Reset.
-func (d *DB) BeginImport() { d.watchers.Doubt() }
+func (d *DB) BeginImport() { d.watchers.SendMissed() }
 
 // Import stores one record of a full sync. Nothing is written to the files.
 func (d *DB) Import(now int64, kind byte, c *cache.Change) error {

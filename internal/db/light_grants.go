@@ -26,7 +26,7 @@ func (d *DB) Grant(now int64, key string, most int, send func(expires int64, rec
 	var records grantRecords
 	var expires int64
 	switch {
-	case !found && !d.Complete(): // A tier may have the key, so its absence cannot be granted.
+	case !found && !d.HasAllKeys(): // A tier may have the key, so its absence cannot be granted.
 		return
 	case !found:
 	// A key with an idle timeout is not granted, because reads on the light host would not reset

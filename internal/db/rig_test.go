@@ -531,6 +531,6 @@ func lasting(d time.Duration) *cache.Attributes {
 	return &cache.Attributes{Lateral: true, Spool: true, MaxLife: d, MaxIdle: -1}
 }
 
-func (logOf) CopiesAreEqual() bool { return true }
+func (logOf) ReplicasAreEqual() bool { return true }
 
 func (logOf) Announce(_, _, _ string) {}

@@ -25,7 +25,7 @@ func (d *DB) LogWholeUpTo(time uint64) { d.wholeUpTo.Raise(time) }
 // othersMayLack reports whether some replica may have evicted the key, and so could not apply an
 // effect to it.
 func (w *Write) othersMayLack() bool {
-	return w.db.table.Stored() != nil && w.at.Live() && w.at.Entry.ChangedAt() <= w.db.wholeUpTo.Load()
+	return w.db.table.TierPosition() != nil && w.at.Live() && w.at.Entry.ChangedAt() <= w.db.wholeUpTo.Load()
 }
 
 // tombstoneExpired replaces an expired value with a tombstone, because the value has not been

@@ -209,7 +209,7 @@ func (w *Write) finishEffect(form cache.Form) {
 }
 
 // Moves reports whether a Patch to this length would have to copy the whole string.
-func (w *Write) Moves(length int) bool { return w.at.Moves(length) }
+func (w *Write) Moves(length int) bool { return w.at.PatchNeedsCopy(length) }
 
 // appendSpans appends to patch the bytes of value that lie within spans. A negative span offset
 // counts back from length.
@@ -278,7 +278,7 @@ func (w *Write) finishPut(how cache.Value) {
 // still needed if there is a tier, a load in progress, or a host that may hold a value of its own.
 func (w *Write) removesNothing() bool {
 	log := w.db.config.Log
-	return w.by.SkipsAbsent && w.at.Absent() && !w.notifyReader && w.db.Complete() && log != nil && log.CopiesAreEqual()
+	return w.by.SkipsAbsent && w.at.Absent() && !w.notifyReader && w.db.HasAllKeys() && log != nil && log.ReplicasAreEqual()
 }
 
 // remove removes the key, as a change that originates on this host, and returns the removal's
@@ -324,9 +324,9 @@ func (w *Write) attributes(attr *cache.Attributes, stamp cache.Stamp) *cache.Att
 func (w *Write) keptAttributes() *cache.Attributes {
 	attrs, attr := w.db.attrs, w.entryAttributes()
 	switch {
-	case attr == attrs.Kept, attr.Eternal, store.SameLife(attr, attrs.Default):
+	case attr == attrs.Kept, attr.Eternal, store.SameTTL(attr, attrs.Default):
 		return attrs.Kept
-	case attr.LifeFrom > cache.OwnLife && attr.Written.IsZero() && store.SameApartFromLife(attr, attrs.Default):
+	case attr.LifeFrom > cache.OwnLife && attr.Written.IsZero() && store.SameApartFromTTL(attr, attrs.Default):
 		return attr
 	}
 	return attrs.Default.WithLife(&cache.Element{Attr: attr, Stamp: w.at.Entry.Stamp()})

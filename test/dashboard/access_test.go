@@ -170,7 +170,7 @@ var servedAt = regexp.MustCompile(`"serving HTTP" addr=(\S+)`)
 func (l *live) httpDoor() *door {
 	l.t.Helper()
 	d := &door{t: l.t}
-	if _, ok := loopback.Until(l.t.Context(), maxWait, 10*time.Millisecond, func() bool {
+	if _, ok := loopback.PollUntil(l.t.Context(), maxWait, 10*time.Millisecond, func() bool {
 		b, err := os.ReadFile(l.Procs[0].LogFile())
 		if m := servedAt.FindSubmatch(b); err == nil && m != nil {
 			d.addr = string(m[1])

@@ -342,7 +342,7 @@ func actions(t *testing.T, l *live, p *tab, _ *door) {
 	p.wait(`document.querySelector("#confirm").open`)
 	p.run(`document.querySelector("#confirm-yes").click()`)
 	p.wait(`document.querySelector("#keys-said").textContent.includes("4c1f00 was removed")`)
-	if _, ok := loopback.Until(t.Context(), maxWait, 10e6, func() bool { return l.Procs[2].Holds(t.Context(), "SessionCache", "4c1f00", "") }); !ok {
+	if _, ok := loopback.PollUntil(t.Context(), maxWait, 10e6, func() bool { return l.Procs[2].Holds(t.Context(), "SessionCache", "4c1f00", "") }); !ok {
 		t.Error("the other host holds it still")
 	}
 	p.run(`document.querySelector("#verify").click(); document.querySelector("#confirm-yes").click()`)

@@ -94,7 +94,7 @@ func TestDashboardJCS(t *testing.T) {
 	p.open(d.url()+"#mesh", 1280, 900, false, false)
 	p.wait(`["jcs-1.3", "out", "` + net.Hosts[1].Addr.String() + `"].every(w => document.querySelector("#java").innerText.includes(w))`)
 	// JCS sends by a queue, and what it is told to put before it has dialled us goes nowhere.
-	if _, ok := loopback.Until(t.Context(), maxWait, 10*time.Millisecond, func() (found bool) {
+	if _, ok := loopback.PollUntil(t.Context(), maxWait, 10*time.Millisecond, func() (found bool) {
 		ask("put alpha s:answer i:42")
 		list(p, "alpha", "is", "answer")
 		err := p.eval(`new Promise(done => setTimeout(() => done(document.querySelectorAll("#keys-list button").length === 1), 300))`, &found)

@@ -81,7 +81,7 @@ func newLive(t *testing.T, network, hosts int, secured bool) *live {
 	for _, p := range l.Procs {
 		l.start(p)
 	}
-	if _, ok := loopback.Until(t.Context(), maxWait, 200*time.Millisecond, func() bool { return l.Report(t.Context()).Complete }); !ok {
+	if _, ok := loopback.PollUntil(t.Context(), maxWait, 200*time.Millisecond, func() bool { return l.Report(t.Context()).Complete }); !ok {
 		for _, p := range l.Procs {
 			t.Logf("%s: %s", p.Name(), p.Tail())
 		}
@@ -142,7 +142,7 @@ func (d *door) open() {
 	d.t.Helper()
 	var ln net.Listener
 	// The port may still be held by a connection that is ending.
-	if _, ok := loopback.Until(d.t.Context(), maxWait, 10*time.Millisecond, func() (ok bool) {
+	if _, ok := loopback.PollUntil(d.t.Context(), maxWait, 10*time.Millisecond, func() (ok bool) {
 		var err error
 		ln, err = net.Listen("tcp", d.addr)
 		return err == nil

@@ -132,8 +132,8 @@ func dirName(dir string) string {
 	return filepath.Base(abs)
 }
 
-// Named parses --service arguments of the form NAME=FILE,FILE.
-func Named(args []string) ([]Set, error) {
+// ParseServiceArgs parses --service arguments of the form NAME=FILE,FILE.
+func ParseServiceArgs(args []string) ([]Set, error) {
 	var out []Set
 	for _, a := range args {
 		name, list, ok := strings.Cut(a, "=")
@@ -174,7 +174,7 @@ func Endpoints(c *ccf.Config) []ccf.Auxiliary {
 	return slices.DeleteFunc(slices.Clone(c.Auxiliaries), func(a ccf.Auxiliary) bool { return a.Lateral == nil })
 }
 
-// Linking returns the endpoints that connect to peers, that is, all that are not standalone.
-func Linking(c *ccf.Config) []ccf.Auxiliary {
+// LinkingEndpoints returns the endpoints that connect to peers, that is, all that are not standalone.
+func LinkingEndpoints(c *ccf.Config) []ccf.Auxiliary {
 	return slices.DeleteFunc(Endpoints(c), func(a ccf.Auxiliary) bool { return a.Lateral.Standalone })
 }

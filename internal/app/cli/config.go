@@ -50,7 +50,7 @@ func (h *hostFiles) services() ([]preflight.Service, error) {
 	if len(h.Paths)+len(h.Service) == 0 {
 		return finder.OfHost(), nil
 	}
-	more, err := ccffiles.Named(h.Service)
+	more, err := ccffiles.ParseServiceArgs(h.Service)
 	if err != nil {
 		return nil, err
 	}

@@ -114,7 +114,7 @@ func (m *localMember) useInvitedEndpoint() bool {
 	if m.explicitConfig && m.node == nil {
 		return false
 	}
-	server, found := preflight.Finder{Parse: RunOptions, Locator: m.Locator}.Behind(m.node)
+	server, found := preflight.Finder{Parse: RunOptions, Locator: m.Locator}.AtSocket(m.node)
 	if !found || !server.Invited {
 		return false
 	}

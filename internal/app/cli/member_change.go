@@ -180,7 +180,7 @@ func (m *localMember) server() (preflight.Service, bool) {
 	case m.explicitConfig && m.node == nil:
 		return preflight.Service{}, false
 	}
-	return finder.Behind(m.node)
+	return finder.AtSocket(m.node)
 }
 
 // checkStart returns an error if the server could not start with the current files, because of a
@@ -199,7 +199,7 @@ func (m *localMember) checkStart() error {
 			return &console.Problem{Saw: f.File + ": " + f.Saw, Why: "the server would not start; nothing was changed", Do: f.Do}
 		}
 	}
-	for _, a := range ccffiles.Linking(server.Config) {
+	for _, a := range ccffiles.LinkingEndpoints(server.Config) {
 		if l := a.Lateral; !listensOn(&m.status, l.TcpListenerPort) && m.isPortTaken(l.TcpListenerHost, l.TcpListenerPort) {
 			return portTakenProblem(l.TcpListenerPort, "stop that program, or choose another port with --mesh-port")
 		}

@@ -64,7 +64,7 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 				uses = append(uses, portUse{v.Name, l.API, "tcp", cmp.Or(l.Host, "*"), l.Port, clientUses[l.API], l.At})
 			}
 		}
-		for _, a := range ccffiles.Linking(v.Config) {
+		for _, a := range ccffiles.LinkingEndpoints(v.Config) {
 			uses = append(uses, portsOf(v.Name, a)...)
 		}
 	}

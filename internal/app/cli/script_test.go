@@ -136,7 +136,7 @@ func status(ts *testscript.TestScript, neg bool, args []string) {
 func await(ts *testscript.TestScript, neg bool, args []string) {
 	pattern, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	if _, ok := loopback.Until(context.Background(), time.Minute, 100*time.Millisecond, func() bool {
+	if _, ok := loopback.PollUntil(context.Background(), time.Minute, 100*time.Millisecond, func() bool {
 		err = ts.Exec(args[1], args[2:]...)
 		return pattern.MatchString(ts.ReadFile("stdout")) != neg
 	}); !ok {

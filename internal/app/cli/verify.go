@@ -159,7 +159,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 		s.Hint("do", "give all hosts the same settings and restart those that changed; a repair does not last before that")
 		return
 	}
-	arg := textfmt.Number(r.Region)
+	arg := textfmt.DatabaseNumber(r.Region)
 	s.Hint("do", "lateral verify "+arg+" --repair repairs them; lateral why "+arg+" KEY explains one key")
 }
 

@@ -36,7 +36,7 @@ func (n *Node) maxStampLead() (d time.Duration) {
 // a clock that is known to be correct. Stamps in the replication log are never rewritten, so the
 // clock cannot be moved back before them.
 func (n *Node) mayRewind(now, by int64) bool {
-	if o := n.Replicator(); o != nil && o.HasViews() && (o.Acts() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
+	if o := n.Replicator(); o != nil && o.HasView() && (o.IsActivePrimary() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
 		return false
 	}
 	if n.local.Time.IsDetached() {
@@ -103,7 +103,7 @@ func (n *Node) isAllOrdered() bool {
 // a database.
 func (n *Node) restartStamps(now int64) {
 	n.local.Clock.Restart(now)
-	if o := n.Replicator(); o != nil && o.HasViews() {
+	if o := n.Replicator(); o != nil && o.HasView() {
 		n.local.Clock.Reached(n.dbs.Newest.Load() + 1)
 	}
 }

@@ -11,5 +11,5 @@ import (
 // It is called only in a region that has a stable time, and therefore exactly one endpoint.
 func (m *memoryEngine) renews(writer cache.NodeID) bool {
 	peers := m.endpoints[0].mesh
-	return m.replicator == nil && peers.MemberList().DropsByAge() && peers.MemberList().Owns(writer)
+	return m.replicator == nil && peers.MemberList().DropsByAge() && peers.MemberList().RewritesFor(writer)
 }

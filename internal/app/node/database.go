@@ -42,7 +42,7 @@ func (m *memoryEngine) configureTable(name string, c *store.Config) {
 		c.Seed = xxh3.HashString("lateral keys " + e.Net.Cluster() + " " + name)
 	}
 	if m.isLight() {
-		m.localDB.CompleteLightTable(name, c)
+		m.localDB.ConfigureLightTable(name, c)
 		return
 	}
 	if !c.HasCopies {
@@ -103,7 +103,7 @@ func (m *memoryEngine) updateMergingPeer() {
 	m.mergingPeerMu.Lock()
 	defer m.mergingPeerMu.Unlock()
 	e := m.endpoints[0]
-	peer := e.mesh.Merger(m.Region.Name())
+	peer := e.mesh.MergingMember(m.Region.Name())
 	if e.Java != nil {
 		peer = cmp.Or(peer, e.Java.Links.Sharer(m.Region.Name(), m.forJava.Load()))
 	}
@@ -141,7 +141,7 @@ func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
 	case m.replicator != nil && c.Attr != nil && !c.Attr.Lateral:
 		return false
 	}
-	return !m.hasMergingPeer() || (m.db.Complete() && m.tooLargeForPeers(c))
+	return !m.hasMergingPeer() || (m.db.HasAllKeys() && m.tooLargeForPeers(c))
 }
 
 // tooLargeForPeers reports whether a write affects a value that is too large for any merging peer
@@ -274,7 +274,7 @@ type databaseLog struct {
 // Append adds a change to the replication log. If there are merging peers, it also adds the change
 // to the mesh's log, which those peers read.
 func (l databaseLog) Append(c *cache.Change, record string) {
-	l.m.n.dbs.NoteOrdered(&c.Element)
+	l.m.n.dbs.ObserveStamp(&c.Element)
 	l.Replicator.Executor.Append(c, record)
 	if c.Op == cache.Put {
 		l.m.n.dbs.Coverage.Raise(c.Element.Stamp)
@@ -289,4 +289,4 @@ func (l databaseLog) Announce(region, key, note string) {
 	l.Replicator.Grants.Announce(region, key, note)
 }
 func (l databaseLog) IsSendingFullSync() bool { return l.Replicator.Lead.IsSendingFullSync() }
-func (l databaseLog) CopiesAreEqual() bool    { return l.Replicator.CopiesAreEqual() }
+func (l databaseLog) ReplicasAreEqual() bool  { return l.Replicator.CopiesAreEqual() }

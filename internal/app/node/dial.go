@@ -27,12 +27,12 @@ func (e *endpoint) MayDial(ctx context.Context, addr string) error {
 		return nil
 	}
 	if e.Java != nil && slices.Contains(e.c.TcpServers, addr) {
-		if err := e.Java.Links.Probe(ctx, addr); !errors.Is(err, link.ErrUnspoken) {
+		if err := e.Java.Links.Probe(ctx, addr); !errors.Is(err, link.ErrJavaNotEnabled) {
 			return err
 		}
 	}
 	err := e.prober.Probe(ctx, addr)
-	if errors.Is(err, link.ErrUnspoken) && !e.expectsJava() {
+	if errors.Is(err, link.ErrJavaNotEnabled) && !e.expectsJava() {
 		return errNoResponse
 	}
 	return err
@@ -42,13 +42,13 @@ func (e *endpoint) expectsJava() bool {
 	return e.Java != nil || !e.c.Secured() || len(e.c.TcpServers) > 0
 }
 
-// errNoResponse replaces link.ErrUnspoken, whose text mentions Java nodes, where none is expected,
+// errNoResponse replaces link.ErrJavaNotEnabled, whose text mentions Java nodes, where none is expected,
 // as in a cluster formed by invitation.
 var errNoResponse = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
 
 // JavaNode reports whether the member with these addresses has turned out to be a Java node.
 func (e *endpoint) JavaNode(addrs []string) bool {
-	return e.Java != nil && len(addrs) == 1 && e.Java.Links.Java(addrs[0])
+	return e.Java != nil && len(addrs) == 1 && e.Java.Links.IsJavaAddr(addrs[0])
 }
 
 // RefusedAt tells the replicator that a dial reached a process at addr, but was then rejected or

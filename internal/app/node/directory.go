@@ -137,7 +137,7 @@ func (d meshDirectory) Unreachable(addr string, reason error) { d.Refresh() }
 // keep serving the data.
 func (e *endpoint) unidentified() string {
 	for _, address := range e.hosts.Required() {
-		if e.mesh.Dialer().Led(address) == mesh.NotYet {
+		if e.mesh.Dialer().DialOutcome(address) == mesh.OutcomeUnknown {
 			return address
 		}
 	}

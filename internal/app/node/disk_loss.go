@@ -49,7 +49,7 @@ func (m *memoryEngine) checkDiskLoss() error {
 func (m *memoryEngine) reconcileDiskLoss() {
 	state := m.diskLoss.Load()
 	switch {
-	case state == noLoss || !m.replicator.Acts():
+	case state == noLoss || !m.replicator.IsActivePrimary():
 	case state == lossHandedOver:
 		m.diskLoss.Store(noLoss)
 	case state == lossFound:

@@ -49,7 +49,7 @@ func (m *memoryEngine) isPinned(key string, attr *cache.Attributes) bool {
 	if !m.diskProtection().Covers(attr) || m.isReplica() {
 		return false
 	}
-	return !slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.Takes(key) })
+	return !slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.CanStore(key) })
 }
 
 var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySize), does not keep up, or does not work", cache.ErrMemory)

@@ -75,7 +75,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	self := discovery.Self{ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
 		PID: n.local.PID, Port: port, AdvertiseHost: e.c.AdvertiseHost, Receive: e.Net.Listener != nil && !e.isLightPeer()}
 	// Add the JCS protocol, if the settings allow Java nodes as peers.
-	if javanodes.Spoken(e.c) {
+	if javanodes.Enabled(e.c) {
 		e.Java = javanodes.Open(&e.Net, javanodes.Regions{All: e.javaRegions, Find: e.javaRegion, Changed: n.updateMergingPeers}, a, id, port)
 	}
 	if e.Java == nil && e.c.ListenOnly {
@@ -88,7 +88,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	dc.Rejected, dc.AllowPlain = e.Net.Reject, e.Net.Auth.Optional()
 	dc.Resolver, _ = n.local.Network.(discovery.Resolver) // a simulated network has its own DNS
 	if e.Java != nil {
-		dc.Also, dc.Alien = e.Java.Also, e.Java.Hear
+		dc.JCSMessages, dc.Alien = e.Java.Datagrams, e.Java.HandleDatagram
 	}
 	if e.isOrdered() {
 		dc.Hint = func(addr string) { e.mesh.Dialer().Hint(addr) }
@@ -99,7 +99,7 @@ func (n *Node) openEndpoint(a ccf.Auxiliary) (*endpoint, error) {
 	}
 	e.Net.Discoverer = discovery.New(dc)
 	e.Net.Discoverer.Suggest(e.hosts.Required())
-	e.Net.Doubt = &mesh.OutageTracker{Directory: meshDirectory{e.Net.Discoverer, e}, Settle: e.c.HeartbeatInterval}
+	e.Net.Outages = &mesh.OutageTracker{Directory: meshDirectory{e.Net.Discoverer, e}, Settle: e.c.HeartbeatInterval}
 	e.log = changelog.New(n.local.Clock.Node, int(e.c.LogBytes))
 	mc := e.meshConfig(id)
 	e.mesh = mesh.New(mc)
@@ -156,12 +156,12 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 	n, c := e.n, e.c
 	mc := mesh.Config{Message: n.channels.deliver, ID: id, Node: n.local.Clock.Node, Cluster: e.Net.Cluster(), Host: n.local.Host, Service: n.local.Service, Endpoint: e.name,
 		PID: n.local.PID, Advertise: e.Net.Advertise(), Receive: c.Receive, Siblings: n.siblings(e.name), Listener: e.Net.Listener, Dial: e.Net.Dial,
-		Log: e.log, Directory: e.Net.Doubt, Regions: e.regions, Region: e.region, Offered: e.createOffered,
+		Log: e.log, Directory: e.Net.Outages, Regions: e.regions, Region: e.region, Offered: e.createOffered,
 		Started: n.local.Started, Heartbeat: c.HeartbeatInterval, LinkTimeout: c.LinkTimeout, OpenTimeout: c.OpenTimeOut,
 		Clock: &n.local.Clock, MaxSkew: c.MaxClockSkew, Now: n.local.Wall, HeardClock: n.receiveClock, Logger: n.local.Log.With("endpoint", e.name)}
 	// Java nodes connect to the same listener, so the mesh passes their connections on.
 	if e.Java != nil {
-		mc.Other, mc.Followed = e.Java.Serve, func() bool { return e.Java.Links.Any() }
+		mc.Other, mc.Followed = e.Java.Serve, func() bool { return e.Java.Links.HasPeers() }
 	}
 	if c.ListenOnly {
 		mc.Listener, mc.Receive = nil, false // the listener of the JCS protocol accepts the connections
@@ -176,12 +176,12 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Shared = &n.local.Time
 	}
 	mc.Rejected, mc.Refused, mc.MemoryChanged = e.Net.Reject, e.RefusedAt, n.local.Limiter.Wake
-	mc.Refuse, mc.Linking, mc.Question = e.Net.Auth.RefuseLink, e.beforeLink, link.Question
+	mc.Refuse, mc.Linking, mc.Question = e.Net.Auth.RefuseLink, e.beforeLink, link.ProbeFrame
 	mc.Keys, mc.Rotates = e.keyCount, e.Net.Rotates()
 	mc.Settings = e.Settings().Bounded()
 	mc.NewID, mc.Rejoined = e.newID, e.rejoined
 	mc.Persists = n.persistence.store != nil
-	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, func() []string { return n.exact.InForce(&e.Net) }
+	mc.Exact, mc.ExactMessage, mc.InForce = e.exactNames(), e.receiveExact, func() []string { return n.exact.ActiveRegions(&e.Net) }
 	if e.Net.Group.IsValid() {
 		mc.Group = e.Net.Group.String()
 	}
@@ -190,7 +190,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 
 func (e *endpoint) repairConfig() repair.Config {
 	c := repair.Config{Unidentified: e.unidentified}
-	if network, ok := e.n.local.Network.(local.PromptNetwork); ok {
+	if network, ok := e.n.local.Network.(local.FastDiscoveryNetwork); ok {
 		c.Settle = network.DiscoveryTime()
 	}
 	if e.c.Standalone {

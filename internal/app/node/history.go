@@ -77,8 +77,8 @@ func (m historySource) Endpoints() (out []history.Endpoint) {
 		if e.hasOnlyDatabases() {
 			h.Stable = cache.StableStatus{Known: true}
 		}
-		h.Stalls = e.replicator != nil && e.replicator.Stalls.Stalls()
-		h.Apart, _ = e.Net.Apart()
+		h.Stalls = e.replicator != nil && e.replicator.Stalls.IsStalled()
+		h.Apart, _ = e.Net.IsolationReason()
 		for _, l := range v.Links {
 			h.Links = append(h.Links, e.historyLink(l))
 		}
@@ -90,7 +90,7 @@ func (m historySource) Endpoints() (out []history.Endpoint) {
 // hasOnlyDatabases reports whether all of the endpoint's regions are databases with a view, so that
 // none depends on the progress of mesh members.
 func (e *endpoint) hasOnlyDatabases() bool {
-	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.boundEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
+	return e.replicator != nil && e.replicator.HasView() && !slices.ContainsFunc(e.boundEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
 func (m historySource) Describe(l *history.Load) {

@@ -119,7 +119,7 @@ func (n *Node) holdRegions(names []string, remote bool) {
 	if o := n.Replicator(); o != nil && len(names) == 0 {
 		// Do not reopen in the middle of a group of changes: a region has no import marker while it
 		// is being cleared.
-		o.Executor.AwaitWhole()
+		o.Executor.AwaitGroupBoundary()
 	}
 	held := n.importedRegions(names, remote)
 	for _, r := range n.regions.all() {

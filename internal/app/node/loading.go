@@ -94,7 +94,7 @@ func loadingError(e engine) error {
 // cluster, or "". A node in this state knows no peer to wait for, but must not serve its empty
 // memory as if it were the cluster's data.
 func (n *Node) whyPartitioned() string {
-	if time.Since(n.local.Started) >= endpoints.Nameless {
+	if time.Since(n.local.Started) >= endpoints.UnresolvedPeersWait {
 		return ""
 	}
 	return strings.Join(n.partitionReasons(), "; ")
@@ -113,7 +113,7 @@ func (m *memoryEngine) LoadedNow() bool {
 // loadedUntil returns the time, in ms, until which the region may answer clients. It is 0 if the
 // region may not answer, and mesh.Always if there is no deadline.
 func (m *memoryEngine) loadedUntil() int64 {
-	if m.starting.Load() || m.heldByImport.Load() || m.Region.Table().Marked() || (m.replicator != nil && !m.replicator.Reads.Current()) {
+	if m.starting.Load() || m.heldByImport.Load() || m.Region.Table().Marked() || (m.replicator != nil && !m.replicator.Reads.HasLease()) {
 		return 0
 	}
 	until := int64(mesh.Always)

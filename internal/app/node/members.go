@@ -45,7 +45,7 @@ func (n *Node) Forget(member string) ([]cache.SilentMember, error) {
 	for _, e := range n.endpoints {
 		for _, h := range e.hosts.MissingHosts() {
 			byMemberID := slices.ContainsFunc(gone, func(s cache.SilentMember) bool { return s.ID == member && s.Name == h.Name+"."+e.name })
-			if !byMemberID && !e.hosts.IsCalled(h, member) {
+			if !byMemberID && !e.hosts.MatchesHost(h, member) {
 				continue
 			}
 			if err := e.hosts.RemoveListed(n.local.Life, h); err != nil {
@@ -88,7 +88,7 @@ func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 // may remove elements while this node is down. The peer may also have purged tombstones that are
 // newer than this node's previous run. In that case, restored elements cannot be distinguished from
 // removed ones. A peer that was connected before has kept the tombstones that this node is missing.
-func (e *endpoint) beforeLink(forgot map[string]mesh.Forgotten, meeting mesh.Meeting) {
+func (e *endpoint) beforeLink(forgot map[string]mesh.Forgotten, meeting mesh.LinkHistory) {
 	e.Net.Linkings.Add(1)
 	e.n.local.Linkings.Add(1)
 	e.Net.Rejections.Linked()
@@ -118,7 +118,7 @@ func (m *memoryEngine) followsViewLog() bool {
 // for the endpoint's data files, that is, there is a view and no persistent cache region.
 func (e *endpoint) ListsAllMembers() bool {
 	merges := func(m *memoryEngine) bool { return m.persists && m.replicator == nil }
-	return e.replicator != nil && e.replicator.HasViews() && !slices.ContainsFunc(e.boundEngines(), merges)
+	return e.replicator != nil && e.replicator.HasView() && !slices.ContainsFunc(e.boundEngines(), merges)
 }
 
 // storedMembers returns the peers whose data files may have to be merged with this node's.

@@ -196,7 +196,7 @@ func (m *memoryEngine) Outdated() string {
 		return ""
 	}
 	for _, e := range m.endpoints {
-		if name := e.mesh.Outdated(); name != "" {
+		if name := e.mesh.OutdatedPeer(); name != "" {
 			return name
 		}
 	}

@@ -102,7 +102,7 @@ type cacheView interface {
 var _ interface {
 	mesh.SessionRegion
 	repair.PersistentRegion
-	survey.Knower
+	survey.KeyInspector
 	fetch.Common
 	fetch.UseMerger
 	Forgot() uint64

@@ -46,7 +46,7 @@ func (m *memoryEngine) CheckMemory() error {
 	}
 	// Then check the memory limit of the whole node.
 	if m.replicator != nil {
-		return m.n.local.Limiter.CheckOrdered(m.Region.Table().Role())
+		return m.n.local.Limiter.CheckDatabaseWrite(m.Region.Table().Role())
 	}
 	return m.n.local.Limiter.Check(m.cached.Digest != nil)
 }
@@ -230,7 +230,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	if peer := l.FullPeer.Load(); peer != nil && !st.Refusing {
 		st.Refusing, st.Peer = true, *peer
 	}
-	if !l.Budget.AdmitCopy() && !st.Refusing {
+	if !l.Budget.AdmitForReplica() && !st.Refusing {
 		st.Full, st.Refusing, st.Peer = true, true, l.Smallest.Load().Host
 	}
 	st.RefusedLately = (st.Full || highest >= store.HalfFull) && n.local.Now()-l.RefusedAt.Load() < recentRefusalWindow.Milliseconds()
@@ -343,7 +343,7 @@ func (e *endpoint) sharesMemoryWith(peer string) bool {
 // countsAsReplica reports whether the named peer is an in-sync replica. Without a view, every peer
 // counts.
 func (e *endpoint) countsAsReplica(peer string) bool {
-	if e.replicator == nil || !e.replicator.HasViews() {
+	if e.replicator == nil || !e.replicator.HasView() {
 		return true
 	}
 	for _, h := range e.replicator.View().Hosts {

@@ -216,7 +216,7 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 // readHere runs a command on this node's data, without seeing a partly applied group of changes or
 // transaction.
 func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
-	x.replicator.Executor.AwaitWhole()
+	x.replicator.Executor.AwaitGroupBoundary()
 	// Skip the isolation for a write that stays on this node, and for a command that may wait for
 	// loading, which must not happen under the command lock.
 	if store.Writes(c.Op) || await {

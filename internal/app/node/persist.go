@@ -52,7 +52,7 @@ func (n *Node) openPersistence(maxMemory int64) {
 		queue = min(max(maxMemory/16, minPersistQueue), maxPersistQueue)
 	}
 	store := persist.New(persist.Config{FS: n.local.FS, Dir: n.local.DataDir(), Owner: n.local.Clock.Node, MaxQueue: int(queue), Now: n.local.Wall, Log: n.local.Log,
-		Spare: n.local.Limiter.Spare, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
+		Spare: n.local.Limiter.BacklogLimit, Notes: n.persistNotes, Stable: n.stable, Bytes: n.persistBytes, Snapshot: n.snapshot, Keeper: n.openFlushes()})
 	n.persistence = persistence{store: store, found: store.HasFiles()}
 }
 
@@ -95,7 +95,7 @@ func (n *Node) persistentEngines() []*memoryEngine {
 // keepsTombstones reports whether tombstones must be stored, because a backing tier or another node
 // may still hold keys that the region has removed.
 func (m *memoryEngine) keepsTombstones() bool {
-	return m.localDB.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.Single() || len(e.Repairer.Members()) > 0 })
+	return m.localDB.Backing() != nil || slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return !e.mesh.IsOnlyMember() || len(e.Repairer.Members()) > 0 })
 }
 
 func (n *Node) persistBytes() (sum int64) {

@@ -41,7 +41,7 @@ func (r restoreTarget) Restore(kind byte, c *cache.Change) error {
 		return err
 	}
 	if r.m.replicator != nil {
-		r.m.n.dbs.NoteOrdered(&c.Element)
+		r.m.n.dbs.ObserveStamp(&c.Element)
 		p := &r.m.n.persistence
 		p.newestOrdered = max(p.newestOrdered, changelog.TimeOf(&c.Element))
 	}

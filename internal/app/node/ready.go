@@ -77,7 +77,7 @@ func (n *Node) WaitReady(ctx context.Context) error {
 // because it may be partitioned from its cluster.
 func (n *Node) partitionReasons() (why []string) {
 	for _, e := range n.endpoints {
-		if w, served := e.Net.Apart(); w != "" && !served {
+		if w, served := e.Net.IsolationReason(); w != "" && !served {
 			why = append(why, w)
 		}
 	}

@@ -55,7 +55,7 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 		return "", nil, store.UseGet, true
 	}
 	if m.replicator != nil {
-		m.replicator.Executor.AwaitWhole()
+		m.replicator.Executor.AwaitGroupBoundary()
 	}
 	mark := m.tx.Mark()
 	bytes, held, result = m.Region.Read(now, key)
@@ -216,14 +216,14 @@ func (r *Region) Handle() Handle { return Handle{r} }
 // OfStore returns the region of a lateral.Store.
 func OfStore(s interface{ region() *Region }) *Region { return s.region() }
 
-// An OwnHandle is embedded in lateral.Node. It gives this module access to the Node without adding
+// An NodeHandle is embedded in lateral.Node. It gives this module access to the Node without adding
 // to the public API.
-type OwnHandle struct{ n *Node }
+type NodeHandle struct{ n *Node }
 
-func (h OwnHandle) node() *Node { return h.n }
+func (h NodeHandle) node() *Node { return h.n }
 
 // Handle returns the node's handle.
-func (n *Node) Handle() OwnHandle { return OwnHandle{n} }
+func (n *Node) Handle() NodeHandle { return NodeHandle{n} }
 
 // OfNode returns the node of a lateral.Node.
 func OfNode(n interface{ node() *Node }) *Node { return n.node() }
@@ -270,7 +270,7 @@ func (r *Region) replica(e *endpoint) *memoryEngine {
 	if r.group == nil || r.group.Endpoint != &e.Net {
 		return nil
 	}
-	tempReplica := r.group.Carry()
+	tempReplica := r.group.EnsureTempReplica()
 	if tempReplica == nil {
 		return nil
 	}

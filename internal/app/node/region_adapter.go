@@ -71,7 +71,7 @@ func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
 	}
 	for i := range changes {
 		c, e := &changes[i], &changes[i].Element
-		m.n.dbs.NoteOrdered(e)
+		m.n.dbs.ObserveStamp(e)
 		if err := m.applyFromLog(now, c); err != nil {
 			return err
 		}
@@ -137,7 +137,7 @@ func (e *endpoint) FullSyncDone() {
 // AddOrdered adds the writes of the replication log to coverage, and reports whether this host has
 // all of them.
 func (m *memoryEngine) AddOrdered(coverage *converge.Coverage) (whole bool) {
-	return m.replicator != nil && m.replicator.HasViews() && m.n.dbs.Coverage.AddTo(coverage)
+	return m.replicator != nil && m.replicator.HasView() && m.n.dbs.Coverage.AddTo(coverage)
 }
 
 // MayKeepFetched reports whether a value fetched from a remote tier may be stored in memory. The

@@ -50,11 +50,11 @@ func (n *Node) openReplicator() error {
 	h := replication.Host{
 		Name: n.local.Host + "/" + n.local.Service, Witness: e.c.Witness, Ephemeral: true, TakeoverAfter: e.c.TakeoverAfter,
 		Discovery: cmp.Or(e.repairConfig().Settle, mesh.SettleTime), Copy: &n.dbs, Records: e.replicationLog,
-		Spare: n.local.Limiter.Spare, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
-		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.whyNotFounding, Room: n.dbs.Room, LacksRoom: n.local.Limiter.LacksRoom,
+		Spare: n.local.Limiter.BacklogLimit, TakeoverAtStart: e.c.Where["TakeoverAfter"] != ccf.Pos{},
+		HasIP: n.local.HasIP, MayFound: e.hosts.FoundsViews, Awaits: e.whyNotFounding, Room: n.dbs.Room, LacksRoom: n.local.Limiter.HasShortfall,
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
-	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkRoom
+	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkMemory
 	// Without a heap keeper, the node is embedded in an application. That may load a value at any
 	// time, and a loaded value stays on this node without going through the log.
 	if n.local.Limiter.Heap == nil {
@@ -83,7 +83,7 @@ func (n *Node) openReplicator() error {
 		if e.hadRecord {
 			// A failing disk does not prevent the start. The data files report the failure, and the
 			// view is then saved again.
-			if err := membership.SecureRecord(n.local.FS, path); err != nil {
+			if err := membership.SyncRecord(n.local.FS, path); err != nil {
 				n.local.Log.Warn("the list of hosts cannot be synced", "error", err)
 			}
 		}
@@ -116,7 +116,7 @@ func (n *Node) startReplicator() {
 	}
 	// Without a view the node does not connect before it has read its files, so the endpoint is not
 	// running yet, and LostView can be set without a lock.
-	if e.orderedFiles() != nil && !e.replicator.HasViews() {
+	if e.orderedFiles() != nil && !e.replicator.HasView() {
 		e.hosts.LostView = (e.hadRecord || p.mark != "") && len(e.hosts.StartMembership().Peers) > 0
 	}
 	e.relink()
@@ -134,7 +134,7 @@ func (e *endpoint) lostAtRestart() bool {
 // tombstones. With merging peers, the mesh's stable time must have passed as well.
 func (e *endpoint) orderedStable(merges bool) uint64 {
 	switch {
-	case !e.replicator.HasViews():
+	case !e.replicator.HasView():
 		return e.mesh.Stable()
 	case merges:
 		return min(e.mesh.Stable(), e.replicator.Ticks.Settled())

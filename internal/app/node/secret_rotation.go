@@ -34,10 +34,10 @@ func (e *endpoint) registerRotation() {
 // otherHosts returns the other hosts that must receive a new secret, including connected light
 // hosts. leads reports whether this host is the active primary.
 func (e *endpoint) otherHosts() (hosts []rotation.Host, leads bool) {
-	if e.replicator == nil || !e.replicator.HasViews() {
+	if e.replicator == nil || !e.replicator.HasView() {
 		return nil, false
 	}
-	leads, self := e.replicator.Acts() && e.replicator.Reads.Current(), e.replicator.Self()
+	leads, self := e.replicator.IsActivePrimary() && e.replicator.Reads.HasLease(), e.replicator.Self()
 	for _, h := range slices.Concat(e.replicator.View().Hosts, e.replicator.Grants.LinkedLights()) {
 		if h.ID != self {
 			hosts = append(hosts, rotation.Host{Name: h.Name, Process: h.Process})

@@ -52,7 +52,7 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 		return nil
 	case e.hosts.IsUnadmitted() && len(e.orderedRegions()) > 0, e.hosts.IsRemoved():
 		return errors.New(e.replicator.Unready())
-	case !e.replicator.HasViews():
+	case !e.replicator.HasView():
 		return nil
 	}
 	return e.replicator.Calls.Barrier(ctx)
@@ -61,7 +61,7 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 // askForLock sends a settings request to the primary. It returns nil, nil if there is no view.
 func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
 	o := n.Replicator()
-	if o == nil || !o.HasViews() {
+	if o == nil || !o.HasView() {
 		return nil, nil
 	}
 	return o.Calls.Do(ctx, replication.Settings, request)
@@ -144,7 +144,7 @@ func (n *Node) Eviction() map[string]cache.Setting { return n.eviction.Settings(
 // awaitsCluster reports whether this host was invited to a cluster and has no view yet.
 func (n *Node) awaitsCluster() bool {
 	e := n.orderedEndpoint()
-	return e != nil && len(e.c.InvitedBy) > 0 && !e.replicator.HasViews()
+	return e != nil && len(e.c.InvitedBy) > 0 && !e.replicator.HasView()
 }
 
 // awaitsFounding reports whether this host was invited to a cluster that has not been founded yet.
@@ -161,7 +161,7 @@ func (n *Node) awaitsFounding() bool {
 // try again.
 func (n *Node) settleProposals() (again <-chan struct{}) {
 	e := n.orderedEndpoint()
-	if brought, _ := n.shared.Brought(); len(brought) == 0 || e == nil {
+	if brought, _ := n.shared.ProposedSettings(); len(brought) == 0 || e == nil {
 		return nil
 	}
 	again = e.replicator.Changed()
@@ -183,7 +183,7 @@ func (n *Node) settleProposals() (again <-chan struct{}) {
 // logReplaced warns once about each proposed setting that the cluster's settings have replaced.
 // reported lists the earlier warnings, and the result is the updated list.
 func (n *Node) logReplaced(reported []string) []string {
-	_, replaced := n.shared.Brought()
+	_, replaced := n.shared.ProposedSettings()
 	replaced = slices.DeleteFunc(replaced, func(name string) bool { return slices.Contains(reported, name) })
 	if len(replaced) > 0 {
 		n.local.Log.Warn("the cluster's settings take the place of some that this host has had before it joined", "settings", strings.Join(replaced, ", "))
@@ -193,7 +193,7 @@ func (n *Node) logReplaced(reported []string) []string {
 
 func (n *Node) broughtSettings() *cache.BroughtSettings {
 	settled := n.registry.Founding.Settled.Load()
-	all, replaced := n.shared.Brought()
+	all, replaced := n.shared.ProposedSettings()
 	if len(all) == 0 {
 		return nil
 	}

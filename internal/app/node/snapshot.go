@@ -35,7 +35,7 @@ func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, c
 		caveat = "is invalidated; keys that only other nodes hold are left out"
 	}
 	snapshot := m.cached.NewSnapshot()
-	snapshot.Check = m.localDB.CheckWhole
+	snapshot.Check = m.localDB.CheckAllKeysInMemory
 	return snapshot, caveat, nil
 }
 

@@ -61,7 +61,7 @@ func (n *Node) beginLoad(ctx context.Context) error {
 // before it merges with a peer.
 func (n *Node) mayLinkFirst() bool {
 	e, c := n.orderedEndpoint(), n.local.CCF
-	if e == nil || len(n.endpoints) > 1 || e.Java != nil || !e.replicator.HasViews() {
+	if e == nil || len(n.endpoints) > 1 || e.Java != nil || !e.replicator.HasView() {
 		return false
 	}
 	merges := func(r ccf.Region) bool { return r.Persist && r.Mode != ccf.ModeOrdered }

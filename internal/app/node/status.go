@@ -154,14 +154,14 @@ func (n *Node) WaitComplete(ctx context.Context, nodes int) error {
 		case <-n.local.Done:
 			return cache.ErrClosed
 		case <-ctx.Done():
-			return errors.Join(ctx.Err(), Incomplete(st, nodes))
+			return errors.Join(ctx.Err(), IncompleteError(st, nodes))
 		}
 	}
 }
 
-// Incomplete returns an error that describes the missing nodes, missing links and faults of a mesh,
+// IncompleteError returns an error that describes the missing nodes, missing links and faults of a mesh,
 // or nil if there are none.
-func Incomplete(st cache.MeshStatus, nodes int) error {
+func IncompleteError(st cache.MeshStatus, nodes int) error {
 	var errs []error
 	if st.Nodes < nodes {
 		errs = append(errs, fmt.Errorf("%d of %d nodes are known", st.Nodes, nodes))

@@ -81,7 +81,7 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 		}
 	}
 	// For a database, also compare the contents.
-	if v.Verdict == cache.Equal && m.replicator != nil && m.replicator.Reads.Current() {
+	if v.Verdict == cache.Equal && m.replicator != nil && m.replicator.Reads.HasLease() {
 		e.n.dbs.CompareContent(ctx, &v)
 	}
 	if v.Verdict == cache.Different {
@@ -106,7 +106,7 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 // implements survey.Config.Hosts.
 func (e *endpoint) hostsToVerify(region string) (hosts []survey.Host) {
 	r := e.n.regions.lookup(region)
-	if e.replicator == nil || !e.replicator.HasViews() || r == nil || r.Mode() != coherence.Ordered {
+	if e.replicator == nil || !e.replicator.HasView() || r == nil || r.Mode() != coherence.Ordered {
 		return nil
 	}
 	for _, h := range e.replicator.View().Hosts {

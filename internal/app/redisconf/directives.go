@@ -102,8 +102,8 @@ func (r *reader) set(row *setting.Setting, l Line) error {
 	// Redis accepts neither a plus sign nor leading zeros in an integer.
 	asInRedis := !row.Type.Integer || value.Text == text
 	switch {
-	case row.Type.Wanted != "" && (err != nil || !asInRedis):
-		return fmt.Errorf("%.40q is not %s", text, row.Type.Wanted)
+	case row.Type.Expected != "" && (err != nil || !asInRedis):
+		return fmt.Errorf("%.40q is not %s", text, row.Type.Expected)
 	case err != nil:
 		return err
 	case row == setting.Bind:

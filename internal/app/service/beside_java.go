@@ -42,7 +42,7 @@ func besideKeys(files []string) map[string]string {
 		return nil
 	}
 	keys := map[string]string{}
-	for _, a := range ccffiles.Linking(c) {
+	for _, a := range ccffiles.LinkingEndpoints(c) {
 		l, prefix := a.Lateral, "jcs.auxiliary."+a.Name+".attributes."
 		if l.TcpListenerPort == 0 || !l.Receive {
 			continue
@@ -73,7 +73,7 @@ func (v *service) takenPortProblem(err error) error {
 		paths = slices.Clone(v.plan.Files)
 	}
 	for i, path := range paths {
-		paths[i] = textfmt.Quoted(path)
+		paths[i] = textfmt.ShellQuote(path)
 	}
 	return &console.Problem{Saw: err.Error(), Err: err,
 		Do: "if a Java process runs with these files, join its cluster on other ports: lateral run --beside " + strings.Join(paths, " --config ")}

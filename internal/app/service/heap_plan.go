@@ -30,7 +30,7 @@ func (p *heapPlan) maxInUse() int64 { return p.ceiling - p.ceiling/64 }
 
 // isLarge reports whether an allocation belongs to a large command rather than to the ordinary
 // load.
-func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.LeastWork) }
+func (p *heapPlan) isLarge(size int64) bool { return size > max(p.limit/128, store.MinWorkMemory) }
 
 // leastGarbage returns how much garbage may accumulate between collections in a heap that has
 // reached maxmemory.

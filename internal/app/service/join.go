@@ -53,7 +53,7 @@ func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string,
 func (v *service) checkJoin(ctx context.Context, stateDir string) error {
 	o := v.options
 	dir := local.DataDir(stateDir, o.Service)
-	if o.Join == "" || o.JoinForce || !membership.JoinsAnew(v.config, dir) {
+	if o.Join == "" || o.JoinForce || !membership.WouldReplaceDataDir(v.config, dir) {
 		return nil
 	}
 	invited, err := invitation.Read(o.Join)

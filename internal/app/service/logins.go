@@ -27,7 +27,7 @@ func (v *service) logins() resp.Logins {
 // defaultUserNeedsLogin reports whether an ACL rule for the user "default" keeps out clients that
 // have not authenticated.
 func (o *Options) defaultUserNeedsLogin() bool {
-	return o.redis != nil && o.redis.Users[acl.Default] != nil && !o.redis.Users[acl.Default].Open()
+	return o.redis != nil && o.redis.Users[acl.Default] != nil && !o.redis.Users[acl.Default].NeedsNoPassword()
 }
 
 // readPasswords reads the password files for Redis clients.

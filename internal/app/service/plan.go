@@ -46,7 +46,7 @@ type Plan struct {
 }
 
 // Standalone reports whether the node opens no port for peers.
-func (p *Plan) Standalone() bool { return len(ccffiles.Linking(p.Config)) == 0 }
+func (p *Plan) Standalone() bool { return len(ccffiles.LinkingEndpoints(p.Config)) == 0 }
 
 // clone returns a copy of the options that Resolve can modify without affecting o.
 func (o *Options) clone() Options {

@@ -152,8 +152,8 @@ func (v *service) loadRedisData(ctx context.Context) error {
 // mayImport reports whether the node can accept the import. That includes a node that is unready
 // only because an earlier import was interrupted.
 func (v *service) mayImport() bool {
-	if o := node.OfNode(v.node).Replicator(); o != nil && o.HasViews() {
-		return o.Reads.Current() || o.IsLight()
+	if o := node.OfNode(v.node).Replicator(); o != nil && o.HasView() {
+		return o.Reads.HasLease() || o.IsLight()
 	}
 	begun, _ := os.ReadFile(v.options.loadMarker())
 	return v.node.Ready() == nil || (len(begun) > 0 && node.OfNode(v.node).Replicator() == nil)

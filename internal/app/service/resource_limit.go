@@ -87,7 +87,7 @@ func (p *heapPlan) isNearlyMapped(h heapState) bool {
 // hasRun reports whether an object of the given size will find enough contiguous pages, either
 // within the heap or by extending the heap up to bound.
 func (p *heapPlan) hasRun(h heapState, size, bound int64) bool {
-	if p.mappable == 0 || size <= store.LeastWork {
+	if p.mappable == 0 || size <= store.MinWorkMemory {
 		return true
 	}
 	return h.mapped+size <= bound || longestHole() >= size

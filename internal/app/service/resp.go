@@ -168,7 +168,7 @@ func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
 	}
 	c.Logins = v.logins()
 	c.Notify = notify
-	if !c.Shared.IsKept() {
+	if !c.Shared.IsPersisted() {
 		c.Notified = v.saveNotifications
 	}
 	c.Limit, c.ClientCeiling, c.StopGrace = memoryLimit{v}, clientCeiling(), stopGrace

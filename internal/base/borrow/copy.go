@@ -53,5 +53,5 @@ func Join(head, value string) string {
 	return head + value // unlike make, this does not clear the memory first
 }
 
-// Keep returns a copy of b as a string, and copies a large slice in steps.
-func Keep(b []byte) string { return Join("", String(b)) }
+// CloneString returns a copy of b as a string, and copies a large slice in steps.
+func CloneString(b []byte) string { return Join("", String(b)) }

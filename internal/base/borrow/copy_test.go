@@ -11,7 +11,7 @@ func TestCopiesInSteps(t *testing.T) {
 	for _, size := range []int{0, 1, step, step + 1, 2*step + 3} {
 		want := strings.Repeat("0123456", size/7+1)[:size]
 		lent := []byte(want)
-		kept, joined, twice := Keep(lent), Join("k", String(lent)), Append(Append(nil, String(lent)), String(lent))
+		kept, joined, twice := CloneString(lent), Join("k", String(lent)), Append(Append(nil, String(lent)), String(lent))
 		clear(lent)
 		if kept != want || joined != "k"+want || string(twice) != want+want {
 			t.Errorf("a wrong copy of %d bytes", size)

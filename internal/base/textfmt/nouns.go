@@ -4,9 +4,9 @@ package textfmt
 
 import "strings"
 
-// Number returns the number of a Redis database from its region name, such as "3" for "RespDB3".
+// DatabaseNumber returns the number of a Redis database from its region name, such as "3" for "RespDB3".
 // Commands accept the number in place of the name. Any other region name is returned unchanged.
-func Number(region string) string {
+func DatabaseNumber(region string) string {
 	number, found := strings.CutPrefix(region, "RespDB") // ccf.DatabasePrefix
 	if !found || number == "" || strings.Trim(number, "0123456789") != "" {
 		return region
@@ -15,10 +15,10 @@ func Number(region string) string {
 }
 
 // IsDatabase reports whether a region has the name of a Redis database.
-func IsDatabase(region string) bool { return Number(region) != region }
+func IsDatabase(region string) bool { return DatabaseNumber(region) != region }
 
 // Region formats a region's name for use in a sentence: "database 3" or "region Users".
-func Region(name string) string { return NounsFor(name).Region() + " " + Number(name) }
+func Region(name string) string { return NounsFor(name).Region() + " " + DatabaseNumber(name) }
 
 // Database formats a region's name for use in a list: "database 3" or "Users".
 func Database(region string) string { return NounsFor(region).Either(region, Region(region)) }
@@ -83,7 +83,9 @@ func (n Nouns) Endpoint(name string) string { return n.Either("endpoint "+name, 
 
 // Name formats the name of a member or a region without a noun, for a table cell or a log field
 // whose heading supplies the noun.
-func (n Nouns) Name(name string) string { return n.Either(name, Number(Host(withoutEndpoint(name)))) }
+func (n Nouns) Name(name string) string {
+	return n.Either(name, DatabaseNumber(Host(withoutEndpoint(name))))
+}
 
 // Names applies Name to each name, and returns the results in a new slice.
 func (n Nouns) Names(names []string) (short []string) {

@@ -13,7 +13,7 @@ func TestRegionNames(t *testing.T) {
 		"RespDB3x": {"region RespDB3x", "RespDB3x", "RespDB3x"},
 		"7":        {"region 7", "7", "7"},
 	} {
-		if got := [3]string{Region(name), Database(name), Number(name)}; got != want {
+		if got := [3]string{Region(name), Database(name), DatabaseNumber(name)}; got != want {
 			t.Errorf("%s: %q, want %q", name, got, want)
 		}
 	}

@@ -56,8 +56,8 @@ func ControlsTerminal(r rune) bool {
 	return unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
 }
 
-// Quoted quotes the name of a file for a shell.
-func Quoted(name string) string {
+// ShellQuote quotes the name of a file for a shell.
+func ShellQuote(name string) string {
 	if name != "" && !strings.ContainsFunc(name, func(r rune) bool { return !strings.ContainsRune(PlainRunes+"/", r) }) {
 		return name
 	}

@@ -42,15 +42,15 @@ type Watchdog struct {
 	Delegate func()
 
 	mu       sync.Mutex // guards the fields below; no other lock is taken while it is held
-	shifts   []*Shift
+	shifts   []*Task
 	replaced int // number of replaced goroutines that have not called End yet
 	ticks    int // periods left until the timer stops; 0 while it is stopped
 	timer    *time.Timer
 	closed   bool
 }
 
-// A Shift represents the work that a loop's goroutine does between Begin and End.
-type Shift struct{ resume func() }
+// A Task represents the work that a loop's goroutine does between Begin and End.
+type Task struct{ resume func() }
 
 // idleTicks is how many periods the timer keeps running after the last Begin, so that occasional
 // requests do not have to restart it.
@@ -59,7 +59,7 @@ const idleTicks = 50
 // Begin registers the start of work that may block. It returns nil if the loop must not do the work
 // itself: after Close, and while a replaced goroutine is still blocked. A fault therefore delays a
 // loop by only one period in total.
-func (w *Watchdog) Begin(resume func()) *Shift {
+func (w *Watchdog) Begin(resume func()) *Task {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.replaced > 0 || w.closed {
@@ -69,14 +69,14 @@ func (w *Watchdog) Begin(resume func()) *Shift {
 		w.timer = time.AfterFunc(w.Period, w.tick)
 	}
 	w.ticks = idleTicks
-	s := &Shift{resume}
+	s := &Task{resume}
 	w.shifts = append(w.shifts, s)
 	return s
 }
 
 // End registers the end of the work, and reports whether another goroutine has taken over the loop.
 // If so, the caller must return without touching the loop's state.
-func (w *Watchdog) End(s *Shift) (relieved bool) {
+func (w *Watchdog) End(s *Task) (relieved bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	i := slices.Index(w.shifts, s)

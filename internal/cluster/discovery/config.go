@@ -100,10 +100,10 @@ type Config struct {
 	// distinguish a wrong clock from a replayed packet. Hint must not block, and may be nil.
 	Hint func(addr string)
 
-	// Also returns the JCS messages that correspond to a packet of kind k. Each message in front is
+	// JCSMessages returns the JCS messages that correspond to a packet of kind k. Each message in front is
 	// sent in its own datagram, followed by a Lateral section. The messages in alone are sent
 	// without a section.
-	Also func(k Kind) (front, alone [][]byte)
+	JCSMessages func(k Kind) (front, alone [][]byte)
 	// Observe makes this endpoint behave like a Java node. It sends only the messages from Also,
 	// without a Lateral section, passes every received datagram to Alien, and finds no members by
 	// multicast.

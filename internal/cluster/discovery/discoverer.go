@@ -130,11 +130,11 @@ func (d *Discoverer) Suggest(addrs []string) {
 	d.updateTable(func(time.Time) bool { return d.table.suggest(addrs) })
 }
 
-// Again returns the next configured or resolved address to redial, among the addresses that have
+// NextRedial returns the next configured or resolved address to redial, among the addresses that have
 // already led to a member or to this endpoint. It returns "" if there is none. Redialing is useful
 // because a floating address, a load balancer or a DNS name may lead to a different member each
 // time.
-func (d *Discoverer) Again() (addr string) {
+func (d *Discoverer) NextRedial() (addr string) {
 	d.updateTable(func(now time.Time) bool { addr = d.table.nextRedial(now); return false })
 	return addr
 }
@@ -150,11 +150,11 @@ func (d *Discoverer) Configured() (addrs []string, unresolved map[string]error) 
 	return addrs, maps.Clone(d.unresolved)
 }
 
-// Behind examines the addresses of name, which is one of Config.DNS. own reports that one of them
+// DNSCoverage examines the addresses of name, which is one of Config.DNS. own reports that one of them
 // leads to this endpoint. complete reports that there is at least one address, and that each leads
 // to this endpoint or to a linked member. It is enough if that holds for IPv4 or for IPv6, since a
 // network may carry only one of them.
-func (d *Discoverer) Behind(name string) (own, complete bool) {
+func (d *Discoverer) DNSCoverage(name string) (own, complete bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	unlinked := map[bool]int{} // number of unlinked addresses; true counts IPv6, false IPv4
@@ -308,9 +308,9 @@ func (d *Discoverer) Heard() Counts {
 	return d.table.counts
 }
 
-// Foreigners returns the other clusters that use this discovery group. It maps each sender's
+// OtherClusters returns the other clusters that use this discovery group. It maps each sender's
 // address to its cluster name, for at most maxForeigners senders.
-func (d *Discoverer) Foreigners() map[netip.Addr]string {
+func (d *Discoverer) OtherClusters() map[netip.Addr]string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return maps.Clone(d.foreigners)

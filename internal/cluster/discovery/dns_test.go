@@ -156,7 +156,7 @@ func TestBehind(t *testing.T) {
 		n.set(nil, host(1), host(2), netip.MustParseAddr("2001:db8::2"))
 		l := b.start(1, anna, func(c *Config) { c.Resolver, c.DNS = n, []string{name} })
 		expect := func(wantOwn, wantComplete bool, when string) {
-			if own, complete := l.Behind(name); own != wantOwn || complete != wantComplete {
+			if own, complete := l.DNSCoverage(name); own != wantOwn || complete != wantComplete {
 				t.Errorf("%s: own %v, complete %v", when, own, complete)
 			}
 		}

@@ -14,7 +14,7 @@
 //
 // # The datagram
 //
-// The same datagram serves Lateral and JCS nodes. It starts with the message for JCS (Config.Also),
+// The same datagram serves Lateral and JCS nodes. It starts with the message for JCS (Config.JCSMessages),
 // which may be empty. The Lateral section follows, and then a footer that lets a reader find the
 // section from the end. JCS reads one object from the start and ignores the rest (tested with
 // 1.3.3.5 and 3.2.1). All numbers are big-endian.

@@ -20,7 +20,7 @@ func TestObserve(t *testing.T) {
 		words := map[Kind]string{Announce: "announce", Solicit: "solicit", Withdraw: "withdraw"}
 		o := b.start(1, anna, func(c *Config) {
 			c.Observe = true
-			c.Also = func(k Kind) (front, alone [][]byte) { return nil, [][]byte{[]byte(words[k])} }
+			c.JCSMessages = func(k Kind) (front, alone [][]byte) { return nil, [][]byte{[]byte(words[k])} }
 			c.Alien = func(from beacon.Source, _ []byte) {
 				if from.Addr.Addr() == host(2) {
 					told.Add(1)

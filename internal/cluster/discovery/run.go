@@ -203,8 +203,8 @@ func (d *Discoverer) sendIfDue() {
 // send sends a packet of kind k, together with the corresponding JCS messages.
 func (d *Discoverer) send(k Kind) {
 	var front, alone [][]byte
-	if d.cfg.Also != nil {
-		front, alone = d.cfg.Also(k)
+	if d.cfg.JCSMessages != nil {
+		front, alone = d.cfg.JCSMessages(k)
 	}
 	if len(front) == 0 && !d.cfg.Observe {
 		front = [][]byte{nil}

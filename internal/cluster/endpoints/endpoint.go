@@ -38,7 +38,7 @@ type Endpoint struct {
 	Conn       beacon.Conn    // nil without discovery
 	RunConn    func(context.Context) error
 	Discoverer *discovery.Discoverer
-	Doubt      *mesh.OutageTracker // tracks since when changes from peers may have been missed
+	Outages    *mesh.OutageTracker // tracks since when changes from peers may have been missed
 	Auth       *authenticator
 	survey     sharedSurvey
 	Rejections rejections
@@ -155,8 +155,8 @@ func (e *Endpoint) Status() cache.EndpointStatus {
 	st.Counters["packets_undecodable"], st.Counters["packets_sent"] = int64(h.Undecodable), int64(h.Sent)
 	st.Counters["packets_failed"], st.Counters["packets_unproven"] = int64(h.Failed), int64(h.Unproven)
 	st.Security = e.Auth.status()
-	st.Apart, st.Served = e.Apart()
-	for addr, cluster := range e.Discoverer.Foreigners() {
+	st.Apart, st.Served = e.IsolationReason()
+	for addr, cluster := range e.Discoverer.OtherClusters() {
 		if st.Others == nil {
 			st.Others = map[string]string{}
 		}

@@ -119,38 +119,38 @@ const rejoiningAdvice = "if one of the two was reinstalled or has missed a chang
 const addingAdvice = "to add a secret to a running cluster without losing its data, set AllowUnauthenticatedPeers=true with it, " +
 	`and remove that when all hosts have the secret (docs/jcs/security.md, "Adding a secret to a running cluster")`
 
-// Nameless is how long a node without links stays unready while the DNS names of its peers do not
+// UnresolvedPeersWait is how long a node without links stays unready while the DNS names of its peers do not
 // resolve. The wait must be limited. DNS may list a member only once it is ready, as a Kubernetes
 // Service does without publishNotReadyAddresses, and a DNS outage must not keep all hosts from
 // serving.
-const Nameless = 30 * time.Second
+const UnresolvedPeersWait = 30 * time.Second
 
-// Apart explains why this endpoint may be separated from other members, even though no member that
+// IsolationReason explains why this endpoint may be separated from other members, even though no member that
 // it knows is missing. It returns "" if nothing suggests that. served reports that the node may be
 // given work anyway.
-func (e *Endpoint) Apart() (why string, served bool) {
+func (e *Endpoint) IsolationReason() (why string, served bool) {
 	if e.Config.ListenOnly {
 		return "", false
 	}
-	if why := e.Mesh.Dialer().Refused(); why != "" {
+	if why := e.Mesh.Dialer().ClockRefusal(); why != "" {
 		return "other hosts refuse this host: " + why, false
 	}
-	if why, served := e.rejected(); why != "" && e.Mesh.MemberList().Lonely() {
+	if why, served := e.rejected(); why != "" && e.Mesh.MemberList().HasNoLinks() {
 		return why, served
 	}
-	if !e.Mesh.MemberList().Lonely() || (len(e.Discoverer.Members()) > 0 && !e.serversUnresolved()) {
+	if !e.Mesh.MemberList().HasNoLinks() || (len(e.Discoverer.Members()) > 0 && !e.serversUnresolved()) {
 		return "", false
 	}
 	// The node has no link and no usable peer. Look for a cause in the configured addresses.
 	addrs, unresolved := e.Discoverer.Configured()
-	waited := time.Since(e.Process.Started) >= Nameless
+	waited := time.Since(e.Process.Started) >= UnresolvedPeersWait
 	for _, name := range slices.Sorted(maps.Keys(unresolved)) {
 		if len(addrs) == 0 {
 			return fmt.Sprintf("no peer is known, as the name %s in DnsPeers has no address: %v", name, unresolved[name]), waited
 		}
 	}
 	switch {
-	case len(addrs) > 0 && All(addrs, func(a string) bool { return e.Mesh.Dialer().Led(a) == mesh.ToSelfOnly }):
+	case len(addrs) > 0 && All(addrs, func(a string) bool { return e.Mesh.Dialer().DialOutcome(a) == mesh.OutcomeSelfViaProxy }):
 		return fmt.Sprintf("the only listed peer, %s, leads to this service itself, by an address that is not its own: that of a load balancer, or of a Service of Kubernetes "+
 			"which is not headless (set clusterIP: None); list addresses of the hosts themselves", strings.Join(addrs, ", ")), false
 	case len(addrs) > 0 && e.serversUnresolved():
@@ -167,7 +167,7 @@ func (e *Endpoint) Apart() (why string, served bool) {
 
 // serversUnresolved reports whether TcpServers is set, and none of its names could be resolved.
 func (e *Endpoint) serversUnresolved() bool {
-	return len(e.Config.TcpServers) > 0 && All(e.Config.TcpServers, func(a string) bool { return e.Mesh.Dialer().Led(a) == mesh.ToNoName })
+	return len(e.Config.TcpServers) > 0 && All(e.Config.TcpServers, func(a string) bool { return e.Mesh.Dialer().DialOutcome(a) == mesh.OutcomeUnresolved })
 }
 
 func All(addrs []string, ok func(string) bool) bool {

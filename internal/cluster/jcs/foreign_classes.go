@@ -10,10 +10,10 @@ import (
 	"lateral/javaser"
 )
 
-// Foreign returns the names of the non-JDK classes that a key and its value use. Only Java nodes
+// ForeignClasses returns the names of the non-JDK classes that a key and its value use. Only Java nodes
 // whose application includes these classes can deserialize the element. At most maxForeign names
 // are returned, in stream order.
-func Foreign(key string, v cache.Value) []string {
+func ForeignClasses(key string, v cache.Value) []string {
 	f := foreignClassFinder{visited: map[javaser.Value]bool{}}
 	if kind, text, ok := cache.SplitJavaKey(elementName(key)); ok && kind == kindObject {
 		if j, err := javaser.Decode([]byte(text), javaser.Limits{}); err == nil {

@@ -32,8 +32,8 @@ func (o Op) String() string {
 	return "?"
 }
 
-// Asks reports whether the operation is a request that expects a reply.
-func (o Op) Asks() bool { return o >= Get }
+// IsRequest reports whether the operation is a request that expects a reply.
+func (o Op) IsRequest() bool { return o >= Get }
 
 // NoHash is the Message.Hash of a removal that carries no hash. As in JCS, it cannot be
 // distinguished from a value whose hashCode is -1.

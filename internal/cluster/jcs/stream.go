@@ -48,9 +48,9 @@ var peerLimits = javaser.Limits{Deny: []string{
 	"org.apache.commons.collections4.functors.", "com.sun.org.apache.xalan.",
 }}
 
-// Opens reports whether the first bytes of a connection look like JCS: a Java object stream,
+// LooksLikeJCS reports whether the first bytes of a connection look like JCS: a Java object stream,
 // or the length of a frame.
-func Opens(head [4]byte) bool {
+func LooksLikeJCS(head [4]byte) bool {
 	n := binary.BigEndian.Uint32(head[:])
 	return string(head[:]) == streamHead || n > 0 && n <= MaxFrame
 }

@@ -287,7 +287,7 @@ func TestSealedPackets(t *testing.T) {
 func TestOpens(t *testing.T) {
 	for head, want := range map[string]bool{streamHead: true, "\x00\x00\x03\x45": true, "GET ": false, "LTR1": false, "\x16\x03\x01\x02": false,
 		"\x00\x00\x00\x00": false, "\xff\xff\xff\xff": false} {
-		if got := Opens([4]byte([]byte(head))); got != want {
+		if got := LooksLikeJCS([4]byte([]byte(head))); got != want {
 			t.Errorf("%q: %v", head, got)
 		}
 	}

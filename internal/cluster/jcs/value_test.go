@@ -171,8 +171,8 @@ func TestForeign(t *testing.T) {
 	captures(t, "c2s", func(path string, g *Generation, b []byte) {
 		for _, m := range messages(t, b, serializerOf(path)) {
 			v, err := ValueOf(m.Value)
-			if want := strings.Contains(path, "custom"); m.Op == Update && (err != nil || len(Foreign("k", v)) > 0 != want) {
-				t.Errorf("%s: %v, %v", path, Foreign("k", v), err)
+			if want := strings.Contains(path, "custom"); m.Op == Update && (err != nil || len(ForeignClasses("k", v)) > 0 != want) {
+				t.Errorf("%s: %v, %v", path, ForeignClasses("k", v), err)
 			}
 		}
 	})
@@ -192,7 +192,7 @@ func TestForeignNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := Foreign("k", v), []string{"com.example.Person", "com.example.Mail", "[Lcom.example.Person;"}; !slices.Equal(got, want) {
+	if got, want := ForeignClasses("k", v), []string{"com.example.Person", "com.example.Mail", "[Lcom.example.Person;"}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	key, _, err := KeyOf(object("com.example.Key"))
@@ -200,7 +200,7 @@ func TestForeignNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, k := range []string{key, cache.GroupKey("g", key)} {
-		if got := Foreign(k, cache.Value{Bytes: "x"}); !slices.Equal(got, []string{"com.example.Key"}) {
+		if got := ForeignClasses(k, cache.Value{Bytes: "x"}); !slices.Equal(got, []string{"com.example.Key"}) {
 			t.Errorf("%v", got)
 		}
 	}
@@ -208,8 +208,8 @@ func TestForeignNames(t *testing.T) {
 	for i := range 100 {
 		many = append(many, object(fmt.Sprint("com.example.C", i)))
 	}
-	if v, err = ValueOf(javaser.List(many)); err != nil || len(Foreign("k", v)) != maxForeign {
-		t.Errorf("%v, %v", Foreign("k", v), err)
+	if v, err = ValueOf(javaser.List(many)); err != nil || len(ForeignClasses("k", v)) != maxForeign {
+		t.Errorf("%v, %v", ForeignClasses("k", v), err)
 	}
 }
 

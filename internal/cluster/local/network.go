@@ -32,8 +32,8 @@ type Network interface {
 	Multicast(c beacon.Config) (conn beacon.Conn, run func(context.Context) error, err error)
 }
 
-// A PromptNetwork is a Network on which discovery takes less than the usual second.
-type PromptNetwork interface{ DiscoveryTime() time.Duration }
+// A FastDiscoveryNetwork is a Network on which discovery takes less than the usual second.
+type FastDiscoveryNetwork interface{ DiscoveryTime() time.Duration }
 
 // A TierNetwork is a Network that can also connect to the servers of the cluster's backing tier.
 // TierDialer returns nil if the network has no such servers.

@@ -122,7 +122,7 @@ func (w *ackWaiter) count() (t ackTally) {
 // isEligibleLocked reports whether the peer's acknowledgement counts towards the write. The caller
 // holds p.mu.
 func (w *ackWaiter) isEligibleLocked(p *Member) bool {
-	if p.active == nil || !p.lastHello.Receive || !p.shares[w.Region].Replicated() || p.active.withholds(p.m.Held(w.Region)) {
+	if p.active == nil || !p.lastHello.Receive || !p.shares[w.Region].Replicated() || p.active.withholds(p.m.ExistingRegion(w.Region)) {
 		return false
 	}
 	switch w.Want {

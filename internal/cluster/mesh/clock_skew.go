@@ -92,9 +92,9 @@ type clockAheadError struct{ error }
 // aheadOf is the phrase by which every release recognizes a clockAheadError in a goaway.
 const aheadOf = "ahead of this node's clock"
 
-// Refused returns the reason why peers refuse this node's clock, if more members refuse it than are
+// ClockRefusal returns the reason why peers refuse this node's clock, if more members refuse it than are
 // linked with it. Otherwise it returns "".
-func (d *Dialer) Refused() (why string) {
+func (d *Dialer) ClockRefusal() (why string) {
 	n := 0
 	d.mu.Lock()
 	for _, reason := range d.failures {

@@ -113,11 +113,11 @@ func (r *MemberList) DropsByAge() bool {
 	return slices.ContainsFunc(r.Links(), func(l *Link) bool { return l.peerHello.Version < AgelessVersion })
 }
 
-// Owns reports whether this node is responsible for rewriting a writer's elements for peers older
+// RewritesFor reports whether this node is responsible for rewriting a writer's elements for peers older
 // than AgelessVersion. The writer itself is responsible if it is this node or a linked peer of at
 // least AgelessVersion. Otherwise the task falls to the smallest node ID among this node and those
 // peers.
-func (r *MemberList) Owns(writer cache.NodeID) bool {
+func (r *MemberList) RewritesFor(writer cache.NodeID) bool {
 	if writer == r.c.Node {
 		return true
 	}

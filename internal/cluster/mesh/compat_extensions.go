@@ -23,10 +23,10 @@ type outdatedLinks struct {
 	gone  atomic.Uint64 // the value of begun when Outdated last found no such peer
 }
 
-// Outdated returns the name of a peer that receives changes but cannot store extensions, or "" if
+// OutdatedPeer returns the name of a peer that receives changes but cannot store extensions, or "" if
 // there is none. It also considers peers that lost their link without a goodbye and may still be
 // running.
-func (m *Mesh) Outdated() string {
+func (m *Mesh) OutdatedPeer() string {
 	begun := m.outdated.begun.Load()
 	if begun == m.outdated.gone.Load() {
 		return ""

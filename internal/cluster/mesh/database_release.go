@@ -34,10 +34,10 @@ func (s *Supervisor) IsReleased(region string) bool {
 	return s.released.Load() && s.IsOrdered(region)
 }
 
-// Merger returns the name of a member that has the given database in another mode, and therefore
+// MergingMember returns the name of a member that has the given database in another mode, and therefore
 // reads its changes from the mesh's log. It returns "" if there is none. A member without a link
 // counts too, because it will resume the log. Events.SharesChanged fires after the result changes.
-func (m *Mesh) Merger(region string) (name string) {
+func (m *Mesh) MergingMember(region string) (name string) {
 	for _, p := range m.memberList.All() {
 		if p.needsRegionAdapter(region) {
 			name = max(name, p.Name())

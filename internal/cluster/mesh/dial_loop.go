@@ -111,9 +111,9 @@ func (d *Dialer) addrs(k string, id cache.NodeID) []string {
 	return nil
 }
 
-// Called returns the display name of the peer whose Peer.Key is k, or k itself if the name is
+// DisplayName returns the display name of the peer whose Peer.Key is k, or k itself if the name is
 // unknown.
-func (d *Dialer) Called(k string) string {
+func (d *Dialer) DisplayName(k string) string {
 	for _, p := range d.c.Directory.Peers() {
 		if len(p.Addrs) > 0 && p.Key() == k && p.Host != "" {
 			return fmt.Sprintf("%.64s/%.64s.%.64s@%s", p.Host, p.Service, p.Endpoint, p.Addrs[0])
@@ -226,7 +226,7 @@ func (d *Dialer) noteFailure(k string, err error) {
 	}
 	d.mu.Unlock()
 	if news {
-		d.c.Logger.Warn("no link", "peer", d.Called(k), "error", err.Error())
+		d.c.Logger.Warn("no link", "peer", d.DisplayName(k), "error", err.Error())
 	}
 }
 
@@ -271,7 +271,7 @@ func (d *Dialer) redialConfigured(ctx context.Context) error {
 			continue
 		}
 		last = time.Now()
-		addr := d.c.Directory.Again()
+		addr := d.c.Directory.NextRedial()
 		if addr == "" {
 			continue
 		}

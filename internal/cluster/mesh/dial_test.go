@@ -93,8 +93,8 @@ func TestReasonLetGo(t *testing.T) {
 func TestMeeting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
-		var met []Meeting
-		a := newStation(t, n, 1, 1, func(c *Config) { c.Linking = func(_ map[string]Forgotten, m Meeting) { met = append(met, m) } })
+		var met []LinkHistory
+		a := newStation(t, n, 1, 1, func(c *Config) { c.Linking = func(_ map[string]Forgotten, m LinkHistory) { met = append(met, m) } })
 		b := newStation(t, n, 2, 2)
 		a.run()
 		b.run()
@@ -110,7 +110,7 @@ func TestMeeting(t *testing.T) {
 		n.HealAll()
 		settled(t, 10*time.Second, a, b)
 		time.Sleep(time.Second)
-		if want := []Meeting{First, Instead, AfterGap}; !slices.Equal(met[:min(3, len(met))], want) {
+		if want := []LinkHistory{FirstLink, ReplacedLink, Reconnected}; !slices.Equal(met[:min(3, len(met))], want) {
 			t.Errorf("%v, want %v", met, want)
 		}
 	})

@@ -71,9 +71,9 @@ func (m *Mesh) noteConnected(member cache.NodeID, at time.Time) {
 	p.reached = at
 }
 
-// Reached returns when a dial to the member last connected, or the zero time if that dial failed to
+// LastConnected returns when a dial to the member last connected, or the zero time if that dial failed to
 // produce a link.
-func (p *Member) Reached() time.Time {
+func (p *Member) LastConnected() time.Time {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.reached

@@ -23,32 +23,32 @@ type dialResult struct {
 	at       time.Time
 }
 
-// A Lead classifies where the last dial to an address led; see Dialer.Led.
-type Lead uint8
+// A DialOutcome classifies where the last dial to an address led; see Dialer.DialOutcome.
+type DialOutcome uint8
 
 const (
-	NotYet     Lead = iota // no answer, or not dialled yet
-	ToMember               // another endpoint
-	ToSelf                 // this endpoint, by its own address
-	ToSelfOnly             // this endpoint, by the address of something in front of it, such as a load balancer
-	ToNoName               // the host name could not be resolved
+	OutcomeUnknown      DialOutcome = iota // no answer, or not dialled yet
+	OutcomeMember                          // another endpoint
+	OutcomeSelf                            // this endpoint, by its own address
+	OutcomeSelfViaProxy                    // this endpoint, by the address of something in front of it, such as a load balancer
+	OutcomeUnresolved                      // the host name could not be resolved
 )
 
-// Led returns where an address led when it was last dialled.
-func (d *Dialer) Led(addr string) Lead {
+// DialOutcome returns where an address led when it was last dialled.
+func (d *Dialer) DialOutcome(addr string) DialOutcome {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch a := d.results[addr]; {
 	case a.unresolved:
-		return ToNoName
+		return OutcomeUnresolved
 	case a.viaProxy:
-		return ToSelfOnly
+		return OutcomeSelfViaProxy
 	case a.id == d.memberList.self():
-		return ToSelf
+		return OutcomeSelf
 	case a.id != 0:
-		return ToMember
+		return OutcomeMember
 	}
-	return NotYet
+	return OutcomeUnknown
 }
 
 // maxDialResults bounds the number of addresses whose last dial result is kept.

@@ -53,19 +53,19 @@ type frontierSnapshot struct {
 // Stable returns the version time up to which every change is replicated to all members, or 0
 // if unknown.
 func (m *Mesh) Stable() uint64 {
-	return Guarded(m.frontier.Stable())
+	return MinusClockGuard(m.frontier.Stable())
 }
 
 // Direct returns the part of the stable time that all members have reported to this node directly;
 // see converge.Frontier.Direct.
 func (m *Mesh) Direct() uint64 { return m.frontier.Direct() }
 
-// Had reports whether the change with stamp s has already reached this node. If so, and its element
+// HasReceived reports whether the change with stamp s has already reached this node. If so, and its element
 // is missing, the element was removed or evicted. For writers that this node was never linked with,
 // this is known only up to the frontier.
-func (m *Mesh) Had(s cache.Stamp) bool {
+func (m *Mesh) HasReceived(s cache.Stamp) bool {
 	f, _ := m.frontier.F()
-	if s.Node == m.c.Node || s.Time <= Guarded(f) {
+	if s.Node == m.c.Node || s.Time <= MinusClockGuard(f) {
 		return true
 	}
 	var ids []cache.NodeID
@@ -84,15 +84,15 @@ func (m *Mesh) Had(s cache.Stamp) bool {
 	return false
 }
 
-// Single reports whether this node is the only member and no other is expected.
-func (m *Mesh) Single() bool { return m.frontier.Alone() && !m.repairs.ExpectsFiles() }
+// IsOnlyMember reports whether this node is the only member and no other is expected.
+func (m *Mesh) IsOnlyMember() bool { return m.frontier.Alone() && !m.repairs.ExpectsFiles() }
 
-// Plain reports whether any linked peer is too old to support collections and TTLs that change
+// HasLegacyPeer reports whether any linked peer is too old to support collections and TTLs that change
 // separately from the value.
-func (m *Mesh) Plain() bool { return m.legacyLinks.Load() > 0 }
+func (m *Mesh) HasLegacyPeer() bool { return m.legacyLinks.Load() > 0 }
 
-// Guarded returns the version time t minus ClockGuard, or 0 if t is smaller than that.
-func Guarded(t uint64) uint64 {
+// MinusClockGuard returns the version time t minus ClockGuard, or 0 if t is smaller than that.
+func MinusClockGuard(t uint64) uint64 {
 	if lag := cache.StampAt(ClockGuard.Milliseconds(), 0).Time; t > lag {
 		return t - lag
 	}
@@ -250,8 +250,8 @@ func (w *Writer) requestRoundIfNeeded() {
 	}
 }
 
-// Apart reports whether there is a member that this node was never linked with.
-func (m *Mesh) Apart() bool { return m.apart.Load() }
+// HasNeverLinkedPeer reports whether there is a member that this node was never linked with.
+func (m *Mesh) HasNeverLinkedPeer() bool { return m.apart.Load() }
 
 // SentMemberSet reports whether the peer has been sent this node's current member set. If not, it
 // schedules the set to be sent.

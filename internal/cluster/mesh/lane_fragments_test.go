@@ -37,7 +37,7 @@ func TestFragmentsAreReassembled(t *testing.T) {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 		}
-		state := l.m.Held("State").(*fake.Region)
+		state := l.m.ExistingRegion("State").(*fake.Region)
 		if got := state.Ops(); !slices.Equal(got, want) || len(l.fragments) > 0 {
 			t.Errorf("seed %d: applied %v, want %v; %d bytes are left", seed, got, want, len(l.fragments))
 		}

@@ -73,7 +73,7 @@ func (q *priorityLane) carries(record []byte) (region string, ok bool) {
 	number := changelog.RegionOf(record)
 	if number >= uint64(len(q.names)) {
 		for _, name := range q.l.m.c.Log.Names(len(q.names)) {
-			r := q.l.m.Held(name)
+			r := q.l.m.ExistingRegion(name)
 			q.names = append(q.names, name)
 			q.sessions = append(q.sessions, r != nil && sessionAcks(r) != cache.NoAcks && !q.l.withholds(r))
 		}

@@ -48,10 +48,10 @@ func (m *Mesh) adopt(l *Link) error {
 	if m.c.Linking != nil {
 		m.c.Linking(forgot, meeting)
 	}
-	if meeting == First {
+	if meeting == FirstLink {
 		m.On.FirstMeeting.emit(l)
 	}
-	if meeting == AfterGap {
+	if meeting == Reconnected {
 		p.excludeIfBehind()
 	}
 	m.mu.Lock()
@@ -62,7 +62,7 @@ func (m *Mesh) adopt(l *Link) error {
 		return cache.ErrClosed
 	}
 	m.memberList.keep(p)
-	l.peer, l.replaces = p, meeting == Instead
+	l.peer, l.replaces = p, meeting == ReplacedLink
 	for _, create := range m.linkStates {
 		l.states = append(l.states, create(l))
 	}
@@ -83,24 +83,24 @@ func (m *Mesh) isDuplicate(l, old *Link) bool {
 	return loses
 }
 
-// A Meeting says how a new link relates to earlier links with the same peer.
-type Meeting uint8
+// A LinkHistory says how a new link relates to earlier links with the same peer.
+type LinkHistory uint8
 
 const (
-	First    Meeting = iota // there was no earlier link
-	Instead                 // it replaces a link that was still up
-	AfterGap                // there was an earlier link, but none for a while
+	FirstLink    LinkHistory = iota // there was no earlier link
+	ReplacedLink                    // it replaces a link that was still up
+	Reconnected                     // there was an earlier link, but none for a while
 )
 
 // meeting returns the Meeting of a new link; old is the link that it replaces, or nil.
-func (p *Member) meeting(old *Link) Meeting {
+func (p *Member) meeting(old *Link) LinkHistory {
 	switch {
 	case old != nil:
-		return Instead
+		return ReplacedLink
 	case p.wasLinked():
-		return AfterGap
+		return Reconnected
 	}
-	return First
+	return FirstLink
 }
 
 // mayReplace reports whether the new link l may replace old. It applies isPreferredLink, except

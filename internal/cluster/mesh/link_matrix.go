@@ -262,8 +262,8 @@ func decodeIDs(b []byte) (out []cache.NodeID) {
 	return out
 }
 
-// Misses returns the members in byID that p's row reports as down.
-func (p *Member) Misses(byID map[string]*Member) (missed []*Member) {
+// UnreachablePeers returns the members in byID that p's row reports as down.
+func (p *Member) UnreachablePeers(byID map[string]*Member) (missed []*Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id := range p.row.down {

@@ -20,7 +20,7 @@ func (m *Mesh) trim(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-m.c.Log.Long():
+		case <-m.c.Log.NeedsTrim():
 		}
 		for m.trimOnce() && ctx.Err() == nil {
 			sleep.For(ctx, trimEvery)

@@ -182,13 +182,13 @@ func (r *MemberList) Replicas(region string) (n int) {
 	return n
 }
 
-// Lonely reports whether this node has no links.
-func (r *MemberList) Lonely() bool { return len(r.Linked()) == 0 }
+// HasNoLinks reports whether this node has no links.
+func (r *MemberList) HasNoLinks() bool { return len(r.Linked()) == 0 }
 
-// Alone reports whether every peer that this node was ever linked with has left, either by saying
+// AllPeersLeft reports whether every peer that this node was ever linked with has left, either by saying
 // goodbye or by staying silent until the directory dropped it. After Run has returned, it reports
 // whether this node was the last to leave.
-func (r *MemberList) Alone() bool {
+func (r *MemberList) AllPeersLeft() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, p := range r.peers {

@@ -97,8 +97,8 @@ func (l *Link) withholdOrdered(records []byte) []byte {
 // IsLight reports whether the peer is a light host.
 func (l *Link) IsLight() bool { return l.peerHello.Settings != nil && l.peerHello.Settings.Light }
 
-// Copies reports whether the peer may hold a replica of region r, which may be nil. Light hosts,
+// MayHoldReplica reports whether the peer may hold a replica of region r, which may be nil. Light hosts,
 // witnesses and removed hosts hold no replica of a database.
-func (l *Link) Copies(r Region) bool {
+func (l *Link) MayHoldReplica(r Region) bool {
 	return (l.Role() == role.Full && !l.IsLight()) || !isOrderedRegion(r)
 }

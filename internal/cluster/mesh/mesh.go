@@ -119,7 +119,7 @@ type Directory interface {
 	Linked(id cache.NodeID, up bool)   // a link came up or went down
 	Left(id cache.NodeID)              // the member said goodbye
 	Ended(id cache.NodeID)             // the member's process has exited without a goodbye
-	Again() (addr string)              // returns the next configured address to dial again, or ""
+	NextRedial() (addr string)         // returns the next configured address to dial again, or ""
 	// Retract reports that no row lists the member any more. The member is dropped if rows were its
 	// only source.
 	Retract(id cache.NodeID)
@@ -194,7 +194,7 @@ type Config struct {
 	// Linking is called after the handshake and before the link is used. It receives what the peer
 	// has purged in each region, and how the link relates to earlier links with the peer. It may
 	// write to disk, and may be nil.
-	Linking func(forgot map[string]Forgotten, m Meeting)
+	Linking func(forgot map[string]Forgotten, m LinkHistory)
 	// NewID generates a new ID for this endpoint after other members have declared it dead. If
 	// NewID is nil, the endpoint does not rejoin and stays refused. Rejoined is called when all
 	// links have closed, just before the new ID is used.
@@ -328,8 +328,8 @@ func (m *Mesh) Config() *Config { return &m.c }
 // Age is the time since Config.Started by the monotonic clock.
 func (m *Mesh) Age() time.Duration { return time.Since(m.c.Started) }
 
-// Held returns the named region if it exists on this endpoint, or nil. It never creates a region.
-func (m *Mesh) Held(name string) Region { return m.c.held(name) }
+// ExistingRegion returns the named region if it exists on this endpoint, or nil. It never creates a region.
+func (m *Mesh) ExistingRegion(name string) Region { return m.c.held(name) }
 
 func (c *Config) held(name string) Region {
 	for _, r := range c.Regions() {

@@ -123,7 +123,7 @@ func (b *book) forget(id cache.NodeID) {
 
 func (b *book) Ended(id cache.NodeID) { b.forget(id) }
 
-func (b *book) Again() string {
+func (b *book) NextRedial() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.again

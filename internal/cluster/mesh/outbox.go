@@ -98,8 +98,8 @@ func (o *Outbox) send(q *frameQueue, frames [][]byte) {
 	o.Wake()
 }
 
-// Answer queues a frame regardless of the peer's role. Frame.Refuse handlers use it to reply.
-func (o *Outbox) Answer(f []byte) {
+// QueueRefusal queues a frame regardless of the peer's role. Frame.Refuse handlers use it to reply.
+func (o *Outbox) QueueRefusal(f []byte) {
 	o.mu.Lock()
 	o.queue.push(f)
 	o.mu.Unlock()

@@ -37,7 +37,7 @@ func TestRegisteredFrame(t *testing.T) {
 			}
 			c.Write(bad)
 			synctest.Wait()
-			if !a.memberList.Lonely() || a.counters.bad.Load() != int64(i+1) {
+			if !a.memberList.HasNoLinks() || a.counters.bad.Load() != int64(i+1) {
 				t.Errorf("after % x: %v", bad, a.countersOf())
 			}
 			for len(got) > 0 {

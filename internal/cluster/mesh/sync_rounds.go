@@ -146,8 +146,8 @@ func (p *Member) CompletePeerRound(next, lost uint64) {
 	p.notifyLocked()
 }
 
-// VoidRounds discards the results of both sides' completed rounds, and requests a new round.
-func (p *Member) VoidRounds() {
+// ResetRounds discards the results of both sides' completed rounds, and requests a new round.
+func (p *Member) ResetRounds() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rounds.regions, p.rounds.through = nil, 0
@@ -172,9 +172,9 @@ func (l *Link) AwaitRound(ctx context.Context, region string) error {
 	return nil
 }
 
-// Compared must be called when a sync round started by either side completes. It marks the link as
+// NoteRoundComplete must be called when a sync round started by either side completes. It marks the link as
 // working, and wakes the waiters.
-func (l *Link) Compared() {
+func (l *Link) NoteRoundComplete() {
 	l.proven.Store(true)
 	l.m.ackNotifier.Wake()
 	l.m.supervisor.wake()
@@ -188,9 +188,9 @@ func (p *Member) SyncedRegion(name string) uint64 {
 	return p.rounds.regions[name]
 }
 
-// Donated reports whether a completed sync round has compared the region while the peer had a full
+// SyncedWithFullCopy reports whether a completed sync round has compared the region while the peer had a full
 // copy of it.
-func (p *Member) Donated(region string) bool {
+func (p *Member) SyncedWithFullCopy(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.hasCopyLocked(region) && p.rounds.regions[region] >= max(1, p.health.loaded[region])

@@ -21,10 +21,10 @@ const (
 	MaxGuessers = 1024
 )
 
-// Guesses limits password guessing, by recording each host's wrong passwords in the current window.
+// PasswordGuesses limits password guessing, by recording each host's wrong passwords in the current window.
 // Repeating the same wrong password counts only once, so a program with an outdated password does
 // not lock out other programs on its host. The zero value is ready to use.
-type Guesses struct {
+type PasswordGuesses struct {
 	mu    sync.Mutex // guards the fields below
 	began time.Time
 	wrong map[netip.Prefix][][sha256.Size]byte
@@ -33,7 +33,7 @@ type Guesses struct {
 // Try records a login attempt from addr, with the hash of the password and whether it was right. It
 // returns false if the host is over its limit, in which case the client must not learn whether the
 // password was right.
-func (g *Guesses) Try(addr string, sum [sha256.Size]byte, right bool, now time.Time) (answered bool) {
+func (g *PasswordGuesses) Try(addr string, sum [sha256.Size]byte, right bool, now time.Time) (answered bool) {
 	host := networkOf(addr)
 	g.mu.Lock()
 	defer g.mu.Unlock()

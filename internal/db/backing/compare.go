@@ -104,7 +104,7 @@ func (w *writer) compareDatabase(ctx context.Context, d *Database) error {
 		return d.write(ctx, w.term, func(by *db.Writer) error { // the log has lost answered writes, as in a power failure
 			for _, e := range outdated {
 				w.outdate(d.nameOf(e.Key), e.Stamp)
-				d.db.Outdate(by.Now, e.Key, e.Stamp)
+				d.db.EvictOutdated(by.Now, e.Key, e.Stamp)
 			}
 			outdated = nil
 			return nil
@@ -186,7 +186,7 @@ func (d *Database) Recompare(context.Context) error {
 // the other hosts miss it. So it writes such keys, and the primary then drops the older versions that it has read.
 func (t *Tier) repairAsReplica(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep.For(ctx, t.Client().Heartbeat) {
-		due := t.repairDue.Load() && t.c.Replicator.Reads.Current() && t.repairDue.Swap(false)
+		due := t.repairDue.Load() && t.c.Replicator.Reads.HasLease() && t.repairDue.Swap(false)
 		for _, d := range *t.databases.Load() {
 			if !due {
 				break
@@ -202,11 +202,11 @@ func (d *Database) repair(ctx context.Context) error {
 	l, written := d.tier.link.Load(), 0
 	var lost []cache.Element
 	err := d.compare(ctx, func(here cache.Element, isOlder bool) {
-		if !isOlder && !d.table.Stored().Lacks(here.Key, changelog.TimeOf(&here)) { // a later change may not be committed
+		if !isOlder && !d.table.TierPosition().Lacks(here.Key, changelog.TimeOf(&here)) { // a later change may not be committed
 			lost = append(lost, here)
 		}
 	}, func() error {
-		if !d.replicator.Reads.Current() {
+		if !d.replicator.Reads.HasLease() {
 			return errMissed
 		}
 		var commands []masters.Command

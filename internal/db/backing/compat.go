@@ -130,7 +130,7 @@ func (w *writer) addOrphans(d *Database) {
 		hash := d.table.Hash(key)
 		d.table.Lock(hash)
 		rec, held := d.table.Peek(key, hash)
-		if !held || !d.table.Stored().Lacks(key, changelog.TimeOf(&rec.Element)) {
+		if !held || !d.table.TierPosition().Lacks(key, changelog.TimeOf(&rec.Element)) {
 			w.add(d, cache.Element{Key: key, Stamp: changes[0].Element.Stamp, State: cache.Forgotten}, orphanTime(&changes[0]), true)
 		}
 		d.table.Unlock(hash)
@@ -232,7 +232,7 @@ func (d *Database) restoreOld(kind byte, c *cache.Change) {
 		return
 	}
 	rec, held := d.table.Lookup(e.Key)
-	if held && rec.Stamp == e.Stamp && d.table.Stored().Lacks(e.Key, changelog.TimeOf(&rec.Element)) {
+	if held && rec.Stamp == e.Stamp && d.table.TierPosition().Lacks(e.Key, changelog.TimeOf(&rec.Element)) {
 		o.keep(journal.ChangeOf(rec.Element))
 	}
 }
@@ -247,7 +247,7 @@ func (t *Tier) followOldPrimary(ctx context.Context) {
 				break
 			}
 			pause = 10 * poll
-			if d.table.Stored().Lacks("", newest) {
+			if d.table.TierPosition().Lacks("", newest) {
 				d.confirmAtOldPrimary(ctx, newest)
 			}
 		}
@@ -259,7 +259,7 @@ func (d *Database) confirmAtOldPrimary(ctx context.Context, newest uint64) {
 	err := d.ask(ctx, Request{Action: Confirm})
 	d.replicator.CommandLock().Lock()
 	defer d.replicator.CommandLock().Unlock()
-	if err == nil && d.old.newest.Load() >= newest && d.table.Stored().Lacks("", newest) {
+	if err == nil && d.old.newest.Load() >= newest && d.table.TierPosition().Lacks("", newest) {
 		d.setPosition(&store.Position{Time: newest})
 		appendNote(d.files, d.note())
 	}

@@ -57,7 +57,7 @@ func (t *Tier) Back(of *db.DB, files journal.Sink, generation func(key string) u
 	d := &Database{tier: t, replicator: t.c.Replicator, db: of, table: of.Dataset().Table, files: files, generation: generation, name: name, escaped: format.RegionName(name)}
 	d.recorders.Store(new([]*recorder))
 	d.limit.open()
-	d.table.SetStored(&store.Position{Time: stored})
+	d.table.SetTierPosition(&store.Position{Time: stored})
 	of.PassLostEffects(d.keepLostEffect)
 	t.databases.Store(new(append(slices.Clone(*t.databases.Load()), d)))
 	if w := t.current(); w != nil {
@@ -71,7 +71,7 @@ func (d *Database) Release() {
 	t := d.tier
 	t.databases.Store(new(slices.DeleteFunc(slices.Clone(*t.databases.Load()), func(other *Database) bool { return other == d })))
 	d.dropReaders()
-	d.table.SetStored(nil)
+	d.table.SetTierPosition(nil)
 	d.db.PassLostEffects(nil)
 }
 
@@ -81,7 +81,7 @@ func (d *Database) Reset() {
 	d.floors.forget(nil)
 	d.old.reset()
 	d.damaged.Store(false)
-	d.table.SetStored(new(store.Position))
+	d.table.SetTierPosition(new(store.Position))
 	d.tier.watermarks.Store(new(watermarks))
 }
 
@@ -188,7 +188,7 @@ func (d *Database) Sync(ctx context.Context) error {
 func (d *Database) until(ctx context.Context, holds func(*writer) bool) error {
 	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, max(poll, masters.Pause(began)/4)) {
 		w := d.tier.current()
-		if w == nil && (!d.replicator.Acts() || d.tier.link.Load().replaced.Err() != nil) {
+		if w == nil && (!d.replicator.IsActivePrimary() || d.tier.link.Load().replaced.Err() != nil) {
 			return errDeposed
 		}
 		done := w != nil && holds(w)

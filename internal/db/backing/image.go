@@ -137,7 +137,7 @@ func (i *Snapshot) apply(c changes) (read []string, _ error) {
 // Take chooses the moment. The caller holds the gate exclusively.
 func (i *Snapshot) Take() {
 	i.last, i.whole = i.recorder.take()
-	i.whole = i.whole && i.d.replicator.Reads.Current()
+	i.whole = i.whole && i.d.replicator.Reads.HasLease()
 }
 
 var errOvertaken = errors.New("keys have changed before their values could be read; try again")
@@ -158,7 +158,7 @@ func (i *Snapshot) Detach() error {
 		_, changed := later.keys[key]
 		return changed
 	})
-	if changed || len(later.ranges) > 0 || !whole || !i.d.replicator.Reads.Current() {
+	if changed || len(later.ranges) > 0 || !whole || !i.d.replicator.Reads.HasLease() {
 		return errOvertaken
 	}
 	return nil

@@ -185,13 +185,13 @@ func (cp *checkpoint) exclude(c *change, time uint64, young bool) {
 func (d *Database) setPosition(p *store.Position) {
 	d.tier.c.Observe(p.Time)
 	d.db.LogWholeUpTo(p.Time)
-	d.table.MoveStored(p)
+	d.table.UpdateTierPosition(p)
 	d.old.dropStored(p)
 }
 
 // note returns the position in force as a text.
 func (d *Database) note() string {
-	p := d.table.Stored()
+	p := d.table.TierPosition()
 	n := note{Stored: p.Time, Except: slices.Collect(maps.Keys(p.Except)), Watermarks: *d.tier.watermarks.Load(), AllFloors: d.floors.whole.Load()}
 	for _, field := range d.floors.fields() {
 		n.Floors = append(n.Floors, []byte(field))
@@ -267,7 +267,7 @@ func (d *Database) Follow(text string) error {
 // Export precedes the keys of a snapshot or a refill, so that its reader can evict while it takes them.
 func (d *Database) Export(to journal.Output) error {
 	to.Begin(d.name)
-	if d.table.Stored() != nil { // else the tier has just ended
+	if d.table.TierPosition() != nil { // else the tier has just ended
 		appendNote(to, d.note())
 	}
 	to.End()

@@ -27,7 +27,7 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 	}
 	d.db.LogWholeUpTo(e.Stamp.Time)
 	w := d.tier.current()
-	if w != nil && d.table.Stored().Lacks(key, e.Stamp.Time) { // memory could not evict it again
+	if w != nil && d.table.TierPosition().Lacks(key, e.Stamp.Time) { // memory could not evict it again
 		w.logPosition(d)
 	}
 	if w != nil && w.writesBack(d, &e) && w.crowded() { // each such read evicts a key that has to be written; see Evicting

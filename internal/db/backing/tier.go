@@ -73,7 +73,7 @@ func (t *Tier) Use(s Setting, client *masters.Client) {
 	if last != nil && last.owner != s.Owner && last.owner != "" {
 		t.repairDue.Store(s.Stage == On)
 		for _, d := range *t.databases.Load() {
-			d.floors.forget(d.table.Stored())
+			d.floors.forget(d.table.TierPosition())
 		}
 	}
 	t.link.Store(next)
@@ -105,7 +105,7 @@ func (t *Tier) Run(ctx context.Context) {
 // current returns the writer of the present term, or nil.
 func (t *Tier) current() *writer {
 	w := t.writer.Load()
-	if w == nil || !w.term.Lasts() || w.link != t.link.Load() {
+	if w == nil || !w.term.IsActive() || w.link != t.link.Load() {
 		return nil
 	}
 	return w
@@ -116,7 +116,7 @@ const poll = 2 * time.Millisecond
 
 // awaitWriter returns the writer once it knows all unwritten keys of a database. It returns nil on a follower.
 func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
-	for began := time.Now(); d.replicator.Acts(); sleep.For(ctx, poll) {
+	for began := time.Now(); d.replicator.IsActivePrimary(); sleep.For(ctx, poll) {
 		if w := d.tier.current(); w != nil && d.scanned.Load() == w.pass.Load() {
 			return w, nil
 		}

@@ -378,7 +378,7 @@ func (w *writer) each(d *Database, visit func(*change)) {
 func (w *writer) awaitCommit(ctx context.Context) error {
 	o := w.tier.c.Replicator
 	err := o.AwaitRead(ctx, o.Reads.UncommittedAny())
-	if err != nil || !o.Reads.Current() || !w.term.Lasts() {
+	if err != nil || !o.Reads.HasLease() || !w.term.IsActive() {
 		return errDeposed
 	}
 	return nil

@@ -92,7 +92,7 @@ func (p *Eviction) PublishFlags(ctx context.Context, o *replication.Replicator) 
 		if o.IsLight() {
 			p.noteFlagsReconciled(true)
 		}
-		if o.Reads.Current() {
+		if o.Reads.HasLease() {
 			if err := p.reconcileFlags(ctx, o); err != nil {
 				p.Process.Log.Debug("the flags about eviction are not published yet", "error", err)
 				retry = time.After(time.Second)
@@ -116,7 +116,7 @@ func (p *Eviction) reconcileFlags(ctx context.Context, o *replication.Replicator
 			return err
 		}
 	}
-	p.noteFlagsReconciled(o.View().Host(o.Self()).Ephemeral && !o.Acts())
+	p.noteFlagsReconciled(o.View().Host(o.Self()).Ephemeral && !o.IsActivePrimary())
 	return nil
 }
 
@@ -129,7 +129,7 @@ func (p *Eviction) noteFlagsReconciled(passive bool) {
 
 // flagChanges returns the entries that this host has to publish or unset.
 func (p *Eviction) flagChanges(o *replication.Replicator) (entries []shared.Entry) {
-	v, primary, published := o.View(), o.Acts(), p.publishedFlags()
+	v, primary, published := o.View(), o.IsActivePrimary(), p.publishedFlags()
 	self := v.Host(o.Self())
 	// Unset the flags that this host no longer has and, on the primary, the flags of ephemeral
 	// hosts that have left.

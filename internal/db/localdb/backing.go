@@ -128,7 +128,7 @@ type Pin = interface {
 // tier or this host is not the primary.
 func (v BackingView) Pin(key string) Pin {
 	b := v.Of.Backing()
-	if b == nil || !v.Of.Replicator.Acts() {
+	if b == nil || !v.Of.Replicator.IsActivePrimary() {
 		return nil
 	}
 	return b.Pins().Pin(key)
@@ -173,8 +173,8 @@ var ErrTierChanged = errors.New("the tier has been changed meanwhile")
 // HasTiers reports whether a key that is not in memory may be on a disk or a remote server.
 func (m *Database) HasTiers() bool { return m.HasDisks || m.HasRemotes || m.Backing() != nil }
 
-// CheckWhole returns ErrTierChanged if a backing tier may hold keys that are not in memory.
-func (m *Database) CheckWhole() error {
+// CheckAllKeysInMemory returns ErrTierChanged if a backing tier may hold keys that are not in memory.
+func (m *Database) CheckAllKeysInMemory() error {
 	if b := m.Backed.Load(); b != nil && b.Stage != backing.Copying {
 		return ErrTierChanged
 	}

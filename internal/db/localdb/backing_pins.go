@@ -19,7 +19,7 @@ import (
 // tier, and this host is the primary. Otherwise it returns nil.
 func (m *Database) pinFor(c *cache.Command) *backing.Pin {
 	b := m.Backing()
-	if b == nil || !commands.Depends(c) || !m.Replicator.Acts() {
+	if b == nil || !commands.Depends(c) || !m.Replicator.IsActivePrimary() {
 		return nil
 	}
 	return b.Pins().Pin(c.Key)

@@ -19,17 +19,17 @@ func LightRule(cluster eviction.Rule) eviction.Rule {
 	return r
 }
 
-// CompleteLightTable configures the table of a light host to release its grant whenever a key
+// ConfigureLightTable configures the table of a light host to release its grant whenever a key
 // expires or is evicted.
-func (m *Database) CompleteLightTable(name string, c *store.Config) {
+func (m *Database) ConfigureLightTable(name string, c *store.Config) {
 	c.HasCopies, c.Marker = true, ""
 	c.Hooks.Chosen = nil
 	c.Hooks.Expire = func(_ int64, key string, hash uint64, _ int) {
-		m.Replicator.Light.Losing(name, key)
+		m.Replicator.Light.ReleaseGrant(name, key)
 		m.DB.ExpireGranted(key, hash)
 	}
 	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
-		m.Replicator.Light.Losing(name, rec.Key)
+		m.Replicator.Light.ReleaseGrant(name, rec.Key)
 		m.Keys.History.Replaced(rec.Key, rec.SharedVersion(), cache.Stamp{})
 		return false
 	}
@@ -45,7 +45,7 @@ func (c LightCopy) Put(region, key, value string) error {
 	if m == nil {
 		return errNotOrdered
 	}
-	if len(value) >= store.LeastWork {
+	if len(value) >= store.MinWorkMemory {
 		if err := c.Set.Admit(len(value)); err != nil {
 			return err
 		}

@@ -43,7 +43,7 @@ func (o EvictionOrder) Role() store.Role {
 // the cost of a few evictions.
 func (c *Set) Size() int64 {
 	needed := c.neededCapacity()
-	return min(needed, cmp.Or(c.Process.Limiter.Budget.Room(), needed))
+	return min(needed, cmp.Or(c.Process.Limiter.Budget.ReplicatedCapacity(), needed))
 }
 
 func (c *Set) neededCapacity() (sum int64) {
@@ -67,7 +67,7 @@ const shortfallTimeout = 10 * time.Second
 func (c *Set) SetDataLimit(limit int64) {
 	l := &c.Process.Limiter
 	if c.Replicator != nil && c.Replicator.Follows() && !l.Light {
-		l.Shortfall.CompareAndSwap(nil, &limits.Shortfall{FormerRoom: l.Budget.Room()})
+		l.Shortfall.CompareAndSwap(nil, &limits.Shortfall{FormerRoom: l.Budget.ReplicatedCapacity()})
 		defer c.reconcileShortfall()
 	}
 	l.Budget.SetLimit(limit)
@@ -79,7 +79,7 @@ func (c *Set) reconcileShortfall() {
 	recorded := &c.Process.Limiter.Shortfall
 	switch s := recorded.Load(); {
 	case s == nil:
-	case c.Replicator.Acts(), c.Fits(c.neededCapacity()) == nil:
+	case c.Replicator.IsActivePrimary(), c.Fits(c.neededCapacity()) == nil:
 		recorded.Store(nil)
 	case s.Since.IsZero():
 		recorded.Store(&limits.Shortfall{FormerRoom: s.FormerRoom, Since: time.Now()})
@@ -91,7 +91,7 @@ func (c *Set) reconcileShortfall() {
 func (c *Set) Room() replication.Room {
 	l := &c.Process.Limiter
 	// Read the capacity first, because a shortfall is recorded before the limit is lowered.
-	room := l.Budget.Room()
+	room := l.Budget.ReplicatedCapacity()
 	s := l.Shortfall.Load()
 	if s == nil {
 		return replication.Room{Bytes: room, Headroom: l.Budget.Headroom()}
@@ -110,13 +110,13 @@ func (c *Set) SetPeerRoom(least replication.Room) {
 	if c.Net.Config.Light { // A light host does not know how full the other hosts are.
 		least.Bytes = 0
 	}
-	c.Process.Limiter.Budget.SetPeerRoom(store.PeerRoom{Limit: least.Bytes, Headroom: least.Headroom})
+	c.Process.Limiter.Budget.SetPeerMemory(store.PeerMemory{Limit: least.Bytes, Headroom: least.Headroom})
 }
 
 // Fits returns an error if this host does not have the capacity for size bytes of data. The error
 // says which maxmemory would suffice.
 func (c *Set) Fits(size int64) error {
-	room := c.Process.Limiter.Budget.Room()
+	room := c.Process.Limiter.Budget.ReplicatedCapacity()
 	if room == 0 || size <= room {
 		return nil
 	}
@@ -131,7 +131,7 @@ func (c *Set) Fits(size int64) error {
 func (c *Set) Limit(bytes int64, host string) {
 	l := &c.Process.Limiter
 	if was := l.Smallest.Load(); was.Room != bytes {
-		l.Smallest.Store(&limits.SmallestCopy{Host: host, Room: bytes})
-		c.Process.Limiter.LimitCopy()
+		l.Smallest.Store(&limits.SmallestReplica{Host: host, Room: bytes})
+		c.Process.Limiter.LimitToSmallestReplica()
 	}
 }

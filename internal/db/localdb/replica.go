@@ -41,7 +41,7 @@ func (c *Set) Restore(kind byte, change *cache.Change) error {
 	if m == nil {
 		return c.Owner.CheckShared(change.Region)
 	}
-	if size := journal.AnnouncedSize(kind, change); size >= replica.LeastRefused {
+	if size := journal.AnnouncedSize(kind, change); size >= replica.MinRefusedSize {
 		if err := c.Admit(size); err != nil {
 			return err
 		}
@@ -49,7 +49,7 @@ func (c *Set) Restore(kind byte, change *cache.Change) error {
 	if err := m.RestoreBacking(kind, change); err != nil {
 		return err
 	}
-	c.NoteOrdered(&change.Element)
+	c.ObserveStamp(&change.Element)
 	c.Coverage.Raise(change.Element.Stamp)
 	m.RegionAdapter.AwaitDisks(time.Second) // Apply back pressure: the link is not read during this wait.
 	return m.DB.Import(c.Process.Now(), kind, change)

@@ -111,9 +111,9 @@ type RegionAdapter interface {
 	DropKeys()
 }
 
-// NoteOrdered must be called with each element that enters a database. It advances the clock, so
+// ObserveStamp must be called with each element that enters a database. It advances the clock, so
 // that later stamps are newer than the element's, however far ahead that is.
-func (c *Set) NoteOrdered(e *cache.Element) {
+func (c *Set) ObserveStamp(e *cache.Element) {
 	stamp := cache.Stamp{Time: max(e.Stamp.Time, e.LifeTime())}
 	ms, newest := stamp.UnixMilli(), &c.Newest
 	c.Process.Clock.Observe(ms, stamp)
@@ -151,7 +151,7 @@ func (c *Set) TakeBacklog() string {
 // LeaveReplication hands the databases over to another host before this node stops. It returns an
 // error if the data will be lost with this node although another host was waiting for a full sync.
 func (c *Set) LeaveReplication() error {
-	if c.Replicator == nil || !c.Replicator.HasViews() {
+	if c.Replicator == nil || !c.Replicator.HasView() {
 		return nil
 	}
 	lacking := c.Replicator.Views.AwaitSuccessor(c.Process.Life, c.Net.Config.DrainTimeout)
@@ -161,7 +161,7 @@ func (c *Set) LeaveReplication() error {
 	case c.Files != nil || c.Net.Config.Light || keys == 0 || c.Process.Life.Err() != nil:
 	case lacking != "":
 		return fmt.Errorf("%w: %s has not got its copy of the databases, with %d keys", cache.ErrNotReplicated, textfmt.Host(lacking), keys)
-	case c.Replicator.Acts():
+	case c.Replicator.IsActivePrimary():
 		c.Process.Log.Warn("this is the last host with the databases: their keys in memory end with it; Persist=true or --persist would keep them", "elements", keys)
 	}
 	return nil

@@ -86,7 +86,7 @@ func (reg *Registry) dropOwnView() error {
 // such a connection, so it has no effect once this host has a view.
 func (hl *List) NoteForeignDial(from netip.Addr, why error) {
 	_, foreign := errors.AsType[*secret.Other](why)
-	if !foreign || hl.Replicator == nil || hl.Replicator.HasViews() || !hl.needsFoundingRight() || hl.foreignDialer() != "" {
+	if !foreign || hl.Replicator == nil || hl.Replicator.HasView() || !hl.needsFoundingRight() || hl.foreignDialer() != "" {
 		return
 	}
 	address := from.Unmap().String()
@@ -172,10 +172,10 @@ func (hl *List) invitedHosts() (named bool, unlinked []string) {
 // node, and whether all other hosts that it resolves to are connected.
 func (hl *List) checkInvitedAddress(address string) (own, complete bool) {
 	if slices.Contains(hl.Net.Config.DnsPeers, address) {
-		return hl.Net.Discoverer.Behind(address)
+		return hl.Net.Discoverer.DNSCoverage(address)
 	}
-	led := hl.Net.Mesh.Dialer().Led(address)
-	own = led == mesh.ToSelf || led == mesh.ToSelfOnly
+	led := hl.Net.Mesh.Dialer().DialOutcome(address)
+	own = led == mesh.OutcomeSelf || led == mesh.OutcomeSelfViaProxy
 	return own, own || hl.Net.Discoverer.LinkedAt(address)
 }
 

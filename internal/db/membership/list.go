@@ -74,7 +74,7 @@ func (hl *List) IsRemoved() bool {
 // IsUnadmitted reports whether this host has no view and may not found one, so that it has to wait
 // for its cluster.
 func (hl *List) IsUnadmitted() bool {
-	return !hl.Replicator.HasViews() && !hl.mayFound()
+	return !hl.Replicator.HasView() && !hl.mayFound()
 }
 
 // departureRetention is how long a host that has left the list keeps being forgotten, because its
@@ -96,7 +96,7 @@ func (hl *List) ForgetDeparted(ctx context.Context) {
 		}
 		// Forget processes that have been restarted. The mesh detects a restart itself only at the
 		// same address, which a container does not keep.
-		for _, id := range hl.Replicator.Views.Succeeded() {
+		for _, id := range hl.Replicator.Views.ReplacedMembers() {
 			hl.forgetUnlisted(id.String())
 		}
 		for _, id := range hl.Replicator.Grants.VanishedLights(lightTimeout) {
@@ -123,7 +123,7 @@ func (hl *List) departed(lastListed map[string]time.Time) []string {
 }
 
 func (hl *List) forgetUnlisted(name string) {
-	if hl.Replicator.Acts() {
+	if hl.Replicator.IsActivePrimary() {
 		hl.Owner.ForgetHost(name)
 	}
 }
@@ -142,9 +142,9 @@ func hostsUnchangedError(format string, args ...any) error {
 
 var errNoReplicator = hostsUnchangedError("this host has no databases or ordered regions, and so no list of hosts")
 
-// IsCalled reports whether word identifies h: by its ID, its name with or without service and
+// MatchesHost reports whether word identifies h: by its ID, its name with or without service and
 // endpoint, or one of its addresses.
-func (hl *List) IsCalled(h replication.HostState, word string) bool {
+func (hl *List) MatchesHost(h replication.HostState, word string) bool {
 	host, _, _ := strings.Cut(h.Name, "/")
 	names := []string{h.Status().ID, host, h.Name, h.Name + "." + hl.Net.Name}
 	for _, address := range h.Addrs {
@@ -157,7 +157,7 @@ func (hl *List) IsCalled(h replication.HostState, word string) bool {
 // findHost returns the listed host that name identifies. It fails if there is none or more than
 // one.
 func (hl *List) findHost(name string) (none replication.HostState, err error) {
-	if !hl.Replicator.HasViews() {
+	if !hl.Replicator.HasView() {
 		return none, errNoList
 	}
 	if hl.Net.Config.Light {
@@ -166,7 +166,7 @@ func (hl *List) findHost(name string) (none replication.HostState, err error) {
 	// Wait until the files have been read, because this host takes no part in view changes before
 	// that.
 	hl.Net.Process.AwaitFiles()
-	found := slices.DeleteFunc(hl.All(), func(h replication.HostState) bool { return !h.Listed || !hl.IsCalled(h, name) })
+	found := slices.DeleteFunc(hl.All(), func(h replication.HostState) bool { return !h.Listed || !hl.MatchesHost(h, name) })
 	switch {
 	case len(found) == 0:
 		return none, fmt.Errorf("%w: %.200q", cache.ErrNoHost, name)
@@ -233,7 +233,7 @@ func (hl *List) RemoveListed(ctx context.Context, h replication.HostState) error
 	case err == nil:
 		hl.Net.Process.Log.Warn("host removed by operator", "host", h.Name)
 		return nil
-	case !hl.Replicator.Reads.Current() && !hl.Replicator.Reads.Relays() && !hl.Net.Config.Witness && !h.Self:
+	case !hl.Replicator.Reads.HasLease() && !hl.Replicator.Reads.Relays() && !hl.Net.Config.Witness && !h.Self:
 		return hostsUnchangedError("%w; use a host that is ready, or if there is none, lateral takeover", err)
 	}
 	return hostsUnchangedError("%w", err)

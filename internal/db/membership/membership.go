@@ -86,9 +86,9 @@ func isInvited(c *ccf.Lateral) bool {
 	return len(c.InvitedBy) > 0 && !endpoints.All(c.InvitedBy, isOwnAddress(c))
 }
 
-// JoinsAnew reports whether a node with this configuration would move dataDir to a backup name and
+// WouldReplaceDataDir reports whether a node with this configuration would move dataDir to a backup name and
 // start empty, only because it has been invited to another cluster.
-func JoinsAnew(config *ccf.Config, dataDir string) bool {
+func WouldReplaceDataDir(config *ccf.Config, dataDir string) bool {
 	c := firstEndpointOf(config)
 	if c == nil || !isInvited(c) || !local.Persists(config) {
 		return false
@@ -306,7 +306,7 @@ func (hl *List) refreshRecord(m *membership) {
 	m.Met = m.Met || hl.Net.Linkings.Load() > 0
 	m.Founder = m.Founder && len(hl.All()) < 2
 	// Keep the recorded addresses while the node has no other source of them.
-	if (m.Rejoins && !m.Met) || (hl.LostView && !hl.Replicator.HasViews()) {
+	if (m.Rejoins && !m.Met) || (hl.LostView && !hl.Replicator.HasView()) {
 		return
 	}
 	m.Removed = hl.IsRemoved()

@@ -100,5 +100,5 @@ func (hl *List) addressesToProbe() (list []string) {
 	for _, peer := range hl.Net.Discoverer.Members() {
 		list = slices.DeleteFunc(list, func(a string) bool { return peer.ID != 0 && slices.Contains(peer.Addrs, a) })
 	}
-	return slices.DeleteFunc(list, func(a string) bool { return hl.Net.Mesh.Dialer().Led(a) == mesh.ToSelf })
+	return slices.DeleteFunc(list, func(a string) bool { return hl.Net.Mesh.Dialer().DialOutcome(a) == mesh.OutcomeSelf })
 }

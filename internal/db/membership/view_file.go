@@ -30,10 +30,10 @@ func WriteRecord(fsys vfs.FS, path string, text []byte) error {
 	return nil
 }
 
-// SecureRecord makes the view record written by an earlier process durable. That process may have
+// SyncRecord makes the view record written by an earlier process durable. That process may have
 // been killed before syncing, or its sync may have failed. In both cases this process could read a
 // record that a reboot would then undo.
-func SecureRecord(fsys vfs.FS, path string) error {
+func SyncRecord(fsys vfs.FS, path string) error {
 	f, err := fsys.OpenFile(path, os.O_RDWR)
 	if err != nil {
 		return err

@@ -28,7 +28,7 @@ func TestSecuredRecordOutlastsAReboot(t *testing.T) {
 	disk.Kill()
 	disk.Repair()
 
-	if err := SecureRecord(disk.Mount(), path); err != nil {
+	if err := SyncRecord(disk.Mount(), path); err != nil {
 		t.Fatal(err)
 	}
 	disk.Reboot()

@@ -31,9 +31,9 @@ type NoteReader func(note string) (caller uint64)
 
 const noteMark = 3
 
-// ReadNotes asks the primary for notes, and passes them to read. With nil it stops asking. The
+// SetNoteReader asks the primary for notes, and passes them to read. With nil it stops asking. The
 // primary learns of the change before it receives any later request from this host.
-func (n *Notes) ReadNotes(read NoteReader) {
+func (n *Notes) SetNoteReader(read NoteReader) {
 	n.core.mu.Lock()
 	defer n.core.mu.Unlock()
 	if read != nil {

@@ -77,7 +77,7 @@ func (o *Replicator) AwaitSynced(ctx context.Context, own bool, others int) (isO
 // up until it is no longer in sync, so it cannot be chosen. The handover would have to wait for
 // that replica anyway.
 func (o *Replicator) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
-	if to == 0 && (o.Reads.Current() || o.Reads.Relays()) {
+	if to == 0 && (o.Reads.HasLease() || o.Reads.Relays()) {
 		barrierCtx, cancel := context.WithTimeout(ctx, o.config.LinkTimeout)
 		defer cancel()
 		o.Calls.Barrier(barrierCtx) // if it fails, the checks of the handover report why

@@ -23,9 +23,9 @@ type Term struct {
 	cancel       context.CancelFunc
 }
 
-// Lasts reports whether the term is still in progress. A writer that has entered the term may
+// IsActive reports whether the term is still in progress. A writer that has entered the term may
 // finish its write in either case.
-func (t *Term) Lasts() bool { return t.lead.core.term.Load() == t }
+func (t *Term) IsActive() bool { return t.lead.core.term.Load() == t }
 
 // Context returns a context that is canceled when the term ends.
 func (t *Term) Context() context.Context { return t.ctx }
@@ -64,7 +64,7 @@ func (e *Executor) Join() (entered bool) {
 
 // Writing reports whether this host is the active primary, or still has writers from a term that
 // has ended.
-func (e *Executor) Writing() bool { return e.core.Acts() || e.core.writers.Load() > 0 }
+func (e *Executor) Writing() bool { return e.core.IsActivePrimary() || e.core.writers.Load() > 0 }
 
 // Leave unregisters a writer after a successful Enter or Join.
 func (e *Executor) Leave() {
@@ -335,7 +335,7 @@ func (l *Lead) advanceLocked(then *callbacks) {
 	}
 	// After a term has ended, a handover waits until the replicas have all its writes. Start a
 	// reconcile pass as soon as they do.
-	if leads && !l.core.Acts() && len(l.commits) == 0 && q.least >= l.core.log.Index() && !l.drained {
+	if leads && !l.core.IsActivePrimary() && len(l.commits) == 0 && q.least >= l.core.log.Index() && !l.drained {
 		l.drained = true
 		l.core.wake()
 	}

@@ -93,7 +93,7 @@ func (c *Comparisons) answer(r *Request) {
 
 // reconcile starts a background comparison when one is due.
 func (c *Comparisons) reconcile(now time.Time) {
-	if c.running || !c.reads.Current() {
+	if c.running || !c.reads.HasLease() {
 		return
 	}
 	switch {
@@ -102,7 +102,7 @@ func (c *Comparisons) reconcile(now time.Time) {
 		// difference too.
 		c.compareInBackground(c.outvoted)
 		c.outvoted = ""
-	case !c.core.Acts() || len(c.lead.replicas) == 0:
+	case !c.core.IsActivePrimary() || len(c.lead.replicas) == 0:
 		c.lastAt = now
 	case now.Sub(c.lastAt) >= minComparePause && now.Sub(c.lastAt) >= pausePerKey*time.Duration(c.core.host.Copy.Keys()):
 		c.lastAt = now
@@ -152,7 +152,7 @@ func (c *Comparisons) compare(region string) Comparison {
 	})
 	c.core.mu.Lock()
 	defer c.core.mu.Unlock()
-	if !term.Lasts() {
+	if !term.IsActive() {
 		return Comparison{}
 	}
 	return c.compareSums(region, own, asked)

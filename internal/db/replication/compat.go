@@ -137,14 +137,14 @@ func (v *Views) prevailsOver(old oldHost) bool {
 	case old.view.Precedes(own):
 		return true
 	}
-	return own.IsCurrent(v.core.config.Node) && !old.leads && own.IsRelated(old.view) && old.view.Number <= own.Number
+	return own.IsInSync(v.core.config.Node) && !old.leads && own.IsRelated(old.view) && old.view.Number <= own.Number
 }
 
 // heartbeatForOld returns a heartbeat for a member that runs release 7ef80dee. It never announces
 // this host as the active primary, because the receiver would then send requests that get no reply.
 // Without the view, the heartbeat only keeps the receiver from closing the link as silent.
 func (v *Views) heartbeatForOld(old oldHost, withView bool) []byte {
-	h := heartbeat{State: State{compatState: ownCompatState, InView: v.core.HasViews()}}
+	h := heartbeat{State: State{compatState: ownCompatState, InView: v.core.HasView()}}
 	if withView {
 		position, _ := v.core.log.Position()
 		// Claim to be stopping, because the receiver does not rely on a stopping host.

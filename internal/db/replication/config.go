@@ -48,9 +48,9 @@ type Peer interface {
 	// Ended reports whether the peer's process is known to have exited, or has announced its
 	// shutdown.
 	Ended() bool
-	// Reached returns when a dial to the peer last connected, or the zero time if that connection
+	// LastConnected returns when a dial to the peer last connected, or the zero time if that connection
 	// did not lead to a link.
-	Reached() time.Time
+	LastConnected() time.Time
 }
 
 // A Link is one connection to a peer. No method blocks.

@@ -90,7 +90,7 @@ func (c *core) update(change func()) {
 }
 
 // Changed returns a channel that is closed by the next reconcile pass, when the results of
-// Reads.Current, Reads.Relays or View may have changed.
+// Reads.HasLease, Reads.Relays or View may have changed.
 func (c *core) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -126,8 +126,8 @@ func (c *core) awaitView(ctx context.Context, limit time.Duration, holds func() 
 // View returns the current view, or nil before the first.
 func (c *core) View() *view.View { return c.view.Load() }
 
-// HasViews reports whether this host has a view. Once true, it stays true.
-func (c *core) HasViews() bool { return c.View() != nil }
+// HasView reports whether this host has a view. Once true, it stays true.
+func (c *core) HasView() bool { return c.View() != nil }
 
 // Self returns the id of this host.
 func (c *core) Self() view.HostID {
@@ -143,13 +143,13 @@ func (c *core) isRemoved() bool { return c.removed.Load() }
 // IsWitness reports whether this host only votes, and holds no data.
 func (c *core) IsWitness() bool { return c.host.Witness }
 
-// Acts reports whether this host is the active primary: it is the primary and accepts writes.
-func (c *core) Acts() bool { return c.term.Load() != nil }
+// IsActivePrimary reports whether this host is the active primary: it is the primary and accepts writes.
+func (c *core) IsActivePrimary() bool { return c.term.Load() != nil }
 
 // Follows reports whether only the primary's log may change the local data. That is not yet the
 // case before the first view, when a host loads the regions from peers that run them in another
 // mode.
-func (c *core) Follows() bool { return !c.Acts() && c.HasViews() }
+func (c *core) Follows() bool { return !c.IsActivePrimary() && c.HasView() }
 
 // reconnectGrace returns how long a member may take to reconnect after it has lost its link.
 func (c *core) reconnectGrace() time.Duration { return c.config.Silence / 4 }
@@ -190,10 +190,10 @@ func (c *core) WriteBacklog(to io.Writer) error { return c.log.WriteBacklog(to) 
 // Transferred returns a counter that increases while a full sync makes progress.
 func (c *core) Transferred() uint64 { return c.transferred.Load() }
 
-// LacksRoom reports whether this replica has too little memory for its data. The primary does not
+// LacksMemory reports whether this replica has too little memory for its data. The primary does not
 // evict keys for that reason, so the replica must refuse writes from its own clients that would add
 // data.
-func (c *core) LacksRoom() bool { return c.host.LacksRoom != nil && c.host.LacksRoom() }
+func (c *core) LacksMemory() bool { return c.host.LacksRoom != nil && c.host.LacksRoom() }
 
 // CommonAhead returns by how many milliseconds the cluster's shared clock is ahead of the time of
 // day that all hosts use for times that clients compare, such as stream IDs.

@@ -170,7 +170,7 @@ func (s *Syncs) ackableIndex() uint64 {
 // clients. The primary does not wait for the origin of a write, so the origin has to wait for its
 // own disk. It stops doing so once its lagging disk has got it dropped from the in-sync replicas.
 func (s *Syncs) deliverableIndex() uint64 {
-	if s.lagging && !s.core.View().IsCurrent(s.core.config.Node) {
+	if s.lagging && !s.core.View().IsInSync(s.core.config.Node) {
 		return s.core.followed.applied
 	}
 	return s.ackableIndex()
@@ -189,7 +189,7 @@ func (s *Syncs) receiveSynced(m *member, in *valuecodec.Reader) {
 // writes.
 func (s *Syncs) askForSync() syncPoint {
 	_, whole := s.written()
-	if !whole || !s.reads.Current() {
+	if !whole || !s.reads.HasLease() {
 		return syncPoint{}
 	}
 	p, _ := s.core.log.Position()
@@ -205,7 +205,7 @@ func (s *Syncs) countSynced(goal syncPoint) (own bool, others int) {
 	}
 	for _, m := range s.memberList.members {
 		hasGoal := m.synced.EpochNumber == goal.EpochNumber && m.synced.Index >= goal.Index
-		if m.link != nil && (hasGoal || (goal.Index == 0 && s.core.View().IsCurrent(m.process))) {
+		if m.link != nil && (hasGoal || (goal.Index == 0 && s.core.View().IsInSync(m.process))) {
 			others++
 		}
 	}

@@ -98,7 +98,7 @@ type Request struct {
 	after       func() ([]byte, bool) // see ReadAfter
 	delayed     bool                  // see AnswerDelayed
 
-	originRoom int64 // see OriginRoom
+	originRoom int64 // see OriginFreeMemory
 
 	invalidations      partial.Wait
 	postponed, resumed bool
@@ -135,14 +135,14 @@ func statusOf(err error) replyStatus {
 // Local reports whether the request comes from this host.
 func (r *Request) Local() bool { return r.from == nil }
 
-// OriginRoom returns the memory that the origin has free for one command, as of its last heartbeat.
+// OriginFreeMemory returns the memory that the origin has free for one command, as of its last heartbeat.
 // It is 0 for a request from this host, and for an origin that has no limit or is too old to
 // announce one.
-func (r *Request) OriginRoom() int64 { return r.originRoom }
+func (r *Request) OriginFreeMemory() int64 { return r.originRoom }
 
 // Relayed reports whether the origin is not in sync, and therefore sends its reads to the primary
 // too.
-func (r *Request) Relayed() bool { return !r.executor.core.View().IsCurrent(r.node) }
+func (r *Request) Relayed() bool { return !r.executor.core.View().IsInSync(r.node) }
 
 // Answer sets the reply, which is sent when the group is committed. It retains the slice.
 func (r *Request) Answer(reply []byte) {
@@ -157,10 +157,10 @@ func (r *Request) Answer(reply []byte) {
 	}
 }
 
-// Publishes records the request in the log even if it changes no key, so that its messages are not
+// MarkPublished records the request in the log even if it changes no key, so that its messages are not
 // published twice after a retry. It returns the ID of this process, on which the messages are
 // published.
-func (r *Request) Publishes() cache.NodeID {
+func (r *Request) MarkPublished() cache.NodeID {
 	r.published = true
 	r.executor.Changing()
 	return r.executor.core.config.Node
@@ -502,7 +502,7 @@ func (e *Executor) unpark(r *Request) {
 func (e *Executor) runRequest(r *Request) {
 	// A request runs only in the epoch that it was sent to. The origin relies on that when it asks
 	// for the outcome after a failover.
-	if t := e.group.term; t == nil || !t.Lasts() || t.epochNumber != r.epochNumber {
+	if t := e.group.term; t == nil || !t.IsActive() || t.epochNumber != r.epochNumber {
 		r.Defer()
 		return
 	}

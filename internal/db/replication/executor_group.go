@@ -19,7 +19,7 @@ import (
 // not at all.
 type writeGroup struct {
 	open    atomic.Bool
-	partial atomic.Bool // the regions contain only part of a group; see Executor.AwaitWhole
+	partial atomic.Bool // the regions contain only part of a group; see Executor.AwaitGroupBoundary
 
 	// mu guards marked and the changes of open. It is needed because an eviction may write
 	// concurrently with the holder of the command lock.
@@ -231,10 +231,10 @@ func (e *Executor) Apply(mark string, f func() error) error {
 	return err
 }
 
-// AwaitWhole waits until the regions contain no partly applied group. A read of a single key that
+// AwaitGroupBoundary waits until the regions contain no partly applied group. A read of a single key that
 // calls it first needs no command lock: if the read sees a change of the next group, the following
 // read waits for the rest of that group.
-func (e *Executor) AwaitWhole() {
+func (e *Executor) AwaitGroupBoundary() {
 	if e.group.partial.Load() {
 		e.core.commandLock.RLock()
 		defer e.core.commandLock.RUnlock()
@@ -244,7 +244,7 @@ func (e *Executor) AwaitWhole() {
 // repliesAtOnce reports whether the origin of a request can deliver the reply without waiting for
 // the log. That is the case if the origin is not in sync, because it then answers no reads locally.
 func (e *Executor) repliesAtOnce(r *Request) bool {
-	return !r.Local() && r.service != barrier && !e.core.View().IsCurrent(r.node)
+	return !r.Local() && r.service != barrier && !e.core.View().IsInSync(r.node)
 }
 
 // noteGroupBoundary records that the regions reflect the entire log. It is called between groups,
@@ -252,7 +252,7 @@ func (e *Executor) repliesAtOnce(r *Request) bool {
 // regions even then.
 func (e *Executor) noteGroupBoundary() {
 	if e.group.term != nil {
-		e.core.log.NoteWhole()
+		e.core.log.NoteGroupBoundary()
 	}
 }
 

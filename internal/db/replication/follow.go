@@ -171,16 +171,16 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 		pause := failedFullSyncPause
 		// The error occurred in normal streaming, so the data has diverged. A full sync repairs
 		// that, and can start at once.
-		if s.Whole() {
+		if s.IsComplete() {
 			pause = 0
 		}
 		f.refuse(err, pause)
 		f.discardData(func() error { f.clearData(); return nil })
 	case s != f.subscription:
 		f.core.wake()
-	case s.Whole() && f.unwritten == nil && inFiles:
+	case s.IsComplete() && f.unwritten == nil && inFiles:
 		f.noteApplied(applyProgress{index: f.core.log.Index(), awaited: s.Awaited()}, &then)
-	case s.Whole():
+	case s.IsComplete():
 		// Acknowledge only after the files have the records; see noteWritten.
 		f.frames++
 		f.unwritten = &applyProgress{f.frames, f.core.log.Index(), s.Awaited()}
@@ -426,7 +426,7 @@ func (t subscriptionTarget) Apply(changes []replica.Change, more func() []replic
 		}
 		t.core.marker.mark(t.core.log, err == nil)
 		if err == nil {
-			t.core.log.NoteWhole()
+			t.core.log.NoteGroupBoundary()
 		}
 		return err
 	}
@@ -442,5 +442,5 @@ func (t subscriptionTarget) Apply(changes []replica.Change, more func() []replic
 
 // isIdle reports whether nothing is changing the local data or writing it to the files.
 func (f *Following) isIdle() bool {
-	return !f.core.Acts() && f.core.writers.Load() == 0 && f.busy == 0 && !f.awaitsFiles
+	return !f.core.IsActivePrimary() && f.core.writers.Load() == 0 && f.busy == 0 && !f.awaitsFiles
 }

@@ -12,7 +12,7 @@ import (
 // host's memory. The primary evicts keys and refuses writes only for the sake of in-sync replicas,
 // so any other replica has to watch the growth itself.
 func (f *Following) receiveWithinMemory(s *replica.Subscription, frame string) error {
-	if !f.core.View().IsCurrent(f.core.config.Node) {
+	if !f.core.View().IsInSync(f.core.config.Node) {
 		if err := f.core.host.Copy.CheckGrowth(); err != nil {
 			return replica.Refusal{Cause: err}
 		}

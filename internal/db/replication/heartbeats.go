@@ -100,7 +100,7 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 			continue
 		}
 		// An active primary takes one tick for the whole round; see log_time.go.
-		if b.core.Acts() && !ticked {
+		if b.core.IsActivePrimary() && !ticked {
 			b.ticks.renew(now)
 			ticked = true
 		}

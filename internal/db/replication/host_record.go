@@ -159,7 +159,7 @@ func (r *recordWriter) close(maxWait time.Duration) {
 // It clears view.Record.Behind, because a slow or full disk may have caught up only at that point.
 func (v *Views) FilesClosed() {
 	r := &v.recorder
-	if r.latest.Behind && r.latest.View.IsCurrent(v.core.config.Node) {
+	if r.latest.Behind && r.latest.View.IsInSync(v.core.config.Node) {
 		r.latest.Behind = false
 		r.close(v.core.config.LinkTimeout)
 	}

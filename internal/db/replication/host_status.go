@@ -90,16 +90,16 @@ func (v *Views) Hosts() (list []HostState) {
 
 // These errors reject an operator's request.
 var (
-	ErrLastCopy   = errors.New("no other host has the latest writes")
-	ErrNoPrimary  = errors.New("this host reaches no primary that has the votes")
-	ErrHasPrimary = errors.New("this host has a primary")
-	ErrNoCopy     = errors.New("this host has no whole copy in memory; if its refill has broken off, a restart brings back the earlier one")
+	ErrLastInSyncHost = errors.New("no other host has the latest writes")
+	ErrNoPrimary      = errors.New("this host reaches no primary that has the votes")
+	ErrHasPrimary     = errors.New("this host has a primary")
+	ErrNoCopy         = errors.New("this host has no whole copy in memory; if its refill has broken off, a restart brings back the earlier one")
 )
 
 // Remove permanently removes a host from the view's host list.
 func (v *Views) Remove(ctx context.Context, id view.HostID) error {
-	if v.core.View().Host(id).Current && !v.core.View().HasHeir(id) {
-		return ErrLastCopy
+	if v.core.View().Host(id).Current && !v.core.View().HasSuccessor(id) {
+		return ErrLastInSyncHost
 	}
 	v.core.update(func() { v.removals = append(slices.Clip(v.removals), id) })
 	defer v.core.update(func() {
@@ -116,14 +116,14 @@ func (v *Views) Remove(ctx context.Context, id view.HostID) error {
 func (v *Views) Takeover(ctx context.Context) error {
 	_, partial := v.core.log.Position()
 	switch {
-	case (v.reads.Current() || v.reads.Relays()) && !isDeadlocked(v.Hosts()):
+	case (v.reads.HasLease() || v.reads.Relays()) && !isDeadlocked(v.Hosts()):
 		return ErrHasPrimary
 	case v.core.host.Witness || v.core.IsLight() || (partial && !v.core.host.Ephemeral):
 		return ErrNoCopy
 	}
 	v.core.update(func() { v.takeover = true })
 	defer v.core.update(func() { v.takeover = false })
-	return v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return !v.takeover && v.reads.Current() })
+	return v.core.awaitView(ctx, v.core.config.LinkTimeout, func() bool { return !v.takeover && v.reads.HasLease() })
 }
 
 // AwaitSuccessor waits while this host is the primary, no in-sync replica could replace it, and
@@ -135,7 +135,7 @@ func (v *Views) AwaitSuccessor(ctx context.Context, maxWait time.Duration) (lack
 			mayLead := !m.received.Witness && !m.received.CannotVote && v.core.View().MayLead(m.received.Identity)
 			return m.isStayingHost() && mayLead && m.state.Refused == "" && !v.memberList.isOutsider(m)
 		})
-		if m == nil || !v.core.leading.Load() || v.core.View().HasHeir(v.core.self) {
+		if m == nil || !v.core.leading.Load() || v.core.View().HasSuccessor(v.core.self) {
 			return true
 		}
 		lacking = m.peer.Name()
@@ -171,15 +171,15 @@ func (v *Views) Stop(ctx context.Context) {
 	v.core.awaitView(ctx, v.core.config.Silence*5/4, func() bool {
 		inForce := v.core.View()
 		heir := v.memberList.find(func(m *member) bool {
-			return m.isStayingHost() && inForce.IsCurrent(m.process) && inForce.MayLead(m.received.Identity)
+			return m.isStayingHost() && inForce.IsInSync(m.process) && inForce.MayLead(m.received.Identity)
 		})
 		return heir == nil || inForce.Host(v.core.self).ID == 0 || v.out.Spared
 	})
 }
 
-// Succeeded returns the disconnected members that have been replaced: their host is listed, and is
+// ReplacedMembers returns the disconnected members that have been replaced: their host is listed, and is
 // linked through a newer process.
-func (v *Views) Succeeded() (list []cache.NodeID) {
+func (v *Views) ReplacedMembers() (list []cache.NodeID) {
 	hosts := slices.DeleteFunc(v.Hosts(), func(h HostState) bool { return !h.Listed || !h.Linked || h.Restarted })
 	v.core.mu.Lock()
 	defer v.core.mu.Unlock()
@@ -222,7 +222,7 @@ func (o *Replicator) Status() cache.OrderStatus {
 	v := o.View()
 	st.View, st.MinReplicas = v.Number, o.MinReplicas()
 	st.Unsaved = *cmp.Or(o.Views.recorder.problem.Load(), new(string))
-	if o.Reads.Current() && o.LacksReplicas() {
+	if o.Reads.HasLease() && o.LacksReplicas() {
 		st.UnmetMinReplicas = st.MinReplicas
 	}
 	if v.IsPair() && v.TakeoverAfter != view.Never {
@@ -248,7 +248,7 @@ func (o *Replicator) Status() cache.OrderStatus {
 		st.Obstacle, st.Problem = cache.ObstacleRefused, self.Refused
 	case isDeadlocked(hosts):
 		st.Obstacle = cache.ObstacleNoMajority
-	case o.Reads.Current(), st.Primary != "" && !st.IsPrimary:
+	case o.Reads.HasLease(), st.Primary != "" && !st.IsPrimary:
 	case out.AwaitsTakeover:
 		st.Obstacle, st.Problem = cache.ObstacleLacksWrites, awaitsTakeoverText
 	case out.LacksWrites && slices.ContainsFunc(hosts, func(h HostState) bool { return !h.Linked }):
@@ -302,7 +302,7 @@ func (o *Replicator) primaryStatus() cache.OrderStatus {
 // Unready returns a message that explains why this host has no lease, or "" if it is ready. A
 // witness is ready once the view lists it, and a light host once it can reach the primary.
 func (o *Replicator) Unready() string {
-	if o.Reads.Current() || (o.IsLight() && o.Reads.Relays()) {
+	if o.Reads.HasLease() || (o.IsLight() && o.Reads.Relays()) {
 		return ""
 	}
 	o.mu.Lock()

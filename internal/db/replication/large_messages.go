@@ -19,7 +19,7 @@ import (
 // reply is harder, because the request has run. That is harmless if the request only reads.
 // Otherwise the outcome is lost, and the call fails as in doubt. To keep that rare, the primary
 // refuses a command before it takes effect if the reply would not fit into the memory that the
-// origin has announced (Request.OriginRoom).
+// origin has announced (Request.OriginFreeMemory).
 
 const (
 	// minCheckedSize is the size from which a message is checked.
@@ -60,7 +60,7 @@ func (cs *Calls) SetReadOnly(s Service, test func(payload string) bool) {
 // head. It may wait for the garbage collector. If it returns an error, the caller skips the
 // message, and calls ReceiveRefused instead of Receive.
 func (o *Replicator) AdmitMessage(head string, size int) (refusal error) {
-	if size < minCheckedSize || !o.HasViews() {
+	if size < minCheckedSize || !o.HasView() {
 		return nil
 	}
 	in := valuecodec.Reader{Rest: head}

@@ -26,7 +26,7 @@ type Light struct {
 	epoch     view.EpochID // the epoch of the current session
 	renewedAt time.Time
 
-	announced atomic.Bool // see HearsChanges
+	announced atomic.Bool // see TracksChanges
 
 	local, relayed atomic.Uint64 // how many reads were answered locally, and how many were relayed
 }
@@ -142,9 +142,9 @@ func (l *Light) Track(changed partial.Changed) {
 	l.session.holder.Track(now, changed)
 }
 
-// HearsChanges reports whether this is a light host whose Track callback is told of every change. A
+// TracksChanges reports whether this is a light host whose Track callback is told of every change. A
 // primary of release 173fc03f reports no changes.
-func (l *Light) HearsChanges() bool { return l.announced.Load() }
+func (l *Light) TracksChanges() bool { return l.announced.Load() }
 
 // FindGrant returns a light host's grant for a key, or nil. A subsequent read of the key from local
 // memory is valid only if Granted returns true after the read.
@@ -168,9 +168,9 @@ func (l *Light) Granted(grants []*Grant) bool {
 // saves the primary an invalidation.
 func (l *Light) Surrender(region, key string) { l.session.holder.Surrender(region, key) }
 
-// Losing must be called before a light host drops a key from memory. It releases the key's grant,
+// ReleaseGrant must be called before a light host drops a key from memory. It releases the key's grant,
 // and may be called under the lock of a shard.
-func (l *Light) Losing(region, key string) { l.session.holder.Release(region, key) }
+func (l *Light) ReleaseGrant(region, key string) { l.session.holder.Release(region, key) }
 
 // CountRead counts a read of a light host's client.
 func (l *Light) CountRead(local bool) {

@@ -54,7 +54,7 @@ func (o *Replicator) Start(r Restored) {
 	v.damaged, v.newest, v.restored = r.Damaged, r.Newest, o.host.Copy.Keys() > 0
 	v.newMachine()
 	if stored := v.machine.View; stored.Epoch() != o.View().Epoch() {
-		o.log.Rename(stored)
+		o.log.UseEarliestEpoch(stored)
 	}
 	o.loading.Store(false)
 	// Pass the new state machine the heartbeats that arrived during loading, and answer them at

@@ -34,7 +34,7 @@ type Ticks struct {
 // LogTime returns the time up to which this host may remove expired keys. On the active primary
 // that is now. On other hosts it is the time of the last applied tick, but never later than now.
 func (t *Ticks) LogTime(now int64) int64 {
-	if t.core.Acts() {
+	if t.core.IsActivePrimary() {
 		return now
 	}
 	return min(now, t.reached.Load())

@@ -132,7 +132,7 @@ func (r *MemberList) isGone(m *member, now time.Time) bool {
 	if m.peer.Ended() || lost >= r.core.config.LinkTimeout {
 		return true
 	}
-	greeting := !m.peer.Reached().Before(m.lostAt)
+	greeting := !m.peer.LastConnected().Before(m.lostAt)
 	// A new connection is in its handshake. Wait for it, but no longer than for a member that has
 	// stopped responding.
 	if greeting && now.Sub(m.heardAt) < r.core.config.Silence+r.core.reconnectGrace() {

@@ -107,7 +107,7 @@ func (cs *Calls) answerLogged() {
 	if len(cs.logged) == 0 {
 		return
 	}
-	isReplica := cs.core.View().IsCurrent(cs.core.config.Node) // see Request.recordsReply
+	isReplica := cs.core.View().IsInSync(cs.core.config.Node) // see Request.recordsReply
 	cs.logged = slices.DeleteFunc(cs.logged, func(l loggedCall) bool {
 		c := cs.sent[l.id]
 		if c == nil || c.answered || c.link != cs.core.followed.link || !isReplica {

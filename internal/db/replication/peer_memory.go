@@ -49,7 +49,7 @@ func (o *Replicator) reconcilePeerMemory() {
 }
 
 // workRoom returns the memory that one command may use on this host, which heartbeats announce; see
-// Request.OriginRoom.
+// Request.OriginFreeMemory.
 func (c *core) workRoom() int64 {
 	if c.host.WorkRoom == nil {
 		return 0

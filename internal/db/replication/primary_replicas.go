@@ -34,7 +34,7 @@ type Lead struct {
 	replicas        map[cache.NodeID]*replicaState // by process; nil unless this host is the primary
 	activeFullSyncs atomic.Int32                   // the number of full syncs that are being sent
 	allInSyncAt     time.Time                      // the last time at which all data hosts of the view were in sync
-	lastCopyDelay   time.Duration                  // see SetLastCopyDelay
+	lastCopyDelay   time.Duration                  // see SetLastReplicaDelay
 
 	commits    []pendingCommit // in log order; they can remain after this host stops being the primary
 	lastCommit atomic.Uint64   // the number of the most recent commit
@@ -425,7 +425,7 @@ func (l *Lead) retainLog() {
 // HasAbsent reports whether the view has a data host that is not in sync, and so may be missing
 // part of the log.
 func (l *Lead) HasAbsent() bool {
-	return l.core.HasViews() && slices.ContainsFunc(l.core.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
+	return l.core.HasView() && slices.ContainsFunc(l.core.View().Hosts, func(h view.Host) bool { return !h.Current && !h.Witness })
 }
 
 // trimLog releases the records that are committed and that all subscribed replicas have

@@ -42,12 +42,12 @@ type Reads struct {
 func (rs *Reads) renew(out view.Output, relays bool) {
 	rs.lease.Store(int64(out.Lease))
 	rs.relays.Store(relays)
-	serves := relays || rs.Current()
+	serves := relays || rs.HasLease()
 	rs.served.Store((serves || rs.served.Load()) && !rs.core.View().HasRemoved(rs.core.self) && !out.Apart)
 }
 
-// Current reports whether this host has a lease, and so may answer reads from its own memory.
-func (rs *Reads) Current() bool {
+// HasLease reports whether this host has a lease, and so may answer reads from its own memory.
+func (rs *Reads) HasLease() bool {
 	until := view.Time(rs.lease.Load())
 	if until == view.Never {
 		return true
@@ -59,11 +59,11 @@ func (rs *Reads) Current() bool {
 }
 
 // Relays reports whether this host has no lease, but can have the primary run its commands.
-func (rs *Reads) Relays() bool { return rs.relays.Load() && !rs.Current() }
+func (rs *Reads) Relays() bool { return rs.relays.Load() && !rs.HasLease() }
 
 // Interrupted reports whether this host has served clients before, with a lease or by relaying, and
 // has no lease now.
-func (rs *Reads) Interrupted() bool { return rs.served.Load() && !rs.Current() }
+func (rs *Reads) Interrupted() bool { return rs.served.Load() && !rs.HasLease() }
 
 // Uncommitted must be called after reading a key. It returns 0 if the result may be returned to the
 // client. Otherwise it returns a ticket to pass to CommitRead. After reading several keys, use the
@@ -134,11 +134,11 @@ func (rs *Reads) advance(then *callbacks) {
 }
 
 // A read needs no command lock if the changes in progress affect only other keys. To check that, it
-// calls LastWhole before reading, and UnchangedSince afterwards.
+// calls LastGroupBoundary before reading, and UnchangedSince afterwards.
 
-// LastWhole returns a ticket for the last moment at which the regions contained no partly applied
+// LastGroupBoundary returns a ticket for the last moment at which the regions contained no partly applied
 // group.
-func (rs *Reads) LastWhole() (ticket uint64) { return rs.core.log.LastWhole() }
+func (rs *Reads) LastGroupBoundary() (ticket uint64) { return rs.core.log.LastGroupBoundary() }
 
 // UnchangedSince reports whether no change to a key has begun since the moment of the ticket.
 func (rs *Reads) UnchangedSince(ticket uint64, key string) bool {

@@ -75,7 +75,7 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 	o.state.Limit, o.state.Headroom, o.state.TooSmall = room.Bytes, room.Headroom, room.TooSmall
 	o.Lead.trimLog()
 	// Heartbeats normally take the ticks, but a primary without peers sends none.
-	if o.Acts() && time.Since(o.Ticks.takenAt) >= o.config.Silence/4 {
+	if o.IsActivePrimary() && time.Since(o.Ticks.takenAt) >= o.config.Silence/4 {
 		o.Ticks.renew(time.Now())
 	}
 }
@@ -87,7 +87,7 @@ func (o *Replicator) nextReconcile(unsettled bool) time.Duration {
 	switch {
 	case unsettled, electing, o.MemberList.primaryName() != "" && len(o.Calls.waiting)+len(o.Calls.orphans) > 0:
 		return reconcileSoon
-	case o.MemberList.hasPeers.Load(), len(o.Lead.commits) > 0, !o.Acts(), view.Time(o.Reads.lease.Load()) != view.Never:
+	case o.MemberList.hasPeers.Load(), len(o.Lead.commits) > 0, !o.IsActivePrimary(), view.Time(o.Reads.lease.Load()) != view.Never:
 		return o.config.Silence / beatsPerSilence / 2
 	}
 	o.reconciled = time.Time{}
@@ -163,7 +163,7 @@ func (o *Replicator) input() view.Input {
 		in.Drained = len(o.Lead.commits) == 0 && o.log.Committed() >= in.Position.Index && in.Idle
 	}
 	o.Grants.addLightHostInput(&in)
-	if !o.HasViews() {
+	if !o.HasView() {
 		v.addBootstrapInput(&in)
 	}
 	return in
@@ -172,7 +172,7 @@ func (o *Replicator) input() view.Input {
 // applyStep makes this host take the role that a step of the view state machine has assigned to it.
 func (o *Replicator) applyStep(out view.Output) {
 	v := &o.Views
-	next, wasIdle := v.machine.View, !o.Acts() && !v.out.Follows
+	next, wasIdle := v.machine.View, !o.IsActivePrimary() && !v.out.Follows
 	if next != o.View() {
 		o.adopt(next)
 	}
@@ -198,7 +198,7 @@ func (o *Replicator) applyStep(out view.Output) {
 	// A primary can pause writes while it keeps the role, for example during a handover.
 	if !out.Writes {
 		o.Lead.endTerm()
-	} else if !o.Acts() {
+	} else if !o.IsActivePrimary() {
 		o.Lead.beginTerm()
 	}
 	o.Calls.choosePrimary()
@@ -228,7 +228,7 @@ func (o *Replicator) adopt(next *view.View) {
 	if was.Epoch() != next.Epoch() {
 		o.Lead.end()
 		o.Following.unsubscribe()
-		o.log.Rename(was)
+		o.log.UseEarliestEpoch(was)
 	}
 	o.view.Store(next)
 	o.removed.Store(next.HasRemoved(o.self))
@@ -244,7 +244,7 @@ func (o *Replicator) adopt(next *view.View) {
 // checkRole verifies the invariants that hold after every reconcile pass, whatever other hosts
 // send. Builds with invariant checks call it under core.mu.
 func (o *Replicator) checkRole() {
-	invariant.Check(o.Acts() == o.state.Acting, "the announced role differs from the term")
-	invariant.Check(!o.Acts() || o.HasViews(), "a host acts without a view")
+	invariant.Check(o.IsActivePrimary() == o.state.Acting, "the announced role differs from the term")
+	invariant.Check(!o.IsActivePrimary() || o.HasView(), "a host acts without a view")
 	invariant.Check(o.writers.Load() >= 0, "a term was left more often than it was entered")
 }

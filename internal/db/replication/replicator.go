@@ -68,7 +68,7 @@ func New(c Config) *Replicator {
 	o.Failovers = Failovers{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, views: &o.Views}
 	o.Grants = Grants{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, views: &o.Views}
 	o.Syncs = Syncs{core: &o.core, memberList: &o.MemberList, reads: &o.Reads, synced: o.afterSync}
-	o.Lead = Lead{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, probes: &o.probes, reads: &o.Reads, grants: &o.Grants, syncs: &o.Syncs, lastCopyDelay: MaxLastCopyDelay}
+	o.Lead = Lead{core: &o.core, memberList: &o.MemberList, stalls: &o.Stalls, probes: &o.probes, reads: &o.Reads, grants: &o.Grants, syncs: &o.Syncs, lastCopyDelay: MaxLastReplicaDelay}
 	o.Calls = Calls{core: &o.core, stalls: &o.Stalls, memberList: &o.MemberList, probes: &o.probes, syncs: &o.Syncs, lead: &o.Lead}
 	o.Scripts = Scripts{core: &o.core, memberList: &o.MemberList, heartbeats: &o.Heartbeats, calls: &o.Calls}
 	o.Light = Light{core: &o.core, memberList: &o.MemberList, session: &o.session, reads: &o.Reads, views: &o.Views, calls: &o.Calls}
@@ -136,7 +136,7 @@ func (o *Replicator) Run(ctx context.Context) error {
 	flusher := flusher{lead: &o.Lead, tasks: &serving}
 	var long <-chan struct{}
 	if o.host.Records != nil {
-		long = o.host.Records.Long()
+		long = o.host.Records.NeedsTrim()
 	}
 	for {
 		select {
@@ -164,7 +164,7 @@ func (o *Replicator) close() {
 	o.cancelRun()
 	o.Lead.endTerm()
 	o.session.end()
-	if o.HasViews() {
+	if o.HasView() {
 		o.marker.mark(o.log, o.Following.isIdle())
 		o.Lead.end()
 		o.Following.unsubscribe()
@@ -350,7 +350,7 @@ func (o *Replicator) updateMemberState(m *member, s State) {
 
 // isSettled reports whether this host has a lease or a light host session. A heartbeat without
 // changes can then wait for the next periodic reconcile pass.
-func (o *Replicator) isSettled() bool { return o.Reads.Current() || o.session.link != nil }
+func (o *Replicator) isSettled() bool { return o.Reads.HasLease() || o.session.link != nil }
 
 // receiveHeartbeat stores a member's state, and passes its heartbeat to the view state machine.
 func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) error {

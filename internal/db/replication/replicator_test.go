@@ -15,11 +15,11 @@ import (
 
 type fakePeer struct{ id cache.NodeID }
 
-func (p fakePeer) ID() cache.NodeID   { return p.id }
-func (p fakePeer) Node() cache.NodeID { return p.id }
-func (p fakePeer) Name() string       { return p.id.String() }
-func (p fakePeer) Ended() bool        { return false }
-func (p fakePeer) Reached() time.Time { return time.Time{} }
+func (p fakePeer) ID() cache.NodeID         { return p.id }
+func (p fakePeer) Node() cache.NodeID       { return p.id }
+func (p fakePeer) Name() string             { return p.id.String() }
+func (p fakePeer) Ended() bool              { return false }
+func (p fakePeer) LastConnected() time.Time { return time.Time{} }
 
 type fakeLink struct {
 	Link

@@ -13,17 +13,17 @@ import (
 // in-sync list, provided that a fast replica remains for failover. The slow host keeps following
 // the log, which shows when it has recovered, and relays its clients' commands.
 
-// MaxLastCopyDelay is the default for SetLastCopyDelay. With this value, the last replica is
+// MaxLastReplicaDelay is the default for SetLastReplicaDelay. With this value, the last replica is
 // dropped only if it exceeds the timeout for a single write (Lead.maxDelay).
-const MaxLastCopyDelay = time.Second
+const MaxLastReplicaDelay = time.Second
 
-// SetLastCopyDelay sets the average delay above which a slow replica is dropped even if no other
+// SetLastReplicaDelay sets the average delay above which a slow replica is dropped even if no other
 // replica could take over from the primary.
-func (l *Lead) SetLastCopyDelay(d time.Duration) { l.core.update(func() { l.lastCopyDelay = d }) }
+func (l *Lead) SetLastReplicaDelay(d time.Duration) { l.core.update(func() { l.lastCopyDelay = d }) }
 
 // prefersSpeed reports whether the operator has chosen fast writes over a second copy of them.
 func (l *Lead) prefersSpeed() bool {
-	return l.lastCopyDelay < MaxLastCopyDelay && l.core.MinReplicas() == 0
+	return l.lastCopyDelay < MaxLastReplicaDelay && l.core.MinReplicas() == 0
 }
 
 // pace combines the delay that a member reports for itself with the time that this primary's writes
@@ -96,7 +96,7 @@ func (l *Lead) substitutes() (prompt []*member) {
 	v, votes := l.core.View(), false
 	for process, f := range l.replicas {
 		m := f.member
-		if m != nil && v.IsCurrent(process) && m.isStayingHost() && !f.late && !m.pace().slow {
+		if m != nil && v.IsInSync(process) && m.isStayingHost() && !f.late && !m.pace().slow {
 			prompt = append(prompt, m)
 			votes = votes || v.Host(m.received.ID).Votes
 		}

@@ -68,9 +68,9 @@ func (s *Stalls) note(late time.Duration, alone bool) {
 	}
 }
 
-// Stalls reports whether this process is short of CPU, which makes its measurements of other hosts
+// IsStalled reports whether this process is short of CPU, which makes its measurements of other hosts
 // meaningless.
-func (s *Stalls) Stalls() bool {
+func (s *Stalls) IsStalled() bool {
 	s.core.mu.Lock()
 	defer s.core.mu.Unlock()
 	return s.late > slowDelay

@@ -260,7 +260,7 @@ func (v *Views) addBootstrapInput(in *view.Input) {
 // bootstrapBlocker returns why this host may not create the first view yet. It returns "" if
 // nothing prevents that, or if there is a view.
 func (v *Views) bootstrapBlocker() string {
-	if v.core.host.Awaits == nil || v.core.HasViews() {
+	if v.core.host.Awaits == nil || v.core.HasView() {
 		return ""
 	}
 	return v.core.host.Awaits()

@@ -53,7 +53,7 @@ func FuzzViews(f *testing.F) {
 			o.Receive(2, message)
 			o.reconcile()
 		}
-		if err := o.View().Check(); err != nil || !o.HasViews() {
+		if err := o.View().Check(); err != nil || !o.HasView() {
 			t.Fatal(err)
 		}
 	})
@@ -67,7 +67,7 @@ func FuzzRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		decodeMark(string(text))
 		o := newHost(text, nil)
-		if err := o.View().Check(); err != nil || !o.HasViews() {
+		if err := o.View().Check(); err != nil || !o.HasView() {
 			t.Fatal(err)
 		}
 	})

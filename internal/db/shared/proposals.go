@@ -106,9 +106,9 @@ func (s *Store) noteProposals(entries []Entry) {
 	}
 }
 
-// Brought returns the operator-facing names of the settings and users that this process has
+// ProposedSettings returns the operator-facing names of the settings and users that this process has
 // proposed, and the subset that no longer has the proposed value.
-func (s *Store) Brought() (all, replaced []string) {
+func (s *Store) ProposedSettings() (all, replaced []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(s.proposed)) {

@@ -30,7 +30,7 @@ func TestFounderKeepsWhatTheClusterLacks(t *testing.T) {
 	if !maps.Equal(s.All(""), want) || slices.ContainsFunc(s.Entries(), Entry.isProposed) {
 		t.Errorf("the entries are %v", s.Entries())
 	}
-	if _, replaced := s.Brought(); !slices.Equal(replaced, []string{"timeout"}) {
+	if _, replaced := s.ProposedSettings(); !slices.Equal(replaced, []string{"timeout"}) {
 		t.Errorf("replaced: %v", replaced)
 	}
 }
@@ -42,7 +42,7 @@ func TestLaterHostKeepsOnlyItsPassword(t *testing.T) {
 	if !maps.Equal(s.All(""), want) || !s.IsProposed(Password) {
 		t.Errorf("the entries are %v", s.Entries())
 	}
-	if _, replaced := s.Brought(); !slices.Equal(replaced, []string{"appendfsync", "timeout"}) {
+	if _, replaced := s.ProposedSettings(); !slices.Equal(replaced, []string{"appendfsync", "timeout"}) {
 		t.Errorf("replaced: %v", replaced)
 	}
 	s.Merge(Change{Entries: []Entry{{Name: Password, Unset: true, Version: 6}}})

@@ -232,8 +232,8 @@ func (s *Store) Save() error {
 	return nil
 }
 
-// IsKept reports whether the store is persisted in a file.
-func (s *Store) IsKept() bool { return s.config.Save != nil }
+// IsPersisted reports whether the store is persisted in a file.
+func (s *Store) IsPersisted() bool { return s.config.Save != nil }
 
 // Changes returns a channel that receives after a change, until stop is called.
 func (s *Store) Changes() (_ <-chan struct{}, stop func()) {

@@ -30,7 +30,7 @@ func (t *Cluster) newTier() *backing.Tier {
 			room, _ := t.smallestRoom()
 			return room
 		},
-		Observe: func(time uint64) { t.Databases.NoteOrdered(&cache.Element{Stamp: cache.Stamp{Time: time}}) },
+		Observe: func(time uint64) { t.Databases.ObserveStamp(&cache.Element{Stamp: cache.Stamp{Time: time}}) },
 		ReportLoss: func(ctx context.Context, what string) error {
 			return t.SetLoss(ctx, what+" (noticed at "+t.Process.Wall().UTC().Format(time.DateTime)+" UTC)")
 		}})

@@ -306,7 +306,7 @@ func (t *Cluster) turnedOff(ctx context.Context, state *tierState, force bool) (
 
 // smallestRoom returns the memory for keys of the host that has least, or 0 if no host has a limit.
 func (t *Cluster) smallestRoom() (room int64, host string) {
-	room, host = t.Process.Limiter.Budget.Room(), t.Process.Host
+	room, host = t.Process.Limiter.Budget.ReplicatedCapacity(), t.Process.Host
 	if other := t.Process.Limiter.Smallest.Load(); other.Room > 0 && (room == 0 || other.Room < room) {
 		room, host = other.Room, textfmt.Host(other.Host)
 	}

@@ -211,7 +211,7 @@ func (t *Cluster) switchTier(next *tierState) {
 		t.Give(m)
 	}
 	t.Changed()
-	t.Process.Limiter.LimitCopy()
+	t.Process.Limiter.LimitToSmallestReplica()
 }
 
 func (t *Cluster) announceTier() {

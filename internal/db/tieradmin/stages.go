@@ -253,7 +253,7 @@ func (w tierWork) reload(ctx context.Context) error {
 		if b == nil {
 			return localdb.ErrTierChanged
 		}
-		checkRoom := func() error { return w.t.Process.Limiter.CheckOrdered(m.Keys.Table.Role()) }
+		checkRoom := func() error { return w.t.Process.Limiter.CheckDatabaseWrite(m.Keys.Table.Role()) }
 		if err := b.Reload(ctx, w.term, forced, checkRoom, progress); err != nil {
 			return err
 		}

@@ -124,7 +124,7 @@ func findMissingLinks(c *Cluster, report func(Problem)) {
 	}
 	p := Problem{Text: LinksUp(links), Remedy: LinkRemedy}
 	for _, name := range unreachableServices(c.Nodes, links) {
-		p.Remedy += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", textfmt.Host(name), textfmt.Quoted(textfmt.Host(name)))
+		p.Remedy += fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", textfmt.Host(name), textfmt.ShellQuote(textfmt.Host(name)))
 	}
 	for i, m := range links.Missing {
 		if i == maxMissing {

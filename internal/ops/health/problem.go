@@ -88,11 +88,11 @@ func (p *Problem) expand(template, node string) string {
 	case "subject":
 		word = textfmt.Host(p.Subject)
 	case "arg":
-		word = textfmt.Quoted(p.Subject)
+		word = textfmt.ShellQuote(p.Subject)
 	case "hostarg":
-		word = textfmt.Quoted(textfmt.Host(p.Subject))
+		word = textfmt.ShellQuote(textfmt.Host(p.Subject))
 	case "number":
-		word = textfmt.Quoted(textfmt.Number(p.Subject))
+		word = textfmt.ShellQuote(textfmt.DatabaseNumber(p.Subject))
 	case "value":
 		word = p.Value
 	case "region":

@@ -85,7 +85,7 @@ func TestCheck(t *testing.T) {
 
 func TestPasswords(t *testing.T) {
 	for rules, want := range map[string]bool{"on >a >b": true, ">a": false, "on": false, "on nopass": true, "on nopass >b": false, "on >a >b <a": false} {
-		if u, _ := parser.New("u", words(rules)...); u.Admits(sha256.Sum256([]byte("a"))) != want {
+		if u, _ := parser.New("u", words(rules)...); u.AcceptsPassword(sha256.Sum256([]byte("a"))) != want {
 			t.Errorf("%s: want %v", rules, want)
 		}
 	}

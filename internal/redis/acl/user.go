@@ -180,9 +180,9 @@ func (u *User) WithPasswords(passwords ...Password) *User {
 	return &next
 }
 
-// Admits reports whether the user can log in with the password that has the given hash. The
+// AcceptsPassword reports whether the user can log in with the password that has the given hash. The
 // comparison takes constant time.
-func (u *User) Admits(sum Password) bool {
+func (u *User) AcceptsPassword(sum Password) bool {
 	matches := 0
 	for _, p := range u.Passwords {
 		matches |= subtle.ConstantTimeCompare(p[:], sum[:])
@@ -190,8 +190,8 @@ func (u *User) Admits(sum Password) bool {
 	return u.On && (u.NoPassword || matches == 1)
 }
 
-// Open reports whether the user is enabled and needs no password.
-func (u *User) Open() bool { return u.On && u.NoPassword }
+// NeedsNoPassword reports whether the user is enabled and needs no password.
+func (u *User) NeedsNoPassword() bool { return u.On && u.NoPassword }
 
 // Flags returns the user's flags, as ACL GETUSER reports them.
 func (u *User) Flags() []string {

@@ -125,8 +125,8 @@ const (
 // Has reports whether the command has at least one of the given flags.
 func (cmd *Command) Has(flags Flag) bool { return cmd.Flags&flags != 0 }
 
-// Takes reports whether a request of n words, including the name, matches the command's arity.
-func (cmd *Command) Takes(n int) bool {
+// AcceptsArgCount reports whether a request of n words, including the name, matches the command's arity.
+func (cmd *Command) AcceptsArgCount(n int) bool {
 	if cmd.Arity < 0 {
 		return n >= -cmd.Arity
 	}
@@ -170,7 +170,7 @@ func (cmd *Command) IsSlow(args [][]byte) bool {
 	if cmd.Has(Slow) || len(args) > ManyWords {
 		return true
 	}
-	return cmd.SlowIf != nil && cmd.Takes(len(args)) && cmd.SlowIf(args)
+	return cmd.SlowIf != nil && cmd.AcceptsArgCount(len(args)) && cmd.SlowIf(args)
 }
 
 // UsesAllDatabases reports whether the command concerns every database.
@@ -188,9 +188,9 @@ func (cmd *Command) Subcommands() []string {
 // Always returns true for any request. Rows use it for predicates such as Overwrites.
 func Always([][]byte) bool { return true }
 
-// For returns a Command.Reserved function that reserves every request of the command for the given
+// ReservedFor returns a Command.Reserved function that reserves every request of the command for the given
 // tool.
-func For(tool string) func([][]byte) string { return func([][]byte) string { return tool } }
+func ReservedFor(tool string) func([][]byte) string { return func([][]byte) string { return tool } }
 
 // Keys describes which arguments of a command are keys. The zero value means that there are no
 // keys.
@@ -272,7 +272,7 @@ func eachInRange(args [][]byte, first, last, step int, yield func([]byte) bool) 
 // JoinsSeries reports whether a request may join a series of edits to key; see Session.RunSeries.
 // The command must have the flag Series.
 func (cmd *Command) JoinsSeries(args [][]byte, key []byte) bool {
-	if !cmd.Takes(len(args)) || len(args) > keyspace.MaxSeries { // a long request would hold the shard lock for too long
+	if !cmd.AcceptsArgCount(len(args)) || len(args) > keyspace.MaxSeries { // a long request would hold the shard lock for too long
 		return false
 	}
 	return bytes.Equal(args[1], key)

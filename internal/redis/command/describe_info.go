@@ -248,7 +248,7 @@ func writeKeys(w *wire.Writer, t *Table, request [][]byte, withFlags bool) error
 		return wire.Error("ERR Invalid command specified")
 	case !cmd.Keys.Any():
 		return wire.Error("ERR The command has no key arguments")
-	case !cmd.Takes(len(request)):
+	case !cmd.AcceptsArgCount(len(request)):
 		return wire.Error("ERR Invalid number of arguments specified for command")
 	}
 	flags, others := cmd.flagsOfKeys()

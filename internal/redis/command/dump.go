@@ -116,12 +116,12 @@ func parseRestoreRequest(ks *keyspace.Session, r keyspace.RegionAt, args [][]byt
 	}
 	const memberCost = 25 // bytes of overhead per member, as a region counts them
 	most := rdb.MaxPiece
-	if !r.Sequential() {
+	if !r.HasAllKeysInEngine() {
 		most = cache.MaxValue
 	}
 	// Limit decoding both by the largest allowed value and by the memory that the command may use.
 	// The error below tells the client which limit was hit.
-	room := min(ks.Room()/stringCopies, most)
+	room := min(ks.WorkMemory()/stringCopies, most)
 	it.value, err = rdb.OpenPayload(args[3], room)
 	switch {
 	case err == rdb.ErrPayload:
@@ -130,7 +130,7 @@ func parseRestoreRequest(ks *keyspace.Session, r keyspace.RegionAt, args [][]byt
 		return it, errBadData
 	case errors.Is(err, rdb.ErrTooLarge), it.value.Size(memberCost) > room:
 		if room < most {
-			return it, wire.NoRoomToWork(stringCopies * room)
+			return it, wire.NoWorkingMemory(stringCopies * room)
 		}
 		return it, wire.OverLimit("the value is too large: there is room for %d MiB", room>>20)
 	case err == nil && it.value.Kind == rdb.String:

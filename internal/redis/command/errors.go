@@ -43,8 +43,8 @@ const ErrArity = namedError("ERR wrong number of arguments for '%s' command")
 
 const errExpireTime = namedError("ERR invalid expire time in '%s' command")
 
-// Named fills the command's name into an error such as ErrArity. It returns other errors unchanged.
-func (cmd *Command) Named(err error) error {
+// WithCommandName fills the command's name into an error such as ErrArity. It returns other errors unchanged.
+func (cmd *Command) WithCommandName(err error) error {
 	if named, ok := err.(namedError); ok {
 		return wire.Error(named.with(cmd.lowerName))
 	}

@@ -102,7 +102,7 @@ func (e expire) run(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 // report implements TTL, PTTL, EXPIRETIME and PEXPIRETIME.
 func (e expire) report(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	key := ks.Key(args[1])
-	v := keyspace.Glance(ks, key)
+	v := keyspace.InspectWithoutUse(ks, key)
 	deadline, expires := v.Deadline()
 	rounded := func(ms int64) int64 { return (ms + e.unit/2) / e.unit }
 	switch {

@@ -32,7 +32,7 @@ func runJavaSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	if err != nil {
 		return wire.Error("ERR " + wire.Excerpt(err.Error()))
 	}
-	return setValue(ks, w, args[1], keyspace.Kept{Value: value}, &o)
+	return setValue(ks, w, args[1], keyspace.OwnedValue{Value: value}, &o)
 }
 
 func runJavaType(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -51,7 +51,7 @@ func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	inspect := func(k keyspace.Key) keyspace.Value { return keyspace.Glance(ks, k) }
+	inspect := func(k keyspace.Key) keyspace.Value { return keyspace.InspectWithoutUse(ks, k) }
 	if isWord(args[0], "touch") {
 		inspect = ks.Inspect
 	}
@@ -66,7 +66,7 @@ func runExists(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 func runType(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	v := keyspace.Glance(ks, ks.Key(args[1]))
+	v := keyspace.InspectWithoutUse(ks, ks.Key(args[1]))
 	if !v.Found() {
 		w.Simple("none")
 		return nil
@@ -94,7 +94,7 @@ func runObject(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	}
 	key := ks.Key(args[2])
 	usage := keyspace.UsageOf(ks, key)
-	v := keyspace.Glance(ks, key)
+	v := keyspace.InspectWithoutUse(ks, key)
 	switch {
 	case !v.Found():
 		w.Null()

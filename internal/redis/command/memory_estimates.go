@@ -119,10 +119,10 @@ func (cmd *Command) KeyCount(args [][]byte) (count int) {
 	return max(count, 1)
 }
 
-// Work estimates the memory that a request needs in addition to its arguments (bytes), and how much
+// EstimateMemory estimates the memory that a request needs in addition to its arguments (bytes), and how much
 // of that memory remains in use as data (stored). Both the client's host and the primary check the
 // estimate, so that neither starts a request that it cannot finish.
-func (cmd *Command) Work(args [][]byte) (bytes, stored int) {
+func (cmd *Command) EstimateMemory(args [][]byte) (bytes, stored int) {
 	const wordFraming, recordFraming, entryBytes, mostOptions = 4, 24, 64, 8
 	size, words, keys := wire.Size(args), len(args), cmd.KeyCount(args)
 	// Estimate the temporary memory.

@@ -53,7 +53,7 @@ func (h *scriptHost) permit(cmd *Command, args [][]byte) error {
 // Allows implements script.Host.
 func (h *scriptHost) Allows(args [][]byte) (allowed, valid bool) {
 	cmd := h.resolve(args)
-	if cmd == nil || !cmd.Takes(len(args)) {
+	if cmd == nil || !cmd.AcceptsArgCount(len(args)) {
 		return false, false
 	}
 	return h.runner.Guard == nil || h.runner.Guard.Allows(cmd, args), true

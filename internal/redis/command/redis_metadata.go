@@ -179,8 +179,8 @@ func (cmd *Command) Redacted(args [][]byte) [][]byte {
 	return shown
 }
 
-// ReadsSeveral reports whether a request may access more than one key by name.
-func (cmd *Command) ReadsSeveral(args [][]byte) bool {
+// UsesSeveralKeys reports whether a request may access more than one key by name.
+func (cmd *Command) UsesSeveralKeys(args [][]byte) bool {
 	k := &cmd.Keys
 	return len(args) > 2 && (k.First != k.Last || k.NumKeys != 0 || cmd.Has(Indirect))
 }

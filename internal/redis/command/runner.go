@@ -63,10 +63,10 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	r.Session.Transaction().NextCommand()
 	// Check the keys of a multi-key write up front. A missing or refused key discovered after the
 	// first write would leave the command half done.
-	if writes && r.Session.MayFetch() && (cmd.Keys.Find != nil || cmd.ReadsSeveral(args)) {
+	if writes && r.Session.MayFetch() && (cmd.Keys.Find != nil || cmd.UsesSeveralKeys(args)) {
 		r.requireKeys(cmd, args)
 	}
-	if writes && cmd.ReadsSeveral(args) && r.Session.MayFetch() {
+	if writes && cmd.UsesSeveralKeys(args) && r.Session.MayFetch() {
 		r.requireWritable(cmd, args)
 	}
 	r.Session.BeginReservations()
@@ -105,7 +105,7 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 
 func (r *Runner) requireKeys(cmd *Command, args [][]byte) {
 	cmd.EachRead(args, func(key []byte) bool {
-		keyspace.Require(r.Session, key)
+		keyspace.RequireFetched(r.Session, key)
 		return true
 	})
 }
@@ -123,7 +123,7 @@ func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err er
 	case err == keyspace.ErrDeclined:
 	// There is no memory for the reply. The owner of the writer's wire.Room retries the command, or
 	// writes an error.
-	case err == wire.ErrNoRoom:
+	case err == wire.ErrNoBufferMemory:
 		r.Session.Transaction().Refuse(err)
 	case err == ErrSubcommand:
 		helpOrRefuse(cmd, w, args)
@@ -188,7 +188,7 @@ func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request
 			tx.Refuse(err)
 			return keyspace.Discarded{Cause: err}
 		}
-		if err := tx.Doomed(); err != nil {
+		if err := tx.DiscardReason(); err != nil {
 			return err
 		}
 	}

@@ -168,9 +168,9 @@ func (e eval) checkFlags(ks *keyspace.Session, flags script.Flags) error {
 	return ks.CheckMemory()
 }
 
-// Effective returns the row that describes what a request can do: EVAL_RO for a script with the
+// EffectiveCommand returns the row that describes what a request can do: EVAL_RO for a script with the
 // no-writes flag, and cmd otherwise.
-func (r *Runner) Effective(cmd *Command, args [][]byte) *Command {
+func (r *Runner) EffectiveCommand(cmd *Command, args [][]byte) *Command {
 	if !cmd.Has(Script) {
 		return cmd
 	}
@@ -245,7 +245,7 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 		h.runner.Run(cmd, &h.reply, args)
 	}
 	// Stop the script early if its transaction will be discarded anyway.
-	if doomed := h.runner.Session.Transaction().Doomed(); doomed != nil {
+	if doomed := h.runner.Session.Transaction().DiscardReason(); doomed != nil {
 		h.run.Cancel(doomed)
 	}
 	return h.reply.B
@@ -260,7 +260,7 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 	switch {
 	case cmd == nil:
 		return unknownInScript(args[0])
-	case !cmd.Takes(len(args)):
+	case !cmd.AcceptsArgCount(len(args)):
 		return wire.Error("ERR Wrong number of args calling Redis command from script")
 	case cmd.Has(NoScript):
 		return wire.Error("ERR This Redis command is not allowed from script")

@@ -227,7 +227,7 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 const groupReserve = collection.MaxBytes / 16
 
 func checkGroupReserve(e *collection.Edit) error {
-	if e.Room() >= groupReserve || e.Freed() >= 0 || !e.Base().HasGroups() {
+	if e.FreeBytes() >= groupReserve || e.Freed() >= 0 || !e.Base().HasGroups() {
 		return nil
 	}
 	return wire.OverLimit("a stream with consumer groups may have %d MiB: trim it", (collection.MaxBytes-groupReserve+1<<19)>>20)

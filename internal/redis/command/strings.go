@@ -160,7 +160,7 @@ func runGetSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 // setValue is the general implementation of SET, which supports all options.
-func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value keyspace.Kept, o *setOptions) error {
+func setValue(ks *keyspace.Session, w *wire.Writer, key []byte, value keyspace.OwnedValue, o *setOptions) error {
 	deadline, err := o.expiry.deadline(ks, key)
 	if err != nil {
 		return err

@@ -127,7 +127,7 @@ func (t *Table) LookupValid(args [][]byte) *Command {
 		return nil
 	}
 	cmd := t.Lookup(args[0])
-	if cmd == nil || !cmd.Takes(len(args)) {
+	if cmd == nil || !cmd.AcceptsArgCount(len(args)) {
 		return nil
 	}
 	return cmd

@@ -10,9 +10,9 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// WaitOf parses a blocking command, and reports whether it would block if its keys were empty. An
+// ParseBlockingRead parses a blocking command, and reports whether it would block if its keys were empty. An
 // invalid request does not block; the executing host reports its error.
-func (s *Sender) WaitOf(cmd *command.Command, args [][]byte) (read keyspace.Read, blocks bool) {
+func (s *Sender) ParseBlockingRead(cmd *command.Command, args [][]byte) (read keyspace.Read, blocks bool) {
 	if !cmd.Has(command.Blocking) {
 		return read, false
 	}
@@ -80,7 +80,7 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	// putback.go.
 	abandoned := result.err == nil && time.Since(began) > promptReply && s.client.Abandoned()
 	if abandoned {
-		pop, _ := s.WaitOf(cmd, args)
+		pop, _ := s.ParseBlockingRead(cmd, args)
 		s.putBack(target, undoPop(&pop, firstOutcome(result.reply).reply))
 		return
 	}

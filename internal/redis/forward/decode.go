@@ -61,7 +61,7 @@ func (d *Decoded) next() {
 		if u.Multi || len(u.Commands) != 1 || len(u.Watched) > 0 {
 			continue
 		}
-		if args := u.Commands[0]; row == nil || !row.Takes(len(args)) || !wire.IsWord(args[0], row.Name) {
+		if args := u.Commands[0]; row == nil || !row.AcceptsArgCount(len(args)) || !wire.IsWord(args[0], row.Name) {
 			row = d.table.LookupValid(args)
 		}
 		u.Single = row

@@ -234,9 +234,9 @@ const (
 	// outcomeFraming is an upper bound on the bytes that the outcome of a read needs in addition to
 	// its reply.
 	outcomeFraming = 64
-	// OutcomeRoom is the spare capacity to leave in the buffer of a long reply, so that it can
+	// OutcomeSpareCapacity is the spare capacity to leave in the buffer of a long reply, so that it can
 	// usually become the message without being copied.
-	OutcomeRoom = 4 << 10
+	OutcomeSpareCapacity = 4 << 10
 )
 
 // prepend inserts head at the start of b, which must have enough capacity. It moves the bytes in

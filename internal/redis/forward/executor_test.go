@@ -12,7 +12,7 @@ import (
 
 func TestLongReplyBecomesTheMessage(t *testing.T) {
 	const size, earlier = 3<<20 + 1, "earlier outcomes"
-	for _, spare := range []int{0, OutcomeRoom} {
+	for _, spare := range []int{0, OutcomeSpareCapacity} {
 		reply := make([]byte, size, size+spare)
 		rand.NewChaCha8([32]byte{}).Read(reply)
 		want := (&unitOutcome{reply: string(reply), hits: 7}).append([]byte(earlier))

@@ -17,9 +17,9 @@ import (
 // This is safe because an argument takes fewer bytes in the message than in RESP, so the writing
 // never reaches an argument that has not been moved yet.
 
-// TravelsAsItIs reports whether cmd may be sent with SendInPlace: it is a plain write that is
+// CanSendInPlace reports whether cmd may be sent with SendInPlace: it is a plain write that is
 // forwarded unmodified.
-func TravelsAsItIs(cmd *command.Command) bool {
+func CanSendInPlace(cmd *command.Command) bool {
 	return cmd.Has(command.Write) && !cmd.Has(command.Script|command.Blocking|command.Executes) && cmd.ForForwarding == nil
 }
 

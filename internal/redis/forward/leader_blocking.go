@@ -45,7 +45,7 @@ func (l *leaderTarget) BlocksAtOnce(s *Sender, cmd *command.Command, args [][]by
 	if !l.isQueue.Load() {
 		l.isQueue.Store(true)
 	}
-	read, blocks := s.WaitOf(cmd, args)
+	read, blocks := s.ParseBlockingRead(cmd, args)
 	if !blocks || read.Ready != nil { // A consumer group read is always sent at least once.
 		return 0, false
 	}
@@ -73,7 +73,7 @@ func (s *Sender) waitAfterFailure(target *leaderTarget, u Unit, err error) (wait
 	if !mayRepeat(cmd, err) {
 		return false
 	}
-	read, blocks := s.WaitOf(cmd, args)
+	read, blocks := s.ParseBlockingRead(cmd, args)
 	if blocks {
 		target.Block(s, cmd, args, read.Timeout)
 	}
@@ -121,7 +121,7 @@ func (s *Sender) attemptBlockedRead(target *leaderTarget, cmd *command.Command, 
 func (l *leaderTarget) Block(s *Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	ks := s.runner.Session
 	ks.MayWait()
-	read, _ := s.WaitOf(cmd, args)
+	read, _ := s.ParseBlockingRead(cmd, args)
 	var names []string
 	for _, key := range read.Keys {
 		names = append(names, ks.Key(key).Name)

@@ -287,7 +287,7 @@ func (s *Sender) isSlow(target Target, u *Unit) bool {
 func (s *Sender) call(target Target, units []Unit) (reply []byte, err error) {
 	ks := s.runner.Session
 	ks.MayWait()
-	ks.WritePermit.Leave()
+	ks.WritePermit.Release()
 	s.client.AwaitPublished()
 	target.NoteWrite(ks)
 	request, slow := s.encode(target, units, newBuffer)

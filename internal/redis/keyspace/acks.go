@@ -90,7 +90,7 @@ func (s *Session) EndRequest() {
 
 func awaitAcks(s *Session) error {
 	s.MayWait()
-	s.WritePermit.Leave()
+	s.WritePermit.Release()
 	unacked := s.writes.unacked
 	s.writes.unacked = unacked[:0]
 	return unacked.awaitAcks(s.ctx, s.writes.unackedSince)

@@ -124,7 +124,7 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 	// Give the waiter its own session, which inherits the client's identity and, for a consuming
 	// read, the current term.
 	waiter.session = &Session{space: s.space, ctx: s.ctx, client: s.client, caller: s.caller, selected: s.selected, AllowOOM: true}
-	waiter.session.Origin, waiter.session.Repeated = s.Origin, true
+	waiter.session.Origin, waiter.session.RetriesMisses = s.Origin, true
 	waiter.session.writes.written = s.writes.written
 	if r.consumes() && waiter.regions.AnyOrdered() {
 		waiter.Term = s.WritePermit.held
@@ -227,7 +227,7 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 		v := w.session.Lookup(key)
 		due := w.Due(&v.element, v.found)
 		if due && w.Destination != nil {
-			Require(w.session, w.Destination)
+			RequireFetched(w.session, w.Destination)
 		}
 		// A key is neither in memory nor pinned. The read blocked before the backing tier was
 		// turned on, or on a replica.
@@ -326,7 +326,7 @@ func (w *Waiter) withdraw() (served bool) {
 }
 
 // Resume transfers the write tracking of a served read to the client's session, and returns the
-// read's reply. If the error is wire.ErrNoRoom, the caller must reserve Waiter.Wanted bytes and
+// read's reply. If the error is wire.ErrNoBufferMemory, the caller must reserve Waiter.Wanted bytes and
 // call Waiter.Repeat.
 func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	unsettled := s.writes.unsettled.With(w.session.writes.unsettled...)

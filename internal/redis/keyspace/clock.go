@@ -90,10 +90,10 @@ func (s *Session) thaw() {
 	}
 }
 
-// Overtaken reports whether a key of the selected database may have been expired at a time later
+// ExpiredSinceNow reports whether a key of the selected database may have been expired at a time later
 // than Now. If so, a multi-key read under the shared command lock may have seen two different
 // points in time.
-func (s *Session) Overtaken() bool {
+func (s *Session) ExpiredSinceNow() bool {
 	for _, r := range s.selected.db.Regions {
 		if r.memory != nil && r.memory.Region.Table().ExpiredAfter(s.now) {
 			return true

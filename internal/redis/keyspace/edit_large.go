@@ -58,7 +58,7 @@ func (s *Session) beginLarge(k Key) {
 	s.MayWait()
 	s.space.large.mu.Lock()
 	s.space.large.current.Store(&largeEdit{k, make(chan struct{})})
-	s.space.Still(func() {}) // Wait for the edits that started before they could see this one.
+	s.space.WithCommandLock(func() {}) // Wait for the edits that started before they could see this one.
 }
 
 func (l *largeEdits) end() {
@@ -74,7 +74,7 @@ var (
 // runDeferrable runs the edit function f while other clients are waiting. It returns errDeferred if
 // f declined to make a large change there; see collection.Edit.Defer.
 func runDeferrable(e *collection.Edit, f func(*collection.Edit) error) error {
-	e.Hurry()
+	e.SetClientsWaiting()
 	err := f(e)
 	if e.Deferred() {
 		return errDeferred

@@ -77,9 +77,9 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 	// Changes that arrive through the log carry their event name and client only if this host asks
 	// for notes.
 	if o := k.config.Replicator; o != nil && (i.Names || i.Callers) {
-		o.Notes.ReadNotes(home.ReadNote)
+		o.Notes.SetNoteReader(home.ReadNote)
 	} else if o != nil {
-		o.Notes.ReadNotes(nil)
+		o.Notes.SetNoteReader(nil)
 	}
 	return home.watchLocked(home.open.Load().all)
 }

@@ -33,7 +33,7 @@ type Export struct {
 // ended. The caller must call End, even after an error.
 func BeginExport(s *Session) (*Export, error) {
 	s.MayWait()
-	s.WritePermit.Leave()
+	s.WritePermit.Release()
 	s.space.OpenUsed()
 	x := &Export{session: s, keys: map[Key]bool{}, ended: make(chan struct{})}
 	return x, x.reserve()
@@ -64,7 +64,7 @@ func (x *Export) reserve() error {
 		}
 		reached = time.Now()
 	}
-	k.Still(func() {}) // Wait for the commands that started before they could see the Export.
+	k.WithCommandLock(func() {}) // Wait for the commands that started before they could see the Export.
 	return nil
 }
 

@@ -57,7 +57,7 @@ func (s *Session) writable(r *Region) bool {
 // not possible, and the caller must then use doWrite. Otherwise the caller must call endWrite.
 func (s *Session) beginWrite(k Key, event Event) *db.Write {
 	d := s.databaseOf(k.Region)
-	if d == nil || !s.writable(k.Region) || !d.Complete() { // With a tier, writes go through the Store, which throttles them.
+	if d == nil || !s.writable(k.Region) || !d.HasAllKeys() { // With a tier, writes go through the Store, which throttles them.
 		return nil
 	}
 	by := s.writer(k.Region, s.space.events.bits(event))

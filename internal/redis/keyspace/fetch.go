@@ -155,7 +155,7 @@ func FetchWanted(s *Session) {
 // MayReadAhead reports whether WantAhead is useful: the selected database has a backing tier, and
 // this host is the primary.
 func MayReadAhead(s *Session) bool {
-	return s.selected.db.Base.Backed() && s.WritePermit.replicator.Acts()
+	return s.selected.db.Base.Backed() && s.WritePermit.replicator.IsActivePrimary()
 }
 
 // WantAhead queues for fetching the keys that a pipeline is going to read and that are not in

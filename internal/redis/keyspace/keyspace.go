@@ -43,9 +43,9 @@ type Config struct {
 
 	// FetchLimit returns how many bytes one request may read from tiers and peers at present.
 	FetchLimit func() int
-	// UnboundedRoom returns how many bytes one command may allocate while the data has no memory
+	// UnlimitedWorkMemory returns how many bytes one command may allocate while the data has no memory
 	// limit. It must not take a lock, and may be nil.
-	UnboundedRoom func() int
+	UnlimitedWorkMemory func() int
 	// OnEvents receives the changes of a region, in order; see WatchEvents.
 	OnEvents func(r *Region, events []cache.Event)
 	Logger   *slog.Logger

@@ -29,11 +29,11 @@ func (k *Keyspace) Budget() *store.Budget {
 	return store.NoBudget
 }
 
-// Room returns the total number of bytes that one command may allocate. It takes no lock.
-func (s *Session) Room() int {
+// WorkMemory returns the total number of bytes that one command may allocate. It takes no lock.
+func (s *Session) WorkMemory() int {
 	budget := s.space.Budget()
-	room := int(min(budget.WorkRoom(), math.MaxInt))
-	if unbounded := s.space.config.UnboundedRoom; unbounded != nil && !budget.Limited() {
+	room := int(min(budget.WorkMemory(), math.MaxInt))
+	if unbounded := s.space.config.UnlimitedWorkMemory; unbounded != nil && !budget.Limited() {
 		return min(room, unbounded())
 	}
 	return room
@@ -69,13 +69,13 @@ func (s *Session) releaseReservation() {
 // not enough. It replaces the command's earlier reservation. A large reservation measures the heap,
 // so loops should not call Reserve on every iteration.
 func (s *Session) Reserve(bytes int) error {
-	if bytes < store.LeastWork {
+	if bytes < store.MinWorkMemory {
 		return nil
 	}
 	s.releaseReservation()
-	granted := bytes <= s.Room() && s.space.Budget().Reserve(int64(bytes))
+	granted := bytes <= s.WorkMemory() && s.space.Budget().Reserve(int64(bytes))
 	if !granted {
-		return wire.NoRoomToWork(bytes)
+		return wire.NoWorkingMemory(bytes)
 	}
 	s.reservation.bytes = int64(bytes)
 	if !s.reservation.active {
@@ -89,7 +89,7 @@ const errCannotStore = wire.LimitError("OOM the command would store more than 'm
 // ReserveToStore reserves bytes of working memory for a command that will keep stored bytes as
 // data. It also fails if maxmemory does not allow that much more data.
 func (s *Session) ReserveToStore(bytes, stored int) error {
-	if stored > store.LeastWork && !s.space.Budget().CanStore(int64(stored)) {
+	if stored > store.MinWorkMemory && !s.space.Budget().CanStore(int64(stored)) {
 		return errCannotStore
 	}
 	return s.Reserve(bytes)
@@ -101,15 +101,15 @@ func (s *Session) ReserveToStore(bytes, stored int) error {
 func (t Transaction) checkMemory() error {
 	s, d, bytes := t.s, t.s.writeBuffer, t.bytes()
 	switch {
-	case bytes <= store.LeastWork:
+	case bytes <= store.MinWorkMemory:
 		return nil
-	case d.inPlaceGrowth()+int64(d.stored) > store.LeastWork && !s.space.Budget().CanStore(int64(d.stored)):
+	case d.inPlaceGrowth()+int64(d.stored) > store.MinWorkMemory && !s.space.Budget().CanStore(int64(d.stored)):
 		return errCannotStore
 	}
 	atCommit := (writeBufferCopies-1)*d.bytes + d.tx.RecordBytes()
-	fits := bytes <= s.Room() && s.Reserve(max(atCommit, store.LeastWork)) == nil
+	fits := bytes <= s.WorkMemory() && s.Reserve(max(atCommit, store.MinWorkMemory)) == nil
 	if !fits {
-		return wire.NoRoomToWork(bytes)
+		return wire.NoWorkingMemory(bytes)
 	}
 	return nil
 }

@@ -72,9 +72,9 @@ func (k *Keyspace) OriginKeyspace(export string) (*OriginKeyspace, error) {
 	return g, g.openMap()
 }
 
-// Visit switches a session that runs forwarded commands to k, which is either an OriginKeyspace or
+// AttachSession switches a session that runs forwarded commands to k, which is either an OriginKeyspace or
 // the node's own Keyspace.
-func (k *Keyspace) Visit(s *Session) {
+func (k *Keyspace) AttachSession(s *Session) {
 	if s.space != k {
 		s.space = k
 		s.Reset()

@@ -96,18 +96,18 @@ func (s *Session) fetchError(k Key) error {
 	return s.fetch.failed[k]
 }
 
-// Expect makes sure that k is available, or records a Miss. Call it before using a key in a way
+// EnsureFetched makes sure that k is available, or records a Miss. Call it before using a key in a way
 // that cannot record a Miss itself, such as comparing versions.
-func Expect(s *Session, k Key) {
+func EnsureFetched(s *Session, k Key) {
 	if k.Region.tiered.Load() && k.Region.isPartial() && s.needsFetch(k) {
 		s.missKey(k)
 	}
 }
 
-// Require makes sure that key is available, or records a Miss. A command that writes several keys
+// RequireFetched makes sure that key is available, or records a Miss. A command that writes several keys
 // calls it for each key, under the exclusive command lock, because a Miss after the first write
 // would be too late.
-func Require(s *Session, key []byte) {
+func RequireFetched(s *Session, key []byte) {
 	k := s.Key(key)
 	if s.writeBuffer != nil || !k.Region.Backed() {
 		return
@@ -131,7 +131,7 @@ const maxRounds = 3
 
 // mayMiss reports whether the current request can be abandoned and run again.
 func (s *Session) mayMiss() bool {
-	return s.Repeated && !s.wroteViaStore && !s.committing && (!s.atomic || (s.repeatable && s.writeBuffer != nil))
+	return s.RetriesMisses && !s.wroteViaStore && !s.committing && (!s.atomic || (s.repeatable && s.writeBuffer != nil))
 }
 
 // mayHold reports whether the current transaction can wait for the tier with a cmdlock.Hold. Taking

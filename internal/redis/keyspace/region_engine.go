@@ -4,11 +4,11 @@ package keyspace
 
 import "lateral/internal/db"
 
-// Sequential reports whether the region is written through a storage engine and has no tier. The
+// HasAllKeysInEngine reports whether the region is written through a storage engine and has no tier. The
 // size of its collections is then limited only by memory.
-func (r *Region) Sequential() bool {
+func (r *Region) HasAllKeysInEngine() bool {
 	d := r.database()
-	return d != nil && d.Complete()
+	return d != nil && d.HasAllKeys()
 }
 
 // txDatabase returns the region's storage engine if transactions can write it in place, and nil

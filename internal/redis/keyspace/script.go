@@ -218,7 +218,7 @@ func KillScript(s *Session) (killed bool, err error) {
 		return killed, nil
 	}
 	s.MayWait()
-	s.WritePermit.Leave()
+	s.WritePermit.Release()
 	return k.config.Replicator.Scripts.KillScript(s.ctx)
 }
 

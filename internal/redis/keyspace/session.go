@@ -39,9 +39,9 @@ type Session struct {
 	// Preempt is how long a script may run before it is cancelled with ErrPreempted. 0 means no
 	// limit.
 	Preempt time.Duration
-	// Repeated is true if the owner of the session handles a Miss, by repeating or relaying the
+	// RetriesMisses is true if the owner of the session handles a Miss, by repeating or relaying the
 	// request.
-	Repeated bool
+	RetriesMisses bool
 
 	space    *Keyspace
 	ctx      context.Context

@@ -69,7 +69,7 @@ func (s *Session) Fetch(key []byte) error {
 		return nil
 	}
 	if k.Region.isPartial() {
-		Expect(s, k)
+		EnsureFetched(s, k)
 		return nil
 	}
 	s.MayWait()

@@ -86,7 +86,7 @@ func (t Transaction) attempt(f func(), mayRestart bool) error {
 		// next primary.
 		t.Refuse(term.Err())
 	}
-	doomed := t.Doomed()
+	doomed := t.DiscardReason()
 	s.writeBuffer = nil
 	if s.space.originKeyspace.Incomplete() {
 		return Discarded{errIncomplete}
@@ -116,9 +116,9 @@ func (t Transaction) Refuse(why error) {
 	}
 }
 
-// Doomed returns the refusal that will discard the transaction, or nil. A transaction that only
+// DiscardReason returns the refusal that will discard the transaction, or nil. A transaction that only
 // reads has nothing to discard, so Doomed returns nil and its other replies stand.
-func (t Transaction) Doomed() error {
+func (t Transaction) DiscardReason() error {
 	if d := t.s.writeBuffer; d != nil && d.hasEffect() {
 		return t.s.refusal
 	}

@@ -9,9 +9,9 @@ import (
 
 // This file supports copying keys to and from other servers.
 
-// Still calls f while no command runs and no group from the primary's log is being applied. The
+// WithCommandLock calls f while no command runs and no group from the primary's log is being applied. The
 // caller must not hold the command lock.
-func (k *Keyspace) Still(f func()) {
+func (k *Keyspace) WithCommandLock(f func()) {
 	k.commandLock.Lock()
 	defer k.commandLock.Unlock()
 	f()
@@ -44,5 +44,5 @@ func (k *Keyspace) Resolve(database int, key string) (Key, error) {
 // Changed returns the stamp time of the last write or TTL change of an existing value.
 func (v *Value) Changed() uint64 { return max(v.element.Stamp.Time, v.element.Attr.LifeFrom) }
 
-// Present returns the region paired with the current time on its clock.
-func (r *Region) Present() RegionAt { return RegionAt{r, r.Now(), nil} }
+// AtCurrentTime returns the region paired with the current time on its clock.
+func (r *Region) AtCurrentTime() RegionAt { return RegionAt{r, r.Now(), nil} }

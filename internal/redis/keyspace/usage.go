@@ -4,9 +4,9 @@ package keyspace
 
 import "lateral/internal/storage/eviction"
 
-// Glance reads the type and TTL of a key, where possible without marking it as used for the
+// InspectWithoutUse reads the type and TTL of a key, where possible without marking it as used for the
 // eviction policy. It is for commands that Redis does not count as a use.
-func Glance(s *Session, k Key) Value {
+func InspectWithoutUse(s *Session, k Key) Value {
 	if m := s.memoryOf(k.Region); m != nil {
 		if head, ok := m.Region.Table().Glance(s.now, k.Name); ok && exists(&head) {
 			s.Hits++
@@ -32,8 +32,8 @@ func UsageOf(s *Session, k Key) (u Usage) {
 	return u
 }
 
-// Counted returns the bytes that count against the region's own limit, if it can have one.
-func (r *Region) Counted() (bytes int64, ok bool) {
+// CountedBytes returns the bytes that count against the region's own limit, if it can have one.
+func (r *Region) CountedBytes() (bytes int64, ok bool) {
 	if r.memory == nil {
 		return 0, false
 	}

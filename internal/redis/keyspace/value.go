@@ -105,23 +105,23 @@ const (
 	setTTL // change only the TTL
 )
 
-// A Kept is a string value copied out of a request, so that it can be stored.
-type Kept struct {
+// A OwnedValue is a string value copied out of a request, so that it can be stored.
+type OwnedValue struct {
 	cache.Value
 	whole string
 }
 
 // KeepText copies text out of the request. The key and the text share one allocation, so that the
 // region can store a long value without copying it again.
-func (s *Session) KeepText(key, text []byte) Kept {
+func (s *Session) KeepText(key, text []byte) OwnedValue {
 	name := s.Key(key).Name
 	whole := borrow.Join(name, borrow.String(text))
-	return Kept{cache.Value{Bytes: whole[len(name):]}, whole}
+	return OwnedValue{cache.Value{Bytes: whole[len(name):]}, whole}
 }
 
 // Of attaches k's allocation to c, a Change that stores k.Value, so that the region does not copy
 // the value again.
-func (k Kept) Of(c Change) Change {
+func (k OwnedValue) Of(c Change) Change {
 	if c.action == put {
 		c.whole = k.whole
 	}

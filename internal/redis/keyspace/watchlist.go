@@ -78,7 +78,7 @@ func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 		return wire.OverLimit("a client may watch %d keys of %d MiB together", maxWatched, maxWatchedBytes>>20)
 	}
 	for _, key := range keys {
-		Expect(s, s.Key(key))
+		EnsureFetched(s, s.Key(key))
 	}
 	for _, key := range keys {
 		if k := s.Key(key); !l.Has(k) && !s.Missed() {
@@ -88,11 +88,11 @@ func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 	return nil
 }
 
-// Expect makes sure that the versions of all watched keys can be read, or records a Miss in the
+// EnsureFetched makes sure that the versions of all watched keys can be read, or records a Miss in the
 // session.
-func (l *Watchlist) Expect(s *Session) {
+func (l *Watchlist) EnsureFetched(s *Session) {
 	for k := range l.keys {
-		Expect(s, k)
+		EnsureFetched(s, k)
 	}
 }
 

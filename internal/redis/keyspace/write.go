@@ -22,7 +22,7 @@ func (s *Session) doWrite(k Key, cmd cache.Command) (reply cache.Reply, err erro
 		return reply, s.readErr
 	}
 	d := s.databaseOf(k.Region)
-	inPlace := d != nil && d.Complete()
+	inPlace := d != nil && d.HasAllKeys()
 	// Only the storage engine can store a folded edit as it is; see collection.Edit.Fold.
 	if edit, ok := cmd.Value.Held.(*collection.Edit); ok && !inPlace {
 		edit.Unfold()
@@ -131,7 +131,7 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 	// or must count its TTL from the frozen time.
 	if s.writeBuffer != nil || k.Region.Ordered || (attr != nil && s.frozen > 0) {
 		if whole == "" {
-			text = borrow.Keep(value)
+			text = borrow.CloneString(value)
 		}
 		_, err := s.doWrite(k.Clone(), cache.Command{Op: cache.Put, Value: cache.Value{Bytes: text}, Whole: whole, Attr: attr, Caller: bits})
 		return err
@@ -185,7 +185,7 @@ func TryExpire(s *Session, key []byte, ms int64) (done bool) {
 	if w == nil {
 		return false
 	}
-	done = w.Renew(s.lastTTL.of(k.Region, ms))
+	done = w.SetTTL(s.lastTTL.of(k.Region, ms))
 	if done {
 		s.Hits++
 	}

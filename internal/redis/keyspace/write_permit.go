@@ -31,10 +31,10 @@ var errNoWritePermit = errors.New("this host is not the primary, so it cannot wr
 // Take acquires the write permit if this host is the primary, and reports whether the session holds
 // it.
 func (t *WritePermit) Take() (taken bool) {
-	if t.held != nil && t.held.Lasts() {
+	if t.held != nil && t.held.IsActive() {
 		return true
 	}
-	t.Leave()
+	t.Release()
 	t.held = t.replicator.Executor.Enter()
 	if t.uncommitted == nil {
 		t.uncommitted = t.held
@@ -48,8 +48,8 @@ func (t *WritePermit) Held() bool { return t.held != nil }
 // Term returns the term in which the write permit is held, or nil.
 func (t *WritePermit) Term() *replication.Term { return t.held }
 
-// Leave releases the write permit, if the session holds it.
-func (t *WritePermit) Leave() {
+// Release releases the write permit, if the session holds it.
+func (t *WritePermit) Release() {
 	if t.held != nil {
 		t.held = nil
 		t.replicator.Executor.Leave()

@@ -92,7 +92,7 @@ func (t *WritePermit) Finish() Commit {
 	if t.uncommitted == nil && t.ticket == 0 {
 		return Commit{}
 	}
-	t.Leave()
+	t.Release()
 	c := Commit{t.replicator, t.uncommitted, t.ticket, t.confirmReplicas}
 	t.uncommitted, t.ticket, t.confirmReplicas = nil, 0, false
 	if c.term != nil && !c.confirmReplicas && c.term.Alone() {
@@ -101,9 +101,9 @@ func (t *WritePermit) Finish() Commit {
 	return c
 }
 
-// TakeQuorate reports whether the session has written with min-replicas-to-write set since the last
+// TakeNeedsReplicas reports whether the session has written with min-replicas-to-write set since the last
 // call. It is for sessions that run forwarded commands.
-func (t *WritePermit) TakeQuorate() bool {
+func (t *WritePermit) TakeNeedsReplicas() bool {
 	quorate := t.confirmReplicas
 	t.confirmReplicas = false
 	return quorate

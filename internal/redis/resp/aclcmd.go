@@ -176,8 +176,8 @@ func runDryRun(c *client, name string, request [][]byte) error {
 		return wire.Error(fmt.Sprintf("ERR User '%.128s' not found", name))
 	case cmd == nil:
 		return wire.Error(fmt.Sprintf("ERR Command '%.128s' not found", request[0]))
-	case !cmd.Takes(len(request)):
-		return cmd.Named(command.ErrArity)
+	case !cmd.AcceptsArgCount(len(request)):
+		return cmd.WithCommandName(command.ErrArity)
 	}
 	if d := u.Check(cmd, request); d != nil {
 		c.out.Bulk(d.Explain())

@@ -52,17 +52,17 @@ func (c *clientAccess) logInAsDefault() (authenticated bool) {
 	}
 	c.login.Store(&login{principal: p})
 	u := p.user.Load()
-	return u.Open() && !c.deniedByProtectedMode(u)
+	return u.NeedsNoPassword() && !c.deniedByProtectedMode(u)
 }
 
 // HasPassword reports whether a new client must log in.
-func (s *Server) HasPassword() bool { return !s.users.named(acl.Default).Open() }
+func (s *Server) HasPassword() bool { return !s.users.named(acl.Default).NeedsNoPassword() }
 
 // deniedByProtectedMode reports whether Logins.Protected forbids this client to act as u: the
 // client is remote, and u is the default user without a password.
 func (c *clientAccess) deniedByProtectedMode(u *acl.User) bool {
 	remote := c.client.ip.IsValid() && !c.client.ip.IsLoopback()
-	return remote && c.client.server.config.Logins.Protected && u.Name == acl.Default && u.Open()
+	return remote && c.client.server.config.Logins.Protected && u.Name == acl.Default && u.NeedsNoPassword()
 }
 
 func (c *clientAccess) unauthenticatedError() error {
@@ -96,7 +96,7 @@ func (c *clientAccess) authenticate(name, password []byte) error {
 	c.login.Store(l)
 	// The user's rules changed after checkLogin, and logOutStale may have run before the new login
 	// was stored.
-	if !c.currentUser().Admits(l.password) {
+	if !c.currentUser().AcceptsPassword(l.password) {
 		c.client.closing = true
 		return errPassword
 	}
@@ -117,10 +117,10 @@ func (c *clientAccess) checkLogin(l *login) error {
 	switch {
 	case c.deniedByProtectedMode(u):
 		return errProtected
-	case u.Open():
+	case u.NeedsNoPassword():
 		return nil
 	}
-	right := u.Admits(l.password)
+	right := u.AcceptsPassword(l.password)
 	answered := l.guesses.Try(c.client.conn.RemoteAddr().String(), l.password, right, time.Now())
 	switch {
 	case !answered:

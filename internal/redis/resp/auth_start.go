@@ -27,7 +27,7 @@ const usersTimeout = 3 * time.Second
 // and resumed connections would not find their user.
 func (s *Server) awaitUsers(ctx context.Context) {
 	resumes := s.config.Resumed.State != nil && len(s.config.Resumed.Clients) > 0
-	if s.config.Replicator == nil || s.config.Shared.IsKept() || !(s.isLight() || resumes) {
+	if s.config.Replicator == nil || s.config.Shared.IsPersisted() || !(s.isLight() || resumes) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(replication.WithRelay(ctx), usersTimeout)

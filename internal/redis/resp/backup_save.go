@@ -34,15 +34,15 @@ func backupCommands() []command.Command {
 			Keys:    command.Keys{Find: migratedKeys, Usual: 3},
 			Usage:   "host port key database timeout [COPY] [REPLACE] [AUTH password] [AUTH2 user password] [KEYS key …]",
 			Summary: "moves keys to another server; one that is written meanwhile is sent again"},
-		{Name: "LATERAL.ARCHIVE", Arity: 2, Flags: alone, Control: onClient(runArchive), Reserved: command.For("lateral restore"),
+		{Name: "LATERAL.ARCHIVE", Arity: 2, Flags: alone, Control: onClient(runArchive), Reserved: command.ReservedFor("lateral restore"),
 			Usage: "request", Summary: "serves lateral restore"},
-		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup), Reserved: command.For("lateral backup"),
+		{Name: "LATERAL.BACKUP", Arity: 2, Flags: alone, Control: onClient(runBackup), Reserved: command.ReservedFor("lateral backup"),
 			Usage: "options", Summary: "serves lateral backup"},
-		{Name: "LATERAL.CONFIG", Arity: -2, Flags: alone, Control: onClient(runLateralConfig), Reserved: command.For("lateral config"),
+		{Name: "LATERAL.CONFIG", Arity: -2, Flags: alone, Control: onClient(runLateralConfig), Reserved: command.ReservedFor("lateral config"),
 			Usage: "action [argument …]", Summary: "serves lateral config"},
 		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport), Reserved: reservedImport,
 			Usage: "step [argument]", Summary: "serves lateral import; ABANDON lets clients use what an import that was cut off has left"},
-		{Name: "LATERAL.TIER", Arity: 2, Flags: alone, Control: onClient(runTier), Reserved: command.For("lateral tier"),
+		{Name: "LATERAL.TIER", Arity: 2, Flags: alone, Control: onClient(runTier), Reserved: command.ReservedFor("lateral tier"),
 			Usage: "request", Summary: "serves lateral tier"},
 		{Name: "LATERAL.LAYOUT", Arity: 1, Flags: connectionFlags, Control: onClient(runLayout),
 			Summary: "the regions of databases and prefixes, as JSON; it serves lateral import"},
@@ -197,7 +197,7 @@ func (v *saver) describe(line func(string, any)) {
 func beginLongCommand(c *client) (end func()) {
 	c.flushBeforeWait()
 	c.session.MayWait()
-	c.session.WritePermit.Leave()
+	c.session.WritePermit.Release()
 	c.setWaiting(true)
 	return func() {
 		c.lastActive.Store(c.server.uptimeSeconds.Load())

@@ -31,7 +31,7 @@ func (c *client) beginWait() {
 	// A transaction keeps the write permit, because its commands do not really wait and more writes
 	// may follow.
 	if !c.session.Transaction().Active() {
-		c.session.WritePermit.Leave()
+		c.session.WritePermit.Release()
 	}
 	c.markWaiting()
 }
@@ -174,7 +174,7 @@ func (c *client) answerServed(w *keyspace.Waiter) {
 	switch err {
 	case nil:
 		c.out.B = append(c.out.B, reply...)
-	case wire.ErrNoRoom:
+	case wire.ErrNoBufferMemory:
 		c.repeatRead(w)
 	default:
 		c.fail(err)
@@ -186,7 +186,7 @@ func (c *client) answerServed(w *keyspace.Waiter) {
 func (c *client) repeatRead(w *keyspace.Waiter) {
 	granted := c.awaitReserved(replyBuffer, len(c.out.B)+w.Wanted())
 	if !granted {
-		c.fail(wire.ErrNoRoom)
+		c.fail(wire.ErrNoBufferMemory)
 		return
 	}
 	from := len(c.out.B)

@@ -150,7 +150,7 @@ func memoryReport(m *cache.MemoryStatus) string {
 		b.WriteString("Memory is full, so writes evict keys. Raise maxmemory if they are needed.\n")
 	}
 	for _, r := range m.Regions[:min(len(m.Regions), 5)] {
-		fmt.Fprintf(&b, "%s %s takes %s.\n", textfmt.NounsFor(r.Region).Either("Region", "Database"), textfmt.Number(r.Region), megabytes(uint64(r.Data+r.Tombstones)))
+		fmt.Fprintf(&b, "%s %s takes %s.\n", textfmt.NounsFor(r.Region).Either("Region", "Database"), textfmt.DatabaseNumber(r.Region), megabytes(uint64(r.Data+r.Tombstones)))
 	}
 	return b.String()
 }

@@ -110,7 +110,7 @@ func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 		return command.Unknown(args)
 	case !c.authenticated && !cmd.Has(command.NoAuth):
 		return c.access.unauthenticatedError()
-	case !cmd.Takes(len(args)):
+	case !cmd.AcceptsArgCount(len(args)):
 		return command.ErrArity
 	}
 	if err := c.access.checkACL(cmd, args); err != nil {
@@ -148,7 +148,7 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 	c.sender.Flush()
 	c.counters.stats.rejected.Add(1)
 	// A malformed request may come from another protocol, such as HTTP.
-	malformed := cmd == nil || !cmd.Takes(len(args))
+	malformed := cmd == nil || !cmd.AcceptsArgCount(len(args))
 	if malformed && isWrongProtocol(args) {
 		c.closeWrongProtocol()
 		return
@@ -159,14 +159,14 @@ func (c *client) refuse(cmd *command.Command, args [][]byte, why error) {
 	aborts := overLimit || why == command.ErrArity || why == keyspace.ErrScriptBusy || why == keyspace.ErrNoReplicas || errors.Is(why, cache.ErrMemory)
 	if aborts && cmd.Has(command.Executes) {
 		c.tx = transaction{}
-		c.out.Error(string(command.Aborted(cmd.Named(why))))
+		c.out.Error(string(command.Aborted(cmd.WithCommandName(why))))
 		return
 	}
 	if c.tx.open {
 		c.tx.failed = true
 	}
 	if cmd != nil {
-		why = cmd.Named(why)
+		why = cmd.WithCommandName(why)
 	}
 	c.fail(why)
 }
@@ -189,9 +189,9 @@ func (c *client) executeAdmitted(cmd *command.Command, args [][]byte) {
 		c.peers.await(c)
 	}
 	// Repeated lets the session abort the command on a missing key, since it is retried below.
-	c.session.Repeated = true
+	c.session.RetriesMisses = true
 	c.runLocally(cmd, args)
-	c.session.Repeated = false
+	c.session.RetriesMisses = false
 	if c.session.Missed() {
 		c.partial.retryAfterMiss(cmd, args)
 	}
@@ -221,7 +221,7 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	// shows whether the reply is still valid.
 	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
 	from := c.runUnderCommandLock(cmd, args)
-	c.session.Repeated = false
+	c.session.RetriesMisses = false
 	if held.kind != heldRead {
 		held.span = c.session.WritePermit.EndSpan()
 	}
@@ -285,7 +285,7 @@ func (c *client) admit(cmd *command.Command, args [][]byte) bool {
 // source n. If it returns false, the request has been answered or the connection is closing.
 func (c *client) admitFor(cmd *command.Command, args [][]byte, n dataSource) bool {
 	if c.server.paused.Load() != nil {
-		c.awaitUnpaused(c.runner.Effective(cmd, args))
+		c.awaitUnpaused(c.runner.EffectiveCommand(cmd, args))
 		if c.closing {
 			return false
 		}

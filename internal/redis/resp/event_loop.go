@@ -73,7 +73,7 @@ func (p *loopHandler) Turn() {
 		p.serve((*loopHandler).answerRequests)
 	case err == rawsock.ErrWouldBlock:
 	// The client must wait for buffer memory, which it cannot do in the loop.
-	case err == wire.ErrNoRoom:
+	case err == wire.ErrNoBufferMemory:
 		p.conn.Detach()
 		p.serveDetached()
 	case err == io.EOF && !c.output.empty(): // the client may have closed only its sending side

@@ -222,13 +222,13 @@ func abandonImport(c *client) error {
 // a peer or its socket, and checks the region again afterwards.
 func (s *Server) awaitAdmitted() {
 	const maxWait, pause = time.Second, time.Millisecond
-	s.space.Still(func() {}) // Some commands may be queued behind a script.
+	s.space.WithCommandLock(func() {}) // Some commands may be queued behind a script.
 	busy := slices.DeleteFunc(s.allClients(), betweenRequests)
 	for end := time.Now().Add(maxWait); len(busy) > 0 && time.Now().Before(end); {
 		time.Sleep(pause)
 		busy = slices.DeleteFunc(busy, betweenRequests)
 	}
-	s.space.Still(func() {})
+	s.space.WithCommandLock(func() {})
 }
 
 // betweenRequests reports whether a client is idle or waiting, rather than executing a command.

@@ -261,7 +261,7 @@ func writeMemory(s *Server, r *infoReport) {
 	r.line("lateral_memory_state", memoryState(&st))
 	databases := s.space.Databases()
 	for _, index := range slices.Sorted(maps.Keys(databases)) {
-		if bytes, ok := databases[index].Base.Counted(); ok {
+		if bytes, ok := databases[index].Base.CountedBytes(); ok {
 			r.line("lateral_used_memory_db"+strconv.Itoa(index), bytes)
 		}
 	}

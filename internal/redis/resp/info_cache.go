@@ -31,7 +31,7 @@ func takeInfoSnapshot(s *Server) *infoSnapshot {
 }
 
 func viewOf(s *Server) uint64 {
-	if o := s.config.Replicator; o != nil && o.HasViews() {
+	if o := s.config.Replicator; o != nil && o.HasView() {
 		return o.View().Number
 	}
 	return 0

@@ -130,7 +130,7 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 	}
 	bytes, stored := c.tx.work, 0
 	if !executes {
-		bytes, stored = cmd.Work(args)
+		bytes, stored = cmd.EstimateMemory(args)
 	}
 	if c.batch.forwardsWrites {
 		stored = 0 // the primary checks this, since only it knows what can be evicted
@@ -158,7 +158,7 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 // and so take the normal path.
 func (c *client) sendsInPlace(cmd *command.Command, args [][]byte) bool {
 	large := c.in.CanSurrender(args) && c.server.isLarge(c.in.Size())
-	return large && forward.TravelsAsItIs(cmd) && !c.server.isLight() && !c.track.on
+	return large && forward.CanSendInPlace(cmd) && !c.server.isLight() && !c.track.on
 }
 
 // extraRequest returns the bytes by which a request or transaction may currently exceed its limit.
@@ -177,7 +177,7 @@ func (s *Server) extraBuffers() int64 {
 	if !budget.Limited() {
 		return 0
 	}
-	return budget.WorkRoom()
+	return budget.WorkMemory()
 }
 
 // maxClients returns the maxclients setting, lowered to what file descriptors and memory allow.

@@ -116,7 +116,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 	}
 	granted := c.awaitReserved(queuedCommands, size)
 	if !granted {
-		c.refuse(cmd, args, wire.ErrNoRoom)
+		c.refuse(cmd, args, wire.ErrNoBufferMemory)
 		return
 	}
 	// After each MiB, check that the host has memory for EXEC, which needs at least as much again.
@@ -169,7 +169,7 @@ func runExec(c *client, _ [][]byte) error {
 		keyspace.TakeMiss(c.session)
 		return err
 	}
-	tx.watched.Expect(c.session)
+	tx.watched.EnsureFetched(c.session)
 	if !c.session.Missed() {
 		err = tx.run(c)
 	}
@@ -185,7 +185,7 @@ func runExec(c *client, _ [][]byte) error {
 // run executes the queued commands atomically, or replies with null if a watched key has changed.
 func (tx *transaction) run(c *client) error {
 	return c.runner.Exec(&c.out, tx.queued, func() error {
-		tx.watched.Expect(c.session)
+		tx.watched.EnsureFetched(c.session)
 		if tx.watched.Changed() {
 			// The null reply depends on the watched keys, so it must wait for their uncommitted
 			// writes.

@@ -61,7 +61,7 @@ func (tx *transaction) addWork(cmd *command.Command, args [][]byte) {
 	size := wire.Size(args)
 	tx.work += size + requestBytes + sliceHeader*len(args) // for the message to the primary and the argument slices
 	if cmd.Has(command.Write) {
-		bytes, _ := cmd.Work(args)
+		bytes, _ := cmd.EstimateMemory(args)
 		tx.work += bytes
 	}
 }

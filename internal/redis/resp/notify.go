@@ -23,7 +23,7 @@ func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	if !strings.ContainsAny(classes, "KE") {
 		return
 	}
-	lights := r.Ordered && s.config.Replicator.Acts() && s.config.Bus.HasLights()
+	lights := r.Ordered && s.config.Replicator.IsActivePrimary() && s.config.Bus.HasLightHosts()
 	for i := range changes {
 		change := &changes[i]
 		// If events were missed, disconnect the subscribers: that is the only way to tell them.

@@ -181,7 +181,7 @@ func (c *client) admitToDatabase(cmd *command.Command, args [][]byte) error {
 // its link, and so from receiving the primary's log and SCRIPT KILL.
 func (c *client) preemptionDelay() time.Duration {
 	o := c.server.config.Replicator
-	if o == nil || o.Acts() || c.session.WritePermit.Held() {
+	if o == nil || o.IsActivePrimary() || c.session.WritePermit.Held() {
 		return 0
 	}
 	if !c.session.Database().Regions.AnyOrdered() {
@@ -232,7 +232,7 @@ func awaitOwnMessages(c *client) {
 	}
 	if peers := c.server.config.Bus; peers.Unsettled() {
 		c.session.MayWait()
-		c.session.WritePermit.Leave()
+		c.session.WritePermit.Release()
 		peers.Settle(c.session.Context())
 	}
 }

@@ -70,7 +70,7 @@ func (c boundPath) sendReturned(u forward.Unit) {
 func (c boundPath) answer(b *redis.BoundRequest) {
 	if !b.Multi {
 		q := b.Requests[0]
-		read, blocks := c.client.sender.WaitOf(q.Command, q.Args)
+		read, blocks := c.client.sender.ParseBlockingRead(q.Command, q.Args)
 		// The read waits for entries after the current end of a stream, and each poll would start
 		// at a new end. Refuse it until this host's replica can serve it.
 		if blocks && read.FromEnd {

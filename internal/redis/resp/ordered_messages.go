@@ -28,7 +28,7 @@ func (c *client) publishes(cmd *command.Command) bool {
 // rather than by this host.
 func (c *client) publishesByPrimary(cmd *command.Command) bool {
 	o := c.server.config.Replicator
-	if o == nil || !c.publishes(cmd) || o.Reads.Current() || !c.session.Database().Base.Ordered {
+	if o == nil || !c.publishes(cmd) || o.Reads.HasLease() || !c.session.Database().Base.Ordered {
 		return false
 	}
 	if v := o.View(); v != nil && len(v.Hosts) == 1 && v.Primary == o.Self() { // A single host cannot be partitioned.

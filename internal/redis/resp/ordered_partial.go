@@ -33,7 +33,7 @@ func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 	if !c.client.session.MayFetch() || !c.client.needsData(cmd) {
 		return false
 	}
-	_, blocks := c.client.sender.WaitOf(cmd, args)
+	_, blocks := c.client.sender.ParseBlockingRead(cmd, args)
 	// These requests cannot be retried after a miss, so relay them if a miss is possible.
 	if blocks || cmd.Has(command.Executes) {
 		return slices.ContainsFunc(c.client.regionsOf(cmd, args), (*keyspace.Region).NeedsPrimary)
@@ -51,7 +51,7 @@ func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 // reply needs a bound request, which returns the keys' versions.
 func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.Place {
 	bound := c.client.track.on && (cmd.Keys.Any() || cmd.Has(command.Executes))
-	if _, blocks := c.client.sender.WaitOf(cmd, args); blocks { // The reply of a blocking command is never cached.
+	if _, blocks := c.client.sender.ParseBlockingRead(cmd, args); blocks { // The reply of a blocking command is never cached.
 		bound = false
 	}
 	if bound || !c.client.relay.isSelfContained(cmd, args) {
@@ -131,7 +131,7 @@ func (c *partialPath) findGrants(cmd *command.Command, args [][]byte) (held bool
 }
 
 func (c *partialPath) findCommandGrants(cmd *command.Command, args [][]byte) (held bool) {
-	if !redis.ReadsHeld(cmd, args) {
+	if !redis.AnswerableFromLightCache(cmd, args) {
 		return false
 	}
 	for arg := range cmd.Keys.In(args) {

@@ -89,7 +89,7 @@ func TestHostThatIsBehindRelays(t *testing.T) {
 		if got, _, err := r.Get(c.T.Context(), "k"); got != "newer" {
 			t.Errorf("Get: %q, %v, after Put: %v", got, err, putErr)
 		}
-		if orderOf(c.Nodes[2]).Reads.Current() {
+		if orderOf(c.Nodes[2]).Reads.HasLease() {
 			t.Error("the commands have waited until the host had caught up")
 		}
 		expectLast(watcher, "[#2]", "WATCH k", "MULTI", "INCR n", "EXEC")

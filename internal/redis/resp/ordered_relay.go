@@ -105,7 +105,7 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) {
 // cachesRelayed reports whether the client may cache the next reply although this host cannot tell
 // when it becomes stale. A client in BCAST mode may also cache what it writes.
 func (c relayPath) cachesRelayed() bool {
-	if o := c.client.server.config.Replicator; !c.client.track.on || o.Reads.Current() || o.Light.HearsChanges() {
+	if o := c.client.server.config.Replicator; !c.client.track.on || o.Reads.HasLease() || o.Light.TracksChanges() {
 		return false
 	}
 	return c.client.track.broadcast || c.client.track.cachesNextRead()

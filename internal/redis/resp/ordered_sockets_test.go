@@ -49,7 +49,7 @@ jcs.region.X.cacheattributes.Founders=2
 			s.client(i, "0").Until("#0", "DEL", key)
 		}
 	}
-	if !orderOf(s.nodes[0]).Acts() {
+	if !orderOf(s.nodes[0]).IsActivePrimary() {
 		s.swap()
 	}
 	return s

@@ -41,7 +41,7 @@ func handOver(c *cluster.Cluster) (heir int) {
 	leaveOrder(c.T, c.Nodes[1])
 	time.Sleep(time.Second)
 	for _, host := range []int{2, 3} {
-		if orderOf(c.Nodes[host]).Acts() {
+		if orderOf(c.Nodes[host]).IsActivePrimary() {
 			return host
 		}
 	}
@@ -405,7 +405,7 @@ func TestOrderedBlockedClientsOutlastHandovers(t *testing.T) {
 		}
 		for range 12 {
 			primary := 1
-			if !orderOf(c.Nodes[1]).Acts() {
+			if !orderOf(c.Nodes[1]).IsActivePrimary() {
 				primary = 2
 			}
 			c.Restart(primary)

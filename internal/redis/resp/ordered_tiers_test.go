@@ -121,7 +121,7 @@ func TestReplicaWritesThroughThePrimary(t *testing.T) {
 	expectLast(replica, "[#3]", "WATCH l0", "MULTI", "RPUSH l0 c", "EXEC")
 	server.Kill()
 	expectPrefix(t, replica.Words("SET k v"), "-NOREPLICAS")
-	if !orderOf(s.nodes[0]).Acts() {
+	if !orderOf(s.nodes[0]).IsActivePrimary() {
 		t.Error("the role has moved")
 	}
 }

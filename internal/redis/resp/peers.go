@@ -124,7 +124,7 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 		return nil, nil
 	}
 	c.session.MayWait()
-	c.session.WritePermit.Leave()
+	c.session.WritePermit.Release()
 	ctx, cancel := context.WithTimeout(c.session.Context(), peerReplyTimeout)
 	defer cancel()
 	replies, err := peers.Ask(ctx, 0, verbClient, request)
@@ -173,7 +173,7 @@ const receiptTimeout = time.Second
 func (w *peerWait) await(c *client) {
 	s, ctx := c.server, c.session.Context()
 	c.session.MayWait()
-	c.session.WritePermit.Leave()
+	c.session.WritePermit.Release()
 	if w.forwarded {
 		s.broker.awaitForwarded(ctx, w.publisher)
 	}
@@ -181,7 +181,7 @@ func (w *peerWait) await(c *client) {
 		w.messages.Add(held.await(ctx))
 	}
 	// If a peer's queue is crowded, no wait may time out, or the queue would keep growing.
-	if w.receipt != (bus.Receipt{}) && s.config.Bus.Crowded() {
+	if w.receipt != (bus.Receipt{}) && s.config.Bus.IsBacklogged() {
 		w.messages.Add(w.receipt)
 	}
 	s.config.Bus.Await(ctx, w.messages)

@@ -153,7 +153,7 @@ func (s *Server) logOutStale(before acl.Users) {
 	for _, c := range s.allClients() {
 		l := c.access.login.Load()
 		u := l.user.Load()
-		if was := before[u.Name]; was != nil && was.Admits(l.password) && !u.Admits(l.password) {
+		if was := before[u.Name]; was != nil && was.AcceptsPassword(l.password) && !u.AcceptsPassword(l.password) {
 			c.access.closeRevoked()
 		}
 	}

@@ -93,7 +93,7 @@ func (b *broker) add(m message, term *replication.Term) (bus.Receipt, *heldMessa
 		return b.sendLocked(m), nil
 	}
 	if b.open == nil || (term != nil && term != b.open.term) {
-		b.server.config.Bus.Holding()
+		b.server.config.Bus.AnnounceHolding()
 		b.open = &heldMessages{term: term, losses: b.losses.Load(), released: make(chan struct{})}
 		go b.release(b.open, b.last)
 		b.last = b.open
@@ -125,7 +125,7 @@ func (b *broker) release(h, earlier *heldMessages) {
 
 	s := b.server
 	if h.term != nil {
-		s.config.Replicator.Executor.AwaitWhole()
+		s.config.Replicator.Executor.AwaitGroupBoundary()
 		// The writes may or may not have survived. Drop the messages, and report the loss to all
 		// subscribers.
 		if err := h.term.Await(context.Background()); err != nil {

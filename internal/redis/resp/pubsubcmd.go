@@ -65,7 +65,7 @@ func runPubSub(r *command.Runner, w *wire.Writer, args [][]byte) (err error) {
 func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error) {
 	s := serverOf(r)
 	peers := s.config.Bus
-	if peers.Older() != "" && !r.Session.Transaction().Active() {
+	if peers.LegacyPeer() != "" && !r.Session.Transaction().Active() {
 		return compatList(s, r.Session, q)
 	}
 	if hub := peers.Hub(); hub != 0 && !r.Session.Transaction().Active() {

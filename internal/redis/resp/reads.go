@@ -62,7 +62,7 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 	c.out.Wanted = 0
 	// Under the shared lock, a multi-key read may have seen two different points in time. If so,
 	// run it again under the exclusive lock.
-	overtaken := lacked == 0 && cmd.ReadsSeveral(args) && c.session.Sharing() && c.session.Overtaken()
+	overtaken := lacked == 0 && cmd.UsesSeveralKeys(args) && c.session.Sharing() && c.session.ExpiredSinceNow()
 	if overtaken || lacked > 0 {
 		c.out.Truncate(from)
 		c.session.Hits, c.session.Misses = hits, misses
@@ -107,7 +107,7 @@ func (c *client) streamString(key []byte) {
 func (c *client) awaitReplyBuffer(size int) ([]byte, error) {
 	granted := c.awaitReserved(replyBuffer, min(size, int(c.server.budget.share.Load())))
 	if !granted {
-		return nil, wire.ErrNoRoom
+		return nil, wire.ErrNoBufferMemory
 	}
 	if c.server.isLarge(size) { // The reservation may wait for the garbage collector.
 		c.session.MayWait()

@@ -24,7 +24,7 @@ func readBypassingCommandLock(c *client, cmd *command.Command, args [][]byte) (a
 	c.reading, c.out.Wanted = notReading, 0
 	// Validate the result after the read: the keys must still be unaffected, and a multi-key read
 	// must have seen a single point in time. Otherwise undo the reply and the statistics.
-	twoInstants := cmd.ReadsSeveral(args) && ks.Overtaken()
+	twoInstants := cmd.UsesSeveralKeys(args) && ks.ExpiredSinceNow()
 	if len(c.out.B) > from && !twoInstants && allowsAll(bypass, cmd, args) {
 		return true
 	}

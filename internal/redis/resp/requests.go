@@ -39,7 +39,7 @@ func (b *requestBatch) command(ahead int) *command.Command {
 // readKeys yields the keys on whose values the requests depend.
 func (b *requestBatch) readKeys(yield func(key []byte) bool) {
 	for i, cmd := range b.commands {
-		if cmd != nil && cmd.Takes(len(b.all[i])) && !cmd.EachRead(b.all[i], yield) {
+		if cmd != nil && cmd.AcceptsArgCount(len(b.all[i])) && !cmd.EachRead(b.all[i], yield) {
 			return
 		}
 	}
@@ -61,7 +61,7 @@ func (c *client) serveInGoroutine(pause func() bool) (open bool) {
 		err := c.in.Fill(from)
 		c.mayWait = false
 		// If the input buffer could not grow, wait for memory and try again.
-		if err == wire.ErrNoRoom {
+		if err == wire.ErrNoBufferMemory {
 			available := c.awaitMemory()
 			if available {
 				continue

@@ -116,7 +116,7 @@ func (c *client) restoreLogin(state *handover.Client) bool {
 	// Store the login first, so that a concurrent change of the user finds this client.
 	c.access.login.Store(l)
 	u := c.access.currentUser()
-	if !u.Admits(l.password) || c.access.deniedByProtectedMode(u) || (state.Monitors && !c.access.mayMonitor()) {
+	if !u.AcceptsPassword(l.password) || c.access.deniedByProtectedMode(u) || (state.Monitors && !c.access.mayMonitor()) {
 		return false
 	}
 	for kind, names := range state.Subscriptions {

@@ -123,15 +123,15 @@ func New(c Config) (*Server, error) {
 	s.budget.extra = s.extraBuffers
 	s.fitLimits()
 	s.space, err = keyspace.New(keyspace.Config{
-		Map:           c.Map,
-		Open:          s.openRegion,
-		OnDemand:      c.OnDemand,
-		Exists:        c.Exists,
-		Replicator:    c.Replicator,
-		CreateOrdered: c.CreateOrdered,
-		Atomic:        c.Atomic,
-		FetchLimit:    s.replyLimit,
-		UnboundedRoom: func() int { return s.limits.Load().unboundedRoom },
+		Map:                 c.Map,
+		Open:                s.openRegion,
+		OnDemand:            c.OnDemand,
+		Exists:              c.Exists,
+		Replicator:          c.Replicator,
+		CreateOrdered:       c.CreateOrdered,
+		Atomic:              c.Atomic,
+		FetchLimit:          s.replyLimit,
+		UnlimitedWorkMemory: func() int { return s.limits.Load().unboundedRoom },
 
 		OnEvents: s.handleEvents,
 		Logger:   c.Logger,
@@ -241,7 +241,7 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	s.drain(cancel)
 	// Wait for running commands. A forwarded script must get its reply, or the next primary would
 	// run it again.
-	s.space.Still(func() {})
+	s.space.WithCommandLock(func() {})
 	s.broker.drain()
 	s.finishParking()
 	cancel()

@@ -98,7 +98,7 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 // a host that is partitioned from the primary.
 func (c *client) lockSettings() *shared.Lock {
 	s := c.server
-	if s.space.Regions().AnyOrdered() && !s.config.Replicator.Reads.Current() && !s.relays() {
+	if s.space.Regions().AnyOrdered() && !s.config.Replicator.Reads.HasLease() && !s.relays() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(c.session.Context(), editTimeout)

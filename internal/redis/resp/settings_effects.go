@@ -60,7 +60,7 @@ func (s *Server) configureReplicator(o *replication.Replicator, row *setting.Set
 	case setting.AppendFsync: // "no" is treated as "everysec", which costs clients nothing.
 		o.Syncs.SyncAlways(v.Text == "always")
 	case setting.LastCopyDelay:
-		o.Lead.SetLastCopyDelay(time.Duration(v.Number) * time.Millisecond)
+		o.Lead.SetLastReplicaDelay(time.Duration(v.Number) * time.Millisecond)
 	case setting.MinReplicas, setting.MaxLag:
 		o.SetMinReplicas(s.replicasToWrite())
 	}

@@ -96,7 +96,7 @@ func (s *Server) reportSettings(ctx context.Context) {
 // checkPersistent implements CONFIG REWRITE, which has nothing to write. It returns an error if a
 // restart would undo a CONFIG SET.
 func (s *Server) checkPersistent() error {
-	if !s.config.Shared.IsKept() {
+	if !s.config.Shared.IsPersisted() {
 		return wire.Error("ERR This host keeps nothing on disk, so settings last only while one host runs")
 	}
 	settings := s.describeSettings()

@@ -105,7 +105,7 @@ func TestFlagsWithoutEffectAreInTheStatus(t *testing.T) {
 }
 
 func TestConfigKnowsEachRow(t *testing.T) {
-	if setting.LastCopyDelay.Default != fmt.Sprint(replication.MaxLastCopyDelay.Milliseconds()) {
+	if setting.LastCopyDelay.Default != fmt.Sprint(replication.MaxLastReplicaDelay.Milliseconds()) {
 		t.Error("the default of last-copy-max-delay is not that of the order")
 	}
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {

@@ -28,6 +28,6 @@ func (c commitWait) awaitTier() {
 		return
 	}
 	c.client.session.MayWait()
-	c.client.session.WritePermit.Leave()
+	c.client.session.WritePermit.Release()
 	await()
 }

@@ -102,7 +102,7 @@ const readerFilePrefix = "file\t"
 type principal struct {
 	user    atomic.Pointer[acl.User]
 	deleted atomic.Bool
-	guesses netconn.Guesses
+	guesses netconn.PasswordGuesses
 }
 
 func newPrincipal(u *acl.User) *principal {
@@ -274,7 +274,7 @@ func (t *userTable) opensWhenUnset(unset []shared.Entry) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return !t.named(acl.Default).Open() && t.combineLocked(settings)[acl.Default].Open()
+	return !t.named(acl.Default).NeedsNoPassword() && t.combineLocked(settings)[acl.Default].NeedsNoPassword()
 }
 
 // logOverridden logs a warning for each user in this host's flags and files that the cluster has
@@ -369,7 +369,7 @@ func (s *Server) accessDigest() string { return *s.users.digest.Load() }
 // digestOf computes the checksum for accessDigest. It has only two bytes, so that the status output
 // cannot be used to identify a password.
 func digestOf(users acl.Users, renames acl.Renames) string {
-	if u := users[acl.Default]; len(users) == 1 && u.Open() && !u.Restricted && len(renames) == 0 {
+	if u := users[acl.Default]; len(users) == 1 && u.NeedsNoPassword() && !u.Restricted && len(renames) == 0 {
 		return ""
 	}
 	sum := sha256.New()

@@ -25,9 +25,9 @@ type Type struct {
 	// Parse validates a value. Its errors are worded as in Redis's CONFIG SET.
 	Parse       func(text string) (Value, error)
 	Placeholder string // represents the value in help texts, such as SIZE
-	// Wanted describes a valid value. It completes the message "this is not …" for an invalid flag
+	// Expected describes a valid value. It completes the message "this is not …" for an invalid flag
 	// or configuration line. If it is "", the error from Parse is shown instead.
-	Wanted string
+	Expected string
 	// Several means that a configuration line may have several words as its value. Integer means
 	// that the line must write its number as Redis requires, without a plus sign or leading zeros.
 	Several, Integer bool
@@ -48,7 +48,7 @@ func integer(least, most int64) Type {
 		}
 		return Value{strconv.FormatInt(n, 10), n}, nil
 	}
-	return Type{Parse: parse, Placeholder: "N", Wanted: fmt.Sprintf("a number from %d to %d", least, most), Integer: true}
+	return Type{Parse: parse, Placeholder: "N", Expected: fmt.Sprintf("a number from %d to %d", least, most), Integer: true}
 }
 
 // oneOf returns a Type that accepts any word of a space-separated list, ignoring case.
@@ -61,7 +61,7 @@ func oneOf(list string) Type {
 		}
 		return Value{Text: text}, nil
 	}
-	t := Type{Parse: parse, Placeholder: strings.Join(words, "|"), Wanted: "one of " + strings.Join(words, ", ")}
+	t := Type{Parse: parse, Placeholder: strings.Join(words, "|"), Expected: "one of " + strings.Join(words, ", ")}
 	if len(words) > 3 {
 		t.Placeholder = "WORD"
 	}
@@ -101,11 +101,11 @@ var (
 	directory = path("DIR")
 	addresses = Type{Placeholder: "ADDR", Several: true, Parse: file.Parse} // the addresses are parsed by package redisconf
 
-	size = Type{Placeholder: "SIZE", Wanted: "a size: a whole number of bytes, or one with kb, mb or gb", Parse: func(text string) (Value, error) {
+	size = Type{Placeholder: "SIZE", Expected: "a size: a whole number of bytes, or one with kb, mb or gb", Parse: func(text string) (Value, error) {
 		n, err := eviction.ParseSize(text)
 		return Value{text, n}, err
 	}}
-	mode = Type{Placeholder: "MODE", Wanted: "an octal mode up to 777, such as 770 for the owner and the group", Parse: func(text string) (Value, error) {
+	mode = Type{Placeholder: "MODE", Expected: "an octal mode up to 777, such as 770 for the owner and the group", Parse: func(text string) (Value, error) {
 		n, err := strconv.ParseUint(text, 8, 9)
 		return Value{text, int64(n)}, err
 	}}

@@ -26,12 +26,12 @@ type Room interface {
 	Reserve(size int) bool
 }
 
-// ErrNoRoom means that a Room has refused to let a buffer grow.
-const ErrNoRoom = LimitError("OOM other clients hold the share of 'maxmemory' for requests and replies: try again")
+// ErrNoBufferMemory means that a Room has refused to let a buffer grow.
+const ErrNoBufferMemory = LimitError("OOM other clients hold the share of 'maxmemory' for requests and replies: try again")
 
-// NoRoomToWork returns the error for a command that needs more working memory than a host can
+// NoWorkingMemory returns the error for a command that needs more working memory than a host can
 // provide.
-func NoRoomToWork(bytes int) error {
+func NoWorkingMemory(bytes int) error {
 	return LimitError(fmt.Sprintf("OOM the command needs at least %d MiB to work in, for which a host has no room: %s", max(bytes>>20, 1), Remedy))
 }
 

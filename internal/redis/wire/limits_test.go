@@ -144,7 +144,7 @@ func TestRefusedReplyIsOnlyMeasured(t *testing.T) {
 	w.BeginReply(true)
 	write(&w)
 	err := w.EndReply()
-	if err != ErrNoRoom || cap(w.B) > FlushSize || w.Wanted < len(whole.B) || w.Wanted > 2*len(whole.B) {
+	if err != ErrNoBufferMemory || cap(w.B) > FlushSize || w.Wanted < len(whole.B) || w.Wanted > 2*len(whole.B) {
 		t.Errorf("%v, with a buffer of %d; %d bytes are wanted for %d", err, cap(w.B), w.Wanted, len(whole.B))
 	}
 }

@@ -79,7 +79,7 @@ type Reader struct {
 }
 
 // Fill reads once from in into the buffer, and invalidates the arguments of earlier requests. It
-// returns the read's error if no bytes arrived. After ErrNoRoom it may be called again.
+// returns the read's error if no bytes arrived. After ErrNoBufferMemory it may be called again.
 func (p *Reader) Fill(in io.Reader) error {
 	if p.args = p.args[:0]; cap(p.args) > maxKeptArgs {
 		p.args = nil
@@ -178,7 +178,7 @@ func (p *Reader) makeRoom() error {
 	if p.Room != nil {
 		granted := p.Room.Reserve(p.sizeWith(size))
 		if !granted {
-			return ErrNoRoom
+			return ErrNoBufferMemory
 		}
 	}
 	if p.Admit != nil && size > maxKeptSize && p.pos > 0 {

@@ -38,7 +38,7 @@ type Writer struct {
 	dropped   int   // the bytes of the current reply that were measured but not written
 	// Refused is the last error of EndReply.
 	Refused error
-	// Wanted is the buffer capacity that the last reply refused with ErrNoRoom would have needed.
+	// Wanted is the buffer capacity that the last reply refused with ErrNoBufferMemory would have needed.
 	Wanted int
 
 	// Streams allows a command to stream the end of its reply as a Rest.
@@ -85,8 +85,8 @@ func (w *Writer) EndReply() error {
 // CheckSize returns an error if the reply that starts at the offset from is too large, or has been
 // refused.
 func (w *Writer) CheckSize(from int) error {
-	// After ErrNoRoom the command continues, so that the whole reply is measured.
-	if w.refusal != nil && w.refusal != ErrNoRoom {
+	// After ErrNoBufferMemory the command continues, so that the whole reply is measured.
+	if w.refusal != nil && w.refusal != ErrNoBufferMemory {
 		return w.refusal
 	}
 	return w.Allows(len(w.B) - from + w.dropped)
@@ -134,7 +134,7 @@ func (w *Writer) SetCeiling(size int) {
 // this host's memory, so that a full host can still be drained.
 func (w *Writer) Deliverable(size int) error {
 	if w.Ceiling > 0 && size > w.Ceiling {
-		return NoRoomToWork(ReplyCopies * min(size, math.MaxInt/ReplyCopies))
+		return NoWorkingMemory(ReplyCopies * min(size, math.MaxInt/ReplyCopies))
 	}
 	return nil
 }
@@ -175,8 +175,8 @@ func (w *Writer) grow(n int) (ok bool) {
 	if need <= initialBufferSize && w.refusal == nil {
 		return true
 	}
-	// After any refusal other than ErrNoRoom, there is no need to keep measuring.
-	if w.refusal != nil && w.refusal != ErrNoRoom {
+	// After any refusal other than ErrNoBufferMemory, there is no need to keep measuring.
+	if w.refusal != nil && w.refusal != ErrNoBufferMemory {
 		return false
 	}
 	size, err := w.nextSize(need)
@@ -189,7 +189,7 @@ func (w *Writer) grow(n int) (ok bool) {
 	if w.Room != nil && w.refusal == nil {
 		granted := w.Room.Reserve(size)
 		if !granted && w.refusable {
-			w.refusal = ErrNoRoom
+			w.refusal = ErrNoBufferMemory
 		}
 	}
 	if w.refusal != nil {

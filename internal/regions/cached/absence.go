@@ -47,24 +47,24 @@ func (m *Region) dropForgotten(forgot uint64) {
 
 // Linking is called before a new link is used, with what its peer has forgotten. A released region follows the log of
 // a primary, and must not change its copy by itself.
-func (m *Region) Linking(f mesh.Forgotten, meeting mesh.Meeting, released bool) {
+func (m *Region) Linking(f mesh.Forgotten, meeting mesh.LinkHistory, released bool) {
 	if released {
 		for _, d := range m.Disks {
-			d.Alone(false)
+			d.SetAlone(false)
 		}
 		return
 	}
-	if meeting == mesh.First {
+	if meeting == mesh.FirstLink {
 		m.dropForgotten(f.Removed)
 	}
 	m.Region.Table().Forgot().Raise(f.Removed)
 	for _, d := range m.Disks {
-		d.Alone(false)
-		if d.c.Restore != "ALWAYS" && m.Digest != nil && meeting == mesh.First {
+		d.SetAlone(false)
+		if d.c.Restore != "ALWAYS" && m.Digest != nil && meeting == mesh.FirstLink {
 			m.doubt(d, f.Removed)
 		}
 	}
-	if meeting == mesh.AfterGap { // a first link is with a peer that has only what it was given, or restored
+	if meeting == mesh.Reconnected { // a first link is with a peer that has only what it was given, or restored
 		m.doubtMore(f.Unseen)
 	}
 }

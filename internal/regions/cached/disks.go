@@ -27,7 +27,7 @@ type Disk struct {
 	c                  *ccf.Disk
 	swap               bool // DiskUsagePattern=SWAP: at the end it is given what memory holds
 	restored, unproven atomic.Uint64
-	life               atomic.Pointer[disk.Life] // of what was restored; nil: nothing was, or it was dropped
+	life               atomic.Pointer[disk.PreviousRun] // of what was restored; nil: nothing was, or it was dropped
 
 	refilling        atomic.Bool
 	refilled, missed atomic.Uint64 // what Anew said before all of memory was noted last
@@ -40,7 +40,7 @@ func (m *Region) OpenDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.M
 		Disk: disk.Open(disk.Config{Dir: filepath.Join(c.Path, local.FileName(n.Service), local.FileName(s.Name)), Region: s.Name,
 			Trust: trust(c, mode), ByStamp: mode.Replicated(), Retention: s.TierRetention(),
 			MaxElements: c.MaxElements, MaxBytes: c.MaxBytes, MaxQueued: c.MaxPurgatorySize,
-			PackAtRemovals: c.OptimizeAtRemoveCount, PackAtEnd: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
+			CompactAtRemovals: c.OptimizeAtRemoveCount, CompactOnClose: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
 			Protection: protection, Lost: lost, Now: n.Wall, Log: n.Log.With("auxiliary", a.Name)})}
 }
 
@@ -96,9 +96,9 @@ func (m *Region) TellAlone() {
 	before := m.Process.Linkings.Load()
 	alone := !m.accompanied()
 	for _, d := range m.Disks {
-		d.Alone(alone)
+		d.SetAlone(alone)
 		if alone && m.Process.Linkings.Load() != before { // a link is coming up: linking may have said so before
-			d.Alone(false)
+			d.SetAlone(false)
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (m *Region) accompanied() bool {
 // accompanied reports whether there is another node, in either protocol: linked, or lost not
 // long ago without an orderly shutdown.
 func (e *Peers) accompanied() bool {
-	if !e.Net.Mesh.MemberList().Alone() {
+	if !e.Net.Mesh.MemberList().AllPeersLeft() {
 		return true
 	}
 	if e.Java == nil {
@@ -238,7 +238,7 @@ func (m *Region) spool(d *Disk) {
 	before, all := d.Status(), false
 	if d.swap || m.Region.Doubted() || m.Leftover.Load() || d.lacks() {
 		if d.Flush(ctx) == nil {
-			handed, ok := m.handOn(ctx, d, d.Last(), disk.LastBytes)
+			handed, ok := m.handOn(ctx, d, d.PrepareFinalFlush(), disk.FinalFlushBytes)
 			all = ok && handed == m.Region.Status().Elements
 		}
 	}
@@ -247,7 +247,7 @@ func (m *Region) spool(d *Disk) {
 		m.Process.Log.Warn("not everything that was in memory is on disk", "region", m.Region.Name(), "auxiliary", d.name, "error", err)
 	}
 	alone := !m.accompanied()
-	d.Alone(alone)
+	d.SetAlone(alone)
 	if st := d.Status(); all && err == nil && st.Lost == before.Lost && st.Evicted == before.Evicted && (alone || d.c.Restore == "ALWAYS") {
 		m.Kept.Store(true)
 	}
@@ -273,7 +273,7 @@ func (m *Region) handOn(ctx context.Context, d *Disk, room int, bytes int64) (ha
 // lacks reports whether the disk may lack what memory holds although it is told of every put: it
 // began anew, or had no room for values that were to wait.
 func (d *Disk) lacks() bool {
-	times, lost := d.Anew()
+	times, lost := d.RestartsAndLosses()
 	return times != d.refilled.Load() || lost != d.missed.Load()
 }
 
@@ -281,13 +281,13 @@ func (d *Disk) lacks() bool {
 // it at any time. Where peers may know better it is compared first, until the node ends.
 func (m *Region) Refill() {
 	for _, d := range m.Disks {
-		times, lost := d.Anew()
+		times, lost := d.RestartsAndLosses()
 		if d.swap || times == d.refilled.Load() || m.Region.Doubted() || !d.refilling.CompareAndSwap(false, true) {
 			continue
 		}
 		if !m.Process.Disks.Run(func() {
 			defer d.refilling.Store(false)
-			if _, ok := m.handOn(m.Process.Life, d, max(d.c.MaxPurgatorySize/4, 1), disk.LastBytes/4); ok && d.Flush(m.Process.Life) == nil {
+			if _, ok := m.handOn(m.Process.Life, d, max(d.c.MaxPurgatorySize/4, 1), disk.FinalFlushBytes/4); ok && d.Flush(m.Process.Life) == nil {
 				d.refilled.Store(times)
 				d.missed.Store(lost)
 			}

@@ -19,7 +19,7 @@ func (m *Region) ExportDisks(to journal.Output) (err error) {
 	end := m.Process.Clock.Next(m.Process.Now()).UnixMilli()
 	for _, d := range m.Disks {
 		for at := int64(0); at <= end && err == nil; {
-			var listed []disk.Dated
+			var listed []disk.KeyTime
 			listed, at = d.Since(at, piece)
 			keys := make([]string, len(listed))
 			for i, k := range listed {

@@ -56,8 +56,8 @@ func (m *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uin
 	if at > (began+1)*scanUnit.Milliseconds() {
 		n = math.MaxInt // what is left was written since the scan began: to go on in pieces might never end
 	}
-	var found []disk.Dated
-	inPiece := func(at int64, key string) { found = append(found, disk.Dated{At: at, Key: key}) }
+	var found []disk.KeyTime
+	inPiece := func(at int64, key string) { found = append(found, disk.KeyTime{At: at, Key: key}) }
 	end := m.Region.Table().Since(now, at, n, inPiece)
 	inMemory := len(found)
 	for _, d := range m.Disks {
@@ -75,7 +75,7 @@ func (m *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uin
 	if end == math.MaxInt64 { // no later piece would find what a put has taken from the disks meanwhile
 		m.Region.Table().Since(now, at, math.MaxInt, inPiece)
 	}
-	slices.SortFunc(found, func(a, b disk.Dated) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.At, b.At)) })
+	slices.SortFunc(found, func(a, b disk.KeyTime) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.At, b.At)) })
 	for i, k := range found {
 		if k.At < end && (i == 0 || found[i-1].Key != k.Key) {
 			keys = append(keys, k.Key)
@@ -87,7 +87,7 @@ func (m *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uin
 	return keys, placeOf(end, began)
 }
 
-func compareDated(a, b disk.Dated) int {
+func compareDated(a, b disk.KeyTime) int {
 	return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Key, b.Key))
 }
 

@@ -42,7 +42,7 @@ func OutageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints 
 	silent := time.Duration(0)
 	for _, e := range endpoints {
 		if e.Net.Config.Receive {
-			o.doubts = append(o.doubts, e.Net.Doubt)
+			o.doubts = append(o.doubts, e.Net.Outages)
 			silent = max(silent, e.Net.Config.LinkTimeout)
 		}
 	}

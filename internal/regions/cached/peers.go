@@ -106,7 +106,7 @@ func (m *Region) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld
 	}
 	out := []cache.JavaHeld{}
 	for _, links := range m.JavaLinks() {
-		held, err := links.Held(ctx, c)
+		held, err := links.ListHeld(ctx, c)
 		if err != nil {
 			return nil, fmt.Errorf("%s in region %s: %w", c.Op, c.Region, err)
 		}
@@ -181,10 +181,10 @@ func (m *Region) AskMembers(s *region.Settings, acks cache.Acks) {
 		s.Stable, s.Direct = meshes[0].Stable, meshes[0].Direct
 	}
 	s.Had = func(at cache.Stamp) bool {
-		return slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return peers.Had(at) })
+		return slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return peers.HasReceived(at) })
 	}
 	s.Alone = func() bool {
-		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.Single() })
+		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.IsOnlyMember() })
 	}
 	if acks == cache.AllAcks || acks == cache.LinkedAcks {
 		s.Unanswered = func(writer cache.NodeID) (d time.Duration) {
@@ -195,7 +195,7 @@ func (m *Region) AskMembers(s *region.Settings, acks cache.Acks) {
 		}
 	}
 	s.Plain = func() bool {
-		return slices.ContainsFunc(meshes, (*mesh.Mesh).Plain)
+		return slices.ContainsFunc(meshes, (*mesh.Mesh).HasLegacyPeer)
 	}
 	s.TakesNotices = func() bool {
 		return !slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return !peers.Supervisor().TakesNotices() })

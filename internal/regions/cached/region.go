@@ -101,7 +101,7 @@ func (m *Region) WarnFull() {
 func (m *Region) Warn() {
 	now := m.bypass()
 	if now && !m.warned {
-		m.Region.Watchers().Doubt()
+		m.Region.Watchers().SendMissed()
 	}
 	m.warned = now
 }

@@ -38,10 +38,10 @@ type Config struct {
 	// change in the region's total, and must not block or call into the Region. Both may be nil.
 	Weigh func(*cache.Element) int64
 	Grown func(bytes int64)
-	// Room, if not nil, checks that there is enough free memory while a snapshot is being loaded.
+	// CheckFreeMemory, if not nil, checks that there is enough free memory while a snapshot is being loaded.
 	// bytes is how much more the partly loaded state weighs than the current state. An error aborts
 	// the transfer, and the member stays outside the group until it retries.
-	Room func(bytes int64) error
+	CheckFreeMemory func(bytes int64) error
 
 	Group     consensus.Config // New fills in Group.Machine
 	Transport consensus.Transport

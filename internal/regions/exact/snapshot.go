@@ -89,10 +89,10 @@ func (l *snapshotLoader) Add(pieces []byte) error {
 		effects = r.Rest
 		l.begun = true
 	}
-	if err := l.state.apply(effects, l.r.c.Attr, nil); err != nil || l.r.c.Room == nil {
+	if err := l.state.apply(effects, l.r.c.Attr, nil); err != nil || l.r.c.CheckFreeMemory == nil {
 		return err
 	}
-	return l.r.c.Room(l.state.weight - l.r.Memory())
+	return l.r.c.CheckFreeMemory(l.state.weight - l.r.Memory())
 }
 
 func (l *snapshotLoader) Commit() {

@@ -158,7 +158,7 @@ func (f *Fetcher) inquire(caller context.Context, peers []*mesh.Member, region, 
 	for _, p := range peers {
 		// a peer that applies no changes might answer with stale elements
 		switch l := p.Link(); {
-		case l == nil || !l.Receives() || l.Forbids(f.mesh.Held(region)):
+		case l == nil || !l.Receives() || l.Forbids(f.mesh.ExistingRegion(region)):
 			continue
 		case f.requests.Expect(l, number):
 			l.Out.Queue(frame)
@@ -211,7 +211,7 @@ func (f *Fetcher) receiveGet(l *mesh.Link, s *mesh.Payload) error {
 	l.Out.HoldFrontier()
 	defer l.Out.ReleaseFrontier()
 	reply := binary.BigEndian.AppendUint64(nil, number)
-	if r := f.mesh.Held(name); r != nil && f.mayAnswer(r) { // a get creates no region
+	if r := f.mesh.ExistingRegion(name); r != nil && f.mayAnswer(r) { // a get creates no region
 		if c, ok := replyOf(r, f.c.Now().UnixMilli(), key); ok && !l.HidesFromGet(r, &c.Element.Value) {
 			reply = l.AppendRecord(reply, &c)
 		}
@@ -224,7 +224,9 @@ func (f *Fetcher) receiveGet(l *mesh.Link, s *mesh.Payload) error {
 // may not while there is a member that this node was never linked with: a removal by that
 // member may have reached the peers but not this node, and the answer would bring the element
 // back.
-func (f *Fetcher) mayAnswer(r mesh.Region) bool { return r.Mode().Replicated() || !f.mesh.Apart() }
+func (f *Fetcher) mayAnswer(r mesh.Region) bool {
+	return r.Mode().Replicated() || !f.mesh.HasNeverLinkedPeer()
+}
 
 func (f *Fetcher) receiveReply(l *mesh.Link, s *mesh.Payload) error {
 	number := s.Uint64()

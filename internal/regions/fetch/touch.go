@@ -91,7 +91,7 @@ func (f *Fetcher) publishTouches(ctx context.Context) error {
 func (f *Fetcher) sendTouches(region string, list []touched) {
 	var to []*mesh.Link
 	for _, l := range f.memberList.Links() {
-		if l.Receives() && l.Member().Mode(region).Replicated() && l.Copies(f.mesh.Held(region)) {
+		if l.Receives() && l.Member().Mode(region).Replicated() && l.MayHoldReplica(f.mesh.ExistingRegion(region)) {
 			to = append(to, l)
 		}
 	}
@@ -121,7 +121,7 @@ func (f *Fetcher) receiveTouches(l *mesh.Link, s *mesh.Payload) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	r, wants := f.mesh.Held(name).(Toucher) // a touch creates no region
+	r, wants := f.mesh.ExistingRegion(name).(Toucher) // a touch creates no region
 	now := f.c.Now().UnixMilli()
 	for s.Rest != "" {
 		key, age := s.TextUpTo(cache.MaxKey), s.Uvarint64()

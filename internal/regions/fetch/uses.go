@@ -27,14 +27,14 @@ func (f *Fetcher) SendUses(region string, uses []byte) {
 	name := valuecodec.AppendText(nil, region)
 	frame := slices.Concat(mesh.AppendHeader(nil, frameUses, len(name)+len(uses)), name, uses)
 	for _, l := range f.memberList.Links() {
-		if l.Version() >= usesVersion && l.Receives() && l.Member().Mode(region).Replicated() && l.Copies(f.mesh.Held(region)) {
+		if l.Version() >= usesVersion && l.Receives() && l.Member().Mode(region).Replicated() && l.MayHoldReplica(f.mesh.ExistingRegion(region)) {
 			l.Out.Offer(frame, maxTouchWait)
 		}
 	}
 }
 
 func (f *Fetcher) receiveUses(_ *mesh.Link, p *mesh.Payload) error {
-	r, wants := f.mesh.Held(p.TextUpTo(cache.MaxRegion)).(UseMerger)
+	r, wants := f.mesh.ExistingRegion(p.TextUpTo(cache.MaxRegion)).(UseMerger)
 	now := f.c.Now().UnixMilli()
 	for wants && p.Rest != "" {
 		key, frequency := p.TextUpTo(cache.MaxKey), p.Byte()

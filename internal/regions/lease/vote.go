@@ -181,7 +181,7 @@ func (v *Voters) receiveBallot(l *mesh.Link, s *mesh.Payload) error {
 		return err
 	}
 	b.Keep = time.Duration(min(keep, uint64(MaxKeep.Milliseconds())+1)) * time.Millisecond
-	r, votes := v.mesh.Held(b.Region).(Elector)
+	r, votes := v.mesh.ExistingRegion(b.Region).(Elector)
 	switch {
 	case number == 0 && votes:
 		r.Unvote(b)

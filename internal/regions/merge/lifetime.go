@@ -79,5 +79,5 @@ func (l *Layer) mergesTTLs(c *cache.Command, w *store.Write) bool {
 // restarts reports whether a write has started the same lifetime again that an older one came
 // with, the region's. The older one then has none to give.
 func restarts(newer, older *cache.Attributes) bool {
-	return newer.LifeFrom == cache.OwnLife && older.LifeFrom == 0 && store.SameLife(newer, older)
+	return newer.LifeFrom == cache.OwnLife && older.LifeFrom == 0 && store.SameTTL(newer, older)
 }

@@ -78,7 +78,7 @@ func (r *Region) DropAll(now int64) int {
 	r.aux.dropFromDisks(cache.RemoveAll, "", r.clock.Next(now))
 	r.count.gaps.Add(1)
 	r.count.gapDrops.Add(uint64(n))
-	r.watchers.Doubt()
+	r.watchers.SendMissed()
 	return n
 }
 

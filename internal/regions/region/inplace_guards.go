@@ -71,10 +71,10 @@ func (u *update) keepsLife() bool {
 	if a.LifeFrom <= cache.OwnLife {
 		return false // the lifetime counts from the stamp, so the write must store another LifeFrom
 	}
-	if a.Eternal || store.SameLife(a, own) {
+	if a.Eternal || store.SameTTL(a, own) {
 		return false // it is no lifetime of its own, so the write replaces it by the region's
 	}
-	return store.SameApartFromLife(a, own) // else the write resets tags, size and rights
+	return store.SameApartFromTTL(a, own) // else the write resets tags, size and rights
 }
 
 // canPut reports whether put may store size bytes of key and value.

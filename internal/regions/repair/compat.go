@@ -18,12 +18,12 @@ func (rp *Repairer) dropBesideRelease(l *mesh.Link) {
 	end := cache.StampAt(rp.restartWait.files().End.UnixMilli(), 0).Time
 	for region, forgotten := range l.Forgot() {
 		_, restored := rp.restartWait.files().Coverages[region]
-		r, ok := rp.mesh.Held(region).(PersistentRegion)
-		if !ok || !restored || mesh.Guarded(end) >= forgotten.Removed || rp.supervisor.IsFilled(region) || rp.supervisor.IsOrdered(region) {
+		r, ok := rp.mesh.ExistingRegion(region).(PersistentRegion)
+		if !ok || !restored || mesh.MinusClockGuard(end) >= forgotten.Removed || rp.supervisor.IsFilled(region) || rp.supervisor.IsOrdered(region) {
 			continue
 		}
 		rp.WithdrawCoverage(region)
-		dropped := r.DropIf(func(s cache.Stamp) bool { return mesh.Guarded(s.Time) <= end })
+		dropped := r.DropIf(func(s cache.Stamp) bool { return mesh.MinusClockGuard(s.Time) <= end })
 		rp.c.Logger.Info("restored keys are fetched again: a peer of an earlier release may have removed some", "region", region, "keys", dropped)
 	}
 }

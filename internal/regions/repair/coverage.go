@@ -183,7 +183,7 @@ func (l *link) coverageFrames(extraFlags byte) (frames [][]byte) {
 	}
 	all, lacking := rp.Coverages(), rp.restartWait.encodeLacking()
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if r := rp.mesh.Held(name); !l.peer.Member.Merges(r) {
+		if r := rp.mesh.ExistingRegion(name); !l.peer.Member.Merges(r) {
 			continue
 		}
 		c := all[name]
@@ -213,7 +213,7 @@ func (rp *Repairer) coverageFlags(region string, c *converge.Coverage) byte {
 
 // persists reports whether this node keeps a region in files.
 func (rp *Repairer) persists(region string) bool {
-	r, ok := rp.mesh.Held(region).(PersistentRegion)
+	r, ok := rp.mesh.ExistingRegion(region).(PersistentRegion)
 	return ok && r.Persists()
 }
 
@@ -239,7 +239,7 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 		l.peerWasMerging.Store(true)
 	}
 	rp, now := l.rp, l.rp.c.Now().UnixMilli()
-	if !l.peer.Member.Merges(rp.mesh.Held(name)) {
+	if !l.peer.Member.Merges(rp.mesh.ExistingRegion(name)) {
 		return nil
 	}
 	// The regions refuse such versions, so no round brings them.
@@ -251,7 +251,7 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	rp.coverages.inUse = true
 	theirs.basis.drops = rp.coverages.drops[name]
 	rp.coverages.mu.Unlock()
-	theirs.loading = rp.mesh.Held(name) == nil || !rp.supervisor.IsFilled(name)
+	theirs.loading = rp.mesh.ExistingRegion(name) == nil || !rp.supervisor.IsFilled(name)
 	rp.learnMembers(name, theirs)
 	related := rp.continuesFiles(name, &theirs.Coverage)
 	first := l.peer.learnCoverage(name, theirs, related)
@@ -376,5 +376,5 @@ func (rp *Repairer) StartOver(member *mesh.Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.coverages = peerCoverages{}
-	p.Member.VoidRounds()
+	p.Member.ResetRounds()
 }

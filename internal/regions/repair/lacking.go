@@ -54,7 +54,7 @@ func readLacking(s *mesh.Payload) (list []StoredMember) {
 // learnMembers has a node wait for the members that a peer waits for, and miss those that it misses. A node that
 // serves does so only if the peer's data is new to it, or if it lacks members itself.
 func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
-	r, u := rp.mesh.Held(region), &rp.restartWait
+	r, u := rp.mesh.ExistingRegion(region), &rp.restartWait
 	if r == nil || len(theirs.lacking) == 0 {
 		return
 	}

@@ -69,7 +69,7 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 	if percent, donors, ok := rp.bootstraps.percent(region); ok {
 		return fmt.Sprintf("filling %d %%, by %d peers", percent, donors)
 	}
-	donated := func(p *peer) bool { return p.Member.Donated(region) }
+	donated := func(p *peer) bool { return p.Member.SyncedWithFullCopy(region) }
 	if d.copied.IsZero() && slices.ContainsFunc(rp.peers(rp.memberList.All()), donated) {
 		d.copied = now
 	}
@@ -125,7 +125,7 @@ func (rp *Repairer) expected(region string, age time.Duration) string {
 		case rp.knownWithout(p.ID, region):
 		case age >= mesh.SettleTime && rp.dialer.RefusesDials(p):
 		default:
-			return textfmt.Host(rp.dialer.Called(p.Key()))
+			return textfmt.Host(rp.dialer.DisplayName(p.Key()))
 		}
 	}
 	return unidentified
@@ -164,7 +164,7 @@ func (p *peer) owes(region string, d *load, since, now time.Time) bool {
 
 // NoteDonor records a peer with elements of a region, and reports whether they are still needed.
 func (rp *Repairer) NoteDonor(region string, p *mesh.Member) (needed bool) {
-	if r := rp.mesh.Held(region); r == nil || !r.Mode().Replicated() {
+	if r := rp.mesh.ExistingRegion(region); r == nil || !r.Mode().Replicated() {
 		return false
 	}
 	rp.loads.mu.Lock()
@@ -183,7 +183,7 @@ func (rp *Repairer) Incomplete(region string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := s.regions[region]
-	if d == nil || d.incomplete == "" || d.donor.Donated(region) {
+	if d == nil || d.incomplete == "" || d.donor.SyncedWithFullCopy(region) {
 		return ""
 	}
 	return d.incomplete

@@ -28,7 +28,7 @@ func (f *fullSyncs) has(region string) bool {
 
 // fullSyncIfOutdated is called with the first coverage of a peer, and reports whether the region's files are given up.
 func (rp *Repairer) fullSyncIfOutdated(l *link, region string, theirs *peerCoverage) bool {
-	r, ok := rp.mesh.Held(region).(PersistentRegion)
+	r, ok := rp.mesh.ExistingRegion(region).(PersistentRegion)
 	if !ok || !mesh.IsLongAbsence(rp.restartWait.files().End.UnixMilli(), rp.began.UnixMilli()) {
 		return false
 	}
@@ -65,6 +65,6 @@ func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage
 // awaitsFirstCopy reports whether a region has neither answered clients nor been compared with a full copy.
 func (rp *Repairer) awaitsFirstCopy(region string) bool {
 	rejoined := rp.mesh.HasRejoined()
-	copied := slices.ContainsFunc(rp.peers(rp.memberList.All()), func(p *peer) bool { return p.Member.Donated(region) })
+	copied := slices.ContainsFunc(rp.peers(rp.memberList.All()), func(p *peer) bool { return p.Member.SyncedWithFullCopy(region) })
 	return !rejoined && !copied && !rp.supervisor.IsFilled(region)
 }

@@ -54,7 +54,7 @@ func (r *relay) relayOnce() (apart bool) {
 	}
 	compare := map[*mesh.Member]bool{}
 	for _, a := range peers {
-		for _, b := range a.Misses(byID) {
+		for _, b := range a.UnreachablePeers(byID) {
 			apart = true
 			if r.relaysFor(a.ID(), b.ID(), peers) {
 				compare[a], compare[b] = true, true

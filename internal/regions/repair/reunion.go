@@ -264,7 +264,7 @@ func (rp *Repairer) continuesFiles(region string, theirs *converge.Coverage) boo
 // isRunning reports whether a region has been compared with the copy of a peer that has not stopped with this node,
 // or has merged the files of the others already.
 func (p *peer) isRunning(region string) bool {
-	if !p.Member.Donated(region) {
+	if !p.Member.SyncedWithFullCopy(region) {
 		return false
 	}
 	p.mu.Lock()

@@ -127,7 +127,7 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 		p.Member.CompletePeerRound(s.their.next, s.their.lost)
 		s.rp.inheritCoverage(s.their.regions, s.their.coverages)
 		s.their, s.theirs, s.deferred = nil, nil, false
-		s.l.Link.Compared()
+		s.l.Link.NoteRoundComplete()
 		return s.send(frameEnded, binary.AppendUvarint(nil, n))
 	case frameEnded:
 		if err := sc.Err(); err != nil {
@@ -140,7 +140,7 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 			s.rp.inheritCoverage(namesOf(o.all), o.coverages)
 			s.rp.restartWait.merged(s.l)
 			s.l.peer.Member.CompleteRound(n, o.lost, o.all)
-			s.l.Link.Compared()
+			s.l.Link.NoteRoundComplete()
 		}
 	}
 	return nil

@@ -16,7 +16,7 @@ import (
 func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
 	s := rp.restartWait.files()
 	own, restored := s.Coverages[region]
-	r, ok := rp.mesh.Held(region).(PersistentRegion)
+	r, ok := rp.mesh.ExistingRegion(region).(PersistentRegion)
 	if !ok || !restored || s.Clean || (!theirs.serving && !theirs.lossy) {
 		return
 	}

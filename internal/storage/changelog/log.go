@@ -441,10 +441,10 @@ const minKeep = 1 << 20
 // keepBytes returns how many bytes the log keeps even after all readers have read them.
 func (l *Log) keepBytes() int { return max(minKeep, l.limit/16) }
 
-// Long returns a channel that receives a value when the log has grown beyond keepBytes, and Trim
+// NeedsTrim returns a channel that receives a value when the log has grown beyond keepBytes, and Trim
 // should be called. The size is checked only when a chunk fills up, so that the cost of Append
 // stays constant.
-func (l *Log) Long() <-chan struct{} { return l.needsTrim }
+func (l *Log) NeedsTrim() <-chan struct{} { return l.needsTrim }
 
 // Trim drops changes up to sequence number read, which all readers have read, until only keepBytes
 // remain. The later parts of a split value are dropped along with the first part, because they

@@ -115,7 +115,7 @@ func TestGapAndMemory(t *testing.T) {
 func TestTrim(t *testing.T) {
 	l := New(owner, 32<<20)
 	value := strings.Repeat("x", 10_000)
-	for len(l.Long()) == 0 {
+	for len(l.NeedsTrim()) == 0 {
 		l.Append(put("r", "k", value, 1))
 	}
 	for range 1000 {

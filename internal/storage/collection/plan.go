@@ -128,9 +128,9 @@ func (e *Edit) Whole() *Delta {
 // version.
 func (d *Delta) IsWhole() bool { return d.whole }
 
-// Hurry declares that other clients are waiting for this edit, so large changes should be deferred
+// SetClientsWaiting declares that other clients are waiting for this edit, so large changes should be deferred
 // (see Defer).
-func (e *Edit) Hurry() { e.clientsWaiting = true }
+func (e *Edit) SetClientsWaiting() { e.clientsWaiting = true }
 
 // Defer reports whether the caller should skip a change to the given number of members, because the
 // change is large and Hurry was called. Once it has returned true, it always does. The caller of

@@ -315,8 +315,8 @@ func (e *Edit) RemovePending(group string, id ID) (found bool) {
 	return e.Remove(view(id.appendBinary(pendingNames(make([]byte, 0, nameBufferSize), group))))
 }
 
-// Room returns by how many bytes the collection could still grow after the edit.
-func (e *Edit) Room() int {
+// FreeBytes returns by how many bytes the collection could still grow after the edit.
+func (e *Edit) FreeBytes() int {
 	if e.plain {
 		return math.MaxInt
 	}

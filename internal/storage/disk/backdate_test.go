@@ -105,12 +105,12 @@ func TestFileDeleted(t *testing.T) {
 		} else if err := os.RemoveAll(c.Dir); err != nil {
 			t.Fatal(err)
 		}
-		before, _ := d.Anew()
+		before, _ := d.RestartsAndLosses()
 		d.Repair(context.Background())
 		if st := d.Status(); !st.Works || st.Cause != "deleted" || st.Failures != 1 || (st.Unproven == 1) != replaced {
 			t.Errorf("replaced %t: %+v", replaced, st)
 		}
-		if after, _ := d.Anew(); after != before+1 {
+		if after, _ := d.RestartsAndLosses(); after != before+1 {
 			t.Errorf("it is not said that the disk lacks what memory has: %d, %d", before, after)
 		}
 		holds(t, d, "k", "")

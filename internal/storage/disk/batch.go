@@ -319,7 +319,7 @@ func (w *txWriter) dropOldest(live bool) (cache.Stamp, error) {
 	for at, key := c.Seek([]byte(*from)); at != nil; at, key = c.Next() {
 		record := w.els.Get(key)
 		if len(record) < sumBytes {
-			return cache.Stamp{}, fmt.Errorf("%w: the oldest record is missing", ErrHarmed)
+			return cache.Stamp{}, fmt.Errorf("%w: the oldest record is missing", ErrCorrupt)
 		}
 		if (changelog.OpOf(record[sumBytes:]) == cache.Put) != live {
 			continue
@@ -331,7 +331,7 @@ func (w *txWriter) dropOldest(live bool) (cache.Stamp, error) {
 		}
 		return e.Stamp, w.delete(&e, record, sum)
 	}
-	return cache.Stamp{}, fmt.Errorf("%w: fewer records than were counted", ErrHarmed)
+	return cache.Stamp{}, fmt.Errorf("%w: fewer records than were counted", ErrCorrupt)
 }
 
 // sweep deletes the records that the range tombstones in fs cover. With byStamp, it also stores the

@@ -39,7 +39,7 @@ func (d *Disk) freeFraction() float64 {
 
 func (d *Disk) maybeCompact(ctx context.Context) {
 	d.mu.Lock()
-	due := d.c.PackAtRemovals > 0 && d.removals >= d.c.PackAtRemovals
+	due := d.c.CompactAtRemovals > 0 && d.removals >= d.c.CompactAtRemovals
 	d.mu.Unlock()
 	if due || d.freeFraction() >= 0.5 {
 		d.compact(ctx)
@@ -67,7 +67,7 @@ func (d *Disk) compact(ctx context.Context) {
 	d.mu.Unlock()
 	switch {
 	case err == nil || errors.Is(err, errBusy) || ctx.Err() != nil:
-	case errors.Is(err, ErrHarmed):
+	case errors.Is(err, ErrCorrupt):
 		d.dropCorruptStore(s, err)
 	default:
 		d.c.Log.Warn("disk: compaction failed", "region", d.c.Region, "file", s.path, "error", err)

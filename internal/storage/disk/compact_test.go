@@ -21,7 +21,7 @@ func TestPack(t *testing.T) {
 	lab.Slow(t)
 	t.Parallel()
 	c := config(t)
-	c.PackAtRemovals, c.unsynced, c.ByStamp = 500, true, true
+	c.CompactAtRemovals, c.unsynced, c.ByStamp = 500, true, true
 	d, stop := start(t, c)
 	const keys = 3 * compactChunk
 	for i := range keys {
@@ -182,7 +182,7 @@ func TestPackAtEnd(t *testing.T) {
 	t.Parallel()
 	for _, packs := range []bool{false, true} {
 		c := config(t)
-		c.unsynced, c.PackAtEnd = true, packs
+		c.unsynced, c.CompactOnClose = true, packs
 		d := Open(c)
 		for i := range 24 {
 			d.Note(putOf(fmt.Sprint("k", i), strings.Repeat("v", 1<<20), 1))

@@ -38,9 +38,9 @@ type Config struct {
 	MaxQueued int // capacity of the queue, in elements
 	// if positive, compact after this many removals; the file is also compacted when half of it is
 	// free
-	PackAtRemovals int
-	PackAtEnd      bool // compact the file on closing if a quarter of it is free
-	Clear          bool // start empty
+	CompactAtRemovals int
+	CompactOnClose    bool // compact the file on closing if a quarter of it is free
+	Clear             bool // start empty
 
 	Protection func() Protection // returns the current protection; must not take locks; may be nil
 	// called when protected elements are lost with a failed file; must not take locks; may be nil
@@ -159,7 +159,7 @@ func ignoreMissing(err error) error {
 // wipe is set, they are deleted.
 func (d *Disk) open(wipe, aside bool) error {
 	s, o, err := openStore(d.file(""), d.c.unsynced)
-	if errors.Is(err, ErrHarmed) {
+	if errors.Is(err, ErrCorrupt) {
 		d.quarantine(err)
 		s, o, err = openStore(d.file(""), d.c.unsynced)
 		// Use clear to record that earlier removals are unknown, because their tombstones were in
@@ -418,9 +418,9 @@ func (d *Disk) Wipe() {
 	sleep.Wake(d.wake)
 }
 
-// Alone records whether this node has no linked peer. It must be called with false before a link is
+// SetAlone records whether this node has no linked peer. It must be called with false before a link is
 // used. The state is synced to disk when it returns.
-func (d *Disk) Alone(alone bool) {
+func (d *Disk) SetAlone(alone bool) {
 	d.stateMu.Lock()
 	defer d.stateMu.Unlock()
 	if d.alone == alone {

@@ -114,7 +114,7 @@ func TestFullDiskKeepsProtectedElements(t *testing.T) {
 		holds(t, d, "removed", "")
 		holds(t, d, "meanwhile", "v")
 	}
-	if st := d.Status(); st.Works || st.Cause != "full" || st.Lost != 0 || d.Takes("more") {
+	if st := d.Status(); st.Works || st.Cause != "full" || st.Lost != 0 || d.CanStore("more") {
 		t.Errorf("%+v", st)
 	}
 	holdsAll()

@@ -18,8 +18,8 @@ import (
 // reader is active.
 const listChunk = 1000
 
-// A Dated is a key with the time of its version, in Unix milliseconds.
-type Dated struct {
+// A KeyTime is a key with the time of its version, in Unix milliseconds.
+type KeyTime struct {
 	At  int64
 	Key string
 }
@@ -30,7 +30,7 @@ type Dated struct {
 //
 // The result may include removed or expired keys; use Look to check. A key that is written again
 // gets a later time, so a caller that pages through the list misses no key.
-func (d *Disk) Since(from int64, n int) (keys []Dated, next int64) {
+func (d *Disk) Since(from int64, n int) (keys []KeyTime, next int64) {
 	d.mu.Lock()
 	keys = appendSince(keys, d.queue, from)
 	if d.writing != nil {
@@ -50,7 +50,7 @@ func (d *Disk) Since(from int64, n int) (keys []Dated, next int64) {
 		d.dropCorruptStore(s, err)
 		return nil, math.MaxInt64
 	}
-	slices.SortFunc(keys, func(a, b Dated) int { return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Key, b.Key)) })
+	slices.SortFunc(keys, func(a, b KeyTime) int { return cmp.Or(cmp.Compare(a.At, b.At), strings.Compare(a.Key, b.Key)) })
 	keys = slices.Compact(keys)
 	if len(keys) > n {
 		next = min(next, keys[n-1].At+1)
@@ -62,10 +62,10 @@ func (d *Disk) Since(from int64, n int) (keys []Dated, next int64) {
 	return keys[:end], next
 }
 
-func appendSince(keys []Dated, b *writeBatch, from int64) []Dated {
+func appendSince(keys []KeyTime, b *writeBatch, from int64) []KeyTime {
 	for key, n := range b.notes {
 		if at := n.e.Stamp.UnixMilli(); n.kind == put && at >= from {
-			keys = append(keys, Dated{at, key})
+			keys = append(keys, KeyTime{at, key})
 		}
 	}
 	return keys
@@ -73,21 +73,21 @@ func appendSince(keys []Dated, b *writeBatch, from int64) []Dated {
 
 // since appends the n oldest stored keys from the time from onwards, plus any others from the same
 // millisecond as the last of them. next is the time at which further keys begin.
-func (s *boltStore) since(keys []Dated, from int64, n int) (_ []Dated, next int64, err error) {
+func (s *boltStore) since(keys []KeyTime, from int64, n int) (_ []KeyTime, next int64, err error) {
 	next = math.MaxInt64
 	err = s.view(func(tx *bbolt.Tx) error {
 		c := tx.Bucket(bucketOrder).Cursor()
 		seek := binary.BigEndian.AppendUint64(nil, cache.StampAt(from, 0).Time)
 		for at, key := c.Seek(seek); at != nil; at, key = c.Next() {
 			if len(at) < 8 {
-				return ErrHarmed
+				return ErrCorrupt
 			}
 			ms := cache.Stamp{Time: binary.BigEndian.Uint64(at)}.UnixMilli()
 			if n <= 0 && ms != keys[len(keys)-1].At {
 				next = ms
 				break
 			}
-			keys = append(keys, Dated{ms, string(key)})
+			keys = append(keys, KeyTime{ms, string(key)})
 			n--
 		}
 		return nil

@@ -50,7 +50,7 @@ func TestPowerLoss(t *testing.T) {
 			}
 			dir := attach(t, snapshot)
 			c := config(t)
-			c.Dir, c.ByStamp, c.PackAtRemovals = filepath.Join(dir, "r"), true, 9
+			c.Dir, c.ByStamp, c.CompactAtRemovals = filepath.Join(dir, "r"), true, 9
 			d, _ := start(t, c)
 			const rounds = 4
 			shows := false

@@ -37,7 +37,7 @@ func TestChild(t *testing.T) {
 	c := config(t)
 	c.Dir, c.ByStamp = dir, slices.Contains(flag.Args(), "bystamp")
 	if slices.Contains(flag.Args(), "pack") {
-		c.PackAtRemovals = 1
+		c.CompactAtRemovals = 1
 	}
 	d := Open(c)
 	go d.Run(context.Background())

@@ -35,8 +35,8 @@ func (d *Disk) protection() Protection {
 	return d.c.Protection()
 }
 
-// Takes reports whether an element with the given key could be stored now.
-func (d *Disk) Takes(key string) bool {
+// CanStore reports whether an element with the given key could be stored now.
+func (d *Disk) CanStore(key string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.store != nil && !d.blocked && storable(key)
@@ -88,7 +88,7 @@ func (w *txWriter) dropUnprotected(l limits) (dropped bool, err error) {
 			return false, err
 		}
 		if record == nil {
-			return false, fmt.Errorf("%w: a record is missing", ErrHarmed)
+			return false, fmt.Errorf("%w: a record is missing", ErrCorrupt)
 		}
 		if e.State != cache.Live || (l.protection.Covers(e.Attr) && !e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, l.now)) {
 			continue

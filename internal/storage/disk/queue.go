@@ -132,15 +132,15 @@ func (d *Disk) noteLocked(n *queuedChange) {
 
 // Queue limits for writing all of a node's memory to disk at shutdown; see Last.
 const (
-	lastElements = 1 << 18
-	LastBytes    = maxQueued / 2 // bytes of keys and values
+	lastElements    = 1 << 18
+	FinalFlushBytes = maxQueued / 2 // bytes of keys and values
 )
 
-// Last prepares the queue for shutdown, when the node writes all of its memory to disk. It returns
+// PrepareFinalFlush prepares the queue for shutdown, when the node writes all of its memory to disk. It returns
 // how many elements may be queued between two calls of Flush, provided that they total at most
-// LastBytes. The result can exceed MaxQueued: large batches are cheaper, since every batch causes
+// FinalFlushBytes. The result can exceed MaxQueued: large batches are cheaper, since every batch causes
 // writes all over the file, and there are hardly any other changes at that time.
-func (d *Disk) Last() int {
+func (d *Disk) PrepareFinalFlush() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.queueLimit = max(d.c.MaxQueued, 2*lastElements)
@@ -151,7 +151,7 @@ func (d *Disk) Last() int {
 func (d *Disk) Crowded() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.queue.size() >= d.queueLimit/2 || d.queued >= LastBytes
+	return d.queue.size() >= d.queueLimit/2 || d.queued >= FinalFlushBytes
 }
 
 // storable reports whether the store accepts a key. A single invalid one would make the whole

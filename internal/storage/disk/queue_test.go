@@ -157,8 +157,8 @@ func TestTrust(t *testing.T) {
 			cfg.Trust = c.trust
 			d, stop := start(t, cfg)
 			d.Note(putOf("k", "v", 1))
-			d.Alone(false)
-			d.Alone(c.alone)
+			d.SetAlone(false)
+			d.SetAlone(c.alone)
 			flush(t, d)
 			stop()
 			d, stop = start(t, cfg)

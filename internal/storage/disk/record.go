@@ -13,8 +13,8 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// ErrHarmed is wrapped by every error about a corrupt file.
-var ErrHarmed = errors.New("the file is corrupt")
+// ErrCorrupt is wrapped by every error about a corrupt file.
+var ErrCorrupt = errors.New("the file is corrupt")
 
 const sumBytes = 8
 
@@ -43,17 +43,17 @@ func encode(e *cache.Element) []byte {
 // It shares attr if its attributes are equal.
 func decode(key string, b []byte, attr *cache.Attributes) (e cache.Element, sum uint64, err error) {
 	if len(b) < sumBytes {
-		return e, 0, fmt.Errorf("%w: a record of %d bytes", ErrHarmed, len(b))
+		return e, 0, fmt.Errorf("%w: a record of %d bytes", ErrCorrupt, len(b))
 	}
 	if sum = binary.BigEndian.Uint64(b); sum != checksum(key, b[sumBytes:]) {
-		return e, 0, fmt.Errorf("%w: wrong checksum of a record", ErrHarmed)
+		return e, 0, fmt.Errorf("%w: wrong checksum of a record", ErrCorrupt)
 	}
 	c, _, rest, err := changelog.Decode(string(b[sumBytes:]), 0, attr)
 	switch {
 	case err != nil:
-		return e, 0, fmt.Errorf("%w: %w", ErrHarmed, err)
+		return e, 0, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	case rest != "" || c.Element.Key != key || c.Op != cache.Put && c.Op != cache.Remove:
-		return e, 0, fmt.Errorf("%w: a record is under the wrong key", ErrHarmed)
+		return e, 0, fmt.Errorf("%w: a record is under the wrong key", ErrCorrupt)
 	}
 	e = c.Element
 	e.State = cache.Live
@@ -63,7 +63,7 @@ func decode(key string, b []byte, attr *cache.Attributes) (e cache.Element, sum 
 		e.State = cache.Tombstone
 	}
 	if e.State != cache.Live && e.Value != (cache.Value{}) && !isCollection(&e) {
-		return e, 0, fmt.Errorf("%w: a tombstone has a value", ErrHarmed)
+		return e, 0, fmt.Errorf("%w: a tombstone has a value", ErrCorrupt)
 	}
 	return e, sum, nil
 }

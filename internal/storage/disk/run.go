@@ -254,7 +254,7 @@ func (d *Disk) shutdown() {
 	if d.currentStore() != nil {
 		d.unblock()
 		d.write()
-		if d.c.PackAtEnd && d.freeFraction() >= 0.25 {
+		if d.c.CompactOnClose && d.freeFraction() >= 0.25 {
 			d.compact(context.Background())
 		}
 	}
@@ -327,10 +327,10 @@ func (d *Disk) pastRetention(s cache.Stamp, now int64) bool {
 	return now-s.UnixMilli() > (d.c.Retention + d.c.Retention/50).Milliseconds()
 }
 
-// Anew returns how many times since Open the disk has restarted empty, and how many values it
+// RestartsAndLosses returns how many times since Open the disk has restarted empty, and how many values it
 // failed to store. With DiskUsagePattern=UPDATE, the region then has to write its elements to disk
 // again.
-func (d *Disk) Anew() (times, lost uint64) {
+func (d *Disk) RestartsAndLosses() (times, lost uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.restarts, d.count.lost

@@ -30,9 +30,9 @@ func (d *Disk) Status() cache.DiskStatus {
 	return st
 }
 
-// A Life describes the previous run, as reported by Restore. Its fields are in the units of
+// A PreviousRun describes the previous run, as reported by Restore. Its fields are in the units of
 // Stamp.Time.
-type Life struct {
+type PreviousRun struct {
 	// Latest is the time of the newest element or tombstone on disk, or 0 if there is none.
 	Latest uint64
 	// Until is the time up to which the previous run knew of every removal. It is 0 if that is
@@ -46,7 +46,7 @@ type Life struct {
 // Restore passes the trusted contents from the previous run to visit. It passes the range
 // tombstones first, and then the n newest elements (all if n < 0), oldest first. If there are fewer
 // than n elements, the newest tombstones make up the difference. Restore must be called before Run.
-func (d *Disk) Restore(n int, visit func(e cache.Element)) (l Life) {
+func (d *Disk) Restore(n int, visit func(e cache.Element)) (l PreviousRun) {
 	s := d.currentStore()
 	if s == nil {
 		return l

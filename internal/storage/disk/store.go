@@ -90,14 +90,14 @@ type storeIndex struct {
 	floors floors
 }
 
-// openStore opens or creates a file, and reads and verifies all of it. An error wraps ErrHarmed if
+// openStore opens or creates a file, and reads and verifies all of it. An error wraps ErrCorrupt if
 // the contents are corrupt. Other errors mean that the file could not be accessed.
 func openStore(path string, unsynced bool) (*boltStore, *storeIndex, error) {
 	s := &boltStore{path: path, unsynced: unsynced, storeStats: noContents()}
 	var o *storeIndex
 	i, missing := os.Stat(path)
 	if missing == nil && i.Size() == 0 {
-		return nil, nil, fmt.Errorf("%w: %s is empty", ErrHarmed, path)
+		return nil, nil, fmt.Errorf("%w: %s is empty", ErrCorrupt, path)
 	}
 	err := guard(func() (err error) {
 		s.db, err = bbolt.Open(path, 0o600, s.options())
@@ -116,7 +116,7 @@ func openStore(path string, unsynced bool) (*boltStore, *storeIndex, error) {
 	if err == nil {
 		return s, o, nil
 	}
-	if s.db == nil || errors.Is(err, ErrHarmed) {
+	if s.db == nil || errors.Is(err, ErrCorrupt) {
 		s.abandon()
 	} else {
 		// Close the store properly. The file lock lasts as long as the memory mapping, and would
@@ -128,8 +128,8 @@ func openStore(path string, unsynced bool) (*boltStore, *storeIndex, error) {
 		// attempt must not build on them.
 		os.Remove(path)
 	}
-	if isCorrupt(err) && !errors.Is(err, ErrHarmed) {
-		err = fmt.Errorf("%w: %w", ErrHarmed, err)
+	if isCorrupt(err) && !errors.Is(err, ErrCorrupt) {
+		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	return nil, nil, err
 }
@@ -211,7 +211,7 @@ func buckets(tx *bbolt.Tx) error {
 func isCorrupt(err error) bool {
 	errno := syscall.Errno(0)
 	switch {
-	case errors.Is(err, ErrHarmed), errors.Is(err, syscall.EFBIG):
+	case errors.Is(err, ErrCorrupt), errors.Is(err, syscall.EFBIG):
 		return true
 	case errors.Is(err, errLocked), errors.Is(err, berrors.ErrTimeout), errors.Is(err, fs.ErrClosed):
 		return false
@@ -225,7 +225,7 @@ func guard(f func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", ErrHarmed, p)
+			err = fmt.Errorf("%w: %v", ErrCorrupt, p)
 		}
 	}()
 	return f()
@@ -282,7 +282,7 @@ func (s *boltStore) readAll() (*storeIndex, error) {
 		elements, n := tx.Bucket(bucketElements), 0
 		if err := elements.ForEach(func(k, v []byte) error {
 			if n++; n%probeInterval == 0 && !bytes.Equal(elements.Get(k), v) {
-				return fmt.Errorf("%w: %.64q cannot be looked up", ErrHarmed, k)
+				return fmt.Errorf("%w: %.64q cannot be looked up", ErrCorrupt, k)
 			}
 			return visit(k, v)
 		}); err != nil {
@@ -306,7 +306,7 @@ func (s *boltStore) readAll() (*storeIndex, error) {
 			return nil
 		}
 		if !bytes.Equal(said, s.total.encode()) || ordered != s.live+s.dead {
-			return fmt.Errorf("%w: the sum of all %d records is wrong", ErrHarmed, s.total.count)
+			return fmt.Errorf("%w: the sum of all %d records is wrong", ErrCorrupt, s.total.count)
 		}
 		return nil
 	})

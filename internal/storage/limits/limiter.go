@@ -42,12 +42,12 @@ type Limiter struct {
 	Light  bool          // this is a light host
 	Poke   chan struct{} // capacity 1; signals that a memory report has changed
 
-	Limit      atomic.Int64                 // the memory limit in bytes; 0 means unlimited
-	FullPeer   atomic.Pointer[string]       // the full peer because of which writes are refused, or nil
-	Smallest   atomic.Pointer[SmallestCopy] // never nil
-	Peers      atomic.Uint32                // the highest store.Pressure of a peer
-	Shortfall  atomic.Pointer[Shortfall]    // nil unless the limit may be too low for this replica's data
-	Overhead   atomic.Int64                 // see node.Node.SetMemoryOverhead; included in the budget's total
+	Limit      atomic.Int64                    // the memory limit in bytes; 0 means unlimited
+	FullPeer   atomic.Pointer[string]          // the full peer because of which writes are refused, or nil
+	Smallest   atomic.Pointer[SmallestReplica] // never nil
+	Peers      atomic.Uint32                   // the highest store.Pressure of a peer
+	Shortfall  atomic.Pointer[Shortfall]       // nil unless the limit may be too low for this replica's data
+	Overhead   atomic.Int64                    // see node.Node.SetMemoryOverhead; included in the budget's total
 	Refusals   atomic.Uint64
 	Reconciled atomic.Uint64 // the value of Refusals when reports were last exchanged
 	RefusedAt  atomic.Int64  // when this node or a peer last had nothing to evict, in Unix ms
@@ -55,12 +55,12 @@ type Limiter struct {
 	AllBacked atomic.Bool // all databases have a backing tier, so each host evicts on its own
 
 	Setting        sync.Mutex // held while changing the limit
-	replicaLimitMu sync.Mutex // held by LimitCopy
+	replicaLimitMu sync.Mutex // held by LimitToSmallestReplica
 }
 
 func (l *Limiter) Open(now func() int64) {
 	l.Budget = store.NewBudget(now)
-	l.Smallest.Store(new(SmallestCopy))
+	l.Smallest.Store(new(SmallestReplica))
 	l.Poke = make(chan struct{}, 1)
 }
 
@@ -104,8 +104,8 @@ func (l *Limiter) RoomForCopy(bytes int64) error {
 	return fmt.Errorf("%w; this host is too small for the data: raise its maxmemory", cache.ErrMemory)
 }
 
-// Spare returns how many bytes the replication log and the disk queue may each use for a backlog.
-func (l *Limiter) Spare() int64 {
+// BacklogLimit returns how many bytes the replication log and the disk queue may each use for a backlog.
+func (l *Limiter) BacklogLimit() int64 {
 	const unlimited = 2 << 30
 	if !l.Budget.Limited() {
 		return unlimited

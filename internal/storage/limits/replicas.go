@@ -21,36 +21,36 @@ type Shortfall struct {
 	Since time.Time
 }
 
-// SmallestCopy describes the in-sync replica with the least capacity, other than this host, as
+// SmallestReplica describes the in-sync replica with the least capacity, other than this host, as
 // known to the primary.
-type SmallestCopy struct {
+type SmallestReplica struct {
 	Host string
 	Room int64
 }
 
-// LimitCopy limits the databases to the capacity of the smallest replica. It lifts that limit if
+// LimitToSmallestReplica limits the databases to the capacity of the smallest replica. It lifts that limit if
 // all databases have a backing tier, because each host then evicts on its own.
-func (l *Limiter) LimitCopy() {
+func (l *Limiter) LimitToSmallestReplica() {
 	l.replicaLimitMu.Lock()
 	defer l.replicaLimitMu.Unlock()
 	if l.AllBacked.Load() {
-		l.Budget.SetCopyRoom(0)
+		l.Budget.SetReplicaCapacity(0)
 	} else {
-		l.Budget.SetCopyRoom(l.Smallest.Load().Room)
+		l.Budget.SetReplicaCapacity(l.Smallest.Load().Room)
 	}
 }
 
-// LacksRoom reports whether this host's limit has been found too low for the data that it
+// HasShortfall reports whether this host's limit has been found too low for the data that it
 // replicates.
-func (l *Limiter) LacksRoom() bool {
+func (l *Limiter) HasShortfall() bool {
 	s := l.Shortfall.Load()
 	return s != nil && !s.Since.IsZero()
 }
 
-// CheckOrdered returns an error wrapping cache.ErrMemory if a write to a database must be refused
+// CheckDatabaseWrite returns an error wrapping cache.ErrMemory if a write to a database must be refused
 // for lack of memory. role is this host's role for that database.
-func (l *Limiter) CheckOrdered(role store.Role) error {
-	if role == store.Replica && l.LacksRoom() {
+func (l *Limiter) CheckDatabaseWrite(role store.Role) error {
+	if role == store.Replica && l.HasShortfall() {
 		l.Refusals.Add(1)
 		return cache.ErrMemory
 	}
@@ -60,7 +60,7 @@ func (l *Limiter) CheckOrdered(role store.Role) error {
 	if err := l.Check(false); err != nil {
 		return err
 	}
-	if role == store.Independent || l.Budget.AdmitCopy() {
+	if role == store.Independent || l.Budget.AdmitForReplica() {
 		return nil
 	}
 	l.Refusals.Add(1)

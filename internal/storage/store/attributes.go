@@ -93,18 +93,18 @@ func (as *Attributes) withDefaultTTL(a *cache.Attributes) *cache.Attributes {
 	return as.intern(&b)
 }
 
-// SameLife reports whether two attributes give an element the same time to live. All values up to
+// SameTTL reports whether two attributes give an element the same time to live. All values up to
 // 0 mean unlimited.
-func SameLife(a, b *cache.Attributes) bool {
+func SameTTL(a, b *cache.Attributes) bool {
 	if a.Eternal || b.Eternal {
 		return a.Eternal == b.Eternal
 	}
 	return max(a.MaxLife, 0) == max(b.MaxLife, 0) && max(a.MaxIdle, 0) == max(b.MaxIdle, 0)
 }
 
-// SameApartFromLife reports whether a and b have the same tags, size and Spool, Lateral and Remote
+// SameApartFromTTL reports whether a and b have the same tags, size and Spool, Lateral and Remote
 // flags. It ignores their TTLs.
-func SameApartFromLife(a, b *cache.Attributes) bool {
+func SameApartFromTTL(a, b *cache.Attributes) bool {
 	sameRights := a.Spool == b.Spool && a.Lateral == b.Lateral && a.Remote == b.Remote
 	return sameRights && a.Tags == b.Tags && a.Size == b.Size
 }
@@ -118,7 +118,7 @@ func (as *Attributes) ForCollection(e *cache.Element, written bool) *cache.Attri
 	switch {
 	case a.LifeFrom == cache.OwnLife:
 		return a
-	case SameLife(a, as.Default) && (written || a.LifeFrom == 0 || e.Value.Form == cache.FormHash):
+	case SameTTL(a, as.Default) && (written || a.LifeFrom == 0 || e.Value.Form == cache.FormHash):
 		return as.withDefaultTTL(a)
 	case a.LifeFrom == 0:
 		return a.WithLife(e)

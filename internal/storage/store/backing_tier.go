@@ -22,9 +22,9 @@ func (p *Position) Lacks(key string, time uint64) bool {
 	return p != nil && (time > p.Time || (len(p.Except) > 0 && p.Except[ExceptionOf(key)]))
 }
 
-// MoveStored updates the backing tier's Position, unless the tier has been detached. The caller
+// UpdateTierPosition updates the backing tier's Position, unless the tier has been detached. The caller
 // should call Evict afterwards.
-func (t *Table) MoveStored(p *Position) {
+func (t *Table) UpdateTierPosition(p *Position) {
 	if last := t.tierPosition.Load(); last != nil {
 		t.tierPosition.CompareAndSwap(last, p)
 	}
@@ -33,11 +33,11 @@ func (t *Table) MoveStored(p *Position) {
 // Overfull reports whether the table exceeds MaxObjects or MaxBytes.
 func (t *Table) Overfull() bool { return t.full() }
 
-// SetStored attaches a backing tier at position p, or detaches the tier if p is nil.
-func (t *Table) SetStored(p *Position) { t.tierPosition.Store(p) }
+// SetTierPosition attaches a backing tier at position p, or detaches the tier if p is nil.
+func (t *Table) SetTierPosition(p *Position) { t.tierPosition.Store(p) }
 
-// Stored returns the backing tier's Position, or nil if there is no backing tier.
-func (t *Table) Stored() *Position { return t.tierPosition.Load() }
+// TierPosition returns the backing tier's Position, or nil if there is no backing tier.
+func (t *Table) TierPosition() *Position { return t.tierPosition.Load() }
 
 // ChangedAt returns the stamp time of the last change to the entry's value or TTL.
 func (e *Entry) ChangedAt() uint64 { return max(e.time, e.ttl().from) }

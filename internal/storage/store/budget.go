@@ -36,7 +36,7 @@ type Budget struct {
 	// usedAtLimitChange is the usage when SetLimit last set a limit. If it is above the limit, the
 	// ceilings count from it until usage has fallen within the limit.
 	usedAtLimitChange atomic.Int64
-	replicaCapacity   atomic.Int64             // see SetCopyRoom
+	replicaCapacity   atomic.Int64             // see SetReplicaCapacity
 	backlog           atomic.Pointer[Snapshot] // see throttleForSnapshot
 	pins              atomic.Int32             // number of Pin calls without a matching Unpin
 	// paced enables throttling in pace. It is set together with sendsReads, and also while the
@@ -184,9 +184,11 @@ func (b *Budget) SendReads(wanted bool) {
 // exceeded. Below the limit it costs one atomic load.
 func (b *Budget) Admit() bool { return !b.overLimit.Load() || b.evict() }
 
-// AdmitCopy reports whether a write may proceed given the capacity of the smallest replica (see
-// SetCopyRoom). Call it after Admit, which does the evicting.
-func (b *Budget) AdmitCopy() bool { return !b.noVictimForReplica.Load() || !b.ExceedsCopyRoom() }
+// AdmitForReplica reports whether a write may proceed given the capacity of the smallest replica (see
+// SetReplicaCapacity). Call it after Admit, which does the evicting.
+func (b *Budget) AdmitForReplica() bool {
+	return !b.noVictimForReplica.Load() || !b.ExceedsReplicaCapacity()
+}
 
 func slack(limit int64) int64 { return limit / 64 }
 
@@ -266,7 +268,7 @@ func (b *Budget) evict() (fits bool) {
 		fits = b.evictLocked(b.now())
 	}
 	b.evictForReplica()
-	if b.exceeded(0) || b.ExceedsCopyRoom() {
+	if b.exceeded(0) || b.ExceedsReplicaCapacity() {
 		b.overLimit.Store(true)
 	}
 	// If the outcome differs from the last attempt, Pressure has changed.

@@ -39,7 +39,7 @@ func (b *Budget) SetHeap(h Heap) { b.heap = h }
 // Prepare lets the garbage collector catch up before a large allocation that cannot be refused,
 // such as for a write received from the primary.
 func (b *Budget) Prepare(size int) {
-	if size >= LeastWork && b.heap != nil {
+	if size >= MinWorkMemory && b.heap != nil {
 		b.heap.Throttle(int64(size), LockedStep)
 	}
 }

@@ -12,21 +12,21 @@ import (
 // of that, from the headroom between the limit and the maximum size of the process. A command that
 // does not fit in the headroom is refused. Keys are never evicted to provide working memory.
 
-// LeastWork is the working memory, in bytes, that a command may always use. Ordinary commands stay
+// MinWorkMemory is the working memory, in bytes, that a command may always use. Ordinary commands stay
 // below it, and are never checked.
-const LeastWork = 1 << 20
+const MinWorkMemory = 1 << 20
 
 // workMemory is the part of a Budget's state that limits the working memory of commands.
 type workMemory struct {
-	headroom atomic.Int64             // see SetHeadroom
-	peers    atomic.Pointer[PeerRoom] // nil if no other replica has a limit
-	reserved atomic.Int64             // bytes granted by Reserve and not yet released
+	headroom atomic.Int64               // see SetHeadroom
+	peers    atomic.Pointer[PeerMemory] // nil if no other replica has a limit
+	reserved atomic.Int64               // bytes granted by Reserve and not yet released
 }
 
-// PeerRoom describes the memory of the other replicas, because a large write needs memory on each
+// PeerMemory describes the memory of the other replicas, because a large write needs memory on each
 // of them. Each field is the minimum over those replicas.
-type PeerRoom struct {
-	Limit    int64 // the result of Budget.Room
+type PeerMemory struct {
+	Limit    int64 // the result of Budget.ReplicatedCapacity
 	Headroom int64
 }
 
@@ -34,14 +34,14 @@ type PeerRoom struct {
 func (b *Budget) SetHeadroom(bytes int64) { b.work.headroom.Store(max(bytes, 1)) }
 
 // Headroom returns the value given to SetHeadroom, or twice the limit if none was given. It is at
-// least 2*LeastWork.
+// least 2*MinWorkMemory.
 func (b *Budget) Headroom() int64 {
-	return max(cmp.Or(b.work.headroom.Load(), 2*b.limit.Load()), 2*LeastWork)
+	return max(cmp.Or(b.work.headroom.Load(), 2*b.limit.Load()), 2*MinWorkMemory)
 }
 
-// SetPeerRoom limits the working memory of commands to what the other hosts can provide. The zero
-// PeerRoom removes that limit.
-func (b *Budget) SetPeerRoom(room PeerRoom) {
+// SetPeerMemory limits the working memory of commands to what the other hosts can provide. The zero
+// PeerMemory removes that limit.
+func (b *Budget) SetPeerMemory(room PeerMemory) {
 	if room.Headroom == 0 {
 		b.work.peers.Store(nil)
 		return
@@ -72,22 +72,22 @@ func (b *Budget) belowBound() int64 {
 	return unused
 }
 
-// WorkRoom returns how much working memory one command may use, taking all hosts into account, or
+// WorkMemory returns how much working memory one command may use, taking all hosts into account, or
 // math.MaxInt64 if no host has a limit. It takes no lock.
 //
 // A transaction's own writes do not change the result. What the transaction stores counts as part
 // of its working memory, and what it removes is kept for rollback.
-func (b *Budget) WorkRoom() int64 {
-	room := cmp.Or(b.OwnWorkRoom(), math.MaxInt64)
+func (b *Budget) WorkMemory() int64 {
+	room := cmp.Or(b.OwnWorkMemory(), math.MaxInt64)
 	if peers := b.work.peers.Load(); peers != nil {
 		room = min(room, peers.Headroom+max(peers.Limit-b.replicatedUsed.Load()+b.grownInFreeze(), 0))
 	}
 	return room
 }
 
-// OwnWorkRoom returns how much working memory one command may use on this host, or 0 if the host
+// OwnWorkMemory returns how much working memory one command may use on this host, or 0 if the host
 // has no limit. It takes no lock.
-func (b *Budget) OwnWorkRoom() int64 {
+func (b *Budget) OwnWorkMemory() int64 {
 	limit := b.limit.Load()
 	if limit <= 0 {
 		return 0
@@ -103,7 +103,7 @@ func (b *Budget) CanReceive(bytes int64) bool {
 		return true
 	}
 	if b.heap == nil {
-		return bytes <= b.OwnWorkRoom()
+		return bytes <= b.OwnWorkMemory()
 	}
 	b.heap.Throttle(bytes, LockedStep)
 	return b.heap.Fits(bytes + b.work.reserved.Load())
@@ -112,7 +112,7 @@ func (b *Budget) CanReceive(bytes int64) bool {
 // Outgrown reports whether the data exceeds the limit by so much that this host must not accept any
 // more.
 func (b *Budget) Outgrown() bool {
-	return b.exceeded(0) && (b.OverCeiling(false) || !b.CanReceive(LeastWork))
+	return b.exceeded(0) && (b.OverCeiling(false) || !b.CanReceive(MinWorkMemory))
 }
 
 // Reserve tries to reserve bytes of heap that a command is about to allocate, in addition to the

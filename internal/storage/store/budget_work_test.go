@@ -71,15 +71,15 @@ func TestCanStoreWhatEvictionsMakeRoomFor(t *testing.T) {
 
 func TestTransactionGainsNoRoomByItsRemovals(t *testing.T) {
 	b, _ := fullBudget(t, 100)
-	before := b.WorkRoom()
+	before := b.WorkMemory()
 	const removed = workLimit / 2
 	b.Freeze()
 	b.Add(-removed)
-	if room := b.WorkRoom(); room != before || b.Withheld() != removed {
+	if room := b.WorkMemory(); room != before || b.Withheld() != removed {
 		t.Errorf("it may claim %d bytes in place of %d, and %d are withheld", room, before, b.Withheld())
 	}
 	b.Thaw()
-	if room := b.WorkRoom(); room <= before || b.Withheld() != 0 {
+	if room := b.WorkMemory(); room <= before || b.Withheld() != 0 {
 		t.Errorf("afterwards a command may claim %d bytes, and %d are withheld", room, b.Withheld())
 	}
 }

@@ -98,9 +98,9 @@ func (c *Cursor) SetBytes(value, whole string, object any) {
 	c.resized(e.dataLen()-size, e.payloadWeight()-weight)
 }
 
-// Moves reports whether patching the value to length bytes would make PatchBytes copy a long value
+// PatchNeedsCopy reports whether patching the value to length bytes would make PatchBytes copy a long value
 // into a new allocation.
-func (c *Cursor) Moves(length int) bool {
+func (c *Cursor) PatchNeedsCopy(length int) bool {
 	whole := len(c.Entry.LentKey()) + length
 	return whole > MaxPrivate && (!c.Entry.Private() || whole > patchCapacity(c.Entry.dataLen()))
 }
@@ -108,7 +108,7 @@ func (c *Cursor) Moves(length int) bool {
 // PatchCost returns how many bytes PatchBytes would allocate to patch a long value to length bytes.
 // The key need not exist.
 func (c *Cursor) PatchCost(length int) int {
-	if c.Live() && !c.Moves(length) {
+	if c.Live() && !c.PatchNeedsCopy(length) {
 		return 0
 	}
 	return patchCapacity(length)
@@ -119,7 +119,7 @@ func (c *Cursor) PatchCost(length int) int {
 func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (changed bool) {
 	e := c.Entry
 	before, weight := e.dataLen(), e.payloadWeight()
-	if c.Moves(length) {
+	if c.PatchNeedsCopy(length) {
 		c.table.budget.Prepare(patchCapacity(len(e.LentKey()) + length))
 	}
 	changed = write(e.mutableBytes(length))

@@ -28,7 +28,7 @@ func (t *Table) evictToBounds() {
 	defer t.budget.freeze.endEviction()
 	t.evicting.Lock()
 	defer t.evicting.Unlock()
-	t.Decide(func() {
+	t.IfMayEvict(func() {
 		t.evictByRule()
 		for more := !t.rule.Load().governsBounds; more && t.full(); {
 			more = t.evictFrom(cache.Live)
@@ -256,7 +256,7 @@ func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64)
 	}
 	keeps := !e.Stamp().Before(stamp) || !t.evictable(e) || t.hasUnreportedUse(e, now, heat)
 	if !keeps {
-		t.Decide(func() { t.evictForBudget(s, slot) })
+		t.IfMayEvict(func() { t.evictForBudget(s, slot) })
 	} else if t.hooks.Spared != nil {
 		t.hooks.Spared()
 	}

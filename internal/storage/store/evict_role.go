@@ -42,9 +42,9 @@ func (t *Table) SetHasCopies(has bool) {
 	t.hasCopies.Store(has)
 }
 
-// Decide calls remove if this replica is currently allowed to evict elements or remove idle ones,
+// IfMayEvict calls remove if this replica is currently allowed to evict elements or remove idle ones,
 // and reports whether it did.
-func (t *Table) Decide(remove func()) (allowed bool) {
+func (t *Table) IfMayEvict(remove func()) (allowed bool) {
 	switch t.Role() {
 	case Replica:
 		return false
@@ -73,12 +73,12 @@ func (t *Table) RepeatEviction(key string, hash uint64) {
 	t.evictSlot(s, slot)
 }
 
-// SetCopyRoom limits the replicated tables (those with a Config.Order) to the capacity of the
+// SetReplicaCapacity limits the replicated tables (those with a Config.Order) to the capacity of the
 // smallest other replica, in bytes. Zero means no limit.
-func (b *Budget) SetCopyRoom(bytes int64) {
+func (b *Budget) SetReplicaCapacity(bytes int64) {
 	b.replicaCapacity.Store(bytes)
 	b.setReportThreshold(b.limit.Load())
-	if b.ExceedsCopyRoom() {
+	if b.ExceedsReplicaCapacity() {
 		b.overLimit.Store(true)
 	}
 }
@@ -94,8 +94,8 @@ func (b *Budget) setReportThreshold(limit int64) {
 	b.reportThreshold.Store(limit >> 16)
 }
 
-// ExceedsCopyRoom reports whether the replicated tables exceed the capacity set by SetCopyRoom.
-func (b *Budget) ExceedsCopyRoom() bool { return b.exceedsReplicaCapacity(0) }
+// ExceedsReplicaCapacity reports whether the replicated tables exceed the capacity set by SetReplicaCapacity.
+func (b *Budget) ExceedsReplicaCapacity() bool { return b.exceedsReplicaCapacity(0) }
 
 func (b *Budget) exceedsReplicaCapacity(margin int64) bool {
 	room := b.replicaCapacity.Load()
@@ -104,14 +104,14 @@ func (b *Budget) exceedsReplicaCapacity(margin int64) bool {
 
 func (b *Budget) addReplicated(bytes int64) {
 	b.replicatedUsed.Add(bytes)
-	if b.ExceedsCopyRoom() && !b.overLimit.Load() {
+	if b.ExceedsReplicaCapacity() && !b.overLimit.Load() {
 		b.overLimit.Store(true)
 	}
 }
 
-// Room returns how many bytes of the limit are available to the replicated tables, or 0 if there is
+// ReplicatedCapacity returns how many bytes of the limit are available to the replicated tables, or 0 if there is
 // no limit. Other memory use reduces the result by at most half of the limit.
-func (b *Budget) Room() int64 {
+func (b *Budget) ReplicatedCapacity() int64 {
 	limit := b.limit.Load()
 	others := b.used.Load() - b.replicatedUsed.Load()
 	others -= others % max(slack(limit), 1) // round down, so that the result rarely changes
@@ -151,11 +151,11 @@ func (b *Budget) expireReplicas(now int64) {
 	}
 }
 
-// evictForReplica evicts one evictionStep towards the capacity set by SetCopyRoom, plus everything
+// evictForReplica evicts one evictionStep towards the capacity set by SetReplicaCapacity, plus everything
 // beyond the slack. The caller must hold b.mu.
 func (b *Budget) evictForReplica() {
 	more, end := true, b.used.Load()-evictionStep
-	for more && b.ExceedsCopyRoom() && (b.used.Load() >= end || b.exceedsReplicaCapacity(-slack(b.replicaCapacity.Load()))) {
+	for more && b.ExceedsReplicaCapacity() && (b.used.Load() >= end || b.exceedsReplicaCapacity(-slack(b.replicaCapacity.Load()))) {
 		more = b.evictOne(b.now(), replicatedCaches) || b.evictOne(b.now(), replicatedSessions)
 	}
 	b.noVictimForReplica.Store(!more)
@@ -166,7 +166,7 @@ func (t *Table) belongsTo(c evictionClass) bool {
 	if c != t.class && (c != t.class+replicatedCaches || t.replicationLog == nil) {
 		return false
 	}
-	return t.Decide(func() {})
+	return t.IfMayEvict(func() {})
 }
 
 // limitOf returns the limit that evictions from class c enforce: the replica capacity or the node's

@@ -24,7 +24,7 @@ const (
 	caches evictionClass = iota
 	sessions
 	// replicatedCaches and replicatedSessions contain only the tables with a Config.Order. They are
-	// used to enforce the capacity set by SetCopyRoom.
+	// used to enforce the capacity set by SetReplicaCapacity.
 	replicatedCaches
 	replicatedSessions
 	numClasses
@@ -174,7 +174,7 @@ func (b *Budget) evictOne(now int64, c evictionClass) bool {
 		}
 		victim := p.take()
 		var gone, evicted bool
-		victim.table.Decide(func() { gone, evicted = victim.table.evictCandidate(now, victim) })
+		victim.table.IfMayEvict(func() { gone, evicted = victim.table.evictCandidate(now, victim) })
 		if evicted {
 			b.evictions.Add(1)
 		}

@@ -300,7 +300,7 @@ func (t *Table) Store(rec Record, hash uint64, now int64) {
 
 func (t *Table) neverFits(size int64, attr *cache.Attributes) bool {
 	exceeds := t.maxObjects == 0 || (t.maxBytes > 0 && size > t.maxBytes)
-	return exceeds && t.Role() != Replica && t.mayDrop(attr) && t.Stored() == nil
+	return exceeds && t.Role() != Replica && t.mayDrop(attr) && t.TierPosition() == nil
 }
 
 // storeAt stores rec, which must fit in the table, and returns its entry and slot. e and slot are

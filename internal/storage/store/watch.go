@@ -160,9 +160,9 @@ func (ws *Watchers) Gone() (expired, evicted uint64) {
 	return ws.expired.Load(), ws.evicted.Load()
 }
 
-// Doubt sends a Missed event, which tells the watchers that what they know about the region may be
+// SendMissed sends a Missed event, which tells the watchers that what they know about the region may be
 // wrong.
-func (ws *Watchers) Doubt() { ws.Send(&cache.Event{Kind: cache.Missed}) }
+func (ws *Watchers) SendMissed() { ws.Send(&cache.Event{Kind: cache.Missed}) }
 
 // Notify sends the watchers an event about an element that is stored outside this package.
 func (ws *Watchers) Notify(e cache.Event) {

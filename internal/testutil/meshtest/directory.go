@@ -56,6 +56,6 @@ func (d *Directory) Left(id cache.NodeID)      { d.replace(id) }
 func (d *Directory) Ended(id cache.NodeID)     { d.replace(id) }
 func (d *Directory) Bind(string, cache.NodeID) {}
 func (d *Directory) Linked(cache.NodeID, bool) {}
-func (d *Directory) Again() string             { return "" }
+func (d *Directory) NextRedial() string        { return "" }
 func (d *Directory) Retract(cache.NodeID)      {}
 func (d *Directory) Unreachable(string, error) {}

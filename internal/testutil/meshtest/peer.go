@@ -178,7 +178,7 @@ func Fuzz(f *testing.F, register func(*Station), seeds ...[]byte) {
 			p.Write(stream)
 			synctest.Wait()
 			p.Close()
-			Until(t, time.Minute, "unlinked", s.MemberList().Lonely)
+			Until(t, time.Minute, "unlinked", s.MemberList().HasNoLinks)
 		})
 	})
 }

@@ -74,7 +74,7 @@ func New(t *testing.T, n *memnet.Net, host int, id cache.NodeID, edit ...func(*m
 func SmallLog(c *mesh.Config) { c.Log = changelog.New(c.Node, 64<<10) }
 
 func (s *Station) region(name string) (mesh.Region, bool) {
-	r := s.Held(name)
+	r := s.ExistingRegion(name)
 	return r, r != nil
 }
 

@@ -44,8 +44,8 @@ func (c *Client) Do(args [][]byte) string {
 	switch {
 	case cmd == nil:
 		c.Fail(&c.Out, command.Unknown(args))
-	case !cmd.Takes(len(args)):
-		c.Fail(&c.Out, cmd.Named(command.ErrArity))
+	case !cmd.AcceptsArgCount(len(args)):
+		c.Fail(&c.Out, cmd.WithCommandName(command.ErrArity))
 	default:
 		c.Session.ReadClock()
 		c.Run(cmd, &c.Out, args)

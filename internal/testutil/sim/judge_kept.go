@@ -56,7 +56,7 @@ func (s *survivalRun) observe() {
 	defer s.state.Unlock()
 	alive := s.whereLocked(func(h *site) bool { return h.life != nil && s.at(h.number) == h.life })
 	for _, h := range alive {
-		if v := h.life.order().View(); h.life.order().Acts() && v.Epoch() != h.epoch {
+		if v := h.life.order().View(); h.life.order().IsActivePrimary() && v.Epoch() != h.epoch {
 			h.epoch = v.Epoch()
 			s.excuseNewPrimary(h, v)
 			if !s.mayCauseSplitBrain() { // the views of a history that a backup has replaced may have larger numbers
@@ -83,10 +83,10 @@ func (s *survivalRun) observeHost(h *site) {
 		s.newest = v
 	}
 	h.id = o.Self()
-	if o.Reads.Current() {
+	if o.Reads.HasLease() {
 		h.holds, h.seen = s.now(), append(h.seen, s.now())
 	}
-	admitted := o.Reads.Current() || (s.p.isWitness(h.number) && o.Unready() == "")
+	admitted := o.Reads.HasLease() || (s.p.isWitness(h.number) && o.Unready() == "")
 	if admitted {
 		h.moved, h.lacking, h.old, h.unaware = false, false, false, false
 	}
@@ -193,7 +193,7 @@ func (s *survivalRun) noteEnd(h *site, how string) {
 // cut may then take no acknowledged write from its files.
 func (l *life) mustSyncBeforeAck() bool {
 	v := l.order().View()
-	if !l.order().Acts() || len(v.Hosts) == 1 {
+	if !l.order().IsActivePrimary() || len(v.Hosts) == 1 {
 		return false
 	}
 	return !slices.ContainsFunc(v.Hosts, func(h view.Host) bool { return h.ID != v.Primary && h.Current && h.Votes })

@@ -184,8 +184,8 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	o.reply, o.err = do()
 	successor, _ := a.life.primary()
 	o.deposed = (led || o.kind == read) && successor != primary
-	o.unwitnessed = viewBefore != nil && !viewBefore.IsCurrent(successor)
-	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().Acts()
+	o.unwitnessed = viewBefore != nil && !viewBefore.IsInSync(successor)
+	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().IsActivePrimary()
 	if o.ended-o.began > o.waits+200*time.Millisecond { // the end of a pause is worth a closer look
 		c.excite()
 	}

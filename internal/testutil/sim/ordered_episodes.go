@@ -214,7 +214,7 @@ func (c *cluster) degraded() string {
 		if err := l.node.Ready(); err != nil {
 			return fmt.Sprint(l, " is ", err)
 		}
-		if !l.order().Reads.Current() {
+		if !l.order().Reads.HasLease() {
 			return fmt.Sprint(l, " is not current")
 		}
 		if l.order().Reads.Uncommitted("idle") != 0 { // its files may have had unanswered writes of any key
@@ -264,7 +264,7 @@ func (c *cluster) copies() []*life {
 }
 
 // isPrimary reports whether a node has that role and a lease.
-func (l *life) isPrimary() bool { return l.order().Acts() && l.order().Reads.Current() }
+func (l *life) isPrimary() bool { return l.order().IsActivePrimary() && l.order().Reads.HasLease() }
 
 func (p *Plan) does(verb string) bool { return p.count(verb) > 0 }
 

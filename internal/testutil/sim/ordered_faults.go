@@ -54,7 +54,9 @@ func (c *cluster) endOrdered() {
 // playing returns the node that has a role, and the others in an order drawn from the step. It waits
 // briefly for a primary, and returns nil if there is none. A witness counts as a follower.
 func (c *cluster) playing(s Step) (chosen *life, others []*life) {
-	plays := func(l *life) bool { return !l.leaving.Load() && l.order().Acts() == (s.Args[0] == "primary") }
+	plays := func(l *life) bool {
+		return !l.leaving.Load() && l.order().IsActivePrimary() == (s.Args[0] == "primary")
+	}
 	for range 500 {
 		all := c.fullNodes()
 		first := int(s.At) % max(1, len(all))
@@ -133,7 +135,7 @@ func (c *cluster) canBear(verb string) bool {
 
 // losers returns the nodes that need not serve while some are cut off from the others.
 func losers(side, others []*life) []*life {
-	if len(side) == len(others) && side[0].order().Acts() {
+	if len(side) == len(others) && side[0].order().IsActivePrimary() {
 		return others
 	}
 	return side
@@ -167,7 +169,7 @@ func (c *cluster) along(l *life, others []*life, ways string, do func(from, to *
 
 func (c *cluster) lag(l *life, others []*life, s Step) {
 	sick := losers([]*life{l}, others)
-	if l.order().Acts() && len(others) > 1 { // it may keep the role or lose it
+	if l.order().IsActivePrimary() && len(others) > 1 { // it may keep the role or lose it
 		sick = append(sick, others...)
 	}
 	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
@@ -227,10 +229,10 @@ const linkMemory = 10 * time.Second
 // cutFromPrimary returns the node that loses its primary with one link, if there is one. A primary that has just had
 // trouble with another link too may be taken for the faulty host, and hand over.
 func (c *cluster) cutFromPrimary(a, b *life) []*life {
-	if b.order().Acts() {
+	if b.order().IsActivePrimary() {
 		a, b = b, a
 	}
-	if !a.order().Acts() {
+	if !a.order().IsActivePrimary() {
 		return nil
 	}
 	for _, third := range c.fullNodes() {
@@ -324,7 +326,7 @@ func (c *cluster) throttle(l *life, others []*life, period, lasts time.Duration)
 func (c *cluster) failover(l *life) {
 	defer c.begin(trouble{pause: pauseForExit})()
 	var to string
-	if !l.order().Acts() && !c.p.isWitness(l.host) {
+	if !l.order().IsActivePrimary() && !c.p.isWitness(l.host) {
 		to = fmt.Sprint("h", l.host)
 	}
 	whole, before := c.degraded() == "" && len(c.copies()) > 1, l.order().View().Epoch()

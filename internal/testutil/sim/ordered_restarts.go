@@ -34,7 +34,7 @@ func pauseFor(how string) time.Duration {
 // ending returns the trouble of a node's end. Without proof of it, the follower of two hosts waits.
 func (c *cluster) ending(l *life, others []*life, how string) trouble {
 	t := trouble{pause: pauseFor(how), ends: true}
-	if t.pause == pauseForSilence && len(others) == 1 && l.order().Acts() {
+	if t.pause == pauseForSilence && len(others) == 1 && l.order().IsActivePrimary() {
 		t.sick, t.until = others, c.now()+c.p.takeoverAfter()
 	}
 	return t
@@ -75,7 +75,7 @@ func (c *cluster) noteCrash() (first bool) {
 
 // otherCurrent returns the other copies that have a lease, and therefore all answered writes.
 func (c *cluster) otherCurrent(l *life) []*life {
-	return slices.DeleteFunc(c.copies(), func(o *life) bool { return o == l || !o.order().Reads.Current() })
+	return slices.DeleteFunc(c.copies(), func(o *life) bool { return o == l || !o.order().Reads.HasLease() })
 }
 
 func (c *cluster) failPower(l *life) {
@@ -176,7 +176,7 @@ func (c *cluster) dwindle(how string) {
 	for lives := c.shuffled(); len(lives) > c.p.fewestServing(how); lives = c.shuffled() {
 		l := lives[0]
 		isLastCopy := slices.Equal(c.copies(), lives[:1])
-		hasDecidingVote := len(lives) == 2 && l.order().Acts()
+		hasDecidingVote := len(lives) == 2 && l.order().IsActivePrimary()
 		if isLastCopy || (hasDecidingVote && how == "silence") {
 			l = lives[1]
 		}

@@ -35,7 +35,7 @@ func (l *life) primary() (process cache.NodeID, leads bool) {
 	if o == nil {
 		return 0, false
 	}
-	return o.View().Epoch().Process, o.Acts()
+	return o.View().Epoch().Process, o.IsActivePrimary()
 }
 
 // view returns nil for a node without ordered regions.

@@ -141,7 +141,7 @@ func (s *survivalRun) named(word string) []*site {
 	i := countOf(word)
 	switch word {
 	case "primary":
-		i = slices.IndexFunc(hosts, func(h *site) bool { return h.life.order().Acts() })
+		i = slices.IndexFunc(hosts, func(h *site) bool { return h.life.order().IsActivePrimary() })
 	case "lossy":
 		i = slices.IndexFunc(hosts, (*site).hasBadLinks)
 	}

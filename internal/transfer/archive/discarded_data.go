@@ -48,7 +48,7 @@ func (a *Archive) asidePoints() (points []Point) {
 	for _, name := range names {
 		reason, rest, _ := strings.Cut(name, "-")
 		switch at, err := time.Parse(timeLayout, rest); {
-		case Kind(reason).IsSetAside() && err == nil:
+		case Kind(reason).IsDataDirectory() && err == nil:
 			points = append(points, a.directoryPoint(Kind(reason), at, filepath.Join(a.c.DataDir, name)))
 		case partitionFile.MatchString(name):
 			points = append(points, a.partitionPoint(name))
@@ -83,7 +83,7 @@ func (a *Archive) partitionPoint(name string) Point {
 // for a host that joins. Such points are not listed.
 func isUnwritten(p Point) bool {
 	const largest = 256 << 10
-	if !p.Kind.IsSetAside() || p.Bytes > largest {
+	if !p.Kind.IsDataDirectory() || p.Bytes > largest {
 		return false
 	}
 	written := false

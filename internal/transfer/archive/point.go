@@ -31,9 +31,9 @@ const (
 	Unused        Kind = "unused"
 )
 
-// IsSetAside reports whether a restore point of this kind is a whole data directory that was moved
+// IsDataDirectory reports whether a restore point of this kind is a whole data directory that was moved
 // away.
-func (k Kind) IsSetAside() bool {
+func (k Kind) IsDataDirectory() bool {
 	return slices.Contains([]Kind{BeforeJoin, Outdated, Damaged, Unused}, k)
 }
 
@@ -129,7 +129,7 @@ func (a *Archive) delete(p *Point) error {
 	switch {
 	case p.Kind == Flush:
 		return a.c.Flushes.Delete(p.Name)
-	case p.Kind.IsSetAside():
+	case p.Kind.IsDataDirectory():
 		return vfs.RemoveAll(p.fs, p.Dir)
 	}
 	return p.removeFile()

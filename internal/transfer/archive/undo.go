@@ -99,7 +99,7 @@ func (a *Archive) UndoShortage(written, growth int64) int64 {
 			free += p.Bytes
 		}
 	}
-	return max(written+retention.LeastReserve(max(a.c.Bytes()+growth, 0))-free, 0)
+	return max(written+retention.MinReserve(max(a.c.Bytes()+growth, 0))-free, 0)
 }
 
 // CanUndo prunes the undo points, and reports whether the named one has been kept. Call it after a
@@ -131,13 +131,13 @@ func (a *Archive) pruneUndo() {
 		free += p.Bytes
 	}
 	data := a.c.Bytes()
-	room := min(retention.Room(free, data), a.leftByFlushes())
+	room := min(retention.AllowedSpace(free, data), a.leftByFlushes())
 	for i, p := range rankUndo(points) {
 		expired := i >= maxUndo || !a.c.Now().Before(p.Expires)
 		limit := room
 		// A recent restore may use more of the disk, down to the minimum reserve.
 		if i == 0 && p.Kind == BeforeRestore && a.c.Now().Sub(p.Time) < minUndoRetention {
-			limit = free - retention.LeastReserve(data)
+			limit = free - retention.MinReserve(data)
 		}
 		if !expired && p.Bytes <= limit {
 			room -= p.Bytes

@@ -103,7 +103,7 @@ func (s *Snapshot) take(ctx context.Context, source Source) error {
 		if err := s.catchUp(); err != nil {
 			return err
 		}
-		s.space.Still(func() {
+		s.space.WithCommandLock(func() {
 			s.space.OpenUsed()
 			complete = len(s.parts) == len(s.space.Regions())
 			if complete {

@@ -18,14 +18,14 @@ type Plan struct {
 	Largest int64           // memory of the largest element, in bytes
 }
 
-// A RoomError reports that the data of an import exceeds a limit, and what the operator can do
+// A CapacityError reports that the data of an import exceeds a limit, and what the operator can do
 // about it.
-type RoomError struct{ Text, Remedy string }
+type CapacityError struct{ Text, Remedy string }
 
-func (e *RoomError) Error() string { return e.Text }
+func (e *CapacityError) Error() string { return e.Text }
 
 func capacityError(remedy, format string, args ...any) error {
-	return &RoomError{fmt.Sprintf(format, args...), remedy}
+	return &CapacityError{fmt.Sprintf(format, args...), remedy}
 }
 
 func mebibytes(n int64) float64 { return float64(n) / (1 << 20) }
@@ -33,7 +33,7 @@ func mebibytes(n int64) float64 { return float64(n) / (1 << 20) }
 // Regions returns the sorted names of the regions that the plan writes to.
 func (p *Plan) Regions() []string { return slices.Sorted(maps.Keys(p.Growth)) }
 
-// Check returns a RoomError unless the plan fits every node.
+// Check returns a CapacityError unless the plan fits every node.
 func (p *Plan) Check(reports []Report) error {
 	for i := range reports {
 		for _, region := range p.Regions() {
@@ -66,7 +66,7 @@ func (p *Plan) Markable(reports []Report) []string {
 	})
 }
 
-// checkBounds returns a RoomError if growth would take a region over its MaxObjects or MaxBytes on
+// checkBounds returns a CapacityError if growth would take a region over its MaxObjects or MaxBytes on
 // one node.
 func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
 	u, stores := r.Regions[region]
@@ -99,7 +99,7 @@ func (p *Plan) countedAfter(region string, u Usage) (counted int64, replaced boo
 	return u.Bytes + growth.Bytes + (u.Keys+growth.Keys)*u.KeyOverhead, u.Keys == 0
 }
 
-// checkOwnLimit returns a RoomError if the import would make a database evict keys because of its
+// checkOwnLimit returns a CapacityError if the import would make a database evict keys because of its
 // own limit (maxmemory-dbN).
 func (p *Plan) checkOwnLimit(r *Report, region string) error {
 	u := r.Regions[region]
@@ -169,7 +169,7 @@ func (p *Plan) checkMemory(r *Report) error {
 }
 
 // Verify compares reports taken during an import with the reports from before it. It returns a
-// RoomError if a node has unexpectedly run out of memory or evicted keys, for example because its
+// CapacityError if a node has unexpectedly run out of memory or evicted keys, for example because its
 // limit was lowered or another region grew.
 func (p *Plan) Verify(before, now []Report) error {
 	for _, r := range now {
@@ -185,7 +185,7 @@ func (p *Plan) Verify(before, now []Report) error {
 
 const raiseLimitsRemedy = "raise its limits, or --maxmemory"
 
-// Evictions returns a RoomError if any region has evicted keys between two rounds of reports.
+// Evictions returns a CapacityError if any region has evicted keys between two rounds of reports.
 func Evictions(before, now []Report) error {
 	return findEvictions(before, now, func(string, Usage, Usage) bool { return false })
 }

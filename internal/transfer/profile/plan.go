@@ -152,7 +152,7 @@ func (p *Plan) compareLogins(there, here *acl.User, passwordIsOwn bool) (rules [
 		difference = fmt.Sprintf("user %s has another password in the source", there.Name)
 	}
 	switch {
-	case there.Open():
+	case there.NeedsNoPassword():
 		p.differs("%s; that stays, so give the applications a password of this cluster", difference)
 	case here.Name == acl.Default && len(here.Passwords) > 0 && passwordIsOwn:
 		p.differs("%s; the password here stays, because this host's flags or files set it", difference)
@@ -165,7 +165,7 @@ func (p *Plan) compareLogins(there, here *acl.User, passwordIsOwn bool) (rules [
 
 func loginText(u *acl.User) string {
 	switch {
-	case u.Open():
+	case u.NeedsNoPassword():
 		return "needs no password"
 	case u.On && len(u.Passwords) > 0:
 		return "has a password"

@@ -132,7 +132,7 @@ func (j *Job) Run(ctx context.Context, file io.ReaderAt) {
 		if err != nil {
 			s.Error = err.Error()
 		}
-		if full, ok := errors.AsType[*bulk.RoomError](err); ok {
+		if full, ok := errors.AsType[*bulk.CapacityError](err); ok {
 			s.Remedy = full.Remedy
 		}
 	})
@@ -219,8 +219,8 @@ func (j *Job) awaitOtherImport(ctx context.Context) {
 }
 
 // NotEmpty returns the error for an import into a region that already has keys.
-func NotEmpty(region string, keys int64) *bulk.RoomError {
-	return &bulk.RoomError{Text: fmt.Sprintf("%s is not empty; it has keys: %d", textfmt.Region(region), keys),
+func NotEmpty(region string, keys int64) *bulk.CapacityError {
+	return &bulk.CapacityError{Text: fmt.Sprintf("%s is not empty; it has keys: %d", textfmt.Region(region), keys),
 		Remedy: "add --merge to keep those that the source lacks, or --flush to clear all databases first"}
 }
 

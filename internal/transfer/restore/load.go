@@ -46,7 +46,7 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) er
 	// Only a database without a tier can take a key in parts.
 	whole := func(e *rdb.Entry) bool {
 		key, err := j.config.Space.Resolve(e.Database, e.Key)
-		return err == nil && !key.Region.Sequential()
+		return err == nil && !key.Region.HasAllKeysInEngine()
 	}
 	var r fileRecord
 	var failure error
@@ -122,15 +122,15 @@ func (r *fileRecord) resolve(space *keyspace.Keyspace) (lives bool, err error) {
 	}
 	r.region = key.Region
 	r.put = bulk.Put{Region: key.Region.Name(), Key: key.Name, Expires: e.Expires}
-	if e.Later || e.More || (e.Size(0) > rdb.PartSize && r.region.Sequential()) {
+	if e.Later || e.More || (e.Size(0) > rdb.PartSize && r.region.HasAllKeysInEngine()) {
 		return true, r.resolvePart()
 	}
-	r.put.Value, lives, err = command.Import(&e.Value, key.Region.Present())
+	r.put.Value, lives, err = command.Import(&e.Value, key.Region.AtCurrentTime())
 	return lives, err
 }
 
 func (r *fileRecord) resolvePart() error {
-	e, region := &r.entry, r.region.Present()
+	e, region := &r.entry, r.region.AtCurrentTime()
 	if !e.Later {
 		r.next = bulk.Part{Length: e.Length, Ahead: region.Ahead(), Creates: true, Measured: new(cache.Value)}
 	}

@@ -82,7 +82,7 @@ func (j *Job) checkUndo() error {
 	if lacking == 0 || present == 0 {
 		return nil
 	}
-	return &bulk.RoomError{Text: fmt.Sprintf("the restore could not be undone: the disk lacks %d MiB to keep the present keys", lacking>>20+1),
+	return &bulk.CapacityError{Text: fmt.Sprintf("the restore could not be undone: the disk lacks %d MiB to keep the present keys", lacking>>20+1),
 		Remedy: "make room, or restore on another host; to give up the present keys, add --force"}
 }
 

@@ -149,7 +149,7 @@ func freePorts(n int) (ports []int, err error) {
 // awaitComplete waits until all members are linked and ready. It fails early if a process exits.
 func (b *cluster) awaitComplete(ctx context.Context) error {
 	var r *inspect.Report
-	t, ok := loopback.Until(ctx, setupTimeout, 5*time.Millisecond, func() bool {
+	t, ok := loopback.PollUntil(ctx, setupTimeout, 5*time.Millisecond, func() bool {
 		r = inspect.Survey(ctx, b.members, len(b.members))
 		return r.Complete && r.AllReady() && len(r.Services) == len(b.members) || b.describeExited() != ""
 	})
@@ -160,7 +160,7 @@ func (b *cluster) awaitComplete(ctx context.Context) error {
 		return &console.Problem{Saw: gone, Do: "run lateral run with its cache.ccf for details; lateral doctor checks this machine"}
 	}
 	if !ok {
-		return &console.Problem{Saw: fmt.Sprintf("the cluster was not complete after %s: %s", loopback.Round(t), r.Summary()), Do: "lateral doctor checks this machine"}
+		return &console.Problem{Saw: fmt.Sprintf("the cluster was not complete after %s: %s", loopback.FormatDuration(t), r.Summary()), Do: "lateral doctor checks this machine"}
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func (b *measurement) throughput(ctx context.Context) error {
 		})
 	}
 	sleep.Every(end, progressInterval, func() {
-		b.showProgress("throughput: %d puts in %s of %s", puts.Load(), loopback.Round(time.Since(began)), b.Duration)
+		b.showProgress("throughput: %d puts in %s of %s", puts.Load(), loopback.FormatDuration(time.Since(began)), b.Duration)
 	})
 	wg.Wait()
 	final = slices.DeleteFunc(final, func(p lastPut) bool { return p.key == "" }) // drop writers that made no put

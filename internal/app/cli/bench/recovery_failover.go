@@ -38,9 +38,9 @@ func (b *measurement) recovery(ctx context.Context) error {
 	b.showProgress("recovery: %s is killed", victim.Name())
 	victim.Kill()
 	began := time.Now()
-	_, ok := loopback.Until(ctx, loopback.FormTimeout, time.Millisecond, func() bool { return !linkedTo(ctx, writer, victim.Service) })
+	_, ok := loopback.PollUntil(ctx, loopback.FormTimeout, time.Millisecond, func() bool { return !linkedTo(ctx, writer, victim.Service) })
 	if !ok {
-		return errors.Join(ctx.Err(), fmt.Errorf("%s still has a link with %s, which was killed %s ago", writer.Service, victim.Service, loopback.Round(time.Since(began))))
+		return errors.Join(ctx.Err(), fmt.Errorf("%s still has a link with %s, which was killed %s ago", writer.Service, victim.Service, loopback.FormatDuration(time.Since(began))))
 	}
 	run.Noticed = time.Since(began).Seconds()
 	// Keep writing while the service is down, so that it also has missed writes to fetch.
@@ -58,7 +58,7 @@ func (b *measurement) recovery(ctx context.Context) error {
 		return err
 	}
 	run.Complete = time.Since(began).Seconds()
-	whole, _ := loopback.Until(ctx, setupTimeout, time.Millisecond, func() bool { return c.digest(ctx, peer) == c.digest(ctx, writer) })
+	whole, _ := loopback.PollUntil(ctx, setupTimeout, time.Millisecond, func() bool { return c.digest(ctx, peer) == c.digest(ctx, writer) })
 	// Equal digests are only the services' own claim. Also read every element, as a client would.
 	for i := range run.Elements {
 		ok, err := c.arrived(ctx, peer, c.key("r", i), padded(strconv.Itoa(i), b.Size))

@@ -80,12 +80,12 @@ func (d *demo) formMesh(ctx context.Context) step {
 		if !d.quiet {
 			inspect.Print(d.s.Out, r)
 		}
-		return failed(name, "after %s: %s, where %d links are expected%s", loopback.Round(t), r.Summary(), allLinks, d.describeExited())
+		return failed(name, "after %s: %s, where %d links are expected%s", loopback.FormatDuration(t), r.Summary(), allLinks, d.describeExited())
 	}
 	// Nodes that start together spend a second looking for an older node. Wait for that before the
 	// next step.
 	d.awaitReady(ctx)
-	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links, %d nodes, after %s", r.Present, r.Expected, r.Nodes, loopback.Round(t))}
+	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links, %d nodes, after %s", r.Present, r.Expected, r.Nodes, loopback.FormatDuration(t))}
 }
 
 // awaitComplete waits until the mesh has all links.
@@ -104,7 +104,7 @@ func (d *demo) linked(r *inspect.Report) bool {
 
 // await polls the mesh until reached accepts the report. It fails immediately if a node has exited.
 func (d *demo) await(ctx context.Context, reached func(*inspect.Report) bool) (r *inspect.Report, t time.Duration, ok bool) {
-	t, ok = loopback.Until(ctx, loopback.FormTimeout, 10*time.Millisecond, func() bool {
+	t, ok = loopback.PollUntil(ctx, loopback.FormTimeout, 10*time.Millisecond, func() bool {
 		r = d.Report(ctx)
 		return d.describeExited() != "" || reached(r)
 	})
@@ -141,7 +141,7 @@ func (d *demo) update(ctx context.Context) step {
 		return failed(name, "%v", err)
 	}
 	var late []string
-	t, ok := loopback.Until(ctx, loopback.ReachTimeout, time.Millisecond, func() bool {
+	t, ok := loopback.PollUntil(ctx, loopback.ReachTimeout, time.Millisecond, func() bool {
 		late = nil
 		for _, p := range d.Procs {
 			if p != writer && !p.Holds(ctx, region, key, "") {
@@ -151,9 +151,9 @@ func (d *demo) update(ctx context.Context) step {
 		return len(late) == 0
 	})
 	if !ok || !writer.Holds(ctx, region, key, "v2") {
-		return failed(name, "after %s these still hold v1: %s", loopback.Round(t), strings.Join(late, ", "))
+		return failed(name, "after %s these still hold v1: %s", loopback.FormatDuration(t), strings.Join(late, ", "))
 	}
-	return step{name, true, t.Seconds(), fmt.Sprintf("%s holds v2, three nodes dropped v1 in %s", writer.Name(), loopback.Round(t))}
+	return step{name, true, t.Seconds(), fmt.Sprintf("%s holds v2, three nodes dropped v1 in %s", writer.Name(), loopback.FormatDuration(t))}
 }
 
 const sessions, sessionKey, signOn = "SessionCache", "4c1f09", "anna at oxgw01"
@@ -169,11 +169,11 @@ func (d *demo) checkReplication(ctx context.Context, name string, from, to *loop
 	if _, err := from.Do(ctx, cache.Command{Op: cache.Put, Region: sessions, Key: key, Value: cache.Value{Bytes: value}}); err != nil {
 		return failed(name, "%v", err)
 	}
-	t, ok := loopback.Until(ctx, loopback.ReachTimeout, time.Millisecond, func() bool { return to.Holds(ctx, sessions, key, value) })
+	t, ok := loopback.PollUntil(ctx, loopback.ReachTimeout, time.Millisecond, func() bool { return to.Holds(ctx, sessions, key, value) })
 	if !ok {
-		return failed(name, "after %s %s has no session %s", loopback.Round(t), to.Name(), key)
+		return failed(name, "after %s %s has no session %s", loopback.FormatDuration(t), to.Name(), key)
 	}
-	return step{name, true, t.Seconds(), fmt.Sprintf("%s has %q after %s", to.Name(), value, loopback.Round(t))}
+	return step{name, true, t.Seconds(), fmt.Sprintf("%s has %q after %s", to.Name(), value, loopback.FormatDuration(t))}
 }
 
 const awayKey = "77ab12"
@@ -185,7 +185,7 @@ func (d *demo) kill(ctx context.Context) step {
 	victim := d.Procs[2]
 	victim.Kill()
 	var r *inspect.Report
-	t, ok := loopback.Until(ctx, loopback.FormTimeout, 5*time.Millisecond, func() bool {
+	t, ok := loopback.PollUntil(ctx, loopback.FormTimeout, 5*time.Millisecond, func() bool {
 		r = d.Report(ctx)
 		return !r.Complete && r.Expected == allLinks && len(r.Missing) == 4
 	})
@@ -196,7 +196,7 @@ func (d *demo) kill(ctx context.Context) step {
 		ok = ok && m.Reason != ""
 	}
 	if !ok {
-		return failed(name, "after %s: %s, %d missing, where 4 are expected with reasons", loopback.Round(t), r.Summary(), len(r.Missing))
+		return failed(name, "after %s: %s, %d missing, where 4 are expected with reasons", loopback.FormatDuration(t), r.Summary(), len(r.Missing))
 	}
 	// The other nodes keep serving. Write a session that the killed node must fetch when it
 	// returns.
@@ -204,7 +204,7 @@ func (d *demo) kill(ctx context.Context) step {
 		return failed(name, "put while it is away: %v", err)
 	}
 	return step{name, true, t.Seconds(), fmt.Sprintf("%d of %d links left without %s, after %s",
-		r.Present, r.Expected, victim.Name(), loopback.Round(t))}
+		r.Present, r.Expected, victim.Name(), loopback.FormatDuration(t))}
 }
 
 // restartKilled is the step that restarts the killed node, and checks that the mesh becomes
@@ -217,14 +217,14 @@ func (d *demo) restartKilled(ctx context.Context) step {
 	}
 	r, t, ok := d.awaitComplete(ctx)
 	if !ok {
-		return failed(name, "after %s: %s%s", loopback.Round(t), r.Summary(), d.describeExited())
+		return failed(name, "after %s: %s%s", loopback.FormatDuration(t), r.Summary(), d.describeExited())
 	}
-	more, ok := loopback.Until(ctx, loopback.ReachTimeout, time.Millisecond, func() bool {
+	more, ok := loopback.PollUntil(ctx, loopback.ReachTimeout, time.Millisecond, func() bool {
 		return p.Holds(ctx, sessions, sessionKey, signOn) && p.Holds(ctx, sessions, awayKey, "bert")
 	})
 	if !ok {
-		return failed(name, "the mesh is complete, but after %s more the sessions are not back", loopback.Round(more))
+		return failed(name, "the mesh is complete, but after %s more the sessions are not back", loopback.FormatDuration(more))
 	}
 	return step{name, true, (t + more).Seconds(), fmt.Sprintf("%d of %d links, and every session, after %s",
-		r.Present, r.Expected, loopback.Round(t+more))}
+		r.Present, r.Expected, loopback.FormatDuration(t+more))}
 }

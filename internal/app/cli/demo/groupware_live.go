@@ -212,7 +212,7 @@ func (l *liveDemo) restart(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return nil
 	case !ok:
-		l.say("%s after %s: %s%s\n", l.mark(false), loopback.Round(took), r.Summary(), l.describeExited())
+		l.say("%s after %s: %s%s\n", l.mark(false), loopback.FormatDuration(took), r.Summary(), l.describeExited())
 		return nil
 	}
 	l.say("%s back after %s: %d of %d links, %d nodes; redis-cli -p %d GET meanwhile\n",

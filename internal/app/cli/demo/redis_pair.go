@@ -60,9 +60,9 @@ func timed(name string, act action) func(context.Context) step {
 		saw, err := act(ctx)
 		took := time.Since(began)
 		if err != nil {
-			return failed(name, "after %s: %v", loopback.Round(took), err)
+			return failed(name, "after %s: %v", loopback.FormatDuration(took), err)
 		}
-		return step{name, true, took.Seconds(), saw + ", after " + loopback.Round(took)}
+		return step{name, true, took.Seconds(), saw + ", after " + loopback.FormatDuration(took)}
 	}
 }
 
@@ -107,7 +107,7 @@ func (p *redisPair) restoreAndWait(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	loopback.Until(ctx, loopback.FormTimeout, 50*time.Millisecond, func() bool {
+	loopback.PollUntil(ctx, loopback.FormTimeout, 50*time.Millisecond, func() bool {
 		err = errors.Join(p.checkReady(ctx, 0), p.checkReady(ctx, 1))
 		return err == nil || p.describeExited() != ""
 	})
@@ -163,7 +163,7 @@ func (p *redisPair) pullCable(ctx context.Context) (string, error) {
 		return "", err
 	}
 	other := 1 - p.primary
-	_, waits := loopback.Until(ctx, loopback.FormTimeout, 50*time.Millisecond, func() bool {
+	_, waits := loopback.PollUntil(ctx, loopback.FormTimeout, 50*time.Millisecond, func() bool {
 		_, own, err := p.status(ctx, other)
 		return err == nil && own.State != "ready"
 	})

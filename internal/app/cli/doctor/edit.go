@@ -58,7 +58,7 @@ func commentOut(a ccf.Auxiliary, attribute string) string {
 	if key == "" {
 		return ""
 	}
-	return fmt.Sprintf("sed -i 's/%s/#&/' %s", keyPattern(key), textfmt.Quoted(p.File))
+	return fmt.Sprintf("sed -i 's/%s/#&/' %s", keyPattern(key), textfmt.ShellQuote(p.File))
 }
 
 // setValue returns a command that sets an attribute of an endpoint. The command changes the
@@ -73,7 +73,7 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 		if key == "" {
 			return ""
 		}
-		return fmt.Sprintf("sed -i 's/%s.*/%s=%s/' %s", keyPattern(key), key, value, textfmt.Quoted(p.File))
+		return fmt.Sprintf("sed -i 's/%s.*/%s=%s/' %s", keyPattern(key), key, value, textfmt.ShellQuote(p.File))
 	}
 	for _, beside := range []string{"TcpListenerPort", "UdpDiscoveryPort", "UdpDiscoveryAddr"} {
 		p, ok := a.Lateral.Where[beside]
@@ -81,7 +81,7 @@ func setValue(a ccf.Auxiliary, attribute, value string) string {
 			continue
 		}
 		if key := keyAt(p, beside); key != "" {
-			return fmt.Sprintf("sed -i '/%s/a %s%s=%s' %s", keyPattern(key), strings.TrimSuffix(key, beside), attribute, value, textfmt.Quoted(p.File))
+			return fmt.Sprintf("sed -i '/%s/a %s%s=%s' %s", keyPattern(key), strings.TrimSuffix(key, beside), attribute, value, textfmt.ShellQuote(p.File))
 		}
 	}
 	return ""
@@ -125,8 +125,8 @@ func setBelow(declared string, where ccf.Pos, setting, value string) string {
 	key := declared + "." + setting
 	for line := range strings.Lines(string(b)) {
 		if k, _, eq := strings.Cut(line, "="); eq && strings.TrimSpace(k) == key {
-			return fmt.Sprintf("sed -i 's/%s.*/%s=%s/' %s", keyPattern(key), key, value, textfmt.Quoted(where.File))
+			return fmt.Sprintf("sed -i 's/%s.*/%s=%s/' %s", keyPattern(key), key, value, textfmt.ShellQuote(where.File))
 		}
 	}
-	return fmt.Sprintf("sed -i '/%s/a %s=%s' %s", keyPattern(declared), key, value, textfmt.Quoted(where.File))
+	return fmt.Sprintf("sed -i '/%s/a %s=%s' %s", keyPattern(declared), key, value, textfmt.ShellQuote(where.File))
 }

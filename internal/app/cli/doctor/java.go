@@ -139,7 +139,7 @@ func listenForJava(ctx context.Context, services []ccf.Service) ([]doctor.JavaNo
 		if err != nil {
 			continue // the check of the files reports this error
 		}
-		d, err := discover(ctx, g, l, discovery.Config{Observe: true, Also: javaDiscoveryRequest(a, &ser), Alien: func(from beacon.Source, b []byte) {
+		d, err := discover(ctx, g, l, discovery.Config{Observe: true, JCSMessages: javaDiscoveryRequest(a, &ser), Alien: func(from beacon.Source, b []byte) {
 			mu.Lock()
 			defer mu.Unlock()
 			recordJavaAnnouncement(found, l.Group(), from, b, &ser)

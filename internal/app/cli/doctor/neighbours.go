@@ -207,7 +207,7 @@ func (x *listener) neighbours(self string, services []ccf.Service) (out []doctor
 		}
 		out = append(out, n)
 	}
-	for addr, cluster := range x.Foreigners() {
+	for addr, cluster := range x.OtherClusters() {
 		out = append(out, doctor.Neighbour{Group: group, HeardFrom: addr.Unmap(), Cluster: cluster, Join: joinClusterCommand(services, group, cluster)})
 	}
 	x.refused.mu.Lock()

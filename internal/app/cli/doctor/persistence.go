@@ -52,14 +52,14 @@ func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 && runtime.GOOS != "windows" {
 		out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s has the mode %04o", service, p.Dir, mode),
-			Why: "other users may be able to read or replace the data, sessions too", Run: []string{"chmod 700 " + textfmt.Quoted(p.Dir)},
+			Why: "other users may be able to read or replace the data, sessions too", Run: []string{"chmod 700 " + textfmt.ShellQuote(p.Dir)},
 			Do: "find out what has changed the mode; the service resets it at each start"})
 	}
 	need := 2*p.Bytes + logHeadroom
 	if free, known := freeBytes(p.Dir); known && free < uint64(need) {
 		out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s has %s free", service, p.Dir, console.Bytes(int64(free))),
 			Why: fmt.Sprintf("the log and the next snapshot may need %s; on a full disk changes stay in memory only", console.Bytes(need)),
-			Do:  "see what fills the file system: df -h " + textfmt.Quoted(p.Dir) + "\nor choose another with --state-dir"})
+			Do:  "see what fills the file system: df -h " + textfmt.ShellQuote(p.Dir) + "\nor choose another with --state-dir"})
 	}
 	return out
 }

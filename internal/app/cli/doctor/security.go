@@ -32,7 +32,7 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 				out = append(out, startFindings(v.Secrets)...)
 				continue
 			}
-			for _, a := range ccffiles.Linking(v.Config) {
+			for _, a := range ccffiles.LinkingEndpoints(v.Config) {
 				f := checkEndpoint(a, fileUser(v, running))
 				if f == nil {
 					proven++
@@ -72,7 +72,7 @@ func filesAllowUnauthenticated(services []ccf.Service, service, endpoint string)
 // users can access it. It offers no chown, because the correct owner is not known here.
 func makePrivate(path string, err error) []string {
 	if st, statErr := os.Stat(path); statErr == nil && errors.Is(err, secret.ErrLoose) && st.Mode().Perm()&0o077 != 0 {
-		return []string{"chmod 600 " + textfmt.Quoted(path)}
+		return []string{"chmod 600 " + textfmt.ShellQuote(path)}
 	}
 	return nil
 }

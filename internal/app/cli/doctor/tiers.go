@@ -56,13 +56,13 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 	if known && d.MaxBytes > 0 && free < uint64(3*d.MaxBytes) {
 		f := doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s free", what, console.Bytes(int64(free))),
 			Why: fmt.Sprintf("a region may take %s there (three times MaxDiskBytes); on a full disk its file is discarded repeatedly", console.Bytes(3*d.MaxBytes)),
-			Do:  "see what fills it: du -xah " + textfmt.Quoted(dir) + " | sort -h | tail\nor set MaxDiskBytes to at most a third of the free space"}
+			Do:  "see what fills it: du -xah " + textfmt.ShellQuote(dir) + " | sort -h | tail\nor set MaxDiskBytes to at most a third of the free space"}
 		// Suggest a quarter of the free space. A region may take three times its limit, which still
 		// leaves a quarter free.
 		if fits := free / 4 >> 20; fits > 0 {
 			if c := setBelow("jcs.auxiliary."+a.Name, a.Where, "attributes.MaxDiskBytes", fmt.Sprintf("%dM", fits)); c != "" {
 				f.Run = []string{c}
-				f.Do = "the command lowers the limit from the next start; better, free some space: du -xah " + textfmt.Quoted(dir) + " | sort -h | tail"
+				f.Do = "the command lowers the limit from the next start; better, free some space: du -xah " + textfmt.ShellQuote(dir) + " | sort -h | tail"
 			}
 		}
 		return f

@@ -133,9 +133,9 @@ const (
 	ReachTimeout = 5 * time.Second
 )
 
-// Until calls f every pause until f returns true or limit has elapsed. It returns the elapsed time,
+// PollUntil calls f every pause until f returns true or limit has elapsed. It returns the elapsed time,
 // and whether f succeeded.
-func Until(ctx context.Context, limit, pause time.Duration, f func() bool) (took time.Duration, ok bool) {
+func PollUntil(ctx context.Context, limit, pause time.Duration, f func() bool) (took time.Duration, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	began := time.Now()
@@ -151,8 +151,8 @@ func Until(ctx context.Context, limit, pause time.Duration, f func() bool) (took
 	return time.Since(began), true
 }
 
-// Round formats a duration, rounded to a tenth of a millisecond.
-func Round(d time.Duration) string { return d.Round(100 * time.Microsecond).String() }
+// FormatDuration formats a duration, rounded to a tenth of a millisecond.
+func FormatDuration(d time.Duration) string { return d.Round(100 * time.Microsecond).String() }
 
 // Do runs a command in the service.
 func (p *Proc) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {

@@ -105,10 +105,10 @@ func (f Finder) OfHost() []Service {
 	return addListenerConflicts(list)
 }
 
-// Behind returns the service behind the control socket of c. If c is nil, it returns the service
+// AtSocket returns the service behind the control socket of c. If c is nil, it returns the service
 // that the package or lateral run would start. It reports false if the service's flags cannot be
 // determined.
-func (f Finder) Behind(c *web.Client) (Service, bool) {
+func (f Finder) AtSocket(c *web.Client) (Service, bool) {
 	if c != nil {
 		if s, ok := launchSpecAtSocket(c); ok {
 			return f.resolve(s), true

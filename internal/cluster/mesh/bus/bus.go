@@ -91,10 +91,10 @@ func (b *Bus) Serve(s Server) {
 	b.broadcast(record{kind: servingRecord})
 }
 
-// Holding announces to the peers that this node delays messages until the writes that published
+// AnnounceHolding announces to the peers that this node delays messages until the writes that published
 // them are committed. From then on, a crash of this node may lose a message whose writes were
 // committed.
-func (b *Bus) Holding() {
+func (b *Bus) AnnounceHolding() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.holding {
@@ -219,9 +219,9 @@ func (b *Bus) Unacknowledged() (receipt Receipt) {
 	return receipt
 }
 
-// Crowded reports whether more than maxBacklog bytes are queued for some peer. Callers must then
+// IsBacklogged reports whether more than maxBacklog bytes are queued for some peer. Callers must then
 // wait for their receipts without a timeout, so that the queue stays bounded.
-func (b *Bus) Crowded() bool {
+func (b *Bus) IsBacklogged() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {

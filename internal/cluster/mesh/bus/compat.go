@@ -41,8 +41,8 @@ func CompatTopic(channel string) Topic {
 	return Topic{Channel, channel}
 }
 
-// Older returns the name of a linked host whose release has no bus, or "" if there is none.
-func (b *Bus) Older() string {
+// LegacyPeer returns the name of a linked host whose release has no bus, or "" if there is none.
+func (b *Bus) LegacyPeer() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.legacyLinks) == 0 {
@@ -56,7 +56,7 @@ func (b *Bus) CheckSize(t Topic, size int) error {
 	if len(t.CompatChannel())+size <= MaxCompatMessage {
 		return nil
 	}
-	if name := b.Older(); name != "" {
+	if name := b.LegacyPeer(); name != "" {
 		return fmt.Errorf("%w: a channel and its message have at most 1 MiB together while %s runs an earlier release", cache.ErrTooLarge, name)
 	}
 	return nil

@@ -48,5 +48,5 @@
 //	message      5                         topic                text
 //	request      6     id; 0 for no reply  verb                 text
 //	reply        7     id                                       text
-//	holding      8                                                    see Bus.Holding
+//	holding      8                                                    see Bus.AnnounceHolding
 package bus

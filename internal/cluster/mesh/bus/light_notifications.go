@@ -9,8 +9,8 @@ package bus
 // maxNotifications is the queue length at which a light host stops being sent notifications.
 const maxNotifications = 32 << 10
 
-// HasLights reports whether a peer is a light host.
-func (b *Bus) HasLights() bool {
+// HasLightHosts reports whether a peer is a light host.
+func (b *Bus) HasLightHosts() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, p := range b.peers {

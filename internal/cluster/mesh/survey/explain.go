@@ -41,13 +41,13 @@ func (in *Inspector) askKnown(ctx context.Context, l *mesh.Link, region string, 
 // The first result is this node's own.
 func (in *Inspector) Explain(ctx context.Context, region, key string) []cache.Holding {
 	own := cache.Holding{Member: in.mesh.Name(), Own: true, Known: cache.Known{State: cache.KnownAbsent}}
-	if k, knows := in.mesh.Held(region).(Knower); knows {
+	if k, knows := in.mesh.ExistingRegion(region).(KeyInspector); knows {
 		own.Known = k.Known(in.c.Now().UnixMilli(), key)
 	}
 	out := []cache.Holding{own}
 	var links []*mesh.Link
 	for _, p := range in.memberList.Linked() {
-		if l := p.Link(); l != nil && p.Mode(region) != "" && !l.Forbids(in.mesh.Held(region)) {
+		if l := p.Link(); l != nil && p.Mode(region) != "" && !l.Forbids(in.mesh.ExistingRegion(region)) {
 			links = append(links, l)
 			out = append(out, cache.Holding{Member: p.Name(), Known: cache.Known{State: cache.KnownAbsent}})
 		}

@@ -134,8 +134,8 @@ type response struct {
 	History json.RawMessage `json:"history,omitempty"`
 }
 
-// A Knower is a Region that can report what it knows about a key.
-type Knower interface {
+// A KeyInspector is a Region that can report what it knows about a key.
+type KeyInspector interface {
 	Known(now int64, key string) cache.Known
 	Size() int // number of elements in any state, including tombstones
 }
@@ -148,7 +148,7 @@ var (
 // inspect sends a request to one peer and waits for the response.
 func (in *Inspector) inspect(ctx context.Context, l *mesh.Link, q request) (*response, error) {
 	// The request itself may reveal keys, so the peer's role must permit it.
-	if !l.Permits(frameLook) || l.Forbids(in.mesh.Held(q.Region)) {
+	if !l.Permits(frameLook) || l.Forbids(in.mesh.ExistingRegion(q.Region)) {
 		return nil, fmt.Errorf("it is %v", l.Role())
 	}
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout+time.Second)

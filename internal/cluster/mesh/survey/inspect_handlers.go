@@ -34,8 +34,8 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 		return &response{Survey: s}, err
 	}
 	// The remaining kinds refer to a region. Held is used because a request must not create one.
-	r := in.mesh.Held(q.Region)
-	k, knows := r.(Knower)
+	r := in.mesh.ExistingRegion(q.Region)
+	k, knows := r.(KeyInspector)
 	switch {
 	case r == nil:
 		return nil, fmt.Errorf("it has no %.107s", textfmt.Region(q.Region))
@@ -64,7 +64,7 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 	return nil, fmt.Errorf("a request of kind %.40q", q.Kind)
 }
 
-func (in *Inspector) answerKeys(k Knower, keys [][]byte) (*response, error) {
+func (in *Inspector) answerKeys(k KeyInspector, keys [][]byte) (*response, error) {
 	if len(keys) > maxRequestKeys {
 		return nil, fmt.Errorf("a request for %d keys, at most %d are allowed", len(keys), maxRequestKeys)
 	}
@@ -134,7 +134,7 @@ func (in *Inspector) receiveRequest(l *mesh.Link, s *mesh.Payload) error {
 	if err := s.JSON(&q); err != nil {
 		return err
 	}
-	if l.Forbids(in.mesh.Held(q.Region)) {
+	if l.Forbids(in.mesh.ExistingRegion(q.Region)) {
 		refuse(l, number)
 		return nil
 	}
@@ -164,7 +164,7 @@ func refuseRequest(l *mesh.Link, s *mesh.Payload) error {
 }
 
 func refuse(l *mesh.Link, number uint64) {
-	l.Out.Answer(numberedJSONFrame(frameSaw, number, response{Error: fmt.Sprintf("it does not answer that to %v", l.Role())}))
+	l.Out.QueueRefusal(numberedJSONFrame(frameSaw, number, response{Error: fmt.Sprintf("it does not answer that to %v", l.Role())}))
 }
 
 // answerSurvey returns the survey result of member of. If of is 0 or this endpoint, it runs the

@@ -71,11 +71,11 @@ type verification struct {
 }
 
 func (v *verification) run(ctx context.Context) {
-	v.r = v.in.mesh.Held(v.Region)
+	v.r = v.in.mesh.ExistingRegion(v.Region)
 	if v.in.own.Hosts != nil {
 		v.hosts = v.in.own.Hosts(v.Region)
 	}
-	own, knows := v.r.(Knower)
+	own, knows := v.r.(KeyInspector)
 	switch {
 	case v.r == nil:
 		v.addReason("this host has no %s", textfmt.Region(v.Region))
@@ -122,7 +122,7 @@ func (v *verification) collectMembers() {
 	in := v.in
 	var missing []cache.VerifyMember
 	v.links, _ = in.memberList.ReplicaLinks(v.Region)
-	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return v.isWitness(l.Member().Node()) || !l.Copies(v.r) })
+	v.links = slices.DeleteFunc(v.links, func(l *mesh.Link) bool { return v.isWitness(l.Member().Node()) || !l.MayHoldReplica(v.r) })
 	known := map[cache.NodeID]bool{in.mesh.ID(): true}
 	for _, l := range v.links {
 		known[l.Member().ID()] = true

@@ -72,7 +72,7 @@ func (v *verification) queryMembers(ctx context.Context, keys []string) []member
 	var all sync.WaitGroup
 	all.Go(func() {
 		out[0].byKey = map[string]cache.Known{}
-		own, now := v.r.(Knower), v.in.c.Now().UnixMilli()
+		own, now := v.r.(KeyInspector), v.in.c.Now().UnixMilli()
 		for _, k := range keys {
 			out[0].byKey[k] = own.Known(now, k)
 		}

@@ -193,7 +193,7 @@ func Serve(ctx context.Context, o *replication.Replicator, request *replication.
 // primary, final is false, so that the origin retries on the next primary.
 func serveRead(ctx context.Context, o *replication.Replicator, r Region, c cache.Command) (reply []byte, final bool) {
 	rep, err := r.Read(ctx, c)
-	ended := ctx.Err() != nil || !o.Acts()
+	ended := ctx.Err() != nil || !o.IsActivePrimary()
 	return encodeOutcome(rep, err), err == nil || !ended
 }
 

@@ -48,7 +48,7 @@ type Log struct {
 	// is replaced.
 	last      atomic.Uint64
 	committed atomic.Uint64 // all other hosts have the log up to here
-	lastWhole atomic.Uint64 // see NoteWhole
+	lastWhole atomic.Uint64 // see NoteGroupBoundary
 	anyKey    atomic.Uint64 // the last change that may affect any key
 	byKey     keyTickets    // the last change of each key
 }
@@ -230,12 +230,12 @@ func (l *Log) ifUncommitted(ticket uint64) uint64 {
 	return ticket
 }
 
-// NoteWhole records that the data reflects all records in the log, and that the log does not end in
+// NoteGroupBoundary records that the data reflects all records in the log, and that the log does not end in
 // the middle of a group.
-func (l *Log) NoteWhole() { l.lastWhole.Store(l.last.Load()) }
+func (l *Log) NoteGroupBoundary() { l.lastWhole.Store(l.last.Load()) }
 
-// LastWhole returns the ticket of the last record at the most recent call of NoteWhole.
-func (l *Log) LastWhole() uint64 { return l.lastWhole.Load() }
+// LastGroupBoundary returns the ticket of the last record at the most recent call of NoteGroupBoundary.
+func (l *Log) LastGroupBoundary() uint64 { return l.lastWhole.Load() }
 
 // UnchangedSince reports whether it is certain that no record after a ticket affects a key.
 func (l *Log) UnchangedSince(ticket uint64, key string) bool {
@@ -248,10 +248,10 @@ func (l *Log) IndexOf(ticket uint64) (index uint64, valid bool) {
 	return ticket & indexMask, ticket != voidTicket && ticket>>indexBits == l.last.Load()>>indexBits
 }
 
-// Rename makes Position report the earliest epoch of v in which the current position can be
+// UseEarliestEpoch makes Position report the earliest epoch of v in which the current position can be
 // expressed. After a split brain, the other branch may know that epoch even if it does not know the
 // later ones.
-func (l *Log) Rename(v *view.View) {
+func (l *Log) UseEarliestEpoch(v *view.View) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.earliestAt != l.groupBoundary {

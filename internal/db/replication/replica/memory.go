@@ -24,10 +24,10 @@ func (r Refusal) Error() string { return r.Cause.Error() }
 func (r Refusal) Unwrap() error { return r.Cause }
 
 const (
-	// LeastRefused is the size from which a write may be refused. A smaller write fits into the
+	// MinRefusedSize is the size from which a write may be refused. A smaller write fits into the
 	// reserve that a host leaves below the system's memory limit, and is not worth the loss of an
 	// in-sync replica.
-	LeastRefused = 4 << 20
+	MinRefusedSize = 4 << 20
 	// checkStep is by how much a group may grow between two checks.
 	checkStep = 1 << 20
 )
@@ -61,7 +61,7 @@ func (s *Subscription) checkMemory(c *cache.Change, head string) error {
 	}
 	// Skip the check for small writes, and for growth that the last check has already covered.
 	needed := f.bytes + gathered
-	if needed < LeastRefused || (gathered == 0 && f.bytes <= f.admitted) {
+	if needed < MinRefusedSize || (gathered == 0 && f.bytes <= f.admitted) {
 		if gathered > 0 {
 			s.target.Prepare(gathered)
 		}

@@ -42,7 +42,7 @@ func (s *store) writeInParts(key string, form cache.Form, value string) {
 }
 
 func TestSubscriptionChecksItsMemory(t *testing.T) {
-	const free = 2 * LeastRefused
+	const free = 2 * MinRefusedSize
 	patch := func(length int) string { return string(binary.AppendUvarint(nil, uint64(length))) }
 	for name, c := range map[string]struct {
 		write   func(s *store)
@@ -99,7 +99,7 @@ func TestSubscriptionChecksItsMemory(t *testing.T) {
 
 // Outside a group the first parts of a patch are applied, so the next subscription gets only the last.
 func TestResumedSubscriptionRefusesTheSamePatch(t *testing.T) {
-	const free = 2 * LeastRefused
+	const free = 2 * MinRefusedSize
 	primary, replica := newStore(7, free), newStore(8, 0)
 	primary.writeInParts("k", changelog.FormPatch, string(binary.AppendUvarint(nil, free))+strings.Repeat("v", free/4))
 	replica.free = free

@@ -227,7 +227,7 @@ func FuzzSubscription(f *testing.F) {
 				t.Fatal(err)
 			}
 		}
-		if _, partial := s.log.Position(); partial && subscription.Whole() {
+		if _, partial := s.log.Position(); partial && subscription.IsComplete() {
 			t.Error("a partial copy counts as whole")
 		}
 	})

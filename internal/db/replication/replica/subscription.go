@@ -91,9 +91,9 @@ func (l *Log) Subscribe(id uint64, epoch view.EpochID, t Target) *Subscription {
 	return s
 }
 
-// Whole reports whether the local data equals the epoch's log up to its index. It is false before
+// IsComplete reports whether the local data equals the epoch's log up to its index. It is false before
 // the first frame, and during a full sync.
-func (s *Subscription) Whole() bool { return s.started && !s.inFullSync }
+func (s *Subscription) IsComplete() bool { return s.started && !s.inFullSync }
 
 // Awaited returns the other replicas that the records received so far must reach, or nil. The slice
 // is never modified.

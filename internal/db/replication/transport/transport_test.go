@@ -30,7 +30,7 @@ func (emptyDirectory) Peer(cache.NodeID) (mesh.Peer, bool) { return mesh.Peer{},
 func (emptyDirectory) Changed() <-chan struct{}            { return nil }
 func (emptyDirectory) Learn(mesh.Peer)                     {}
 func (emptyDirectory) Linked(cache.NodeID, bool)           {}
-func (emptyDirectory) Again() string                       { return "" }
+func (emptyDirectory) NextRedial() string                  { return "" }
 
 // An endpoint is a mesh with an order. The test plays its peers.
 type endpoint struct {

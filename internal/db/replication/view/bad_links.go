@@ -45,7 +45,7 @@ func (m *Machine) skipsForBadLinks(id HostID) bool {
 	occupant := m.runningPeer(id)
 	waitedFor := func(p peer) bool {
 		isLatest := p.ID == id && (occupant == nil || occupant.Process == p.Process)
-		return isLatest && !m.View.IsCurrent(p.Process) && p.badLinksSince != 0 && m.now-p.badLinksSince >= m.config.MaxRestartWait
+		return isLatest && !m.View.IsInSync(p.Process) && p.badLinksSince != 0 && m.now-p.badLinksSince >= m.config.MaxRestartWait
 	}
 	return !m.Behind && slices.ContainsFunc(m.peers, waitedFor)
 }

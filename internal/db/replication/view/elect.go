@@ -153,7 +153,7 @@ func (m *Machine) hasFinalLog(h Host) bool {
 // isEligible reports whether this host has all acknowledged writes, or as many as can still be
 // recovered.
 func (m *Machine) isEligible() bool {
-	if !m.hasData() || m.View.IsCurrent(m.self.Process) {
+	if !m.hasData() || m.View.IsInSync(m.self.Process) {
 		return m.hasData() || m.hasFinalLog(m.View.Host(m.Host))
 	}
 	// This host has restarted, so its files may lack the last writes. It is eligible unless another
@@ -176,7 +176,7 @@ func (m *Machine) isEligible() bool {
 // the view lists as in sync beats one that has restarted; otherwise the longer log wins.
 func (m *Machine) compareData(p *peer) int {
 	v := m.View
-	return cmp.Or(prefer(v.IsCurrent(p.Process), v.IsCurrent(m.self.Process)), v.comparePositions(p.Position, m.position()))
+	return cmp.Or(prefer(v.IsInSync(p.Process), v.IsInSync(m.self.Process)), v.comparePositions(p.Position, m.position()))
 }
 
 // outranks reports whether a peer would be a better primary than this host. Data comes first,
@@ -234,7 +234,7 @@ func (m *Machine) electionView(forced bool) *View {
 			next.Hosts[i].Current = next.Hosts[i].ID == primary.ID
 		}
 	}
-	e.Process, e.Lossy = primary.Process, !m.View.IsCurrent(primary.Process)
+	e.Process, e.Lossy = primary.Process, !m.View.IsInSync(primary.Process)
 	m.assignVotes(next.withEpoch(primary.ID, e))
 	return next
 }
@@ -247,5 +247,5 @@ func (m *Machine) staysInSyncAfterElection(p *peer) bool {
 	if p.Witness || p.Position.Inexact || m.position().Inexact {
 		return false
 	}
-	return order == 0 || (order < 0 && m.View.IsCurrent(p.Process))
+	return order == 0 || (order < 0 && m.View.IsInSync(p.Process))
 }

@@ -77,7 +77,7 @@ func (m *Machine) isElectable(h Host) bool {
 func (m *Machine) mayDropHealthyReplica(next *View) bool {
 	wronged := func(h Host) bool {
 		vouches := func(p peer) bool { return m.isResponsive(&p) && slices.Contains(p.Hears, h.Process) }
-		return h.Current && !next.IsCurrent(h.Process) && !m.hasEnded(h) && !m.isDeparting(h) && slices.ContainsFunc(m.peers, vouches)
+		return h.Current && !next.IsInSync(h.Process) && !m.hasEnded(h) && !m.isDeparting(h) && slices.ContainsFunc(m.peers, vouches)
 	}
 	memory := 5 * m.config.Lease
 	if slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && h.Votes && h.ID != m.Host }) {

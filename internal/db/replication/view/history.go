@@ -193,7 +193,7 @@ func (r *Record) YieldsTo(later *View) bool {
 		return false
 	}
 	for _, e := range later.Epochs[later.find(r.View.Epoch())+1:] {
-		wasCurrent := e.First == r.View.Number+1 && r.View.IsCurrent(e.Process) && !r.Voted && !r.Behind
+		wasCurrent := e.First == r.View.Number+1 && r.View.IsInSync(e.Process) && !r.Voted && !r.Behind
 		if e.Lossy && !wasCurrent {
 			return false
 		}

@@ -280,7 +280,7 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 		m.lease = 0
 	}
 	out.Follows = m.supportsPrimary() && now < m.promisedUntil && !in.Takeover
-	if m.View.IsCurrent(m.self.Process) && !m.epochEnded && !rival {
+	if m.View.IsInSync(m.self.Process) && !m.epochEnded && !rival {
 		out.Lease = m.lease
 	}
 	return out

@@ -30,7 +30,7 @@ func (m *Machine) stepPrimary(out *Output) {
 	// A primary that cannot vote cannot drop a replica, but an election can. An election keeps a
 	// replica that is only late, though. So for a late replica, the primary resigns only after its
 	// disk has failed for a whole lease period.
-	dropped := func(p Process) bool { return !next.IsCurrent(p) && (m.diskFails() || !slices.Contains(m.in.Late, p)) }
+	dropped := func(p Process) bool { return !next.IsInSync(p) && (m.diskFails() || !slices.Contains(m.in.Late, p)) }
 	needsOthers := m.cannotVote() && slices.ContainsFunc(m.awaited(), dropped) && m.View.hasMajority(m.canVote)
 	switch {
 	case blocked, needsOthers, m.resigns():
@@ -58,7 +58,7 @@ func (m *Machine) decideAlone(next *View) {
 // serve alone, while the others elect a primary.
 func (m *Machine) shareVotes(next *View) {
 	// Writes do not wait for the replicas of a pending view, so it must not add any.
-	addsReplica := slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && !m.View.IsCurrent(h.Process) })
+	addsReplica := slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && !m.View.IsInSync(h.Process) })
 	switch {
 	case addsReplica || m.in.Unsaved:
 		// Make all other changes at once, so that they do not wait for a stalled disk. The votes follow in a later step.
@@ -99,7 +99,7 @@ func (m *Machine) otherVoter() (h Host, found bool) {
 // View.TakeoverAfter.
 func (m *Machine) decidesAlone(next *View) bool {
 	if other, found := m.otherVoter(); found {
-		return !next.IsCurrent(other.Process) && (m.now < m.primaryLease() || m.absence(other.ID) >= m.View.TakeoverAfter)
+		return !next.IsInSync(other.Process) && (m.now < m.primaryLease() || m.absence(other.ID) >= m.View.TakeoverAfter)
 	}
 	return len(m.View.Voters()) == 1 && !m.awaitsFirstAnswers()
 }
@@ -157,7 +157,7 @@ func (m *Machine) majorityLease(voters []HostID) Time {
 // about to be dropped gets no lease, and no lease outlasts the primary's own.
 func (m *Machine) grantLease(p *peer) time.Duration {
 	h := m.View.Host(p.ID)
-	dropping := m.proposal != nil && !m.proposal.IsCurrent(p.Process)
+	dropping := m.proposal != nil && !m.proposal.IsInSync(p.Process)
 	if h.Process != p.Process || !m.keepsInSync(h) || dropping || m.lease <= m.now {
 		return 0
 	}

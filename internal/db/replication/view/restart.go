@@ -22,7 +22,7 @@ func (m *Machine) updateBehind() {
 	if m.isRestarted() {
 		m.Behind = m.Behind || m.in.Damaged || m.hasOldDisk()
 	} else {
-		m.Behind = m.in.Behind && m.View.IsCurrent(m.self.Process)
+		m.Behind = m.in.Behind && m.View.IsInSync(m.self.Process)
 	}
 }
 
@@ -93,7 +93,7 @@ func (m *Machine) peerWithMoreWrites() (best *peer) {
 // hasMoreWrites reports whether a peer has all writes of this host, and more.
 func (m *Machine) hasMoreWrites(p *peer) bool {
 	v, own := m.View, m.position()
-	if !v.IsCurrent(m.self.Process) && v.Contains(p.Position) {
+	if !v.IsInSync(m.self.Process) && v.Contains(p.Position) {
 		return v.comparePositions(p.Position, own) > 0
 	}
 	return m.hasData() && !p.Position.Lacking && v.canReplace(p.Position, own, m.isRestarted())

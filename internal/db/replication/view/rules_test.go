@@ -143,10 +143,10 @@ func TestWritesReachAProposedCopy(t *testing.T) {
 		w.play(step)
 	}
 	primary := &w.hosts[0]
-	for i := 0; i < 1000 && !primary.machine.proposal.IsCurrent(w.started); i++ {
+	for i := 0; i < 1000 && !primary.machine.proposal.IsInSync(w.started); i++ {
 		w.next()
 	}
-	if primary.record.View.IsCurrent(w.started) || !slices.Contains(primary.out.Awaited, w.started) {
+	if primary.record.View.IsInSync(w.started) || !slices.Contains(primary.out.Awaited, w.started) {
 		t.Error(w)
 	}
 }

@@ -26,7 +26,7 @@ func (m *Machine) takesOver() bool {
 		return onlyVoter && (m.hasData() || m.nominee() != nil) && !m.awaitsFirstAnswers() && m.now-m.awakeSince >= m.config.Discovery
 	case !m.hasData():
 		return false
-	case m.mayTakeOver && !m.Voted && m.View.IsCurrent(m.self.Process):
+	case m.mayTakeOver && !m.Voted && m.View.IsInSync(m.self.Process):
 		// The primary of a pair has exited or resigned, and this host is certain to have all its
 		// writes.
 		return true
@@ -39,7 +39,7 @@ func (m *Machine) takesOver() bool {
 // Config.TakeoverAtStart is set. It has not seen the other host stop responding, and cannot know
 // for how long that host has been serving alone.
 func (m *Machine) takeoverIsDue(other Host) bool {
-	informed := m.View.IsCurrent(m.self.Process) || m.config.TakeoverAtStart
+	informed := m.View.IsInSync(m.self.Process) || m.config.TakeoverAtStart
 	return informed && m.View.IsPair() && min(m.absence(other.ID), m.now-m.installedAt) >= m.takeoverAfter()
 }
 

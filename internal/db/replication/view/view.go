@@ -91,8 +91,8 @@ func (v *View) Host(id HostID) Host {
 	return Host{}
 }
 
-// IsCurrent reports whether the view lists a process as in sync. That includes the primary.
-func (v *View) IsCurrent(p Process) bool {
+// IsInSync reports whether the view lists a process as in sync. That includes the primary.
+func (v *View) IsInSync(p Process) bool {
 	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.Process == p })
 }
 
@@ -163,8 +163,8 @@ func (v *View) MayLead(host Identity) bool {
 	return !host.Ephemeral || v.countHosts(func(h Host) bool { return !h.Ephemeral && !h.Witness }) < 2
 }
 
-// HasHeir reports whether some host other than of is in sync, and may be elected.
-func (v *View) HasHeir(of HostID) bool {
+// HasSuccessor reports whether some host other than of is in sync, and may be elected.
+func (v *View) HasSuccessor(of HostID) bool {
 	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.ID != of && v.MayLead(h.Identity) })
 }
 

@@ -77,7 +77,7 @@ func (m *Machine) spares(p *peer) bool {
 		other := m.runningPeer(h.ID)
 		return h.ID == m.Host || (m.sharesView(other) && !other.Stopping && other.heardAt > p.stoppingSince)
 	}
-	return p.Stopping && m.proposal == nil && !m.View.IsCurrent(p.Process) && m.View.hasMajority(confirmed)
+	return p.Stopping && m.proposal == nil && !m.View.IsInSync(p.Process) && m.View.hasMajority(confirmed)
 }
 
 // isSpared reports whether this host may exit without harming the others.

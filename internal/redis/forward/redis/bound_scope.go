@@ -42,7 +42,7 @@ func (s *primaryScope) configureBound(encoded string) {
 		clear(s.originKeyspaces)
 	}
 	s.originKeyspaces[b.originKeyspace.MapSum()] = b.originKeyspace.Keyspace
-	b.originKeyspace.Visit(s.session)
+	b.originKeyspace.AttachSession(s.session)
 }
 
 // runBound runs the unit of a BoundRequest, and writes an encoded boundResult instead of a RESP
@@ -147,7 +147,7 @@ func (b *boundRun) watchedChanged(ks *keyspace.Session) (changed bool, err error
 	// A version may differ only because the key is not in memory. Record a miss in that case, so
 	// that the key is fetched.
 	for _, key := range keys {
-		keyspace.Expect(ks, key)
+		keyspace.EnsureFetched(ks, key)
 	}
 	return len(keys) > 0, nil
 }

@@ -15,9 +15,9 @@ import (
 // writes a key, the primary invalidates the key on light hosts. After a request from a light host
 // has read keys, the primary grants these keys to that host.
 
-// ReadsHeld reports whether a light host can answer a command locally if it has cached the keys,
+// AnswerableFromLightCache reports whether a light host can answer a command locally if it has cached the keys,
 // because the command needs only their values.
-func ReadsHeld(cmd *command.Command, args [][]byte) bool {
+func AnswerableFromLightCache(cmd *command.Command, args [][]byte) bool {
 	const others = command.Write | command.Script | command.Blocking | command.Indirect | command.OtherDatabases | command.Container | command.Slow
 	return cmd.Has(command.ReadOnly) && !cmd.Has(others) && cmd.Keys.Any() && len(args) <= maxHeldWords
 }
@@ -87,7 +87,7 @@ func (s *primaryScope) noteGrantCandidates(requests []command.Request) {
 		}
 	}
 	for _, q := range requests {
-		if !ReadsHeld(q.Command, q.Args) {
+		if !AnswerableFromLightCache(q.Command, q.Args) {
 			continue
 		}
 		for arg := range q.Command.Keys.In(q.Args) {

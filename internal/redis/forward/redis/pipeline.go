@@ -23,7 +23,7 @@ type pipeline struct {
 // lookup returns the command table entry for args, or nil if the command is unknown or has the
 // wrong number of arguments.
 func (s *primaryScope) lookup(args [][]byte) *command.Command {
-	if c := s.latest; c == nil || !c.Takes(len(args)) || !wire.IsWord(args[0], c.Name) {
+	if c := s.latest; c == nil || !c.AcceptsArgCount(len(args)) || !wire.IsWord(args[0], c.Name) {
 		s.latest = s.Runner.Table.LookupValid(args)
 	}
 	return s.latest

@@ -52,7 +52,7 @@ func (s *primaryScope) runMeasured(q command.Request) {
 		s.Runner.Fail(out, err)
 		return
 	}
-	out.B = slices.Grow(out.B, lacked+forward.OutcomeRoom)
+	out.B = slices.Grow(out.B, lacked+forward.OutcomeSpareCapacity)
 	s.Runner.Run(q.Command, out, q.Args)
 }
 

@@ -44,7 +44,7 @@ const maxReply = 3 << 29
 func NewHandler(e forward.ExecutorConfig, c Config) replication.Handler {
 	s := &primaryScope{config: c, originKeyspaces: map[uint64]*keyspace.Keyspace{}}
 	s.session = c.Keyspace.NewSession(context.Background(), sessionID, s)
-	s.session.Repeated = true
+	s.session.RetriesMisses = true
 	s.Out.Admit = c.admitter(s.session)
 	x := forward.NewExecutor(e, s, s.session)
 	return func(r *replication.Request) {
@@ -116,7 +116,7 @@ var (
 
 // finish answers, postpones or defers the current request, depending on the executor's results.
 func (s *primaryScope) finish(reply []byte, err error) {
-	s.request.NeedsReplicas = s.session.WritePermit.TakeQuorate()
+	s.request.NeedsReplicas = s.session.WritePermit.TakeNeedsReplicas()
 	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errInvalidating && err != keyspace.ErrMissed
 	s.grantKeys()
 	switch {
@@ -188,7 +188,7 @@ func (s *primaryScope) Configure(settings string) error {
 	s.database = int64(r.Uvarint())
 	s.origin = keyspace.OriginHost{LacksReplicas: r.Byte() != 0, LacksRoom: r.Byte() != 0, Ahead: int64(r.Uvarint64())}
 	s.session.OriginHost = &s.origin
-	s.Out.SetCeiling(int(min(s.request.OriginRoom()/wire.ReplyCopies, maxReply)))
+	s.Out.SetCeiling(int(min(s.request.OriginFreeMemory()/wire.ReplyCopies, maxReply)))
 	space := s.config.Keyspace
 	switch {
 	case r.Bad != "":
@@ -204,7 +204,7 @@ func (s *primaryScope) Configure(settings string) error {
 	if space == nil {
 		return errOtherMap
 	}
-	space.Visit(s.session)
+	space.AttachSession(s.session)
 	return nil
 }
 
@@ -337,7 +337,7 @@ func (s *primaryScope) runChecked(u *forward.Unit, requests []command.Request, c
 		refusal = ks.CheckMemory()
 	}
 	if refusal == nil && len(requests) == 1 && len(s.request.Payload) > wire.MaxKeptBuffer {
-		refusal = ks.ReserveToStore(requests[0].Command.Work(requests[0].Args))
+		refusal = ks.ReserveToStore(requests[0].Command.EstimateMemory(requests[0].Args))
 	}
 	switch {
 	case refusal != nil && u.Multi:
@@ -391,7 +391,7 @@ func runsOnce(q command.Request) bool {
 func needsMemory(q command.Request) bool { return q.Command.Has(command.DenyOOM) }
 
 func (s *primaryScope) runCommand(q command.Request) {
-	several := q.Command.Has(command.Atomic) || q.Command.ReadsSeveral(q.Args)
+	several := q.Command.Has(command.Atomic) || q.Command.UsesSeveralKeys(q.Args)
 	if several && !q.Command.Has(command.Script) {
 		s.session.Lock()
 		defer s.session.Unlock()
@@ -502,4 +502,4 @@ func (s *primaryScope) Publish(args [][]byte, shard bool) (receivers int, err er
 	return s.config.Publish(s.session, args, shard, s.notePublished)
 }
 
-func (s *primaryScope) notePublished() { s.NotePublished(s.request.Publishes()) }
+func (s *primaryScope) notePublished() { s.NotePublished(s.request.MarkPublished()) }

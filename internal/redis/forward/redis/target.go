@@ -64,7 +64,7 @@ func (primaryTarget) Result(reply []byte, err error) ([]byte, error) {
 		return nil, forward.ErrNotRun
 	}
 	if lack, ok := err.(replication.NoMemoryError); ok {
-		return nil, wire.NoRoomToWork(lack.Bytes)
+		return nil, wire.NoWorkingMemory(lack.Bytes)
 	}
 	return reply, err
 }
@@ -81,7 +81,7 @@ func (p primaryTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	b = binary.BigEndian.AppendUint64(b, ks.Keyspace().MapSum())
 	b = binary.BigEndian.AppendUint64(b, ks.Caller())
 	b = binary.AppendUvarint(b, uint64(ks.Database().Index))
-	b = append(b, commandcodec.Flag(p.replicator.LacksReplicas()), commandcodec.Flag(p.replicator.LacksRoom()))
+	b = append(b, commandcodec.Flag(p.replicator.LacksReplicas()), commandcodec.Flag(p.replicator.LacksMemory()))
 	return binary.AppendUvarint(b, uint64(hostAhead(ks)))
 }
 
@@ -109,7 +109,7 @@ func (primaryTarget) NoteWrite(ks *keyspace.Session) {
 }
 
 func (primaryTarget) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args [][]byte) (time.Duration, bool) {
-	read, blocks := s.WaitOf(cmd, args)
+	read, blocks := s.ParseBlockingRead(cmd, args)
 	return read.Timeout, blocks && !read.FromEnd
 }
 

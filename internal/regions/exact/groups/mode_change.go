@@ -91,8 +91,8 @@ func (x *Region) checkMode() {
 	}
 }
 
-// InForce returns the names of the exact regions on endpoint e whose Raft groups are active.
-func (s *Set) InForce(e *endpoints.Endpoint) (names []string) {
+// ActiveRegions returns the names of the exact regions on endpoint e whose Raft groups are active.
+func (s *Set) ActiveRegions(e *endpoints.Endpoint) (names []string) {
 	for _, x := range s.List {
 		if x.Endpoint == e && x.Change.active.Load() {
 			names = append(names, x.name)
@@ -101,10 +101,10 @@ func (s *Set) InForce(e *endpoints.Endpoint) (names []string) {
 	return names
 }
 
-// Carry returns the region's TempReplica, and creates it if necessary. It returns nil if contents
+// EnsureTempReplica returns the region's TempReplica, and creates it if necessary. It returns nil if contents
 // from another mode are not wanted, because this node is a witness or the Raft group already holds
 // the region's contents.
-func (x *Region) Carry() *TempReplica {
+func (x *Region) EnsureTempReplica() *TempReplica {
 	c := &x.Change
 	if tempReplica := c.TempReplica.Load(); tempReplica != nil || c.active.Load() {
 		return tempReplica
@@ -159,7 +159,7 @@ func (x *Region) activateWhenReady(ctx context.Context) {
 		// itself.
 		h := x.Endpoint.Mesh.Holders(x.name)
 		if len(h.Inexact) > 0 || h.Carrying {
-			x.Carry()
+			x.EnsureTempReplica()
 		}
 		x.checkMode()
 		st, tempReplica := x.Group.Status(), x.Change.TempReplica.Load()

@@ -82,20 +82,20 @@ func (s *Set) Open(c *ccf.Region, candidates []*endpoints.Endpoint) (*Region, er
 		group.Expect = nil
 	}
 	x.state = exact.New(exact.Config{
-		Name:       c.Name,
-		MaxObjects: c.MaxObjects,
-		MaxBytes:   cmp.Or(c.MaxBytes, ccf.MaxExactBytes),
-		Attr:       x.attr,
-		LocalReads: c.LocalReads,
-		Check:      func(c cache.Command) error { return region.Check(x.name, c) },
-		Notify:     x.watchers.Notify,
-		Wrote:      x.writes.Note,
-		Weigh:      func(e *cache.Element) int64 { return store.Weight(e.Key, &e.Value) },
-		Grown:      s.Process.Limiter.Budget.Add,
-		Room:       s.Process.Limiter.RoomForCopy,
-		Group:      group,
-		Transport:  x,
-		Log:        s.Process.Log.With("region", c.Name),
+		Name:            c.Name,
+		MaxObjects:      c.MaxObjects,
+		MaxBytes:        cmp.Or(c.MaxBytes, ccf.MaxExactBytes),
+		Attr:            x.attr,
+		LocalReads:      c.LocalReads,
+		Check:           func(c cache.Command) error { return region.Check(x.name, c) },
+		Notify:          x.watchers.Notify,
+		Wrote:           x.writes.Note,
+		Weigh:           func(e *cache.Element) int64 { return store.Weight(e.Key, &e.Value) },
+		Grown:           s.Process.Limiter.Budget.Add,
+		CheckFreeMemory: s.Process.Limiter.RoomForCopy,
+		Group:           group,
+		Transport:       x,
+		Log:             s.Process.Log.With("region", c.Name),
 	})
 	x.Group = x.state.Group
 	if err := x.Group.Open(); err != nil {

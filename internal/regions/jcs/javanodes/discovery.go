@@ -19,13 +19,13 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// Also returns the JCS datagrams to send along with a Lateral discovery message of kind k, for each
+// Datagrams returns the JCS datagrams to send along with a Lateral discovery message of kind k, for each
 // generation in use. A withdrawal becomes REMOVE. Any other message becomes PASSIVE with the
 // endpoint's regions, and a solicitation adds a REQUEST, which Java nodes answer at once.
 //
 // The messages in front can share a datagram with Lateral's own message, because JCS ignores
 // trailing bytes. The encrypted messages in alone each need their own datagram.
-func (j *Side) Also(k discovery.Kind) (front, alone [][]byte) {
+func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 	var names []string
 	for _, r := range j.regions.All() {
 		names = append(names, r.Name())
@@ -96,8 +96,8 @@ func (j *Side) host() string {
 	return j.e.Process.Host
 }
 
-// Hear handles a datagram that is not in Lateral's format, and so may come from a Java node.
-func (j *Side) Hear(from beacon.Source, b []byte) {
+// HandleDatagram handles a datagram that is not in Lateral's format, and so may come from a Java node.
+func (j *Side) HandleDatagram(from beacon.Source, b []byte) {
 	if !javaAllowedFrom(j.e.Config, from.Addr.Addr()) {
 		return
 	}

@@ -184,7 +184,7 @@ func (j *Side) needsNewPort() bool {
 		}
 	}
 	for ip, n := range waiting {
-		if j.Links.From(ip) < n {
+		if j.Links.InboundCount(ip) < n {
 			return true
 		}
 	}
@@ -193,7 +193,7 @@ func (j *Side) needsNewPort() bool {
 
 // switchPort withdraws the port that Java nodes know, and announces the port of ln instead.
 func (j *Side) switchPort(ln net.Listener) {
-	front, alone := j.Also(discovery.Withdraw)
+	front, alone := j.Datagrams(discovery.Withdraw)
 	for _, b := range append(front, alone...) {
 		j.e.Conn.Send(b)
 	}
@@ -227,8 +227,8 @@ func (j *Side) Status(st *cache.EndpointStatus) {
 	}
 }
 
-// Spoken reports whether an endpoint with this configuration talks to Java nodes.
-func Spoken(c *ccf.Lateral) bool {
+// Enabled reports whether an endpoint with this configuration talks to Java nodes.
+func Enabled(c *ccf.Lateral) bool {
 	return !c.Standalone && (!c.Secured() || c.AllowUnauthenticatedJCS)
 }
 
@@ -280,7 +280,7 @@ func (l filteredListener) Accept() (net.Conn, error) {
 }
 
 // dialJava connects to a Java node. On a secured endpoint it checks the resolved address against
-// AllowJCSFrom, and returns link.ErrUnspoken if it is not allowed.
+// AllowJCSFrom, and returns link.ErrJavaNotEnabled if it is not allowed.
 func (j *Side) dialJava(ctx context.Context, addr string) (net.Conn, error) {
 	e := j.e
 	conn, err := e.Process.Network.Dial(ctx, addr)
@@ -289,7 +289,7 @@ func (j *Side) dialJava(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	if a, err := netip.ParseAddrPort(conn.RemoteAddr().String()); err != nil || !javaAllowedFrom(e.Config, a.Addr()) {
 		conn.Close()
-		return nil, link.ErrUnspoken
+		return nil, link.ErrJavaNotEnabled
 	}
 	return conn, nil
 }

@@ -40,7 +40,7 @@ func (l *Links) relayOfLocked(family string) *changelog.Log {
 // relay queues a change from a Java node of generation g for the nodes of other generations.
 func (l *Links) relay(g *jcs.Generation, c *cache.Command) {
 	l.counters.bridged.Add(1)
-	if len(jcs.Foreign(c.Key, c.Value)) > 0 {
+	if len(jcs.ForeignClasses(c.Key, c.Value)) > 0 {
 		l.counters.bridgedForeign.Add(1)
 	}
 	l.mu.Lock()

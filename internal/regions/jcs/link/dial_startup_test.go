@@ -219,8 +219,8 @@ func TestOpeningUnknown(t *testing.T) {
 		if at := s.during(openingTime - 1); len(at) != 0 {
 			t.Errorf("dialled %v after it has come", at)
 		}
-		if at := s.during(1 + probeTime); len(at) < 1 || at[0] != 1 || !s.Java(there) {
-			t.Errorf("a second after it has come: dialled %v, known as Java's: %v", at, s.Java(there))
+		if at := s.during(1 + probeTime); len(at) < 1 || at[0] != 1 || !s.IsJavaAddr(there) {
+			t.Errorf("a second after it has come: dialled %v, known as Java's: %v", at, s.IsJavaAddr(there))
 		}
 		if err := probe(); err != ErrJava {
 			t.Error(err)

@@ -270,7 +270,7 @@ func TestRegionsAreChosen(t *testing.T) {
 	if _, err := c.Read(make([]byte, 1)); err == nil {
 		t.Error("it said goodbye, and changes are still sent to it")
 	}
-	if r.Java(l.addr()) || !freed {
+	if r.IsJavaAddr(l.addr()) || !freed {
 		t.Error("it is not dropped, or its address is not reported as free")
 	}
 }
@@ -425,14 +425,14 @@ func TestProbe(t *testing.T) {
 	ctx := context.Background()
 	for _, g := range []*jcs.Generation{jcs.JCS133, jcs.JCS3} {
 		r, other := newRig(t, func(c *Config) { c.Gen = g }), newRig(t, nil)
-		if err := r.Probe(ctx, other.ln.Addr().String()); err != nil || r.Java(other.ln.Addr().String()) {
+		if err := r.Probe(ctx, other.ln.Addr().String()); err != nil || r.IsJavaAddr(other.ln.Addr().String()) {
 			t.Errorf("a Lateral node: %v", err)
 		}
 		l := newListener(t)
 		done := make(chan error, 1)
 		go func() { done <- r.Probe(ctx, l.addr()) }()
 		l.asked(g.Framed)
-		if err := <-done; err != ErrJava || !r.Java(l.addr()) {
+		if err := <-done; err != ErrJava || !r.IsJavaAddr(l.addr()) {
 			t.Errorf("a Java node: %v", err)
 		}
 		c, in := l.accept() // it is dialled
@@ -443,7 +443,7 @@ func TestProbe(t *testing.T) {
 			t.Errorf("while it is connected: %v", err)
 		}
 		io.WriteString(c, netconn.Magic) // Lateral by now
-		await(t, "it is Lateral's", func() bool { return !r.Java(l.addr()) })
+		await(t, "it is Lateral's", func() bool { return !r.IsJavaAddr(l.addr()) })
 	}
 	r := newRig(t, nil)
 	l := newListener(t)

@@ -130,7 +130,7 @@ func (l *Links) countRefused(from, region, key string, err error) {
 // classes in the change, which the receiver may be unable to load.
 func (l *Links) relayedTo(from string, g *jcs.Generation, region, key string, v cache.Value) {
 	l.ledger.countRelayed(from, g.Family)
-	for _, class := range jcs.Foreign(key, v) {
+	for _, class := range jcs.ForeignClasses(key, v) {
 		l.ledger.note(lossCause{cache.LossClass, from, g.Family, region, class, "only nodes with this class can read it"}, 1, cache.KeyText(key), l.c.Now())
 	}
 }

@@ -99,7 +99,7 @@ func (o *observer) record(m *jcs.Message, from string, id int64) {
 	t.rate.tick(now)
 	w.source, w.at = id, now
 	switch {
-	case m.Op.Asks():
+	case m.Op.IsRequest():
 		t.questions++
 	case m.Op == jcs.Update:
 		t.puts++

@@ -206,12 +206,12 @@ func (l *Links) list() []*peer {
 	return slices.SortedFunc(maps.Values(l.peers), func(a, b *peer) int { return cmp.Compare(a.addr, b.addr) })
 }
 
-// Any reports whether any Java node is known, connected or not. A disconnected node still needs the
+// HasPeers reports whether any Java node is known, connected or not. A disconnected node still needs the
 // change log, because it resumes at its old position.
-func (l *Links) Any() bool { return l.hasPeers.Load() }
+func (l *Links) HasPeers() bool { return l.hasPeers.Load() }
 
-// Java reports whether the address is known to be a Java node's.
-func (l *Links) Java(addr string) bool {
+// IsJavaAddr reports whether the address is known to be a Java node's.
+func (l *Links) IsJavaAddr(addr string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.peers[addr] != nil

@@ -34,10 +34,10 @@ import (
 //
 // JCS sends nothing except replies to requests, so any reply to the probe rules out a Java node.
 
-// Question is the probe: a JCS 3 DISPOSE frame for probeRegion. A Lateral node replies to it with
+// ProbeFrame is the probe: a JCS 3 DISPOSE frame for probeRegion. A Lateral node replies to it with
 // netconn.Magic. A Lateral node that does not talk to Java nodes and does not recognize the probe
 // closes the connection instead.
-var Question = question()
+var ProbeFrame = question()
 
 func question() string {
 	w := jcs.NewWriter(jcs.JCS3, jcs.Serializer{})
@@ -67,9 +67,9 @@ const (
 // address, and the mesh must not.
 var ErrJava = errors.New("a Java node listens there: it uses the JCS protocol, which has one connection each way")
 
-// ErrUnspoken is returned by Prober.Probe for an address where a Java node may listen, but which
+// ErrJavaNotEnabled is returned by Prober.Probe for an address where a Java node may listen, but which
 // the endpoint does not talk to.
-var ErrUnspoken = errors.New("a Java node listens there, or a process that does not answer: the mesh does not speak to it. " +
+var ErrJavaNotEnabled = errors.New("a Java node listens there, or a process that does not answer: the mesh does not speak to it. " +
 	"Java nodes are dialled where TcpServers names them or discovery finds them; with a cluster secret also AllowUnauthenticatedJCS=true and AllowJCSFrom are needed")
 
 type dialFunc func(ctx context.Context, addr string) (net.Conn, error)
@@ -85,7 +85,7 @@ func (dial dialFunc) sendProbe(ctx context.Context, addr string) (silent net.Con
 	}
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 	conn.SetDeadline(time.Now().Add(probeTime + 2*time.Since(began))) // the dial time estimates the round trip
-	if _, err = io.WriteString(conn, Question); err == nil {
+	if _, err = io.WriteString(conn, ProbeFrame); err == nil {
 		// Read the whole reply. Closing with unread bytes would look like a failure to the peer.
 		_, err = conn.Read(make([]byte, 64))
 	}
@@ -147,14 +147,14 @@ type Prober struct {
 	reading sync.WaitGroup
 }
 
-// Probe returns nil if the mesh may dial an address now, and ErrUnspoken if a Java node may
+// Probe returns nil if the mesh may dial an address now, and ErrJavaNotEnabled if a Java node may
 // listen there.
 func (p *Prober) Probe(ctx context.Context, addr string) error {
 	p.mu.Lock()
 	held := p.held[addr] != nil
 	p.mu.Unlock()
 	if held {
-		return ErrUnspoken
+		return ErrJavaNotEnabled
 	}
 	conn, closed, err := dialFunc(p.Dial).sendProbe(ctx, addr)
 	if conn == nil {
@@ -162,10 +162,10 @@ func (p *Prober) Probe(ctx context.Context, addr string) error {
 	}
 	if closed {
 		conn.Close()
-		return ErrUnspoken
+		return ErrJavaNotEnabled
 	}
 	p.hold(addr, conn)
-	return ErrUnspoken
+	return ErrJavaNotEnabled
 }
 
 func (p *Prober) hold(addr string, conn net.Conn) {
@@ -204,7 +204,7 @@ func (p *Prober) Close() {
 
 // Probe finds out what listens at a configured address. It returns nil if the mesh may dial it
 // now, and ErrJava if it is a Java node, which is dialled by this package from now on.
-// Config.Dial may refuse an address with ErrUnspoken.
+// Config.Dial may refuse an address with ErrJavaNotEnabled.
 func (l *Links) Probe(ctx context.Context, addr string) error {
 	l.mu.Lock()
 	java, tried, answered := l.peers[addr], l.unreachable[addr], l.lateReplies[addr]

@@ -82,7 +82,7 @@ var (
 	}
 	java3   = func(c net.Conn, _ string) { io.Copy(io.Discard, c); c.Close() }
 	lateral = func(c net.Conn, _ string) {
-		io.ReadFull(c, make([]byte, len(Question)-4))
+		io.ReadFull(c, make([]byte, len(ProbeFrame)-4))
 		io.WriteString(c, netconn.Magic)
 		c.Close()
 	}
@@ -100,7 +100,7 @@ func TestProber(t *testing.T) {
 			defer p.Close()
 			java := nodes[name] != nil
 			for range 3 {
-				if err := p.Probe(t.Context(), w.addr); (err == ErrUnspoken) != java || !java && err != nil {
+				if err := p.Probe(t.Context(), w.addr); (err == ErrJavaNotEnabled) != java || !java && err != nil {
 					t.Errorf("%s: %v", name, err)
 				}
 			}

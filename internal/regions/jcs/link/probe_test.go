@@ -32,7 +32,7 @@ func TestProbeFarAway(t *testing.T) {
 					io.WriteString(theirs, netconn.Magic)
 				}
 			}()
-			if err := l.Probe(t.Context(), "10.0.0.1:1110"); (err == nil) != lateral || l.Java("10.0.0.1:1110") == lateral {
+			if err := l.Probe(t.Context(), "10.0.0.1:1110"); (err == nil) != lateral || l.IsJavaAddr("10.0.0.1:1110") == lateral {
 				t.Errorf("lateral is %v: %v", lateral, err)
 			}
 			theirs.Close()

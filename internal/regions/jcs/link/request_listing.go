@@ -23,7 +23,7 @@ const (
 	costHeld   = 128              // bytes of overhead charged per element
 )
 
-// Held lists the keys (cache.Keys) or elements (cache.GetMatching) that each Java node holds in a
+// ListHeld lists the keys (cache.Keys) or elements (cache.GetMatching) that each Java node holds in a
 // region. The result has one entry per node, with either its listing or the reason why it could not
 // be asked. An error is returned only for an invalid pattern. Held takes at most about heldTime per
 // heldAtOnce nodes, stops when ctx is canceled, and does not delay changes.
@@ -32,7 +32,7 @@ const (
 // applied locally. GET_MATCHING (1.3.3 and later) returns keys with their values, and the Java node
 // matches the pattern against the text of its keys. To list the keys of a 1.3.3 node, Held uses
 // GET_MATCHING and drops the values. JCS 1.3 supports neither request.
-func (l *Links) Held(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
+func (l *Links) ListHeld(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
 	match, err := cache.KeyPattern(c.Pattern)
 	if err != nil {
 		return nil, err

@@ -201,7 +201,7 @@ func TestHeld(t *testing.T) {
 				r.meet(l, g, 5)
 				done := make(chan []cache.JavaHeld, 1)
 				go func() {
-					done <- must(r.Held(context.Background(), cache.Command{Op: op, Region: "alpha", Pattern: "user.*"}))
+					done <- must(r.ListHeld(context.Background(), cache.Command{Op: op, Region: "alpha", Pattern: "user.*"}))
 				}()
 				if g != jcs.JCS13 {
 					q, in := l.accept()
@@ -269,7 +269,7 @@ func TestHeldFailures(t *testing.T) {
 	c := cache.Command{Op: cache.Keys, Region: "alpha"}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan []cache.JavaHeld, 1)
-	go func() { done <- must(r.Held(ctx, c)) }()
+	go func() { done <- must(r.ListHeld(ctx, c)) }()
 	var in1, in2 *jcs.Reader
 	q1, _ := one.accept()
 	read(t, q1, &in1)
@@ -285,13 +285,13 @@ func TestHeldFailures(t *testing.T) {
 		}
 	}
 	late := map[string]string{}
-	for _, h := range must(r.Held(ctx, c)) { // ctx has ended
+	for _, h := range must(r.ListHeld(ctx, c)) { // ctx has ended
 		late[h.Addr] = h.Err
 	}
 	if late[one.addr()] != errNoTimeLeft.Error() || !strings.Contains(late[gone.addr()], "not connected") {
 		t.Errorf("without time: %q", late)
 	}
-	if h, err := r.Held(t.Context(), cache.Command{Op: cache.Keys, Region: "alpha", Pattern: "a)|(b"}); err == nil {
+	if h, err := r.ListHeld(t.Context(), cache.Command{Op: cache.Keys, Region: "alpha", Pattern: "a)|(b"}); err == nil {
 		t.Errorf("%+v", h)
 	}
 	left := &memoryBudget{left: 200}

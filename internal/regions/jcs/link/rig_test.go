@@ -130,7 +130,7 @@ func (r *rig) dialler(g *jcs.Generation) *dialler {
 func (d *dialler) send(m jcs.Message) {
 	d.t.Helper()
 	m.Gen = d.g
-	if m.Requester == 0 && !m.Op.Asks() {
+	if m.Requester == 0 && !m.Op.IsRequest() {
 		m.Requester = 99
 	}
 	if m.Region == "" {
@@ -227,7 +227,7 @@ func (l *listener) asked(framed bool) {
 	if !framed {
 		return
 	}
-	if b, err := io.ReadAll(c); err != nil || string(b) != Question {
+	if b, err := io.ReadAll(c); err != nil || string(b) != ProbeFrame {
 		l.t.Errorf("the first bytes are %q, %v", b, err)
 	}
 	c.Close()

@@ -114,7 +114,7 @@ func (in *inboundConn) run(head []byte) error {
 	if in.l.c.ListenOnly && string(head) == netconn.Magic {
 		return errObserver
 	}
-	if len(head) < 4 || !jcs.Opens([4]byte(head)) {
+	if len(head) < 4 || !jcs.LooksLikeJCS([4]byte(head)) {
 		return fmt.Errorf("it opens with % x, which is neither the mesh's protocol nor that of JCS", head)
 	}
 	r := jcs.NewReader(pace, head, in.l.c.Serializer)
@@ -201,7 +201,7 @@ func (in *inboundConn) handleMessage(m *jcs.Message, framed bool) error {
 	case m.Op == jcs.Dispose:
 		return nil
 	// Ignore this node's own changes.
-	case m.Requester == l.c.Requester && !m.Op.Asks():
+	case m.Requester == l.c.Requester && !m.Op.IsRequest():
 		l.counters.own.Add(1)
 		return nil
 	}
@@ -209,7 +209,7 @@ func (in *inboundConn) handleMessage(m *jcs.Message, framed bool) error {
 		l.observer.record(m, in.conn.RemoteAddr().String(), in.requesterID())
 	}
 	switch {
-	case m.Op.Asks():
+	case m.Op.IsRequest():
 		return in.answer(m, framed)
 	}
 	in.apply(m)
@@ -242,8 +242,8 @@ func (in *inboundConn) requesterID() int64 {
 	return in.requester
 }
 
-// From returns the number of connections from a host.
-func (l *Links) From(ip netip.Addr) (n int) {
+// InboundCount returns the number of connections from a host.
+func (l *Links) InboundCount(ip netip.Addr) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for in := range l.inbound {

@@ -150,7 +150,7 @@ func (e *Entry) Policy() importer.Policy {
 	switch {
 	case e.Kind == archive.Partition: // contains only the keys that were changed
 		return importer.Merge
-	case e.Kind.IsSetAside(): // the data may never have belonged to this cluster
+	case e.Kind.IsDataDirectory(): // the data may never have belonged to this cluster
 		return importer.Refuse
 	}
 	return importer.Flush

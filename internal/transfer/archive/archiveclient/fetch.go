@@ -42,7 +42,7 @@ func (c *Client) openCopy(ctx context.Context, h *hostCopy) (*os.File, error) {
 	switch {
 	case h.Kind == archive.Flush:
 		return importer.Spool(c.TempDir, tempPrefix, func(to io.Writer) error { return c.writeFlushed(ctx, h, to) })
-	case h.Kind.IsSetAside():
+	case h.Kind.IsDataDirectory():
 		return importer.Spool(c.TempDir, tempPrefix, func(to io.Writer) error { return c.writeDirectory(ctx, h, to) })
 	}
 	return c.openFile(ctx, h, filepath.Base(h.Path()))

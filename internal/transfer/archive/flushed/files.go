@@ -123,7 +123,7 @@ func (k *Keeper) prune(files func() (persist.Chain, error)) error {
 	for _, cost := range costs {
 		free += cost
 	}
-	k.fit(costs, min(setting.Max, retention.Room(free, k.c.Bytes())))
+	k.fit(costs, min(setting.Max, retention.AllowedSpace(free, k.c.Bytes())))
 	return nil
 }
 

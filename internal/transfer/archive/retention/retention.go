@@ -101,10 +101,10 @@ func parseDuration(text string) time.Duration {
 // to the size of the data, and a new snapshot is then written in addition.
 func Reserve(data int64) int64 { return 2*data + 128<<20 }
 
-// LeastReserve returns the minimum disk space to keep free. It is enough for the next snapshot, and
+// MinReserve returns the minimum disk space to keep free. It is enough for the next snapshot, and
 // for the log to grow until the file that uses the remaining space is deleted.
-func LeastReserve(data int64) int64 { return data + 32<<20 }
+func MinReserve(data int64) int64 { return data + 32<<20 }
 
-// Room returns how much disk space restore points may use. free is the space that would be free
+// AllowedSpace returns how much disk space restore points may use. free is the space that would be free
 // without them.
-func Room(free, data int64) int64 { return max(min(free/2, free-Reserve(data)), 0) }
+func AllowedSpace(free, data int64) int64 { return max(min(free/2, free-Reserve(data)), 0) }

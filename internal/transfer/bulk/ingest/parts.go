@@ -63,7 +63,7 @@ func (w *Writer) preparePart(r Region, c *cache.Command, p *bulk.Part) (due bool
 		return false, err
 	}
 	d, now := r.Database(), w.Process.Now()
-	if d == nil || !d.Complete() {
+	if d == nil || !d.HasAllKeys() {
 		return false, errors.New("the primary has a tier or a peer that merges; import on its host")
 	}
 	if part.Kind == rdb.String && p.Later {
@@ -126,7 +126,7 @@ func measurePart(r Region, p *bulk.Put, now int64, volatile bool) (size bulk.Siz
 // any size.
 func takesParts(r Region) bool {
 	d := r.Database()
-	return d != nil && d.Complete()
+	return d != nil && d.HasAllKeys()
 }
 
 // UsageOf returns the size and limits of a region for a bulk.Report. memory supplies the memory

@@ -217,7 +217,7 @@ func (w *Writer) Begin(ctx context.Context, cleared, marked []string) error {
 
 func (w *Writer) Unmark(ctx context.Context, names []string) error {
 	// this replica may not have received the markers yet
-	behind := w.Replicator != nil && w.Replicator.Follows() && !w.Replicator.Reads.Current()
+	behind := w.Replicator != nil && w.Replicator.Follows() && !w.Replicator.Reads.HasLease()
 	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
 	return <-w.start(ctx, w.batchFor(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))
 }
