@@ -13,7 +13,7 @@ import (
 )
 
 // New returns the replicator of a single-host cluster. It is not running yet, and becomes the
-// primary after Replicator.SetLoaded.
+// primary after a call of Views.SetLoaded.
 func New() *replication.Replicator {
 	o := replication.New(replication.Config{Node: 1, Name: "h1", Silence: time.Second, LinkTimeout: time.Minute, Now: time.Now,
 		ViewsBegin: func() {}, Logger: slog.New(slog.DiscardHandler)})
