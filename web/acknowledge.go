@@ -14,8 +14,8 @@ func (f *Front) acknowledge(r *http.Request) (any, error) {
 	return append([]cache.Partition{}, ended...), err
 }
 
-// Acknowledge clears the alerts about past network partitions, and returns those partitions. See
-// lateral.Node.Acknowledge.
+// Acknowledge clears the alerts about writes that were discarded after a network partition or lost
+// by the backing tier, and returns the partitions concerned. See lateral.Node.Acknowledge.
 func (c *Client) Acknowledge(ctx context.Context) (ended []cache.Partition, err error) {
 	err = c.requestJSON(ctx, http.MethodPost, "/v1/acknowledge", nil, &ended)
 	return ended, err

@@ -16,7 +16,7 @@ import (
 type RedisClients struct {
 	Served  bool          `json:"served"` // the service has a Redis server
 	Total   int           `json:"total"`
-	Clients []ClientView  `json:"clients"` // the most recently active ones
+	Clients []ClientView  `json:"clients"` // the most recently active clients
 	Slow    []SlowCommand `json:"slow"`    // the newest first
 }
 
@@ -51,7 +51,7 @@ const maxClientRows = 200
 type clusterClients struct {
 	Hosts   int           `json:"hosts"` // the number of hosts that have a Redis server and answered
 	Total   int           `json:"total"`
-	Clients []hostClient  `json:"clients"` // the most recently active ones
+	Clients []hostClient  `json:"clients"` // the most recently active clients
 	Slow    []hostCommand `json:"slow"`    // the newest first
 	Causes  []slowCause   `json:"causes"`  // sorted by total time, largest first
 	Notes   []string      `json:"notes"`   // hosts that are not included, and why

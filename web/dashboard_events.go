@@ -35,8 +35,8 @@ type Hello struct {
 	More int `json:"more"`
 
 	History  bool `json:"history,omitempty"`  // the node records a history
-	Diagnose bool `json:"diagnose,omitempty"` // the action diagnose exists
-	Tree     bool `json:"tree,omitempty"`     // there is a Browser
+	Diagnose bool `json:"diagnose,omitempty"` // the "diagnose" action is available
+	Tree     bool `json:"tree,omitempty"`     // the key tree is available, because the Dashboard has a Browser
 }
 
 // events serves the server-sent event stream. It sends a View every second, and the changes of the

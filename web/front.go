@@ -32,10 +32,10 @@ type Front struct {
 	// Recover is lateral.Node.Recover. If it is nil, the routes that recover exact regions are not
 	// served.
 	Recover func(ctx context.Context, region string, confirm bool) (risk string, err error)
-	// Failover is lateral.Node.Failover, for Admin. It may be nil.
+	// Failover is lateral.Node.Failover. Only the Admin handler offers it. It may be nil.
 	Failover func(ctx context.Context, name string) (cache.HostStatus, error)
 
-	// Acknowledge is lateral.Node.Acknowledge, for Admin. It may be nil.
+	// Acknowledge is lateral.Node.Acknowledge. Only the Admin handler offers it. It may be nil.
 	Acknowledge func() ([]cache.Partition, error)
 	// Explain returns what each linked member holds under a key.
 	Explain func(ctx context.Context, region, key string) (cache.Explanation, error)

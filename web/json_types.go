@@ -20,7 +20,7 @@ type Element struct {
 	Group         string    `json:"group,omitempty"`
 	Value         *string   `json:"value,omitempty"`
 	ValueEncoding string    `json:"value_encoding,omitempty"` // "base64" if Value is encoded
-	Type          string    `json:"type,omitempty"`           // of a Java value, see Reading
+	Type          string    `json:"type,omitempty"`           // the type of a Java value; see Reading
 	Text          string    `json:"text,omitempty"`           // the Java value as text
 	Form          string    `json:"form"`                     // bytes, java, hash, byte-array
 	Bytes         int       `json:"bytes"`                    // the size of the value
@@ -79,7 +79,7 @@ type Done struct {
 	// this change.
 	Token string `json:"token,omitempty"`
 
-	// These are set for a removal or an update, as in cache.Resolution.
+	// The following fields are set for a removal or an update. See cache.Resolution.
 	Java      int    `json:"java_nodes,omitempty"`
 	JavaDown  int    `json:"java_down,omitempty"`
 	Unmatched string `json:"unmatched,omitempty"`

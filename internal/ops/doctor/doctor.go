@@ -46,7 +46,7 @@ type Group struct {
 type Port struct {
 	Addr    netip.Addr // zero or unspecified: all addresses
 	Port    uint16
-	At      string // where it is configured
+	At      string // the location in the configuration
 	Service string
 	Free    string // command that removes Addr from the configuration; "" if there is none
 
@@ -73,7 +73,7 @@ type Neighbour struct {
 // isMember reports whether n belongs to this host's cluster and its announcements are accepted.
 func (n Neighbour) isMember() bool { return n.Cluster == "" && n.Refused == "" }
 
-// Options say what to check. The zero Options check the host alone.
+// Options select what Run checks. The zero value checks only the host itself.
 type Options struct {
 	Groups []Group
 	Ports  []Port

@@ -18,7 +18,7 @@ type filterVerdict int
 const (
 	verdictUnknown     filterVerdict = iota // the outcome depends on something unknown
 	verdictAccept                           // accepted
-	verdictDrop                             // verdictDrop or rejected
+	verdictDrop                             // dropped or rejected
 	verdictFallThrough                      // no rule of the chain decides
 	verdictMayDrop                          // dropped or falls through, depending on something unknown
 )

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// A Severity says how bad a finding is. Larger is worse.
+// A Severity says how serious a finding is. Larger values are worse.
 type Severity int
 
 // The severities. Their numeric values are the exit codes.

@@ -24,7 +24,7 @@ const (
 
 const linkWhy = "changes are not delivered between the ends of a missing link"
 
-// LinkRemedy is the first step if a link is missing.
+// LinkRemedy is the first thing to try if a link is missing.
 const LinkRemedy = "lateral doctor --cluster tests each pair of hosts in both directions"
 
 var linkConditions = []*Condition{
@@ -101,7 +101,8 @@ var linkConditions = []*Condition{
 	},
 }
 
-// findMissingRoute reports only the first endpoint of a node, because one route usually serves all its groups.
+// findMissingRoute reports a node that has no multicast route. It reports only the first affected
+// endpoint, because one route usually serves all of a node's groups.
 func findMissingRoute(n *cache.Status, report func(Problem)) {
 	for _, e := range n.Endpoints {
 		if e.MissingRoute != "" {

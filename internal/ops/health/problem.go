@@ -31,7 +31,7 @@ type Problem struct {
 	Hosts   []string `json:"hosts,omitempty"`   // in a Status, the hosts that report the problem
 	Because string   `json:"because,omitempty"` // the code of another problem, which explains this one
 
-	// These are for lateral doctor, which reports on one host.
+	// The following fields are for lateral doctor, which reports on a single host.
 	LocalText string   `json:"-"` // Text without the host's name
 	About     []string `json:"-"` // see doctor.Finding.About
 	Elsewhere bool     `json:"-"` // the problem can be fixed only on another host

@@ -24,7 +24,7 @@ type Finding struct {
 	Since   int64        `json:"since"` // Unix time
 	Until   int64        `json:"until"` // when it was last observed
 
-	// Set when the findings of members are merged.
+	// The following fields are set by mergeFindings.
 	Topic   string   `json:"topic,omitempty"`
 	Why     string   `json:"why,omitempty"`
 	Do      string   `json:"do,omitempty"`

@@ -49,8 +49,8 @@ type Endpoint struct {
 	Name      string
 	Heartbeat time.Duration
 	Stable    cache.StableStatus
-	Apart     string // see cache.EndpointStatus
-	Holding   string // see mesh.Vitals
+	Apart     string // why the endpoint cannot join the cluster; see cache.EndpointStatus
+	Holding   string // why this node is blocking its clients; see mesh.Vitals
 	Stalls    bool   // this process is starved of CPU time
 	Links     []Link
 

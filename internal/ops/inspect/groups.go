@@ -25,8 +25,8 @@ type Group struct {
 	JavaNodes  int  `json:"java_nodes,omitempty"` // connected Java processes, which are not Members
 }
 
-// groupReports partitions the nodes' endpoints into groups, and counts the links of each group
-// separately.
+// name identifies a group. Its part field separates endpoints that share a cluster and group but
+// not a mesh: each listen-only endpoint, and each set of statically listed peers.
 func groupReports(nodes []cache.Status) []Group {
 	// part separates the endpoints that share a cluster and group name but not a mesh: each
 	// listen-only endpoint, and each set of statically listed peers.

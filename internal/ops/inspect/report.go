@@ -20,7 +20,7 @@ import (
 type Report struct {
 	cache.MeshStatus
 	Healthy     bool           `json:"healthy"`                // copied from Status
-	Wanted      int            `json:"nodes_wanted,omitempty"` // --nodes
+	Wanted      int            `json:"nodes_wanted,omitempty"` // the minimum number of nodes, from --nodes
 	Services    []Service      `json:"services"`               // the services that were queried
 	Groups      []Group        `json:"groups"`
 	Replicated  []Replicated   `json:"seen"` // one for each endpoint on this host
@@ -143,7 +143,7 @@ func (r *Report) Summary() string {
 // hint returns advice on what to do if links or nodes are missing, or "" if there is none.
 func (r *Report) hint() string {
 	switch {
-	case r.allStandalone: // its line says how to add a host
+	case r.allStandalone: // the line about a standalone node already says how to add a host
 		return ""
 	case r.Complete && r.refusesPeers:
 		return "refused neighbours are not counted. If they should be peers: lateral doctor"

@@ -17,7 +17,7 @@ func pidText(pid int) string {
 	return fmt.Sprint(pid)
 }
 
-// LagText formats the changes that a peer has not yet received: their number, size and age.
+// LagText formats the changes that a peer has not yet acknowledged: their number, size and age.
 func LagText(l cache.Lag) string {
 	if l.Changes == 0 {
 		return "0"
