@@ -25,11 +25,11 @@ type Group struct {
 	JavaNodes  int  `json:"java_nodes,omitempty"` // connected Java processes, which are not Members
 }
 
-// name identifies a group. Its part field separates endpoints that share a cluster and group but
-// not a mesh: each listen-only endpoint, and each set of statically listed peers.
+// groupReports partitions the nodes' endpoints into groups, and counts the links of each group
+// separately.
 func groupReports(nodes []cache.Status) []Group {
-	// part separates the endpoints that share a cluster and group name but not a mesh: each
-	// listen-only endpoint, and each set of statically listed peers.
+	// name identifies a group. Its part field separates endpoints that share a cluster and group
+	// but not a mesh: each listen-only endpoint, and each set of statically listed peers.
 	type name struct{ cluster, group, part string }
 	meshes := staticMeshes(nodes)
 	of := func(e *cache.EndpointStatus) name {
