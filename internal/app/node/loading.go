@@ -176,7 +176,7 @@ func (m *memoryEngine) Unready() string {
 }
 
 // ModeRefusal returns an explanation if peers serve this region with Mode=exact, and otherwise "".
-// It is the memory engine's half of the rules for mode changes in groups/change.go.
+// It is the memory engine's half of the rules for mode changes in groups/mode_change.go.
 func (m *memoryEngine) ModeRefusal() string {
 	for _, e := range m.endpoints {
 		if names := e.mesh.Holders(m.Region.Name()).InForce; len(names) > 0 {

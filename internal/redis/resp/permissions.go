@@ -13,7 +13,7 @@ import (
 
 // This file enforces ACL rules. The client's own host checks each request, even if the request runs
 // on another host. Only the commands of a script are checked where the script runs
-// (forward/guard.go).
+// (forward/acl_guard.go).
 
 // checkACL returns an error if the client's user may not make a request. For EXEC it checks the
 // queued commands again, because the rules may have changed since they were queued.

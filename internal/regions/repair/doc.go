@@ -64,5 +64,5 @@
 // A round must therefore not end while a concurrent merge has hidden elements from it (repeat.go).
 //
 // From version 9 on, nodes without files send their coverage too. Two processes that have had no link for MaxAbsence
-// merge in the same way (mesh/lapse.go), and files of that age give way to a cluster that has gone on (refill.go).
+// merge in the same way (mesh/member_absence.go), and files of that age give way to a cluster that has gone on (refill.go).
 package repair
