@@ -57,7 +57,7 @@ func Listen(dir, service string) (net.Listener, error) {
 		return nil, fmt.Errorf("runtime directory %s: %w", dir, err)
 	}
 	defer unlock()
-	switch pid, err := sysinfo.Knock(path); {
+	switch pid, err := sysinfo.ProbeUnixSocket(path); {
 	case err == nil:
 		return nil, failureOf(fmt.Errorf("%w: %s, pid %d, answers at %s", ErrRunning, service, pid, path))
 	case !isDead(err):
@@ -134,7 +134,7 @@ func Discover(dir string) ([]*Client, error) {
 		if !serviceName.MatchString(name) {
 			continue
 		}
-		switch _, err := sysinfo.Knock(p); {
+		switch _, err := sysinfo.ProbeUnixSocket(p); {
 		case err == nil:
 			cs = append(cs, NewClient(name, p))
 		case isDead(err):
@@ -154,7 +154,7 @@ func removeStaleSocket(dir, path string) {
 		return
 	}
 	defer unlock()
-	if _, err := sysinfo.Knock(path); isDead(err) {
+	if _, err := sysinfo.ProbeUnixSocket(path); isDead(err) {
 		os.Remove(path)
 	}
 }

@@ -153,7 +153,7 @@ func TestLockedDirectory(t *testing.T) {
 			t.Fatalf("a second service: %v", err)
 		}
 		<-buried
-		if _, err := sysinfo.Knock(path); err != nil {
+		if _, err := sysinfo.ProbeUnixSocket(path); err != nil {
 			t.Fatalf("a live socket was removed: %v", err)
 		}
 		ln.Close()

@@ -234,7 +234,7 @@ func TestEvictionEndsTheImport(t *testing.T) {
 }
 
 func TestPasswordAndTLS(t *testing.T) {
-	ca, cert, key, _ := redistest.Papers(t)
+	ca, cert, key, _ := redistest.Certificate(t)
 	port := strconv.Itoa(lab.Port(t))
 	source := redis7.startSource(t, "--tls-port", port, "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", ca)
 	dial(t, source.Addr()).script("SET k v; ACL SETUSER mover on >secret ~* +@all")

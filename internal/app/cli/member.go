@@ -218,7 +218,7 @@ func (m *localMember) secrets() ([]secret.Secret, error) {
 	case len(configured) == 0:
 		return nil, err
 	case m.node == nil:
-		options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.Chosen()}
+		options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.IsExplicit()}
 		return options.RotatedSecrets(m.endpoint.Name, configured), nil
 	case rotationOf(&m.status) == nil:
 		return configured, nil

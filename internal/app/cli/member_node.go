@@ -100,7 +100,7 @@ func (m *localMember) storedKeyCount(ctx context.Context) int {
 
 // defaultDataDir returns where the server keeps its data unless a flag says otherwise, or "" if that is unknown.
 func (m *localMember) defaultDataDir() string {
-	options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.Chosen()}
+	options := service.Options{RuntimeDir: m.Dir(), OwnRuntimeDir: m.IsExplicit()}
 	if m.packaged {
 		options.StateDir = packagedStateDir
 	}

@@ -32,7 +32,7 @@ Examples:
 func (c *recoverCmd) Run(ctx context.Context, s *console.Streams) error {
 	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
 	defer cancel()
-	node, region, err := c.PickUsed(ctx, c.Region)
+	node, region, err := c.PickExisting(ctx, c.Region)
 	if err != nil {
 		return err
 	}

@@ -44,7 +44,7 @@ Examples:
 }
 
 func (c *runCmd) Run(ctx context.Context, s *console.Streams) error {
-	c.Options.RuntimeDir, c.OwnRuntimeDir = c.Dir(), c.Chosen()
+	c.Options.RuntimeDir, c.OwnRuntimeDir = c.Dir(), c.IsExplicit()
 	if c.ImageDefaults {
 		c.applyImageDefaults(s.Err)
 	}

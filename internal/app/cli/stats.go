@@ -172,7 +172,7 @@ func printMemory(s *console.Screen, m *cache.MemoryStatus) {
 		s.Printf("    %s\n", s.Paint(console.Yellow, trouble))
 	}
 	if m.Full || m.Refusing || m.Evictions+m.Refusals > 0 {
-		s.Printf("    largest: %s\n", health.MemoryFillers(m))
+		s.Printf("    largest: %s\n", health.LargestRegions(m))
 		s.Printf("    since the start: %d evicted, %d writes refused\n", m.Evictions, m.Refusals)
 	}
 }

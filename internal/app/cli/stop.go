@@ -86,7 +86,7 @@ func processOf(answer inspect.Answer) (int, error) {
 	pid := answer.Status.PID
 	// On Linux, ask the kernel for the PID behind the socket.
 	if runtime.GOOS == "linux" {
-		pid, _ = sysinfo.Knock(answer.Client.Socket)
+		pid, _ = sysinfo.ProbeUnixSocket(answer.Client.Socket)
 	}
 	if pid <= 0 {
 		return 0, cmp.Or[error](answer.Err,

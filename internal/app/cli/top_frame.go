@@ -200,7 +200,7 @@ func (f *topFrame) links(now *topSample) *console.Table {
 				if l.Lag.Millis > 1000 && l.Lag.Changes > 0 {
 					lag.Color = console.Yellow
 				}
-				t.Add(n.Service, console.Printable(f.nouns.Name(health.PartyName(l.To))), lag, inspect.BehindText(l, e.Stable), inspect.TravelText(l.Travel.Minute), skewText(l))
+				t.Add(n.Service, console.Printable(f.nouns.Name(health.PartyName(l.To))), lag, inspect.BehindText(l, e.Stable), inspect.RoundTripText(l.Travel.Minute), skewText(l))
 			}
 		}
 	}

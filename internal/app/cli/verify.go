@@ -74,7 +74,7 @@ func (c *verifyCmd) clients(ctx context.Context) ([]*web.Client, error) {
 	if c.Region == "" {
 		return c.Services(c.Service)
 	}
-	node, region, err := c.PickUsed(ctx, c.Region)
+	node, region, err := c.PickExisting(ctx, c.Region)
 	if err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ Examples:
 }
 
 func (c *whyCmd) Run(ctx context.Context, s *console.Streams) error {
-	node, region, err := c.PickUsed(ctx, c.Region)
+	node, region, err := c.PickExisting(ctx, c.Region)
 	if err != nil {
 		return err
 	}

@@ -19,8 +19,8 @@ import (
 // ccf says; with another authority, without a certificate, or with another password it does not, and says so.
 func TestRemoteGuarded(t *testing.T) {
 	t.Parallel()
-	ca, cert, key, _ := redistest.Papers(t)
-	other, _, _, _ := redistest.Papers(t)
+	ca, cert, key, _ := redistest.Certificate(t)
+	other, _, _, _ := redistest.Certificate(t)
 	port := lab.Port(t)
 	srv := redistest.Start(t, "--tls-port", fmt.Sprint(port), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", ca,
 		"--user", "lateral", "on", ">word", "~V*", "+@all", "--user", "default", "on", "nopass", "~*", "+@all")

@@ -104,7 +104,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 	out := web.FaultWarnings(r.Faults)
 	for _, n := range nodes {
 		for _, p := range health.Of(n).Select(isOfMemory) {
-			out = append(out, web.Warning{Kind: web.WarnMemory, ID: p.ID(), Text: p.Text + ". Largest: " + health.MemoryFillers(&n.Memory)})
+			out = append(out, web.Warning{Kind: web.WarnMemory, ID: p.ID(), Text: p.Text + ". Largest: " + health.LargestRegions(&n.Memory)})
 		}
 	}
 	// seen holds the texts that must not be repeated among the notes below.
@@ -135,7 +135,7 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 		}
 	}
 	// Add the remaining notes, except for good news, which is no warning.
-	for _, n := range r.GoodNews() {
+	for _, n := range r.InformationalNotes() {
 		seen[n] = true
 	}
 	for _, n := range r.Notes {

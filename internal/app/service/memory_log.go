@@ -56,7 +56,7 @@ func (l *memoryLog) update(log *slog.Logger, now time.Time, m *cache.MemoryStatu
 		return
 	}
 	l.logged = is
-	attrs := []any{"use", health.MemoryUse(m), "largest", health.MemoryFillers(m)}
+	attrs := []any{"use", health.MemoryUse(m), "largest", health.LargestRegions(m)}
 	if m.Peer != "" {
 		attrs = append(attrs, "peer", m.Peer)
 	}

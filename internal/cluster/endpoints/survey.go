@@ -176,13 +176,13 @@ func (e *Endpoint) measureMTU(ctx context.Context, conn net.Conn, d *cache.Surve
 	if !ok {
 		return // a simulated network has no MTU
 	}
-	full, err := sysinfo.PacketOf(c)
+	full, err := sysinfo.MaxPacketSize(c)
 	if err != nil {
 		return
 	}
 	// Send the smallest size first, so that the other end recognizes the connection as a probe.
 	least := slices.Min(sysinfo.PacketSizes)
-	switch n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, []int{least, full}, fullProbeTimeout); {
+	switch n, err := sysinfo.ProbePacketSizes(ctx, c, local.ProbeOpening, []int{least, full}, fullProbeTimeout); {
 	case n == full:
 		d.Fits = full
 		return
@@ -209,7 +209,7 @@ func (e *Endpoint) measureMTU(ctx context.Context, conn net.Conn, d *cache.Surve
 	}
 	// Try the smallest size first, and the full size again at the end.
 	slices.Reverse(sizes)
-	n, err := sysinfo.Delivered(ctx, c, local.ProbeOpening, sizes, stepProbeTimeout)
+	n, err := sysinfo.ProbePacketSizes(ctx, c, local.ProbeOpening, sizes, stepProbeTimeout)
 	c.SetLinger(0)
 	if err != nil || n == 0 {
 		return

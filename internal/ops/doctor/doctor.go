@@ -44,11 +44,11 @@ type Group struct {
 
 // A Port is a TCP port that a service is configured to listen on.
 type Port struct {
-	Addr    netip.Addr // zero or unspecified: all addresses
-	Port    uint16
-	At      string // the location in the configuration
-	Service string
-	Free    string // command that removes Addr from the configuration; "" if there is none
+	Addr              netip.Addr // zero or unspecified: all addresses
+	Port              uint16
+	At                string // the location in the configuration
+	Service           string
+	RemoveAddrCommand string // command that removes Addr from the configuration; "" if there is none
 
 	// ForClients marks a port for clients. Peers do not connect to it, and systemd may hold it for
 	// socket activation.
@@ -84,8 +84,8 @@ type Options struct {
 	Neighbours func(ctx context.Context) ([]Neighbour, error)
 	// Peers are the members listed in the configuration. They are resolved and dialled.
 	Peers []Peer
-	// Places are the directories that services write to.
-	Places []Place
+	// WritableDirs are the directories that services write to.
+	WritableDirs []WritableDir
 	// Config holds findings from other packages, such as those about the ccf files. They are
 	// reported under the check "config".
 	Config []Finding
@@ -205,7 +205,7 @@ func buildChecks(o Options, m machine) []Check {
 		checks = append(checks, Check{Name: "hostname", DependsOn: []string{"interfaces"}, Run: s.checkHostname})
 	}
 	checks = append(checks, Check{Name: "file-limit", Run: s.checkFileLimits})
-	if len(o.Places) > 0 {
+	if len(o.WritableDirs) > 0 {
 		checks = append(checks, Check{Name: "disk-space", Run: s.checkDiskSpace})
 	}
 	if len(o.Config) > 0 {

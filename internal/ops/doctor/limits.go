@@ -58,8 +58,8 @@ func (s *hostChecker) checkProcessFileLimit(pid int) []Finding {
 	return []Finding{{Saw: fmt.Sprintf("the service of process %d may open %d files, enough for %d clients", pid, hard, sysinfo.ClientsFor(hard))}}
 }
 
-// A Place is a directory that services write to.
-type Place struct {
+// A WritableDir is a directory that services write to.
+type WritableDir struct {
 	Path string
 	For  string // its purpose: "sockets of services"
 	Need uint64 // required free space in bytes
@@ -72,7 +72,7 @@ const enoughInodes = 16
 // free bytes and inodes.
 func (s *hostChecker) checkDiskSpace(context.Context) []Finding {
 	var all []Finding
-	for _, p := range s.Places {
+	for _, p := range s.WritableDirs {
 		d, err := s.disk(p.Path)
 		if errors.Is(err, errNoDisk) {
 			return nil

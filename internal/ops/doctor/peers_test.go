@@ -169,7 +169,7 @@ func TestDisks(t *testing.T) {
 		{diskInfo{}, fs.ErrPermission, Warning, []string{"df -h /run/lateral"}},
 	} {
 		o := page
-		o.Places = []Place{{Path: "/run/lateral", For: "sockets", Need: 1 << 20}}
+		o.WritableDirs = []WritableDir{{Path: "/run/lateral", For: "sockets", Need: 1 << 20}}
 		m := gateway()
 		m.disk = func(string) (diskInfo, error) { return c.d, c.err }
 		expect(t, examine(t, o, m), "disk-space", c.want, c.texts...)

@@ -38,8 +38,8 @@ func (s *hostChecker) checkPort(p Port) Finding {
 		f.Saw = fmt.Sprintf("%s: %s is not an address of this machine%s", what, a, inParens(p.At))
 		f.Why = "a service can't listen on it and refuses to start"
 		f.Do = "correct the address, or leave it out to listen on all"
-		if p.Free != "" {
-			f.Run = []string{p.Free}
+		if p.RemoveAddrCommand != "" {
+			f.Run = []string{p.RemoveAddrCommand}
 		}
 		return f
 	}

@@ -257,7 +257,7 @@ func (s *hostChecker) routeTableLines(g netip.Addr) []string {
 	var all []string
 	for _, r := range s.table {
 		if r.Prefix.Addr().Is4() == g.Is4() {
-			all = append(all, r.Classic())
+			all = append(all, r.RouteTableRow())
 		}
 	}
 	if g.Is4() && len(all) > 0 {

@@ -94,6 +94,6 @@ func dialTCP(ctx context.Context, addr string) (packet int, err error) {
 		return 0, err
 	}
 	defer c.Close()
-	packet, _ = sysinfo.PacketOf(c.(*net.TCPConn))
+	packet, _ = sysinfo.MaxPacketSize(c.(*net.TCPConn))
 	return packet, nil
 }

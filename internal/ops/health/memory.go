@@ -63,12 +63,12 @@ func isUnexpectedlyFull(n *cache.Status) bool {
 func findMemoryProblems(troubled func(*cache.Status) bool) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		if m := &n.Memory; troubled(n) {
-			report(Problem{Value: MemoryTrouble(m), Why: MemoryUse(m) + "; most of it is in " + MemoryFillers(m)})
+			report(Problem{Value: MemoryTrouble(m), Why: MemoryUse(m) + "; most of it is in " + LargestRegions(m)})
 		}
 	})
 }
 
-// maxFillers is how many of the largest regions MemoryFillers lists.
+// maxFillers is how many of the largest regions LargestRegions lists.
 const maxFillers = 3
 
 // MemoryUse returns a sentence that compares the size of the data with the part of maxmemory that
@@ -81,9 +81,9 @@ func MemoryUse(m *cache.MemoryStatus) string {
 		textfmt.Bytes(m.Used()), textfmt.Bytes(m.DataLimit), textfmt.Bytes(m.Limit))
 }
 
-// MemoryFillers lists the largest regions with their sizes. It adds the tombstones if they take a
+// LargestRegions lists the largest regions with their sizes. It adds the tombstones if they take a
 // tenth or more of the memory in use.
-func MemoryFillers(m *cache.MemoryStatus) string {
+func LargestRegions(m *cache.MemoryStatus) string {
 	var parts []string
 	for _, r := range m.Regions[:min(len(m.Regions), maxFillers)] {
 		if size := r.Data + r.Tombstones; size > 0 && size >= m.Used()/100 {

@@ -19,7 +19,7 @@ func TestMemoryTexts(t *testing.T) {
 		}
 	}
 	expect(MemoryUse(m), "data takes 60.0 MiB of the 60.0 MiB that maxmemory 100.0 MiB leaves for it")
-	expect(MemoryFillers(m), "Jobs 50.0 MiB, Pages 10.0 MiB; of all that, tombstones 10.0 MiB")
+	expect(LargestRegions(m), "Jobs 50.0 MiB, Pages 10.0 MiB; of all that, tombstones 10.0 MiB")
 	expect(MemoryTrouble(m), "")
 	m.Full, m.SessionEvictions = true, 2
 	expect(MemoryTrouble(m), "memory is full, and keys with a TTL are evicted, among them 2 sessions")

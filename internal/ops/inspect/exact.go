@@ -9,8 +9,8 @@ import (
 
 func rolesNote(x *health.Exact) string { return "exact region " + x.Region + ": " + x.Roles() }
 
-// GoodNews returns the notes about exact regions that are purely informational and need no action.
-func (r *Report) GoodNews() (notes []string) {
+// InformationalNotes returns the notes about exact regions that are purely informational and need no action.
+func (r *Report) InformationalNotes() (notes []string) {
 	for _, x := range r.Exact {
 		notes = append(notes, rolesNote(&x))
 		if x.Problem == "" { // a region that survives no failure gets a separate warning

@@ -96,7 +96,7 @@ func Print(s *console.Screen, r *Report) {
 func printLinks(s *console.Screen, links []cache.LinkStatus) {
 	t := &console.Table{Head: []string{"from", "to", "dir", "local", "remote", "pid", "protocol", "lag", "latency (p50, p99, max)"}}
 	for _, l := range links {
-		t.Add(s.Nouns.Name(health.PartyName(l.From)), s.Nouns.Name(health.PartyName(l.To)), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), TravelText(l.Travel.Minute))
+		t.Add(s.Nouns.Name(health.PartyName(l.From)), s.Nouns.Name(health.PartyName(l.To)), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), RoundTripText(l.Travel.Minute))
 	}
 	s.Table("", t)
 }

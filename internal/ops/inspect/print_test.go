@@ -90,7 +90,7 @@ func TestBehindText(t *testing.T) {
 }
 
 func TestTravelText(t *testing.T) {
-	if got := TravelText(cache.Spread{Count: 3, P50: 224_400, P99: 2_681_400, Max: 108_039_600}); got != "224µs, 2.68ms, 108ms" {
+	if got := RoundTripText(cache.Spread{Count: 3, P50: 224_400, P99: 2_681_400, Max: 108_039_600}); got != "224µs, 2.68ms, 108ms" {
 		t.Error(got)
 	}
 }

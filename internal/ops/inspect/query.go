@@ -47,8 +47,10 @@ type Locator struct {
 // Dir returns the directory of the sockets.
 func (p *Locator) Dir() string { return web.RuntimeDir(p.RuntimeDir) }
 
-// Chosen reports whether the directory was set explicitly, by the flag or the environment.
-func (p *Locator) Chosen() bool { return p.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != "" }
+// IsExplicit reports whether the directory was set explicitly, by the flag or the environment.
+func (p *Locator) IsExplicit() bool {
+	return p.RuntimeDir != "" || os.Getenv("LATERAL_RUNTIME_DIR") != ""
+}
 
 // Services returns a client for the named service, or for every running service if name is "". If
 // there is none, the error wraps ErrNoService.
@@ -88,7 +90,7 @@ func (p *Locator) NoService(system string) error {
 	if _, err := os.Stat(packagedFlags); err == nil && p.Dir() == system {
 		out.Do = "start it with sudo lateral start; journalctl -u lateral says why it has ended"
 	}
-	if p.Chosen() || p.Dir() == system {
+	if p.IsExplicit() || p.Dir() == system {
 		return out
 	}
 	if st, err := os.Stat(system); err == nil && st.IsDir() {
@@ -195,9 +197,9 @@ func RegionOf(st *cache.Status, name string) (region string, found bool) {
 	return cmp.Or(region, name), found
 }
 
-// PickUsed finds the service and region for name as Pick does, but fails if name is a database that
+// PickExisting finds the service and region for name as Pick does, but fails if name is a database that
 // has never been used. It is for commands that must not create a database.
-func (o *Selector) PickUsed(ctx context.Context, name string) (Answer, string, error) {
+func (o *Selector) PickExisting(ctx context.Context, name string) (Answer, string, error) {
 	a, region, err := o.Pick(ctx, name)
 	if _, exists := RegionOf(&a.Status, region); err == nil && region != name && !exists {
 		return a, region, &console.Problem{Saw: "database " + name + " has never been used", Do: "lateral status lists those in use"}

@@ -51,9 +51,9 @@ func ProgressText(s cache.StableStatus) string {
 
 func msText(ms int64) string { return (time.Duration(ms) * time.Millisecond).String() }
 
-// TravelText formats round-trip times as their median, 99th percentile and maximum. It returns ""
+// RoundTripText formats round-trip times as their median, 99th percentile and maximum. It returns ""
 // if there are no measurements.
-func TravelText(s cache.Spread) string {
+func RoundTripText(s cache.Spread) string {
 	if s.Count == 0 {
 		return ""
 	}

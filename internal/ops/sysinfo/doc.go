@@ -14,7 +14,7 @@
 //	ParseSockets    /proc/net/{tcp,tcp6,udp,udp6}           what netstat -an prints
 //	OwnersOf        /proc/PID/fd                            what netstat -p prints
 //	Identify        the resolver, /etc/hosts
-//	PacketOf        TCP_INFO                                what ss -ti prints
+//	MaxPacketSize        TCP_INFO                                what ss -ti prints
 //	MemoryBounds    /proc/meminfo, cgroups, getrlimit       what free and ulimit print
 //	CPUQuota        cgroups
 //

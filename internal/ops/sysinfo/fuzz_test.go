@@ -15,7 +15,7 @@ func checkRoutes(t *testing.T, text string, parse func(io.Reader) ([]Route, erro
 		t.Error("routes beside an error")
 	}
 	for _, r := range got {
-		if !r.Prefix.IsValid() || r.String() == "" || r.Classic() == "" {
+		if !r.Prefix.IsValid() || r.String() == "" || r.RouteTableRow() == "" {
 			t.Errorf("an unusable route: %#v", r)
 		}
 	}

@@ -71,7 +71,7 @@ func TestRouteEight(t *testing.T) {
 	routed(t, "::ffff:224.0.0.1", "224.0.0.0/8 dev v0", "10.0.2.11")
 	refused(t, "228.5.6.7") // the page's route is too narrow for JCS's default group
 	all, err := Routes()
-	if err != nil || len(all) == 0 || all[0].Classic() != "224.0.0.0       0.0.0.0         255.0.0.0       U     0      0        0 v0" {
+	if err != nil || len(all) == 0 || all[0].RouteTableRow() != "224.0.0.0       0.0.0.0         255.0.0.0       U     0      0        0 v0" {
 		t.Errorf("multicast routes %v, %v", all, err)
 	}
 }

@@ -23,9 +23,9 @@ const (
 // ackPollInterval is how often Delivered checks whether a packet was acknowledged.
 const ackPollInterval = 2 * time.Millisecond
 
-// PacketOf returns the size in bytes of the largest packet that a TCP connection currently sends.
+// MaxPacketSize returns the size in bytes of the largest packet that a TCP connection currently sends.
 // That is the smaller MTU of its two ends, unless the kernel has learned of a smaller path MTU.
-func PacketOf(c *net.TCPConn) (int, error) {
+func MaxPacketSize(c *net.TCPConn) (int, error) {
 	info, err := tcpInfo(c)
 	if err != nil {
 		return 0, err
@@ -33,14 +33,14 @@ func PacketOf(c *net.TCPConn) (int, error) {
 	return int(info.Snd_mss) + headerSize(c, info), nil
 }
 
-// Delivered probes which packet sizes reach the other end of c. It sends one packet of each size in
+// ProbePacketSizes probes which packet sizes reach the other end of c. It sends one packet of each size in
 // bytes, in order, and waits up to wait for the remote kernel to acknowledge it; the remote program
 // need not read it. It stops at the first packet that is not acknowledged, and returns the size of
 // the last packet that was, or 0.
 //
 // The data consists of opening, followed by zeros. A size is skipped if the connection cannot send
 // it as one packet, or if opening does not fit in it. The connection cannot be used afterwards.
-func Delivered(ctx context.Context, c *net.TCPConn, opening string, sizes []int, wait time.Duration) (last int, err error) {
+func ProbePacketSizes(ctx context.Context, c *net.TCPConn, opening string, sizes []int, wait time.Duration) (last int, err error) {
 	for _, size := range sizes {
 		info, err := tcpInfo(c)
 		if err != nil {

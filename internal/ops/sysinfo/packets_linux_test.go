@@ -40,14 +40,14 @@ func TestDelivered(t *testing.T) {
 		}
 		sent := func(wait time.Duration, sizes ...int) int {
 			t.Helper()
-			last, err := sysinfo.Delivered(t.Context(), dial(), "opening", sizes, wait)
+			last, err := sysinfo.ProbePacketSizes(t.Context(), dial(), "opening", sizes, wait)
 			if err != nil {
 				t.Error(err)
 			}
 			return last
 		}
 		const ample, brief = 20 * time.Second, 300 * time.Millisecond
-		if n, err := sysinfo.PacketOf(dial()); n != 1500 || err != nil {
+		if n, err := sysinfo.MaxPacketSize(dial()); n != 1500 || err != nil {
 			t.Errorf("%s: packets of %d bytes, %v", at, n, err)
 		}
 		if n := sent(ample, 20, 1400, 9000, 1500); n != 1500 {
@@ -90,18 +90,18 @@ func TestDeliveredOpening(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n, err := sysinfo.Delivered(t.Context(), c.(*net.TCPConn), "LTR?", []int{576, 600}, 20*time.Second); n != 600 || err != nil {
+	if n, err := sysinfo.ProbePacketSizes(t.Context(), c.(*net.TCPConn), "LTR?", []int{576, 600}, 20*time.Second); n != 600 || err != nil {
 		t.Errorf("%d, %v", n, err)
 	}
 	c.(*net.TCPConn).CloseWrite()
 	if s := <-came; !strings.HasPrefix(s, "LTR?\x00") || strings.Trim(s[4:], "\x00") != "" || len(s) < 2*500 {
 		t.Errorf("%d bytes came: %.10q", len(s), s)
 	}
-	if n, err := sysinfo.Delivered(t.Context(), c.(*net.TCPConn), "", []int{576}, 20*time.Second); n != 0 {
+	if n, err := sysinfo.ProbePacketSizes(t.Context(), c.(*net.TCPConn), "", []int{576}, 20*time.Second); n != 0 {
 		t.Errorf("to nobody %d bytes were delivered, %v", n, err)
 	}
 	c.Close()
-	if _, err := sysinfo.PacketOf(c.(*net.TCPConn)); err == nil {
+	if _, err := sysinfo.MaxPacketSize(c.(*net.TCPConn)); err == nil {
 		t.Error("packets of a connection that is closed")
 	}
 }

@@ -52,12 +52,12 @@ func (r Route) String() string {
 	return b.String()
 }
 
-// Classic formats an IPv4 route as a row of route -n:
+// RouteTableRow formats an IPv4 route as a row of route -n:
 //
 //	224.0.0.0       0.0.0.0         255.0.0.0       U     0      0        0 eth0
 //
 // For an IPv6 route it returns the same as String.
-func (r Route) Classic() string {
+func (r Route) RouteTableRow() string {
 	if !r.Prefix.Addr().Is4() {
 		return r.String()
 	}

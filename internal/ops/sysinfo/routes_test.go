@@ -61,7 +61,7 @@ func TestRouteText(t *testing.T) {
 		if got := routes[i].String(); got != w.text {
 			t.Errorf("String: got %q, want %q", got, w.text)
 		}
-		if got := routes[i].Classic(); got != w.classic {
+		if got := routes[i].RouteTableRow(); got != w.classic {
 			t.Errorf("Classic: got\n%s\nwant\n%s", got, w.classic)
 		}
 		if got := routes[i].ForMulticast(); got != w.multicast {
@@ -83,7 +83,7 @@ func TestParseRoutes6(t *testing.T) {
 	}
 	var text []string
 	for _, r := range got {
-		text = append(text, r.Classic())
+		text = append(text, r.RouteTableRow())
 	}
 	want := []string{"fe80::/64 dev eth0", "default via fd00::1 dev eth0", "local fd00::2/128 dev eth0", "ff00::/8 dev eth0", "unreachable default"}
 	if !slices.Equal(text, want) {

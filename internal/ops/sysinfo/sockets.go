@@ -100,10 +100,10 @@ func (s Socket) conflictsWith(family string, addr netip.Addr, port uint16) bool 
 	return !addr.IsValid() || addr.IsUnspecified() || here.IsUnspecified() || here == addr
 }
 
-// Knock connects to a Unix socket, closes the connection, and returns the PID of the listening
+// ProbeUnixSocket connects to a Unix socket, closes the connection, and returns the PID of the listening
 // process. The PID is 0 if that process is not visible to this one, and on systems other than
 // Linux.
-func Knock(path string) (pid int, err error) {
+func ProbeUnixSocket(path string) (pid int, err error) {
 	conn, err := net.DialTimeout("unix", path, time.Second)
 	if err != nil {
 		return 0, err

@@ -35,11 +35,13 @@ func RouteVia(group netip.Addr, dev string) (Route, error) {
 	return Route{}, fmt.Errorf("host: route to %s dev %s: %w", group, dev, errLinuxOnly)
 }
 
-// PacketOf is supported only on Linux.
-func PacketOf(*net.TCPConn) (int, error) { return 0, fmt.Errorf("host: packets: %w", errLinuxOnly) }
+// MaxPacketSize is supported only on Linux.
+func MaxPacketSize(*net.TCPConn) (int, error) {
+	return 0, fmt.Errorf("host: packets: %w", errLinuxOnly)
+}
 
-// Delivered is supported only on Linux.
-func Delivered(context.Context, *net.TCPConn, string, []int, time.Duration) (int, error) {
+// ProbePacketSizes is supported only on Linux.
+func ProbePacketSizes(context.Context, *net.TCPConn, string, []int, time.Duration) (int, error) {
 	return 0, fmt.Errorf("host: packets: %w", errLinuxOnly)
 }
 

@@ -154,7 +154,7 @@ func says(password string) func() (string, error) {
 // permissions.
 func TestGuarded(t *testing.T) {
 	t.Parallel()
-	ca, cert, key, pool := redistest.Papers(t)
+	ca, cert, key, pool := redistest.Certificate(t)
 	port := lab.Port(t)
 	srv := redistest.Start(t, "--tls-port", fmt.Sprint(port), "--tls-cert-file", cert, "--tls-key-file", key, "--tls-ca-cert-file", ca,
 		"--user", "lateral", "on", ">word", "~lateral:*", "-@all", "+@hash", "+get", "+del", "+pttl", "+pexpire", "+pexpireat", "+scan", "+ping", "+hello", "+auth", "+select",

@@ -16,10 +16,10 @@ import (
 	"time"
 )
 
-// Papers creates a self-signed TLS certificate for 127.0.0.1. It returns the paths of the CA,
+// Certificate creates a self-signed TLS certificate for 127.0.0.1. It returns the paths of the CA,
 // certificate and key files, and a pool that trusts the certificate. The certificate is its own CA,
 // so ca and cert are the same file.
-func Papers(t testing.TB) (ca, cert, key string, pool *x509.CertPool) {
+func Certificate(t testing.TB) (ca, cert, key string, pool *x509.CertPool) {
 	t.Helper()
 	dir := t.TempDir()
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

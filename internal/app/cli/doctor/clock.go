@@ -19,7 +19,7 @@ import (
 func clocks(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: "clock", Run: func(context.Context) (all []doctor.Finding) {
 		for _, p := range problems("clock", running...) {
-			f := doctor.OfProblem(p)
+			f := doctor.FindingOf(p)
 			if !p.Elsewhere {
 				f.Run = setClockCommand()
 			}

@@ -118,7 +118,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	if err != nil {
 		return err
 	}
-	o.Places = append(o.Places, doctor.Place{Path: dir, For: "sockets of services", Need: 1 << 20})
+	o.WritableDirs = append(o.WritableDirs, doctor.WritableDir{Path: dir, For: "sockets of services", Need: 1 << 20})
 	// Then add this package's own checks. Some of them need a running service.
 	o.Checks = append(o.Checks, advertisedAddresses(services), security(running, list), diskTier(running, list),
 		remoteTier(running, services), persistence(running, list...))
@@ -254,7 +254,7 @@ func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []
 	if l.Receive {
 		addr, _ := netip.ParseAddr(l.TcpListenerHost) // zero: all addresses
 		o.Ports = append(o.Ports, doctor.Port{Addr: addr, Port: uint16(l.TcpListenerPort),
-			At: ccffiles.Position(a, "TcpListenerPort").String(), Service: service, Free: commentOut(a, "TcpListenerHost")})
+			At: ccffiles.Position(a, "TcpListenerPort").String(), Service: service, RemoveAddrCommand: commentOut(a, "TcpListenerHost")})
 	}
 }
 

@@ -19,7 +19,7 @@ func exactRegions(running []cache.Status) doctor.Check {
 			var f doctor.Finding
 			first := slices.IndexFunc(all, func(p health.Problem) bool { return p.Region == x.Region && p.Service == x.Service })
 			if first >= 0 {
-				f = doctor.OfProblem(all[first])
+				f = doctor.FindingOf(all[first])
 			}
 			f.Saw, f.Details = x.Summary(), append([]string{x.Roles()}, x.Warnings...)
 			out = append(out, f)

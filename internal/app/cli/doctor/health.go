@@ -26,7 +26,7 @@ func problems(check string, running ...cache.Status) []health.Problem {
 // findingsOf returns the problems of a check as findings.
 func findingsOf(check string, running ...cache.Status) (out []doctor.Finding) {
 	for _, p := range problems(check, running...) {
-		out = append(out, doctor.OfProblem(p))
+		out = append(out, doctor.FindingOf(p))
 	}
 	return out
 }

@@ -33,7 +33,7 @@ func regionSettingsMatch(running []cache.Status, services []ccf.Service) doctor.
 			case p.Key == health.ModeKey && i >= 0 && !p.Elsewhere:
 				out[i].Details = append(out[i].Details, p.Text)
 			default:
-				out = append(out, doctor.OfProblem(p))
+				out = append(out, doctor.FindingOf(p))
 			}
 		}
 		shared, remarks := sharedRegions(running)

@@ -62,7 +62,7 @@ func accountOf(proc string) *Account {
 // launchSpecAtSocket returns how the process behind a control socket was started. It reports false
 // for a process in another container, where the same paths refer to different files.
 func launchSpecAtSocket(c *web.Client) (launchSpec, bool) {
-	pid, _ := sysinfo.Knock(c.Socket)
+	pid, _ := sysinfo.ProbeUnixSocket(c.Socket)
 	s, ok := launchSpecOf(pid)
 	return s, ok && sameFile(fmt.Sprintf("/proc/%d/root", pid), "/")
 }
