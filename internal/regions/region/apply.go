@@ -27,7 +27,7 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 	if err != nil {
 		return cache.Reply{}, r.commandError(c, err)
 	}
-	if r.mayVary(c.Key) && c.Op != cache.Get && c.Op != cache.Touch { // Get finds the variant itself
+	if r.mayHaveVariants(c.Key) && c.Op != cache.Get && c.Op != cache.Touch { // Get finds the variant itself
 		return r.applyToObject(now, c)
 	}
 	return r.apply(now, c)
@@ -48,7 +48,7 @@ func (r *Region) apply(now int64, c *cache.Command) (cache.Reply, error) {
 		}
 		return r.put(now, c), nil
 	case cache.Remove:
-		if isNotice(c) {
+		if isEvictionNotice(c) {
 			r.mem.EvictOlder(now, c.Key, c.Stamp, changelog.HeatOf(c.Hash))
 			return cache.Reply{}, nil
 		}
@@ -67,7 +67,7 @@ func (r *Region) apply(now int64, c *cache.Command) (cache.Reply, error) {
 	case cache.Merge:
 		return r.applyMerge(now, c)
 	case cache.Expire:
-		return r.setLife(now, c), nil
+		return r.setTTL(now, c), nil
 	}
 	return cache.Reply{}, fmt.Errorf("region %s: unknown operation %d", r.settings.Name, c.Op)
 }
@@ -81,7 +81,7 @@ func (r *Region) commandError(c *cache.Command, err error) error {
 
 // applyMerge takes in an element as another node knows it.
 func (r *Region) applyMerge(now int64, c *cache.Command) (cache.Reply, error) {
-	if !foreign(c) {
+	if !isForeign(c) {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: %q has no stamp, so no replica can order it",
 			r.settings.Name, c.Key)
 	}

@@ -20,17 +20,17 @@ type Backing interface {
 	Evicting(e cache.Element)
 }
 
-// fetchOnly is a Backing as the auxiliary that a miss asks. Observe takes the place of Note.
-type fetchOnly struct{ Backing }
+// fetchOnlyBacking is a Backing as the auxiliary that a miss asks. Observe takes the place of Note.
+type fetchOnlyBacking struct{ Backing }
 
-func (fetchOnly) Note(cache.Change) {}
+func (fetchOnlyBacking) Note(cache.Change) {}
 
 // SetBacking gives a Mirror a backing tier under a name, or with nil takes it away. No write may run meanwhile. With
 // evicts, memory drops any key, since the tier has them all.
 func (r *Region) SetBacking(now int64, name string, tier Backing, evicts bool) {
 	var more []Binding
 	if tier != nil {
-		more = []Binding{{Name: name, Kind: cache.RemoteTier, Aux: fetchOnly{tier}, Backing: tier, Filters: Filters{UseRemote: true}}}
+		more = []Binding{{Name: name, Kind: cache.RemoteTier, Aux: fetchOnlyBacking{tier}, Backing: tier, Filters: Filters{UseRemote: true}}}
 	}
 	r.bind(more...)
 	r.mem.SetHasCopies(evicts || r.aux.hasCopies())
@@ -61,8 +61,8 @@ func (x *auxiliaries) backing() *Binding {
 	return nil
 }
 
-// tellEvicting precedes an eviction.
-func (x *auxiliaries) tellEvicting(rec *store.Record) {
+// notifyEvicting precedes an eviction.
+func (x *auxiliaries) notifyEvicting(rec *store.Record) {
 	if b := x.backing(); b != nil && rec.State == cache.Live && rec.Shared {
 		b.Backing.Evicting(rec.Element)
 	}

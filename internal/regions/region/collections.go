@@ -123,7 +123,7 @@ func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 	r.mem.Lock(hash)
 	defer r.mem.Unlock(hash)
 	var w store.Write
-	r.begin(&w, r.mem.Horizon(now), key, hash)
+	r.beginWrite(&w, r.mem.Horizon(now), key, hash)
 	w.Now = now
 	if w.Prev.Collection() == nil || !w.Prev.Shared {
 		return

@@ -18,8 +18,8 @@ import (
 // So a cache region holds an object under one variant, and StoredKey leads each command there before it reads anything.
 // If another node writes a second variant, the older one is removed. A database takes every key as it is.
 
-// isObject reports whether a key, or its name within its group, is the stream of a Java object.
-func isObject(key string) bool {
+// isJavaObjectKey reports whether a key, or its name within its group, is the stream of a Java object.
+func isJavaObjectKey(key string) bool {
 	if _, name, grouped := cache.SplitGroup(key); grouped {
 		key = name
 	}
@@ -27,9 +27,9 @@ func isObject(key string) bool {
 	return kind == javakey.Kind
 }
 
-// mayVary reports whether a key may have variants in this region. It is cheap enough for every command.
-func (r *Region) mayVary(key string) bool {
-	return key != "" && key[0] == 0 && r.settings.RegionAdapter == nil && isObject(key)
+// mayHaveVariants reports whether a key may have variants in this region. It is cheap enough for every command.
+func (r *Region) mayHaveVariants(key string) bool {
+	return key != "" && key[0] == 0 && r.settings.RegionAdapter == nil && isJavaObjectKey(key)
 }
 
 // variants returns the other usual forms of a key that is an object.
@@ -54,7 +54,7 @@ func variants(key string) (others []string) {
 
 // StoredKey returns the variant of a key that has the newest value in memory or on disk, or else the key itself.
 func (r *Region) StoredKey(key string) string {
-	if !r.mayVary(key) {
+	if !r.mayHaveVariants(key) {
 		return key
 	}
 	own := strings.Clone(key) // without the copy, the key of every caller would escape to the heap
@@ -91,12 +91,12 @@ func (r *Region) heldVariants(keys []string) (held []cache.Element) {
 // because the digests of the replicas count that key.
 func (r *Region) applyToObject(now int64, c *cache.Command) (cache.Reply, error) {
 	others := variants(c.Key)
-	if len(others) == 0 || c.Origin == cache.FromDisk || (c.Op == cache.Remove && isNotice(c)) {
+	if len(others) == 0 || c.Origin == cache.FromDisk || (c.Op == cache.Remove && isEvictionNotice(c)) {
 		return r.apply(now, c)
 	}
 	all := append(others, c.Key)
 	own := *c
-	if !foreign(c) {
+	if !isForeign(c) {
 		own.Key = r.newestVariant(c.Key, others)
 	}
 	asked := own // apply may change its command

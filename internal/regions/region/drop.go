@@ -97,12 +97,12 @@ func (r *Region) Doubts(unseen uint64) bool {
 		}
 		return true
 	})
-	r.aux.doubted.Raise(newest)
+	r.aux.doubtedUpTo.Raise(newest)
 	return true
 }
 
 // NoteWipedDisks makes Doubted true, with a time that no element has.
-func (r *Region) NoteWipedDisks() { r.aux.doubted.Raise(1) }
+func (r *Region) NoteWipedDisks() { r.aux.doubtedUpTo.Raise(1) }
 
 // Doubted reports whether disks may lack what memory holds, see Doubts.
-func (r *Region) Doubted() bool { return r.aux.doubted.Load() > 0 }
+func (r *Region) Doubted() bool { return r.aux.doubtedUpTo.Load() > 0 }

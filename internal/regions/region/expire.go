@@ -20,8 +20,8 @@ func (r *Region) Expire(now int64, key string) { r.mem.Expire(now, key) }
 
 // onExpiry is store.Hooks.Expire. Peers and tiers are sent nothing: they hold the same lifetimes.
 func (r *Region) onExpiry(now int64, key string, hash uint64, fields int) {
-	r.sendUnsent(key, hash)
-	u := update{region: r, hash: hash, now: now}
+	r.sendDeferred(key, hash)
+	u := inPlaceWrite{region: r, hash: hash, now: now}
 	u.Seek(r.mem, key, hash)
 	switch {
 	case !u.Live():

@@ -114,7 +114,7 @@ func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 		r.mem.Lock(hash)
 		rec, ok = r.mem.Peek(key, hash) // it may be gone by now, and its removal on disk
 		if ok {
-			handed := r.aux.handToDisks(&rec, func(b *Binding) bool {
+			handed := r.aux.sendToDisks(&rec, func(b *Binding) bool {
 				return b.Kind == cache.Disk && rec.Attr.Spool && (b.UseDisk || !b.DiskUpdate)
 			})
 			if handed {

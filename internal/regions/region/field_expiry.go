@@ -12,7 +12,7 @@ import (
 // tiers are sent nothing: they hold the same deadlines. The element keeps its stamp and its last access.
 
 // expireFields removes up to so many expired fields of a live hash.
-func (u *update) expireFields(limit int) {
+func (u *inPlaceWrite) expireFields(limit int) {
 	r := u.region
 	r.noteExpiry(u.now)
 	expiry := u.Collection().Expiry(u.now, limit)
@@ -25,7 +25,7 @@ func (u *update) expireFields(limit int) {
 }
 
 // removeFields applies an expiry that leaves a field, in place.
-func (u *update) removeFields(expiry *collection.Delta) {
+func (u *inPlaceWrite) removeFields(expiry *collection.Delta) {
 	r, e := u.region, u.Entry
 	before := e.SharedVersion()
 	r.members().Apply(u.OwnCollection(), expiry, r.clock.Reached(u.now))

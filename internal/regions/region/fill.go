@@ -39,7 +39,7 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	if err != nil {
 		return false, fmt.Errorf("fill in region %s: %w", r.settings.Name, err)
 	}
-	if r.mode.Replicated() && foreign(&c) {
+	if r.mode.Replicated() && isForeign(&c) {
 		if c.Origin == cache.FromDisk {
 			return false, nil
 		}
@@ -75,7 +75,7 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 func (r *Region) fillReplica(now int64, c *cache.Command, t Ticket) (stored bool) {
 	hash := r.mem.Hash(c.Key)
 	r.mem.Lock(hash)
-	if !r.invalid.void(hash, t) {
+	if !r.invalidations.isStale(hash, t) {
 		_, stored = r.putLocked(now, c, hash)
 	}
 	r.mem.Unlock(hash)
@@ -89,10 +89,10 @@ func (r *Region) admitFill(now int64, c *cache.Command, version, hash uint64, t 
 	if r.Held(c.Key) {
 		return false
 	}
-	if r.invalid.void(hash, t) {
+	if r.invalidations.isStale(hash, t) {
 		return false
 	}
-	tooSoon := foreign(c) && merge.FromPeer(c.Origin) && t.last != 0 && now-t.last <= r.settings.Quiet.Milliseconds()
+	tooSoon := isForeign(c) && merge.FromPeer(c.Origin) && t.last != 0 && now-t.last <= r.settings.Quiet.Milliseconds()
 	if tooSoon {
 		return false
 	}

@@ -16,7 +16,7 @@ func (r *Region) putForeign(c *cache.Command, w *store.Write) (rep cache.Reply, 
 	if r.Merge() != nil && merge.FromPeer(c.Origin) {
 		var d merge.Decision
 		r.Merge().DecidePut(c, w, &d)
-		r.carryOut(c, w, &d)
+		r.applyDecision(c, w, &d)
 		return d.Reply, d.Counts
 	}
 	delta, isDelta := c.Value.Held.(*collection.Delta)
@@ -78,15 +78,15 @@ func (r *Region) removeForeign(c *cache.Command, w *store.Write) cache.Reply {
 		d.Action = merge.Ignore
 		r.Merge().DecideRemoval(&removal, w, &d)
 	}
-	r.carryOut(&removal, w, &d)
+	r.applyDecision(&removal, w, &d)
 	if d.Action == merge.PutJoined {
 		d.Reply, _ = r.putLocked(w.Now, &removal, w.Hash)
 	}
 	return d.Reply
 }
 
-// carryOut takes a decision to memory, the journal, the tiers and the watchers.
-func (r *Region) carryOut(c *cache.Command, w *store.Write, d *merge.Decision) {
+// applyDecision takes a decision to memory, the journal, the tiers and the watchers.
+func (r *Region) applyDecision(c *cache.Command, w *store.Write, d *merge.Decision) {
 	if d.Flattened {
 		r.journal.stored(&w.Prev)
 	}

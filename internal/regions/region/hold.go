@@ -66,9 +66,9 @@ func (r *Region) Hold(now int64, key string) {
 	} else {
 		hash := r.mem.Hash(key)
 		r.mem.Lock(hash)
-		r.invalid.add(hash, now)
+		r.invalidations.add(hash, now)
 		var w store.Write
-		r.begin(&w, now, key, hash)
+		r.beginWrite(&w, now, key, hash)
 		if w.Found {
 			r.forgetLocally(&w)
 		}
@@ -84,7 +84,7 @@ func (r *Region) Release(now int64, key string) {
 	} else {
 		hash := r.mem.Hash(key)
 		r.mem.Lock(hash)
-		r.invalid.add(hash, now)
+		r.invalidations.add(hash, now)
 		r.mem.Unlock(hash)
 	}
 	r.holds.add(key, -1)

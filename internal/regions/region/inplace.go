@@ -16,14 +16,14 @@ import (
 // copy of a command or an element. If a precondition of inplace_guards.go fails, nothing has changed, and the caller
 // takes the general path (putLocked). TestInPlaceAsPut compares the two.
 
-// An update is one write in place. The shard is locked for as long as the update is used.
-type update struct {
+// An inPlaceWrite is one write in place. The shard is locked for as long as the update is used.
+type inPlaceWrite struct {
 	store.Cursor
-	region *Region
-	hash   uint64 // of the key
-	turn   uint64 // of the clock, from nextStamp to send
-	now    int64
-	more   bool // see cache.Command.More
+	region      *Region
+	hash        uint64 // of the key
+	clockTicket uint64 // of the clock, from nextStamp to send
+	now         int64
+	more        bool // see cache.Command.More
 }
 
 // A changeLog is an auxiliary that keeps neither a change nor the bytes of its value, but copies
@@ -32,8 +32,8 @@ type changeLog interface{ Append(*cache.Change) }
 
 // A shardState is what the in-place path keeps for a shard of the table, under its lock.
 type shardState struct {
-	change *cache.Change      // reused by send; nil before its first call
-	unsent map[string]*unsent // by key; nil if empty
+	change   *cache.Change              // reused by send; nil before its first call
+	deferred map[string]*deferredChange // by key; nil if empty
 }
 
 func (r *Region) shard(hash uint64) *shardState { return &r.shards[r.mem.ShardOf(hash)] }
@@ -46,7 +46,7 @@ func (r *Region) PutBytes(now int64, key, value string, attr *cache.Attributes, 
 		whole = borrow.Join(key, value)
 		value = whole[len(key):]
 	}
-	var u update
+	var u inPlaceWrite
 	locked := u.begin(r, now, key, more)
 	if !locked {
 		return false
@@ -68,7 +68,7 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	if c.Op != cache.Put {
 		return stamp, false // PutIfAbsent must answer with the element that it finds; Update is rare
 	}
-	u := update{region: r, hash: hash, now: now, more: c.More}
+	u := inPlaceWrite{region: r, hash: hash, now: now, more: c.More}
 	u.Seek(r.mem, c.Key, hash)
 	if !u.Absent() {
 		stamp = u.Entry.Stamp()
@@ -76,7 +76,7 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	if c.Seen != nil && *c.Seen != stamp {
 		return stamp, false // a conflict is answered with the element
 	}
-	if foreign(c) {
+	if isForeign(c) {
 		return c.Stamp, u.receive(c)
 	}
 	if c.Origin != cache.Application {
@@ -94,7 +94,7 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 }
 
 // noteDependent follows a write of the entry, which had the version read.
-func (u *update) noteDependent(d collection.Dependency, read cache.Stamp) {
+func (u *inPlaceWrite) noteDependent(d collection.Dependency, read cache.Stamp) {
 	if d.Kind != cache.Independent {
 		u.region.collisions.NoteDependent(u.hash, d, read, u.Entry.Stamp())
 	}
@@ -102,7 +102,7 @@ func (u *update) noteDependent(d collection.Dependency, read cache.Stamp) {
 
 // begin locks the shard of a key and finds its entry, if the region allows changes in place. Then
 // end must follow.
-func (u *update) begin(r *Region, now int64, key string, more bool) (locked bool) {
+func (u *inPlaceWrite) begin(r *Region, now int64, key string, more bool) (locked bool) {
 	if !r.InPlace() {
 		return false
 	}
@@ -120,9 +120,9 @@ func (u *update) begin(r *Region, now int64, key string, more bool) (locked bool
 }
 
 // end unlocks the shard, and evicts.
-func (u *update) end(stored bool) {
+func (u *inPlaceWrite) end(stored bool) {
 	if stored {
-		u.region.invalid.add(u.hash, u.now)
+		u.region.invalidations.add(u.hash, u.now)
 		u.CountPut()
 		u.region.watchers.NotifyKey(u.Entry.Key())
 	}
@@ -131,7 +131,7 @@ func (u *update) end(stored bool) {
 }
 
 // put stores bytes, if canPut allows it. whole is that of cache.Command, object the Go value.
-func (u *update) put(key, value, whole string, object any, attr *cache.Attributes) {
+func (u *inPlaceWrite) put(key, value, whole string, object any, attr *cache.Attributes) {
 	if !u.Absent() {
 		u.overwrite(value, whole, object)
 		return
@@ -150,16 +150,16 @@ func (u *update) put(key, value, whole string, object any, attr *cache.Attribute
 }
 
 // overwrite replaces the bytes of the entry by a write of this node.
-func (u *update) overwrite(value, whole string, object any) {
+func (u *inPlaceWrite) overwrite(value, whole string, object any) {
 	replaced := u.Entry.Stamp()
 	stamp := u.nextStamp()
 	u.SetBytes(value, whole, object)
-	u.restamp(stamp, u.now)
+	u.setStamp(stamp, u.now)
 	u.send(replaced)
 }
 
 // receive applies a peer's put, if that directly follows the version held here.
-func (u *update) receive(c *cache.Command) (stored bool) {
+func (u *inPlaceWrite) receive(c *cache.Command) (stored bool) {
 	accessed := merge.LastAccessOf(u.now, c)
 	if !u.canReceive(c, accessed) {
 		return false
@@ -170,13 +170,13 @@ func (u *update) receive(c *cache.Command) (stored bool) {
 		return false // the writer's clock is too far ahead, and the merge refuses the put
 	}
 	u.SetBytes(c.Value.Bytes, c.Whole, c.Value.Held)
-	u.restamp(c.Stamp, accessed)
+	u.setStamp(c.Stamp, accessed)
 	u.region.journal.changedInPlace(u.Entry)
 	return true
 }
 
-// restamp gives the entry the stamp of its new bytes, and brings the digest up to date.
-func (u *update) restamp(stamp cache.Stamp, accessed int64) {
+// setStamp gives the entry the stamp of its new bytes, and brings the digest up to date.
+func (u *inPlaceWrite) setStamp(stamp cache.Stamp, accessed int64) {
 	before := u.Entry.SharedVersion()
 	u.Restamp(stamp, accessed, u.now)
 	u.region.Merge().ReplaceInDigest(u.Entry.Key(), before, u.Entry.SharedVersion())
@@ -184,17 +184,17 @@ func (u *update) restamp(stamp cache.Stamp, accessed int64) {
 
 // nextStamp begins a write of this node. send must follow: until then the clock settles no later
 // time, so no tombstone is purged.
-func (u *update) nextStamp() cache.Stamp {
-	u.turn = u.region.clock.Begin()
+func (u *inPlaceWrite) nextStamp() cache.Stamp {
+	u.clockTicket = u.region.clock.Begin()
 	return u.region.clock.Next(u.now)
 }
 
 // send appends the entry to the journal and the log, and ends the write that nextStamp began.
-func (u *update) send(replaced cache.Stamp) {
+func (u *inPlaceWrite) send(replaced cache.Stamp) {
 	r, e, s := u.region, u.Entry, u.region.shard(u.hash)
 	r.journal.changedInPlace(e)
-	if s.unsent != nil {
-		r.sendUnsent(e.Key(), u.hash)
+	if s.deferred != nil {
+		r.sendDeferred(e.Key(), u.hash)
 	}
 	if s.change == nil {
 		s.change = new(cache.Change)
@@ -205,5 +205,5 @@ func (u *update) send(replaced cache.Stamp) {
 	r.log.Append(c)
 	borrow.Revoke(c.Element.Value.Bytes)
 	c.Element.Key, c.Element.Value.Bytes = "", "" // else they would be kept from the garbage collector
-	r.clock.End(u.turn)
+	r.clock.End(u.clockTicket)
 }

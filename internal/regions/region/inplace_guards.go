@@ -18,7 +18,7 @@ func (r *Region) InPlace() bool { return r.log != nil && !r.watchers.Want(store.
 
 // holdsOrdinary reports whether the entry is a live, shared string, and new bytes and a new
 // stamp are all that a write changes in it.
-func (u *update) holdsOrdinary() bool {
+func (u *inPlaceWrite) holdsOrdinary() bool {
 	r, e := u.region, u.Entry
 	if e == nil || !e.HasValue() {
 		return false // a tombstone must move to the other heap and counters, and is joined with a hash
@@ -49,21 +49,21 @@ func (u *update) holdsOrdinary() bool {
 
 // fits reports whether an element of a size is stored at all. The general path refuses one that
 // is over MaxValue, and evicts one at once that is over MaxBytes, rather than all others.
-func (u *update) fits(size int) bool {
+func (u *inPlaceWrite) fits(size int) bool {
 	limit := u.region.settings.MaxBytes
 	return size <= cache.MaxValue && (limit <= 0 || int64(size) <= limit)
 }
 
 // hasAttr reports whether the entry has the attributes of a write. Others would have to be stored,
 // may shorten its life (Record.ShortensLife), and may lose against its lifetime.
-func (u *update) hasAttr(attr *cache.Attributes) bool {
+func (u *inPlaceWrite) hasAttr(attr *cache.Attributes) bool {
 	attr = cmp.Or(attr, u.region.attrs.Default)
 	return u.Entry.Attr() == attr || *u.Entry.Attr() == *attr
 }
 
-// keepsLife reports whether the entry already has the attributes that a write gives it which keeps
+// hasKeptTTLAttr reports whether the entry already has the attributes that a write gives it which keeps
 // the lifetime: the region's, with the element's own lifetime if it has one.
-func (u *update) keepsLife() bool {
+func (u *inPlaceWrite) hasKeptTTLAttr() bool {
 	a, own := u.Entry.Attr(), u.region.attrs.Default
 	if a == u.region.attrs.Kept {
 		return true
@@ -78,7 +78,7 @@ func (u *update) keepsLife() bool {
 }
 
 // canPut reports whether put may store size bytes of key and value.
-func (u *update) canPut(key string, size int, attr *cache.Attributes) bool {
+func (u *inPlaceWrite) canPut(key string, size int, attr *cache.Attributes) bool {
 	if !u.fits(size) {
 		return false
 	}
@@ -89,7 +89,7 @@ func (u *update) canPut(key string, size int, attr *cache.Attributes) bool {
 }
 
 // canAdd is canPut for a key that is absent.
-func (u *update) canAdd(key string, attr *cache.Attributes) bool {
+func (u *inPlaceWrite) canAdd(key string, attr *cache.Attributes) bool {
 	r := u.region
 	if r.settings.MaxObjects == 0 {
 		return false // memory keeps nothing, which only Table.Store knows
@@ -112,8 +112,8 @@ func (u *update) canAdd(key string, attr *cache.Attributes) bool {
 
 // canRewrite reports whether a patch gives an ordinary entry the attributes of a write that keeps
 // the lifetime.
-func (u *update) canRewrite() bool {
-	if u.keepsLife() {
+func (u *inPlaceWrite) canRewrite() bool {
+	if u.hasKeptTTLAttr() {
 		return true
 	}
 	// It replaces the region's attributes by Attributes.Kept, with a LifeFrom that a legacy peer
@@ -125,7 +125,7 @@ func (u *update) canRewrite() bool {
 //
 // Range tombstones need no test: one that covers the put also covers the older entry, so its sweep
 // has removed that, or will find the new version.
-func (u *update) canReceive(c *cache.Command, accessed int64) bool {
+func (u *inPlaceWrite) canReceive(c *cache.Command, accessed int64) bool {
 	if c.Origin != cache.FromLateral {
 		return false // only a change from the log says what it replaced
 	}

@@ -31,7 +31,7 @@ func (r *Region) Known(now int64, key string) cache.Known {
 		}
 		return k
 	}
-	k.Invalid = r.invalid.lastOf(r.mem.Hash(key))
+	k.Invalid = r.invalidations.lastOf(r.mem.Hash(key))
 	tags := ""
 	if e := rec.SharedElement(); found && e.Attr != nil {
 		tags = e.Attr.Tags
@@ -97,7 +97,7 @@ func Describe(k *cache.Known, now int64, e *cache.Element) {
 // invalidated (ms); 0 is never, as far as is known.
 func (v *invalidations) lastOf(hash uint64) int64 {
 	last := v.epochAt.Load()
-	if p := v.one.Load(); p != nil {
+	if p := v.perStripe.Load(); p != nil {
 		last = max(last, p[stripeOf(hash)].at.Load())
 	}
 	return last

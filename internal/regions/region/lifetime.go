@@ -7,14 +7,14 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// setLife is Op Expire: it gives a live element another lifetime.
-func (r *Region) setLife(now int64, c *cache.Command) cache.Reply {
+// setTTL is Op Expire: it gives a live element another lifetime.
+func (r *Region) setTTL(now int64, c *cache.Command) cache.Reply {
 	hash := r.mem.Hash(c.Key)
 	turn := r.clock.Begin()
 	r.mem.Lock(hash)
-	rep := r.setLifeLocked(now, c, hash)
+	rep := r.setTTLLocked(now, c, hash)
 	if r.tiered.Load() && rep.Found && !rep.Conflict {
-		r.invalid.add(hash, now) // a copy that is being read from a tier has the former lifetime
+		r.invalidations.add(hash, now) // a copy that is being read from a tier has the former lifetime
 	}
 	r.clock.End(turn)
 	r.mem.Unlock(hash)
@@ -22,11 +22,11 @@ func (r *Region) setLife(now int64, c *cache.Command) cache.Reply {
 	return rep
 }
 
-func (r *Region) setLifeLocked(now int64, c *cache.Command, hash uint64) cache.Reply {
+func (r *Region) setTTLLocked(now int64, c *cache.Command, hash uint64) cache.Reply {
 	var w store.Write
-	r.begin(&w, now, c.Key, hash)
+	r.beginWrite(&w, now, c.Key, hash)
 	rec := w.Prev
-	if foreign(c) && !w.Live && w.Prev.Stamp.Before(c.Stamp) {
+	if isForeign(c) && !w.Live && w.Prev.Stamp.Before(c.Stamp) {
 		rec = r.fetchedRecord(c)
 	}
 	live := rec.Attr != nil && rec.Live(now)
@@ -80,7 +80,7 @@ func (r *Region) storeTTL(c *cache.Command, w *store.Write, rec *store.Record) {
 	prev := &w.Prev
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: rec.Key, Caller: c.Caller, More: c.More}
 	onServer := r.hasRemote && !r.mode.Replicated()
-	wasHeld := w.Found || !foreign(c)
+	wasHeld := w.Found || !isForeign(c)
 	if !rec.Shared && wasHeld && !onServer {
 		put.Origin = cache.LocalOnly
 	}

@@ -15,7 +15,7 @@ type RegionAdapter struct{ Region *Region }
 
 // Follows reports whether anything depends on the changes at present.
 func (r RegionAdapter) Follows() bool {
-	return r.Region.tiered.Load() || r.Region.Built().Counting() || r.Region.invalid.used()
+	return r.Region.tiered.Load() || r.Region.Built().Counting() || r.Region.invalidations.used()
 }
 
 // Generation returns a number that grows with each change of a key.
@@ -36,9 +36,9 @@ func (r RegionAdapter) Removing(now int64, op cache.Op, name string, stamp cache
 func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch *cache.Change, e *store.Entry) {
 	key, stamp := ch.Element.Key, ch.Element.Stamp
 	if kind == cache.Removed {
-		r.Region.invalid.remove(r.Region.mem.Hash(key), now)
+		r.Region.invalidations.remove(r.Region.mem.Hash(key), now)
 	} else if kind != cache.Expired {
-		r.Region.invalid.add(r.Region.mem.Hash(key), now)
+		r.Region.invalidations.add(r.Region.mem.Hash(key), now)
 	}
 	if !r.Region.tiered.Load() {
 		return
@@ -60,8 +60,8 @@ func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Ori
 	}
 }
 
-// isPlain reports whether the region is a replicated mirror that has had no use for its merge layer.
-func (r *Region) isPlain() bool {
+// canSkipMergeLayer reports whether the region is a replicated mirror that has had no use for its merge layer.
+func (r *Region) canSkipMergeLayer() bool {
 	if r.buildLayer == nil || r.Built() != nil || r.tiered.Load() {
 		return false
 	}
@@ -71,7 +71,7 @@ func (r *Region) isPlain() bool {
 
 // Settle drops the tombstones that all nodes have, and a digest that has not been wanted for a while.
 func (r *Region) Settle(now int64) {
-	if !r.isPlain() {
+	if !r.canSkipMergeLayer() {
 		r.Merge().Settle()
 		r.Merge().Rest(now)
 	} else if stamp := r.flushed.Load(); stamp != nil && stamp.Time <= r.settings.Stable() {

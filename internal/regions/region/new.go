@@ -60,7 +60,7 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 	r.bind()
 	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention
 	if r.mode.Invalidated() && r.Asks() {
-		r.invalid.counters() // what was removed before the first ticket counts for Quiet
+		r.invalidations.counters() // what was removed before the first ticket counts for Quiet
 	}
 	r.open(r.tableConfig(), digest)
 	return r, nil
@@ -83,7 +83,7 @@ func (r *Region) tableConfig() store.Config {
 		Policy: p, MaxObjects: s.MaxObjects, MaxBytes: s.MaxBytes, Seed: r.versions.seed, Attr: s.Attr,
 		Budget: s.Budget, Session: s.Session, HasCopies: r.aux.hasCopies(), Marker: store.ImportMarker,
 		Hooks: store.Hooks{
-			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendNotice, Touched: r.forwardTouches(), Pinned: s.Pinned,
+			Expire: r.onExpiry, Evicted: r.onEvict, Chosen: r.aux.sendEvictionNotice, Touched: r.forwardTouches(), Pinned: s.Pinned,
 			Spared: func() { r.Merge().NoteUnequalEviction() },
 		},
 	}
@@ -99,7 +99,7 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	r.mem = store.New(c)
 	r.attrs, r.watchers = r.mem.Attributes(), r.mem.Watchers()
 	r.dataset = journal.Dataset{Name: s.Name, Table: r.mem, Clock: r.clock, Shared: r.mode.Replicated(),
-		Parts: s.RegionAdapter != nil && !r.tiered.Load(), Kept: s.Journal != nil, Copies: s.Copies, History: history{r}}
+		Parts: s.RegionAdapter != nil && !r.tiered.Load(), Kept: s.Journal != nil, Copies: s.Copies, History: journalHistory{r}}
 	if r.mode.Replicated() {
 		r.buildLayer = sync.OnceValue(func() *merge.Layer { return r.newLayer(digest) })
 	}

@@ -17,12 +17,12 @@ import (
 // A notice is no removal: it leaves no tombstone, and a peer may decline it. A sync then brings the
 // element back, which is always correct.
 
-func isNotice(c *cache.Command) bool {
+func isEvictionNotice(c *cache.Command) bool {
 	return changelog.HeatOf(c.Hash) != 0 && c.Origin == cache.FromLateral
 }
 
-// sendNotice is store.Hooks.Chosen.
-func (x *auxiliaries) sendNotice(key string, stamp cache.Stamp, heat int64) {
+// sendEvictionNotice is store.Hooks.Chosen.
+func (x *auxiliaries) sendEvictionNotice(key string, stamp cache.Stamp, heat int64) {
 	if x.hasCopies() && (x.takesNotices == nil || !x.takesNotices()) {
 		return // a removal would take the element from that peer's disk, too
 	}
@@ -55,8 +55,8 @@ func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
 	if rec.State == cache.Live {
 		r.journal.removed(rec.Key, rec.Stamp)
 	}
-	r.aux.tellEvicting(&rec)
-	if rec.Stamp.Time > r.aux.doubted.Load() && !r.Merge().MayBeOutdated(&rec) {
+	r.aux.notifyEvicting(&rec)
+	if rec.Stamp.Time > r.aux.doubtedUpTo.Load() && !r.Merge().MayBeOutdated(&rec) {
 		r.aux.spool(&rec)
 	}
 	r.notifyGone(cache.Evicted, &rec)

@@ -40,16 +40,16 @@ const (
 	PatchHeld // stored, and the first of a series that is held back from the log
 )
 
-// An unsent is the version of a key that is held back. Only a patch changes its bytes, and that
+// An deferredChange is the version of a key that is held back. Only a patch changes its bytes, and that
 // updates it.
-type unsent struct {
-	change cache.Change // Replaced is the last version that the log has
-	turn   uint64       // of the clock, from the first patch of the series
+type deferredChange struct {
+	change      cache.Change // Replaced is the last version that the log has
+	clockTicket uint64       // of the clock, from the first patch of the series
 }
 
 // Patch changes a value in place and keeps its lifetime. It does not keep the key.
 func (r *Region) Patch(now int64, key string, more bool, p Patch) PatchResult {
-	var u update
+	var u inPlaceWrite
 	locked := u.begin(r, now, key, more)
 	if !locked {
 		return PatchDeclined
@@ -59,14 +59,14 @@ func (r *Region) Patch(now int64, key string, more bool, p Patch) PatchResult {
 	return result
 }
 
-func (u *update) patch(p Patch) PatchResult {
+func (u *inPlaceWrite) patch(p Patch) PatchResult {
 	if !u.holdsOrdinary() || !u.canRewrite() {
 		return PatchDeclined
 	}
 	r, e := u.region, u.Entry
 	s := r.shard(u.hash)
-	if held := s.unsent[e.Key()]; held != nil && held.change.Element.Stamp != e.Stamp() {
-		r.sendUnsent(e.Key(), u.hash) // a peer's version has followed it, so this patch begins another series
+	if held := s.deferred[e.Key()]; held != nil && held.change.Element.Stamp != e.Stamp() {
+		r.sendDeferred(e.Key(), u.hash) // a peer's version has followed it, so this patch begins another series
 	}
 	length, ok := p.Length(len(e.Bytes()))
 	if !ok || length == 0 || !u.fits(len(e.Key())+length) {
@@ -82,46 +82,46 @@ func (u *update) patch(p Patch) PatchResult {
 		u.SetAttr(r.attrs.Kept)
 	}
 	replaced := e.Stamp()
-	u.restamp(u.nextStamp(), u.now)
+	u.setStamp(u.nextStamp(), u.now)
 	u.noteDependent(collection.Dependency{Kind: cache.Appends}, replaced)
 	if p.MayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
-		return u.holdBack(replaced)
+		return u.deferSend(replaced)
 	}
-	if held := s.unsent[e.Key()]; held != nil { // its bytes have just changed
+	if held := s.deferred[e.Key()]; held != nil { // its bytes have just changed
 		replaced = held.change.Replaced
-		r.dropUnsent(s, held)
+		r.dropDeferred(s, held)
 	}
 	u.send(replaced)
 	return PatchStored
 }
 
-// holdBack takes the place of send. The series keeps the turn of its first patch, so no time counts
+// deferSend takes the place of send. The series keeps the turn of its first patch, so no time counts
 // as settled from that on.
-func (u *update) holdBack(replaced cache.Stamp) PatchResult {
+func (u *inPlaceWrite) deferSend(replaced cache.Stamp) PatchResult {
 	r, e := u.region, u.Entry
 	s := r.shard(u.hash)
 	result := PatchStored
-	held := s.unsent[e.Key()]
+	held := s.deferred[e.Key()]
 	if held == nil {
-		held = &unsent{change: cache.Change{Op: cache.Put, Region: r.settings.Name, Replaced: replaced}, turn: u.turn}
-		if s.unsent == nil {
-			s.unsent = map[string]*unsent{}
+		held = &deferredChange{change: cache.Change{Op: cache.Put, Region: r.settings.Name, Replaced: replaced}, clockTicket: u.clockTicket}
+		if s.deferred == nil {
+			s.deferred = map[string]*deferredChange{}
 		}
-		s.unsent[e.Key()] = held
-		r.unsent.Add(1)
+		s.deferred[e.Key()] = held
+		r.deferredCount.Add(1)
 		result = PatchHeld
 	} else {
-		r.clock.End(u.turn)
+		r.clock.End(u.clockTicket)
 	}
 	held.change.Element = cache.Element{Key: e.Key(), Value: cache.Value{Bytes: e.Bytes()}, Attr: e.Attr(), Stamp: e.Stamp(), Accessed: u.now}
 	return result
 }
 
-// sendUnsent appends the version of a key that is held back, if there is one. It precedes any other
+// sendDeferred appends the version of a key that is held back, if there is one. It precedes any other
 // write of the key, so that peers get its versions in order. The caller has locked the shard.
-func (r *Region) sendUnsent(key string, hash uint64) {
+func (r *Region) sendDeferred(key string, hash uint64) {
 	s := r.shard(hash)
-	held := s.unsent[key]
+	held := s.deferred[key]
 	if held == nil {
 		return
 	}
@@ -131,16 +131,16 @@ func (r *Region) sendUnsent(key string, hash uint64) {
 		r.journal.changedInPlace(e)
 	}
 	r.log.Append(&held.change)
-	r.dropUnsent(s, held)
+	r.dropDeferred(s, held)
 }
 
-func (r *Region) dropUnsent(s *shardState, held *unsent) {
-	delete(s.unsent, held.change.Element.Key)
-	if len(s.unsent) == 0 {
-		s.unsent = nil
+func (r *Region) dropDeferred(s *shardState, held *deferredChange) {
+	delete(s.deferred, held.change.Element.Key)
+	if len(s.deferred) == 0 {
+		s.deferred = nil
 	}
-	r.clock.End(held.turn)
-	r.unsent.Add(-1)
+	r.clock.End(held.clockTicket)
+	r.deferredCount.Add(-1)
 }
 
 // SendHeld appends the version of a key to the log that Patch has held back, unless that has happened.
@@ -148,17 +148,17 @@ func (r *Region) SendHeld(key string) {
 	hash := r.mem.Hash(key)
 	r.mem.Lock(hash)
 	defer r.mem.Unlock(hash)
-	r.sendUnsent(key, hash)
+	r.sendDeferred(key, hash)
 }
 
 // SendAllHeld is SendHeld for all keys.
 func (r *Region) SendAllHeld() {
-	if r.unsent.Load() == 0 {
+	if r.deferredCount.Load() == 0 {
 		return
 	}
 	r.mem.LockEach(func(shard int) {
-		for key := range r.shards[shard].unsent {
-			r.sendUnsent(key, r.mem.Hash(key))
+		for key := range r.shards[shard].deferred {
+			r.sendDeferred(key, r.mem.Hash(key))
 		}
 	})
 }

@@ -24,12 +24,12 @@ func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func())
 	}
 }
 
-// A reserver is an auxiliary that can allocate the room for a large change before it is sent that.
-type reserver interface{ Reserve(bytes int) }
+// A logReserver is an auxiliary that can allocate the room for a large change before it is sent that.
+type logReserver interface{ Reserve(bytes int) }
 
 func (x *auxiliaries) reserveInLog(bytes int) {
 	for _, b := range x.bindings() {
-		if log, ok := b.Aux.(reserver); ok {
+		if log, ok := b.Aux.(logReserver); ok {
 			log.Reserve(bytes)
 		}
 	}

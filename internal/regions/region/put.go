@@ -21,7 +21,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	switch {
 	case stored:
 		r.watchers.NotifyKey(c.Key)
-	case foreign(c) || r.mode == coherence.Local: // nothing gets into the log
+	case isForeign(c) || r.mode == coherence.Local: // nothing gets into the log
 		rep, stored = r.putLocked(now, c, hash)
 	default:
 		turn := r.clock.Begin()
@@ -29,7 +29,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 		r.clock.End(turn)
 	}
 	if stored {
-		r.invalid.add(hash, now)
+		r.invalidations.add(hash, now)
 		r.countPut(c.Origin, c.Key, hash)
 	}
 	r.mem.Unlock(hash)
@@ -64,7 +64,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	if r.conflicts(c, &w) {
 		return cache.Reply{Conflict: true, Found: w.Live, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
-	if foreign(c) {
+	if isForeign(c) {
 		return r.putForeign(c, &w)
 	}
 	dependency := merge.DependencyOf(c) // putOwn may replace the value
@@ -92,16 +92,16 @@ func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, st
 	r.fillRecord(&rec, w.Now, c)
 	rec.Stamp = r.clock.Next(w.Now)
 	rec.Attr = store.OwnAttr(rec.Attr)
-	if r.needsPlainLife(rec.Attr, w) {
+	if r.needsPlainTTL(rec.Attr, w) {
 		rec.Attr = rec.PlainAttr()
 	}
 	r.Merge().JoinOwn(&rec, w)
 	return r.storePut(c, w, &rec), true
 }
 
-// needsPlainLife reports whether the lifetime of a write of this node must count from its stamp,
+// needsPlainTTL reports whether the lifetime of a write of this node must count from its stamp,
 // rather than have a version of its own.
-func (r *Region) needsPlainLife(a *cache.Attributes, w *store.Write) bool {
+func (r *Region) needsPlainTTL(a *cache.Attributes, w *store.Write) bool {
 	if a.LifeFrom == 0 {
 		return false // it does already
 	}

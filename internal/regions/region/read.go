@@ -16,7 +16,7 @@ import (
 
 // Get returns a live element from memory.
 func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
-	if !r.mayVary(key) {
+	if !r.mayHaveVariants(key) {
 		return r.mem.Get(now, key)
 	}
 	e, found = r.mem.Get(now, r.StoredKey(key))
@@ -45,7 +45,7 @@ func (r *Region) Timeless() bool { return r.timeless }
 
 // Read is Get for a value of cache.FormBytes, which it returns in registers.
 func (r *Region) Read(now int64, key string) (bytes string, held any, result store.Lookup) {
-	if r.mayVary(key) {
+	if r.mayHaveVariants(key) {
 		return "", nil, store.UseGet
 	}
 	return r.mem.Borrow(now, key, nil)
@@ -90,7 +90,7 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 	var rep cache.Reply
 	r.mem.Each(func(rec store.Record) bool {
 		switch {
-		case !rec.Live(now) || (!isObject(rec.Key) && !matches(rec.Key)) || collection.Over(&rec.Value, now):
+		case !rec.Live(now) || (!isJavaObjectKey(rec.Key) && !matches(rec.Key)) || collection.Over(&rec.Value, now):
 		case op == cache.GetMatching:
 			collection.DropExpired(&rec.Element, now)
 			rep.Elements = append(rep.Elements, rec.Element)
@@ -100,7 +100,7 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 		return true
 	})
 	// An object is decoded for its name, which takes too long under the lock of a shard.
-	unwanted := func(key string) bool { return isObject(key) && !matches(key) }
+	unwanted := func(key string) bool { return isJavaObjectKey(key) && !matches(key) }
 	rep.Keys = slices.DeleteFunc(rep.Keys, unwanted)
 	rep.Elements = slices.DeleteFunc(rep.Elements, func(e cache.Element) bool { return unwanted(e.Key) })
 	slices.Sort(rep.Keys)

@@ -121,22 +121,22 @@ type Region struct {
 	layer   atomic.Pointer[merge.Layer] // nil until it is built
 	flushed atomic.Pointer[cache.Stamp] // of the last removal of everything that was restored before that
 
-	shards   [store.MaxShards]shardState
-	aux      auxiliaries
-	tiers    auxiliaries // those of aux that are no peers; for a Mirror
-	tiered   atomic.Bool // there is one of those
-	count    counts
-	invalid  invalidations // every put and removal adds to them, under the lock of its key
-	versions versions
-	watchers *store.Watchers // of mem
-	holds    heldKeys
-	refusals merge.Refusals
+	shards        [store.MaxShards]shardState
+	aux           auxiliaries
+	tiers         auxiliaries // those of aux that are no peers; for a Mirror
+	tiered        atomic.Bool // there is one of those
+	count         regionCounters
+	invalidations invalidations // every put and removal adds to them, under the lock of its key
+	versions      sourceVersions
+	watchers      *store.Watchers // of mem
+	holds         heldKeys
+	refusals      merge.Refusals
 
-	unsent atomic.Int64 // versions that patches hold back, in all shards
+	deferredCount atomic.Int64 // versions that patches hold back, in all shards
 }
 
-// counts are the part of cache.Stats that the region keeps itself.
-type counts struct {
+// regionCounters are the part of cache.Stats that the region keeps itself.
+type regionCounters struct {
 	auxHits, shrunk                           atomic.Uint64
 	filtered, gapDrops, fills, rejected, gaps atomic.Uint64
 }

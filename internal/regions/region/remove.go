@@ -10,11 +10,11 @@ import (
 
 // remove carries out the removal of one key.
 func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
-	if foreign(c) && store.IsCollection(&c.Value) { // not the key was removed, but the members that it names
+	if isForeign(c) && store.IsCollection(&c.Value) { // not the key was removed, but the members that it names
 		c.Op, c.Attr = cache.Put, nil
 		return r.put(now, c)
 	}
-	if !foreign(c) {
+	if !isForeign(c) {
 		turn := r.clock.Begin()
 		defer r.clock.End(turn)
 	}
@@ -36,15 +36,15 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 		return cache.Reply{Conflict: true, Found: w.Live, Element: prev.Element, Stamp: prev.Stamp}
 	}
 	// Loads in progress are outdated even if nothing is removed here.
-	r.invalid.remove(hash, now)
+	r.invalidations.remove(hash, now)
 	if version := versionOf(&c.Value); version != 0 {
 		r.versions.raise(now, c.Key, version)
 	}
-	if r.hasValueOf(c, &w) {
+	if r.holdsSameValue(c, &w) {
 		r.count.filtered.Add(1)
 		return cache.Reply{Stamp: prev.Stamp}
 	}
-	if foreign(c) {
+	if isForeign(c) {
 		return r.removeForeign(c, &w)
 	}
 	stamp := r.clock.Next(now)
@@ -52,9 +52,9 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	return r.storeRemoval(c, &w, stamp, store.OwnAttr(c.Attr))
 }
 
-// hasValueOf reports whether a removal stands for a put of the very value that is held, and the
+// holdsSameValue reports whether a removal stands for a put of the very value that is held, and the
 // region skips such removals (JCS: FilterRemoveByHashCode).
-func (r *Region) hasValueOf(c *cache.Command, w *store.Write) bool {
+func (r *Region) holdsSameValue(c *cache.Command, w *store.Write) bool {
 	if c.Hash == 0 || !r.filterByHash {
 		return false
 	}

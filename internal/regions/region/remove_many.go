@@ -15,7 +15,7 @@ import (
 // Any other locks one shard at a time, so it is not atomic for readers.
 func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name string) cache.Reply {
 	stamp := c.Stamp
-	if foreign(c) {
+	if isForeign(c) {
 		admitted := r.admitRange(now, c, op, name)
 		if !admitted {
 			return cache.Reply{}
@@ -48,7 +48,7 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		r.mem.Evict() // of tombstones
 		r.Merge().NoteRemoval(c.Origin, n > 0)
 	}
-	if foreign(c) {
+	if isForeign(c) {
 		r.mem.CountReceived()
 	}
 	if c.Origin != cache.LocalOnly || !r.mode.Replicated() {
@@ -104,7 +104,7 @@ func (r *Region) forgetRange(now int64, op cache.Op, name string) (n int) {
 		hash := r.mem.Hash(key)
 		r.mem.Lock(hash)
 		var w store.Write
-		r.begin(&w, now, key, hash)
+		r.beginWrite(&w, now, key, hash)
 		if w.Found && w.Prev.State == cache.Live {
 			r.forgetLocally(&w)
 			n++

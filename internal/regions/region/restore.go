@@ -13,30 +13,30 @@ import (
 // during a restore, and EndRestore follows its last record.
 func (r *Region) Dataset() *journal.Dataset { return &r.dataset }
 
-// history is the region as a journal.History.
-type history struct{ Region *Region }
+// journalHistory is the region as a journal.History.
+type journalHistory struct{ Region *Region }
 
-func (r history) Replaced(key string, before, after cache.Stamp) {
+func (r journalHistory) Replaced(key string, before, after cache.Stamp) {
 	if r.Region.Built().Counting() {
 		r.Region.Merge().ReplaceInDigest(key, before, after)
 	}
 }
 
-func (r history) MergeMembers(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection {
+func (r journalHistory) MergeMembers(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection {
 	return r.Region.members().Merge(onto, d, at)
 }
 
-func (r history) Ranges() []cache.Element {
+func (r journalHistory) Ranges() []cache.Element {
 	if stamp := r.Region.flushed.Load(); stamp != nil && r.Region.Built() == nil {
 		return []cache.Element{{Key: cache.FloorKey(cache.RemoveAll, ""), Stamp: *stamp, State: cache.Floor}}
 	}
 	return r.Region.Built().Ranges()
 }
 
-func (r history) OnDisk(key string) (cache.Element, bool) { return r.Region.diskCopy(key) }
+func (r journalHistory) OnDisk(key string) (cache.Element, bool) { return r.Region.diskCopy(key) }
 
-func (r history) RestoreRange(now int64, op cache.Op, name string, stamp cache.Stamp) {
-	if op == cache.RemoveAll && r.Region.isPlain() {
+func (r journalHistory) RestoreRange(now int64, op cache.Op, name string, stamp cache.Stamp) {
+	if op == cache.RemoveAll && r.Region.canSkipMergeLayer() {
 		_, dropped := r.Region.mem.Reset(stamp.Time, func() {})
 		r.Region.mem.Forgot().Raise(stamp.Time)
 		if last := r.Region.flushed.Load(); last == nil || last.Before(stamp) {
@@ -62,7 +62,7 @@ func (r history) RestoreRange(now int64, op cache.Op, name string, stamp cache.S
 // LimitRestore is called between records. It drops the tombstones that all nodes had by then. It evicts only far
 // above the memory limit, because the records say themselves what was evicted at the limit.
 func (r *Region) LimitRestore(stable uint64) {
-	if !r.isPlain() {
+	if !r.canSkipMergeLayer() {
 		r.Merge().SettleUpTo(stable)
 	}
 	if r.mem.Budget().FarOverLimit() {
@@ -74,7 +74,7 @@ func (r *Region) LimitRestore(stable uint64) {
 func (r *Region) EndRestore(now int64) {
 	switch {
 	case !r.mem.MayExpire():
-	case r.isPlain():
+	case r.canSkipMergeLayer():
 		r.ExpireDue(now)
 	default:
 		r.Shrink(now)

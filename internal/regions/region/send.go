@@ -22,7 +22,7 @@ type auxiliaries struct {
 	defaults     *cache.Attributes
 	bound        atomic.Pointer[[]*Binding] // a list never changes
 	takesNotices func() bool                // of the Settings
-	doubted      store.HighWater            // see Region.Doubts
+	doubtedUpTo  store.HighWater            // see Region.Doubts
 }
 
 func (x *auxiliaries) bindings() []*Binding { return *x.bound.Load() }
@@ -51,7 +51,7 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 			x.sendPutAsRemoval(b, c, rec)
 		case Nothing:
 			if b.Kind == cache.RemoteTier && c.Origin == cache.Application && b.UseRemote {
-				b.Aux.Note(x.outdates(rec)) // else a miss would fetch the tier's older version
+				b.Aux.Note(x.invalidationFor(rec)) // else a miss would fetch the tier's older version
 			}
 		}
 		if b.Kind == cache.Lateral && what != Nothing && sent != TheValue {
@@ -90,8 +90,8 @@ func (x *auxiliaries) sendPutAsRemoval(b *Binding, c *cache.Command, rec *store.
 	b.Aux.Note(ch)
 }
 
-// outdates returns the change that makes a tier drop the versions before rec, without storing rec.
-func (x *auxiliaries) outdates(rec *store.Record) cache.Change {
+// invalidationFor returns the change that makes a tier drop the versions before rec, without storing rec.
+func (x *auxiliaries) invalidationFor(rec *store.Record) cache.Change {
 	placeholder := cache.Element{Key: rec.Key, Stamp: rec.Stamp, State: cache.Forgotten}
 	return cache.Change{Op: cache.Put, Region: x.region, Element: placeholder}
 }
@@ -154,7 +154,7 @@ func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) 
 		}
 		hasValue := !x.staysLocal(c.Origin, rec.Attr) && Fanout(c.Origin, b.Kind, c.Op, rec.Attr, b.Filters) == TheValue
 		if !hasValue {
-			b.Aux.Note(x.outdates(rec))
+			b.Aux.Note(x.invalidationFor(rec))
 		}
 	}
 }
@@ -183,16 +183,16 @@ func (x *auxiliaries) removeFromDisks(op cache.Op, key string, s cache.Stamp) {
 
 // spool hands the disks an element that memory has no room for.
 func (x *auxiliaries) spool(rec *store.Record) {
-	x.handToDisks(rec, func(b *Binding) bool {
+	x.sendToDisks(rec, func(b *Binding) bool {
 		if Spools(b.Kind, rec.Attr, b.Filters) {
 			return true
 		}
-		return b.Kind == cache.Disk && rec.Attr.Spool && x.doubted.Load() > 0 // even a disk that takes every put may lack it
+		return b.Kind == cache.Disk && rec.Attr.Spool && x.doubtedUpTo.Load() > 0 // even a disk that takes every put may lack it
 	})
 }
 
-// handToDisks hands an element to the auxiliaries that take it, and reports whether any did.
-func (x *auxiliaries) handToDisks(rec *store.Record, takes func(b *Binding) bool) (handed bool) {
+// sendToDisks hands an element to the auxiliaries that take it, and reports whether any did.
+func (x *auxiliaries) sendToDisks(rec *store.Record, takes func(b *Binding) bool) (handed bool) {
 	if rec.State != cache.Live {
 		return false
 	}

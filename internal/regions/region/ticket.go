@@ -14,36 +14,36 @@ type Ticket struct {
 	last          int64 // ms, of the latest invalidation that it saw
 }
 
-// stripes is how many counters of invalidations a region has. Keys that share
+// numStripes is how many counters of invalidations a region has. Keys that share
 // one reject each other's fills, which costs a load and nothing else.
-const stripes = 4096
+const numStripes = 4096
 
 // invalidations are what tickets are compared with.
 type invalidations struct {
 	epoch   atomic.Uint64 // of everything, or of more than one key
 	epochAt atomic.Int64
-	// one counts by key. It is made by the first ticket: before that there is
+	// perStripe counts by key. It is made by the first ticket: before that there is
 	// nothing that could be void. 96 KiB.
-	one atomic.Pointer[[stripes]stripeCount]
+	perStripe atomic.Pointer[[numStripes]stripeCount]
 	// observed says that a generation has been read. The next change makes the counters, so an unused region has none.
 	observed atomic.Bool
 }
 
 type stripeCount struct {
-	n    atomic.Uint64
-	at   atomic.Int64  // ms; written before n
-	gone atomic.Uint64 // of n, removals
+	n        atomic.Uint64
+	at       atomic.Int64  // ms; written before n
+	removals atomic.Uint64 // of n, removals
 }
 
 // stripeOf takes other bits of the hash than memory does.
-func stripeOf(hash uint64) int { return int(hash>>48) & (stripes - 1) }
+func stripeOf(hash uint64) int { return int(hash>>48) & (numStripes - 1) }
 
-func (v *invalidations) counters() *[stripes]stripeCount {
-	if p := v.one.Load(); p != nil {
+func (v *invalidations) counters() *[numStripes]stripeCount {
+	if p := v.perStripe.Load(); p != nil {
 		return p
 	}
-	v.one.CompareAndSwap(nil, new([stripes]stripeCount))
-	return v.one.Load()
+	v.perStripe.CompareAndSwap(nil, new([numStripes]stripeCount))
+	return v.perStripe.Load()
 }
 
 func (v *invalidations) ticket(hash uint64) Ticket {
@@ -53,8 +53,8 @@ func (v *invalidations) ticket(hash uint64) Ticket {
 	return t
 }
 
-// void reports whether the ticket is; the key's lock is held.
-func (v *invalidations) void(hash uint64, t Ticket) bool {
+// isStale reports whether the ticket is; the key's lock is held.
+func (v *invalidations) isStale(hash uint64, t Ticket) bool {
 	return v.epoch.Load() != t.epoch || v.counters()[stripeOf(hash)].n.Load() != t.stripe
 }
 
@@ -70,8 +70,8 @@ func (v *invalidations) add(hash uint64, now int64) {
 // remove is add for a removal.
 func (v *invalidations) remove(hash uint64, now int64) {
 	v.add(hash, now)
-	if p := v.one.Load(); p != nil {
-		p[stripeOf(hash)].gone.Add(1)
+	if p := v.perStripe.Load(); p != nil {
+		p[stripeOf(hash)].removals.Add(1)
 	}
 }
 
@@ -79,7 +79,7 @@ func (v *invalidations) remove(hash uint64, now int64) {
 // for, here or by a peer, whether the key was there or not. A removal of another key may
 // count, too.
 func (r *Region) Removals(key string) uint64 {
-	return r.invalid.epoch.Load() + r.invalid.counters()[stripeOf(r.mem.Hash(key))].gone.Load()
+	return r.invalidations.epoch.Load() + r.invalidations.counters()[stripeOf(r.mem.Hash(key))].removals.Load()
 }
 
 // Generation returns a number that grows with each put, removal and new lifetime of the key, in
@@ -88,15 +88,15 @@ func (r *Region) Generation(key string) uint64 {
 	if !r.tiered.Load() {
 		return 0
 	}
-	return r.invalid.generation(r.mem.Hash(key))
+	return r.invalidations.generation(r.mem.Hash(key))
 }
 
 func (v *invalidations) generation(hash uint64) uint64 {
-	if v.one.Load() == nil {
+	if v.perStripe.Load() == nil {
 		v.observed.Store(true)
 	}
 	n := 1 + v.epoch.Load()
-	if p := v.one.Load(); p != nil {
+	if p := v.perStripe.Load(); p != nil {
 		n += p[stripeOf(hash)].n.Load()
 	}
 	return n
@@ -105,13 +105,13 @@ func (v *invalidations) generation(hash uint64) uint64 {
 // invalidateAll voids every ticket. It returns after every fill that had found
 // its ticket valid is in memory, where the caller then finds it.
 func (r *Region) invalidateAll(now int64) {
-	r.invalid.epochAt.Store(now)
-	r.invalid.epoch.Add(1)
+	r.invalidations.epochAt.Store(now)
+	r.invalidations.epoch.Add(1)
 	r.mem.LockEach(func(int) {})
 }
 
 // Ticket is to be taken before a value of the key is loaded.
-func (r *Region) Ticket(key string) Ticket { return r.invalid.ticket(r.mem.Hash(key)) }
+func (r *Region) Ticket(key string) Ticket { return r.invalidations.ticket(r.mem.Hash(key)) }
 
 // used reports whether a ticket has been taken or a generation read.
-func (v *invalidations) used() bool { return v.one.Load() != nil || v.observed.Load() }
+func (v *invalidations) used() bool { return v.perStripe.Load() != nil || v.observed.Load() }

@@ -74,7 +74,7 @@ func TestVersionsAreBounded(t *testing.T) {
 	g.Shrink(g.now)
 	g.fillVersion("k", 4, true)
 
-	v := &versions{retention: second}
+	v := &sourceVersions{retention: second}
 	for i := range maxVersions/2 + 1 {
 		v.raise(base, fmt.Sprint(i), 9)
 	}

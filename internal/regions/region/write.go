@@ -11,10 +11,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// begin looks a key up for a zero write. The caller has locked its shard. It fills w in, because a
+// beginWrite looks a key up for a zero write. The caller has locked its shard. It fills w in, because a
 // record is too large to be returned cheaply. What it finds has no expired fields.
-func (r *Region) begin(w *store.Write, now int64, key string, hash uint64) {
-	r.sendUnsent(key, hash)
+func (r *Region) beginWrite(w *store.Write, now int64, key string, hash uint64) {
+	r.sendDeferred(key, hash)
 	w.Now, w.LogTime, w.Hash = now, now, hash
 	w.Found = r.mem.PeekInto(&w.Prev, key, hash)
 	w.Live = w.Found && w.Prev.Live(now)
@@ -22,22 +22,22 @@ func (r *Region) begin(w *store.Write, now int64, key string, hash uint64) {
 	if c := w.Prev.Collection(); c != nil && w.Live && c.Due(now) {
 		r.onExpiry(now, key, hash, math.MaxInt)
 		*w = store.Write{}
-		r.begin(w, now, key, hash)
+		r.beginWrite(w, now, key, hash)
 	}
 }
 
 // beginCommand is begin for a put or a removal. In a mirror a foreign change finds the key
 // as its writer did, however late it arrives: expired if the change creates it anew, and otherwise live.
 func (r *Region) beginCommand(w *store.Write, now int64, c *cache.Command, hash uint64) {
-	if r.settings.RegionAdapter == nil || !foreign(c) {
-		r.begin(w, now, c.Key, hash)
+	if r.settings.RegionAdapter == nil || !isForeign(c) {
+		r.beginWrite(w, now, c.Key, hash)
 		return
 	}
 	logTime := r.mem.LogTime(now)
-	r.begin(w, logTime, c.Key, hash)
+	r.beginWrite(w, logTime, c.Key, hash)
 	if written := c.Stamp.UnixMilli(); w.Live && written > logTime && recreates(c, &w.Prev) {
 		*w = store.Write{}
-		r.begin(w, written, c.Key, hash)
+		r.beginWrite(w, written, c.Key, hash)
 	}
 	w.Now, w.LogTime = now, logTime
 }
@@ -82,7 +82,7 @@ func (r *Region) setPeerState(c *cache.Command, rec, prev *store.Record, sent Se
 	switch {
 	case sent == TheValue, merge.FromPeer(c.Origin):
 		rec.Shared = true
-	case foreign(c) && rec.Attr.Lateral: // a tier's copy of a replicated element
+	case isForeign(c) && rec.Attr.Lateral: // a tier's copy of a replicated element
 		rec.Shared = true
 	case sent == TheRemoval:
 		rec.Hidden = &store.HiddenVersion{Stamp: rec.Stamp, Attr: r.attrs.Default, State: cache.Tombstone}
@@ -91,9 +91,9 @@ func (r *Region) setPeerState(c *cache.Command, rec, prev *store.Record, sent Se
 	}
 }
 
-// foreign reports whether a command comes with its stamp: from a peer, a disk or a remote tier.
+// isForeign reports whether a command comes with its stamp: from a peer, a disk or a remote tier.
 // Any other gets one from this node's clock.
-func foreign(c *cache.Command) bool { return !c.Stamp.IsZero() }
+func isForeign(c *cache.Command) bool { return !c.Stamp.IsZero() }
 
 // conflicts reports whether a conditional write finds another version than its writer saw.
 func (r *Region) conflicts(c *cache.Command, w *store.Write) bool {
@@ -101,7 +101,7 @@ func (r *Region) conflicts(c *cache.Command, w *store.Write) bool {
 	case c.Seen == nil:
 		return false
 	case !w.Live && c.SeenGeneration != 0:
-		return r.invalid.generation(w.Hash) != c.SeenGeneration
+		return r.invalidations.generation(w.Hash) != c.SeenGeneration
 	case !w.Live:
 		return !c.Seen.IsZero()
 	}
