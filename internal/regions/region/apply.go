@@ -11,29 +11,29 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Apply carries out a command at the given time (milliseconds since 1970). It uses memory
-// only: a miss is taken to the auxiliaries by the caller. An error means that nothing was
-// changed and nothing sent; callers branch on cache.ErrKey and cache.ErrTooLarge, which come
-// wrapped.
+// Apply executes a command at time now (Unix ms). It works on memory only; after a miss, the caller
+// asks the auxiliaries. If Apply returns an error, nothing was changed or sent. Use errors.Is to
+// check for cache.ErrKey and cache.ErrTooLarge.
 //
-// The region and its auxiliaries may keep the strings and the attributes of a write, so these must
-// never change afterwards.
+// The region and its auxiliaries may retain the strings and attributes of a write, so the caller
+// must never modify them afterwards.
 func (r *Region) Apply(now int64, c cache.Command) (cache.Reply, error) { return r.ApplyOwned(now, &c) }
 
-// ApplyOwned is Apply without a copy of the command, whose value it may change, and of a command
-// with a stamp also the rest.
+// ApplyOwned executes a command without copying it; see Apply. It may modify c.Value and, if the
+// command carries a stamp, any other field of c.
 func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 	err := store.Check(c)
 	if err != nil {
 		return cache.Reply{}, r.commandError(c, err)
 	}
-	if r.mayHaveVariants(c.Key) && c.Op != cache.Get && c.Op != cache.Touch { // Get finds the variant itself
+	// Get and Touch resolve the variant of a Java object key in Region.Get.
+	if r.mayHaveVariants(c.Key) && c.Op != cache.Get && c.Op != cache.Touch {
 		return r.applyToObject(now, c)
 	}
 	return r.apply(now, c)
 }
 
-// apply carries out a command that is within the limits.
+// apply dispatches a command that has passed store.Check.
 func (r *Region) apply(now int64, c *cache.Command) (cache.Reply, error) {
 	switch c.Op {
 	case cache.Get:
@@ -48,6 +48,8 @@ func (r *Region) apply(now int64, c *cache.Command) (cache.Reply, error) {
 		}
 		return r.put(now, c), nil
 	case cache.Remove:
+		// Remove also encodes two other operations: a peer's eviction notice, and the removal of
+		// all keys with a prefix.
 		if isEvictionNotice(c) {
 			r.mem.EvictOlder(now, c.Key, c.Stamp, changelog.HeatOf(c.Hash))
 			return cache.Reply{}, nil
@@ -79,7 +81,8 @@ func (r *Region) commandError(c *cache.Command, err error) error {
 	return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(r.settings.Name), err)
 }
 
-// applyMerge takes in an element as another node knows it.
+// applyMerge merges an element, tombstone or range tombstone from another node or a tier, by
+// converting it into the equivalent put or removal.
 func (r *Region) applyMerge(now int64, c *cache.Command) (cache.Reply, error) {
 	if !isForeign(c) {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: %q has no stamp, so no replica can order it",
@@ -100,6 +103,7 @@ func (r *Region) applyMerge(now int64, c *cache.Command) (cache.Reply, error) {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: elements of state %d are not replicated",
 			r.settings.Name, c.State)
 	}
+	// Check the limits again, because they depend on the operation.
 	err := store.Check(c)
 	if err != nil {
 		return cache.Reply{}, fmt.Errorf("merge in region %s: %w", r.settings.Name, err)

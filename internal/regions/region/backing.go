@@ -10,23 +10,26 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Backing is a remote tier that has every key of a database, of which memory is then a cache. Observe and Evicting run under
-// the lock of a shard.
+// A Backing is a remote tier that stores every key of a database, so that memory is only a cache of
+// the tier. Observe and Evicting are called under a shard lock.
 type Backing interface {
 	Fetch(ctx context.Context, region, key string) (cache.Element, bool, error)
-	// Observe gets the result of every change. An element in the state cache.Forgotten has a value that memory lacks.
+	// Observe receives the result of every change. The state cache.Forgotten means that the key has
+	// a value, but the value is not in memory.
 	Observe(op cache.Op, e cache.Element, origin cache.Origin)
-	// Evicting gets a value that leaves memory.
+	// Evicting receives an element that is about to be evicted from memory.
 	Evicting(e cache.Element)
 }
 
-// fetchOnlyBacking is a Backing as the auxiliary that a miss asks. Observe takes the place of Note.
+// fetchOnlyBacking adapts a Backing to cache.Auxiliary, so that misses can fetch from it. Note does
+// nothing, because changes reach the tier through Observe.
 type fetchOnlyBacking struct{ Backing }
 
 func (fetchOnlyBacking) Note(cache.Change) {}
 
-// SetBacking gives a Mirror a backing tier under a name, or with nil takes it away. No write may run meanwhile. With
-// evicts, memory drops any key, since the tier has them all.
+// SetBacking attaches a named backing tier to a region adapter, or detaches it if tier is nil. No
+// write may run concurrently. If evicts is true, any key may be evicted from memory, because the
+// tier stores them all.
 func (r *Region) SetBacking(now int64, name string, tier Backing, evicts bool) {
 	var more []Binding
 	if tier != nil {
@@ -37,7 +40,7 @@ func (r *Region) SetBacking(now int64, name string, tier Backing, evicts bool) {
 	r.invalidateAll(now)
 }
 
-// bind puts the auxiliaries of the settings in force, and some more.
+// bind sets the region's auxiliaries to the configured ones plus more.
 func (r *Region) bind(more ...Binding) {
 	var all, tiers []*Binding
 	for _, b := range slices.Concat(r.settings.Auxiliaries, more) {
@@ -51,7 +54,7 @@ func (r *Region) bind(more ...Binding) {
 	r.tiered.Store(len(tiers) > 0)
 }
 
-// backing returns nil if the region has no such tier.
+// backing returns the binding of the backing tier, or nil if there is none.
 func (x *auxiliaries) backing() *Binding {
 	for _, b := range x.bindings() {
 		if b.Backing != nil {
@@ -61,7 +64,8 @@ func (x *auxiliaries) backing() *Binding {
 	return nil
 }
 
-// notifyEvicting precedes an eviction.
+// notifyEvicting passes a live, shared record to the backing tier, if any, before the record is
+// evicted.
 func (x *auxiliaries) notifyEvicting(rec *store.Record) {
 	if b := x.backing(); b != nil && rec.State == cache.Live && rec.Shared {
 		b.Backing.Evicting(rec.Element)

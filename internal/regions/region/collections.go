@@ -8,15 +8,17 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The element of a collection (package collection) has the stamp of its newest change, in
-// whatever order changes arrive. A change that arrives late alters the members and not the
+// The element of a collection (package collection) carries the stamp of its newest change,
+// regardless of the order in which changes arrive. A late change alters the members but not the
 // stamp, so digests also cover a checksum of the members (cache.Element.Version).
 //
-// A collection whose last member is removed becomes a tombstone that keeps the collection as its
-// value. Unlike a removal of the key it takes nothing that another node adds at the same time.
+// When its last member is removed, a collection becomes a tombstone that keeps the empty collection
+// as its value. Unlike a removal of the key, this does not delete members that another node adds
+// concurrently.
 
-// editCollection carries out a write of this node. If done is false the result is a small hash,
-// which is the command's value now and is put like any other.
+// editCollection applies a collection edit made on this node. If the result is a hash small enough
+// for the flat encoding, it only stores that hash in c.Value and returns done=false; the caller
+// then puts it like any other value.
 func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.Stamp, done bool) {
 	edit := c.Value.Held.(*collection.Edit)
 	continues := continuesCollection(w, edit.Kind())
@@ -35,16 +37,20 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 	rec.Stamp = r.clock.Next(w.Now)
 	rec.Attr = store.OwnAttr(r.attrs.Of(c.Attr))
 	if continues && w.Live && !edit.Replaces() {
-		rec.Attr = w.Prev.Attr // the command may have read it before a peer's EXPIRE arrived
+		// Keep the stored attributes: the command may have read them before a peer's EXPIRE
+		// arrived.
+		rec.Attr = w.Prev.Attr
 	}
 	rec.Attr = r.attrs.ForCollection(&rec.Element, true)
 
 	var lifeCutoff uint64
 	if continues && rec.Attr.LifeFrom == cache.OwnLife && w.Prev.Attr.LifeFrom > cache.OwnLife {
-		lifeCutoff = w.Prev.Attr.LifeFrom // else that lifetime would win against OwnLife on peers
+		// Void the previous TTL, which would otherwise win against OwnLife on peers.
+		lifeCutoff = w.Prev.Attr.LifeFrom
 	}
 	if edit.Replaces() && rec.Attr.LifeFrom > cache.OwnLife {
-		// A replacement makes earlier lifetimes void, so the same end is set again as of now.
+		// Replacing a collection voids all earlier TTLs, so set the same expiry time again with the
+		// new stamp.
 		rec.Attr = rec.PlainAttr()
 		rec.Attr = rec.Attr.WithLife(&rec.Element)
 	}
@@ -54,14 +60,16 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 		w.Merged = delta
 	}
 	if !continues || !w.Prev.Shared {
-		delta = edit.Whole() // peers may have nothing to apply a part to
+		// Peers may lack the collection that a partial delta applies to, so send all of it.
+		delta = edit.Whole()
 	}
 	r.storeCollection(c, w, &rec, next, delta)
 	return rec.Stamp, true
 }
 
-// replacedUpTo returns the range tombstone of a flat hash that replaces what a key holds. It is the
-// present, so that it also voids a lifetime that was set after the last write.
+// replacedUpTo returns the stamp up to which a new flat hash supersedes earlier contents of its
+// key. For an edit that replaces the key this is a fresh stamp, so that it also voids a TTL that
+// was set after the last write.
 func (r *Region) replacedUpTo(edit *collection.Edit, w *store.Write) cache.Stamp {
 	if !edit.Replaces() {
 		return w.Prev.Stamp
@@ -69,8 +77,8 @@ func (r *Region) replacedUpTo(edit *collection.Edit, w *store.Write) cache.Stamp
 	return r.clock.Next(w.Now)
 }
 
-// continuesCollection reports whether the key has a collection of a kind that is live or was
-// emptied. An expired one is not continued.
+// continuesCollection reports whether an edit extends an existing collection: the key must hold a
+// collection of the given kind that is live or was emptied. An expired collection is not extended.
 func continuesCollection(w *store.Write, kind collection.Kind) bool {
 	c := w.Prev.Collection()
 	if c == nil || c.Kind() != kind {
@@ -79,9 +87,10 @@ func continuesCollection(w *store.Write, kind collection.Kind) bool {
 	return w.Live || w.Prev.State == cache.Tombstone
 }
 
-// newCollection returns what an edit is merged into if it continues no collection: its base, which
-// has members if the key holds a flat hash or the edit began outside memory. An empty base records
-// the end of what the key held, so that peers drop the members of that.
+// newCollection returns the collection to merge an edit into when the key has no collection to
+// extend. This is the edit's base, which has members if the key holds a flat hash or the edit
+// started from a value outside memory. An empty base is marked as removing the key's previous
+// contents, so that peers drop the old members.
 func newCollection(w *store.Write, edit *collection.Edit) *collection.Collection {
 	base := edit.Base()
 	if !w.Found || base.Len() > 0 {
@@ -99,7 +108,9 @@ func (r *Region) storeCollection(c *cache.Command, w *store.Write, rec *store.Re
 	rec.Value, rec.State = next.Value(), cache.Live
 	if next.Len() == 0 {
 		rec.State = cache.Tombstone
-		rec.PurgeAfter = r.clock.Reached(w.Now) // its stamp may be older than the change that emptied it
+		// Count the purge time from now, because the stamp may be older than the change that
+		// emptied the collection.
+		rec.PurgeAfter = r.clock.Reached(w.Now)
 	}
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: c.Key, Stamp: c.Stamp, Caller: c.Caller, More: c.More}
 	r.publish(&put, w, rec, delta)
@@ -107,6 +118,7 @@ func (r *Region) storeCollection(c *cache.Command, w *store.Write, rec *store.Re
 		r.commit(&put, w, rec)
 		return
 	}
+	// The collection is empty. Keep its tombstone only if peers share the key.
 	if rec.SharedStamp().IsZero() {
 		r.journal.dropped(rec.Key)
 		r.mem.Drop(rec.Key, w.Hash)
@@ -117,7 +129,8 @@ func (r *Region) storeCollection(c *cache.Command, w *store.Write, rec *store.Re
 	r.watchers.NotifyRemoved(&put, cache.Remove, rec.Key, rec.Stamp, w.Live)
 }
 
-// cutCollection applies a removal of many keys to a collection that was written after it.
+// cutCollection applies a range removal to a collection that has a newer stamp than the removal, by
+// dropping the members that the removal covers.
 func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 	hash := r.mem.Hash(key)
 	r.mem.Lock(hash)
@@ -129,19 +142,21 @@ func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 		return
 	}
 	if collection.LosesLaterChanges(&w.Prev.Value, removal) {
-		r.Merge().RequestResync() // another replica may have kept them
+		r.Merge().RequestResync() // Another replica may have kept those changes.
 	}
 	next := w.Prev.Collection().Cut(removal)
-	if next.IsPlain() { // it has lost nothing, and records no removal
+	// A plain collection has lost nothing here, and does not record removals.
+	if next.IsPlain() {
 		return
 	}
-	w.Merged = next.Unchanged() // its header has the removal
+	w.Merged = next.Unchanged() // No member is added; the delta's header carries the removal.
 	rec := store.Record{Element: w.Prev.Element}
 	rec.Attr = r.attrs.ValidLife(rec.Attr, next)
 	r.storeCollection(&cache.Command{Origin: cache.FromSync, Key: key, Stamp: rec.Stamp}, &w, &rec, next, nil)
 }
 
-// purgeCollection frees the tombstones of a collection that is no longer written to.
+// purgeCollection frees the tombstones of removed members in a live collection. Writes purge them
+// too, so this is needed for collections that are no longer written.
 func (r *Region) purgeCollection(now int64, key string) {
 	hash := r.mem.Hash(key)
 	r.mem.Lock(hash)

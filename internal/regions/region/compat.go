@@ -7,16 +7,17 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// maxRenewed is how many elements one pass of housekeeping rewrites.
+// maxRenewed limits how many elements one housekeeping pass gives a newer stamp.
 const maxRenewed = 10_000
 
-// renew rewrites the elements that still need it.
+// renew gives a newer stamp to each key that still needs one, because older releases drop elements
+// whose stamps are older than the retention. See merge.Layer.NeedsRenewal.
 func (r *Region) renew(now int64, keys []string) {
 	for _, key := range keys {
 		hash := r.mem.Hash(key)
 		r.mem.Lock(hash)
-		// The stamp is older than anything that this node may not have received, so a concurrent
-		// write or removal wins.
+		// Use the stable time as the new stamp. It is older than any change that this node has yet
+		// to receive, so a concurrent write or removal wins.
 		stamp := cache.Stamp{Time: r.Merge().Stable(), Node: r.clock.Node}
 		old, found := r.mem.Peek(key, hash)
 		if found && old.Stamp.Before(stamp) && r.Merge().NeedsRenewal(now, &old) {
@@ -26,15 +27,17 @@ func (r *Region) renew(now int64, keys []string) {
 	}
 }
 
+// restamp stores an element again with a newer stamp and sends it to the auxiliaries. The shard
+// must be locked.
 func (r *Region) restamp(now int64, old *store.Record, hash uint64, stamp cache.Stamp) {
 	rec := *old
 	rec.Stamp, rec.Attr = stamp, store.OwnAttr(old.Attr)
 	if !rec.Attr.Eternal && rec.Attr.MaxLife > 0 {
-		rec.Attr = rec.Attr.WithLife(&old.Element) // else it would count from the new stamp
+		rec.Attr = rec.Attr.WithLife(&old.Element) // Keep the expiry time, which would otherwise count from the new stamp.
 	}
 	delta := rec.EmptyDelta()
 	if now-old.Stamp.UnixMilli() > r.settings.Retention.Milliseconds() {
-		delta = nil // the older build has none of the members
+		delta = nil // The older release has already dropped the members, so send them all.
 	}
 	r.aux.sendPut(&cache.Command{Op: cache.Put, Key: rec.Key}, &rec, old.Stamp, delta)
 	r.Merge().UpdateDigest(old, &rec)

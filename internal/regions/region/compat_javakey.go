@@ -11,14 +11,17 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Builds up to 173fc03f store a Java object that is a key with the shared references of its stream. Their files,
-// their nodes and their Redis names still bring such a variant here. It cannot be renamed: a peer that has seen a
-// write, and lacks the key under which it comes again, takes that key for removed.
+// When a key is a serialized Java object, releases up to 173fc03f store the stream with its shared
+// references, so one object can appear under several keys, called variants. Such keys still arrive
+// from the files, nodes and Redis key names of those releases. A variant cannot be renamed: a peer
+// that has seen the write, but does not hold the key under which it arrives again, treats that key
+// as removed.
 //
-// So a cache region holds an object under one variant, and StoredKey leads each command there before it reads anything.
-// If another node writes a second variant, the older one is removed. A database takes every key as it is.
+// A cache region therefore holds each object under a single variant, and StoredKey redirects each
+// command to that variant before it reads anything. If another node writes a second variant, the
+// older one is removed. A database uses every key unchanged.
 
-// isJavaObjectKey reports whether a key, or its name within its group, is the stream of a Java object.
+// isJavaObjectKey reports whether a key, or its name within its group, is a serialized Java object.
 func isJavaObjectKey(key string) bool {
 	if _, name, grouped := cache.SplitGroup(key); grouped {
 		key = name
@@ -27,12 +30,14 @@ func isJavaObjectKey(key string) bool {
 	return kind == javakey.Kind
 }
 
-// mayHaveVariants reports whether a key may have variants in this region. It is cheap enough for every command.
+// mayHaveVariants reports whether a key may have variants in this region. It is cheap enough to
+// call for every command.
 func (r *Region) mayHaveVariants(key string) bool {
 	return key != "" && key[0] == 0 && r.settings.RegionAdapter == nil && isJavaObjectKey(key)
 }
 
-// variants returns the other usual forms of a key that is an object.
+// variants returns the canonical and the interned form of a Java object key, excluding the key
+// itself.
 func variants(key string) (others []string) {
 	group, name, grouped := cache.SplitGroup(key)
 	if !grouped {
@@ -72,7 +77,8 @@ func (r *Region) newestVariant(key string, others []string) string {
 	return held[0].Key
 }
 
-// heldVariants returns the elements of some keys, the newest first. Their order does not depend on the order of the keys.
+// heldVariants returns the stored elements of the given keys, with the newest at index 0. The
+// result does not depend on the order of keys.
 func (r *Region) heldVariants(keys []string) (held []cache.Element) {
 	for _, key := range slices.Sorted(slices.Values(keys)) {
 		e, found := r.Stored(key)
@@ -87,8 +93,9 @@ func (r *Region) heldVariants(keys []string) (held []cache.Element) {
 	return held
 }
 
-// applyToObject carries out a checked command with a key that may vary. A change with a stamp keeps its key,
-// because the digests of the replicas count that key.
+// applyToObject executes a validated command whose key may have variants. A local command is
+// redirected to the stored variant. A foreign change keeps its key, because the digests of the
+// other replicas count that key.
 func (r *Region) applyToObject(now int64, c *cache.Command) (cache.Reply, error) {
 	others := variants(c.Key)
 	if len(others) == 0 || c.Origin == cache.FromDisk || (c.Op == cache.Remove && isEvictionNotice(c)) {
@@ -99,14 +106,17 @@ func (r *Region) applyToObject(now int64, c *cache.Command) (cache.Reply, error)
 	if !isForeign(c) {
 		own.Key = r.newestVariant(c.Key, others)
 	}
-	asked := own // apply may change its command
+	asked := own // Keep a copy, because apply may modify the command.
 	others = slices.DeleteFunc(slices.Clone(all), func(key string) bool { return key == asked.Key })
-	turn := r.clock.Begin() // the stamp of the change is used again for the other variants
+	// Keep the clock from settling until the end, because the change's stamp is reused for the
+	// other variants.
+	turn := r.clock.Begin()
 	defer r.clock.End(turn)
 	rep, err := r.apply(now, &own)
 	if err != nil || rep.Conflict || (asked.Op == cache.PutIfAbsent && rep.Found) {
 		return rep, err
 	}
+	// The command took effect, so bring the other variants in line with it.
 	switch asked.Op {
 	case cache.Remove:
 		r.removeVariants(now, &asked, rep.Stamp, others)
@@ -119,10 +129,11 @@ func (r *Region) applyToObject(now int64, c *cache.Command) (cache.Reply, error)
 	return rep, nil
 }
 
-// removeVariants repeats a removal with the same stamp, so that it spares the same later writes. This node's removal
-// is sent for every variant, since an earlier build removes only the variant that it is sent.
+// removeVariants repeats a removal for the other variants. It uses the same stamp, so the same
+// later writes survive. A removal by this node's application is sent for every variant, because
+// older releases remove only the exact key they receive.
 func (r *Region) removeVariants(now int64, c *cache.Command, stamp cache.Stamp, others []string) {
-	if store.IsCollection(&c.Value) { // it removes members, and not the key
+	if store.IsCollection(&c.Value) { // The command removes members, not the key.
 		return
 	}
 	for _, key := range others {
@@ -131,13 +142,16 @@ func (r *Region) removeVariants(now int64, c *cache.Command, stamp cache.Stamp, 
 			removal.Stamp = stamp
 		}
 		_, held := r.Stored(key)
-		if held || c.Origin == cache.Application || !r.mode.Replicated() { // a needless tombstone would set the digests apart
+		// Skip variants that are not stored: an extra tombstone would make the replicas' digests
+		// differ.
+		if held || c.Origin == cache.Application || !r.mode.Replicated() {
 			r.remove(now, &removal)
 		}
 	}
 }
 
-// invalidateVariants sends a removal of the other variants to the peers that were sent a put as a removal.
+// invalidateVariants sends removals of the other variants to those peers that receive a put as an
+// invalidation.
 func (r *Region) invalidateVariants(c *cache.Command, stamp cache.Stamp, others []string) {
 	if !r.mode.Invalidated() {
 		return // replicas hold the same variant as this node
@@ -155,9 +169,11 @@ func (r *Region) invalidateVariants(c *cache.Command, stamp cache.Stamp, others 
 	}
 }
 
-// dropOlderVariants removes overwritten values, which would return once the newest variant is gone. The tombstones
-// are older than that variant, so they cannot remove it anywhere. They are not sent, since each peer makes the same.
-// A collection stays beside a newer collection, since that write has not replaced its members.
+// dropOlderVariants removes all variants but the newest, since their outdated values would reappear
+// once the newest is gone. The tombstones are older than the newest variant, so they cannot remove
+// it on any node. They are not sent, because every peer creates the same ones. An older collection
+// is kept if the newest variant is also a collection, because that write did not replace its
+// members.
 func (r *Region) dropOlderVariants(now int64, keys []string) {
 	held := r.heldVariants(keys)
 	if len(held) < 2 {

@@ -1,107 +1,127 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package region carries out the commands of one cache region, and passes their results on: to peers, disks
-// and remote tiers, to the journal, and to watchers. Package store holds the elements. A replicated region
-// also has the layer of package merge, which decides between versions. Databases have another engine, package db.
+// Package region executes the commands of one cache region and propagates their results to peers,
+// disks, remote tiers, the journal and watchers. The elements are kept in a table of package store.
+// A replicated region also has a merge layer (package merge), which resolves conflicts between
+// versions. Databases use a different engine, package db.
 //
-// Apply does no I/O, starts no goroutine and reads no clock, so a whole cluster can run in one
-// goroutine. It passes each change to the auxiliaries under the lock of the element's shard. Under
-// that lock it also reads an element from a disk, if a put depends on it (recall.go).
+// Apply does no I/O, starts no goroutines and reads no clock, so a whole cluster can be simulated
+// in one goroutine. Each change is passed to the auxiliaries (peers, disks and remote tiers) while
+// the element's shard is locked. The exception to the rule about I/O is a put that depends on an
+// element on disk, which is read under that lock (recall.go).
+//
+// Read the files in this order:
+//
+//   - region.go: the Region type and its settings.
+//   - apply.go: the entry point, which dispatches commands.
+//   - put.go and write.go: the steps of a write.
+//   - fanout.go: the rules for which auxiliary receives which change.
+//   - inplace.go: the fast path for common puts.
 //
 // # Modes
 //
-// The mode follows from the settings, as in JCS:
+// As in JCS, the mode is derived from the settings:
 //
-//   - Local: there is no lateral auxiliary.
-//   - Invalidate: peers are sent removals, which drop an element whatever its stamp. A loaded
-//     value is kept only if its key was not invalidated during the load (Ticket, Fill).
-//   - Replicate: peers are sent values, and the larger stamp wins. A removal leaves a tombstone,
-//     a removal of many a range tombstone. A full region evicts the smallest stamp, which
-//     commutes with the merge. Bounds by bytes, expiry and differing bounds do not commute, and
-//     are repaired by a sync.
+//   - Local: the region has no lateral auxiliary, and therefore no peers.
+//   - Invalidate: peers receive removals, which drop an element regardless of its stamp. A loaded
+//     value is cached only if its key was not invalidated during the load (see Ticket and Fill).
+//   - Replicate: peers receive values, and the larger stamp wins. Removing a key leaves a
+//     tombstone, and removing many keys leaves a range tombstone. A full region evicts the element
+//     with the smallest stamp, which gives the same result in whatever order changes arrive. Byte
+//     limits, expiry and limits that differ between nodes can make replicas diverge; a sync repairs
+//     that.
 //
-// LocalOnly commands and elements with IsLateral=false stay on one node of a replicated region. A
-// local removal leaves a Forgotten element, and a local value hides the replicated one
-// (store.HiddenVersion). Both keep the replicated version in the digest and give way to a newer one.
-// Local values count towards the capacity.
+// In a replicated region, LocalOnly commands and elements with IsLateral=false affect only this
+// node. A local removal leaves an element in the state Forgotten, and a local value hides the
+// replicated version (store.HiddenVersion). In both cases the replicated version stays in the
+// digest, and a newer replicated version replaces the local state. Local values count towards the
+// region's capacity.
 //
 // # The paths of a write
 //
-// A write of one key locks its shard, takes one of two paths, unlocks, and evicts.
+// A write of one key locks the key's shard, takes one of two paths, unlocks the shard, and then
+// evicts if necessary.
 //
 //	PutBytes, Patch                        Apply (apply.go)
 //	       |                                 | put.go          | remove.go, lifetime.go
 //	       v                                 v                 v
 //	in place: inplace.go, patch.go  <--  Put only  -->  general path
 //
-// The in-place path stores a string where the entry is, and appends to the log without allocating. It
-// serves a replicated region that is no mirror, has no auxiliary but that log, and has no watcher of writes. It takes
-// only a write that needs no decision, of this node or of a peer: inplace_guards.go gives each precondition with its
-// reason. If one fails, nothing has changed. Apply then goes on to the general path; the caller of the other functions
-// must call Apply.
+// The in-place path overwrites a string in its table entry and appends the change to the log
+// without allocating. It requires a replicated region that is not a RegionAdapter, whose only
+// auxiliary is that log, and whose writes are not being watched. It handles local and peer writes
+// that need no conflict resolution; inplace_guards.go lists each precondition with its reason. If a
+// precondition fails, nothing has changed. Apply then continues on the general path, whereas
+// callers of PutBytes and Patch must call Apply themselves.
 //
-// The general path copies the entry into a store.Record, and makes a new one:
+// The general path copies the entry into a store.Record and builds a new record:
 //
-//  1. begin (write.go) finds what the key holds, and a conditional write is tested.
-//  2. A write of this node gets a stamp (putOwn). One that has a stamp is stored as the merge layer
-//     decides, and without that layer if it is newer (foreign.go).
-//  3. publish passes the change to peers, disks and remote tiers (send.go), as Fanout says, and
-//     updates the digest.
-//  4. commit stores the record and notifies the watchers. A removal stores a tombstone
-//     instead (remove.go).
+//  1. beginWrite (write.go) looks up the key, and the condition of a conditional write is checked.
+//  2. A write that originates on this node gets a new stamp (putOwn). A foreign write, which
+//     arrives with a stamp, is stored if the merge layer accepts it or, without a merge layer, if
+//     it is newer (foreign.go).
+//  3. publish sends the change to the peers, disks and remote tiers that Fanout selects (send.go),
+//     and updates the digest.
+//  4. commit stores the record and notifies the watchers. A removal stores a tombstone instead
+//     (remove.go).
 //
-// Peers take only whole values, so Patch holds back the versions of a long one from the log (patch.go). A change of many
-// members is merged before the shard is locked (plan.go).
+// Peers accept only whole values, so Patch defers the logging of a long value that is patched
+// repeatedly (patch.go). A change to many members of a collection is merged before the shard is
+// locked (plan.go).
 //
-// Each node removes the expired fields of a hash by itself, before any access (field_expiry.go). During a
-// transaction it only hides what is due.
+// Each node removes the expired fields of a hash independently, before the hash is accessed
+// (field_expiry.go). During a transaction, expired fields are only hidden.
 //
-// A removal of many keys (remove_many.go) first adds its range tombstone, which keeps out older
+// A removal of many keys (remove_many.go) first adds its range tombstone, which rejects older
 // versions, and then sweeps one shard at a time.
 //
-// A write that gets into the log takes its stamp between Begin and End of the clock, so that no
-// time counts as settled while a change up to it is missing there.
+// A write that is logged takes its stamp between Clock.Begin and Clock.End. This keeps the clock
+// from reporting a time as settled while an earlier change is still missing from the log.
 //
 // # Files
 //
-// A region with a Journal passes it the result of each change (journal.go), and its Dataset exports and restores
-// them (package journal, restore.go). Deny keeps out what a peer has restored and this node has removed meanwhile.
+// A region with a Journal records the result of each change there (journal.go). Its Dataset exports
+// and restores these records (package journal, restore.go). Deny rejects elements that a peer has
+// restored from its files but that were removed here in the meantime.
 //
-// # Mirrors
+// # Region adapters
 //
-// A Mirror (mirror.go) shares its table with the engine of a database, and neither package imports the other. It
-// passes that engine's changes to the tiers, the tickets and the digest. It also carries out what that engine has no
-// notion of: the changes of peers that merge, and values that stay on this node. Settings.RegionAdapter replaces the hooks of
-// the table, so that the engine decides on expiry and eviction. A mirror builds its merge layer only when one of these, a tier,
-// or a comparison of versions needs it.
+// A RegionAdapter (mirror.go) is a region that shares its table with the engine of a database;
+// neither package imports the other. The adapter passes the engine's changes to the tiers, the
+// tickets and the digest. It also handles what the engine does not support: changes from peers that
+// merge, and values that stay on this node. Settings.RegionAdapter replaces the table's hooks, so
+// that the engine controls expiry and eviction. An adapter builds its merge layer lazily, when such
+// a change, a tier or a comparison of versions needs it.
 //
 // # Memory
 //
-// A node that evicts for its store.Budget has its peers evict the same versions (notice.go).
+// When a node evicts to stay within its store.Budget, it asks its peers to evict the same versions
+// (notice.go).
 //
-// A peer keeps an evicted key that it has written or read meanwhile, and a sync brings that back, so
-// replicas can differ for some 10 s after a burst. Java nodes, and those with protocol 7 or less, take an
-// eviction for a removal. Two sides of a partition that do not fit into memory together stay apart. A
-// node that cannot hold an exact region gives up its copy, stays unready and tries again; the group works
-// without its vote.
+// A peer that has written or read the key in the meantime keeps it, and a later sync copies it
+// back, so replicas can differ for about 10 s after a burst of evictions. Java nodes and nodes with
+// protocol 7 or older treat an eviction as a removal. If the data of both sides of a partition does
+// not fit into memory together, the two sides do not converge. A node that cannot hold an exact
+// region discards its replica, stays unready and retries; the Raft group continues without its
+// vote.
 //
 // # Lock order
 //
-//  1. Those of package store, of which the last is that of a shard.
-//  2. The range tombstones.
-//  3. The locks of auxiliaries and the digest, of watchers, held keys, versions, refusals,
-//     expired versions, collisions, and interned attributes. No other lock of the
-//     region is taken under these.
+//  1. The locks of package store, the last of which is the shard lock.
+//  2. The lock of the range tombstones.
+//  3. The locks of the auxiliaries, digest, watchers, held keys, source versions, refusals, expired
+//     versions, collisions and interned attributes. No other lock of the region is acquired while
+//     one of these is held.
 //
 // Auxiliaries, the digest, the functions in Settings and in a Patch, and the callbacks of the table
-// and its watchers may run under a shard's lock. They must not block or call the region. A
-// Merger runs under no lock.
+// and its watchers may run under a shard lock. They must not block or call the region. A
+// merge.Merger is called with no lock held.
 //
 // # Ownership of memory
 //
-// A value that the in-place path has stored is private: the next write overwrites it,
-// although its type is string. Get, Read, Peek and everything else that makes a record end
-// that, and what they return never changes. Keys never change.
+// A value stored by the in-place path is private to the table: the next write overwrites its bytes,
+// even though its type is string. Get, Read, Peek and every other method that builds a record make
+// the value shared, so the strings they return never change. Keys never change.
 //
 //	memory                                  owner     rule
 //	arguments of Apply, Fill and Hold       region    never change them after the call
@@ -115,6 +135,6 @@
 //	change passed to changeLog.Append       region    valid until Append returns
 //	change passed to Auxiliary.Note, event  shared    immutable
 //
-// Under the race detector the log and those three callbacks get a copy that is overwritten afterwards (package
-// borrow), so a test fails if one keeps the string.
+// Under the race detector, the log and those three callbacks receive a copy that is overwritten
+// afterwards (package borrow), so a test fails if any of them retains the string.
 package region

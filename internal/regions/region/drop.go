@@ -9,10 +9,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// DropIf is DropOlder of the elements with a stamp for which gone returns true.
+// DropIf drops the live, shared elements for whose stamp gone returns true, and returns their
+// number. It sends nothing to peers.
 func (r *Region) DropIf(gone func(cache.Stamp) bool) (n int) { return r.dropIf(gone, false) }
 
-// DropChanges is DropIf, also of tombstones: peers bring back what these have replaced.
+// DropChanges drops the shared elements and tombstones for whose stamp gone returns true, and
+// returns their number. It sends nothing to peers, which can then restore the versions that the
+// dropped changes replaced.
 func (r *Region) DropChanges(gone func(cache.Stamp) bool) (n int) { return r.dropIf(gone, true) }
 
 func (r *Region) dropIf(gone func(cache.Stamp) bool, tombstones bool) (n int) {
@@ -32,17 +35,21 @@ func (r *Region) dropIf(gone func(cache.Stamp) bool, tombstones bool) (n int) {
 	})
 }
 
-// DropOlder drops the elements that peers may hold, too, and that were written up to a time,
-// and sends nothing: a removal of them may have been forgotten. It returns how many.
+// DropOlder drops the shared elements whose stamp time is at most time, and returns their number.
+// It sends nothing to peers. It is used when those elements may have been removed elsewhere and the
+// tombstones already purged.
 func (r *Region) DropOlder(time uint64) (n int) {
 	return r.DropIf(func(s cache.Stamp) bool { return s.Time <= time })
 }
 
-// TakeAfter takes out all changes after a version time, without sending anything, and returns them
-// by stamp. It is for a node with a clock that was ahead: they would beat all writes until then.
+// TakeAfter removes all changes whose stamp time is after time, and returns them sorted by stamp.
+// It sends nothing to peers. It is used on a node whose clock was ahead, because such changes would
+// win against all writes until the real time catches up.
 func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 	r.mem.Sweep(func(rec *store.Record) store.Verdict {
-		if hidden := rec.Hidden; hidden != nil && hidden.Stamp.Time > time { // what peers hold is older, and obsolete
+		// Drop the local value and return a tombstone for the hidden version, since the version on
+		// peers is older and obsolete.
+		if hidden := rec.Hidden; hidden != nil && hidden.Stamp.Time > time {
 			r.Merge().RemoveFromDigest(rec)
 			els = append(els, cache.Element{Key: rec.Key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: cache.Tombstone})
 			return store.Drop
@@ -51,7 +58,7 @@ func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 			return store.Keep
 		}
 		if r.mode.Replicated() && !rec.Shared {
-			return store.Keep // a local value beats no write
+			return store.Keep // A local value never wins against a peer's write.
 		}
 		r.Merge().RemoveFromDigest(rec)
 		r.journal.dropped(rec.Key)
@@ -63,8 +70,9 @@ func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 	return els
 }
 
-// DropAll empties memory and disks without notifying any peer: a link may have
-// missed removals, so what is held may be stale. It returns how many went.
+// DropAll empties memory and disks without notifying peers, and returns the number of live elements
+// dropped from memory. It is used when a link may have missed removals, so that any element may be
+// stale.
 func (r *Region) DropAll(now int64) int {
 	r.invalidateAll(now)
 	n := 0
@@ -82,9 +90,10 @@ func (r *Region) DropAll(now int64) int {
 	return n
 }
 
-// Doubts reports whether a peer's Unseen says that members had versions which this node has not had.
-// Those may have replaced the elements that are in memory now, which are then not spooled when they are
-// evicted. What disks have is the caller's to drop.
+// Doubts reports whether this node may have missed versions that a sync can no longer deliver;
+// unseen is the peer's merge.Layer.Unseen. Those versions may have replaced elements that are in
+// memory here, so if the result is true, the elements currently in memory are not written to disk
+// when they are evicted. The caller must clear the disks.
 func (r *Region) Doubts(unseen uint64) bool {
 	if !r.mode.Replicated() || unseen <= r.Merge().Stable() {
 		return false
@@ -101,8 +110,10 @@ func (r *Region) Doubts(unseen uint64) bool {
 	return true
 }
 
-// NoteWipedDisks makes Doubted true, with a time that no element has.
+// NoteWipedDisks records that the disks were cleared, so that Doubted returns true. It uses a time
+// below every real stamp, so evicted elements are still written to disk.
 func (r *Region) NoteWipedDisks() { r.aux.doubtedUpTo.Raise(1) }
 
-// Doubted reports whether disks may lack what memory holds, see Doubts.
+// Doubted reports whether the disks may lack elements that are in memory, because Doubts or
+// NoteWipedDisks recorded that they were cleared.
 func (r *Region) Doubted() bool { return r.aux.doubtedUpTo.Load() > 0 }

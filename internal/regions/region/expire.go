@@ -7,18 +7,20 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// noteExpiry precedes the removal of something that is due at a time.
+// noteExpiry must be called before removing an element or field that has expired at time at (Unix
+// ms).
 func (r *Region) noteExpiry(at int64) {
 	r.mem.NoteExpiry(at)
 	if r.settings.RegionAdapter != nil {
-		r.clock.Reached(at) // see beginCommand
+		r.clock.Reached(at) // Make later stamps exceed the expiry time; beginCommand relies on that.
 	}
 }
 
-// Expire drops an element if it is over its lifetime.
+// Expire drops the element under key if it has expired.
 func (r *Region) Expire(now int64, key string) { r.mem.Expire(now, key) }
 
-// onExpiry is store.Hooks.Expire. Peers and tiers are sent nothing: they hold the same lifetimes.
+// onExpiry implements store.Hooks.Expire. It removes an expired element, or up to fields expired
+// fields of a hash. Peers and remote tiers are not notified, because they know the same TTLs.
 func (r *Region) onExpiry(now int64, key string, hash uint64, fields int) {
 	r.sendDeferred(key, hash)
 	u := inPlaceWrite{region: r, hash: hash, now: now}
@@ -32,7 +34,8 @@ func (r *Region) onExpiry(now int64, key string, hash uint64, fields int) {
 	}
 }
 
-// expireLocked drops the expired element that a write has found.
+// expireLocked removes the expired element w.Prev from memory and disks, and notifies the watchers.
+// The shard must be locked.
 func (r *Region) expireLocked(w *store.Write) {
 	r.noteExpiry(w.Now)
 	rec := &w.Prev
@@ -45,6 +48,8 @@ func (r *Region) expireLocked(w *store.Write) {
 	r.notifyGone(cache.Expired, rec)
 }
 
+// dropExpired removes the expired element w.Prev from memory, leaving a tombstone if the merge
+// layer needs one.
 func (r *Region) dropExpired(w *store.Write) {
 	rec := &w.Prev
 	leavesTombstone := r.Merge().ExpiryLeavesTombstone(w.Now, rec)

@@ -7,42 +7,43 @@ import (
 	"lateral/internal/base/coherence"
 )
 
-// Filters are the settings of a region and one of its auxiliaries that decide
-// what may pass between them.
+// Filters holds the settings that control which changes and requests pass between a region and one
+// of its auxiliaries.
 type Filters struct {
-	// Of the region (JCS: CompositeCacheAttributes). UseLateral and UseRemote
-	// hold back puts only: JCS sends removals and asks on a miss without
-	// testing them. UseDisk counts for the UPDATE pattern only.
+	// These are settings of the region (JCS: CompositeCacheAttributes). UseLateral=false and
+	// UseRemote=false do not block removals, because JCS sends removals without checking them.
+	// UseDisk matters only with the UPDATE pattern.
 	UseLateral, UseRemote, UseDisk bool
 	DiskUpdate                     bool // DiskUsagePattern=UPDATE: write on every put
 
-	// Of a lateral auxiliary (JCS: TCPLateralCacheAttributes).
+	// These are settings of a lateral auxiliary (JCS: TCPLateralCacheAttributes).
 	AllowPut               bool // false: no put is sent, unless IssueRemoveOnPut
 	IssueRemoveOnPut       bool // a put is sent as a removal that carries the value's hash
-	AllowGet               bool // a miss here may ask the peers …
-	PutOnlyMode            bool // … unless this is set
+	AllowGet               bool // a miss may ask the peers, unless PutOnlyMode is set
+	PutOnlyMode            bool // a miss never asks the peers
 	Receive                bool // false: nothing that peers send is applied
 	FilterRemoveByHashCode bool // skip a removal whose hash equals that of the held value
 }
 
-// A Sending says what an auxiliary is sent for a change.
+// A Sending is what an auxiliary receives for a change: nothing, the value or a removal.
 type Sending uint8
 
-// The sendings.
+// The possible results of Fanout.
 const (
 	Nothing Sending = iota
 	TheValue
 	TheRemoval
 )
 
-// Fanout is the contract of JCS in one function (CompositeCache.updateAuxiliaries
-// and .remove, LateralTCPService.update): given where a change came from and
-// what it was, what is an auxiliary of this kind sent? What came from a lateral
-// or a remote never goes out to laterals or remotes again; a disk still takes it.
-// Every removal goes to every auxiliary that the origin allows.
+// Fanout returns what an auxiliary of kind k receives for a change with origin o and operation op.
+// It implements the rules of JCS (CompositeCache.updateAuxiliaries, CompositeCache.remove and
+// LateralTCPService.update). A change that came from a peer or a remote tier is never forwarded to
+// peers or remote tiers, but still goes to disks. A removal goes to every auxiliary that its origin
+// allows.
 //
-// With IsLateral=false a plain put is not sent, not even as a removal: a put is how a cache is
-// filled after a miss, and two nodes that load one key would invalidate each other forever.
+// With IsLateral=false, a plain put is not sent to peers, not even as a removal. Applications fill
+// a cache with puts after a miss, so two nodes that load the same key would otherwise invalidate
+// each other forever.
 func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Filters) Sending {
 	var put bool
 	switch op {
@@ -52,6 +53,8 @@ func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Fi
 	default:
 		return Nothing
 	}
+	// A disk receives a put immediately only with DiskUsagePattern=UPDATE. Otherwise it receives
+	// the element on eviction; see Spools.
 	if k == cache.Disk {
 		switch {
 		case o == cache.FromDisk:
@@ -63,6 +66,7 @@ func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Fi
 		}
 		return Nothing
 	}
+	// Peers and remote tiers receive only the changes made by this node's application.
 	switch {
 	case o != cache.Application:
 		return Nothing
@@ -78,14 +82,14 @@ func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Fi
 	case g.UseLateral && a.Lateral && g.AllowPut:
 		return TheValue
 	case op == cache.Update:
-		return TheRemoval // the source changed: peers must not keep what they hold
+		return TheRemoval // The data source changed, so peers must drop their cached value.
 	}
 	return Nothing
 }
 
-// Spools reports whether an auxiliary takes a live element that leaves memory
-// over capacity or unused (JCS: CompositeCache.spoolToDisk). With
-// DiskUsagePattern=UPDATE the disk has it already.
+// Spools reports whether an auxiliary receives a live element when the element is evicted for
+// capacity or idleness (JCS: CompositeCache.spoolToDisk). With DiskUsagePattern=UPDATE the disk
+// already has the element.
 func Spools(k cache.Kind, a *cache.Attributes, g Filters) bool {
 	return k == cache.Disk && a.Spool && !g.DiskUpdate
 }
@@ -102,9 +106,9 @@ func Asks(k cache.Kind, g Filters) bool {
 	return g.AllowGet && !g.PutOnlyMode
 }
 
-// ModeOf derives the mode from what the region's own attributes would send:
-// with any lateral removals travel, with a lateral that takes a put as it is
-// values do.
+// ModeOf returns the coherence mode of a region with default attributes a and the given lateral
+// auxiliaries. It is Local without laterals, Replicate if any lateral receives the values of puts,
+// and Invalidate otherwise.
 func ModeOf(a *cache.Attributes, laterals []Filters) coherence.Mode {
 	m := coherence.Local
 	for _, g := range laterals {

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Asks reports whether a miss may go to any auxiliary at all.
+// Asks reports whether a miss may be fetched from at least one auxiliary.
 func (r *Region) Asks() bool {
 	for _, b := range r.aux.bindings() {
 		if Asks(b.Kind, b.Filters) {
@@ -21,19 +21,21 @@ func (r *Region) Asks() bool {
 	return false
 }
 
-// Fetch takes a miss to the auxiliaries in the order of the ccf, as far as
-// their settings allow. It returns the first element found and where it was
-// (FromDisk, FromRemote or FromLateral), and an error only if none was found.
+// Fetch looks up a key in the auxiliaries whose settings allow it, in the order of the ccf file. It
+// returns the first element found and its origin (FromDisk, FromRemote or FromLateral). An error is
+// returned only if no element was found.
 func (r *Region) Fetch(ctx context.Context, key string) (e cache.Element, from cache.Origin, ok bool, err error) {
 	return r.fetch(ctx, key, true)
 }
 
-// FetchFromTiers is Fetch without the peers.
+// FetchFromTiers looks up a key in the disks and remote tiers, without asking peers. See Fetch for
+// the results.
 func (r *Region) FetchFromTiers(ctx context.Context, key string) (e cache.Element, from cache.Origin, ok bool, err error) {
 	return r.fetch(ctx, key, false)
 }
 
-// A TierError says that a tier could not be asked, so the key may exist.
+// A TierError reports that a tier could not be queried, so the key may exist even though it was not
+// found.
 type TierError struct{ Err error }
 
 func (e TierError) Error() string { return e.Err.Error() }
@@ -48,7 +50,8 @@ func (r *Region) fetch(ctx context.Context, key string, peers bool) (e cache.Ele
 		}
 		e, ok, err := b.Aux.Fetch(ctx, r.settings.Name, key)
 		switch {
-		case ok && b.Backing != nil: // it knows itself which removals of many keys concern it
+		// A backing tier applies range removals itself, so only compare with the stamp in memory.
+		case ok && b.Backing != nil:
 			rec, _ := r.mem.Lookup(key)
 			if !e.Stamp.Before(rec.Stamp) {
 				return e, cache.FromRemote, true, nil
@@ -71,8 +74,9 @@ var originOf = map[cache.Kind]cache.Origin{
 	cache.Lateral:    cache.FromLateral,
 }
 
-// isCurrent reports whether an element from a disk or a remote tier is not older than what the
-// region knows. Some range tombstones exist only in memory.
+// isCurrent reports whether an element from a disk or remote tier is still valid: memory has no
+// newer version, and no range tombstone covers it. The check is needed because some range
+// tombstones exist only in memory.
 func (r *Region) isCurrent(e *cache.Element) bool {
 	if !r.mode.Replicated() {
 		return true
@@ -85,11 +89,13 @@ func (r *Region) isCurrent(e *cache.Element) bool {
 	return !(ok && e.Stamp.Before(rec.Stamp)) && !r.Merge().Covers(e.Key, tags, e.Stamp)
 }
 
-// Keep hands the disks what memory holds, whatever their pattern: before the node ends (JCS:
-// CompositeCache.dispose), and where they lack it. It does so in the order of keys: a tree on disk then writes each of its
-// pages once, and not once for every batch. before is asked about each element,
-// with the bytes of its key and value; false ends it. No lock is held meanwhile, so
-// it may wait. The list of keys takes 16 bytes for each element. It returns how many the disks were handed.
+// Keep writes the live elements in memory to the disks, regardless of DiskUsagePattern, and returns
+// how many it queued. It is used at shutdown (JCS: CompositeCache.dispose), and to repopulate a
+// disk that has lost data.
+//
+// before is called for each element with the size of its key and value, and stops the pass by
+// returning false. It runs with no lock held, so it may block. The temporary list of keys takes 16
+// bytes per element.
 func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 	live, _, _ := r.mem.Counts()
 	keys := make([]string, 0, live)
@@ -99,6 +105,7 @@ func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 		}
 		return true
 	})
+	// In key order, the tree on disk writes each of its pages once instead of once per batch.
 	slices.Sort(keys)
 	for _, key := range keys {
 		hash := r.mem.Hash(key)
@@ -112,7 +119,9 @@ func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 			break
 		}
 		r.mem.Lock(hash)
-		rec, ok = r.mem.Peek(key, hash) // it may be gone by now, and its removal on disk
+		// Look the key up again. It may have been removed while the shard was unlocked, and must
+		// not be written to disk after its removal.
+		rec, ok = r.mem.Peek(key, hash)
 		if ok {
 			handed := r.aux.sendToDisks(&rec, func(b *Binding) bool {
 				return b.Kind == cache.Disk && rec.Attr.Spool && (b.UseDisk || !b.DiskUpdate)
@@ -126,14 +135,17 @@ func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 	return kept
 }
 
-// Beside reports whether an element on disk is valid and its key is not in memory.
+// Beside reports whether an element read from disk is still valid and its key has no entry in
+// memory.
 func (r *Region) Beside(e *cache.Element) bool {
 	_, _, known := r.lookup(e.Key)
 	return !known && r.isCurrent(e)
 }
 
-// Lists reports whether a scan returns the key of an element on disk: it is valid and not in memory,
-// or the key is live there. A get may have brought it since Since has passed its time.
+// Lists reports whether a scan should return the key of an element read from disk. That is the case
+// if the key is live in memory, or if it has no entry there and the element is still valid. A key
+// that is live in memory must be included because a get may have loaded it after the scan of memory
+// (store.Table.Since) passed its stamp.
 func (r *Region) Lists(now int64, e *cache.Element) bool {
 	rec, _, known := r.lookup(e.Key)
 	if known {

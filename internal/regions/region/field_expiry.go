@@ -8,10 +8,11 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The expired fields of a hash are removed before it is read or written, and by store.Table.ExpireFields. Peers and
-// tiers are sent nothing: they hold the same deadlines. The element keeps its stamp and its last access.
+// The expired fields of a hash are removed before the hash is read or written, and by
+// store.Table.ExpireFields. Peers and tiers are not notified, because they know the same expiry
+// times. The element's stamp and last access time do not change.
 
-// expireFields removes up to so many expired fields of a live hash.
+// expireFields removes up to limit expired fields from a live hash.
 func (u *inPlaceWrite) expireFields(limit int) {
 	r := u.region
 	r.noteExpiry(u.now)
@@ -24,7 +25,7 @@ func (u *inPlaceWrite) expireFields(limit int) {
 	}
 }
 
-// removeFields applies an expiry that leaves a field, in place.
+// removeFields removes expired fields in place. At least one field must remain.
 func (u *inPlaceWrite) removeFields(expiry *collection.Delta) {
 	r, e := u.region, u.Entry
 	before := e.SharedVersion()
@@ -36,8 +37,8 @@ func (u *inPlaceWrite) removeFields(expiry *collection.Delta) {
 	}
 }
 
-// removeLastFields applies an expiry that empties a hash. A replica that merges keeps it as a tombstone, like any
-// emptied collection.
+// removeLastFields handles the expiry of all remaining fields of a hash. A replica that merges
+// keeps the hash as a tombstone, like any other emptied collection.
 func (r *Region) removeLastFields(w *store.Write, expiry *collection.Delta) {
 	prev := &w.Prev
 	switch {
@@ -57,7 +58,8 @@ func (r *Region) removeLastFields(w *store.Write, expiry *collection.Delta) {
 	r.watchers.Send(&cache.Event{Kind: cache.Expired, Op: cache.Expire, Element: cache.Element{Key: prev.Key, Stamp: prev.Stamp}})
 }
 
-// keepFieldTTLs turns the put of a flat hash over one with lifetimes into an edit that keeps them.
+// keepFieldTTLs preserves field TTLs when a flat hash is put over a hash that has them, by
+// converting the put into an edit.
 func keepFieldTTLs(c *cache.Command, w *store.Write) {
 	if held := w.Prev.Collection(); held != nil && w.Live {
 		c.Value = held.KeepingTTLs(c.Value)

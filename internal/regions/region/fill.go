@@ -10,26 +10,25 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Fill keeps a value that was loaded after t was taken, unless the key has
-// been invalidated since, is held (see Hold) or, with a version other than 0, a newer version of
-// it is known (see RemoveVersion). It reports whether it did. A fill is no
-// write: it is not sent to peers, voids no ticket, and in a replicated region
-// gives way to what peers write, whatever the stamps.
+// Fill caches a value that was loaded after ticket t was taken, and reports whether it was stored.
+// The value is rejected if the key has been invalidated since then, if the key is held (see Hold),
+// or if version is not 0 and a newer source version is known (see VersionValue). A fill is not a
+// write: it is not sent to peers, it invalidates no tickets, and in a replicated region any write
+// by a peer replaces it, regardless of stamps.
 //
-// c holds Key, Value and Attr. With a Stamp and Origin FromLateral it is what
-// a peer answered. In a replicated region that is a merge and needs no ticket.
-// In an invalidated one the peer may not yet have received a removal that this
-// node has, so it is kept only where nothing was invalidated for Settings.Quiet.
+// c holds Key, Value and Attr. A value fetched from an auxiliary also has a Stamp and one of these
+// origins:
 //
-// With Origin FromDisk it is what this node's own disk had, which was sent
-// every removal: a ticket decides. In a replicated region it is never kept:
-// memory has the elements with the largest stamps, as all replicas do, and
-// this one is not among them.
+//   - FromLateral: a replicated region merges the value and ignores the ticket. An invalidated
+//     region caches it only if the key was not invalidated within Settings.Quiet, because the peer
+//     may not yet have received a removal that this node has applied.
+//   - FromDisk: the disk receives every removal, so checking the ticket is enough. A replicated
+//     region never caches the value: like all replicas it keeps the elements with the largest
+//     stamps in memory, and this element is not among them.
+//   - FromRemote: the tier reports every change after a fetch, so checking the ticket is enough. A
+//     replicated region then merges the value.
 //
-// With Origin FromRemote it is what a remote tier had, which reports every
-// change after it was asked: a ticket decides. In a replicated region it is then merged.
-//
-// An error means that the key or the value breaks a limit.
+// Fill returns an error if the key or value exceeds a limit.
 func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (stored bool, err error) {
 	c.Op = cache.Put
 	if c.Origin == cache.Application {
@@ -43,9 +42,11 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 		if c.Origin == cache.FromDisk {
 			return false, nil
 		}
-		backed := c.Origin == cache.FromRemote && r.aux.backing() != nil // that tier has every removal
+		backed := c.Origin == cache.FromRemote && r.aux.backing() != nil // A backing tier receives every removal.
 		if !backed && c.Stamp.Time <= r.Merge().Stable() {
-			return false, nil // since it was asked for, its removal may have come and been forgotten
+			// The key may have been removed, and its tombstone purged, while the fetch was in
+			// flight.
+			return false, nil
 		}
 		if c.Origin == cache.FromRemote {
 			return r.fillReplica(now, &c, t), nil
@@ -56,6 +57,7 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	hasRoom := r.mem.Budget().Admit()
 	hash := r.mem.Hash(c.Key)
 	r.mem.Lock(hash)
+	// Check the ticket and store under the same lock, so that no invalidation can come in between.
 	admitted := hasRoom && r.admitFill(now, &c, version, hash, t)
 	if admitted {
 		_, stored = r.putLocked(now, &c, hash)
@@ -70,8 +72,9 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 	return true, nil
 }
 
-// fillReplica merges a remote tier's copy into a replicated region. That is no change of the key, so
-// its generation stays. After a change the copy may be older than a version that was evicted since.
+// fillReplica merges a value from a remote tier into a replicated region. This does not count as a
+// change, so the key's generation stays the same. The value is rejected if the key changed after t
+// was taken, because it may then be older than a version that has since been evicted.
 func (r *Region) fillReplica(now int64, c *cache.Command, t Ticket) (stored bool) {
 	hash := r.mem.Hash(c.Key)
 	r.mem.Lock(hash)
@@ -83,8 +86,8 @@ func (r *Region) fillReplica(now int64, c *cache.Command, t Ticket) (stored bool
 	return stored
 }
 
-// admitFill reports whether a loaded value may be kept, and then records its version. It needs the
-// lock of the key.
+// admitFill reports whether a loaded value may be cached and, if so, records its source version.
+// The shard must be locked.
 func (r *Region) admitFill(now int64, c *cache.Command, version, hash uint64, t Ticket) bool {
 	if r.Held(c.Key) {
 		return false

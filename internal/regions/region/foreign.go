@@ -9,8 +9,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A foreign change comes with its stamp: from a peer, a disk or a remote tier. The merge layer decides on
-// that of a peer. Without the layer, and for the copy of a tier, the newer value replaces the older as a whole.
+// A foreign change is one that arrives with a stamp, from a peer, a disk or a remote tier. The
+// merge layer resolves changes from peers. For values from tiers, and in regions without a merge
+// layer, the newer value replaces the older one entirely.
 
 func (r *Region) putForeign(c *cache.Command, w *store.Write) (rep cache.Reply, stored bool) {
 	if r.Merge() != nil && merge.FromPeer(c.Origin) {
@@ -32,7 +33,8 @@ func (r *Region) putForeign(c *cache.Command, w *store.Write) (rep cache.Reply, 
 	return cache.Reply{Stamp: c.Stamp}, true
 }
 
-// admitWhole reports whether a value is newer than what its key holds. It advances the clock.
+// admitWhole reports whether a foreign value should replace the key's current version. It advances
+// the clock past the value's stamp.
 func (r *Region) admitWhole(c *cache.Command, w *store.Write) bool {
 	if r.Merge() != nil {
 		return r.Merge().Admit(c, w) == store.Keep
@@ -45,20 +47,24 @@ func (r *Region) admitWhole(c *cache.Command, w *store.Write) bool {
 	return admitted
 }
 
-// storeForeign stores a value that is no collection.
+// storeForeign stores a foreign value that is not a collection.
 func (r *Region) storeForeign(c *cache.Command, w *store.Write) {
 	var rec store.Record
 	r.fillRecord(&rec, w.Now, c)
-	if r.mode.Replicated() { // else the put counts as an access, as in JCS
+	// Replicas keep the sender's access time. In other modes the put counts as an access, as in
+	// JCS.
+	if r.mode.Replicated() {
 		rec.Accessed = merge.LastAccessOf(w.Now, c)
 	}
 	r.storePut(c, w, &rec)
 }
 
-// loadCollection stores a collection that replaces what its key holds.
+// loadCollection stores a foreign collection, replacing the key's current value.
 func (r *Region) loadCollection(c *cache.Command, w *store.Write, delta *collection.Delta) {
 	next := collection.Empty(delta.Kind())
-	if c.Replaced.IsZero() { // else it is a part, from a peer that replicates the region: it invalidates
+	// If Replaced is set, this is a partial change from a peer that replicates the region. next
+	// then stays empty, which invalidates the key.
+	if c.Replaced.IsZero() {
 		next = r.members().Merge(next, delta, c.Stamp.Time)
 		next = next.Cut(r.Merge().RemovedUpTo(c.Key, store.TagsOf(c)))
 	}
@@ -70,9 +76,10 @@ func (r *Region) loadCollection(c *cache.Command, w *store.Write, delta *collect
 	r.storeCollection(c, w, &rec, next, nil)
 }
 
-// removeForeign applies a removal. Without the merge layer it does so whatever its stamp.
+// removeForeign applies a foreign removal. A region without a merge layer applies it regardless of
+// its stamp.
 func (r *Region) removeForeign(c *cache.Command, w *store.Write) cache.Reply {
-	removal := *c // a join replaces all of it
+	removal := *c // Work on a copy, because a join overwrites the command.
 	d := merge.Decision{Action: merge.StoreRemoval}
 	if r.Merge() != nil {
 		d.Action = merge.Ignore
@@ -85,7 +92,8 @@ func (r *Region) removeForeign(c *cache.Command, w *store.Write) cache.Reply {
 	return d.Reply
 }
 
-// applyDecision takes a decision to memory, the journal, the tiers and the watchers.
+// applyDecision applies a decision of the merge layer to memory, the journal, the tiers and the
+// watchers.
 func (r *Region) applyDecision(c *cache.Command, w *store.Write, d *merge.Decision) {
 	if d.Flattened {
 		r.journal.stored(&w.Prev)

@@ -11,12 +11,14 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// heldKeys are the keys that are kept out of memory while their source changes.
+// heldKeys tracks the keys and prefixes that must not be cached because their data source is being
+// updated.
 type heldKeys struct {
-	n atomic.Int64 // len(keys) + len(prefixes), so that a region without any pays one load
+	// len(keys) + len(prefixes); lets Held skip the lock when nothing is held
+	n atomic.Int64
 
-	mu       sync.Mutex     // guards what follows; taken after a shard's lock
-	keys     map[string]int // how many holds each has, always more than 0
+	mu       sync.Mutex     // guards the fields below; acquired after a shard lock
+	keys     map[string]int // number of holds per key, always positive
 	prefixes map[string]int
 }
 
@@ -37,7 +39,7 @@ func (h *heldKeys) add(key string, by int) {
 	h.n.Store(int64(len(h.keys) + len(h.prefixes)))
 }
 
-// Held reports whether a key is held, by itself or with its prefix.
+// Held reports whether a key, or a prefix of it, is held. See Hold.
 func (r *Region) Held(key string) bool {
 	h := &r.holds
 	if h.n.Load() == 0 {
@@ -56,10 +58,13 @@ func (r *Region) Held(key string) bool {
 	return false
 }
 
-// Hold drops a key or a prefix on this node, and rejects fills of it until Release, because its
-// source is about to change. Holds add up. Puts are not affected.
+// Hold drops a key or prefix on this node and rejects fills for it until Release is called. It is
+// used while the data source is being updated. Holds are counted, so each needs its own Release.
+// Puts are not affected.
 func (r *Region) Hold(now int64, key string) {
-	r.holds.add(key, 1) // a fill that has not seen this is in memory before what follows
+	// Register the hold first. A fill that missed it completes before the code below gets the shard
+	// lock, and is dropped there.
+	r.holds.add(key, 1)
 	if cache.IsPrefix(key) {
 		r.invalidateAll(now)
 		r.dropRange(cache.Remove, key)
@@ -77,7 +82,8 @@ func (r *Region) Hold(now int64, key string) {
 	r.aux.dropFromDisks(cache.Remove, key, r.clock.Next(now))
 }
 
-// Release ends a Hold. What was loaded before is not kept after it either.
+// Release undoes one Hold. It also invalidates outstanding tickets, so a value whose load began
+// during the hold is not cached.
 func (r *Region) Release(now int64, key string) {
 	if cache.IsPrefix(key) {
 		r.invalidateAll(now)

@@ -11,38 +11,41 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Most puts in a replicated region add a key, or replace the bytes of a live element that their writer knew. None of the
-// rules for merges, lifetimes and tombstones applies then, so the entry is written in place, with one lookup and no
-// copy of a command or an element. If a precondition of inplace_guards.go fails, nothing has changed, and the caller
-// takes the general path (putLocked). TestInPlaceAsPut compares the two.
+// Most puts in a replicated region either add a key, or replace the bytes of a live element whose
+// version the writer knew. The rules for merges, TTLs and tombstones do not apply to such puts, so
+// the entry is written in place, with one lookup and without copying the command or element. If a
+// precondition in inplace_guards.go fails, nothing has changed, and the caller takes the general
+// path (putLocked). TestInPlaceAsPut checks that both paths give the same result.
 
-// An inPlaceWrite is one write in place. The shard is locked for as long as the update is used.
+// An inPlaceWrite is the state of one write on the in-place path. The key's shard must stay locked
+// while it is in use.
 type inPlaceWrite struct {
 	store.Cursor
 	region      *Region
 	hash        uint64 // of the key
-	clockTicket uint64 // of the clock, from nextStamp to send
+	clockTicket uint64 // result of Clock.Begin, held from nextStamp until send
 	now         int64
 	more        bool // see cache.Command.More
 }
 
-// A changeLog is an auxiliary that keeps neither a change nor the bytes of its value, but copies
-// what it needs.
+// A changeLog is an auxiliary that copies what it needs during Append, and retains neither the
+// change nor the bytes of its value.
 type changeLog interface{ Append(*cache.Change) }
 
-// A shardState is what the in-place path keeps for a shard of the table, under its lock.
+// A shardState is the in-place path's state for one shard of the table. It is guarded by the shard
+// lock.
 type shardState struct {
 	change   *cache.Change              // reused by send; nil before its first call
-	deferred map[string]*deferredChange // by key; nil if empty
+	deferred map[string]*deferredChange // patched values not yet logged, by key; nil if empty
 }
 
 func (r *Region) shard(hash uint64) *shardState { return &r.shards[r.mem.ShardOf(hash)] }
 
-// PutBytes is a Put by the application, in place. It keeps none of its arguments. If it returns
-// false it has done nothing, and the caller must use Apply.
+// PutBytes tries to perform an application's Put on the in-place path. It retains none of its
+// arguments. If it returns false, nothing has changed, and the caller must use Apply.
 func (r *Region) PutBytes(now int64, key, value string, attr *cache.Attributes, more bool) bool {
 	var whole string
-	if len(value) > store.MaxPrivate && r.InPlace() { // too long to copy under the lock
+	if len(value) > store.MaxPrivate && r.InPlace() { // Copy a long value before taking the shard lock.
 		whole = borrow.Join(key, value)
 		value = whole[len(key):]
 	}
@@ -59,14 +62,14 @@ func (r *Region) PutBytes(now int64, key, value string, attr *cache.Attributes, 
 	return ok
 }
 
-// putInPlace is putLocked for the writes that need no general path. The caller has locked the shard,
-// and does what update.end would.
+// putInPlace tries to apply a put on the in-place path. If ok is false, nothing has changed. The
+// caller must hold the shard lock, and must do the bookkeeping of inPlaceWrite.end itself.
 func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cache.Stamp, ok bool) {
 	if !r.InPlace() {
 		return stamp, false
 	}
 	if c.Op != cache.Put {
-		return stamp, false // PutIfAbsent must answer with the element that it finds; Update is rare
+		return stamp, false // PutIfAbsent must return the existing element, and Update is rare.
 	}
 	u := inPlaceWrite{region: r, hash: hash, now: now, more: c.More}
 	u.Seek(r.mem, c.Key, hash)
@@ -74,16 +77,17 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 		stamp = u.Entry.Stamp()
 	}
 	if c.Seen != nil && *c.Seen != stamp {
-		return stamp, false // a conflict is answered with the element
+		return stamp, false // The reply to a conflict must include the element.
 	}
 	if isForeign(c) {
 		return c.Stamp, u.receive(c)
 	}
 	if c.Origin != cache.Application {
-		return stamp, false // a local write hides the replicated version, and is not sent
+		return stamp, false // A LocalOnly write hides the replicated version and is not sent.
 	}
 	if c.Value.Form != cache.FormBytes {
-		return stamp, false // hashes are joined, collections edited, and update.put stores no other form
+		// Hashes must be joined and collections edited, and inPlaceWrite.put stores only bytes.
+		return stamp, false
 	}
 	if !u.canPut(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
 		return stamp, false
@@ -93,15 +97,16 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 	return u.Entry.Stamp(), true
 }
 
-// noteDependent follows a write of the entry, which had the version read.
+// noteDependent records the write just made for collision detection, if it depended on the previous
+// value. read is the stamp of that value.
 func (u *inPlaceWrite) noteDependent(d collection.Dependency, read cache.Stamp) {
 	if d.Kind != cache.Independent {
 		u.region.collisions.NoteDependent(u.hash, d, read, u.Entry.Stamp())
 	}
 }
 
-// begin locks the shard of a key and finds its entry, if the region allows changes in place. Then
-// end must follow.
+// begin locks the key's shard and finds its entry. It returns false, with no lock held, if the
+// region does not allow in-place writes. If it returns true, the caller must call end.
 func (u *inPlaceWrite) begin(r *Region, now int64, key string, more bool) (locked bool) {
 	if !r.InPlace() {
 		return false
@@ -111,7 +116,9 @@ func (u *inPlaceWrite) begin(r *Region, now int64, key string, more bool) (locke
 	u.more = more
 	u.hash = r.mem.Hash(key)
 	r.mem.Lock(u.hash)
-	if r.watchers.Want(store.Keys) { // a watcher may have come, and read the key, since the unlocked check
+	// Check again under the lock: a watcher may have subscribed, and read the key, since the check
+	// above.
+	if r.watchers.Want(store.Keys) {
 		r.mem.Unlock(u.hash)
 		return false
 	}
@@ -119,7 +126,8 @@ func (u *inPlaceWrite) begin(r *Region, now int64, key string, more bool) (locke
 	return true
 }
 
-// end unlocks the shard, and evicts.
+// end finishes a write. If a value was stored, it invalidates tickets and notifies the key's
+// watchers. It then unlocks the shard and evicts.
 func (u *inPlaceWrite) end(stored bool) {
 	if stored {
 		u.region.invalidations.add(u.hash, u.now)
@@ -130,7 +138,8 @@ func (u *inPlaceWrite) end(stored bool) {
 	u.region.mem.Evict()
 }
 
-// put stores bytes, if canPut allows it. whole is that of cache.Command, object the Go value.
+// put adds or overwrites a string value. The caller must have checked canPut. whole is
+// cache.Command.Whole, and object is the Go value for cache.Value.Held.
 func (u *inPlaceWrite) put(key, value, whole string, object any, attr *cache.Attributes) {
 	if !u.Absent() {
 		u.overwrite(value, whole, object)
@@ -149,7 +158,7 @@ func (u *inPlaceWrite) put(key, value, whole string, object any, attr *cache.Att
 	u.send(cache.Stamp{})
 }
 
-// overwrite replaces the bytes of the entry by a write of this node.
+// overwrite replaces the entry's bytes, gives it a new stamp of this node, and logs the change.
 func (u *inPlaceWrite) overwrite(value, whole string, object any) {
 	replaced := u.Entry.Stamp()
 	stamp := u.nextStamp()
@@ -158,16 +167,17 @@ func (u *inPlaceWrite) overwrite(value, whole string, object any) {
 	u.send(replaced)
 }
 
-// receive applies a peer's put, if that directly follows the version held here.
+// receive applies a peer's put if it directly replaces the version stored here, and reports whether
+// it did.
 func (u *inPlaceWrite) receive(c *cache.Command) (stored bool) {
 	accessed := merge.LastAccessOf(u.now, c)
 	if !u.canReceive(c, accessed) {
 		return false
 	}
-	// This comes last because it is the only precondition that changes something.
+	// This check comes last because it has a side effect: it advances the clock.
 	followed := u.region.clock.Observe(u.now, c.Stamp)
 	if !followed {
-		return false // the writer's clock is too far ahead, and the merge refuses the put
+		return false // The writer's clock is too far ahead; the general path rejects the put.
 	}
 	u.SetBytes(c.Value.Bytes, c.Whole, c.Value.Held)
 	u.setStamp(c.Stamp, accessed)
@@ -175,15 +185,15 @@ func (u *inPlaceWrite) receive(c *cache.Command) (stored bool) {
 	return true
 }
 
-// setStamp gives the entry the stamp of its new bytes, and brings the digest up to date.
+// setStamp sets the entry's stamp and access time, and updates the digest.
 func (u *inPlaceWrite) setStamp(stamp cache.Stamp, accessed int64) {
 	before := u.Entry.SharedVersion()
 	u.Restamp(stamp, accessed, u.now)
 	u.region.Merge().ReplaceInDigest(u.Entry.Key(), before, u.Entry.SharedVersion())
 }
 
-// nextStamp begins a write of this node. send must follow: until then the clock settles no later
-// time, so no tombstone is purged.
+// nextStamp returns the stamp for a write by this node. The caller must then call send. Until it
+// does, the clock reports no later time as settled, so no newer tombstone is purged.
 func (u *inPlaceWrite) nextStamp() cache.Stamp {
 	u.clockTicket = u.region.clock.Begin()
 	return u.region.clock.Next(u.now)
@@ -204,6 +214,7 @@ func (u *inPlaceWrite) send(replaced cache.Stamp) {
 	c.Region, c.Replaced, c.More, c.Element.Accessed = r.settings.Name, replaced, u.more, u.now
 	r.log.Append(c)
 	borrow.Revoke(c.Element.Value.Bytes)
-	c.Element.Key, c.Element.Value.Bytes = "", "" // else they would be kept from the garbage collector
+	// Clear the strings so that the reused change does not keep them from being garbage collected.
+	c.Element.Key, c.Element.Value.Bytes = "", ""
 	r.clock.End(u.clockTicket)
 }

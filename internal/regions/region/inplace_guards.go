@@ -9,75 +9,85 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// These are the preconditions of the in-place path. Each guard says what the general path would do
-// that the in-place path does not. None of them changes anything.
+// This file holds the preconditions of the in-place path. The comment on each check says what the
+// general path would do in that case that the in-place path cannot. The checks have no side
+// effects.
 
-// InPlace reports whether the region allows changes in place now. It does not while writes are watched, since that path
-// makes no events.
+// InPlace reports whether the region currently allows in-place writes. It returns false while
+// writes are being watched, because the in-place path creates no events.
 func (r *Region) InPlace() bool { return r.log != nil && !r.watchers.Want(store.Keys) }
 
-// holdsOrdinary reports whether the entry is a live, shared string, and new bytes and a new
-// stamp are all that a write changes in it.
+// holdsOrdinary reports whether the entry is a live, shared string for which a write only has to
+// change the bytes and the stamp.
 func (u *inPlaceWrite) holdsOrdinary() bool {
 	r, e := u.region, u.Entry
 	if e == nil || !e.HasValue() {
-		return false // a tombstone must move to the other heap and counters, and is joined with a hash
+		// Overwriting a tombstone moves the entry to another heap and other counters, and may
+		// require a join with a hash.
+		return false
 	}
 	if e.Form() != cache.FormBytes {
-		return false // the in-place path reads the value by its form, and never changes that
+		return false // The in-place path never changes the form of a value.
 	}
 	if e.Hidden() != nil {
-		return false // the digest counts the hidden version, which the write must take out
+		return false // The hidden version would have to be removed from the digest.
 	}
 	if !e.IsShared() {
 		return false // a local value is not in the digest, and a write would not be sent
 	}
 	a := e.Attr()
 	if !a.Lateral {
-		return false // it came from a peer, but a write with these attributes must stay local
+		// The element came from a peer, but a write with its attributes must stay local.
+		return false
 	}
 	if !a.Written.IsZero() {
-		return false // the result of a join: a new write must not inherit its older stamp
+		// The element is the result of a join, and a new write must not inherit its older Written
+		// stamp.
+		return false
 	}
 	if a.LifeFrom != 0 && r.settings.HasLegacy() {
-		return false // that peer needs the lifetime counted from the new stamp
+		return false // A legacy peer needs the TTL counted from the new stamp.
 	}
-	// The expiry must be reported, and the write must neither build on the value nor name it as
-	// replaced.
+	// For an expired element, the expiry must be reported, and the write must neither build on the
+	// value nor list it as replaced.
 	return a.Eternal || !e.Expired(u.now)
 }
 
-// fits reports whether an element of a size is stored at all. The general path refuses one that
-// is over MaxValue, and evicts one at once that is over MaxBytes, rather than all others.
+// fits reports whether an element of size bytes can be stored. The general path rejects an element
+// larger than MaxValue, and immediately evicts one larger than MaxBytes instead of evicting
+// everything else.
 func (u *inPlaceWrite) fits(size int) bool {
 	limit := u.region.settings.MaxBytes
 	return size <= cache.MaxValue && (limit <= 0 || int64(size) <= limit)
 }
 
-// hasAttr reports whether the entry has the attributes of a write. Others would have to be stored,
-// may shorten its life (Record.ShortensLife), and may lose against its lifetime.
+// hasAttr reports whether the entry's attributes equal attr, or the region's defaults if attr is
+// nil. Different attributes would have to be stored, might shorten the TTL
+// (store.Record.ShortensLife), and might lose the merge against the current TTL.
 func (u *inPlaceWrite) hasAttr(attr *cache.Attributes) bool {
 	attr = cmp.Or(attr, u.region.attrs.Default)
 	return u.Entry.Attr() == attr || *u.Entry.Attr() == *attr
 }
 
-// hasKeptTTLAttr reports whether the entry already has the attributes that a write gives it which keeps
-// the lifetime: the region's, with the element's own lifetime if it has one.
+// hasKeptTTLAttr reports whether the entry already has the attributes that a TTL-preserving write
+// would give it: the region's defaults, plus the element's own TTL if it has one.
 func (u *inPlaceWrite) hasKeptTTLAttr() bool {
 	a, own := u.Entry.Attr(), u.region.attrs.Default
 	if a == u.region.attrs.Kept {
 		return true
 	}
 	if a.LifeFrom <= cache.OwnLife {
-		return false // the lifetime counts from the stamp, so the write must store another LifeFrom
+		// The TTL counts from the stamp, so the write must store a different LifeFrom.
+		return false
 	}
 	if a.Eternal || store.SameTTL(a, own) {
-		return false // it is no lifetime of its own, so the write replaces it by the region's
+		// The element has no TTL of its own, so the write must apply the region's TTL.
+		return false
 	}
-	return store.SameApartFromTTL(a, own) // else the write resets tags, size and rights
+	return store.SameApartFromTTL(a, own) // Otherwise the write must reset the tags, size and permissions.
 }
 
-// canPut reports whether put may store size bytes of key and value.
+// canPut reports whether put may store an element whose key and value total size bytes.
 func (u *inPlaceWrite) canPut(key string, size int, attr *cache.Attributes) bool {
 	if !u.fits(size) {
 		return false
@@ -88,20 +98,21 @@ func (u *inPlaceWrite) canPut(key string, size int, attr *cache.Attributes) bool
 	return u.holdsOrdinary() && u.hasAttr(attr)
 }
 
-// canAdd is canPut for a key that is absent.
+// canAdd reports whether an absent key may be added in place with the given attributes.
 func (u *inPlaceWrite) canAdd(key string, attr *cache.Attributes) bool {
 	r := u.region
 	if r.settings.MaxObjects == 0 {
-		return false // memory keeps nothing, which only Table.Store knows
+		return false // The region keeps nothing in memory, and only Table.Store handles that.
 	}
 	if !store.IsOrdinaryKey(key) {
-		return false // PutBytes has not passed store.Check, which has the error for the caller
+		// PutBytes skips store.Check, so let Apply validate the key and return any error.
+		return false
 	}
 	if attr == nil {
 		return true
 	}
 	if attr.Tags != "" {
-		return false // they need that check, too
+		return false // Tags also need store.Check.
 	}
 	if attr.Lateral != r.attrs.Default.Lateral {
 		return false // in a replicated region the value would have to stay local
@@ -110,34 +121,37 @@ func (u *inPlaceWrite) canAdd(key string, attr *cache.Attributes) bool {
 	return attr.LifeFrom == 0 && attr.Written.IsZero()
 }
 
-// canRewrite reports whether a patch gives an ordinary entry the attributes of a write that keeps
-// the lifetime.
+// canRewrite reports whether a patch can leave the entry with the attributes of a TTL-preserving
+// write.
 func (u *inPlaceWrite) canRewrite() bool {
 	if u.hasKeptTTLAttr() {
 		return true
 	}
-	// It replaces the region's attributes by Attributes.Kept, with a LifeFrom that a legacy peer
-	// does not know.
+	// The patch replaces the default attributes with Attributes.Kept, whose LifeFrom a legacy peer
+	// does not understand.
 	return u.Entry.Attr() == u.region.attrs.Default && !u.region.settings.HasLegacy()
 }
 
-// canReceive reports whether a foreign put directly follows the entry's version, and is live.
+// canReceive reports whether a peer's put directly replaces the entry's version and has not
+// expired.
 //
-// Range tombstones need no test: one that covers the put also covers the older entry, so its sweep
-// has removed that, or will find the new version.
+// Range tombstones need no check. One that covers the put also covers the older entry, so its sweep
+// has either removed the entry or will find the new version.
 func (u *inPlaceWrite) canReceive(c *cache.Command, accessed int64) bool {
 	if c.Origin != cache.FromLateral {
-		return false // only a change from the log says what it replaced
+		return false // Only a change from a peer's log says which version it replaced.
 	}
 	if c.Value.Form != cache.FormBytes || !u.canPut(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) || u.Absent() {
 		return false
 	}
 	e := u.Entry
 	if c.Replaced != e.Stamp() {
-		return false // a concurrent write, which is counted and merged; or a change is missing between
+		// Either the write is concurrent and must be counted and merged, or a change in between is
+		// missing.
+		return false
 	}
 	if !e.Stamp().Before(c.Stamp) {
-		return false // a duplicate or an Expire: the value stays
+		return false // This is a duplicate or an Expire, so the value must not change.
 	}
-	return !e.Attr().Expired(c.Stamp.UnixMilli(), accessed, u.now) // else it may have to be applied as a removal
+	return !e.Attr().Expired(c.Stamp.UnixMilli(), accessed, u.now) // An expired put may have to be applied as a removal.
 }

@@ -10,15 +10,18 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A journalWriter gives the journal of a region the result of each change, under the lock of its key. A nil one is that of a region without files.
+// A journalWriter records the result of each change in a region's journal, while the key's shard is
+// locked. It is nil in a region that is not persisted, and its methods then do nothing.
 type journalWriter struct {
 	to     journal.Sink
 	region string
 	node   cache.NodeID
-	merge  func() *merge.Layer // returns nil unless the region has local versions beside shared ones
+	// returns nil if the region has no merge layer, and thus no distinction between local and
+	// shared versions
+	merge func() *merge.Layer
 }
 
-// HasJournal reports whether the region is kept in files.
+// HasJournal reports whether the region is persisted in files.
 func (r *Region) HasJournal() bool { return r.journal != nil }
 
 // written records what a write on the general path is about to store.
@@ -30,13 +33,16 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 		j.local(rec)
 		return
 	}
+	// For a collection, journal only the delta if possible. That requires the previous version to
+	// be in the journal.
 	members, delta := rec.Collection(), w.Merged
 	if members != nil && members == w.Prev.Collection() {
 		delta = members.Unchanged()
 	}
 	followsJournal := w.Prev.Shared || j.merge() == nil
 	if len(rec.Value.Bytes) > cache.MaxValue {
-		return // the rewind of a clock has stored it again, and a snapshot follows
+		// Only a clock rewind stores such a long value again, and a snapshot follows the rewind.
+		return
 	}
 	if members == nil || delta == nil || !followsJournal {
 		journal.AppendVersioned(j.to, rec.Element, journal.NoFlush)
@@ -51,8 +57,9 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 	j.to.Append(kind, journal.ChangeOf(e))
 }
 
-// local records a change that stays on this node. It must not reach peers after a restart, so
-// only the tombstone that it may have sent them is kept.
+// local records a change that stays on this node. Its value must not reach peers after a restart,
+// so only the tombstone that it may have sent to them is journaled. Without one, the key is
+// journaled as dropped.
 func (j *journalWriter) local(rec *store.Record) {
 	if hidden := rec.Hidden; hidden != nil && hidden.State == cache.Tombstone {
 		journal.AppendVersioned(j.to, rec.SharedElement(), journal.NoFlush)
@@ -62,7 +69,7 @@ func (j *journalWriter) local(rec *store.Record) {
 	j.dropped(rec.Key)
 }
 
-// stored records an element that is stored without a write.
+// stored records an element or tombstone that is stored in full, outside of a put.
 func (j *journalWriter) stored(rec *store.Record) {
 	switch {
 	case j == nil:
@@ -81,7 +88,8 @@ func (j *journalWriter) removed(key string, upTo cache.Stamp) {
 	}
 }
 
-// rangeRemoved follows the sweep, so that the records of all that it has removed come before it.
+// rangeRemoved records a removal of many keys. It must be called after the sweep, so that the
+// record follows the records of all elements that were removed.
 func (j *journalWriter) rangeRemoved(op cache.Op, name string, stamp cache.Stamp) {
 	if j != nil {
 		j.to.Append(journal.Range, journal.Removal(j.region, op, name, stamp))
@@ -94,7 +102,7 @@ func (j *journalWriter) touched(key string, at int64) {
 	}
 }
 
-// changedInPlace records the bytes of an entry.
+// changedInPlace records the new value of an entry that was written in place.
 func (j *journalWriter) changedInPlace(e *store.Entry) {
 	if j != nil {
 		c := journal.PutOf(e, borrow.Lend(e.Bytes()))

@@ -10,8 +10,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Known returns what the region knows of a key, or of a range tombstone by its name. It
-// notes no access.
+// Known returns diagnostic information about a key, or about a range tombstone if key is a
+// cache.FloorKey. It does not count as an access.
 func (r *Region) Known(now int64, key string) cache.Known {
 	set := &r.settings
 	k := cache.Known{
@@ -25,7 +25,7 @@ func (r *Region) Known(now int64, key string) cache.Known {
 		if found {
 			k.State, k.Stamp = cache.KnownFloor, rec.Stamp
 		}
-		// A removal of everything makes older ones needless.
+		// Also report a removal of the whole region, because it supersedes older range tombstones.
 		if all, found := r.Merge().Range(cache.RemoveAll, ""); found {
 			k.Floor, k.FloorAt = cache.NameKey(all.Key).String(), all.Stamp
 		}
@@ -43,6 +43,8 @@ func (r *Region) Known(now int64, key string) cache.Known {
 		return k
 	}
 	e := rec.Element
+	// In a replicated region, describe the version that peers share, and report a local value
+	// separately.
 	if r.mode.Replicated() {
 		if rec.Hidden != nil || !rec.Shared {
 			k.Hidden = rec.Stamp
@@ -56,7 +58,7 @@ func (r *Region) Known(now int64, key string) cache.Known {
 	return k
 }
 
-// Describe says of an element what is worth knowing besides its value.
+// Describe fills k with an element's metadata: its state, stamp, size and TTL.
 func Describe(k *cache.Known, now int64, e *cache.Element) {
 	k.Stamp = e.Stamp
 	switch e.State {
@@ -78,6 +80,7 @@ func Describe(k *cache.Known, now int64, e *cache.Element) {
 		return
 	}
 	k.MaxLife, k.MaxIdle = max(a.MaxLife, 0), max(a.MaxIdle, 0)
+	// The element expires when the first of its two limits is reached.
 	ends := []int64{}
 	if a.MaxLife > 0 {
 		ends = append(ends, e.LifeBegan()+a.MaxLife.Milliseconds())
@@ -93,8 +96,8 @@ func Describe(k *cache.Known, now int64, e *cache.Element) {
 	}
 }
 
-// lastOf returns when a key, or one that shares its counter, was last
-// invalidated (ms); 0 is never, as far as is known.
+// lastOf returns when a key, or another key in the same stripe, was last invalidated (Unix ms). It
+// returns 0 if no invalidation was recorded.
 func (v *invalidations) lastOf(hash uint64) int64 {
 	last := v.epochAt.Load()
 	if p := v.perStripe.Load(); p != nil {

@@ -7,18 +7,19 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// setTTL is Op Expire: it gives a live element another lifetime.
+// setTTL executes cache.Expire, which changes the TTL of a live element.
 func (r *Region) setTTL(now int64, c *cache.Command) cache.Reply {
 	hash := r.mem.Hash(c.Key)
 	turn := r.clock.Begin()
 	r.mem.Lock(hash)
 	rep := r.setTTLLocked(now, c, hash)
 	if r.tiered.Load() && rep.Found && !rep.Conflict {
-		r.invalidations.add(hash, now) // a copy that is being read from a tier has the former lifetime
+		// Invalidate fetches in progress, because the copy in a tier has the old TTL.
+		r.invalidations.add(hash, now)
 	}
 	r.clock.End(turn)
 	r.mem.Unlock(hash)
-	r.mem.Evict() // the element may not have been in memory
+	r.mem.Evict() // The command may have brought the element into memory.
 	return rep
 }
 
@@ -26,6 +27,7 @@ func (r *Region) setTTLLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	var w store.Write
 	r.beginWrite(&w, now, c.Key, hash)
 	rec := w.Prev
+	// If the element is not in memory, the command may carry the version that the caller fetched.
 	if isForeign(c) && !w.Live && w.Prev.Stamp.Before(c.Stamp) {
 		rec = r.fetchedRecord(c)
 	}
@@ -37,6 +39,7 @@ func (r *Region) setTTLLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	if !live {
 		return cache.Reply{}
 	}
+	// The TTL gets a stamp of its own, so that replicas can merge it independently of the value.
 	life := cache.Element{Stamp: r.clock.Next(now)}
 	life.Attr = r.attrs.Of(c.Attr)
 	rec.Attr = rec.Attr.WithLife(&life)
@@ -45,7 +48,7 @@ func (r *Region) setTTLLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	own := cache.Command{Origin: c.Origin, Key: c.Key, Caller: c.Caller, More: c.More}
 	replicated := r.mode.Replicated() && rec.Shared
 	if replicated && r.settings.HasLegacy() && rec.Collection() == nil {
-		// That peer takes a lifetime only with a newer value.
+		// A legacy peer accepts a new TTL only together with a newer value, so rewrite the element.
 		attr := *rec.Attr
 		attr.LifeFrom = 0
 		own.Op = cache.Put
@@ -54,16 +57,18 @@ func (r *Region) setTTLLocked(now int64, c *cache.Command, hash uint64) cache.Re
 		rep.Found = true
 		return rep
 	}
-	w.Live = true                                    // for watchers, also if the element was outside memory
-	if members := rec.Collection(); members != nil { // the other copies merge the change
+	// Watchers should see an existing key, even if the element was not in memory.
+	w.Live = true
+	if members := rec.Collection(); members != nil { // Use the versioned form, because other replicas merge the change.
 		rec.Value = members.Versioned().Value()
 	}
 	r.storeTTL(&own, &w, &rec)
 	return cache.Reply{Found: true, Stamp: rec.Stamp}
 }
 
-// fetchedRecord returns the element that an Expire has found on a disk or at another node, and that
-// memory had no room for. It is zero if there is none, or a range tombstone covers it.
+// fetchedRecord builds a record from the element that an Expire command carries: one that was found
+// on a disk or another node but not kept in memory. It returns a zero record if the command carries
+// none, or a range tombstone covers it.
 func (r *Region) fetchedRecord(c *cache.Command) store.Record {
 	if c.SeenAttr == nil || r.Merge().Covers(c.Key, c.SeenAttr.Tags, c.Stamp) {
 		return store.Record{}
@@ -74,8 +79,8 @@ func (r *Region) fetchedRecord(c *cache.Command) store.Record {
 	}
 }
 
-// storeTTL stores and publishes an element with a new lifetime. Peers get it only if they
-// hold the element; a remote tier always does.
+// storeTTL stores an element whose TTL has changed, and sends it to the auxiliaries. A local value
+// is not sent, unless the region is not replicated and has a remote tier.
 func (r *Region) storeTTL(c *cache.Command, w *store.Write, rec *store.Record) {
 	prev := &w.Prev
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: rec.Key, Caller: c.Caller, More: c.More}
@@ -88,7 +93,7 @@ func (r *Region) storeTTL(c *cache.Command, w *store.Write, rec *store.Record) {
 	rec.ShortensLife = prev.ShortensLife || shorter
 	delta := rec.EmptyDelta()
 	if !w.Found {
-		delta = nil // peers have evicted it, too
+		delta = nil // Peers have evicted the collection too, so send all of it.
 	}
 	r.aux.sendPut(&put, rec, rec.SharedStamp(), delta)
 	if r.mode.Replicated() {

@@ -9,11 +9,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A RegionAdapter is a region whose table another engine writes too. The region then takes only what that engine has no
-// notion of, and learns of its changes through these methods: for the tiers, the tickets and the digest.
+// A RegionAdapter wraps a region whose table is also written by a database engine. The region
+// handles only the writes that the engine does not support. The engine reports its own changes
+// through these methods, which keep the tiers, the tickets and the digest up to date.
 type RegionAdapter struct{ Region *Region }
 
-// Follows reports whether anything depends on the changes at present.
+// Follows reports whether a tier, the digest or a ticket currently needs to learn of the engine's
+// changes.
 func (r RegionAdapter) Follows() bool {
 	return r.Region.tiered.Load() || r.Region.Built().Counting() || r.Region.invalidations.used()
 }
@@ -21,18 +23,21 @@ func (r RegionAdapter) Follows() bool {
 // Generation returns a number that grows with each change of a key.
 func (r RegionAdapter) Generation(key string) uint64 { return r.Region.Generation(key) }
 
-// Cleared follows store.Table.Reset, under its locks.
+// Cleared resets the digest. It must be called from store.Table.Reset, while the table is locked.
 func (r RegionAdapter) Cleared() { r.Region.Built().ResetDigest() }
 
-// Removing precedes a removal of many keys.
+// Removing must be called before the engine removes many keys.
 func (r RegionAdapter) Removing(now int64, op cache.Op, name string, stamp cache.Stamp) {
 	r.Region.invalidateAll(now)
-	if r.Region.tiered.Load() && r.Region.Merge() != nil { // until a tier has the removal, its copies must not pass for current
+	// Add a range tombstone, so that a tier's copies are not served while the removal is on its way
+	// to the tier.
+	if r.Region.tiered.Load() && r.Region.Merge() != nil {
 		r.Region.Merge().AddRange(op, name, stamp)
 	}
 }
 
-// Changed follows a change, under the lock of its key if it has one. e is the entry that a put has written.
+// Changed invalidates tickets and updates the tiers after the engine has made a change. For a
+// single key, the caller holds the shard lock. e is the entry that a put wrote.
 func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch *cache.Change, e *store.Entry) {
 	key, stamp := ch.Element.Key, ch.Element.Stamp
 	if kind == cache.Removed {
@@ -52,6 +57,7 @@ func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Ori
 	case cache.Removed:
 		r.Region.tiers.sendRemoval(&c, ch.Op, strings.Clone(key), stamp)
 	default:
+		// The key expired or was evicted, so the disks must not serve it either.
 		key = strings.Clone(key)
 		r.Region.tiers.dropFromDisks(cache.Remove, key, stamp)
 		if b := r.Region.tiers.backing(); b != nil && kind == cache.Evicted {
@@ -60,7 +66,8 @@ func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Ori
 	}
 }
 
-// canSkipMergeLayer reports whether the region is a replicated mirror that has had no use for its merge layer.
+// canSkipMergeLayer reports whether the region is a replicated adapter that has not needed its
+// merge layer: the layer is not built, and there are no tiers or tombstones.
 func (r *Region) canSkipMergeLayer() bool {
 	if r.buildLayer == nil || r.Built() != nil || r.tiered.Load() {
 		return false
@@ -69,7 +76,8 @@ func (r *Region) canSkipMergeLayer() bool {
 	return tombstones == 0
 }
 
-// Settle drops the tombstones that all nodes have, and a digest that has not been wanted for a while.
+// Settle purges the tombstones that all nodes have received, and discards the digest if it has not
+// been used recently.
 func (r *Region) Settle(now int64) {
 	if !r.canSkipMergeLayer() {
 		r.Merge().Settle()
@@ -79,14 +87,16 @@ func (r *Region) Settle(now int64) {
 	}
 }
 
-// Rewind forgets all removals, when the table of a mirror has been emptied for a refill.
+// Rewind forgets all recorded removals. It is called after the table has been emptied for a full
+// sync.
 func (r RegionAdapter) Rewind() {
 	r.Region.flushed.Store(nil)
 	r.Region.mem.Forgot().Store(0)
 	r.Region.Built().Rewind(0)
 }
 
-// ExpireDue is the pass of housekeeping in a mirror without merging peers. The hooks of its table remove the keys.
+// ExpireDue removes expired fields and keys through the table's hooks. It is the housekeeping pass
+// for a region adapter that has no merging peers.
 func (r *Region) ExpireDue(now int64) {
 	r.mem.ExpireFields(now, -1)
 	r.count.shrunk.Add(uint64(r.mem.ExpireDue(now)))

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// CheckName returns an error if no region can have that name.
+// CheckName returns an error if name is not a valid region name.
 func CheckName(name string) error {
 	if name == "" || len(name) > cache.MaxRegion {
 		return fmt.Errorf("region %.40q: a name has 1 to %d bytes", name, cache.MaxRegion)
@@ -23,7 +23,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Check is Region.Check for a region that holds its elements outside this package.
+// Check validates a command against the limits on keys and values, and includes the region's name
+// in the error. It serves regions that are implemented outside this package.
 func Check(region string, c cache.Command) error {
 	if err := store.Check(&c); err != nil {
 		return fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(region), err)
@@ -31,8 +32,8 @@ func Check(region string, c cache.Command) error {
 	return nil
 }
 
-// New makes a region. The clock is shared by all regions of a node; digest is
-// only used by a replicated region and may be nil for others.
+// New creates a region. All regions of a node share the clock. digest is required for a replicated
+// region, and may be nil otherwise.
 func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 	if err := CheckName(s.Name); err != nil {
 		return nil, err
@@ -42,6 +43,7 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 		s.Quiet = DefaultQuiet
 	}
 	r := &Region{settings: s, clock: clock}
+	// Derive the mode and other flags from the auxiliaries.
 	var laterals []Filters
 	for _, b := range s.Auxiliaries {
 		if b.Kind == cache.Lateral {
@@ -60,7 +62,9 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 	r.bind()
 	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention
 	if r.mode.Invalidated() && r.Asks() {
-		r.invalidations.counters() // what was removed before the first ticket counts for Quiet
+		// Allocate the counters now, so that removals before the first ticket count for
+		// Settings.Quiet.
+		r.invalidations.counters()
 	}
 	r.open(r.tableConfig(), digest)
 	return r, nil
@@ -93,7 +97,7 @@ func (r *Region) tableConfig() store.Config {
 	return c
 }
 
-// open makes the table, and the parts that stand on it.
+// open creates the table and the components that depend on it.
 func (r *Region) open(c store.Config, digest merge.Digest) {
 	s := &r.settings
 	r.mem = store.New(c)
@@ -103,6 +107,7 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	if r.mode.Replicated() {
 		r.buildLayer = sync.OnceValue(func() *merge.Layer { return r.newLayer(digest) })
 	}
+	// A region adapter builds its merge layer on first use instead.
 	if r.mode.Replicated() && s.RegionAdapter == nil {
 		r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
 		r.buildLayer()
@@ -110,6 +115,7 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	if s.Journal != nil {
 		r.journal = &journalWriter{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.Merge}
 	}
+	// In-place writes require that the peers' log is the only auxiliary.
 	if r.mode.Replicated() && len(s.Auxiliaries) == 1 && s.RegionAdapter == nil {
 		r.log, _ = s.Auxiliaries[0].Aux.(changeLog)
 	}
@@ -117,7 +123,8 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	r.timeless = s.Attr.Eternal && ignoresAccessTime
 }
 
-// newLayer may run under the lock of a shard. A mirror needs no pass over its table, since its digest is made on demand.
+// newLayer builds the merge layer. It may run under a shard lock. It does not scan the table, even
+// if a region adapter already holds keys, because an adapter's digest is computed on demand.
 func (r *Region) newLayer(digest merge.Digest) *merge.Layer {
 	s := &r.settings
 	bounded := s.MaxObjects >= 0 || s.MaxBytes > 0 || r.mem.Budget().Limited()

@@ -11,20 +11,24 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A node that evicts for its Budget sends a notice through the log, and its peers evict the same
-// version. So replicas stay equal, and hold what the smallest has room for.
+// A node that evicts to stay within its Budget sends an eviction notice through the log, and its
+// peers evict the same version. The replicas thus stay equal, and hold as much as fits on the
+// smallest node.
 //
-// A notice is no removal: it leaves no tombstone, and a peer may decline it. A sync then brings the
-// element back, which is always correct.
+// Unlike a removal, a notice leaves no tombstone, and a peer may ignore it. A sync then copies the
+// element back, which is always safe.
 
 func isEvictionNotice(c *cache.Command) bool {
 	return changelog.HeatOf(c.Hash) != 0 && c.Origin == cache.FromLateral
 }
 
-// sendEvictionNotice is store.Hooks.Chosen.
+// sendEvictionNotice implements store.Hooks.Chosen. It asks the peers to evict the given version of
+// a key.
 func (x *auxiliaries) sendEvictionNotice(key string, stamp cache.Stamp, heat int64) {
 	if x.hasCopies() && (x.takesNotices == nil || !x.takesNotices()) {
-		return // a removal would take the element from that peer's disk, too
+		// An older peer would treat the notice as a removal, and delete the element from its disk
+		// too.
+		return
 	}
 	for _, b := range x.bindings() {
 		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Filters) == TheRemoval {
@@ -35,7 +39,8 @@ func (x *auxiliaries) sendEvictionNotice(key string, stamp cache.Stamp, heat int
 	}
 }
 
-// checkCeiling returns an error if a peer's put must not be applied.
+// checkCeiling returns an error wrapping cache.ErrMemory if a peer's put would exceed the memory
+// ceiling and the eviction policy could not evict the element.
 func (r *Region) checkCeiling(c *cache.Command) error {
 	if !merge.FromPeer(c.Origin) || !r.mode.Replicated() {
 		return nil
@@ -44,12 +49,13 @@ func (r *Region) checkCeiling(c *cache.Command) error {
 		return nil
 	}
 	if r.mem.Rule().Takes(c.Attr != nil && store.IsVolatile(c.Attr)) {
-		return nil // it is evicted again
+		return nil // The eviction policy can evict this element later.
 	}
 	return fmt.Errorf("%w; this host is too small for the cluster's keys without a TTL", cache.ErrMemory)
 }
 
-// onEvict is store.Hooks.Evicted.
+// onEvict implements store.Hooks.Evicted. It updates the digest and the journal, spools the element
+// to disk unless it may be outdated, and notifies the watchers.
 func (r *Region) onEvict(rec store.Record) (leavesMarker bool) {
 	r.Merge().RemoveFromDigest(&rec)
 	if rec.State == cache.Live {

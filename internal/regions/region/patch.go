@@ -8,46 +8,50 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A patch changes some bytes of a value in place, and costs by them. But peers that merge take only whole
-// values. So their log does not get each version of a long value: the region holds back the latest one
-// until its caller asks for it, or until the key is written in another way.
+// A patch changes part of a value in place, at a cost proportional to the bytes changed. Peers that
+// merge accept only whole values, however, so logging every version of a long value would be
+// expensive. Instead the region defers logging until the caller calls SendHeld or the key is
+// written in some other way, and then logs only the latest version.
 
-// MaxSentAtOnce is the length of the longest value of which each patch is appended to the log.
+// MaxSentAtOnce is the value length in bytes above which the logging of a patch may be deferred.
 const MaxSentAtOnce = 32 << 10
 
-// A Patch is a change of some bytes of a value. Its functions run under the shard's lock.
+// A Patch describes a change to part of a value. Its functions run under the shard lock.
 type Patch struct {
-	// Length returns the length that the value is to have, at least its present one. If ok is false
-	// nothing is changed.
+	// Length returns the value's new length, which must be at least the present length. If ok is
+	// false, the patch is declined.
 	Length func(present int) (n int, ok bool)
-	// Write changes the value, which has been padded with zeros, and reports whether it has. It must
-	// not keep b.
+	// Write modifies the value, which has been padded with zeros to the new length, and reports
+	// whether anything changed. It must not retain b.
 	Write func(b []byte) (changed bool)
-	// MayHoldBack says that the caller will call SendHeld if the result is PatchHeld.
+	// MayHoldBack allows logging to be deferred. The caller must then call SendHeld if the result
+	// is PatchHeld.
 	MayHoldBack bool
-	// Frequent says that such patches come in long series, so that a short value is held back too.
+	// Frequent indicates that many such patches tend to follow each other, so logging is deferred
+	// even for a short value.
 	Frequent bool
 }
 
-// A PatchResult says what Region.Patch has done.
+// A PatchResult is the outcome of Region.Patch.
 type PatchResult uint8
 
-// The results.
+// The outcomes of Region.Patch.
 const (
-	PatchDeclined  PatchResult = iota // nothing; the caller must use Apply
-	PatchUnchanged                    // the value had these bytes
+	PatchDeclined  PatchResult = iota // nothing was done; the caller must use Apply
+	PatchUnchanged                    // the value already had these bytes
 	PatchStored
-	PatchHeld // stored, and the first of a series that is held back from the log
+	PatchHeld // stored, and starts a series of patches whose logging is deferred
 )
 
-// An deferredChange is the version of a key that is held back. Only a patch changes its bytes, and that
-// updates it.
+// A deferredChange is the latest version of a patched key that has not been logged yet. It shares
+// its bytes with the table entry. Only a patch modifies those bytes, and the patch also updates the
+// deferredChange.
 type deferredChange struct {
-	change      cache.Change // Replaced is the last version that the log has
-	clockTicket uint64       // of the clock, from the first patch of the series
+	change      cache.Change // Replaced is the last version that was logged
+	clockTicket uint64       // result of Clock.Begin for the first patch of the series
 }
 
-// Patch changes a value in place and keeps its lifetime. It does not keep the key.
+// Patch changes a value in place and preserves its TTL. It does not retain key.
 func (r *Region) Patch(now int64, key string, more bool, p Patch) PatchResult {
 	var u inPlaceWrite
 	locked := u.begin(r, now, key, more)
@@ -66,7 +70,9 @@ func (u *inPlaceWrite) patch(p Patch) PatchResult {
 	r, e := u.region, u.Entry
 	s := r.shard(u.hash)
 	if held := s.deferred[e.Key()]; held != nil && held.change.Element.Stamp != e.Stamp() {
-		r.sendDeferred(e.Key(), u.hash) // a peer's version has followed it, so this patch begins another series
+		// A peer's write has replaced the deferred version, so log that version and start a new
+		// series.
+		r.sendDeferred(e.Key(), u.hash)
 	}
 	length, ok := p.Length(len(e.Bytes()))
 	if !ok || length == 0 || !u.fits(len(e.Key())+length) {
@@ -78,6 +84,7 @@ func (u *inPlaceWrite) patch(p Patch) PatchResult {
 		u.Touch(u.now)
 		return PatchUnchanged
 	}
+	// Mark the write as one that preserves the TTL.
 	if e.Attr() == r.attrs.Default {
 		u.SetAttr(r.attrs.Kept)
 	}
@@ -87,7 +94,8 @@ func (u *inPlaceWrite) patch(p Patch) PatchResult {
 	if p.MayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
 		return u.deferSend(replaced)
 	}
-	if held := s.deferred[e.Key()]; held != nil { // its bytes have just changed
+	// This patch has overwritten the deferred version's bytes, so log the new version in its place.
+	if held := s.deferred[e.Key()]; held != nil {
 		replaced = held.change.Replaced
 		r.dropDeferred(s, held)
 	}
@@ -95,8 +103,9 @@ func (u *inPlaceWrite) patch(p Patch) PatchResult {
 	return PatchStored
 }
 
-// deferSend takes the place of send. The series keeps the turn of its first patch, so no time counts
-// as settled from that on.
+// deferSend records the entry as the key's deferred change instead of logging it. A series of
+// patches keeps the clock ticket of its first patch, so no later time counts as settled until the
+// series is logged.
 func (u *inPlaceWrite) deferSend(replaced cache.Stamp) PatchResult {
 	r, e := u.region, u.Entry
 	s := r.shard(u.hash)
@@ -117,8 +126,8 @@ func (u *inPlaceWrite) deferSend(replaced cache.Stamp) PatchResult {
 	return result
 }
 
-// sendDeferred appends the version of a key that is held back, if there is one. It precedes any other
-// write of the key, so that peers get its versions in order. The caller has locked the shard.
+// sendDeferred logs the key's deferred change, if there is one. It must be called before any other
+// write of the key, so that peers receive the versions in order. The shard must be locked.
 func (r *Region) sendDeferred(key string, hash uint64) {
 	s := r.shard(hash)
 	held := s.deferred[key]
@@ -127,7 +136,8 @@ func (r *Region) sendDeferred(key string, hash uint64) {
 	}
 	var at store.Cursor
 	at.Seek(r.mem, key, hash)
-	if e := at.Entry; e != nil && e.HasValue() && e.Stamp() == held.change.Element.Stamp { // else the journal has a later record
+	// If the entry has changed since, the journal already has a later record.
+	if e := at.Entry; e != nil && e.HasValue() && e.Stamp() == held.change.Element.Stamp {
 		r.journal.changedInPlace(e)
 	}
 	r.log.Append(&held.change)
@@ -143,7 +153,7 @@ func (r *Region) dropDeferred(s *shardState, held *deferredChange) {
 	r.deferredCount.Add(-1)
 }
 
-// SendHeld appends the version of a key to the log that Patch has held back, unless that has happened.
+// SendHeld logs the version of key that Patch deferred, unless it has been logged already.
 func (r *Region) SendHeld(key string) {
 	hash := r.mem.Hash(key)
 	r.mem.Lock(hash)
@@ -151,7 +161,7 @@ func (r *Region) SendHeld(key string) {
 	r.sendDeferred(key, hash)
 }
 
-// SendAllHeld is SendHeld for all keys.
+// SendAllHeld logs every version that Patch has deferred.
 func (r *Region) SendAllHeld() {
 	if r.deferredCount.Load() == 0 {
 		return

@@ -9,11 +9,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A large change of a collection is merged before its shard is locked; see collection.Delta.Plan.
+// Merging a large change into a collection is slow, so the merge is computed ("planned") before the
+// shard is locked. See collection.Delta.Plan.
 
-// Plan prepares the put of a large edit, under no lock. Its members get their stamp now, and the
-// element a later one with the put. end must be called after that: until then the clock settles no
-// later time, so no tombstone that is newer than these members is purged.
+// Plan prepares the put of a large edit without holding a lock. The edit's members are stamped now,
+// and the element gets a later stamp from the put. The caller must call end after the put. Until
+// then the clock reports no later time as settled, so tombstones newer than these members are not
+// purged.
 func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func()) {
 	turn := r.clock.Begin()
 	encoded := edit.Plan(r.clock.Next(now), r.mode.Replicated())
@@ -24,7 +26,7 @@ func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func())
 	}
 }
 
-// A logReserver is an auxiliary that can allocate the room for a large change before it is sent that.
+// A logReserver is an auxiliary that can allocate buffer space for a large change in advance.
 type logReserver interface{ Reserve(bytes int) }
 
 func (x *auxiliaries) reserveInLog(bytes int) {
@@ -35,8 +37,8 @@ func (x *auxiliaries) reserveInLog(bytes int) {
 	}
 }
 
-// dropOutdatedPlan makes the members of an edit get a new stamp if their planned one is not newer
-// than all that the key has seen: a value, a lifetime or a removal.
+// dropOutdatedPlan discards an edit's plan if the key's value, TTL or range removal is at least as
+// new as the planned stamp. The members then get a new stamp.
 func (r *Region) dropOutdatedPlan(c *cache.Command, w *store.Write) {
 	edit := c.Value.Held.(*collection.Edit)
 	planned := edit.Planned()

@@ -9,7 +9,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// put carries out Put, PutIfAbsent and Update: in place if it can, else on the general path.
+// put executes Put, PutIfAbsent and Update, in place if possible and otherwise on the general path.
 func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	if store.IsCollection(&c.Value) {
 		r.planForeign(now, c)
@@ -21,7 +21,7 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	switch {
 	case stored:
 		r.watchers.NotifyKey(c.Key)
-	case isForeign(c) || r.mode == coherence.Local: // nothing gets into the log
+	case isForeign(c) || r.mode == coherence.Local: // This put is not logged, so it needs no clock ticket.
 		rep, stored = r.putLocked(now, c, hash)
 	default:
 		turn := r.clock.Begin()
@@ -34,9 +34,12 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	}
 	r.mem.Unlock(hash)
 
-	if stored || r.tiered.Load() { // see recall
+	// Even a rejected put may have reloaded an element from disk; see reload.
+	if stored || r.tiered.Load() {
 		r.mem.Evict()
 	}
+	// If a peer's put lost against a concurrent write of this node, let the application's Merger
+	// combine the two values.
 	if !stored && c.Origin == cache.FromLateral {
 		merged := r.Merge().MergeConcurrent(c, &rep)
 		if merged != nil {
@@ -46,18 +49,20 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	return rep
 }
 
-// putLocked is the general path of a put. The caller has locked the key's shard, and evicts after
-// unlocking it.
+// putLocked applies a put on the general path. The caller must hold the shard lock, and must evict
+// after releasing it.
 func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.Reply, stored bool) {
 	var w store.Write
 	r.beginCommand(&w, now, c, hash)
 	if r.tiered.Load() && !w.Found {
 		r.reload(c, &w)
 	}
-	if r.tiered.Load() && r.settings.Admits != nil && !r.settings.Admits(new(*c), w.Found) { // a copy, so that c does not escape
+	// Pass a copy, so that c does not escape to the heap.
+	if r.tiered.Load() && r.settings.Admits != nil && !r.settings.Admits(new(*c), w.Found) {
 		return rep, false
 	}
 	prev := &w.Prev
+	// Check the put's conditions against the current version.
 	if c.Op == cache.PutIfAbsent && w.Live {
 		return cache.Reply{Found: true, Element: prev.Element, Stamp: prev.Stamp}, false
 	}
@@ -67,7 +72,7 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	if isForeign(c) {
 		return r.putForeign(c, &w)
 	}
-	dependency := merge.DependencyOf(c) // putOwn may replace the value
+	dependency := merge.DependencyOf(c) // Read this first, because putOwn may replace c.Value.
 	rep.Stamp, stored = r.putOwn(c, &w)
 	if stored {
 		r.collisions.NoteDependent(hash, dependency, prev.Stamp, rep.Stamp)
@@ -75,7 +80,8 @@ func (r *Region) putLocked(now int64, c *cache.Command, hash uint64) (rep cache.
 	return rep, stored
 }
 
-// putOwn stores a write of this node, with a stamp that is newer than all that the node has seen.
+// putOwn stores a write that originates on this node, with a stamp newer than any that the node has
+// seen.
 func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, stored bool) {
 	keepFieldTTLs(c, w)
 	if store.IsCollection(&c.Value) {
@@ -99,20 +105,21 @@ func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, st
 	return r.storePut(c, w, &rec), true
 }
 
-// needsPlainTTL reports whether the lifetime of a write of this node must count from its stamp,
-// rather than have a version of its own.
+// needsPlainTTL reports whether the TTL of a write by this node must count from the write's stamp,
+// instead of being versioned separately in LifeFrom.
 func (r *Region) needsPlainTTL(a *cache.Attributes, w *store.Write) bool {
 	if a.LifeFrom == 0 {
-		return false // it does already
+		return false // The TTL already counts from the stamp.
 	}
 	if r.settings.HasLegacy() {
 		return true
 	}
-	// OwnLife gives way to any other lifetime, also to that of the dead element on a peer.
+	// OwnLife loses against any other TTL, including the TTL of the expired element, which a peer
+	// may still hold.
 	return a.LifeFrom == cache.OwnLife && w.FoundDead()
 }
 
-// fillRecord makes a zero record the element that a put brings.
+// fillRecord initializes a zero record from a put command.
 func (r *Region) fillRecord(rec *store.Record, now int64, c *cache.Command) {
 	rec.Key = c.Key
 	rec.Value = c.Value
@@ -122,7 +129,7 @@ func (r *Region) fillRecord(rec *store.Record, now int64, c *cache.Command) {
 	rec.Whole = c.Whole
 }
 
-// storePut ends a put of a value that is no collection, and returns its stamp.
+// storePut publishes and commits a value that is not a collection, and returns its stamp.
 func (r *Region) storePut(c *cache.Command, w *store.Write, rec *store.Record) cache.Stamp {
 	r.Merge().CountOverwrite(c, w)
 	r.publish(c, w, rec, nil)
@@ -130,7 +137,7 @@ func (r *Region) storePut(c *cache.Command, w *store.Write, rec *store.Record) c
 	return rec.Stamp
 }
 
-// countPut needs the lock of the key.
+// countPut updates the statistics for a stored put. The shard must be locked.
 func (r *Region) countPut(o cache.Origin, key string, hash uint64) {
 	switch {
 	case merge.FromPeer(o):

@@ -21,12 +21,13 @@ func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
 	}
 	e, found = r.mem.Get(now, r.StoredKey(key))
 	if found && e.Key != key {
-		e.Key = strings.Clone(key) // without the copy, the key of every caller would escape to the heap
+		e.Key = strings.Clone(key) // Without the copy, every caller's key would escape to the heap.
 	}
 	return e, found
 }
 
-// Stored returns the element that memory or a disk has under exactly this key. It may have expired. No access is noted.
+// Stored returns the element that memory or a disk holds under exactly this key, ignoring variants.
+// The element may have expired. The call does not count as an access.
 func (r *Region) Stored(key string) (cache.Element, bool) {
 	rec, known := r.mem.Lookup(key)
 	if known && rec.State == cache.Live {
@@ -39,11 +40,12 @@ func (r *Region) Stored(key string) (cache.Element, bool) {
 // Len counts the elements in memory; see store.Table.Len.
 func (r *Region) Len() int { return r.mem.Len() }
 
-// Timeless reports whether Read may be called with the time 0. Reading the clock takes as long
-// as the lookup.
+// Timeless reports whether Read may be called with now=0. That saves reading the clock, which takes
+// as long as the lookup itself.
 func (r *Region) Timeless() bool { return r.timeless }
 
-// Read is Get for a value of cache.FormBytes, which it returns in registers.
+// Read is the fast way to get a value of cache.FormBytes: it returns the value without building a
+// cache.Element. If result is store.UseGet, the caller must use Get instead.
 func (r *Region) Read(now int64, key string) (bytes string, held any, result store.Lookup) {
 	if r.mayHaveVariants(key) {
 		return "", nil, store.UseGet
@@ -51,7 +53,8 @@ func (r *Region) Read(now int64, key string) (bytes string, held any, result sto
 	return r.mem.Borrow(now, key, nil)
 }
 
-// Peek is Get for a caller that has counted its miss already: it notes no access.
+// Peek returns a live element from memory without recording an access or a miss. It suits callers
+// that have already counted their miss.
 func (r *Region) Peek(now int64, key string) (cache.Element, bool) {
 	e, _ := r.Lookup(key)
 	if e.Attr == nil || e.State != cache.Live || e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) {
@@ -61,8 +64,8 @@ func (r *Region) Peek(now int64, key string) (cache.Element, bool) {
 	return e, exists
 }
 
-// Lookup returns what the region knows of a key, in any state, range tombstones
-// included; shared is whether the digest counts that key.
+// Lookup returns the region's entry for a key in any state, or a range tombstone if key is a
+// cache.FloorKey. shared reports whether the digest counts the key.
 func (r *Region) Lookup(key string) (e cache.Element, shared bool) {
 	rec, isRange, ok := r.lookup(key)
 	if isRange {
@@ -80,8 +83,8 @@ func (r *Region) lookup(key string) (rec store.Record, isRange, ok bool) {
 	return rec, false, ok
 }
 
-// matching answers Keys and GetMatching: a pattern is a regular expression
-// that the whole key must match (JCS: KeyMatcherPatternImpl).
+// matching executes Keys and GetMatching. pattern is a regular expression that must match the whole
+// key (JCS: KeyMatcherPatternImpl).
 func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, error) {
 	matches, err := cache.KeyPattern(pattern)
 	if err != nil {
@@ -99,7 +102,7 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 		}
 		return true
 	})
-	// An object is decoded for its name, which takes too long under the lock of a shard.
+	// Match Java object keys only now, because decoding them is too slow to do under a shard lock.
 	unwanted := func(key string) bool { return isJavaObjectKey(key) && !matches(key) }
 	rep.Keys = slices.DeleteFunc(rep.Keys, unwanted)
 	rep.Elements = slices.DeleteFunc(rep.Elements, func(e cache.Element) bool { return unwanted(e.Key) })
@@ -114,7 +117,8 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 // NoteAuxHit counts an element that a miss found in an auxiliary.
 func (r *Region) NoteAuxHit() { r.count.auxHits.Add(1) }
 
-// NewSnapshot returns an empty image of memory. With tiers it takes the keys that hide a tier's copy, too.
+// NewSnapshot returns a snapshot of memory that has not been taken yet. If the region has tiers,
+// the snapshot also includes the keys that hide a tier's copy.
 func (r *Region) NewSnapshot(to store.Sink) *store.Snapshot {
 	return r.mem.NewSnapshot(to, r.tiered.Load())
 }

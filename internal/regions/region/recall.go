@@ -9,14 +9,16 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A localTier is a disk, which answers at once for a key that it does not have.
+// A localTier is a disk tier that can be read synchronously. Look returns immediately for a key
+// that the disk does not hold.
 type localTier interface {
 	Look(key string) (cache.Element, cache.KnownState)
 }
 
-// reload brings an element back from a disk before a put that depends on it. Otherwise a peer's
-// change would pass for the whole collection, and replace it on the disk. The shard stays locked,
-// since the element would be evicted again at once; the caller evicts afterwards.
+// reload reads an element from disk into memory before a put that depends on it, and refreshes w.
+// Without this, a peer's partial change would be mistaken for the whole collection and overwrite it
+// on disk. The shard stays locked throughout, because the element would otherwise be evicted again
+// immediately. The caller evicts afterwards.
 func (r *Region) reload(c *cache.Command, w *store.Write) {
 	if !r.dependsOnDiskCopy(c) {
 		return
@@ -42,6 +44,8 @@ func (r *Region) reload(c *cache.Command, w *store.Write) {
 	r.beginCommand(w, w.Now, c, w.Hash)
 }
 
+// dependsOnDiskCopy reports whether a put needs the key's existing value: it is a PutIfAbsent, or a
+// peer's change to a replicated collection or hash.
 func (r *Region) dependsOnDiskCopy(c *cache.Command) bool {
 	if c.Op == cache.PutIfAbsent {
 		return true
@@ -52,7 +56,8 @@ func (r *Region) dependsOnDiskCopy(c *cache.Command) bool {
 	return collection.KindOf(&c.Value) != collection.None
 }
 
-// diskCopy returns the live element of a key that memory has no entry for.
+// diskCopy returns the key's live element from the first disk that holds one not covered by a range
+// tombstone.
 func (r *Region) diskCopy(key string) (e cache.Element, found bool) {
 	for i := range r.settings.Auxiliaries {
 		disk, ok := r.settings.Auxiliaries[i].Aux.(localTier)
@@ -67,7 +72,8 @@ func (r *Region) diskCopy(key string) (e cache.Element, found bool) {
 	return e, false
 }
 
-// Deny is that of merge.Layer, with the region's disks.
+// Deny strips from a peer's element whatever has been removed on this node, taking the region's
+// disks into account. See merge.Layer.Deny for the parameters and results.
 func (r *Region) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool) {
 	return r.Merge().Deny(now, e, had, known, func(key string) bool {
 		_, found := r.diskCopy(key)

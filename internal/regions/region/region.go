@@ -13,7 +13,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Settings are what a region is made from.
+// Settings configures a Region.
 type Settings struct {
 	Name       string
 	MaxObjects int    // elements in memory; 0 keeps none, < 0 is unbounded
@@ -21,47 +21,50 @@ type Settings struct {
 	Policy     string // "" (W-TinyLFU; lru with MaxBytes), lru, lhmlru, fifo, mru, soft; a replicated region evicts by stamp
 	Attr       cache.Attributes
 
-	UseShrinker   bool          // drop elements idle for MaxMemoryIdle, too
-	MaxMemoryIdle time.Duration // < 0 is unlimited; not in replicated regions
-	MaxPerShrink  int           // elements that one pass may drop for idleness; < 0 is unlimited
+	UseShrinker bool // drop elements idle for MaxMemoryIdle, too
+	// idle time after which the shrinker evicts; < 0 is unlimited; ignored in replicated regions
+	MaxMemoryIdle time.Duration
+	MaxPerShrink  int // idle elements that one shrinker pass may evict; < 0 is unlimited
 
-	// Retention is how long a replicated region keeps a tombstone that not every node is known
-	// to have. 0 is LongRetention if its elements have no MaxLife, else that or DefaultRetention,
-	// whichever is longer.
+	// Retention is how long a replicated region keeps a tombstone that some node may not have
+	// received. If it is 0, the default is LongRetention for elements without a MaxLife, and
+	// otherwise the longer of MaxLife and DefaultRetention.
 	Retention time.Duration
 
 	merge.Peers
 
-	// Quiet is for how long nothing may have been invalidated before an
-	// invalidated region keeps what a peer answers: as long as a peer may go
-	// on without receiving a removal. 0 is DefaultQuiet.
+	// Quiet is how long after a key's last invalidation an invalidated region refuses to cache a
+	// value fetched from a peer. It should be the longest time for which a peer can keep serving
+	// without having received a removal. 0 means DefaultQuiet.
 	Quiet time.Duration
 
 	Budget  *store.Budget // shared by the regions of a node; may be nil
 	Session bool          // the Budget evicts from other regions first
 
-	// TakesNotices reports whether every member knows a notice of eviction from a removal
-	// (notice.go). nil is never.
+	// TakesNotices reports whether every member can distinguish an eviction notice from a removal
+	// (notice.go). A nil function counts as false.
 	TakesNotices func() bool
 
-	// RegionAdapter makes the region a Mirror. It is given the configuration of the table to complete. A replicated mirror
-	// looks for no collisions, holds no write back, and keeps its digest only on demand.
+	// RegionAdapter, if set, makes the region an adapter for a database; see the type
+	// RegionAdapter. It is called to adjust the table's configuration. A replicated adapter detects
+	// no collisions, defers no writes, and maintains its digest only on demand.
 	RegionAdapter func(*store.Config)
-	// Admits is asked under the lock of a key before a put in a region with tiers. It may be nil.
+	// Admits, if set, can veto a put in a region with tiers. It is called under the shard lock.
 	Admits func(c *cache.Command, found bool) bool
 	Copies *journal.Copies // shared by the regions of a node; may be nil
 
-	// Pinned is that of store.Hooks.
+	// Pinned is passed to the table as store.Hooks.Pinned.
 	Pinned func(key string, attr *cache.Attributes) bool
 
 	Auxiliaries []Binding    // in lookup order
 	Journal     journal.Sink // nil unless the region is kept in files
-	// Flushing precedes a removal of everything, which is so many keys and bytes. Its result follows it, with the stamp of the journal's record, or
-	// zero if there is none. It may be nil.
+	// Flushing, if set, is called before all keys are removed, with their number and size. The
+	// function it returns is called after the removal, with the stamp of the journal record, or
+	// zero if there is none.
 	Flushing func(keys int, bytes int64) (end func(recorded cache.Stamp))
 
-	// Join merges two versions of one key of which at least one has the form
-	// cache.FormHash; nil leaves it to the larger stamp alone.
+	// Join merges two versions of a key when at least one has the form cache.FormHash. If Join is
+	// nil, the larger stamp wins.
 	Join merge.Join
 }
 
@@ -82,11 +85,11 @@ func (s *Settings) TierRetention() time.Duration {
 	return max(s.Attr.MaxLife, DefaultRetention)
 }
 
-// DefaultQuiet is the time after which a silent link is dead, and that for
-// which its regions are served nevertheless.
+// DefaultQuiet is the default of Settings.Quiet. It covers the time to detect that a link is dead,
+// plus the time for which regions are still served after that.
 const DefaultQuiet = 15 * time.Second
 
-// A Binding is one auxiliary of a region with what may pass between them.
+// A Binding connects a region to one auxiliary, with the filters that apply between them.
 type Binding struct {
 	Name string
 	Kind cache.Kind
@@ -95,54 +98,58 @@ type Binding struct {
 
 	// MergesMembers is set for a tier that merges collections, and so needs the tombstones of members.
 	MergesMembers bool
-	Backing       Backing // nil unless SetBacking has bound it
+	Backing       Backing // set only on the binding created by SetBacking
 }
 
 // A Region is a named cache. Its methods may be called by many goroutines.
 type Region struct {
-	// New sets the fields down to timeless, and they never change.
+	// New sets the fields from here to timeless, and they never change afterwards.
 	settings     Settings // with Retention and Quiet filled in
 	mode         coherence.Mode
-	hasRemote    bool         // it has a remote tier
+	hasRemote    bool         // the region has a remote tier
 	filterByHash bool         // a lateral has FilterRemoveByHashCode
 	clock        *cache.Clock // shared by all regions of the node
 
-	mem        *store.Table
-	attrs      *store.Attributes   // of mem
-	buildLayer func() *merge.Layer // makes it once; nil in a region that does not merge
-	tierMerges bool                // see merge.Members
-	collisions *merge.Collisions   // nil unless it merges, and is no mirror
-	journal    *journalWriter      // nil unless it is kept in files
+	mem   *store.Table
+	attrs *store.Attributes // the attribute pool of mem
+	// builds the merge layer on its first call; nil unless the region is replicated
+	buildLayer func() *merge.Layer
+	tierMerges bool              // see merge.Members
+	collisions *merge.Collisions // nil unless the region is replicated and not an adapter
+	journal    *journalWriter    // nil unless the region is persisted
 
-	dataset  journal.Dataset
-	log      changeLog // the only auxiliary of a replicated region, if that allows writes in place
-	timeless bool      // a read of an eternal element needs no clock
+	dataset journal.Dataset
+	// the peers' log if it is the only auxiliary and in-place writes are possible, else nil
+	log      changeLog
+	timeless bool // a read of an eternal element needs no clock
 
 	layer   atomic.Pointer[merge.Layer] // nil until it is built
-	flushed atomic.Pointer[cache.Stamp] // of the last removal of everything that was restored before that
+	flushed atomic.Pointer[cache.Stamp] // stamp of the last RemoveAll restored before the layer was built
 
 	shards        [store.MaxShards]shardState
 	aux           auxiliaries
-	tiers         auxiliaries // those of aux that are no peers; for a Mirror
-	tiered        atomic.Bool // there is one of those
+	tiers         auxiliaries // the auxiliaries other than peers; used by RegionAdapter
+	tiered        atomic.Bool // tiers is not empty
 	count         regionCounters
-	invalidations invalidations // every put and removal adds to them, under the lock of its key
+	invalidations invalidations // updated by every put and removal, under the shard lock
 	versions      sourceVersions
-	watchers      *store.Watchers // of mem
+	watchers      *store.Watchers // the watchers of mem
 	holds         heldKeys
 	refusals      merge.Refusals
 
-	deferredCount atomic.Int64 // versions that patches hold back, in all shards
+	deferredCount atomic.Int64 // number of deferred changes in all shards
 }
 
-// regionCounters are the part of cache.Stats that the region keeps itself.
+// regionCounters holds the counters of cache.Stats that are not maintained by the table or the
+// merge layer.
 type regionCounters struct {
 	auxHits, shrunk                           atomic.Uint64
 	filtered, gapDrops, fills, rejected, gaps atomic.Uint64
 }
 
-// policyName is what really decides: LHMLRU keeps the order of LRU in another
-// structure of Java's, and soft references do not exist in Go.
+// policyName returns the name of the eviction policy in effect. The JCS policies "lhmlru" and
+// "soft" are returned as configured, but behave as LRU: LHMLRU is LRU in another Java data
+// structure, and Go has no soft references.
 func (r *Region) policyName() string {
 	switch {
 	case r.mode.Replicated():
@@ -150,7 +157,8 @@ func (r *Region) policyName() string {
 	case r.settings.Policy != "":
 		return r.settings.Policy
 	case r.settings.MaxBytes > 0 || r.settings.MaxObjects == 0:
-		return "lru" // admission compares elements, not bytes
+		// TinyLFU admission compares elements one for one and ignores their sizes.
+		return "lru"
 	}
 	return "tinylfu"
 }
@@ -161,13 +169,14 @@ func (r *Region) Name() string { return r.settings.Name }
 // Mode returns how the region is kept coherent.
 func (r *Region) Mode() coherence.Mode { return r.mode }
 
-// Settings returns what the region was made from.
+// Settings returns the region's settings, with defaults filled in.
 func (r *Region) Settings() Settings { return r.settings }
 
-// Table returns the region's memory, for reads and figures. Writes go through the region.
+// Table returns the region's table, for reads and statistics. Writes must go through the region.
 func (r *Region) Table() *store.Table { return r.mem }
 
-// Merge returns the merge layer, which is nil in a region that does not merge. A mirror builds the layer at the first call.
+// Merge returns the merge layer, or nil if the region is not replicated. A region adapter builds
+// the layer on the first call.
 func (r *Region) Merge() *merge.Layer {
 	if l := r.layer.Load(); l != nil || r.buildLayer == nil {
 		return l
@@ -175,7 +184,8 @@ func (r *Region) Merge() *merge.Layer {
 	return r.buildLayer()
 }
 
-// Built is Merge for figures and housekeeping. It returns nil while nothing has needed the layer.
+// Built returns the merge layer if it has been built, and otherwise nil. Statistics and
+// housekeeping use it to avoid building the layer.
 func (r *Region) Built() *merge.Layer { return r.layer.Load() }
 
 func (r *Region) members() *merge.Members {
@@ -188,7 +198,7 @@ func (r *Region) Collisions() (recent []cache.Collision, total uint64) { return 
 // Watchers returns the receivers of the region's events.
 func (r *Region) Watchers() *store.Watchers { return r.watchers }
 
-// Status returns the region as people and machines see it.
+// Status returns the region's configuration, size and counters for status reports.
 func (r *Region) Status() cache.RegionStatus {
 	st := cache.RegionStatus{
 		Region: r.settings.Name, Mode: r.mode.String(), Policy: r.policyName(),

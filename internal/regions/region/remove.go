@@ -8,9 +8,11 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// remove carries out the removal of one key.
+// remove executes the removal of one key.
 func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
-	if isForeign(c) && store.IsCollection(&c.Value) { // not the key was removed, but the members that it names
+	// A removal that carries a collection deletes only the members listed in it, so merge it like a
+	// put.
+	if isForeign(c) && store.IsCollection(&c.Value) {
 		c.Op, c.Attr = cache.Put, nil
 		return r.put(now, c)
 	}
@@ -23,7 +25,7 @@ func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
 	rep := r.removeLocked(now, c, hash)
 	r.mem.Unlock(hash)
 	if r.mode.Replicated() {
-		r.mem.Evict() // tombstones have a bound, too
+		r.mem.Evict() // The number of tombstones is limited too.
 	}
 	return rep
 }
@@ -35,7 +37,7 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	if r.conflicts(c, &w) {
 		return cache.Reply{Conflict: true, Found: w.Live, Element: prev.Element, Stamp: prev.Stamp}
 	}
-	// Loads in progress are outdated even if nothing is removed here.
+	// Invalidate loads in progress, even if the key is not in memory.
 	r.invalidations.remove(hash, now)
 	if version := versionOf(&c.Value); version != 0 {
 		r.versions.raise(now, c.Key, version)
@@ -52,8 +54,8 @@ func (r *Region) removeLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	return r.storeRemoval(c, &w, stamp, store.OwnAttr(c.Attr))
 }
 
-// holdsSameValue reports whether a removal stands for a put of the very value that is held, and the
-// region skips such removals (JCS: FilterRemoveByHashCode).
+// holdsSameValue reports whether a removal should be skipped because it stands in for a put of the
+// value that is already stored here (JCS: FilterRemoveByHashCode).
 func (r *Region) holdsSameValue(c *cache.Command, w *store.Write) bool {
 	if c.Hash == 0 || !r.filterByHash {
 		return false
@@ -61,7 +63,8 @@ func (r *Region) holdsSameValue(c *cache.Command, w *store.Write) bool {
 	return w.Live && valueHash(&w.Prev.Value) == c.Hash
 }
 
-// storeRemoval ends a removal. attr is that of leaveTombstone.
+// storeRemoval completes a removal: it leaves the tombstone, and notifies the auxiliaries and
+// watchers. attr is passed to leaveTombstone.
 func (r *Region) storeRemoval(c *cache.Command, w *store.Write, stamp cache.Stamp, attr *cache.Attributes) cache.Reply {
 	r.notifyExpired(w)
 	r.leaveTombstone(w, c.Key, c.Origin, stamp, attr)
@@ -70,13 +73,13 @@ func (r *Region) storeRemoval(c *cache.Command, w *store.Write, stamp cache.Stam
 	return cache.Reply{Found: w.Live, Stamp: stamp}
 }
 
-// forgetLocally removes the element that a write has found, on this node only.
+// forgetLocally removes the element w.Prev on this node only.
 func (r *Region) forgetLocally(w *store.Write) {
 	r.leaveTombstone(w, w.Prev.Key, cache.LocalOnly, cache.Stamp{}, nil)
 }
 
-// leaveTombstone replaces what a key holds by a tombstone. A region that does not merge keeps
-// nothing. attr may be nil.
+// leaveTombstone replaces the key's entry with a tombstone. If no tombstone is needed, as in a
+// region without a merge layer, it drops the entry. attr may be nil.
 func (r *Region) leaveTombstone(w *store.Write, key string, origin cache.Origin, stamp cache.Stamp, attr *cache.Attributes) {
 	rec, leaves := r.Merge().Tombstone(w, key, origin, stamp, attr)
 	if leaves {

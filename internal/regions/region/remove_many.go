@@ -10,9 +10,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// removeMany removes everything, a group, a prefix or a tag. In a replicated region it leaves a
-// range tombstone. A removal of everything takes constant time, unless a newer write has overtaken it.
-// Any other locks one shard at a time, so it is not atomic for readers.
+// removeMany removes all keys, or the keys of a group, prefix or tag. In a replicated region it
+// leaves a range tombstone. Removing all keys takes constant time, unless the region already holds
+// a newer write. Otherwise the removal locks one shard at a time, so readers can see it partly
+// done.
 func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name string) cache.Reply {
 	stamp := c.Stamp
 	if isForeign(c) {
@@ -33,6 +34,7 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 		end := r.settings.Flushing(r.Len(), r.dataset.Bytes(false))
 		defer func() { end(recorded) }()
 	}
+	// Remove the keys. Only a replicated removal needs a range tombstone.
 	var n int
 	switch {
 	case r.Merge() == nil:
@@ -45,12 +47,14 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 			return cache.Reply{Stamp: stamp}
 		}
 		n = r.applyRangeTombstone(now, op, name, stamp)
-		r.mem.Evict() // of tombstones
+		r.mem.Evict() // The sweep may have exceeded the limit on tombstones.
 		r.Merge().NoteRemoval(c.Origin, n > 0)
 	}
 	if isForeign(c) {
 		r.mem.CountReceived()
 	}
+	// A local removal in a replicated region is not journaled as a range, since a restart would
+	// turn it into a range tombstone.
 	if c.Origin != cache.LocalOnly || !r.mode.Replicated() {
 		r.journal.rangeRemoved(op, name, stamp)
 		recorded = stamp
@@ -60,7 +64,8 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	return cache.Reply{Count: n, Found: n > 0, Stamp: stamp}
 }
 
-// admitRange reports whether a foreign removal of many is to be applied. It advances the clock.
+// admitRange reports whether a foreign range removal should be applied. It advances the clock past
+// the removal's stamp.
 func (r *Region) admitRange(now int64, c *cache.Command, op cache.Op, name string) bool {
 	if r.Merge() == nil {
 		r.clock.Observe(now, c.Stamp)
@@ -73,7 +78,8 @@ func (r *Region) admitRange(now int64, c *cache.Command, op cache.Op, name strin
 	return action == merge.StoreRemoval
 }
 
-// dropRange drops the elements of a range, whatever their stamps, leaves no tombstones, and counts the values.
+// dropRange drops the elements in a range regardless of their stamps, without leaving tombstones.
+// It returns the number of live elements dropped.
 func (r *Region) dropRange(op cache.Op, name string) (n int) {
 	if op == cache.RemoveAll {
 		n, _ = r.mem.Reset(math.MaxUint64, r.Merge().ResetDigest)
@@ -91,7 +97,7 @@ func (r *Region) dropRange(op cache.Op, name string) (n int) {
 	return n
 }
 
-// forgetRange removes the values of a range on this node only.
+// forgetRange removes the live elements in a range on this node only, and returns their number.
 func (r *Region) forgetRange(now int64, op cache.Op, name string) (n int) {
 	var keys []string
 	r.mem.Each(func(rec store.Record) bool {
@@ -114,7 +120,8 @@ func (r *Region) forgetRange(now int64, op cache.Op, name string) (n int) {
 	return n
 }
 
-// applyRangeTombstone removes what a new range tombstone covers, and counts the values.
+// applyRangeTombstone removes the elements and collection members that a new range tombstone
+// covers. It returns the number of live elements removed.
 func (r *Region) applyRangeTombstone(now int64, op cache.Op, name string, stamp cache.Stamp) (n int) {
 	n, newer := r.Merge().SweepRange(op, name, stamp)
 	for _, key := range newer {

@@ -9,11 +9,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Dataset returns the region's keys for snapshots, and for restoring them. The journal must ignore what it is given
-// during a restore, and EndRestore follows its last record.
+// Dataset returns the journal.Dataset through which the region is exported to snapshots and
+// restored from files. During a restore, the journal must ignore the records it receives. Call
+// EndRestore after the last record.
 func (r *Region) Dataset() *journal.Dataset { return &r.dataset }
 
-// journalHistory is the region as a journal.History.
+// journalHistory implements journal.History for a region.
 type journalHistory struct{ Region *Region }
 
 func (r journalHistory) Replaced(key string, before, after cache.Stamp) {
@@ -36,13 +37,17 @@ func (r journalHistory) Ranges() []cache.Element {
 func (r journalHistory) OnDisk(key string) (cache.Element, bool) { return r.Region.diskCopy(key) }
 
 func (r journalHistory) RestoreRange(now int64, op cache.Op, name string, stamp cache.Stamp) {
+	// Avoid building the merge layer just to replay a RemoveAll: empty the table, and remember the
+	// stamp for newLayer.
 	if op == cache.RemoveAll && r.Region.canSkipMergeLayer() {
 		_, dropped := r.Region.mem.Reset(stamp.Time, func() {})
 		r.Region.mem.Forgot().Raise(stamp.Time)
 		if last := r.Region.flushed.Load(); last == nil || last.Before(stamp) {
 			r.Region.flushed.Store(&stamp)
 		}
-		if dropped != nil && r.Region.Built() == nil { // only the layer can spare later writes
+		// If Reset declined because of later writes, continue below, where the merge layer spares
+		// them.
+		if dropped != nil && r.Region.Built() == nil {
 			return
 		}
 	}
@@ -55,12 +60,15 @@ func (r journalHistory) RestoreRange(now int64, op cache.Op, name string, stamp 
 		})
 		return
 	}
-	r.Region.Merge().AddRange(op, name, stamp) // the snapshot may have it already, but not its effect on earlier records
+	// Sweep even if the snapshot already had this range tombstone, because the records replayed
+	// before it still need to be removed.
+	r.Region.Merge().AddRange(op, name, stamp)
 	r.Region.applyRangeTombstone(now, op, name, stamp)
 }
 
-// LimitRestore is called between records. It drops the tombstones that all nodes had by then. It evicts only far
-// above the memory limit, because the records say themselves what was evicted at the limit.
+// LimitRestore limits memory use during a restore, and is called between records. It purges the
+// tombstones up to the stable time. It evicts only when memory is far above the limit, because the
+// records themselves include the evictions that happened at the limit.
 func (r *Region) LimitRestore(stable uint64) {
 	if !r.canSkipMergeLayer() {
 		r.Merge().SettleUpTo(stable)
@@ -70,7 +78,8 @@ func (r *Region) LimitRestore(stable uint64) {
 	}
 }
 
-// EndRestore drops what has expired while the node was stopped, and applies the bounds.
+// EndRestore finishes a restore. It drops the elements that expired while the node was stopped, and
+// evicts down to the region's limits.
 func (r *Region) EndRestore(now int64) {
 	switch {
 	case !r.mem.MayExpire():

@@ -20,24 +20,27 @@ type auxiliaries struct {
 	region       string
 	mode         coherence.Mode
 	defaults     *cache.Attributes
-	bound        atomic.Pointer[[]*Binding] // a list never changes
-	takesNotices func() bool                // of the Settings
-	doubtedUpTo  store.HighWater            // see Region.Doubts
+	bound        atomic.Pointer[[]*Binding] // the list is replaced, never modified
+	takesNotices func() bool                // Settings.TakesNotices
+	// evicted elements up to this stamp time are not spooled; see Region.Doubts
+	doubtedUpTo store.HighWater
 }
 
 func (x *auxiliaries) bindings() []*Binding { return *x.bound.Load() }
 
-// sendPut passes a put to the auxiliaries, as Fanout says. It returns what peers were sent: the
-// value, if any lateral took it. Of a collection they are sent the delta, if there is one.
+// sendPut sends a put to the auxiliaries that Fanout selects. For a collection, peers receive delta
+// if it is not nil. The result is what peers were sent: TheValue if any lateral received the value,
+// otherwise TheRemoval or Nothing.
 func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cache.Stamp, delta *collection.Delta) Sending {
 	sent := Nothing
 	for _, b := range x.bindings() {
 		if b.Kind == cache.Disk && x.staysLocal(c.Origin, rec.Attr) {
-			continue // see invalidateDiskCopies
+			// Local values never go to disk; invalidateDiskCopies drops the older version there.
+			continue
 		}
 		op := c.Op
 		if rec.State == cache.Tombstone && (b.Kind != cache.Lateral || !x.mode.Replicated()) {
-			op = cache.Remove // an emptied collection; only replicas take it as a value
+			op = cache.Remove // The collection was emptied. Only replicas receive that as a value.
 		}
 		if b.Backing != nil && c.Origin != cache.FromRemote {
 			b.Backing.Observe(cache.Put, rec.Element, c.Origin)
@@ -51,7 +54,8 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 			x.sendPutAsRemoval(b, c, rec)
 		case Nothing:
 			if b.Kind == cache.RemoteTier && c.Origin == cache.Application && b.UseRemote {
-				b.Aux.Note(x.invalidationFor(rec)) // else a miss would fetch the tier's older version
+				// Invalidate the tier's older version, which a miss would otherwise fetch.
+				b.Aux.Note(x.invalidationFor(rec))
 			}
 		}
 		if b.Kind == cache.Lateral && what != Nothing && sent != TheValue {
@@ -64,12 +68,15 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 func (x *auxiliaries) sendValue(b *Binding, c *cache.Command, rec *store.Record, replaced cache.Stamp, delta *collection.Delta) {
 	ch := cache.Change{Op: cache.Put, Region: x.region, Element: rec.Element, Replaced: replaced, More: c.More}
 	if b.Kind == cache.RemoteTier {
-		// It knows no lifetime apart from the value, and keeps the copy of a version that was used last.
+		// A remote tier does not version the TTL separately from the value. Among copies of one
+		// version, it keeps the most recently accessed.
 		ch.Element.Attr = rec.PlainAttr()
 		ch.Element.Accessed = max(rec.Accessed, rec.LifeBegan())
 	}
 	if b.Kind == cache.Lateral && store.IsCollection(&rec.Value) {
-		if delta != nil && !delta.IsWhole() && x.backing() != nil { // each copy has to hold the result, and may have evicted the key
+		// With a backing tier, a replica may have evicted the key but must hold the result, so send
+		// the whole collection first.
+		if delta != nil && !delta.IsWhole() && x.backing() != nil {
 			sendCollection(b.Aux, ch, nil)
 		}
 		sendCollection(b.Aux, ch, delta)
@@ -81,22 +88,25 @@ func (x *auxiliaries) sendValue(b *Binding, c *cache.Command, rec *store.Record,
 func (x *auxiliaries) sendPutAsRemoval(b *Binding, c *cache.Command, rec *store.Record) {
 	ch := x.removal(cache.Remove, rec.Key, rec.Stamp)
 	ch.More = c.More
-	if c.Op != cache.Update { // after an update peers drop even an equal value
+	// Without a hash, as after an Update, peers drop even an identical value.
+	if c.Op != cache.Update {
 		ch.Hash = valueHash(&rec.Value)
 	}
 	if b.Kind != cache.Lateral {
-		ch.Element.Value = rec.Value // an emptied collection
+		ch.Element.Value = rec.Value // A tier needs the value if it is an emptied collection.
 	}
 	b.Aux.Note(ch)
 }
 
-// invalidationFor returns the change that makes a tier drop the versions before rec, without storing rec.
+// invalidationFor returns a change that makes a tier drop the versions older than rec, without
+// storing rec.
 func (x *auxiliaries) invalidationFor(rec *store.Record) cache.Change {
 	placeholder := cache.Element{Key: rec.Key, Stamp: rec.Stamp, State: cache.Forgotten}
 	return cache.Change{Op: cache.Put, Region: x.region, Element: placeholder}
 }
 
-// sendCollection encodes a change of a collection for peers: the delta, or without one all of it.
+// sendCollection sends a collection change to peers: delta if it is not nil, otherwise the whole
+// collection in parts.
 func sendCollection(peers cache.Auxiliary, ch cache.Change, delta *collection.Delta) {
 	if delta != nil {
 		ch.Element.Value = delta.Value()
@@ -112,7 +122,7 @@ func sendCollection(peers cache.Auxiliary, ch cache.Change, delta *collection.De
 	}
 }
 
-// sendRemoval passes a removal to the auxiliaries, as Fanout says.
+// sendRemoval sends a removal to the backing tier and to the auxiliaries that Fanout selects.
 func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s cache.Stamp) {
 	for _, b := range x.bindings() {
 		if b.Backing != nil {
@@ -126,24 +136,27 @@ func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s c
 				ch.Element.State = cache.Forgotten
 			}
 			ch.Hash, ch.More = c.Hash, c.More
-			ch.Element.Value = c.Value // of a removal: the version, see VersionValue
+			ch.Element.Value = c.Value // may carry a source version; see VersionValue
 			b.Aux.Note(ch)
 		case b.Kind == cache.RemoteTier && merge.FromPeer(c.Origin):
-			ch := x.removal(op, key, s) // the peer writes it, but may not have yet
+			// The peer sends the removal to the tier, but may not have done so yet. Mark the tier's
+			// copy as outdated in the meantime.
+			ch := x.removal(op, key, s)
 			ch.Element.State = cache.Forgotten
 			b.Aux.Note(ch)
 		}
 	}
 }
 
-// staysLocal reports whether a change of a replicated region concerns this node alone. None of
-// that is kept on disk: from there it would reach peers after a restart.
+// staysLocal reports whether a change to a replicated region affects only this node. Such changes
+// are not written to disk, because they would be replicated to peers after a restart.
 func (x *auxiliaries) staysLocal(o cache.Origin, a *cache.Attributes) bool {
 	return x.mode.Replicated() && (o == cache.LocalOnly || !a.Lateral)
 }
 
-// invalidateDiskCopies makes disks that were not sent a new value drop older versions, which would
-// come back after an eviction or a restart. It is called after the store.
+// invalidateDiskCopies makes each disk that was not sent the new value drop its older version,
+// which would otherwise reappear after an eviction or restart. It is called after the record is
+// stored.
 func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) {
 	if c.Origin == cache.FromDisk {
 		return
@@ -159,9 +172,8 @@ func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) 
 	}
 }
 
-// dropFromDisks notifies the disks that elements left memory for good: expired,
-// or dropped because they may be stale. Neither that version nor an older one
-// must come back from there. It is no removal: peers may hold them.
+// dropFromDisks makes the disks drop the versions up to s, because the elements expired or may be
+// stale. Unlike a removal it leaves no tombstone, since peers may still hold the elements.
 func (x *auxiliaries) dropFromDisks(op cache.Op, key string, s cache.Stamp) {
 	for _, b := range x.bindings() {
 		if b.Kind == cache.Disk {
@@ -172,7 +184,7 @@ func (x *auxiliaries) dropFromDisks(op cache.Op, key string, s cache.Stamp) {
 	}
 }
 
-// removeFromDisks sends the disks a removal that memory has no use for.
+// removeFromDisks sends a removal to the disks only, for cases where memory needs no change.
 func (x *auxiliaries) removeFromDisks(op cache.Op, key string, s cache.Stamp) {
 	for _, b := range x.bindings() {
 		if b.Kind == cache.Disk {
@@ -181,23 +193,25 @@ func (x *auxiliaries) removeFromDisks(op cache.Op, key string, s cache.Stamp) {
 	}
 }
 
-// spool hands the disks an element that memory has no room for.
+// spool writes an evicted element to the disks that accept it.
 func (x *auxiliaries) spool(rec *store.Record) {
 	x.sendToDisks(rec, func(b *Binding) bool {
 		if Spools(b.Kind, rec.Attr, b.Filters) {
 			return true
 		}
-		return b.Kind == cache.Disk && rec.Attr.Spool && x.doubtedUpTo.Load() > 0 // even a disk that takes every put may lack it
+		// After a wipe, even a disk that receives every put may lack the element.
+		return b.Kind == cache.Disk && rec.Attr.Spool && x.doubtedUpTo.Load() > 0
 	})
 }
 
-// sendToDisks hands an element to the auxiliaries that take it, and reports whether any did.
+// sendToDisks sends a live element to each auxiliary for which takes returns true, and reports
+// whether there was any.
 func (x *auxiliaries) sendToDisks(rec *store.Record, takes func(b *Binding) bool) (handed bool) {
 	if rec.State != cache.Live {
 		return false
 	}
 	if x.mode.Replicated() && (!rec.Shared || rec.Hidden != nil) {
-		return false // see staysLocal
+		return false // Local values never go to disk; see staysLocal.
 	}
 	for _, b := range x.bindings() {
 		if takes(b) {
@@ -212,12 +226,12 @@ func (x *auxiliaries) removal(op cache.Op, key string, s cache.Stamp) cache.Chan
 	return journal.Removal(x.region, op, key, s)
 }
 
-// ValueHash is the hash that a removal sent in place of a put carries, so that
-// a peer that holds the same value need not drop it. It is never 0.
+// ValueHash returns the hash carried by a removal that is sent in place of a put. A peer that holds
+// the same value can then keep it. The result is never 0.
 func ValueHash(value string) uint64 { return xxh3.HashStringSeed(value, 0) | 1 }
 
-// valueHash is 0, which is never compared, for a Go value that has not been encoded
-// yet: all of these would have the same hash.
+// valueHash returns the ValueHash of v. For a Go value that has not been encoded yet it returns 0,
+// meaning "do not compare", because all such values would have the same hash.
 func valueHash(v *cache.Value) uint64 {
 	if v.Held != nil && v.Bytes == "" {
 		return 0
@@ -225,8 +239,9 @@ func valueHash(v *cache.Value) uint64 {
 	return ValueHash(v.Bytes)
 }
 
-// hasCopies reports whether an eviction loses nothing: a tier takes the element, or the region is
-// invalidated, and so only a cache of some source. For a backing tier SetBacking decides.
+// hasCopies reports whether evicting an element loses no data, because a tier stores it or because
+// the region is invalidated and thus only caches a data source. A backing tier is not considered
+// here; see SetBacking.
 func (x *auxiliaries) hasCopies() bool {
 	for _, b := range x.bindings() {
 		if b.Kind == cache.Disk && b.UseDisk && x.defaults.Spool {

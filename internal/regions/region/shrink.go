@@ -7,10 +7,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Shrink is one pass of housekeeping, and returns how many entries it dropped: expired elements,
-// tombstones of both kinds beyond the retention, and with the shrinker elements idle for MaxMemoryIdle
-// (JCS: ShrinkerThread.shrink, which spools these). A replicated region keeps idle elements, which
-// the next sync would bring back.
+// Shrink runs one housekeeping pass and returns the number of entries dropped. It drops expired
+// elements, and tombstones and range tombstones that are no longer needed. With UseShrinker it also
+// spools and evicts elements that have been idle for MaxMemoryIdle (JCS: ShrinkerThread.shrink). A
+// replicated region keeps idle elements, because the next sync would copy them back.
 func (r *Region) Shrink(now int64) int {
 	r.mem.ExpireFields(now, -1)
 	pass := r.Merge().BeginPass(now)
@@ -19,6 +19,7 @@ func (r *Region) Shrink(now int64) int {
 	expiry := r.mem.Horizon(now)
 	r.noteExpiry(expiry)
 	var again, over, purgeable []string
+	// This cheap filter avoids building a record for entries that need no work.
 	needsVerdict := func(e *store.Entry) bool {
 		if r.mem.Unwritten(e) {
 			return false
@@ -32,10 +33,13 @@ func (r *Region) Shrink(now int64) int {
 			return pass.JudgeTombstone(rec)
 		case !rec.Live(expiry):
 			if rec.Hidden != nil {
-				return store.Keep // its place in the digest is not over yet
+				return store.Keep // The hidden version must stay in the digest for now.
 			}
-			ownStamp := rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated() // its tombstone may have one
-			if ownStamp || r.mem.Role() != store.Independent {                   // only the primary of a log removes an idle key
+			// The tombstone may need a different stamp, which the sweep cannot set.
+			ownStamp := rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated()
+			// Leave the key to Table.Expire below. In a database, only the primary removes an idle
+			// key.
+			if ownStamp || r.mem.Role() != store.Independent {
 				over = append(over, rec.Key)
 				return store.Keep
 			}
@@ -63,6 +67,7 @@ func (r *Region) Shrink(now int64) int {
 		r.Merge().RemoveFromDigest(rec)
 		return store.Drop
 	})
+	// Finish the work that could not be done under the sweep's locks.
 	r.mem.Expire(now, over...)
 	n += len(over)
 	for _, key := range purgeable {

@@ -4,38 +4,37 @@ package region
 
 import "sync/atomic"
 
-// A Ticket is taken before a value is loaded from where it comes from, and
-// handed in with it. Whatever invalidates the key in between makes it void, so
-// a value that was read before an invalidation is never kept after it
-// (Nishtala et al., NSDI 2013: leases, here within one node). Tickets are
-// comparable: two that are equal saw the same invalidations.
+// A Ticket detects invalidations that race with a load. Take one before loading a value from its
+// source, and pass it to Fill. If the key is invalidated in between, the ticket becomes stale and
+// the value is not cached. This is the lease of Nishtala et al. (NSDI 2013), applied within one
+// node. Tickets are comparable; equal tickets have seen the same invalidations.
 type Ticket struct {
 	stripe, epoch uint64
-	last          int64 // ms, of the latest invalidation that it saw
+	last          int64 // time of the latest invalidation before the ticket was taken (Unix ms)
 }
 
-// numStripes is how many counters of invalidations a region has. Keys that share
-// one reject each other's fills, which costs a load and nothing else.
+// numStripes is the number of invalidation counters per region. Keys that share a counter cause
+// each other's fills to be rejected, which only costs an extra load.
 const numStripes = 4096
 
-// invalidations are what tickets are compared with.
+// invalidations counts the invalidations of a region's keys, for comparison with tickets.
 type invalidations struct {
-	epoch   atomic.Uint64 // of everything, or of more than one key
+	epoch   atomic.Uint64 // counts invalidations that affect more than one key
 	epochAt atomic.Int64
-	// perStripe counts by key. It is made by the first ticket: before that there is
-	// nothing that could be void. 96 KiB.
+	// perStripe counts invalidations by key hash. It takes 96 KiB, so it is allocated lazily,
+	// normally for the first ticket. Until then no ticket exists that could become stale.
 	perStripe atomic.Pointer[[numStripes]stripeCount]
-	// observed says that a generation has been read. The next change makes the counters, so an unused region has none.
+	// observed is set once a generation has been read. The next change then allocates perStripe.
 	observed atomic.Bool
 }
 
 type stripeCount struct {
 	n        atomic.Uint64
-	at       atomic.Int64  // ms; written before n
-	removals atomic.Uint64 // of n, removals
+	at       atomic.Int64  // time of the last invalidation (Unix ms); written before n
+	removals atomic.Uint64 // how many of the n invalidations were removals
 }
 
-// stripeOf takes other bits of the hash than memory does.
+// stripeOf maps a key's hash to its stripe, using different bits of the hash than the table does.
 func stripeOf(hash uint64) int { return int(hash>>48) & (numStripes - 1) }
 
 func (v *invalidations) counters() *[numStripes]stripeCount {
@@ -53,12 +52,13 @@ func (v *invalidations) ticket(hash uint64) Ticket {
 	return t
 }
 
-// isStale reports whether the ticket is; the key's lock is held.
+// isStale reports whether the key may have been invalidated since t was taken. The shard must be
+// locked.
 func (v *invalidations) isStale(hash uint64, t Ticket) bool {
 	return v.epoch.Load() != t.epoch || v.counters()[stripeOf(hash)].n.Load() != t.stripe
 }
 
-// one key was invalidated at now; its lock is held.
+// add records that one key was invalidated at time now. The shard must be locked.
 func (v *invalidations) add(hash uint64, now int64) {
 	if v.used() {
 		s := &v.counters()[stripeOf(hash)]
@@ -67,7 +67,7 @@ func (v *invalidations) add(hash uint64, now int64) {
 	}
 }
 
-// remove is add for a removal.
+// remove records an invalidation of one key, and also counts it as a removal.
 func (v *invalidations) remove(hash uint64, now int64) {
 	v.add(hash, now)
 	if p := v.perStripe.Load(); p != nil {
@@ -75,15 +75,16 @@ func (v *invalidations) remove(hash uint64, now int64) {
 	}
 }
 
-// Removals returns a number that grows with each removal of the key since it was first asked
-// for, here or by a peer, whether the key was there or not. A removal of another key may
-// count, too.
+// Removals returns a counter that increases with each removal of key, by this node or a peer,
+// whether or not the key existed. Counting starts no later than the first call. Removals of other
+// keys may increase it too.
 func (r *Region) Removals(key string) uint64 {
 	return r.invalidations.epoch.Load() + r.invalidations.counters()[stripeOf(r.mem.Hash(key))].removals.Load()
 }
 
-// Generation returns a number that grows with each put, removal and new lifetime of the key, in
-// memory or not. A change of another key may count, too. It is 0 in a region without tiers.
+// Generation returns a counter that increases with each put, removal and TTL change of key, whether
+// or not the key is in memory. Changes to other keys may increase it too. It returns 0 in a region
+// without tiers.
 func (r *Region) Generation(key string) uint64 {
 	if !r.tiered.Load() {
 		return 0
@@ -102,15 +103,15 @@ func (v *invalidations) generation(hash uint64) uint64 {
 	return n
 }
 
-// invalidateAll voids every ticket. It returns after every fill that had found
-// its ticket valid is in memory, where the caller then finds it.
+// invalidateAll makes every ticket stale. It then locks each shard once, so that any fill that has
+// already passed its ticket check is in memory, where the caller can remove it.
 func (r *Region) invalidateAll(now int64) {
 	r.invalidations.epochAt.Store(now)
 	r.invalidations.epoch.Add(1)
 	r.mem.LockEach(func(int) {})
 }
 
-// Ticket is to be taken before a value of the key is loaded.
+// Ticket returns a ticket for key. Call it before loading the value.
 func (r *Region) Ticket(key string) Ticket { return r.invalidations.ticket(r.mem.Hash(key)) }
 
 // used reports whether a ticket has been taken or a generation read.

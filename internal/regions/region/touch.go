@@ -4,7 +4,8 @@ package region
 
 import "lateral/cache"
 
-// forwardTouches returns the hook that sends accesses to the peers that replicate the region, or nil.
+// forwardTouches returns the table hook that reports reads to the peers that replicate the region,
+// or nil if there are no such peers.
 func (r *Region) forwardTouches() func(key string, at int64) {
 	if !r.mode.Replicated() {
 		return nil
@@ -27,8 +28,9 @@ func (r *Region) forwardTouches() func(key string, at int64) {
 	}
 }
 
-// Touched merges a peer's access, and reports whether it is later than the known one. It can
-// prolong an element that is idle here, but affects no removal, local value or absolute lifetime.
+// Touched records that a peer read key at time at, and reports whether that is later than the last
+// known access. It can extend the idle timeout of an element, but does not affect removals, local
+// values or absolute TTLs.
 func (r *Region) Touched(now int64, key string, at int64) bool {
 	later := r.mode.Replicated() && r.mem.RecordAccess(now, key, at)
 	if later {

@@ -13,30 +13,31 @@ import (
 	"lateral/cache"
 )
 
-// maxVersions bounds how many keys' versions a region knows: 5 MiB at most.
+// maxVersions limits how many source versions a region remembers, which bounds their memory to 5
+// MiB.
 const maxVersions = 1 << 17
 
-// sourceVersions are the newest versions of keys that their source is known to have,
-// by removals and by fills. They keep out what comes from a lagging replica of
-// the source, which a ticket cannot: it is read after the invalidation, and is
-// old all the same.
+// sourceVersions remembers, per key, the newest version that the application's data source is known
+// to have, as reported by removals and fills. It rejects values loaded from a lagging replica of
+// the source. A ticket cannot detect those, because they are read after the invalidation and are
+// still outdated.
 //
-// Keys are remembered by 128 bits of hash in two generations. When the young one holds half of
-// maxVersions, or is older than the retention, the old one is forgotten; a key that is asked
-// for moves to the young one.
+// Keys are stored as 128-bit hashes, in two generations. When the young generation holds half of
+// maxVersions or is older than the retention, the old generation is discarded. Recording a version
+// moves its key to the young generation.
 type sourceVersions struct {
 	seed      uint64
 	retention time.Duration
-	used      atomic.Bool // so that a region without versions pays one load
+	used      atomic.Bool // lets expire skip the lock in a region that never uses versions
 
-	mu         sync.Mutex              // guards what follows
+	mu         sync.Mutex              // guards the fields below
 	young, old map[xxh3.Uint128]uint64 // a key in both has the newer version in young
-	youngSince int64                   // ms, of the young
-	forgotten  uint64                  // keys that went because there were too many
+	youngSince int64                   // when the young generation was started (Unix ms)
+	forgotten  uint64                  // number of keys discarded because of maxVersions
 }
 
-// raise notes that the source has had this version of the key. It returns
-// false, and notes nothing, if it is known to have had a newer one.
+// raise records that the source has reached this version of the key. If a newer version is already
+// known, it records nothing and returns false.
 func (v *sourceVersions) raise(now int64, key string, version uint64) bool {
 	v.used.Store(true)
 	h := xxh3.HashString128Seed(key, v.seed)
@@ -56,7 +57,8 @@ func (v *sourceVersions) raise(now int64, key string, version uint64) bool {
 	return true
 }
 
-// rotate begins a new generation if it is time.
+// rotate starts a new generation if the young one is full or older than the retention. v.mu must be
+// held.
 func (v *sourceVersions) rotate(now int64) {
 	full := len(v.young) >= maxVersions/2
 	if v.young != nil && !full && now-v.youngSince <= v.retention.Milliseconds() {
@@ -70,7 +72,7 @@ func (v *sourceVersions) rotate(now int64) {
 	v.youngSince = now
 }
 
-// expire is the pass of housekeeping.
+// expire rotates the generations if that is due. It is called by housekeeping.
 func (v *sourceVersions) expire(now int64) {
 	if !v.used.Load() {
 		return
@@ -80,13 +82,13 @@ func (v *sourceVersions) expire(now int64) {
 	v.rotate(now)
 }
 
-// VersionValue is the value of a Remove command that says which version its
-// source has now. It travels with the removal as any value does.
+// VersionValue encodes the data source's current version of a key as the value of a Remove command.
+// It is sent to peers together with the removal.
 func VersionValue(version uint64) cache.Value {
 	return cache.Value{Bytes: string(binary.BigEndian.AppendUint64(nil, version))}
 }
 
-// versionOf reads it; 0 is none.
+// versionOf decodes a VersionValue. It returns 0 if v is not one.
 func versionOf(v *cache.Value) uint64 {
 	if len(v.Bytes) != 8 {
 		return 0

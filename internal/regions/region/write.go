@@ -11,8 +11,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// beginWrite looks a key up for a zero write. The caller has locked its shard. It fills w in, because a
-// record is too large to be returned cheaply. What it finds has no expired fields.
+// beginWrite looks up a key and fills in w, which must be zero. The shard must be locked. It first
+// logs any deferred change of the key, and it removes expired hash fields. w is an out parameter
+// because a record is too large to return cheaply.
 func (r *Region) beginWrite(w *store.Write, now int64, key string, hash uint64) {
 	r.sendDeferred(key, hash)
 	w.Now, w.LogTime, w.Hash = now, now, hash
@@ -26,8 +27,9 @@ func (r *Region) beginWrite(w *store.Write, now int64, key string, hash uint64) 
 	}
 }
 
-// beginCommand is begin for a put or a removal. In a mirror a foreign change finds the key
-// as its writer did, however late it arrives: expired if the change creates it anew, and otherwise live.
+// beginCommand fills in w for a put or removal. In a region adapter, a foreign change must see the
+// key as its writer saw it, however late the change arrives. Expiry is therefore evaluated at the
+// table's log time, or at the time of the write if the change recreates the key.
 func (r *Region) beginCommand(w *store.Write, now int64, c *cache.Command, hash uint64) {
 	if r.settings.RegionAdapter == nil || !isForeign(c) {
 		r.beginWrite(w, now, c.Key, hash)
@@ -42,7 +44,7 @@ func (r *Region) beginCommand(w *store.Write, now int64, c *cache.Command, hash 
 	w.Now, w.LogTime = now, logTime
 }
 
-// recreates reports whether the writer of a peer's put has kept nothing of an element.
+// recreates reports whether a peer's put creates the key anew instead of building on prev.
 func recreates(c *cache.Command, prev *store.Record) bool {
 	if c.Op == cache.Remove || !c.Replaced.IsZero() {
 		return false
@@ -53,10 +55,10 @@ func recreates(c *cache.Command, prev *store.Record) bool {
 	return prev.Stamp.Before(c.Stamp)
 }
 
-// publish is the first half of a put: it sends rec to the auxiliaries, and accounts for it in the
-// digest. Of a collection peers get the delta, unless that is nil.
+// publish is the first half of a put: it sends rec to the auxiliaries and updates the digest. For a
+// collection, peers receive delta if it is not nil.
 func (r *Region) publish(c *cache.Command, w *store.Write, rec *store.Record, delta *collection.Delta) {
-	var replaced cache.Stamp // as peers know it
+	var replaced cache.Stamp // the version that this put replaces on peers
 	if w.LiveShared() {
 		replaced = w.Prev.Stamp
 	}
@@ -68,7 +70,8 @@ func (r *Region) publish(c *cache.Command, w *store.Write, rec *store.Record, de
 	r.notifyExpired(w)
 }
 
-// commit is the second half: it stores a live record and notifies the watchers.
+// commit is the second half of a put: it journals and stores a live record, invalidates older
+// copies on disk, and notifies the watchers.
 func (r *Region) commit(c *cache.Command, w *store.Write, rec *store.Record) {
 	r.journal.written(w, rec)
 	r.mem.Store(*rec, w.Hash, w.Now)
@@ -76,7 +79,8 @@ func (r *Region) commit(c *cache.Command, w *store.Write, rec *store.Record) {
 	r.notifyWritten(c, rec, w.Hash, w.Live)
 }
 
-// setPeerState records in a new record what peers hold under its key, given what they were sent.
+// setPeerState sets rec.Shared or rec.Hidden to reflect what peers hold under the key, given what
+// they were sent.
 func (r *Region) setPeerState(c *cache.Command, rec, prev *store.Record, sent Sending) {
 	rec.ShortensLife = merge.ShortensLife(rec, prev)
 	switch {
@@ -91,11 +95,12 @@ func (r *Region) setPeerState(c *cache.Command, rec, prev *store.Record, sent Se
 	}
 }
 
-// isForeign reports whether a command comes with its stamp: from a peer, a disk or a remote tier.
-// Any other gets one from this node's clock.
+// isForeign reports whether a command already has a stamp, because it comes from a peer, a disk or
+// a remote tier. Other commands get their stamp from this node's clock.
 func isForeign(c *cache.Command) bool { return !c.Stamp.IsZero() }
 
-// conflicts reports whether a conditional write finds another version than its writer saw.
+// conflicts reports whether a conditional write must fail because the key has changed since the
+// writer read it.
 func (r *Region) conflicts(c *cache.Command, w *store.Write) bool {
 	switch {
 	case c.Seen == nil:
@@ -108,8 +113,8 @@ func (r *Region) conflicts(c *cache.Command, w *store.Write) bool {
 	return w.Prev.Stamp != *c.Seen
 }
 
-// notifyWritten reports a put. The element is taken from memory, which owns its
-// strings: those of the command may be parts of a large frame.
+// notifyWritten reports a put to the watchers. It uses the element from the table, which owns its
+// strings, because the command's strings may be slices of a large network frame.
 func (r *Region) notifyWritten(c *cache.Command, rec *store.Record, hash uint64, found bool) {
 	r.watchers.NotifyKey(rec.Key)
 	if !r.watchers.Want(store.Keys) {
@@ -122,7 +127,8 @@ func (r *Region) notifyWritten(c *cache.Command, rec *store.Record, hash uint64,
 	r.watchers.Send(&cache.Event{Kind: cache.Written, Element: e, Found: found, Origin: c.Origin, Caller: c.Caller})
 }
 
-// notifyExpired reports an expiry that a write or a removal was the first to notice.
+// notifyExpired notifies the watchers if a write or removal found an element that had expired
+// unnoticed.
 func (r *Region) notifyExpired(w *store.Write) {
 	if w.FoundDead() {
 		r.notifyGone(cache.Expired, &w.Prev)
