@@ -235,7 +235,7 @@ func TestSketchHolds(t *testing.T) {
 					if i%2 == 0 {
 						x = -w
 					}
-					k[place(x, t, level)] += w
+					k[cellOfWord(x, t, level)] += w
 				}
 			}
 			a, b, good := k.Decode()

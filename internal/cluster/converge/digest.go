@@ -30,73 +30,75 @@ func (s Sum) String() string { return fmt.Sprintf("%016x%016x", s[0], s[1]) }
 // reader applies many writes at once, with overlapping cache misses and no atomic operations.
 type Digest struct {
 	seed   uint64
-	queues [8]queue // by key, so that writers rarely meet
+	queues [8]writeQueue // by key, so that writers rarely meet
 
 	mu   sync.Mutex // guards the fields below; taken after that of a queue
 	root Sum
-	*parts
+	*digestTables
 }
 
-type parts struct {
+type digestTables struct {
 	buckets [Buckets]Sum
 	cells   [tables << KeptLevel]uint64 // the sketch
 }
 
-// emptyParts is shared until the first write, since most databases of a host stay empty.
-var emptyParts parts
+// emptyTables is shared until the first write, since most databases of a host stay empty.
+var emptyTables digestTables
 
-type queue struct {
+type writeQueue struct {
 	mu     sync.Mutex
 	n      int
-	writes [24]write
+	writes [24]digestWrite
 }
 
-// A write is what a change of one key adds to a digest.
-type write struct {
+// A digestWrite is what a change of one key adds to a digest.
+type digestWrite struct {
 	bucket  int
 	sum     Sum
 	out, in uint64 // words of the sketch, or 0
 }
 
 // New returns the digest of an empty replica. All members of a cluster must use the same seed.
-func New(seed uint64) *Digest { return &Digest{seed: seed, parts: &emptyParts} }
+func New(seed uint64) *Digest { return &Digest{seed: seed, digestTables: &emptyTables} }
 
 // BucketOf returns the bucket of a key.
-func (d *Digest) BucketOf(key string) int { return bucketOf(d.keyed(key)) }
+func (d *Digest) BucketOf(key string) int { return bucketOf(d.hashKey(key)) }
 
-// keyed hashes a key. This is the expensive part, as the key's bytes are rarely in the
+// hashKey hashes a key. This is the expensive part, as the key's bytes are rarely in the
 // processor's cache; it is done once per element.
-func (d *Digest) keyed(key string) xxh3.Uint128 { return xxh3.HashString128Seed(key, d.seed) }
+func (d *Digest) hashKey(key string) xxh3.Uint128 { return xxh3.HashString128Seed(key, d.seed) }
 
 func bucketOf(k xxh3.Uint128) int { return int(k.Lo % Buckets) }
 
 // hash returns the hash of an element, from the hash of its key and its stamp. It must not be
 // linear in either, or two keys that have exchanged their stamps would not be noticed.
-func (d *Digest) hash(key string, s cache.Stamp) xxh3.Uint128 { return stamped(d.keyed(key), s) }
+func (d *Digest) hash(key string, s cache.Stamp) xxh3.Uint128 {
+	return hashWithStamp(d.hashKey(key), s)
+}
 
-func stamped(k xxh3.Uint128, s cache.Stamp) xxh3.Uint128 {
-	hi, lo := bits.Mul64(k.Hi^mix(s.Time, spread[1]), k.Lo^uint64(s.Node)*spread[2])
-	return xxh3.Uint128{Hi: mix(hi^lo, spread[0]), Lo: mix(lo+k.Hi, spread[3])}
+func hashWithStamp(k xxh3.Uint128, s cache.Stamp) xxh3.Uint128 {
+	hi, lo := bits.Mul64(k.Hi^mix(s.Time, mixConstants[1]), k.Lo^uint64(s.Node)*mixConstants[2])
+	return xxh3.Uint128{Hi: mix(hi^lo, mixConstants[0]), Lo: mix(lo+k.Hi, mixConstants[3])}
 }
 
 // Add adds an element to the digest.
 func (d *Digest) Add(key string, s cache.Stamp) {
-	k := d.keyed(key)
-	h := stamped(k, s)
+	k := d.hashKey(key)
+	h := hashWithStamp(k, s)
 	d.enqueue(bucketOf(k), h.Hi, h.Lo, 0, word(h.Hi, 0))
 }
 
 // Remove removes an element that was added before.
 func (d *Digest) Remove(key string, s cache.Stamp) {
-	k := d.keyed(key)
-	h := stamped(k, s)
+	k := d.hashKey(key)
+	h := hashWithStamp(k, s)
 	d.enqueue(bucketOf(k), -h.Hi, -h.Lo, word(h.Hi, 0), 0)
 }
 
 // Replace removes one version of a key and adds another, faster than Remove and Add.
 func (d *Digest) Replace(key string, old, now cache.Stamp) {
-	k := d.keyed(key)
-	h, g := stamped(k, old), stamped(k, now)
+	k := d.hashKey(key)
+	h, g := hashWithStamp(k, old), hashWithStamp(k, now)
 	d.enqueue(bucketOf(k), g.Hi-h.Hi, g.Lo-h.Lo, word(h.Hi, 0), word(g.Hi, 0))
 }
 
@@ -112,19 +114,19 @@ func (d *Digest) enqueue(bucket int, hi, lo, out, in uint64) {
 }
 
 // apply empties a locked queue.
-func (d *Digest) apply(q *queue) {
+func (d *Digest) apply(q *writeQueue) {
 	d.mu.Lock()
-	if d.parts == &emptyParts {
-		d.parts = new(parts)
+	if d.digestTables == &emptyTables {
+		d.digestTables = new(digestTables)
 	}
 	for i := range q.n {
 		w := &q.writes[i]
 		d.root.add(&w.sum)
 		d.buckets[w.bucket].add(&w.sum)
-		out, in := mix(w.out>>checkBits, spread[1]), mix(w.in>>checkBits, spread[1])
+		out, in := mix(w.out>>checkBits, mixConstants[1]), mix(w.in>>checkBits, mixConstants[1])
 		for t := range tables {
-			d.cells[at(out, t, KeptLevel)] -= w.out
-			d.cells[at(in, t, KeptLevel)] += w.in
+			d.cells[cellIndex(out, t, KeptLevel)] -= w.out
+			d.cells[cellIndex(in, t, KeptLevel)] += w.in
 		}
 	}
 	q.n = 0
@@ -133,8 +135,8 @@ func (d *Digest) apply(q *queue) {
 
 func (s *Sum) add(o *Sum) { s[0], s[1] = s[0]+o[0], s[1]+o[1] }
 
-// lock applies all queued writes and takes mu.
-func (d *Digest) lock() {
+// flushAndLock applies all queued writes and takes mu.
+func (d *Digest) flushAndLock() {
 	for i := range d.queues {
 		q := &d.queues[i]
 		if q.mu.Lock(); q.n > 0 {
@@ -147,24 +149,24 @@ func (d *Digest) lock() {
 
 // Reset makes it the digest of an empty replica.
 func (d *Digest) Reset() {
-	d.lock()
+	d.flushAndLock()
 	defer d.mu.Unlock()
 	d.root = Sum{}
-	if d.parts != &emptyParts {
-		*d.parts = parts{}
+	if d.digestTables != &emptyTables {
+		*d.digestTables = digestTables{}
 	}
 }
 
 // Root returns the sum of all buckets.
 func (d *Digest) Root() Sum {
-	d.lock()
+	d.flushAndLock()
 	defer d.mu.Unlock()
 	return d.root
 }
 
 // Sum returns the sum of the buckets of a range.
 func (d *Digest) Sum(g Range) (s Sum) {
-	d.lock()
+	d.flushAndLock()
 	defer d.mu.Unlock()
 	for i := g.From; i < g.To; i++ {
 		s.add(&d.buckets[i])

@@ -410,7 +410,7 @@ func (n *mnode) appendKey(b []byte, ticks []uint64) []byte {
 	b = append(b, '|', byte(f.stable.Load()))
 	for _, id := range slices.Sorted(maps.Keys(f.members)) {
 		m := f.members[id]
-		b = append(b, byte(id), byte(m.Standing), bit(m.linked), byte(m.heard), byte(m.told), rank(ticks, m.gap), bit(m.set == nil))
+		b = append(b, byte(id), byte(m.Standing), bit(m.linked), byte(m.heard), byte(m.reportedFrontier), rank(ticks, m.gap), bit(m.set == nil))
 		for _, x := range slices.Sorted(maps.Keys(m.set)) {
 			b = append(b, byte(x), byte(m.set[x]))
 		}

@@ -49,33 +49,33 @@ type Frontier struct {
 	stable atomic.Uint64
 	direct atomic.Uint64 // see Direct
 
-	mu        sync.Mutex // guards the fields below
-	self      cache.NodeID
-	members   map[cache.NodeID]*member // without self
-	gone      map[cache.NodeID]*departed
-	lapsed    map[cache.NodeID]bool // see Lapse
-	tick      uint64                // orders the rounds of syncs and the events that they must follow
-	version   uint64                // of what Set returns
-	unmet     bool                  // see Await
-	withdrawn bool                  // see Withdraw
-	roll      *roll                 // of some version
+	mu              sync.Mutex // guards the fields below
+	self            cache.NodeID
+	members         map[cache.NodeID]*memberState // without self
+	gone            map[cache.NodeID]*formerMember
+	lapsed          map[cache.NodeID]bool // see Lapse
+	tick            uint64                // orders the rounds of syncs and the events that they must follow
+	version         uint64                // of what Set returns
+	awaitingMembers bool                  // see Await
+	withdrawn       bool                  // see Withdraw
+	cachedSnapshot  *memberSnapshot       // of some version
 }
 
-// A member is a node that counts.
-type member struct {
+// A memberState is a node that counts.
+type memberState struct {
 	Member
-	linked bool
-	heard  uint64
-	told   uint64                    // its last F that counted
-	set    map[cache.NodeID]Standing // its set of members, as last received; nil: none yet
-	covers uint64                    // the version of our set that its set is known to include; 0 is none
-	gap    uint64                    // tick of a gap that no round has closed; 0 is none
-	rounds map[cache.NodeID]uint64   // of a departed one: the rounds that it waits for, see settle
+	linked           bool
+	heard            uint64
+	reportedFrontier uint64                    // its last F that counted
+	set              map[cache.NodeID]Standing // its set of members, as last received; nil: none yet
+	coveredVersion   uint64                    // the version of our set that its set is known to include; 0 is none
+	gap              uint64                    // tick of a gap that no round has closed; 0 is none
+	rounds           map[cache.NodeID]uint64   // of a departed one: the rounds that it waits for, see settle
 }
 
-// departed is a former member. It is listed in Set while any member may count it, and
+// formerMember is a former member. It is listed in Set while any member may count it, and
 // remembered for longer, as it must not come back.
-type departed struct{ listed bool }
+type formerMember struct{ listed bool }
 
 // A Standing is the state of a member in the set of another.
 type Standing uint8
@@ -102,7 +102,7 @@ const MaxMembers = 4096
 
 // NewFrontier returns the frontier of an endpoint that knows no members.
 func NewFrontier(self cache.NodeID) *Frontier {
-	return &Frontier{self: self, members: map[cache.NodeID]*member{}, gone: map[cache.NodeID]*departed{}, lapsed: map[cache.NodeID]bool{}, version: 1}
+	return &Frontier{self: self, members: map[cache.NodeID]*memberState{}, gone: map[cache.NodeID]*formerMember{}, lapsed: map[cache.NodeID]bool{}, version: 1}
 }
 
 // Linked adds a member. It must be called before anything is sent on the link. It returns
@@ -115,7 +115,7 @@ func (f *Frontier) Linked(id cache.NodeID, receives bool) bool {
 		return false
 	}
 	delete(f.lapsed, id)
-	m := f.meet(id)
+	m := f.addMember(id)
 	switch {
 	case m == nil: // S does not advance while there are so many
 		return true
@@ -127,17 +127,17 @@ func (f *Frontier) Linked(id cache.NodeID, receives bool) bool {
 		m.Receives = receives
 		f.version++
 	}
-	f.settle()
+	f.recompute()
 	return true
 }
 
-// meet returns the member with that id, adding it if necessary; nil if there are too many.
-func (f *Frontier) meet(id cache.NodeID) *member {
+// addMember returns the member with that id, adding it if necessary; nil if there are too many.
+func (f *Frontier) addMember(id cache.NodeID) *memberState {
 	m := f.members[id]
 	if m == nil && len(f.members) < MaxMembers-1 {
-		m = &member{Member: Member{ID: id, Receives: true}}
+		m = &memberState{Member: Member{ID: id, Receives: true}}
 		for _, o := range f.members {
-			o.told = 0 // that was computed without the new one
+			o.reportedFrontier = 0 // that was computed without the new one
 		}
 		f.members[id] = m
 		f.version++
@@ -148,18 +148,18 @@ func (f *Frontier) meet(id cache.NodeID) *member {
 // Unlinked records that the link with a member has ended, and that all changes received by it
 // have been applied.
 func (f *Frontier) Unlinked(id cache.NodeID) {
-	f.change(id, func(m *member) { m.linked = false; f.depart(m) })
+	f.updateMember(id, func(m *memberState) { m.linked = false; f.depart(m) })
 }
 
 // Died records that a member's process has certainly ended.
-func (f *Frontier) Died(id cache.NodeID) { f.change(id, f.died) }
+func (f *Frontier) Died(id cache.NodeID) { f.updateMember(id, f.died) }
 
 // Restart resets the frontier to that of a new id which has met no member yet. S stays, and
 // members that have ended remain so.
 func (f *Frontier) Restart(self cache.NodeID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.self, f.members, f.unmet, f.withdrawn = self, map[cache.NodeID]*member{}, false, false
+	f.self, f.members, f.awaitingMembers, f.withdrawn = self, map[cache.NodeID]*memberState{}, false, false
 	f.version++
 }
 
@@ -179,13 +179,13 @@ func (f *Frontier) Vouched(id cache.NodeID) {
 	defer f.mu.Unlock()
 	if id != f.self && f.gone[id] == nil {
 		f.learn(Member{ID: id, Standing: Dead, Receives: true})
-		f.settle()
+		f.recompute()
 	}
 }
 
 // Heard records that everything a member wrote up to t has been applied here.
 func (f *Frontier) Heard(id cache.NodeID, t uint64) {
-	f.change(id, func(m *member) {
+	f.updateMember(id, func(m *memberState) {
 		if m.gap == 0 {
 			m.heard = max(m.heard, t)
 		}
@@ -195,12 +195,12 @@ func (f *Frontier) Heard(id cache.NodeID, t uint64) {
 // Gap records that a change of a member may have been missed. Heard has no effect until a
 // round of syncs with the member is complete.
 func (f *Frontier) Gap(id cache.NodeID) {
-	f.change(id, func(m *member) { f.tick++; m.gap = f.tick })
+	f.updateMember(id, func(m *memberState) { f.tick++; m.gap = f.tick })
 }
 
 // Reckons stores the complete set of members that a member has sent.
 func (f *Frontier) Reckons(id cache.NodeID, set []Member) {
-	f.change(id, func(m *member) { f.takeSet(m, set[:min(len(set), MaxMembers)]) })
+	f.updateMember(id, func(m *memberState) { f.applyMemberSet(m, set[:min(len(set), MaxMembers)]) })
 }
 
 // Told stores a member's F, which was computed over the set that it last sent, and the time up
@@ -208,12 +208,12 @@ func (f *Frontier) Reckons(id cache.NodeID, set []Member) {
 // is so for our members, too: otherwise nodes whose S does not advance, because a member is
 // unreachable, would keep different tombstones for ever.
 func (f *Frontier) Told(id cache.NodeID, frontier, everywhere uint64) {
-	f.change(id, func(m *member) {
+	f.updateMember(id, func(m *memberState) {
 		if !f.covers(m) {
 			return
 		}
-		m.told = max(m.told, frontier)
-		f.reach(everywhere)
+		m.reportedFrontier = max(m.reportedFrontier, frontier)
+		f.advanceStable(everywhere)
 	})
 }
 
@@ -227,7 +227,7 @@ func (f *Frontier) Round() uint64 {
 // Synced records that a round is complete: all that the member had when Round was called is
 // here, and vice versa.
 func (f *Frontier) Synced(id cache.NodeID, round uint64) {
-	f.change(id, func(m *member) {
+	f.updateMember(id, func(m *memberState) {
 		if m.gap <= round {
 			m.gap = 0
 		}
@@ -247,7 +247,7 @@ func (f *Frontier) Wants(id cache.NodeID, round uint64) bool {
 	if m := f.members[id]; m != nil && m.gap > round {
 		return true
 	}
-	for _, d := range f.now().leaving {
+	for _, d := range f.snapshot().leaving {
 		if d.rounds[id] > round {
 			return true
 		}
@@ -260,8 +260,8 @@ func (f *Frontier) Wants(id cache.NodeID, round uint64) bool {
 func (f *Frontier) Await(unmet bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.unmet = unmet; !unmet {
-		f.settle()
+	if f.awaitingMembers = unmet; !unmet {
+		f.recompute()
 	}
 }
 
@@ -269,7 +269,7 @@ func (f *Frontier) Await(unmet bool) {
 func (f *Frontier) Alone() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return len(f.members) == 0 && !f.unmet
+	return len(f.members) == 0 && !f.awaitingMembers
 }
 
 // Counts reports whether a member counts, or did.
@@ -291,7 +291,7 @@ func (f *Frontier) Ended(id cache.NodeID) bool {
 // counts again from its next link: each side of a partition would else have the other drop its data.
 // The caller must then keep out what has been removed meanwhile (Coverage).
 func (f *Frontier) Lapse(id cache.NodeID) {
-	f.change(id, func(m *member) {
+	f.updateMember(id, func(m *memberState) {
 		switch {
 		case m.linked:
 		case m.Standing != Counting:
@@ -304,12 +304,12 @@ func (f *Frontier) Lapse(id cache.NodeID) {
 	})
 }
 
-// change updates a member, if the id is one, and then the derived values.
-func (f *Frontier) change(id cache.NodeID, do func(m *member)) {
+// updateMember updates a member, if the id is one, and then the derived values.
+func (f *Frontier) updateMember(id cache.NodeID, do func(m *memberState)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if m := f.members[id]; m != nil {
 		do(m)
-		f.settle()
+		f.recompute()
 	}
 }

@@ -113,7 +113,7 @@ func (m *model) at(i int) *mnode {
 
 func (f *Frontier) clone() *Frontier {
 	c := &Frontier{self: f.self, tick: f.tick, version: f.version,
-		members: make(map[cache.NodeID]*member, len(f.members)), gone: make(map[cache.NodeID]*departed, len(f.gone))}
+		members: make(map[cache.NodeID]*memberState, len(f.members)), gone: make(map[cache.NodeID]*formerMember, len(f.gone))}
 	c.stable.Store(f.stable.Load())
 	for id, m := range f.members {
 		n := *m // its set is replaced, never changed

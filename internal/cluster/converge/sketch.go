@@ -43,22 +43,22 @@ func CellsOf(level int) int { return tables << level }
 // level returns the level of a sketch, by its length.
 func (k Sketch) level() int { return bits.Len(uint(len(k)/tables)) - 1 }
 
-// spread are odd numbers; their products with a hash are mixed.
-var spread = [4]uint64{0x9e3779b97f4a7c15, 0xc2b2ae3d27d4eb4f, 0x165667b19e3779f9, 0xd6e8feb86659fd93}
+// mixConstants are odd numbers; their products with a hash are mixed.
+var mixConstants = [4]uint64{0x9e3779b97f4a7c15, 0xc2b2ae3d27d4eb4f, 0x165667b19e3779f9, 0xd6e8feb86659fd93}
 
 // word returns what an element adds to its cells. With a salt, words that were equal by chance
 // differ.
 func word(hash, salt uint64) uint64 {
 	if salt != 0 {
-		hi, lo := bits.Mul64(hash^salt, spread[0])
+		hi, lo := bits.Mul64(hash^salt, mixConstants[0])
 		hash = hi ^ lo
 	}
 	x := hash >> checkBits
-	return x<<checkBits | check(x)
+	return x<<checkBits | checkBitsOf(x)
 }
 
-// check must not be linear: otherwise the check of a sum would be the sum of checks.
-func check(x uint64) uint64 { return mix(x, spread[3]) >> (64 - checkBits) }
+// checkBitsOf must not be linear: otherwise the check of a sum would be the sum of checks.
+func checkBitsOf(x uint64) uint64 { return mix(x, mixConstants[3]) >> (64 - checkBits) }
 
 func mix(x, by uint64) uint64 {
 	x *= by
@@ -67,16 +67,18 @@ func mix(x, by uint64) uint64 {
 	return x ^ x>>32
 }
 
-// place returns the cell of a word in one of the tables, each of which uses 21 different bits.
-func place(w uint64, table, level int) int { return at(mix(w>>checkBits, spread[1]), table, level) }
+// cellOfWord returns the cell of a word in one of the tables, each of which uses 21 different bits.
+func cellOfWord(w uint64, table, level int) int {
+	return cellIndex(mix(w>>checkBits, mixConstants[1]), table, level)
+}
 
-func at(mixed uint64, table, level int) int {
+func cellIndex(mixed uint64, table, level int) int {
 	return table<<level + int(mixed<<(21*table)>>(64-level))
 }
 
 func (k Sketch) add(w uint64, level int) {
-	for m, t := mix(w>>checkBits, spread[1]), 0; t < tables; t++ {
-		k[at(m, t, level)] += w
+	for m, t := mix(w>>checkBits, mixConstants[1]), 0; t < tables; t++ {
+		k[cellIndex(m, t, level)] += w
 	}
 }
 
@@ -112,7 +114,7 @@ func (k Sketch) Decode() (first, second []uint64, ok bool) {
 			second = append(second, w)
 		}
 		for t := range tables {
-			at := place(w, t, level)
+			at := cellOfWord(w, t, level)
 			k[at] -= w * uint64(sign)
 			todo = append(todo, at)
 		}
@@ -130,7 +132,7 @@ func (k Sketch) Decode() (first, second []uint64, ok bool) {
 func (k Sketch) single(i, level int) (w uint64, sign int64) {
 	for _, sign := range [...]int64{1, -1} {
 		w := k[i] * uint64(sign)
-		if w != 0 && w&(1<<checkBits-1) == check(w>>checkBits) && place(w, i>>level, level) == i {
+		if w != 0 && w&(1<<checkBits-1) == checkBitsOf(w>>checkBits) && cellOfWord(w, i>>level, level) == i {
 			return w, sign
 		}
 	}
@@ -140,7 +142,7 @@ func (k Sketch) single(i, level int) (w uint64, sign int64) {
 // Sketch returns the digest's sketch for a level of at most KeptLevel.
 func (d *Digest) Sketch(level int) Sketch {
 	k := make(Sketch, CellsOf(level))
-	d.lock()
+	d.flushAndLock()
 	defer d.mu.Unlock()
 	for i := range d.cells {
 		k[i>>(KeptLevel-level)] += d.cells[i]
@@ -191,14 +193,14 @@ func Find(d *Digest, r Replica, g Range, salt uint64, words []uint64, offer func
 	for _, w := range words {
 		some[w%few/64] |= 1 << (w % 64)
 	}
-	var copies keyCopies
+	var copies keyArena
 	r.Each(func(e cache.Element) bool {
 		w := word(d.hash(e.Key, e.Version()).Hi, salt)
 		if some[w%few/64]&(1<<(w%64)) == 0 {
 			return true
 		}
 		if _, ok := slices.BinarySearch(words, w); ok && (g == All || g.Has(d.BucketOf(e.Key))) && offer(&e) {
-			out = append(out, Entry{copies.of(e.Key), e.Stamp})
+			out = append(out, Entry{copies.clone(e.Key), e.Stamp})
 		}
 		return true
 	})
@@ -207,23 +209,23 @@ func Find(d *Digest, r Replica, g Range, salt uint64, words []uint64, offer func
 
 // Keys returns the keys of a range, in one pass over the replica.
 func Keys(d *Digest, r Replica, g Range) (out []string) {
-	var copies keyCopies
+	var copies keyArena
 	r.Each(func(e cache.Element) bool {
 		if g == All || g.Has(d.BucketOf(e.Key)) {
-			out = append(out, copies.of(e.Key))
+			out = append(out, copies.clone(e.Key))
 		}
 		return true
 	})
 	return out
 }
 
-// keyCopies copies the keys that a sync has still to send. A replica keeps a key and its value in one
+// keyArena copies the keys that a sync has still to send. A replica keeps a key and its value in one
 // allocation, so the key itself would keep the value in memory after its eviction.
-type keyCopies struct{ block strings.Builder }
+type keyArena struct{ block strings.Builder }
 
 const keyBlockSize = 64 << 10
 
-func (c *keyCopies) of(key string) string {
+func (c *keyArena) clone(key string) string {
 	if size := c.block.Cap(); len(key) > size-c.block.Len() {
 		c.block.Reset()
 		c.block.Grow(max(len(key), min(4*size, keyBlockSize), 256))

@@ -32,26 +32,26 @@ func (f *Frontier) F() (frontier, version uint64) {
 func (f *Frontier) Set() (set []Member, frontier, everywhere, version uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	set = f.now().set
+	set = f.snapshot().set
 	return set, f.minHeard(), f.everywhere(), f.version
 }
 
-// A roll has the members in the forms that each heartbeat of each link needs. It is only
+// A memberSnapshot has the members in the forms that each heartbeat of each link needs. It is only
 // rebuilt for a new version, which is rare.
-type roll struct {
+type memberSnapshot struct {
 	version uint64
-	all     []*member
-	leaving []*member // whose process has ended
-	listed  int       // number of listed former members
-	set     []Member  // what Set returns
+	all     []*memberState
+	leaving []*memberState // whose process has ended
+	listed  int            // number of listed former members
+	set     []Member       // what Set returns
 }
 
-// now returns the roll of the current version.
-func (f *Frontier) now() *roll {
-	if f.roll != nil && f.roll.version == f.version {
-		return f.roll
+// snapshot returns the roll of the current version.
+func (f *Frontier) snapshot() *memberSnapshot {
+	if f.cachedSnapshot != nil && f.cachedSnapshot.version == f.version {
+		return f.cachedSnapshot
 	}
-	r := &roll{version: f.version, all: make([]*member, 0, len(f.members)), set: make([]Member, 0, len(f.members)+1)}
+	r := &memberSnapshot{version: f.version, all: make([]*memberState, 0, len(f.members)), set: make([]Member, 0, len(f.members)+1)}
 	r.set = append(r.set, Member{ID: f.self, Receives: true})
 	for _, m := range f.members {
 		r.all = append(r.all, m)
@@ -67,7 +67,7 @@ func (f *Frontier) now() *roll {
 		}
 	}
 	slices.SortFunc(r.set, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
-	f.roll = r
+	f.cachedSnapshot = r
 	return r
 }
 
@@ -80,8 +80,8 @@ func (f *Frontier) Holding() (id cache.NodeID, at uint64) {
 		if t := m.heard; t < at {
 			id, at = m.ID, t
 		}
-		if m.waitedFor() && m.told < at {
-			id, at = m.ID, m.told
+		if m.waitedFor() && m.reportedFrontier < at {
+			id, at = m.ID, m.reportedFrontier
 		}
 	}
 	return id, at
@@ -93,18 +93,18 @@ func (f *Frontier) Progress(id cache.NodeID) (heard, told uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if m := f.members[id]; m != nil {
-		return m.heard, m.told
+		return m.heard, m.reportedFrontier
 	}
 	return 0, 0
 }
 
 // waitedFor reports whether a member's F counts for S: a process that has ended holds nothing.
-func (m *member) waitedFor() bool { return m.Receives && m.Standing == Counting }
+func (m *memberState) waitedFor() bool { return m.Receives && m.Standing == Counting }
 
 // minHeard returns F.
 func (f *Frontier) minHeard() uint64 {
 	least := uint64(math.MaxUint64)
-	for _, m := range f.now().all {
+	for _, m := range f.snapshot().all {
 		least = min(least, m.heard)
 	}
 	if len(f.members) == 0 {
@@ -113,36 +113,36 @@ func (f *Frontier) minHeard() uint64 {
 	return least
 }
 
-// settle updates what follows from a change: the members that have gone, and S.
-func (f *Frontier) settle() {
-	for _, m := range f.now().leaving {
+// recompute updates what follows from a change: the members that have gone, and S.
+func (f *Frontier) recompute() {
+	for _, m := range f.snapshot().leaving {
 		if m.Standing == Departed && f.handedOver(m) {
 			f.release(m)
 		}
 	}
-	if f.now().listed > 0 {
+	if f.snapshot().listed > 0 {
 		f.unlist()
 	}
 	s := f.everywhere()
 	f.direct.Store(max(s, f.direct.Load()))
-	f.reach(s)
+	f.advanceStable(s)
 }
 
 // everywhere returns S for the current members. Unlike S itself it decreases when a new one
 // joins.
 func (f *Frontier) everywhere() uint64 {
 	s := f.minHeard()
-	for _, m := range f.now().all {
+	for _, m := range f.snapshot().all {
 		if m.waitedFor() {
-			s = min(s, m.told)
+			s = min(s, m.reportedFrontier)
 		}
 	}
 	return s
 }
 
-// reach advances S.
-func (f *Frontier) reach(s uint64) {
-	if f.unmet || f.withdrawn || len(f.members) >= MaxMembers-1 {
+// advanceStable advances S.
+func (f *Frontier) advanceStable(s uint64) {
+	if f.awaitingMembers || f.withdrawn || len(f.members) >= MaxMembers-1 {
 		return
 	}
 	f.stable.Store(max(s, f.stable.Load()))
@@ -151,7 +151,7 @@ func (f *Frontier) reach(s uint64) {
 // handedOver reports whether this node has all that any other has of a departed member. For
 // that it requests a round of syncs with each other member, beginning after nothing more could
 // arrive at either end.
-func (f *Frontier) handedOver(d *member) bool {
+func (f *Frontier) handedOver(d *memberState) bool {
 	all := true
 	for id, m := range f.members {
 		if m.Standing != Counting { // its process has ended too, and has its own rounds
@@ -169,7 +169,7 @@ func (f *Frontier) handedOver(d *member) bool {
 	return all
 }
 
-func (f *Frontier) died(m *member) {
+func (f *Frontier) died(m *memberState) {
 	if m.Standing == Counting {
 		m.Standing = Dead
 		f.version++
@@ -178,14 +178,14 @@ func (f *Frontier) died(m *member) {
 }
 
 // depart records that nothing more of a dead member can arrive.
-func (f *Frontier) depart(m *member) {
+func (f *Frontier) depart(m *memberState) {
 	if m.Standing == Dead && !m.linked {
 		m.Standing, m.rounds = Departed, map[cache.NodeID]uint64{}
 		f.version++
 	}
 }
 
-func (f *Frontier) release(m *member) {
+func (f *Frontier) release(m *memberState) {
 	delete(f.members, m.ID)
 	f.remember(m.ID)
 	f.version++
@@ -201,12 +201,12 @@ func (f *Frontier) remember(id cache.NodeID) {
 			delete(f.gone, old)
 		}
 	}
-	f.gone[id] = &departed{listed: true}
+	f.gone[id] = &formerMember{listed: true}
 }
 
-// takeSet updates this node's members from the set that a member has sent.
-func (f *Frontier) takeSet(m *member, set []Member) {
-	m.set, m.covers = make(map[cache.NodeID]Standing, len(set)), 0
+// applyMemberSet updates this node's members from the set that a member has sent.
+func (f *Frontier) applyMemberSet(m *memberState, set []Member) {
+	m.set, m.coveredVersion = make(map[cache.NodeID]Standing, len(set)), 0
 	for _, s := range set {
 		m.set[s.ID] = s.Standing
 		d := f.gone[s.ID]
@@ -229,7 +229,7 @@ func (f *Frontier) takeSet(m *member, set []Member) {
 func (f *Frontier) learn(s Member) {
 	known := f.members[s.ID] != nil
 	delete(f.lapsed, s.ID)
-	m := f.meet(s.ID)
+	m := f.addMember(s.ID)
 	if m == nil {
 		return
 	}
@@ -260,8 +260,8 @@ func (f *Frontier) unlist() {
 }
 
 // covers reports whether a member's set includes all members of this node.
-func (f *Frontier) covers(m *member) bool {
-	if m.covers == f.version {
+func (f *Frontier) covers(m *memberState) bool {
+	if m.coveredVersion == f.version {
 		return true
 	}
 	for id := range f.members {
@@ -271,7 +271,7 @@ func (f *Frontier) covers(m *member) bool {
 	}
 	_, ok := m.set[f.self]
 	if ok {
-		m.covers = f.version
+		m.coveredVersion = f.version
 	}
 	return ok
 }

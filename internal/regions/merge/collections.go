@@ -58,7 +58,7 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 	if l.removalNeedsSync(&current, &incoming, next.Cleared()) || l.removalNeedsSync(&incoming, &current, next.Cleared()) {
 		l.resyncDue.Store(true)
 	}
-	if text, ok := survivor(&current, &incoming, next); ok {
+	if text, ok := survivingString(&current, &incoming, next); ok {
 		c.Op = cache.Put
 		c.Value = text.Value
 		c.Attr = text.Attr
@@ -196,16 +196,16 @@ func (l *Layer) joinCollections(now int64, current, incoming *cache.Element) (re
 	case next == nil: // the current one is
 		rec.Attr = l.attrs.ForCollection(incoming, false)
 		next = collection.Empty(kind).Cut(current.Written())
-	case endedBefore(current, delta.Born()):
+	case expiredBefore(current, delta.Born()):
 		rec.Attr = l.attrs.ForCollection(incoming, false)
 		next = collection.Empty(kind).Cut(next.Cleared())
-	case endedBefore(incoming, next.Born()):
+	case expiredBefore(incoming, next.Born()):
 		rec.Attr = l.attrs.ForCollection(current, false)
 		return rec, next, nil
 	case current.State != cache.Live && current.Stamp.Before(delta.Born()): // its lifetime ended with its last member
 		rec.Attr, merged = l.attrs.ForCollection(incoming, false), delta
 	default:
-		rec.Attr, merged = l.laterLife(*current, *incoming), delta
+		rec.Attr, merged = l.laterTTL(*current, *incoming), delta
 	}
 	if !store.IsCollection(&current.Value) {
 		merged = nil
@@ -225,14 +225,14 @@ func winningKind(current, incoming *cache.Element) collection.Kind {
 	return collection.KindOf(&incoming.Value)
 }
 
-// endedBefore reports whether an element had expired when a collection was created under its
+// expiredBefore reports whether an element had expired when a collection was created under its
 // key. That holds by the writer's clock, whatever the time is here.
-func endedBefore(e *cache.Element, born cache.Stamp) bool {
+func expiredBefore(e *cache.Element, born cache.Stamp) bool {
 	return e.State == cache.Live && e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, born.UnixMilli())
 }
 
-// laterLife returns the attributes of the version with the lifetime that was set last.
-func (l *Layer) laterLife(current, incoming cache.Element) *cache.Attributes {
+// laterTTL returns the attributes of the version with the lifetime that was set last.
+func (l *Layer) laterTTL(current, incoming cache.Element) *cache.Attributes {
 	current.Attr = l.attrs.ForCollection(&current, false)
 	incoming.Attr = l.attrs.ForCollection(&incoming, false)
 	if incoming.LaterLife(&current) {
@@ -241,9 +241,9 @@ func (l *Layer) laterLife(current, incoming cache.Element) *cache.Attributes {
 	return current.Attr
 }
 
-// survivor returns the string among two versions if nothing is left of the collection that it
+// survivingString returns the string among two versions if nothing is left of the collection that it
 // replaced. It gets a stamp that beats the collection's everywhere.
-func survivor(current, incoming *cache.Element, merged *collection.Collection) (text cache.Element, ok bool) {
+func survivingString(current, incoming *cache.Element, merged *collection.Collection) (text cache.Element, ok bool) {
 	text, other := *current, incoming
 	if store.IsCollection(&current.Value) {
 		text, other = *incoming, current

@@ -78,10 +78,10 @@ func (l *Layer) Count(now int64) {
 	if !l.onDemand {
 		return
 	}
-	l.counting.Lock()
-	defer l.counting.Unlock()
-	wasIdle := l.wanted == 0
-	l.wanted = now
+	l.countMu.Lock()
+	defer l.countMu.Unlock()
+	wasIdle := l.lastCountAt == 0
+	l.lastCountAt = now
 	if !wasIdle {
 		return
 	}
@@ -94,21 +94,21 @@ func (l *Layer) Count(now int64) {
 	})
 }
 
-// countedFor is how long after a call of Count the digest is kept, in ms. It outlasts a verification.
-const countedFor = 30_000
+// digestKeepMillis is how long after a call of Count the digest is kept, in ms. It outlasts a verification.
+const digestKeepMillis = 30_000
 
 // Rest makes the layer idle if the digest has not been wanted for a while. l may be nil.
 func (l *Layer) Rest(now int64) {
 	if l == nil || !l.onDemand {
 		return
 	}
-	l.counting.Lock()
-	defer l.counting.Unlock()
-	if l.wanted == 0 || now-l.wanted < countedFor {
+	l.countMu.Lock()
+	defer l.countMu.Unlock()
+	if l.lastCountAt == 0 || now-l.lastCountAt < digestKeepMillis {
 		return
 	}
 	l.table.LockEach(func(shard int) { l.uncounted[shard], l.sums[shard] = true, 0 })
-	l.wanted = 0
+	l.lastCountAt = 0
 	l.idle.Store(true)
 	l.resetToRanges()
 }

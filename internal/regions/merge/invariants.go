@@ -23,10 +23,10 @@ func (l *Layer) checkNewer(c *cache.Command, w *store.Write) {
 // trackDigest repeats a change of the digest in the sum of the key's shard. A zero stamp is no version.
 func (l *Layer) trackDigest(key string, old, next cache.Stamp) {
 	hash := l.table.Hash(key)
-	l.sums[l.table.ShardOf(hash)] += term(hash, next) - term(hash, old)
+	l.sums[l.table.ShardOf(hash)] += digestTerm(hash, next) - digestTerm(hash, old)
 }
 
-func term(hash uint64, s cache.Stamp) uint64 {
+func digestTerm(hash uint64, s cache.Stamp) uint64 {
 	return (hash | 1) * (s.Time*0x9e3779b97f4a7c15 + uint64(s.Node))
 }
 
@@ -35,7 +35,7 @@ func (l *Layer) checkDigest() {
 	l.table.EachShard(func(shard int, records iter.Seq[store.Record]) {
 		var sum uint64
 		for rec := range records {
-			sum += term(l.table.Hash(rec.Key), rec.SharedVersion())
+			sum += digestTerm(l.table.Hash(rec.Key), rec.SharedVersion())
 		}
 		invariant.Check(sum == l.sums[shard] || l.uncounted[shard], "the digest of region %s differs from its elements", l.region)
 	})

@@ -53,11 +53,11 @@ type Layer struct {
 	sums   [store.MaxShards]uint64 // of what the digest counts for each shard; only in a checking build
 
 	// Only a layer with Config.OnDemand changes these.
-	uncounted [store.MaxShards]bool // the digest leaves the shard out; guarded by its lock
-	idle      atomic.Bool           // it leaves all out
-	counting  sync.Mutex            // guards wanted, and is held to change the two above
-	wanted    int64                 // when Count was last called, in ms; 0 while the layer is idle
-	onDemand  bool
+	uncounted   [store.MaxShards]bool // the digest leaves the shard out; guarded by its lock
+	idle        atomic.Bool           // it leaves all out
+	countMu     sync.Mutex            // guards wanted, and is held to change the two above
+	lastCountAt int64                 // when Count was last called, in ms; 0 while the layer is idle
+	onDemand    bool
 
 	ranges  rangeTombstones
 	expired expiredVersions

@@ -27,13 +27,13 @@ func (l *Layer) mergeTTL(c *cache.Command, w *store.Write, d *Decision) (done bo
 	prev := &w.Prev
 	incoming := cache.Element{Key: c.Key, Attr: c.Attr, Stamp: c.Stamp}
 	if prev.Stamp.Before(c.Stamp) {
-		if !restarts(c.Attr, prev.Attr) && w.Live {
+		if !restartsDefaultTTL(c.Attr, prev.Attr) && w.Live {
 			c.Attr = incoming.JoinLife(&prev.Element)
 		}
 		return false
 	}
 	olderValue := c.Stamp.Before(prev.Stamp)
-	if olderValue && restarts(prev.Attr, c.Attr) {
+	if olderValue && restartsDefaultTTL(prev.Attr, c.Attr) {
 		return false
 	}
 	wins := incoming.LaterLife(&prev.Element)
@@ -76,8 +76,8 @@ func (l *Layer) mergesTTLs(c *cache.Command, w *store.Write) bool {
 	return prev.Shared && prev.Hidden == nil && !store.IsCollection(&prev.Value)
 }
 
-// restarts reports whether a write has started the same lifetime again that an older one came
+// restartsDefaultTTL reports whether a write has started the same lifetime again that an older one came
 // with, the region's. The older one then has none to give.
-func restarts(newer, older *cache.Attributes) bool {
+func restartsDefaultTTL(newer, older *cache.Attributes) bool {
 	return newer.LifeFrom == cache.OwnLife && older.LifeFrom == 0 && store.SameTTL(newer, older)
 }

@@ -41,7 +41,7 @@ const maxRangeTombstones = 1 << 16
 func (t *rangeTombstones) add(op cache.Op, name string, s cache.Stamp, d Digest) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	old := t.at(op, name)
+	old := t.stampOf(op, name)
 	if s.Compare(old) <= 0 || s.Compare(t.all) <= 0 {
 		return false
 	}
@@ -57,8 +57,8 @@ func (t *rangeTombstones) add(op cache.Op, name string, s cache.Stamp, d Digest)
 	return true
 }
 
-// at, set, prune, recount, coversKey and coversTags need mu.
-func (t *rangeTombstones) at(op cache.Op, name string) cache.Stamp {
+// stampOf, set, prune, recount, coversKey and coversTags need mu.
+func (t *rangeTombstones) stampOf(op cache.Op, name string) cache.Stamp {
 	switch op {
 	case cache.RemoveGroup:
 		return t.groups[name]
@@ -208,7 +208,7 @@ func (t *rangeTombstones) elementsLocked() []cache.Element {
 func (t *rangeTombstones) get(op cache.Op, name string) (s cache.Stamp, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	s = t.at(op, name)
+	s = t.stampOf(op, name)
 	return s, !s.IsZero()
 }
 

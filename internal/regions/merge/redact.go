@@ -14,9 +14,9 @@ import (
 // identifies the application's code, and nothing that would log anyone in.
 
 const (
-	maxPrefix   = 48 // bytes
-	maxShownKey = 96 // bytes
-	shownOfID   = 4  // characters
+	maxPrefix    = 48 // bytes
+	maxShownKey  = 96 // bytes
+	shownIDChars = 4  // characters
 )
 
 func inWord(c rune) bool { return unicode.IsLetter(c) || unicode.IsDigit(c) }
@@ -77,14 +77,14 @@ func prefixOf(key string) string {
 			}
 		}
 	}
-	return strings.ToValidUTF8(firstRunes(head, shownOfID), "?")
+	return strings.ToValidUTF8(firstRunes(head, shownIDChars), "?")
 }
 
 // Redacted returns a key up to the first characters of its first id. The result is a copy.
 func Redacted(key string) string {
 	text := cache.KeyText(key)
 	id := firstID(text)
-	end := min(id+len(firstRunes(text[id:], shownOfID)), maxShownKey)
+	end := min(id+len(firstRunes(text[id:], shownIDChars)), maxShownKey)
 	shown := strings.Clone(strings.ToValidUTF8(text[:end], "?"))
 	if end < len(text) {
 		shown += "…"

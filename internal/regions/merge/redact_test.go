@@ -32,12 +32,12 @@ func FuzzRedaction(f *testing.F) {
 	f.Add(strings.Repeat("ä.", 100), ":a")
 	f.Fuzz(func(t *testing.T, before, after string) {
 		const id = "k3j5h2l0a9s8d7f6"
-		if strings.Contains(before+after, id[:shownOfID+1]) {
+		if strings.Contains(before+after, id[:shownIDChars+1]) {
 			t.Skip()
 		}
 		key := before + id + after
 		for _, text := range []string{prefixOf(key), Redacted(key)} {
-			if strings.Contains(text, id[:shownOfID+1]) || !utf8.ValidString(text) || len(text) > maxShownKey+len("…") {
+			if strings.Contains(text, id[:shownIDChars+1]) || !utf8.ValidString(text) || len(text) > maxShownKey+len("…") {
 				t.Errorf("%q gives %q", key, text)
 			}
 		}

@@ -22,17 +22,17 @@ type Refusals struct {
 }
 
 type refusal struct {
-	hash uint64
-	at   int64
-	s    cache.Stamp
-	why  string
+	hash   uint64
+	at     int64
+	stamp  cache.Stamp
+	reason string
 }
 
-// lastYear (ms) ends what has a date of four digits.
-const lastYear = 253_402_300_799_999
+// maxDateMillis (ms) ends what has a date of four digits.
+const maxDateMillis = 253_402_300_799_999
 
 func (f *Refusals) note(now int64, hash uint64, s cache.Stamp, why string) {
-	if s.UnixMilli() > lastYear {
+	if s.UnixMilli() > maxDateMillis {
 		s = cache.Stamp{}
 	}
 	f.mu.Lock()
@@ -46,8 +46,8 @@ func (f *Refusals) Last(hash uint64) *cache.Refused {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for i := range len(f.ring) {
-		if x := f.ring[(f.next+2*len(f.ring)-1-i)%len(f.ring)]; x.hash == hash && x.why != "" {
-			return &cache.Refused{Stamp: x.s, At: time.UnixMilli(x.at).UTC(), Why: x.why}
+		if x := f.ring[(f.next+2*len(f.ring)-1-i)%len(f.ring)]; x.hash == hash && x.reason != "" {
+			return &cache.Refused{Stamp: x.stamp, At: time.UnixMilli(x.at).UTC(), Why: x.reason}
 		}
 	}
 	return nil
@@ -55,25 +55,25 @@ func (f *Refusals) Last(hash uint64) *cache.Refused {
 
 // Why a peer's change is not taken.
 const (
-	whySkewed         = "its clock is further ahead than MaxAhead: following it would make its writes win for as long"
-	whyOlder          = "a newer version is stored here"
-	whyRangeTombstone = "a newer removal of many means it"
-	whyResurrects     = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
+	reasonSkewed         = "its clock is further ahead than MaxAhead: following it would make its writes win for as long"
+	reasonOlder          = "a newer version is stored here"
+	reasonRangeTombstone = "a newer removal of many means it"
+	reasonResurrects     = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
 )
 
 // Add counts a peer's change that was not taken, and notes why. has is the version that the key has, and
 // followed the result of Observe.
 func (f *Refusals) Add(c *cache.Command, w *store.Write, has cache.Stamp, followed bool) {
 	f.stale.Add(1)
-	why := whyRangeTombstone
+	why := reasonRangeTombstone
 	switch {
 	case !followed:
 		f.skewed.Add(1)
-		why = whySkewed
+		why = reasonSkewed
 	case c.Stamp == has:
 		return // it came twice
 	case c.Stamp.Compare(has) < 0:
-		why = whyOlder
+		why = reasonOlder
 	}
 	f.note(w.Now, w.Hash, c.Stamp, why)
 }
@@ -85,7 +85,7 @@ func (f *Refusals) Counts() (stale, skewed uint64) { return f.stale.Load(), f.sk
 func (l *Layer) refuse(c *cache.Command, w *store.Write, has cache.Stamp, followed bool) {
 	if followed && has.IsZero() && c.Stamp.Time <= l.evictedRemoval.Load() {
 		l.refusals.stale.Add(1)
-		l.refusals.note(w.Now, w.Hash, c.Stamp, whyResurrects)
+		l.refusals.note(w.Now, w.Hash, c.Stamp, reasonResurrects)
 		return
 	}
 	l.refusals.Add(c, w, has, followed)

@@ -74,7 +74,7 @@ func (l *Layer) SweepRange(op cache.Op, name string, stamp cache.Stamp) (removed
 		}
 	}
 	l.table.Sweep(func(rec *store.Record) store.Verdict {
-		v := judgeByRange(rec, op, name, stamp)
+		v := rangeVerdict(rec, op, name, stamp)
 		if v != store.Keep && rec.State == cache.Live {
 			removed++
 		}
@@ -91,11 +91,11 @@ func (l *Layer) SweepRange(op cache.Op, name string, stamp cache.Stamp) (removed
 	return removed, newer
 }
 
-// judgeByRange returns what a range tombstone makes of an element; see rangeTombstones.
-func judgeByRange(rec *store.Record, op cache.Op, name string, stamp cache.Stamp) store.Verdict {
+// rangeVerdict returns what a range tombstone makes of an element; see rangeTombstones.
+func rangeVerdict(rec *store.Record, op cache.Op, name string, stamp cache.Stamp) store.Verdict {
 	switch {
 	case op == cache.RemoveTag:
-		return judgeByTag(rec, name, stamp)
+		return tagVerdict(rec, name, stamp)
 	case stamp.Before(rec.OrderStamp()), !store.InRange(op, name, rec.Key, nil):
 		return store.Keep
 	case op == cache.RemoveAll:
@@ -108,9 +108,9 @@ func judgeByRange(rec *store.Record, op cache.Op, name string, stamp cache.Stamp
 	return store.Tombstone
 }
 
-// judgeByTag is judgeByRange for a tag. Unlike a key, a tag belongs to one version: the replicated
+// tagVerdict is rangeVerdict for a tag. Unlike a key, a tag belongs to one version: the replicated
 // one may have it, or the local value that hides that, or both.
-func judgeByTag(rec *store.Record, tag string, stamp cache.Stamp) store.Verdict {
+func tagVerdict(rec *store.Record, tag string, stamp cache.Stamp) store.Verdict {
 	covered := func(a *cache.Attributes, s cache.Stamp, state cache.State) bool {
 		return state != cache.Tombstone && s.Compare(stamp) <= 0 && a.Tagged(tag)
 	}

@@ -15,7 +15,7 @@ func (l *Layer) MayBeOutdated(rec *store.Record) bool {
 		return false // nothing newer has left memory early: the usual case
 	}
 	// A successor that was evicted is on the disk, which keeps the larger stamp.
-	return rec.Stamp.Time < l.expired.of(l.table.Hash(rec.Key))
+	return rec.Stamp.Time < l.expired.get(l.table.Hash(rec.Key))
 }
 
 // maxExpiredVersions is the size of each generation of expiredVersions.
@@ -38,8 +38,8 @@ func (v *expiredVersions) add(hash, time uint64) {
 	v.young[hash] = max(v.young[hash], time)
 }
 
-// of returns the time of a key's version, or 0.
-func (v *expiredVersions) of(hash uint64) uint64 {
+// get returns the time of a key's version, or 0.
+func (v *expiredVersions) get(hash uint64) uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return max(v.young[hash], v.old[hash])

@@ -110,7 +110,7 @@ func (l *Layer) BeginPass(now int64) Pass {
 
 // DropHidden takes the version that a record hides out of it, if that may go.
 func (p *Pass) DropHidden(rec *store.Record) {
-	if hidden := rec.Hidden; hidden != nil && past(hidden.State, hidden.Attr, hidden.Stamp, p.now, p.horizon) {
+	if hidden := rec.Hidden; hidden != nil && isPurgeable(hidden.State, hidden.Attr, hidden.Stamp, p.now, p.horizon) {
 		p.layer.RemoveFromDigest(rec)
 		rec.Hidden = nil
 	}
@@ -118,7 +118,7 @@ func (p *Pass) DropHidden(rec *store.Record) {
 
 // JudgeTombstone returns the verdict on a record without a value, and keeps the digest in step.
 func (p *Pass) JudgeTombstone(rec *store.Record) store.Verdict {
-	if !past(rec.State, rec.Attr, rec.Stamp, p.now, p.horizon) {
+	if !isPurgeable(rec.State, rec.Attr, rec.Stamp, p.now, p.horizon) {
 		return store.Keep
 	}
 	if rec.State == cache.Tombstone {
@@ -143,10 +143,10 @@ func (p *Pass) End() {
 	}
 }
 
-// past reports whether the trace of an element may go: a tombstone once it is
+// isPurgeable reports whether the trace of an element may go: a tombstone once it is
 // older than the retention, or every node has it; what was only forgotten here once its peers'
 // copies are over their lifetime, since before that they would bring it back.
-func past(state cache.State, a *cache.Attributes, s cache.Stamp, now, horizon int64) bool {
+func isPurgeable(state cache.State, a *cache.Attributes, s cache.Stamp, now, horizon int64) bool {
 	if state == cache.Forgotten {
 		return a.Expired(s.UnixMilli(), now, now)
 	}

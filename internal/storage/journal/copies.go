@@ -63,11 +63,11 @@ type Copies struct {
 
 // A Pass is an export of several datasets. It has the destinations of the copies since its beginning.
 type Pass struct {
-	of     *Copies
-	copied map[location]bool
+	copies *Copies
+	copied map[datasetKey]bool
 }
 
-type location struct {
+type datasetKey struct {
 	dataset *Dataset
 	key     string
 }
@@ -104,7 +104,7 @@ func (d *Dataset) NoteCopy(key string) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for _, p := range cs.passes {
-		p.copied[location{d, strings.Clone(key)}] = true
+		p.copied[datasetKey{d, strings.Clone(key)}] = true
 	}
 }
 
@@ -112,16 +112,16 @@ func (d *Dataset) NoteCopy(key string) {
 func (cs *Copies) Begin() *Pass {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	p := &Pass{cs, map[location]bool{}}
+	p := &Pass{cs, map[datasetKey]bool{}}
 	cs.passes = append(cs.passes, p)
 	return p
 }
 
 // Close returns what the destinations hold, by dataset. A second call returns nothing.
 func (p *Pass) Close() (copied []Source) {
-	p.of.mu.Lock()
-	defer p.of.mu.Unlock()
-	p.of.passes = slices.DeleteFunc(p.of.passes, func(other *Pass) bool { return other == p })
+	p.copies.mu.Lock()
+	defer p.copies.mu.Unlock()
+	p.copies.passes = slices.DeleteFunc(p.copies.passes, func(other *Pass) bool { return other == p })
 	for at := range p.copied {
 		rec, found := at.dataset.Table.Lookup(at.key)
 		if found && rec.State == cache.Live && rec.Shared == at.dataset.Shared {

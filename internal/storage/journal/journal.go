@@ -51,9 +51,9 @@ type Dataset struct {
 	Copies  *Copies
 	History History
 
-	joining  sync.Mutex
+	joinMu   sync.Mutex
 	joiner   changelog.Joiner
-	remnants sync.Map // the version by key of the collections of which damaged files have lost a part
+	salvaged sync.Map // the version by key of the collections of which damaged files have lost a part
 }
 
 // History is what the owner of a Dataset knows beyond its table, for the sake of tiers and of peers that merge.

@@ -45,8 +45,8 @@ func (d *Dataset) Prepare(p *Put) (complete bool, err error) {
 	if size, first := changelog.FirstPart(p.Hash); first && !changelog.IsGathered(&e.Value) {
 		d.Table.Budget().Prepare(size)
 	}
-	d.joining.Lock()
-	defer d.joining.Unlock()
+	d.joinMu.Lock()
+	defer d.joinMu.Unlock()
 	p.whole, err = d.joiner.Add(e, p.Hash)
 	if p.whole == "" {
 		return false, err
@@ -57,8 +57,8 @@ func (d *Dataset) Prepare(p *Put) (complete bool, err error) {
 
 // DropParts frees the parts of a put whose writer has stopped before the last.
 func (d *Dataset) DropParts() {
-	d.joining.Lock()
-	defer d.joining.Unlock()
+	d.joinMu.Lock()
+	defer d.joinMu.Unlock()
 	d.joiner = changelog.Joiner{}
 }
 
@@ -187,10 +187,10 @@ func Decoded(e *cache.Element) (cache.Value, error) {
 	return members.Value(), err
 }
 
-// An operator is Collection.Replay or Collection.Salvage.
-type operator func(*collection.Collection, string) error
+// An replayFunc is Collection.Replay or Collection.Salvage.
+type replayFunc func(*collection.Collection, string) error
 
-func (p *Put) replayed(base *cache.Element, operate operator) (v cache.Value, err error) {
+func (p *Put) replayed(base *cache.Element, operate replayFunc) (v cache.Value, err error) {
 	kind := collection.KindOfOperations(p.Element.Value.Bytes)
 	members := collection.Empty(kind)
 	if collection.KindOf(&base.Value) == kind {
@@ -203,7 +203,7 @@ func (p *Put) replayed(base *cache.Element, operate operator) (v cache.Value, er
 	return members.Value(), replay(members, p, operate)
 }
 
-func replay(members *collection.Collection, p *Put, operate operator) error {
+func replay(members *collection.Collection, p *Put, operate replayFunc) error {
 	members.Restamp(p.Element.Stamp)
 	err := operate(members, p.Element.Value.Bytes)
 	if err == nil && members.Len() == 0 { // its writer would have logged a removal

@@ -77,7 +77,7 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 func (d *Dataset) EndRestore() {
 	d.Table.SetRestoring(false)
 	d.DropParts()
-	d.remnants.Clear()
+	d.salvaged.Clear()
 }
 
 func (d *Dataset) restoreResult(at *store.Cursor, kind byte, e *cache.Element, now int64, from Origin) error {
@@ -167,17 +167,17 @@ func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin
 // salvage is Repeat for damaged files. It keeps a collection with whatever is left of it.
 func (d *Dataset) salvage(at *store.Cursor, p *Put, now int64, lacks bool, held cache.Stamp) error {
 	e := &p.Element
-	version, _ := d.remnants.Load(e.Key)
+	version, _ := d.salvaged.Load(e.Key)
 	if !lacks && version != p.Replaced {
 		return d.Repeat(at, p, now)
 	}
 	if e.Value.Form != changelog.FormOperations || (lacks && held == e.Stamp) {
 		if !lacks {
-			d.remnants.Store(strings.Clone(e.Key), e.Stamp)
+			d.salvaged.Store(strings.Clone(e.Key), e.Stamp)
 		}
 		return d.Repeat(at, p, now)
 	}
-	d.remnants.Store(strings.Clone(e.Key), e.Stamp)
+	d.salvaged.Store(strings.Clone(e.Key), e.Stamp)
 	var rec store.Record
 	if !at.Absent() {
 		rec = at.Entry.Record()
