@@ -16,9 +16,9 @@ type Absence struct {
 	Ended time.Time
 }
 
-// doubtful is for how long after an absence regions are held against what peers have
+// absenceCheckWindow is for how long after an absence regions are held against what peers have
 // forgotten: by then this node counts with all, and has been compared with some.
-const doubtful = 30 * time.Second
+const absenceCheckWindow = 30 * time.Second
 
 // dropForgotten drops what may have been removed while this node was not counted, if a
 // peer does not remember all removals of that time any more. What was written by others,
@@ -30,10 +30,10 @@ func (m *Region) dropForgotten(forgot uint64) {
 		return
 	}
 	remembered := forgot+cache.StampAt(clock.MaxDifference.Milliseconds(), 0).Time <= was.Heard
-	if remembered && time.Since(was.Ended) < doubtful {
+	if remembered && time.Since(was.Ended) < absenceCheckWindow {
 		return
 	}
-	if !m.Absence.CompareAndSwap(was, nil) || time.Since(was.Ended) >= doubtful {
+	if !m.Absence.CompareAndSwap(was, nil) || time.Since(was.Ended) >= absenceCheckWindow {
 		return
 	}
 	own := m.Process.Clock.Node
@@ -61,10 +61,10 @@ func (m *Region) Linking(f mesh.Forgotten, meeting mesh.LinkHistory, released bo
 	for _, d := range m.Disks {
 		d.SetAlone(false)
 		if d.c.Restore != "ALWAYS" && m.Digest != nil && meeting == mesh.FirstLink {
-			m.doubt(d, f.Removed)
+			m.dropRestoredIfStale(d, f.Removed)
 		}
 	}
 	if meeting == mesh.Reconnected { // a first link is with a peer that has only what it was given, or restored
-		m.doubtMore(f.Unseen)
+		m.wipeDisksIfStale(f.Unseen)
 	}
 }

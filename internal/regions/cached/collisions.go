@@ -18,10 +18,10 @@ const (
 
 // A collisionLog is what a region has logged since a time.
 type collisionLog struct {
-	since  time.Time
-	logged map[cache.Collision]bool // by Kind and Prefix
-	passed time.Time                // of the last pass
-	total  uint64                   // of the region then
+	since    time.Time
+	logged   map[cache.Collision]bool // by Kind and Prefix
+	lastPass time.Time                // of the last pass
+	total    uint64                   // of the region then
 }
 
 // ModeAt returns the file and line of the region's Mode, or "".
@@ -45,8 +45,8 @@ func (m *Region) collisionRemedy() string {
 func (m *Region) LogCollisions(now time.Time) {
 	l := &m.collisionLog
 	recent, total := m.Region.Collisions()
-	previous := l.passed
-	l.passed = now.Truncate(time.Millisecond)
+	previous := l.lastPass
+	l.lastPass = now.Truncate(time.Millisecond)
 	if total == l.total {
 		return
 	}

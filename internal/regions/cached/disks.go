@@ -27,10 +27,10 @@ type Disk struct {
 	c                  *ccf.Disk
 	swap               bool // DiskUsagePattern=SWAP: at the end it is given what memory holds
 	restored, unproven atomic.Uint64
-	life               atomic.Pointer[disk.PreviousRun] // of what was restored; nil: nothing was, or it was dropped
+	restoredRun        atomic.Pointer[disk.PreviousRun] // of what was restored; nil: nothing was, or it was dropped
 
-	refilling        atomic.Bool
-	refilled, missed atomic.Uint64 // what Anew said before all of memory was noted last
+	repopulating                         atomic.Bool
+	repopulatedResets, repopulatedLosses atomic.Uint64 // what Anew said before all of memory was noted last
 }
 
 // OpenDisk opens a disk of a region that is about to be made.
@@ -38,14 +38,14 @@ func (m *Region) OpenDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.M
 	n, c := m.Process, a.Disk
 	return &Disk{name: a.Name, c: c, swap: swap,
 		Disk: disk.Open(disk.Config{Dir: filepath.Join(c.Path, local.FileName(n.Service), local.FileName(s.Name)), Region: s.Name,
-			Trust: trust(c, mode), ByStamp: mode.Replicated(), Retention: s.TierRetention(),
+			Trust: trustLevel(c, mode), ByStamp: mode.Replicated(), Retention: s.TierRetention(),
 			MaxElements: c.MaxElements, MaxBytes: c.MaxBytes, MaxQueued: c.MaxPurgatorySize,
 			CompactAtRemovals: c.OptimizeAtRemoveCount, CompactOnClose: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
 			Protection: protection, Lost: lost, Now: n.Wall, Log: n.Log.With("auxiliary", a.Name)})}
 }
 
-// trust says when a region's disk is believed at the start (disk.Trust).
-func trust(c *ccf.Disk, mode coherence.Mode) disk.Trust {
+// trustLevel says when a region's disk is believed at the start (disk.Trust).
+func trustLevel(c *ccf.Disk, mode coherence.Mode) disk.Trust {
 	switch {
 	case mode.Invalidated() || c.Restore == "NEVER":
 		return disk.TrustNone
@@ -74,10 +74,10 @@ func (m *Region) Restore() error {
 		m.Process.Clock.Observe(m.Process.Now(), cache.Stamp{Time: life.Latest}) // not all of it may be in memory
 		m.Region.Merge().Forget(life.Forgot)
 		if life.Latest != 0 {
-			d.life.Store(&life)
+			d.restoredRun.Store(&life)
 		}
-		if m.Digest != nil && d.c.Restore != "ALWAYS" && (m.accompanied() || m.Process.Linkings.Load() != links) {
-			m.doubt(d, math.MaxUint64>>1) // no peer has reported what it has forgotten of this region
+		if m.Digest != nil && d.c.Restore != "ALWAYS" && (m.hasPeers() || m.Process.Linkings.Load() != links) {
+			m.dropRestoredIfStale(d, math.MaxUint64>>1) // no peer has reported what it has forgotten of this region
 		}
 		if !m.Process.Disks.Run(func() { d.Run(m.Process.Disks.Life) }) {
 			d.Close()
@@ -94,7 +94,7 @@ func (m *Region) TellAlone() {
 		return
 	}
 	before := m.Process.Linkings.Load()
-	alone := !m.accompanied()
+	alone := !m.hasPeers()
 	for _, d := range m.Disks {
 		d.SetAlone(alone)
 		if alone && m.Process.Linkings.Load() != before { // a link is coming up: linking may have said so before
@@ -103,14 +103,14 @@ func (m *Region) TellAlone() {
 	}
 }
 
-// accompanied reports whether another node may hold the region.
-func (m *Region) accompanied() bool {
-	return slices.ContainsFunc(m.Endpoints, (*Peers).accompanied)
+// hasPeers reports whether another node may hold the region.
+func (m *Region) hasPeers() bool {
+	return slices.ContainsFunc(m.Endpoints, (*Peers).hasPeers)
 }
 
-// accompanied reports whether there is another node, in either protocol: linked, or lost not
+// hasPeers reports whether there is another node, in either protocol: linked, or lost not
 // long ago without an orderly shutdown.
-func (e *Peers) accompanied() bool {
+func (e *Peers) hasPeers() bool {
 	if !e.Net.Mesh.MemberList().AllPeersLeft() {
 		return true
 	}
@@ -121,14 +121,14 @@ func (e *Peers) accompanied() bool {
 	return len(links) > 0
 }
 
-// doubt drops what was restored from a disk if a peer has forgotten removals
+// dropRestoredIfStale drops what was restored from a disk if a peer has forgotten removals
 // that are newer.
-func (m *Region) doubt(d *Disk, forgot uint64) {
-	life := d.life.Load()
+func (m *Region) dropRestoredIfStale(d *Disk, forgot uint64) {
+	life := d.restoredRun.Load()
 	if life == nil || forgot == 0 || forgot+cache.StampAt(clock.MaxDifference.Milliseconds(), 0).Time <= life.Until {
 		return
 	}
-	d.life.Store(nil)
+	d.restoredRun.Store(nil)
 	d.unproven.Add(1)
 	d.Wipe()
 	if m.FromFiles { // memory has nothing of that disk
@@ -141,9 +141,9 @@ func (m *Region) doubt(d *Disk, forgot uint64) {
 		"region", m.Region.Name(), "auxiliary", d.name, "dropped", m.Region.DropOlder(max(life.Until, life.Latest)))
 }
 
-// doubtMore drops what disks have beyond memory if a peer had versions, which are not in its
+// wipeDisksIfStale drops what disks have beyond memory if a peer had versions, which are not in its
 // memory any more, that this node has not had. What is in memory a sync compares.
-func (m *Region) doubtMore(unseen uint64) {
+func (m *Region) wipeDisksIfStale(unseen uint64) {
 	if len(m.Disks) == 0 || !m.Region.Doubts(unseen) {
 		return
 	}
@@ -204,7 +204,7 @@ func spoolAll(regions []*Region) {
 	var all sync.WaitGroup
 	for _, m := range regions {
 		for _, d := range m.Disks {
-			if trust(d.c, m.Region.Mode()) != disk.TrustNone {
+			if trustLevel(d.c, m.Region.Mode()) != disk.TrustNone {
 				all.Go(func() { m.spool(d) })
 			}
 		}
@@ -236,9 +236,9 @@ func (m *Region) spool(d *Disk) {
 	defer cancel()
 	d.Repair(ctx)
 	before, all := d.Status(), false
-	if d.swap || m.Region.Doubted() || m.Leftover.Load() || d.lacks() {
+	if d.swap || m.Region.Doubted() || m.Leftover.Load() || d.mayLackElements() {
 		if d.Flush(ctx) == nil {
-			handed, ok := m.handOn(ctx, d, d.PrepareFinalFlush(), disk.FinalFlushBytes)
+			handed, ok := m.copyMemoryToDisks(ctx, d, d.PrepareFinalFlush(), disk.FinalFlushBytes)
 			all = ok && handed == m.Region.Status().Elements
 		}
 	}
@@ -246,16 +246,16 @@ func (m *Region) spool(d *Disk) {
 	if err != nil {
 		m.Process.Log.Warn("not everything that was in memory is on disk", "region", m.Region.Name(), "auxiliary", d.name, "error", err)
 	}
-	alone := !m.accompanied()
+	alone := !m.hasPeers()
 	d.SetAlone(alone)
 	if st := d.Status(); all && err == nil && st.Lost == before.Lost && st.Evicted == before.Evicted && (alone || d.c.Restore == "ALWAYS") {
 		m.Kept.Store(true)
 	}
 }
 
-// handOn notes all that memory holds on the region's disks, and waits for one of them after
+// copyMemoryToDisks notes all that memory holds on the region's disks, and waits for one of them after
 // so many elements or bytes. It returns how many elements it noted, and whether it came to the end.
-func (m *Region) handOn(ctx context.Context, d *Disk, room int, bytes int64) (handed int, ok bool) {
+func (m *Region) copyMemoryToDisks(ctx context.Context, d *Disk, room int, bytes int64) (handed int, ok bool) {
 	n, size := 0, int64(0)
 	ok = true
 	handed = m.Region.Keep(func(weight int) bool {
@@ -270,11 +270,11 @@ func (m *Region) handOn(ctx context.Context, d *Disk, room int, bytes int64) (ha
 	return handed, ok
 }
 
-// lacks reports whether the disk may lack what memory holds although it is told of every put: it
+// mayLackElements reports whether the disk may lack what memory holds although it is told of every put: it
 // began anew, or had no room for values that were to wait.
-func (d *Disk) lacks() bool {
+func (d *Disk) mayLackElements() bool {
 	times, lost := d.RestartsAndLosses()
-	return times != d.refilled.Load() || lost != d.missed.Load()
+	return times != d.repopulatedResets.Load() || lost != d.repopulatedLosses.Load()
 }
 
 // Refill gives disks that began anew while the node runs what memory holds, if they are to have
@@ -282,17 +282,17 @@ func (d *Disk) lacks() bool {
 func (m *Region) Refill() {
 	for _, d := range m.Disks {
 		times, lost := d.RestartsAndLosses()
-		if d.swap || times == d.refilled.Load() || m.Region.Doubted() || !d.refilling.CompareAndSwap(false, true) {
+		if d.swap || times == d.repopulatedResets.Load() || m.Region.Doubted() || !d.repopulating.CompareAndSwap(false, true) {
 			continue
 		}
 		if !m.Process.Disks.Run(func() {
-			defer d.refilling.Store(false)
-			if _, ok := m.handOn(m.Process.Life, d, max(d.c.MaxPurgatorySize/4, 1), disk.FinalFlushBytes/4); ok && d.Flush(m.Process.Life) == nil {
-				d.refilled.Store(times)
-				d.missed.Store(lost)
+			defer d.repopulating.Store(false)
+			if _, ok := m.copyMemoryToDisks(m.Process.Life, d, max(d.c.MaxPurgatorySize/4, 1), disk.FinalFlushBytes/4); ok && d.Flush(m.Process.Life) == nil {
+				d.repopulatedResets.Store(times)
+				d.repopulatedLosses.Store(lost)
 			}
 		}) {
-			d.refilling.Store(false)
+			d.repopulating.Store(false)
 		}
 	}
 }

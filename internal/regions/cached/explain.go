@@ -18,7 +18,7 @@ import (
 func (m *Region) Known(now int64, key string) cache.Known {
 	k := m.Region.Known(now, key)
 	if m.Outage != nil {
-		k.Outage = m.Outage.when
+		k.Outage = m.Outage.policy
 		k.Bypassed = m.bypass()
 	}
 	if s := m.Strict; s != nil {

@@ -18,8 +18,8 @@ import (
 type Flights struct {
 	Failed func(value any, stack []byte) error // see Config.LoaderFailed
 
-	mu sync.Mutex // guards what follows, and flight.waiting; taken before an element's lock
-	of map[flightKey]*flight
+	mu    sync.Mutex // guards what follows, and flight.waiting; taken before an element's lock
+	byKey map[flightKey]*flight
 }
 
 type flightKey struct {
@@ -27,7 +27,7 @@ type flightKey struct {
 	t    region.Ticket
 	load bool // from the source; else from the auxiliaries only
 
-	alone uint64 // a number of its own, where no other caller may join; else 0
+	unique uint64 // a number of its own, where no other caller may join; else 0
 }
 
 // A flight is one miss. Its result is written before done is closed.
@@ -42,17 +42,17 @@ type flight struct {
 	panicked bool // then err says so
 }
 
-type work func(ctx context.Context) (cache.Element, bool, error)
+type loadFunc func(ctx context.Context) (cache.Element, bool, error)
 
 // join waits for the flight of k, starting it with do if there is none, unless peek finds by
 // then what a flight before has left. The work goes on for as long as a caller waits for it;
 // closed ends all waiting.
-func (f *Flights) join(ctx context.Context, closed <-chan struct{}, k flightKey, peek func() (cache.Element, bool), do work) (cache.Element, bool, error) {
+func (f *Flights) join(ctx context.Context, closed <-chan struct{}, k flightKey, peek func() (cache.Element, bool), do loadFunc) (cache.Element, bool, error) {
 	if err := ctx.Err(); err != nil {
 		return cache.Element{}, false, err
 	}
 	f.mu.Lock()
-	l := f.of[k]
+	l := f.byKey[k]
 	owner := l == nil
 	if owner {
 		if e, ok := peek(); ok {
@@ -70,27 +70,27 @@ func (f *Flights) join(ctx context.Context, closed <-chan struct{}, k flightKey,
 		}
 		return l.e, l.found, l.err
 	case <-ctx.Done():
-		f.leave(k, l)
+		f.stopWaiting(k, l)
 		return cache.Element{}, false, ctx.Err()
 	case <-closed:
-		f.leave(k, l)
+		f.stopWaiting(k, l)
 		return cache.Element{}, false, cache.ErrClosed
 	}
 }
 
-func (f *Flights) startLocked(ctx context.Context, k flightKey, do work) *flight {
+func (f *Flights) startLocked(ctx context.Context, k flightKey, do loadFunc) *flight {
 	ctx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	l := &flight{done: make(chan struct{}), stop: stop}
-	if f.of == nil {
-		f.of = map[flightKey]*flight{}
+	if f.byKey == nil {
+		f.byKey = map[flightKey]*flight{}
 	}
-	f.of[k] = l
+	f.byKey[k] = l
 	go f.run(ctx, k, l, do)
 	return l
 }
 
 // run does the work, whatever becomes of it.
-func (f *Flights) run(ctx context.Context, k flightKey, l *flight, do work) {
+func (f *Flights) run(ctx context.Context, k flightKey, l *flight, do loadFunc) {
 	returned := false
 	defer func() {
 		if !returned {
@@ -107,9 +107,9 @@ func (f *Flights) run(ctx context.Context, k flightKey, l *flight, do work) {
 	returned = true
 }
 
-// leave is called when a caller stops waiting. The work is cancelled when the last one does,
+// stopWaiting is called when a caller stops waiting. The work is cancelled when the last one does,
 // and the next caller starts it again.
-func (f *Flights) leave(k flightKey, l *flight) {
+func (f *Flights) stopWaiting(k flightKey, l *flight) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l.waiting--
@@ -120,7 +120,7 @@ func (f *Flights) leave(k flightKey, l *flight) {
 }
 
 func (f *Flights) forgetLocked(k flightKey, l *flight) {
-	if f.of[k] == l {
-		delete(f.of, k)
+	if f.byKey[k] == l {
+		delete(f.byKey, k)
 	}
 }

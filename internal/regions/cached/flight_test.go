@@ -31,7 +31,7 @@ func TestFlightThatHasJustEnded(t *testing.T) {
 			t.Errorf("%+v, %v, %v", e, ok, err)
 		}
 	}
-	if len(f.of) != 0 {
-		t.Errorf("%d flights are left", len(f.of))
+	if len(f.byKey) != 0 {
+		t.Errorf("%d flights are left", len(f.byKey))
 	}
 }

@@ -54,7 +54,7 @@ func (m *Region) exportSpooled(to journal.Output, keys []string) (rest []string,
 }
 
 type memorySnapshot struct {
-	engine *Region
+	region *Region
 	memory *store.Snapshot
 	spool  *snapshots.Spool
 	disks  []*disk.Snapshot
@@ -65,7 +65,7 @@ type memorySnapshot struct {
 
 func (m *Region) NewSnapshot() *memorySnapshot {
 	to := snapshots.NewSpool(m.Process.StateDir, m.Process.Limiter.Limit.Load(), m.Process.Limiter.Budget)
-	return &memorySnapshot{engine: m, memory: m.Region.NewSnapshot(to), spool: to}
+	return &memorySnapshot{region: m, memory: m.Region.NewSnapshot(to), spool: to}
 }
 
 // Take has the disks at the same moment as memory: an element that moved in between could be in neither.
@@ -74,7 +74,7 @@ func (i *memorySnapshot) Take() {
 		i.failure = i.Check()
 	}
 	i.memory.Take(func() {
-		for _, d := range i.engine.Disks {
+		for _, d := range i.region.Disks {
 			i.disks = append(i.disks, d.Snapshot())
 		}
 	})

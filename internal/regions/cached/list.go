@@ -28,23 +28,23 @@ const scanUnit = time.Minute
 
 // A place has 42 bits of a time in ms since 1970, until 2109, and of its scan's begin the minute, modulo 8.
 const (
-	placeZeros = 19
-	beganBits  = 3
+	cursorZeroBits = 19
+	beganBits      = 3
 )
 
-func placeOf(at, began int64) uint64 {
-	return (uint64(max(at, 1))<<beganBits | uint64(began)&(1<<beganBits-1)) << placeZeros
+func encodeCursor(at, began int64) uint64 {
+	return (uint64(max(at, 1))<<beganBits | uint64(began)&(1<<beganBits-1)) << cursorZeroBits
 }
 
-// readPlace returns the time, and up to when at least its scan had not begun.
-func readPlace(from uint64, now int64) (at, began int64) {
+// decodeCursor returns the time, and up to when at least its scan had not begun.
+func decodeCursor(from uint64, now int64) (at, began int64) {
 	minute := now / scanUnit.Milliseconds()
 	if from == 0 {
 		return 0, minute
 	}
-	began = int64(from >> placeZeros & (1<<beganBits - 1))
+	began = int64(from >> cursorZeroBits & (1<<beganBits - 1))
 	began = minute - (minute-began)&(1<<beganBits-1) // the last minute of that number; of a scan that takes longer than 8 a later one, which only makes its last piece larger
-	return int64(from >> (placeZeros + beganBits)), began
+	return int64(from >> (cursorZeroBits + beganBits)), began
 }
 
 // ScanAll is Scan of memory and disks.
@@ -52,7 +52,7 @@ func (m *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uin
 	if len(m.Disks) == 0 {
 		return m.Region.Table().Scan(now, from, n)
 	}
-	at, began := readPlace(from, now)
+	at, began := decodeCursor(from, now)
 	if at > (began+1)*scanUnit.Milliseconds() {
 		n = math.MaxInt // what is left was written since the scan began: to go on in pieces might never end
 	}
@@ -84,7 +84,7 @@ func (m *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uin
 	if end == math.MaxInt64 {
 		return keys, 0
 	}
-	return keys, placeOf(end, began)
+	return keys, encodeCursor(end, began)
 }
 
 func compareDated(a, b disk.KeyTime) int {
@@ -106,12 +106,12 @@ func (m *Region) List(now int64, c *cache.Command) (cache.Reply, error) {
 	if err != nil {
 		return cache.Reply{}, err
 	}
-	l := lister{values: c.Op == cache.GetMatching, rep: rep, have: map[string]bool{}}
-	l.know(&rep)
+	l := lister{values: c.Op == cache.GetMatching, rep: rep, seen: map[string]bool{}}
+	l.markSeen(&rep)
 	found := func(e *cache.Element) bool {
-		return !matches(e.Key) || l.have[e.Key] || !m.Region.Beside(e) || l.add(e)
+		return !matches(e.Key) || l.seen[e.Key] || !m.Region.Beside(e) || l.add(e)
 	}
-	keys := literal(c.Pattern)
+	keys := literalKeys(c.Pattern)
 	for _, d := range m.Disks {
 		for _, key := range keys {
 			if e, state := d.Look(key); state == cache.KnownLive {
@@ -127,9 +127,9 @@ func (m *Region) List(now int64, c *cache.Command) (cache.Reply, error) {
 	return l.rep, errors.Join(err, l.err)
 }
 
-// literal returns the keys that a pattern means if it is one text only: a whole
+// literalKeys returns the keys that a pattern means if it is one text only: a whole
 // file need not be read for them.
-func literal(pattern string) (keys []string) {
+func literalKeys(pattern string) (keys []string) {
 	if re, err := regexp.Compile(pattern); err == nil && pattern != "" {
 		if text, whole := re.LiteralPrefix(); whole && !strings.ContainsRune(text, utf8.RuneError) {
 			return cache.KeysOfText(text)
@@ -155,22 +155,22 @@ func prefixes(pattern string) []string {
 type lister struct {
 	values bool
 	rep    cache.Reply
-	have   map[string]bool
+	seen   map[string]bool
 	bytes  int
 	err    error
 }
 
-func (l *lister) know(rep *cache.Reply) {
+func (l *lister) markSeen(rep *cache.Reply) {
 	for _, k := range rep.Keys {
-		l.have[k] = true
+		l.seen[k] = true
 	}
 	for i := range rep.Elements {
-		l.have[rep.Elements[i].Key] = true
+		l.seen[rep.Elements[i].Key] = true
 	}
 }
 
 func (l *lister) add(e *cache.Element) bool {
-	l.have[e.Key] = true
+	l.seen[e.Key] = true
 	if !l.values {
 		l.rep.Keys = append(l.rep.Keys, e.Key)
 		return true
@@ -187,12 +187,12 @@ func (l *lister) add(e *cache.Element) bool {
 // addAll adds what memory has by now, and sorts.
 func (l *lister) addAll(rep *cache.Reply) {
 	for _, k := range rep.Keys {
-		if !l.have[k] {
+		if !l.seen[k] {
 			l.rep.Keys = append(l.rep.Keys, k)
 		}
 	}
 	for i := range rep.Elements {
-		if !l.have[rep.Elements[i].Key] {
+		if !l.seen[rep.Elements[i].Key] {
 			l.rep.Elements = append(l.rep.Elements, rep.Elements[i])
 		}
 	}

@@ -11,9 +11,9 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// A doubt tells whether removals may be missing: *mesh.OutageTracker those of peers,
+// A outageSource tells whether removals may be missing: *mesh.OutageTracker those of peers,
 // *remote.Server those of a remote tier.
-type doubt interface {
+type outageSource interface {
 	Since() (since time.Time, ok bool)
 	Losses() uint64
 }
@@ -23,11 +23,11 @@ type doubt interface {
 // StaleMax). Replicated regions have none, nor have local ones without a remote tier, nor those that
 // apply nothing of what peers send.
 type outage struct {
-	when     string // serve, bypass, drop
-	staleMax time.Duration
-	most     int64           // ms that what memory serves may be old, whatever breaks
-	doubts   []doubt         // of the region's endpoints and remote tiers
-	seen     []atomic.Uint64 // drop: losses that the region was emptied for
+	policy         string // serve, bypass, drop
+	staleMax       time.Duration
+	maxStaleMillis int64           // ms that what memory serves may be old, whatever breaks
+	sources        []outageSource  // of the region's endpoints and remote tiers
+	seen           []atomic.Uint64 // drop: losses that the region was emptied for
 
 	Bypassed atomic.Uint64
 }
@@ -38,29 +38,29 @@ func OutageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints 
 	if mode.Replicated() {
 		return nil
 	}
-	o := &outage{when: c.WhenLinkDown, staleMax: c.StaleMax}
+	o := &outage{policy: c.WhenLinkDown, staleMax: c.StaleMax}
 	silent := time.Duration(0)
 	for _, e := range endpoints {
 		if e.Net.Config.Receive {
-			o.doubts = append(o.doubts, e.Net.Outages)
+			o.sources = append(o.sources, e.Net.Outages)
 			silent = max(silent, e.Net.Config.LinkTimeout)
 		}
 	}
 	for _, name := range c.Auxiliaries {
 		if t := servers[name]; t != nil {
-			o.doubts = append(o.doubts, t)
+			o.sources = append(o.sources, t)
 			silent = max(silent, t.Config.LinkTimeout)
 		}
 	}
-	if mode == coherence.Local && len(o.doubts) == 0 {
+	if mode == coherence.Local && len(o.sources) == 0 {
 		return nil
 	}
-	if o.when == "bypass" {
+	if o.policy == "bypass" {
 		o.staleMax = 0
 	}
-	o.seen = make([]atomic.Uint64, len(o.doubts))
+	o.seen = make([]atomic.Uint64, len(o.sources))
 	s.Quiet = o.staleMax + silent
-	o.most = s.Quiet.Milliseconds()
+	o.maxStaleMillis = s.Quiet.Milliseconds()
 	return o
 }
 
@@ -68,10 +68,10 @@ func OutageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints 
 // before it is read, and within a second if it is not read.
 func (m *Region) DropLost() {
 	o := m.Outage
-	if o == nil || o.when != "drop" {
+	if o == nil || o.policy != "drop" {
 		return
 	}
-	for i, d := range o.doubts {
+	for i, d := range o.sources {
 		if n := d.Losses(); o.seen[i].Load() != n && o.seen[i].Swap(n) != n {
 			m.Gap()
 		}
@@ -85,7 +85,7 @@ func (m *Region) Stale() (most, now time.Duration) {
 		return 0, 0
 	}
 	most = m.Region.Settings().Quiet
-	for _, d := range m.Outage.doubts {
+	for _, d := range m.Outage.sources {
 		if since, ok := d.Since(); ok {
 			return most, most - m.Outage.staleMax + min(time.Since(since), m.Outage.staleMax)
 		}

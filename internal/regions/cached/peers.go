@@ -40,11 +40,11 @@ type Peers struct {
 func (e *Peers) Auxiliary(session bool) cache.Auxiliary {
 	switch {
 	case e.Net.Config.ListenOnly:
-		return unconnected{}
+		return noopAuxiliary{}
 	case session:
-		return newest{e.peers()}
+		return sessionPeers{e.peers()}
 	case e.Java != nil:
-		return withJava{e.peers(), e.Java.Links}
+		return meshAndJavaPeers{e.peers(), e.Java.Links}
 	}
 	return e.peers()
 }
@@ -61,37 +61,37 @@ func (p meshPeers) Reserve(bytes int)      { p.mesh.Reserve(bytes) }
 
 func (e *Peers) peers() meshPeers { return meshPeers{e.Fetcher, e.Net.Mesh} }
 
-// unconnected is the auxiliary of an observed region, which neither sends nor asks.
-type unconnected struct{}
+// noopAuxiliary is the auxiliary of an observed region, which neither sends nor asks.
+type noopAuxiliary struct{}
 
 // Note does nothing.
-func (unconnected) Note(cache.Change) {}
+func (noopAuxiliary) Note(cache.Change) {}
 
 // Fetch finds nothing.
-func (unconnected) Fetch(context.Context, string, string) (cache.Element, bool, error) {
+func (noopAuxiliary) Fetch(context.Context, string, string) (cache.Element, bool, error) {
 	return cache.Element{}, false, nil
 }
 
-// newest is the mesh for regions of sessions: it waits for the answers of all peers
+// sessionPeers is the mesh for regions of sessions: it waits for the answers of all peers
 // and takes the newest, in which a removal counts. Java nodes have no versions to
 // compare, and are not asked.
-type newest struct{ meshPeers }
+type sessionPeers struct{ meshPeers }
 
 // Fetch returns the newest version that any linked peer has, unless that is a
 // removal. A peer that is sick, or does not answer in time, is left out.
-func (n newest) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
+func (n sessionPeers) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
 	e, known := n.NewestOfHealthy(ctx, region, key)
 	return e, known && e.State == cache.Live, nil
 }
 
-// withJava is the mesh with Java nodes, which are asked for what no member has.
-type withJava struct {
+// meshAndJavaPeers is the mesh with Java nodes, which are asked for what no member has.
+type meshAndJavaPeers struct {
 	meshPeers
 	java *link.Links
 }
 
 // Fetch asks all mesh peers at once, and then all Java nodes.
-func (a withJava) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
+func (a meshAndJavaPeers) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
 	el, ok, err := a.Fetcher.Fetch(ctx, region, key)
 	if ok || err != nil {
 		return el, ok, err

@@ -37,11 +37,11 @@ func (m *Region) BypassAt(now int64) bool {
 	if m.Outage == nil {
 		return false
 	}
-	if len(m.Outage.doubts) > 0 && now-m.Process.Awake.Load() > m.Outage.most {
+	if len(m.Outage.sources) > 0 && now-m.Process.Awake.Load() > m.Outage.maxStaleMillis {
 		return true
 	}
 	m.DropLost()
-	for _, d := range m.Outage.doubts {
+	for _, d := range m.Outage.sources {
 		if since, ok := d.Since(); ok && time.Since(since) >= m.Outage.staleMax {
 			return true
 		}
@@ -115,7 +115,7 @@ func (m *Region) fetchAndFill(ctx context.Context, key string, t region.Ticket, 
 		m.Region.NoteAuxHit()
 		m.Process.Clock.Observe(m.Process.Now(), e.Stamp) // a write that follows must be newer, even if memory does not keep it
 		_, err = m.fill(cache.Command{Origin: from, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: e.Stamp, Accessed: e.Accessed}, 0, t)
-		e, ok = m.settle(e)
+		e, ok = m.latestAfterMerge(e)
 	}
 	return e, ok, err
 }
@@ -141,9 +141,9 @@ func (m *Region) Removed(key string) bool {
 	return e.State == cache.Tombstone
 }
 
-// settle returns what has become of an element that peers answered with, once
+// latestAfterMerge returns what has become of an element that peers answered with, once
 // it is merged: something newer may have arrived meanwhile, be it a removal.
-func (m *Region) settle(e cache.Element) (cache.Element, bool) {
+func (m *Region) latestAfterMerge(e cache.Element) (cache.Element, bool) {
 	if !m.Session {
 		return e, true
 	}
@@ -163,7 +163,7 @@ func (m *Region) settle(e cache.Element) (cache.Element, bool) {
 
 type tokenKey struct{}
 
-type tokenSaid struct {
+type parsedToken struct {
 	cache.Token
 	err error
 }
@@ -171,7 +171,7 @@ type tokenSaid struct {
 // WithToken returns a context for reads that are to see the write of a token.
 func WithToken(ctx context.Context, token string) context.Context {
 	t, err := cache.ParseToken(token)
-	return context.WithValue(ctx, tokenKey{}, &tokenSaid{t, err})
+	return context.WithValue(ctx, tokenKey{}, &parsedToken{t, err})
 }
 
 // HasToken reports whether Current may have anything to do.
@@ -182,7 +182,7 @@ func TokenOf(ctx context.Context, own cache.Token) (cache.Token, error) {
 	if !own.IsZero() {
 		return own, nil
 	}
-	if said, ok := ctx.Value(tokenKey{}).(*tokenSaid); ok {
+	if said, ok := ctx.Value(tokenKey{}).(*parsedToken); ok {
 		return said.Token, said.err
 	}
 	return cache.Token{}, nil
@@ -217,14 +217,14 @@ func (m *Region) CurrentAt(ctx context.Context, key string, t cache.Token) (cach
 			}
 		}
 		if known && newest.State == cache.Live {
-			m.keep(&newest)
+			m.mergeFetched(&newest)
 		}
 	}
 	switch {
 	case newest.Stamp.Compare(t.Stamp) >= 0 && newest.State == cache.Live:
 		exists := collection.DropExpired(&newest, m.Process.Now())
 		return newest, exists, nil
-	case newest.Stamp.Compare(t.Stamp) >= 0, !known && silent == 0 && (t.Removed || m.outlived(t)),
+	case newest.Stamp.Compare(t.Stamp) >= 0, !known && silent == 0 && (t.Removed || m.tokenExpired(t)),
 		!known && m.Region.Merge().Everywhere(t.Stamp): // so it was removed since, and that is forgotten by now
 		return cache.Element{}, false, nil
 	}
@@ -236,8 +236,8 @@ func (m *Region) CurrentAt(ctx context.Context, key string, t cache.Token) (cach
 		cache.ErrNotCurrent, m.Region.Name(), key, t.Stamp, have, silent)
 }
 
-// keep merges what a peer answered with; e is what has become of it.
-func (m *Region) keep(e *cache.Element) {
+// mergeFetched merges what a peer answered with; e is what has become of it.
+func (m *Region) mergeFetched(e *cache.Element) {
 	m.Region.NoteAuxHit()
 	m.fill(cache.Command{Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: e.Stamp, Accessed: e.Accessed}, 0, m.Region.Ticket(e.Key))
 	if newer, ok := m.Region.Merge().Common(m.Process.Now(), e.Key); ok && newer.Stamp.Compare(e.Stamp) > 0 {
@@ -245,9 +245,9 @@ func (m *Region) keep(e *cache.Element) {
 	}
 }
 
-// outlived reports whether what was written with a token is over by now, as far as the
+// tokenExpired reports whether what was written with a token is over by now, as far as the
 // region's own lifetimes say: then no node is expected to have it.
-func (m *Region) outlived(t cache.Token) bool {
+func (m *Region) tokenExpired(t cache.Token) bool {
 	age := time.Duration(m.Process.Now()-t.UnixMilli()) * time.Millisecond
 	over := func(limit time.Duration) bool { return limit > 0 && age > limit }
 	return !m.Attr.Eternal && (over(m.Attr.MaxLife) || over(m.Attr.MaxIdle))
@@ -266,7 +266,7 @@ func (m *Region) LoadShared(ctx context.Context, key string, from Source) (cache
 			return e, true, nil
 		}
 		c := cache.Command{Key: key}
-		if m.offers() {
+		if m.sendsLoadsToTiers() {
 			c.Origin, c.Stamp = cache.FromRemote, loadStamp(m.Process)
 		}
 		val, version, err := from(ctx)
@@ -277,7 +277,7 @@ func (m *Region) LoadShared(ctx context.Context, key string, from Source) (cache
 		kept, err := m.fill(c, version, t)
 		e := cache.Element{Key: key, Value: val, Attr: m.Attr, Stamp: c.Stamp, Accessed: c.Stamp.UnixMilli()}
 		if kept && version == 0 && !c.Stamp.IsZero() {
-			m.offer(e)
+			m.sendLoadToTiers(e)
 		}
 		return e, err == nil, err
 	})

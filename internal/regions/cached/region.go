@@ -30,12 +30,12 @@ type Region struct {
 	Observed   string        // the endpoint with ListenOnly through which a cluster writes here, "" if none
 	Acks       cache.Acks    // never RegionAcks
 	AckTimeout time.Duration
-	Session    bool    // replicated, and acks is not NoAcks
-	Strict     *strict // nil without Strict
-	Outage     *outage // nil with strict, and where a link that is down makes no difference
+	Session    bool         // replicated, and acks is not NoAcks
+	Strict     *strictState // nil without Strict
+	Outage     *outage      // nil with strict, and where a link that is down makes no difference
 
 	Flights  Flights
-	votes    votes
+	votes    voteTable
 	Absence  atomic.Pointer[Absence] // the last one, as long as it may matter
 	Leftover atomic.Bool             // it has sessions that no peer took over, see Node.drain
 	Kept     atomic.Bool             // all of memory is on disk, for the next start

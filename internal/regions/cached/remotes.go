@@ -143,9 +143,9 @@ func (m *Region) askTiers(ctx context.Context, key string) (e cache.Element, ok 
 	return cache.Element{}, false, err
 }
 
-// offers reports whether what is loaded from the source goes to a remote tier.
+// sendsLoadsToTiers reports whether what is loaded from the source goes to a remote tier.
 // In a region whose values travel a load stays on its node.
-func (m *Region) offers() bool {
+func (m *Region) sendsLoadsToTiers() bool {
 	return len(m.Tiers) > 0 && m.Digest == nil && m.Attr.Remote && m.UseRemote
 }
 
@@ -159,8 +159,8 @@ func loadStamp(n *local.Process) cache.Stamp {
 	return s
 }
 
-// offer hands the remote tiers what was loaded, with the stamp from before.
-func (m *Region) offer(e cache.Element) {
+// sendLoadToTiers hands the remote tiers what was loaded, with the stamp from before.
+func (m *Region) sendLoadToTiers(e cache.Element) {
 	for _, t := range m.Tiers {
 		t.Note(cache.Change{Op: cache.Put, Region: m.Region.Name(), Element: e})
 	}

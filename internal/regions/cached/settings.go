@@ -25,7 +25,7 @@ func (e *Peers) Settings() *mesh.Settings {
 	s := &mesh.Settings{Regions: map[string]mesh.RegionSettings{}, Databases: map[string]cache.Setting{}, Light: e.Net.Config.Light}
 	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
 		mode := e.modeOf(&r)
-		if mode != "" && !isFurtherDatabase(r.Name) {
+		if mode != "" && !isExtraDatabase(r.Name) {
 			s.Regions[r.Name] = regionSettings(c, &r, mode)
 		}
 	}
@@ -45,7 +45,7 @@ func (e *Peers) Settings() *mesh.Settings {
 		return s // it only votes, and has no clients
 	}
 	for _, d := range c.Databases {
-		if d.Where != "" || !isFurtherDatabase(d.Region) {
+		if d.Where != "" || !isExtraDatabase(d.Region) {
 			s.Databases[d.Name] = cache.Setting{Value: d.Region, Where: d.Where}
 		}
 	}
@@ -127,8 +127,8 @@ func ttlText(a *cache.Attributes) string {
 	return strings.Join(parts, " or ")
 }
 
-// isFurtherDatabase is true beyond the first sixteen. A hello has no room for thousands, so only their number is compared.
-func isFurtherDatabase(region string) bool {
+// isExtraDatabase is true beyond the first sixteen. A hello has no room for thousands, so only their number is compared.
+func isExtraDatabase(region string) bool {
 	digits, ok := strings.CutPrefix(region, ccf.DatabasePrefix)
 	number, _ := strconv.Atoi(digits)
 	return ok && number >= 16

@@ -16,20 +16,20 @@ import (
 	"lateral/internal/regions/lease"
 )
 
-// strict is what a region with Strict=true has besides: its memory is served only under leases
+// strictState is what a region with Strict=true has besides: its memory is served only under leases
 // from all members of its endpoints, and a removal returns when no member serves what was
 // removed any more.
-type strict struct {
+type strictState struct {
 	started time.Time // of the node; leases are counted from it
 	leases  []*lease.Leases
 
-	Unleased atomic.Uint64 // gets that found no lease
-	alone    atomic.Uint64 // numbers the loads that no other caller may join
+	Unleased    atomic.Uint64 // gets that found no lease
+	uniqueLoads atomic.Uint64 // numbers the loads that no other caller may join
 }
 
 // StrictOf returns the strict of a region that is about to be made, nil if it
 // has none.
-func StrictOf(n *local.Process, c *ccf.Region, mode coherence.Mode, endpoints []*Peers) (*strict, error) {
+func StrictOf(n *local.Process, c *ccf.Region, mode coherence.Mode, endpoints []*Peers) (*strictState, error) {
 	if !c.Strict {
 		return nil, nil
 	}
@@ -37,7 +37,7 @@ func StrictOf(n *local.Process, c *ccf.Region, mode coherence.Mode, endpoints []
 		return nil, fmt.Errorf("region %s: Strict=true, but it is replicated, and no lease covers the peers' copies: "+
 			"set IsLateral=false in its elementattributes, or remove Strict", c.Name)
 	}
-	s := &strict{started: n.Started}
+	s := &strictState{started: n.Started}
 	for _, e := range endpoints {
 		s.leases = append(s.leases, e.Leases)
 		if !e.Net.Config.Receive {
@@ -51,7 +51,7 @@ func StrictOf(n *local.Process, c *ccf.Region, mode coherence.Mode, endpoints []
 type leaseEnd int64
 
 // Take is to be called before memory is read.
-func (s *strict) Take() leaseEnd {
+func (s *strictState) Take() leaseEnd {
 	l := leaseEnd(math.MaxInt64)
 	for _, m := range s.leases {
 		l = min(l, leaseEnd(m.Until()))
@@ -62,7 +62,7 @@ func (s *strict) Take() leaseEnd {
 // Good is to be called after memory was read: the process may have been
 // stopped in between for any time, and a lease that came since says nothing of
 // what was read before.
-func (s *strict) Good(l leaseEnd) bool {
+func (s *strictState) Good(l leaseEnd) bool {
 	return leaseEnd(time.Since(s.started)) < l
 }
 
@@ -77,25 +77,25 @@ func (m *Region) strictGet(now int64, key string) (cache.Element, bool) {
 	return e, ok
 }
 
-// alone reports whether a load of the key must be made for its caller alone: one that began
+// needsOwnLoad reports whether a load of the key must be made for its caller alone: one that began
 // before that caller asked may have read what is old by now. It is to be asked before a ticket
 // is taken.
-func (m *Region) alone(key string) bool {
+func (m *Region) needsOwnLoad(key string) bool {
 	return m.Strict != nil && (!m.Strict.Good(m.Strict.Take()) || m.Region.Held(key))
 }
 
 // flightKey is the key under which callers find each other's loads.
 func (m *Region) flightKey(key string, load bool) flightKey {
 	k := flightKey{key: key, load: load}
-	if m.alone(key) {
-		k.alone = m.Strict.alone.Add(1)
+	if m.needsOwnLoad(key) {
+		k.unique = m.Strict.uniqueLoads.Add(1)
 	}
 	k.t = m.Region.Ticket(key)
 	return k
 }
 
 // Settle waits until no member serves what was removed.
-func (s *strict) Settle(ctx context.Context) error {
+func (s *strictState) Settle(ctx context.Context) error {
 	for _, m := range s.leases {
 		if err := m.Settle(ctx); err != nil {
 			return err
@@ -131,7 +131,7 @@ func (m *Region) HoldKey(ctx context.Context, key string) (release func(), err e
 }
 
 // Left returns for how long memory may be served if no lease is renewed.
-func (s *strict) Left() time.Duration {
+func (s *strictState) Left() time.Duration {
 	age := time.Since(s.started)
 	return min(max(time.Duration(s.Take()), age)-age, lease.MaxLease)
 }

@@ -15,15 +15,15 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// votes are those that this node has given to takers, by key: at most one of
+// voteTable are those that this node has given to takers, by key: at most one of
 // each, whatever the version, so that two cannot take two versions of one
 // element either.
-type votes struct {
-	mu sync.Mutex // guards what follows; taken before an element's lock
-	of map[string]vote
+type voteTable struct {
+	mu    sync.Mutex // guards what follows; taken before an element's lock
+	byKey map[string]grantedVote
 }
 
-type vote struct {
+type grantedVote struct {
 	id      cache.Stamp // of the attempt
 	version cache.Stamp // of what it takes; if done, of the removal
 	done    bool        // it has been taken
@@ -48,31 +48,31 @@ func (m *Region) Vote(t lease.Ballot) lease.Vote {
 		return lease.Newer
 	}
 	now := time.Now()
-	old, ok := v.of[t.Key]
+	old, ok := v.byKey[t.Key]
 	binds := ok && old.id != t.ID && now.Before(old.until)
 	switch {
 	case binds && old.done && t.Version.Compare(old.version) <= 0:
 		return lease.Gone
-	case binds && !old.done, !ok && !v.roomLocked(now):
+	case binds && !old.done, !ok && !v.makeSpaceLocked(now):
 		return lease.Taken
 	}
-	v.of[t.Key] = vote{id: t.ID, version: t.Version, until: now.Add(t.Keep)}
+	v.byKey[t.Key] = grantedVote{id: t.ID, version: t.Version, until: now.Add(t.Keep)}
 	return lease.Granted
 }
 
-// roomLocked makes room for one more, if it can.
-func (v *votes) roomLocked(now time.Time) bool {
-	if v.of == nil {
-		v.of = map[string]vote{}
+// makeSpaceLocked makes room for one more, if it can.
+func (v *voteTable) makeSpaceLocked(now time.Time) bool {
+	if v.byKey == nil {
+		v.byKey = map[string]grantedVote{}
 	}
-	if len(v.of) >= maxVotes {
-		for key, old := range v.of {
+	if len(v.byKey) >= maxVotes {
+		for key, old := range v.byKey {
 			if !now.Before(old.until) {
-				delete(v.of, key)
+				delete(v.byKey, key)
 			}
 		}
 	}
-	return len(v.of) < maxVotes
+	return len(v.byKey) < maxVotes
 }
 
 // Unvote takes back a vote for a ballot whose taker needs it no longer: it has
@@ -81,13 +81,13 @@ func (v *votes) roomLocked(now time.Time) bool {
 func (m *Region) Unvote(t lease.Ballot) {
 	m.votes.mu.Lock()
 	defer m.votes.mu.Unlock()
-	switch old := m.votes.of[t.Key]; {
+	switch old := m.votes.byKey[t.Key]; {
 	case old.id != t.ID:
 	case t.Version.Compare(old.version) > 0:
 		old.version, old.done = t.Version, true
-		m.votes.of[t.Key] = old
+		m.votes.byKey[t.Key] = old
 	default:
-		delete(m.votes.of, t.Key)
+		delete(m.votes.byKey, t.Key)
 	}
 }
 
@@ -135,11 +135,11 @@ func (m *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 	case m.Region.Mode().Invalidated():
 		return cache.Element{}, false, fmt.Errorf("%w: region %s is not replicated, so nodes cannot agree on a take", cache.ErrNotReplicated, m.Region.Name())
 	case m.Region.Mode() == coherence.Local, held && common.Stamp.Compare(e.Stamp) < 0: // no other node has this version
-		_, err = m.takeOut(c, cache.Command{Origin: cache.LocalOnly, Seen: &e.Stamp, SeenGeneration: generation})
+		_, err = m.removeTaken(c, cache.Command{Origin: cache.LocalOnly, Seen: &e.Stamp, SeenGeneration: generation})
 	case common.Stamp.Compare(e.Stamp) > 0:
 		err = errNewer
 	default:
-		ok, err = m.contend(ctx, c, e)
+		ok, err = m.takeByMajority(ctx, c, e)
 	}
 	if !ok || err != nil {
 		return cache.Element{}, false, err
@@ -147,8 +147,8 @@ func (m *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 	return e, true, nil
 }
 
-// takeOut removes the key of a take, with the origin and under the condition that remove has.
-func (m *Region) takeOut(c *cache.Command, remove cache.Command) (removal cache.Stamp, err error) {
+// removeTaken removes the key of a take, with the origin and under the condition that remove has.
+func (m *Region) removeTaken(c *cache.Command, remove cache.Command) (removal cache.Stamp, err error) {
 	remove.Op, remove.Key, remove.Caller = cache.Remove, c.Key, c.Caller
 	rep, err := m.Owner.Apply(m.Process.Now(), remove)
 	if err == nil && rep.Conflict {
@@ -157,7 +157,7 @@ func (m *Region) takeOut(c *cache.Command, remove cache.Command) (removal cache.
 	return rep.Stamp, err
 }
 
-// contend gets the votes of more than half, removes the element and waits until more than half
+// takeByMajority gets the votes of more than half, removes the element and waits until more than half
 // have applied that, all within AckTimeout. Votes bind twice as long.
 //
 // Two takers cannot both win. Let T be the timeout, and suppose that a and b have won. Their
@@ -165,7 +165,7 @@ func (m *Region) takeOut(c *cache.Command, remove cache.Command) (removal cache.
 // bound until at least 2T after a began. As b got the vote later and took less than T, b began
 // more than T after a, when a had already won and a majority had applied its removal. One of
 // those voted for b; but a member that has applied a removal does not vote for what it removed.
-func (m *Region) contend(caller context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
+func (m *Region) takeByMajority(caller context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
 	group, err := m.electorate()
 	if err != nil {
 		return false, err
@@ -177,19 +177,19 @@ func (m *Region) contend(caller context.Context, c *cache.Command, e cache.Eleme
 	ballot := lease.Ballot{Region: m.Region.Name(), Key: c.Key, Version: e.Stamp, ID: m.Process.Clock.Next(m.Process.Now()), Keep: 2 * most}
 	t := group.Voters.Elect(ctx, ballot, func() lease.Vote { return m.Vote(ballot) })
 	if t.Granted < t.Need() || t.Gone || t.Newer || time.Since(began) >= most {
-		m.giveBack(group.Voters, ballot)
-		return false, refusal(m, c.Key, &t)
+		m.releaseVotes(group.Voters, ballot)
+		return false, tallyError(m, c.Key, &t)
 	}
 	seen := e.Stamp
 	if _, live := m.Region.Peek(m.Process.Now(), c.Key); !live { // memory has no room for it, and the votes exclude other takers
 		seen = cache.Stamp{}
 	}
-	removal, err := m.takeOut(c, cache.Command{Origin: cache.Application, Seen: &seen})
+	removal, err := m.removeTaken(c, cache.Command{Origin: cache.Application, Seen: &seen})
 	if err != nil {
-		m.giveBack(group.Voters, ballot)
+		m.releaseVotes(group.Voters, ballot)
 		return false, err
 	}
-	err = group.Net.Mesh.Supervisor().WaitAcks(ctx, m.Region.Name(), group.Net.Mesh.Logged(), max(m.wanted(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
+	err = group.Net.Mesh.Supervisor().WaitAcks(ctx, m.Region.Name(), group.Net.Mesh.Logged(), max(m.requiredAcks(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
 	if err == nil && time.Since(began) >= most {
 		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}
@@ -200,7 +200,7 @@ func (m *Region) contend(caller context.Context, c *cache.Command, e cache.Eleme
 		return false, fmt.Errorf("region %s, key %q is removed, and this node does not have it: %w", m.Region.Name(), c.Key, err)
 	}
 	ballot.Version = removal
-	m.giveBack(group.Voters, ballot)
+	m.releaseVotes(group.Voters, ballot)
 	return true, nil
 }
 
@@ -212,8 +212,8 @@ func (m *Region) AcksOf(a cache.Acks) cache.Acks {
 	return a
 }
 
-// wanted is how many of the others are to have a removal while its votes bind, in numbers.
-func (m *Region) wanted(a cache.Acks, others int) cache.Acks {
+// requiredAcks is how many of the others are to have a removal while its votes bind, in numbers.
+func (m *Region) requiredAcks(a cache.Acks, others int) cache.Acks {
 	a = m.AcksOf(a)
 	switch {
 	case a == cache.NoAcks, a == cache.LinkedAcks:
@@ -224,14 +224,14 @@ func (m *Region) wanted(a cache.Acks, others int) cache.Acks {
 	return a
 }
 
-func (m *Region) giveBack(voters *lease.Voters, t lease.Ballot) {
+func (m *Region) releaseVotes(voters *lease.Voters, t lease.Ballot) {
 	m.Unvote(t)
 	voters.GiveBack(t)
 }
 
-// refusal says why a take has not got the votes: nil is that another has, or
+// tallyError says why a take has not got the votes: nil is that another has, or
 // that there is nothing to take.
-func refusal(m *Region, key string, t *lease.Tally) error {
+func tallyError(m *Region, key string, t *lease.Tally) error {
 	switch {
 	case t.Gone:
 		return nil

@@ -45,15 +45,15 @@ type Fetcher struct {
 
 	timeout  time.Duration
 	unmerged func(*mesh.Member) bool
-	requests *mesh.Requests[answer]
-	touches  touches
+	requests *mesh.Requests[getReply]
+	touches  touchQueue
 }
 
 // New registers gets and touches with a mesh that is not running yet.
 func New(m *mesh.Mesh, c Config) *Fetcher {
 	f := &Fetcher{mesh: m, supervisor: m.Supervisor(), c: m.Config(), memberList: m.MemberList(),
-		timeout: cmp.Or(c.Timeout, time.Second), unmerged: c.Unmerged, requests: mesh.NewRequests[answer](m)}
-	f.touches.poke = make(chan struct{}, 1)
+		timeout: cmp.Or(c.Timeout, time.Second), unmerged: c.Unmerged, requests: mesh.NewRequests[getReply](m)}
+	f.touches.wake = make(chan struct{}, 1)
 	m.Handle(
 		mesh.Frame{Type: frameGet, Name: "get", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: f.receiveGet},
 		mesh.Frame{Type: frameReply, Name: "reply", Needs: role.Any, Limit: mesh.MaxDataFrame, Receive: f.receiveReply},
@@ -65,8 +65,8 @@ func New(m *mesh.Mesh, c Config) *Fetcher {
 	return f
 }
 
-// An answer is one peer's live element, or possibly a tombstone.
-type answer struct {
+// An getReply is one peer's live element, or possibly a tombstone.
+type getReply struct {
 	found   bool
 	element cache.Element
 }
@@ -91,7 +91,7 @@ func (f *Fetcher) Newest(ctx context.Context, region, key string) (e cache.Eleme
 // NewestOfHealthy is Newest for a miss, which must not wait for a sick peer. With Acks=linked
 // it does not ask peers that writes do not wait for either.
 func (f *Fetcher) NewestOfHealthy(ctx context.Context, region, key string) (e cache.Element, known bool) {
-	peers := f.keepingUp()
+	peers := f.healthyPeers()
 	if f.supervisor.AwaitsLinked() {
 		peers = slices.DeleteFunc(peers, func(p *mesh.Member) bool { return !p.HasCopy(region) })
 	}
@@ -99,13 +99,13 @@ func (f *Fetcher) NewestOfHealthy(ctx context.Context, region, key string) (e ca
 	return e, known
 }
 
-// keepingUp returns the linked peers that are not excluded.
-func (f *Fetcher) keepingUp() []*mesh.Member {
+// healthyPeers returns the linked peers that are not excluded.
+func (f *Fetcher) healthyPeers() []*mesh.Member {
 	return slices.DeleteFunc(f.memberList.Linked(), (*mesh.Member).Excluded)
 }
 
 func (f *Fetcher) newest(ctx context.Context, peers []*mesh.Member, region, key string) (e cache.Element, known bool, silent int) {
-	silent = f.inquire(ctx, peers, region, key, true, func(a answer) bool {
+	silent = f.askPeers(ctx, peers, region, key, true, func(a getReply) bool {
 		if s := a.element.Stamp; !s.IsZero() && s.Compare(e.Stamp) > 0 {
 			e, known = a.element, true
 		}
@@ -131,8 +131,8 @@ func replyOf(r mesh.Region, now int64, key string) (c cache.Change, ok bool) {
 // at most Config.Timeout. Peers also answer when they do not have it, so a miss everywhere costs
 // one round trip.
 func (f *Fetcher) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
-	var found answer
-	f.inquire(ctx, f.keepingUp(), region, key, false, func(a answer) bool {
+	var found getReply
+	f.askPeers(ctx, f.healthyPeers(), region, key, false, func(a getReply) bool {
 		if a.found {
 			found = a
 		}
@@ -141,15 +141,15 @@ func (f *Fetcher) Fetch(ctx context.Context, region, key string) (cache.Element,
 	return found.element, found.found, nil
 }
 
-// inquire asks the peers at once and passes each answer about the key to enough, until
+// askPeers asks the peers at once and passes each answer about the key to enough, until
 // that returns true, all have answered or Config.Timeout is over. It returns the number of missing
 // answers. With again, a peer whose link ended without a goodbye is asked once more on its
 // next link, if that is up in time: when two links are dialled at once one of them ends, and
 // requests on it get no answer.
-func (f *Fetcher) inquire(caller context.Context, peers []*mesh.Member, region, key string, again bool, enough func(answer) bool) (silent int) {
+func (f *Fetcher) askPeers(caller context.Context, peers []*mesh.Member, region, key string, again bool, enough func(getReply) bool) (silent int) {
 	ctx, cancel := context.WithTimeout(caller, f.timeout)
 	defer cancel()
-	answers := make(chan mesh.Response[answer], len(peers))
+	answers := make(chan mesh.Response[getReply], len(peers))
 	number := f.requests.Open(answers)
 	defer f.requests.Close(number)
 	open := 0
@@ -163,7 +163,7 @@ func (f *Fetcher) inquire(caller context.Context, peers []*mesh.Member, region, 
 		case f.requests.Expect(l, number):
 			l.Out.Queue(frame)
 		default:
-			answers <- mesh.Response[answer]{Lost: l} // the link has just ended, and another is about to replace it
+			answers <- mesh.Response[getReply]{Lost: l} // the link has just ended, and another is about to replace it
 		}
 		open++
 	}
@@ -171,12 +171,12 @@ func (f *Fetcher) inquire(caller context.Context, peers []*mesh.Member, region, 
 		select {
 		case response := <-answers:
 			a := response.Value
-			if again && response.Lost != nil && f.askNext(ctx, response.Lost, number, frame) {
+			if again && response.Lost != nil && f.retryOnNextLink(ctx, response.Lost, number, frame) {
 				open++
 				continue
 			}
 			if a.element.Key != key {
-				a = answer{} // a miss, or an answer for another key
+				a = getReply{} // a miss, or an answer for another key
 			}
 			if enough(a) {
 				return 0
@@ -191,9 +191,9 @@ func (f *Fetcher) inquire(caller context.Context, peers []*mesh.Member, region, 
 	return 0
 }
 
-// askNext repeats a request on the link that follows an ended one. It returns false if none
+// retryOnNextLink repeats a request on the link that follows an ended one. It returns false if none
 // follows, or if the peer sent a goodbye.
-func (f *Fetcher) askNext(ctx context.Context, l *mesh.Link, number uint64, frame []byte) bool {
+func (f *Fetcher) retryOnNextLink(ctx context.Context, l *mesh.Link, number uint64, frame []byte) bool {
 	next := l.Successor(ctx)
 	if next == nil || !next.Receives() || !f.requests.Expect(next, number) {
 		return false
@@ -233,13 +233,13 @@ func (f *Fetcher) receiveReply(l *mesh.Link, s *mesh.Payload) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	var a answer
+	var a getReply
 	if s.Rest != "" && !f.unmerged(l.Member()) { // else it may be an element that was removed here
 		c, _, _, err := changelog.Decode(s.Rest, 0, nil)
 		if err != nil {
 			return fmt.Errorf("%w: a reply: %w", mesh.ErrProtocol, err)
 		}
-		a = answer{found: c.Op == cache.Put, element: c.Element}
+		a = getReply{found: c.Op == cache.Put, element: c.Element}
 	}
 	f.requests.Deliver(l, number, a)
 	return nil

@@ -24,17 +24,17 @@ const (
 	maxTouchAge  = 1 << 40                // ms, 35 years: prevents an overflow by a peer's number
 )
 
-// touches are reads on this node to report to peers.
-type touches struct {
-	poke             chan struct{} // signals new touches
+// touchQueue are reads on this node to report to peers.
+type touchQueue struct {
+	wake             chan struct{} // signals new touches
 	in, out, dropped atomic.Int64
 
-	mu sync.Mutex // guards what follows
-	of map[string][]touched
-	n  int
+	mu       sync.Mutex // guards what follows
+	byRegion map[string][]touchRecord
+	n        int
 }
 
-type touched struct {
+type touchRecord struct {
 	key string
 	at  int64 // ms
 }
@@ -55,14 +55,14 @@ func (f *Fetcher) Touch(region, key string, at int64) {
 		f.touches.dropped.Add(1)
 		return
 	}
-	if t.of == nil {
-		t.of = map[string][]touched{}
+	if t.byRegion == nil {
+		t.byRegion = map[string][]touchRecord{}
 	}
-	t.of[region] = append(t.of[region], touched{key, at})
+	t.byRegion[region] = append(t.byRegion[region], touchRecord{key, at})
 	t.n++
 	t.mu.Unlock()
 	if first {
-		sleep.Wake(t.poke)
+		sleep.Wake(t.wake)
 	}
 }
 
@@ -70,7 +70,7 @@ func (f *Fetcher) Touch(region, key string, at int64) {
 func (f *Fetcher) publishTouches(ctx context.Context) error {
 	for {
 		select {
-		case <-f.touches.poke:
+		case <-f.touches.wake:
 		case <-ctx.Done():
 			return nil
 		}
@@ -79,8 +79,8 @@ func (f *Fetcher) publishTouches(ctx context.Context) error {
 			return nil
 		}
 		f.touches.mu.Lock()
-		of := f.touches.of
-		f.touches.of, f.touches.n = nil, 0
+		of := f.touches.byRegion
+		f.touches.byRegion, f.touches.n = nil, 0
 		f.touches.mu.Unlock()
 		for region, list := range of {
 			f.sendTouches(region, list)
@@ -88,7 +88,7 @@ func (f *Fetcher) publishTouches(ctx context.Context) error {
 	}
 }
 
-func (f *Fetcher) sendTouches(region string, list []touched) {
+func (f *Fetcher) sendTouches(region string, list []touchRecord) {
 	var to []*mesh.Link
 	for _, l := range f.memberList.Links() {
 		if l.Receives() && l.Member().Mode(region).Replicated() && l.MayHoldReplica(f.mesh.ExistingRegion(region)) {
@@ -136,7 +136,7 @@ func (f *Fetcher) receiveTouches(l *mesh.Link, s *mesh.Payload) error {
 	return nil
 }
 
-func (t *touches) export(st *cache.EndpointStatus) {
+func (t *touchQueue) export(st *cache.EndpointStatus) {
 	st.Counters["touches_in"] = t.in.Load()
 	st.Counters["touches_out"] = t.out.Load()
 	st.Counters["touches_dropped"] = t.dropped.Load()

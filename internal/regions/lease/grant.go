@@ -13,11 +13,11 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// asked is a peer's request for a lease.
-type asked struct{ sent, lease uint64 }
+// leaseRequest is a peer's request for a lease.
+type leaseRequest struct{ sent, lease uint64 }
 
-func (l *link) receiveAsk(s *mesh.Payload) error {
-	a := &asked{sent: s.Uint64(), lease: s.Uint64()}
+func (l *leaseLink) receiveAsk(s *mesh.Payload) error {
+	a := &leaseRequest{sent: s.Uint64(), lease: s.Uint64()}
 	if err := s.Err(); err != nil {
 		return err
 	}
@@ -25,23 +25,23 @@ func (l *link) receiveAsk(s *mesh.Payload) error {
 		return mesh.ProtocolErrorf("a lease of %d ns is asked for, at most %d are granted", a.lease, MaxLease)
 	}
 	if l.Link.Receives() {
-		l.wanted.Store(a)
+		l.pendingRequest.Store(a)
 		l.Link.Out.Wake()
 	}
 	return nil
 }
 
 // appendAsk appends a request for a lease. The lease counts from the time in the frame.
-func (l *link) appendAsk(buf []byte) []byte {
+func (l *leaseLink) appendAsk(buf []byte) []byte {
 	buf = mesh.AppendHeader(buf, frameAsk, 16)
 	buf = binary.BigEndian.AppendUint64(buf, uint64(l.leases.mesh.Age()))
-	return binary.BigEndian.AppendUint64(buf, uint64(l.leases.want))
+	return binary.BigEndian.AppendUint64(buf, uint64(l.leases.requestedLength))
 }
 
 // appendGrant appends the lease that the peer has asked for, once the peer has been sent every
 // change and every hold that a caller on this node waits for.
-func (l *link) appendGrant(w *mesh.Writer, buf []byte) []byte {
-	a := l.wanted.Load()
+func (l *leaseLink) appendGrant(w *mesh.Writer, buf []byte) []byte {
+	a := l.pendingRequest.Load()
 	if a == nil || w.NextChange() == 0 {
 		return buf
 	}
@@ -65,7 +65,7 @@ func (l *link) appendGrant(w *mesh.Writer, buf []byte) []byte {
 		}
 	}
 	e.granted = max(e.granted, int64(l.leases.mesh.Age())+int64(a.lease+a.lease/rateMargin))
-	l.wanted.CompareAndSwap(a, nil)
+	l.pendingRequest.CompareAndSwap(a, nil)
 	buf = mesh.AppendHeader(buf, frameLease, 16)
 	buf = binary.BigEndian.AppendUint64(buf, a.sent)
 	return binary.BigEndian.AppendUint64(buf, a.lease)
@@ -89,7 +89,7 @@ func (s *Leases) Settle(ctx context.Context) error {
 	s.fenceLocked()
 	last, granted := s.fence, s.grantedLocked()
 	s.mu.Unlock()
-	if err := s.settle(ctx, granted, func(_ cache.NodeID, p *mesh.Member) bool { return p.Acked() >= last }); err != nil {
+	if err := s.waitForMembers(ctx, granted, func(_ cache.NodeID, p *mesh.Member) bool { return p.Acked() >= last }); err != nil {
 		return fmt.Errorf("%w: done here and on its way, but %w", cache.ErrUnsettled, err)
 	}
 	return nil
@@ -108,10 +108,10 @@ func (s *Leases) grantedLocked() map[cache.NodeID]int64 {
 // maxWait is how long to wait, in addition to its lease, for a member that is known but was
 // never linked: the time it takes to detect a dead link.
 func (s *Leases) maxWait() time.Duration {
-	return time.Duration(s.want) + s.c.LinkTimeout
+	return time.Duration(s.requestedLength) + s.c.LinkTimeout
 }
 
-func (s *Leases) settle(ctx context.Context, granted map[cache.NodeID]int64, done func(id cache.NodeID, p *mesh.Member) bool) error {
+func (s *Leases) waitForMembers(ctx context.Context, granted map[cache.NodeID]int64, done func(id cache.NodeID, p *mesh.Member) bool) error {
 	s.ackers.Subscribe()
 	defer s.ackers.Unsubscribe()
 	giveUp := s.mesh.Age() + s.maxWait()
@@ -151,17 +151,17 @@ func (s *Leases) unsettled(granted map[cache.NodeID]int64, done func(cache.NodeI
 	defer s.mu.Unlock()
 	now := s.mesh.Age()
 	next = now + s.maxWait()
-	if young := time.Duration(s.want); now < young {
+	if young := time.Duration(s.requestedLength); now < young {
 		next, reason = young, "this node has just started and may not have found all others"
 	}
-	if len(s.nameless) > 0 {
-		reason = "nothing has been reached at " + s.nameless[0] + ", which is configured"
+	if len(s.unreachedAddrs) > 0 {
+		reason = "nothing has been reached at " + s.unreachedAddrs[0] + ", which is configured"
 	}
 	for id, e := range s.members {
 		over := time.Duration(granted[id])
 		switch {
 		case !e.counts() || !e.receive:
-		case !e.met:
+		case !e.everLinked:
 			reason = fmt.Sprintf("%s/%s.%s is known and not linked yet", e.Host, e.Service, e.Endpoint)
 		case over <= now, peers[id] != nil && done(id, peers[id]):
 		default:

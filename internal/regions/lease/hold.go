@@ -33,7 +33,7 @@ type Holder interface {
 // cache.ErrUnsettled, the key is not locked.
 func (s *Leases) Hold(ctx context.Context, region, key string) (release func(), err error) {
 	s.mu.Lock()
-	if s.ending {
+	if s.refusingHolds {
 		s.mu.Unlock()
 		return nil, cache.ErrClosed
 	}
@@ -55,7 +55,7 @@ func (s *Leases) Hold(ctx context.Context, region, key string) (release func(), 
 	}
 	s.sendHolds()
 	// settle calls this with mu held.
-	err = s.settle(ctx, granted, func(id cache.NodeID, _ *mesh.Member) bool { return h.held[id] })
+	err = s.waitForMembers(ctx, granted, func(id cache.NodeID, _ *mesh.Member) bool { return h.held[id] })
 	if err != nil {
 		release()
 		return nil, fmt.Errorf("%w: nothing was changed, since %w", cache.ErrUnsettled, err)
@@ -66,7 +66,7 @@ func (s *Leases) Hold(ctx context.Context, region, key string) (release func(), 
 // endHolds refuses new key locks and waits until all are released, or ctx ends.
 func (s *Leases) endHolds(ctx context.Context) {
 	s.mu.Lock()
-	s.ending = true
+	s.refusingHolds = true
 	s.mu.Unlock()
 	s.ackers.Subscribe()
 	defer s.ackers.Unsubscribe()
@@ -91,7 +91,7 @@ func (s *Leases) sendHolds() {
 }
 
 // appendHolds appends the locks and releases that the peer has not been sent yet.
-func (l *link) appendHolds(buf []byte) []byte {
+func (l *leaseLink) appendHolds(buf []byte) []byte {
 	if !l.Link.Receives() {
 		return buf
 	}
@@ -114,7 +114,7 @@ func (l *link) appendHolds(buf []byte) []byte {
 	return buf
 }
 
-func (l *link) receiveHold(s *mesh.Payload) error {
+func (l *leaseLink) receiveHold(s *mesh.Payload) error {
 	n, region, key := s.Uint64(), s.TextUpTo(cache.MaxRegion), s.TextUpTo(cache.MaxKey)
 	if err := s.Err(); err != nil {
 		return err
@@ -134,7 +134,7 @@ func (l *link) receiveHold(s *mesh.Payload) error {
 	return nil
 }
 
-func (l *link) receiveHeld(s *mesh.Payload) error {
+func (l *leaseLink) receiveHeld(s *mesh.Payload) error {
 	n := s.Uint64()
 	if err := s.Err(); err != nil {
 		return err
@@ -148,7 +148,7 @@ func (l *link) receiveHeld(s *mesh.Payload) error {
 	return nil
 }
 
-func (l *link) receiveRelease(s *mesh.Payload) error {
+func (l *leaseLink) receiveRelease(s *mesh.Payload) error {
 	n := s.Uint64()
 	if err := s.Err(); err != nil {
 		return err
@@ -162,7 +162,7 @@ func (l *link) receiveRelease(s *mesh.Payload) error {
 
 // releaseAll is called when the link is no longer the peer's and the peer's lease no longer
 // counts: the locked keys may be changing.
-func (l *link) releaseAll() {
+func (l *leaseLink) releaseAll() {
 	for n, release := range l.held {
 		release()
 		delete(l.held, n)

@@ -19,7 +19,7 @@ import (
 
 // status returns the lease state of each member, or nil if there are no strict regions.
 func (s *Leases) status() (out []cache.LeaseStatus) {
-	if s.want == 0 {
+	if s.requestedLength == 0 {
 		return nil
 	}
 	s.mu.Lock()
@@ -30,9 +30,9 @@ func (s *Leases) status() (out []cache.LeaseStatus) {
 			continue
 		}
 		out = append(out, cache.LeaseStatus{Host: e.Host, Service: e.Service, Endpoint: e.Endpoint, ID: id.String(),
-			Held: time.Duration(max(0, e.until-now)), Granted: time.Duration(max(0, e.granted-now)), Why: e.why(now)})
+			Held: time.Duration(max(0, e.until-now)), Granted: time.Duration(max(0, e.granted-now)), Why: e.noLeaseReason(now)})
 	}
-	for _, addr := range s.nameless {
+	for _, addr := range s.unreachedAddrs {
 		out = append(out, cache.LeaseStatus{Addr: addr, Why: "it is configured, and nothing has been reached there"})
 	}
 	slices.SortFunc(out, func(a, b cache.LeaseStatus) int {
@@ -41,12 +41,12 @@ func (s *Leases) status() (out []cache.LeaseStatus) {
 	return out
 }
 
-// why returns the reason why this node holds no lease from the member, or "" if it does.
-func (f *member) why(now int64) string {
+// noLeaseReason returns the reason why this node holds no lease from the member, or "" if it does.
+func (f *leaseMember) noLeaseReason(now int64) string {
 	switch {
 	case f.until > now:
 		return ""
-	case f.link == nil && f.met:
+	case f.link == nil && f.everLinked:
 		return "its link is down and it did not shut down cleanly, so it may be removing elements"
 	case f.link == nil:
 		return "it is known and was never linked, so it may be removing elements"
@@ -88,37 +88,37 @@ type Leases struct {
 	memberList *mesh.MemberList
 	frontier   *converge.Frontier
 	ackers     *mesh.Notifier
-	linkOf     func(*mesh.Link) *link
+	linkOf     func(*mesh.Link) *leaseLink
 
-	want  int64        // ns of the lease that this node asks for; 0 if no region is strict
-	until atomic.Int64 // ns since mesh.Config.Started until which this node holds a lease from every member
+	requestedLength int64        // ns of the lease that this node asks for; 0 if no region is strict
+	until           atomic.Int64 // ns since mesh.Config.Started until which this node holds a lease from every member
 
 	refreshing sync.Mutex // one refreshMembers at a time; taken before all other locks
 
-	mu       sync.Mutex // guards what follows; taken last
-	members  map[cache.NodeID]*member
-	nameless []string // configured addresses at which no member was found yet
-	fence    uint64   // leases are granted only to peers that were sent our changes up to this one
-	holds    map[uint64]*keyLock
-	lastHold uint64
-	leaving  bool  // nothing is served any more
-	joined   int64 // Age when this incarnation began
-	ending   bool  // no new key locks
+	mu             sync.Mutex // guards what follows; taken last
+	members        map[cache.NodeID]*leaseMember
+	unreachedAddrs []string // configured addresses at which no member was found yet
+	fence          uint64   // leases are granted only to peers that were sent our changes up to this one
+	holds          map[uint64]*keyLock
+	lastHold       uint64
+	leaving        bool  // nothing is served any more
+	joined         int64 // Age when this incarnation began
+	refusingHolds  bool  // no new key locks
 }
 
-// A member is one member of Leases.
-type member struct {
+// A leaseMember is one member of Leases.
+type leaseMember struct {
 	cache.Party
-	receive  bool  // applies our removals, so it may serve from memory
-	link     *link // nil if it has none now
-	met      bool  // it has had a link
-	reported bool  // see Leases
-	left     bool  // it said goodbye
-	until    int64 // end of the lease that this node holds from it
-	granted  int64 // end of the last lease that it holds from this node
+	receive    bool       // applies our removals, so it may serve from memory
+	link       *leaseLink // nil if it has none now
+	everLinked bool       // it has had a link
+	reported   bool       // see Leases
+	left       bool       // it said goodbye
+	until      int64      // end of the lease that this node holds from it
+	granted    int64      // end of the last lease that it holds from this node
 }
 
-func (f *member) counts() bool { return !f.left && (f.met || f.reported) }
+func (f *leaseMember) counts() bool { return !f.left && (f.everLinked || f.reported) }
 
 // Until returns the Age until which this node holds leases from all members. A caller that
 // reads Until first, then memory, and then finds that Age is still smaller serves no element
@@ -129,19 +129,19 @@ func (s *Leases) Until() time.Duration { return time.Duration(s.until.Load()) }
 func (s *Leases) renew(ctx context.Context) error {
 	for ctx.Err() == nil {
 		for _, l := range s.memberList.Links() {
-			s.linkOf(l).ask()
+			s.linkOf(l).requestLease()
 		}
 		s.mu.Lock()
 		s.recountLocked() // the start phase, in which other members are found, may be over
 		s.mu.Unlock()
-		sleep.For(ctx, time.Duration(s.want)/asksPerLease)
+		sleep.For(ctx, time.Duration(s.requestedLength)/asksPerLease)
 	}
 	return nil
 }
 
-// ask makes the write loop request a lease.
-func (l *link) ask() {
-	if l.leases.want != 0 && l.leases.c.Receive {
+// requestLease makes the write loop request a lease.
+func (l *leaseLink) requestLease() {
+	if l.leases.requestedLength != 0 && l.leases.c.Receive {
 		l.askDue.Store(true)
 		l.Link.Out.Wake()
 	}
@@ -150,7 +150,7 @@ func (l *link) ask() {
 // receiveLease handles a granted lease. It counts from the time of the request, which the frame
 // echoes. Because frames arrive in order, everything that the peer had removed before the
 // grant has arrived.
-func (l *link) receiveLease(s *mesh.Payload) error {
+func (l *leaseLink) receiveLease(s *mesh.Payload) error {
 	sent, lease := s.Uint64(), s.Uint64()
 	if err := s.Err(); err != nil {
 		return err
@@ -177,7 +177,7 @@ func (s *Leases) recountLocked() {
 			until = min(until, p.until)
 		}
 	}
-	if want := s.want; want == 0 || s.leaving || !s.c.Receive || len(s.nameless) > 0 || int64(s.mesh.Age())-s.joined < want {
+	if want := s.requestedLength; want == 0 || s.leaving || !s.c.Receive || len(s.unreachedAddrs) > 0 || int64(s.mesh.Age())-s.joined < want {
 		until = 0
 	}
 	s.until.Store(until)
@@ -186,12 +186,12 @@ func (s *Leases) recountLocked() {
 // setLink records the link of a member; nil if it has none. Leases and key locks belong to
 // one link, so both start over. left means that the peer said goodbye and all its changes have
 // arrived; it must be recorded in the same step, see dropDeadMembers.
-func (s *Leases) setLink(id cache.NodeID, l *link, left bool) {
+func (s *Leases) setLink(id cache.NodeID, l *leaseLink, left bool) {
 	s.mu.Lock()
 	e := s.memberLocked(id)
 	e.link, e.until = l, 0
 	if l != nil {
-		e.Party, e.receive, e.met, e.left = l.Link.Party(), l.Link.Receives(), true, false
+		e.Party, e.receive, e.everLinked, e.left = l.Link.Party(), l.Link.Receives(), true, false
 	}
 	if left {
 		e.left = true
@@ -213,10 +213,10 @@ func (s *Leases) stopServing() {
 	s.mu.Unlock()
 }
 
-func (s *Leases) memberLocked(id cache.NodeID) *member {
+func (s *Leases) memberLocked(id cache.NodeID) *leaseMember {
 	e := s.members[id]
 	if e == nil {
-		e = &member{receive: true}
+		e = &leaseMember{receive: true}
 		s.members[id] = e
 	}
 	return e

@@ -7,7 +7,7 @@ import "lateral/cache"
 // refreshMembers updates which nodes count as members without ever having had a link:
 // those that the directory reports, and those that linked peers count (see Leases).
 func (s *Leases) refreshMembers() {
-	if s.want == 0 {
+	if s.requestedLength == 0 {
 		return
 	}
 	s.refreshing.Lock()
@@ -15,7 +15,7 @@ func (s *Leases) refreshMembers() {
 	reported, nameless := s.mesh.Reported()
 	s.mu.Lock()
 	for id, b := range reported {
-		if e := s.memberLocked(id); !e.met {
+		if e := s.memberLocked(id); !e.everLinked {
 			e.receive = b.Receive
 			if b.Host != "" {
 				e.Party = cache.Party{Host: b.Host, Service: b.Service, Endpoint: b.Endpoint}
@@ -27,11 +27,11 @@ func (s *Leases) refreshMembers() {
 			continue // dropDeadMembers empties memory first
 		}
 		_, e.reported = reported[id]
-		if !e.reported && (e.left || !e.met) && e.link == nil {
+		if !e.reported && (e.left || !e.everLinked) && e.link == nil {
 			delete(s.members, id)
 		}
 	}
-	s.nameless = nameless
+	s.unreachedAddrs = nameless
 	s.recountLocked()
 	s.mu.Unlock()
 	s.ackers.Wake()
@@ -41,10 +41,10 @@ func (s *Leases) refreshMembers() {
 // from this node or its peers, and empties invalidated regions, because the last removals of
 // these members are unknown.
 func (s *Leases) dropDeadMembers() {
-	if s.want == 0 {
+	if s.requestedLength == 0 {
 		return
 	}
-	dead := s.ended()
+	dead := s.deadMembers()
 	if len(dead) == 0 {
 		return
 	}
@@ -61,7 +61,7 @@ func (s *Leases) dropDeadMembers() {
 	s.c.Logger.Info("a peer did not shut down cleanly; emptying invalidated regions", "dropped", dropped)
 }
 
-func (s *Leases) ended() (dead []cache.NodeID) {
+func (s *Leases) deadMembers() (dead []cache.NodeID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, e := range s.members {
@@ -72,7 +72,7 @@ func (s *Leases) ended() (dead []cache.NodeID) {
 	return dead
 }
 
-func (f *member) name() string {
+func (f *leaseMember) name() string {
 	if f.Host == "" {
 		return ""
 	}

@@ -26,33 +26,33 @@ const (
 	frameRelease mesh.FrameType = 32 // ends a hold
 )
 
-// A link is a mesh.Link with its leases and holds.
-type link struct {
+// A leaseLink is a mesh.Link with its leases and holds.
+type leaseLink struct {
 	Link   *mesh.Link
 	leases *Leases
 
-	askDue    atomic.Bool
-	holdDue   atomic.Bool
-	wanted    atomic.Pointer[asked] // the lease requested by the peer
-	sentHolds map[uint64]bool       // owned by the write loop: this node's locks that the peer has been sent
-	held      map[uint64]func()     // owned by the read loop: number of a lock by the peer → its release
+	askDue         atomic.Bool
+	holdDue        atomic.Bool
+	pendingRequest atomic.Pointer[leaseRequest] // the lease requested by the peer
+	sentHolds      map[uint64]bool              // owned by the write loop: this node's locks that the peer has been sent
+	held           map[uint64]func()            // owned by the read loop: number of a lock by the peer → its release
 }
 
 // New registers leases and holds with a mesh that is not running yet. length is that of the leases
 // that this node requests; with 0 it has no strict region, and only answers.
 func New(m *mesh.Mesh, length time.Duration) *Leases {
 	s := &Leases{mesh: m, c: m.Config(), memberList: m.MemberList(), frontier: m.Frontier(), ackers: m.Acknowledgements(),
-		want: int64(length), members: map[cache.NodeID]*member{}, holds: map[uint64]*keyLock{}}
-	of := mesh.PerLink(m, func(l *mesh.Link) *link {
-		return &link{Link: l, leases: s, sentHolds: map[uint64]bool{}, held: map[uint64]func(){}}
+		requestedLength: int64(length), members: map[cache.NodeID]*leaseMember{}, holds: map[uint64]*keyLock{}}
+	of := mesh.PerLink(m, func(l *mesh.Link) *leaseLink {
+		return &leaseLink{Link: l, leases: s, sentHolds: map[uint64]bool{}, held: map[uint64]func(){}}
 	})
 	s.linkOf = of
 	m.Handle(
-		mesh.Frame{Type: frameAsk, Name: "ask", Needs: role.Any, Receive: mesh.With(of, (*link).receiveAsk)},
-		mesh.Frame{Type: frameLease, Name: "lease", Needs: role.Any, Receive: mesh.With(of, (*link).receiveLease)},
-		mesh.Frame{Type: frameHold, Name: "hold", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*link).receiveHold)},
-		mesh.Frame{Type: frameHeld, Name: "held", Needs: role.Any, Receive: mesh.With(of, (*link).receiveHeld)},
-		mesh.Frame{Type: frameRelease, Name: "release", Needs: role.Any, Receive: mesh.With(of, (*link).receiveRelease)},
+		mesh.Frame{Type: frameAsk, Name: "ask", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveAsk)},
+		mesh.Frame{Type: frameLease, Name: "lease", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveLease)},
+		mesh.Frame{Type: frameHold, Name: "hold", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*leaseLink).receiveHold)},
+		mesh.Frame{Type: frameHeld, Name: "held", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveHeld)},
+		mesh.Frame{Type: frameRelease, Name: "release", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveRelease)},
 	)
 	m.On.Adopted.Add(func(l *mesh.Link) { s.setLink(l.Member().ID(), of(l), false) })
 	m.On.LinkUp.Add(func(l *mesh.Link) { of(l).start() })
@@ -75,14 +75,14 @@ func New(m *mesh.Mesh, length time.Duration) *Leases {
 }
 
 // Strict reports whether this node requests leases.
-func (s *Leases) Strict() bool { return s.want != 0 }
+func (s *Leases) Strict() bool { return s.requestedLength != 0 }
 
-func (l *link) start() {
+func (l *leaseLink) start() {
 	l.holdDue.Store(true)
-	l.ask()
+	l.requestLease()
 }
 
-func (l *link) appendDue(buf []byte) []byte {
+func (l *leaseLink) appendDue(buf []byte) []byte {
 	if l.holdDue.Swap(false) {
 		buf = l.appendHolds(buf)
 	}
