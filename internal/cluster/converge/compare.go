@@ -20,19 +20,22 @@ type Entry struct {
 	Stamp cache.Stamp
 }
 
-// Settle decides whether to request an entry of another replica: yes, if it is missing here or
-// older. mine has the elements that seem to exist only in this replica; an entry remains there
-// only if the other replica lacks it or has an older version. If both have a key with the same
-// stamp, the lifetimes differ (cache.Element.Version): each side then requests the other's
-// version, and the merge takes the later lifetime. Collections and hashes go both ways
-// whatever their stamps, since the older one may have members that the newer lacks.
+// Settle reports whether to request an entry that the other replica has offered. The entry is
+// wanted if it is missing here or the local version is older.
+//
+// mine holds the entries that this replica plans to send. Settle deletes the key from mine if the
+// other replica's version is newer.
 func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
 	e, ok := r.Shared(theirs.Key)
+	// Collections and hashes are exchanged in both directions regardless of stamps, because the
+	// older version may have members that the newer one lacks.
 	merges := ok && (e.Value.Form == cache.FormCollection || e.Value.Form == cache.FormHash)
 	if merges {
 		return true
 	}
 	if s, ok := mine[theirs.Key]; ok {
+		// With equal stamps, the TTLs must differ (see cache.Element.Version). Exchange both
+		// versions, and let the merge pick the later TTL.
 		if s == theirs.Stamp {
 			return true
 		}

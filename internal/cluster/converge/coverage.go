@@ -13,25 +13,28 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A Coverage says which writes a replica has had: a version vector. A covered version of which the replica has
-// no trace was removed, so replicas can be merged without tombstones (Bieniusa et al., "An optimized
-// conflict-free replicated set", 2012). The zero value covers nothing.
+// A Coverage is a version vector that records which writes a replica has received. If a version is
+// covered but absent from the replica, it must have been removed. This lets replicas merge without
+// tombstones (Bieniusa et al., "An optimized conflict-free replicated set", 2012). The zero value
+// covers nothing.
 type Coverage struct {
-	// Writers has for each writer the time up to which all its changes have been applied.
+	// Writers maps each writer to the stamp time up to which all its changes have been applied.
 	Writers map[cache.NodeID]uint64
-	// Evicted is the time of the newest version that may be missing for lack of room.
+	// Evicted is the stamp time of the newest version that may be absent because it was evicted.
 	Evicted uint64
-	// Restored says that some of the data has come from a node's files, or that a member has lapsed (Frontier.Lapse).
+	// Restored is true if some of the data came from a node's files, or if an unreachable member
+	// was dropped (Frontier.Lapse).
 	Restored bool
 }
 
-// MaxWriters bounds a Coverage. Each process that writes is a writer; the oldest are dropped.
+// MaxWriters limits the size of a Coverage. Each process that writes adds an entry, so beyond this
+// limit the oldest are dropped.
 const MaxWriters = 2048
 
-// Covers reports whether the replica has had a version.
+// Covers reports whether the replica has received the write with stamp s.
 func (c *Coverage) Covers(s cache.Stamp) bool { return s.Time <= c.Writers[s.Node] }
 
-// Raise adds a writer's changes up to a time.
+// Raise records that a writer's changes up to a stamp time have been received.
 func (c *Coverage) Raise(writer cache.NodeID, time uint64) {
 	if time <= c.Writers[writer] {
 		return
@@ -46,7 +49,7 @@ func (c *Coverage) Raise(writer cache.NodeID, time uint64) {
 	}
 }
 
-// Merge adds what another replica has had, once the two have been compared.
+// Merge adds another replica's coverage to c. Call it only after the two replicas have been synced.
 func (c *Coverage) Merge(other *Coverage) {
 	for writer, time := range other.Writers {
 		c.Raise(writer, time)
@@ -55,10 +58,10 @@ func (c *Coverage) Merge(other *Coverage) {
 	c.Restored = c.Restored || other.Restored
 }
 
-// Clone returns a copy that shares nothing.
+// Clone returns a deep copy.
 func (c *Coverage) Clone() Coverage { return Coverage{maps.Clone(c.Writers), c.Evicted, c.Restored} }
 
-// Exceeds reports whether the replica has had a write that another lacks.
+// Exceeds reports whether c covers a write that other does not.
 func (c *Coverage) Exceeds(other *Coverage) bool {
 	for writer, time := range c.Writers {
 		if time > other.Writers[writer] {
@@ -68,10 +71,11 @@ func (c *Coverage) Exceeds(other *Coverage) bool {
 	return false
 }
 
-// Common returns the time of the newest write that two replicas have both had, or 0.
+// Common returns the stamp time of the newest write that both c and other cover, or 0.
 func (c *Coverage) Common(other *Coverage) uint64 { return c.commonBefore(other, math.MaxUint64) }
 
-// commonBefore is Common among the writers of which the last common write is before a time.
+// commonBefore finds, for each writer, the last write that both c and other cover. It returns the
+// newest of these times that is before end, or 0.
 func (c *Coverage) commonBefore(other *Coverage, end uint64) (newest uint64) {
 	for writer, time := range c.Writers {
 		if common := min(time, other.Writers[writer]); common < end {
@@ -81,8 +85,9 @@ func (c *Coverage) commonBefore(other *Coverage, end uint64) (newest uint64) {
 	return newest
 }
 
-// CompleteUntil returns a time up to which this replica has had all the writes of another. It is at most that
-// of Common, which alone proves nothing: a third replica may have brought that write to both.
+// CompleteUntil returns a stamp time up to which c covers every write that other covers. The result
+// is at most Common. Common alone is not enough, because a third replica may have delivered that
+// one write to both.
 func (c *Coverage) CompleteUntil(other *Coverage) uint64 {
 	until := c.Common(other)
 	for writer, theirs := range other.Writers {
@@ -90,7 +95,9 @@ func (c *Coverage) CompleteUntil(other *Coverage) uint64 {
 		if own >= theirs {
 			continue
 		}
-		if !known { // when it began to write is not recorded
+		// The time of this writer's first write is not recorded, so estimate it from the other
+		// writers.
+		if !known {
 			own = c.commonBefore(other, theirs)
 		}
 		until = min(until, own)
@@ -98,10 +105,11 @@ func (c *Coverage) CompleteUntil(other *Coverage) uint64 {
 	return until
 }
 
-// Newest returns the time of the newest write that the replica has had, or 0.
+// Newest returns the stamp time of the newest write that c covers, or 0.
 func (c *Coverage) Newest() uint64 { return c.Common(c) }
 
-// Append appends the encoding: a byte (1: Restored), uint64 Evicted, and a stamp for each writer, by their ids.
+// Append appends the encoding of c to b: a flags byte (1 means Restored), Evicted as a uint64, and
+// one stamp per writer, sorted by ID.
 func (c *Coverage) Append(b []byte) []byte {
 	var flags byte
 	if c.Restored {
@@ -114,7 +122,7 @@ func (c *Coverage) Append(b []byte) []byte {
 	return b
 }
 
-// ReadCoverage reads the rest of r as the result of Append.
+// ReadCoverage decodes the rest of r as a Coverage encoded by Append.
 func ReadCoverage(r *valuecodec.Reader) (c Coverage) {
 	c.Restored = r.Byte()&1 != 0
 	c.Evicted = r.Uint64()

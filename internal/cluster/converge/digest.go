@@ -26,13 +26,14 @@ func (s Sum) String() string { return fmt.Sprintf("%016x%016x", s[0], s[1]) }
 
 // A Digest summarises a replica. Its methods may be called concurrently.
 //
-// A write changes seven words in as many cache lines. So it is only queued, and a full queue or a
-// reader applies many writes at once, with overlapping cache misses and no atomic operations.
+// Each write changes seven words in seven cache lines, so writes are queued. They are applied in a
+// batch when a queue is full or the digest is read, which overlaps the cache misses and needs no
+// atomic operations.
 type Digest struct {
 	seed   uint64
-	queues [8]writeQueue // by key, so that writers rarely meet
+	queues [8]writeQueue // sharded by key to reduce contention
 
-	mu   sync.Mutex // guards the fields below; taken after that of a queue
+	mu   sync.Mutex // guards the fields below; acquired after a queue's lock
 	root Sum
 	*digestTables
 }
@@ -42,7 +43,8 @@ type digestTables struct {
 	cells   [tables << KeptLevel]uint64 // the sketch
 }
 
-// emptyTables is shared until the first write, since most databases of a host stay empty.
+// emptyTables is shared by all digests until their first write. This saves memory, because most
+// databases of a host stay empty.
 var emptyTables digestTables
 
 type writeQueue struct {
@@ -51,11 +53,11 @@ type writeQueue struct {
 	writes [24]digestWrite
 }
 
-// A digestWrite is what a change of one key adds to a digest.
+// A digestWrite is the queued effect of one key's change on a digest.
 type digestWrite struct {
 	bucket  int
 	sum     Sum
-	out, in uint64 // words of the sketch, or 0
+	out, in uint64 // sketch words to remove and to add, or 0
 }
 
 // New returns the digest of an empty replica. All members of a cluster must use the same seed.
@@ -64,14 +66,14 @@ func New(seed uint64) *Digest { return &Digest{seed: seed, digestTables: &emptyT
 // BucketOf returns the bucket of a key.
 func (d *Digest) BucketOf(key string) int { return bucketOf(d.hashKey(key)) }
 
-// hashKey hashes a key. This is the expensive part, as the key's bytes are rarely in the
-// processor's cache; it is done once per element.
+// hashKey hashes a key. It is the expensive part of an update, because the key's bytes are rarely
+// in the CPU cache, so each update calls it only once.
 func (d *Digest) hashKey(key string) xxh3.Uint128 { return xxh3.HashString128Seed(key, d.seed) }
 
 func bucketOf(k xxh3.Uint128) int { return int(k.Lo % Buckets) }
 
-// hash returns the hash of an element, from the hash of its key and its stamp. It must not be
-// linear in either, or two keys that have exchanged their stamps would not be noticed.
+// hash returns the hash of an element's key and stamp. It must not be linear in either, or the sum
+// would not change when two keys swap their stamps.
 func (d *Digest) hash(key string, s cache.Stamp) xxh3.Uint128 {
 	return hashWithStamp(d.hashKey(key), s)
 }
@@ -113,7 +115,7 @@ func (d *Digest) enqueue(bucket int, hi, lo, out, in uint64) {
 	q.mu.Unlock()
 }
 
-// apply empties a locked queue.
+// apply applies the writes in q to the digest and empties q. q.mu must be held.
 func (d *Digest) apply(q *writeQueue) {
 	d.mu.Lock()
 	if d.digestTables == &emptyTables {
@@ -135,7 +137,7 @@ func (d *Digest) apply(q *writeQueue) {
 
 func (s *Sum) add(o *Sum) { s[0], s[1] = s[0]+o[0], s[1]+o[1] }
 
-// flushAndLock applies all queued writes and takes mu.
+// flushAndLock applies all queued writes and acquires d.mu.
 func (d *Digest) flushAndLock() {
 	for i := range d.queues {
 		q := &d.queues[i]
@@ -147,7 +149,7 @@ func (d *Digest) flushAndLock() {
 	d.mu.Lock()
 }
 
-// Reset makes it the digest of an empty replica.
+// Reset empties the digest.
 func (d *Digest) Reset() {
 	d.flushAndLock()
 	defer d.mu.Unlock()

@@ -1,26 +1,27 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package converge compares two replicas of a region and finds what each lacks.
+// Package converge compares two replicas of a region and finds the elements that each one lacks. It
+// also tracks which changes all nodes have received (Frontier, Coverage).
 //
-// A replica maintains a Digest: its keys are distributed over 4096 buckets, each of which has the
-// sum of a 128-bit hash of (key, stamp) over its elements, and a Sketch of all of them. Adding or
-// removing an element costs a few additions, so the digest is updated on every write. Two
-// replicas whose sums are equal hold the same elements with the same stamps, including tombstones
-// and range tombstones.
+// Each replica maintains a Digest. Its keys are distributed over 4096 buckets, and each bucket
+// holds the sum of a 128-bit hash of (key, stamp) over its elements. The digest also holds a Sketch
+// of all elements. Adding or removing an element costs a few additions, so the digest is updated on
+// every write. Two replicas with equal sums hold the same elements with the same stamps, including
+// tombstones and range tombstones.
 //
-// A sync of two replicas has these steps, each a pure function here and a frame of the mesh
-// protocol there:
+// A sync of two replicas takes the following steps. This package provides the computations, and the
+// caller exchanges the data over the mesh.
 //
-//  1. The sums of all buckets are compared. Equal: done.
-//  2. One side subtracts the other's sketch from its own and decodes the difference (Decode):
-//     hashes of the elements that only one side has. If there are too many a larger sketch is
-//     used, if necessary of a part of the region.
-//  3. Each side looks up the elements of its own hashes, in one pass (Find). One sends their keys
-//     and stamps, and the other decides which of two versions is newer (Settle).
-//  4. Elements are sent and merged by their stamps, like any other change.
+//  1. The replicas compare the total of all buckets. If the totals are equal, the sync is done.
+//  2. One side subtracts the other's sketch from its own and decodes the difference (Decode), which
+//     yields the hashes of the elements that only one side has. If there are too many, it retries
+//     with a larger sketch, if necessary for a part of the region at a time.
+//  3. Each side looks up the elements for its own hashes in one pass (Find). One side sends their
+//     keys and stamps, and the other decides which version is newer (Settle).
+//  4. The elements are sent and merged by stamp, like any other change.
 //
-// The amount of data is proportional to the number of elements that differ, not to the region. A
-// sketch has only 40 bits of a hash, so two elements may be confused, but not permanently: the
-// sums decide what is equal, and a sketch that contradicts them is computed again with a salt. As
-// the merge is idempotent and commutative, concurrent writes do no harm.
+// The amount of data is proportional to the number of differing elements, not to the size of the
+// region. A sketch uses only 40 bits of each hash, so two elements can collide. The sums still
+// reveal the difference, and the sketch is then computed again with a salt. Concurrent writes do no
+// harm, because the merge is idempotent and commutative.
 package converge

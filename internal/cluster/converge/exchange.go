@@ -17,7 +17,8 @@ func NextLevel(level int) int { return nextLevels[level] }
 
 var nextLevels = map[int]int{6: 8, 8: 11, 11: 14, 14: 17}
 
-// SketchFor is SketchOf, without a pass over the replica if its digest keeps that sketch.
+// SketchFor returns a sketch of part of a replica. It uses the sketch maintained by the digest if
+// possible, and otherwise scans the replica.
 func SketchFor(d *Digest, r Replica, g Range, level int, salt uint64) Sketch {
 	if salt == 0 && level <= KeptLevel && g == All {
 		return d.Sketch(level)
@@ -25,7 +26,7 @@ func SketchFor(d *Digest, r Replica, g Range, level int, salt uint64) Sketch {
 	return SketchOf(d, r, g, level, salt)
 }
 
-// AppendWords appends the cells of a sketch, or words decoded of it.
+// AppendWords appends the cells of a sketch, or the words decoded from one, as big-endian integers.
 func AppendWords(b []byte, words []uint64) []byte {
 	for _, w := range words {
 		b = binary.BigEndian.AppendUint64(b, w)
@@ -33,7 +34,8 @@ func AppendWords(b []byte, words []uint64) []byte {
 	return b
 }
 
-// ReadWords reads the rest of a frame as words, of which most are allowed.
+// ReadWords decodes the rest of a frame as a list of words. It marks sc as failed if the length is
+// not a multiple of 8 or the number of words exceeds most.
 func ReadWords(sc *valuecodec.Reader, most int) []uint64 {
 	if len(sc.Rest)%8 != 0 || len(sc.Rest)/8 > most {
 		sc.Fail("a list of the wrong length")

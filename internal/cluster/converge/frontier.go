@@ -9,91 +9,98 @@ import (
 	"lateral/cache"
 )
 
-// A Frontier is what one endpoint knows of how far the members of its mesh have received each
-// other's changes: the two-level time table of Wuu and Bernstein (PODC 1984), today called
-// causal stability. Times are those of stamps (cache.Stamp.Time).
+// A Frontier tracks how far the members of one endpoint's mesh have received each other's changes.
+// This is the two-level time table of Wuu and Bernstein (PODC 1984), also known as causal
+// stability. All times are stamp times (cache.Stamp.Time).
 //
-//   - heard: for each member, the time up to which this node has everything that the
-//     member wrote.
-//   - F, the minimum of these, is sent to all members: this node has everything that any
-//     member wrote up to then.
-//   - S, the stable time, is the minimum F of all members: everything up to S is
-//     replicated to all members. Tombstones from before S can be purged.
+//   - heard is, for each member, the time up to which this node has received all of the member's
+//     writes.
+//   - F, the frontier, is the minimum of the heard times: this node has every member's writes up to
+//     F. Each node sends its F to all members.
+//   - S, the stable time, is the minimum F of all members: every write up to S has reached every
+//     member. Tombstones older than S can be purged.
 //
-// So it is essential to know the members. Four rules keep S behind any node that still holds
-// an element which a tombstone removed:
+// S is correct only if the set of members is complete. Four rules keep S from advancing past a
+// tombstone while any node still holds the removed element:
 //
-//  1. A node counts as a member from its first link on, before anything is sent to it;
-//     also if it is only known from another member.
-//  2. The F of a member counts only if the member's set of members includes all that this
-//     node counts. That is how a joiner is acknowledged: S does not advance until all
-//     members have added it to their sets.
-//  3. An unreachable member continues to count until Lapse. It stops to count when its
-//     process has certainly ended (it has shut down cleanly, or its successor proves it)
-//     and this node, after nothing more of it could arrive at either end, has compared all
-//     regions with every other member: all then have what any has of it.
-//  4. If a change of a member may have been missed, as before its first link (Gap), what it
-//     reports about its own changes counts only after regions were compared with it.
+//  1. A node is a member from its first link on, before anything is sent to it. Nodes known only
+//     through another member are members too.
+//  2. A member's F is used only if that member's set includes all members known here. S therefore
+//     does not advance after a node joins until all members have added it to their sets.
+//  3. An unreachable member remains a member until Lapse is called, or until its process has
+//     certainly exited (it shut down cleanly, or its successor proves it). In the latter case this
+//     node must first sync all regions with every other member, once no more of the dead member's
+//     changes can arrive at either end. Any change that it delivered to one node has then reached
+//     all.
+//  4. If a member's change may have been missed, for example before its first link (Gap), its
+//     reports about its own changes are ignored until the regions have been synced with it.
 //
-// S is shared: what is replicated to all of a superset of members is so for this node, too
-// (Told). A node reports the value for its current members rather than its highest S: a joiner
-// may have removed something older.
+// Nodes also share S: a write that has reached a superset of this node's members is stable here too
+// (Told). A node reports the stable time for its current members rather than the highest S it has
+// reached, because a new member may bring an older removal.
 //
-// A node that knows no members has no S: it may be a part of a cluster that it is about to
-// meet. By then, what it has removed before may be older than the cluster's S. A member that
-// holds an element which it removed applies the removal all the same, and keeps the tombstone
-// until S has passed the time at which it arrived (region.Region.Settle).
+// A node that knows no members has no S, because it may be about to connect to a cluster. Its
+// earlier removals may then be older than the cluster's S. A member that holds such a removed
+// element applies the removal anyway, and keeps the tombstone until S passes the time of its
+// arrival (region.Region.Settle).
 //
 // The methods may be called concurrently.
 type Frontier struct {
 	stable atomic.Uint64
 	direct atomic.Uint64 // see Direct
 
-	mu              sync.Mutex // guards the fields below
-	self            cache.NodeID
-	members         map[cache.NodeID]*memberState // without self
-	gone            map[cache.NodeID]*formerMember
-	lapsed          map[cache.NodeID]bool // see Lapse
-	tick            uint64                // orders the rounds of syncs and the events that they must follow
-	version         uint64                // of what Set returns
-	awaitingMembers bool                  // see Await
-	withdrawn       bool                  // see Withdraw
-	cachedSnapshot  *memberSnapshot       // of some version
+	mu      sync.Mutex // guards the fields below
+	self    cache.NodeID
+	members map[cache.NodeID]*memberState // without self
+	gone    map[cache.NodeID]*formerMember
+	lapsed  map[cache.NodeID]bool // see Lapse
+	// logical clock that orders sync rounds against the events they must follow
+	tick            uint64
+	version         uint64          // incremented whenever the member set returned by Set changes
+	awaitingMembers bool            // see Await
+	withdrawn       bool            // see Withdraw
+	cachedSnapshot  *memberSnapshot // may be outdated; use snapshot
 }
 
-// A memberState is a node that counts.
+// A memberState is this node's state for one current member. Its heard field is described at
+// Frontier.
 type memberState struct {
 	Member
 	linked           bool
 	heard            uint64
-	reportedFrontier uint64                    // its last F that counted
-	set              map[cache.NodeID]Standing // its set of members, as last received; nil: none yet
-	coveredVersion   uint64                    // the version of our set that its set is known to include; 0 is none
-	gap              uint64                    // tick of a gap that no round has closed; 0 is none
-	rounds           map[cache.NodeID]uint64   // of a departed one: the rounds that it waits for, see settle
+	reportedFrontier uint64                    // the member's last accepted F
+	set              map[cache.NodeID]Standing // the member's own member set, as last received; nil if none yet
+	// version of our member set that the member's set is known to include, or 0
+	coveredVersion uint64
+	gap            uint64 // tick of a Gap that no sync round has closed yet, or 0
+	// for a Departed member: by peer, the tick of the sync round still needed, or 0 once done; see
+	// handedOver
+	rounds map[cache.NodeID]uint64
 }
 
-// formerMember is a former member. It is listed in Set while any member may count it, and
-// remembered for longer, as it must not come back.
+// A formerMember is a member whose process has exited. It is listed in Set while any member may
+// still count it, and is remembered for longer so that its ID cannot rejoin.
 type formerMember struct{ listed bool }
 
-// A Standing is the state of a member in the set of another.
+// A Standing is the state of a member within a node's member set.
 type Standing uint8
 
-// The standings, in the order in which a member goes through them. Wire numbers: only append
-// to this list.
+// The standings, in the order in which a member passes through them. The values are sent on the
+// wire, so only append to this list.
 const (
 	Counting Standing = iota
-	Dead              // its process has ended, but its changes may still arrive here
-	Departed          // the same, and they cannot arrive any more
-	Gone              // the same, and this node has what others had of it: it no longer counts
+	Dead              // the process has exited, but its changes may still arrive here
+	Departed          // the process has exited, and no more of its changes can arrive
+	// this node has also fetched its changes from the other members, so it is no longer a member
+	Gone
 )
 
 // A Member is an entry in a node's set of members.
 type Member struct {
 	ID       cache.NodeID
 	Standing Standing
-	Receives bool // it receives the changes of others; otherwise S does not wait for it
+	// the member receives other nodes' changes; if not, S does not wait for its F
+	Receives bool
 }
 
 // MaxMembers limits the set, including former members. If there are more, S does not advance,
@@ -105,9 +112,9 @@ func NewFrontier(self cache.NodeID) *Frontier {
 	return &Frontier{self: self, members: map[cache.NodeID]*memberState{}, gone: map[cache.NodeID]*formerMember{}, lapsed: map[cache.NodeID]bool{}, version: 1}
 }
 
-// Linked adds a member. It must be called before anything is sent on the link. It returns
-// false if the id is known to have ended: it must not be linked, since the other members no
-// longer wait for what it lacks.
+// Linked adds a member, and must be called before anything is sent on its link. It returns false if
+// the process with this ID is known to have exited. The link must then be refused, because the
+// other members no longer keep tombstones for it.
 func (f *Frontier) Linked(id cache.NodeID, receives bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -117,7 +124,7 @@ func (f *Frontier) Linked(id cache.NodeID, receives bool) bool {
 	delete(f.lapsed, id)
 	m := f.addMember(id)
 	switch {
-	case m == nil: // S does not advance while there are so many
+	case m == nil: // The member set is full, which already keeps S from advancing.
 		return true
 	case m.Standing != Counting:
 		return false
@@ -131,13 +138,14 @@ func (f *Frontier) Linked(id cache.NodeID, receives bool) bool {
 	return true
 }
 
-// addMember returns the member with that id, adding it if necessary; nil if there are too many.
+// addMember returns the member with the given ID, adding it if necessary. It returns nil if the
+// member set is full.
 func (f *Frontier) addMember(id cache.NodeID) *memberState {
 	m := f.members[id]
 	if m == nil && len(f.members) < MaxMembers-1 {
 		m = &memberState{Member: Member{ID: id, Receives: true}}
 		for _, o := range f.members {
-			o.reportedFrontier = 0 // that was computed without the new one
+			o.reportedFrontier = 0 // The reported F did not include the new member.
 		}
 		f.members[id] = m
 		f.version++
@@ -154,8 +162,8 @@ func (f *Frontier) Unlinked(id cache.NodeID) {
 // Died records that a member's process has certainly ended.
 func (f *Frontier) Died(id cache.NodeID) { f.updateMember(id, f.died) }
 
-// Restart resets the frontier to that of a new id which has met no member yet. S stays, and
-// members that have ended remain so.
+// Restart gives this node a new ID and clears its members. It keeps S and the record of former
+// members.
 func (f *Frontier) Restart(self cache.NodeID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -163,7 +171,8 @@ func (f *Frontier) Restart(self cache.NodeID) {
 	f.version++
 }
 
-// Withdraw sets S to zero until Restart, for a node that will write at times which S has passed.
+// Withdraw sets S to zero until Restart is called. It is used when this node is about to write with
+// stamps older than S.
 func (f *Frontier) Withdraw() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -172,8 +181,8 @@ func (f *Frontier) Withdraw() {
 	f.direct.Store(0)
 }
 
-// Vouched is Died for any id, member or not, of which an operator has declared that the
-// process has ended.
+// Vouched records an operator's confirmation that the process with this ID has exited. Unlike Died,
+// it also accepts an ID that is not yet a member.
 func (f *Frontier) Vouched(id cache.NodeID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -198,15 +207,15 @@ func (f *Frontier) Gap(id cache.NodeID) {
 	f.updateMember(id, func(m *memberState) { f.tick++; m.gap = f.tick })
 }
 
-// Reckons stores the complete set of members that a member has sent.
+// Reckons records the complete member set that a member has sent.
 func (f *Frontier) Reckons(id cache.NodeID, set []Member) {
 	f.updateMember(id, func(m *memberState) { f.applyMemberSet(m, set[:min(len(set), MaxMembers)]) })
 }
 
-// Told stores a member's F, which was computed over the set that it last sent, and the time up
-// to which everything is replicated to all members of that set. If the set includes ours, that
-// is so for our members, too: otherwise nodes whose S does not advance, because a member is
-// unreachable, would keep different tombstones for ever.
+// Told records a member's report: frontier is its F, and everywhere is its stable time for the
+// member set that it last sent. The report is ignored unless that set includes all our members. The
+// member's stable time then applies here too. Without adopting it, a node whose S is held back by
+// an unreachable member would keep different tombstones than its peers forever.
 func (f *Frontier) Told(id cache.NodeID, frontier, everywhere uint64) {
 	f.updateMember(id, func(m *memberState) {
 		if !f.covers(m) {
@@ -217,15 +226,16 @@ func (f *Frontier) Told(id cache.NodeID, frontier, everywhere uint64) {
 	})
 }
 
-// Round begins a round of syncs with a member, and returns its number.
+// Round returns the number that identifies a sync round starting now. Pass it to Synced when the
+// round is complete.
 func (f *Frontier) Round() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.tick
 }
 
-// Synced records that a round is complete: all that the member had when Round was called is
-// here, and vice versa.
+// Synced records that a sync round with a member is complete: each side has everything that the
+// other had when Round was called.
 func (f *Frontier) Synced(id cache.NodeID, round uint64) {
 	f.updateMember(id, func(m *memberState) {
 		if m.gap <= round {
@@ -239,8 +249,7 @@ func (f *Frontier) Synced(id cache.NodeID, round uint64) {
 	})
 }
 
-// Wants reports whether a further round of syncs with a member is needed, after the one with
-// that number.
+// Wants reports whether another sync round with a member is needed after the given round.
 func (f *Frontier) Wants(id cache.NodeID, round uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -255,8 +264,8 @@ func (f *Frontier) Wants(id cache.NodeID, round uint64) bool {
 	return false
 }
 
-// Await stops S from advancing, or lets it advance again. It is for members that are expected
-// and were never met: they may hold elements that were removed.
+// Await stops S from advancing while unmet is true. It is used while expected members have never
+// connected, because they may hold elements that were removed.
 func (f *Frontier) Await(unmet bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -265,14 +274,14 @@ func (f *Frontier) Await(unmet bool) {
 	}
 }
 
-// Alone reports whether no other member counts, and none is expected.
+// Alone reports whether this node has no other members and expects none.
 func (f *Frontier) Alone() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return len(f.members) == 0 && !f.awaitingMembers
 }
 
-// Counts reports whether a member counts, or did.
+// Counts reports whether id is this node, a current member or a former member.
 func (f *Frontier) Counts(id cache.NodeID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -287,9 +296,10 @@ func (f *Frontier) Ended(id cache.NodeID) bool {
 	return m != nil && m.Standing != Counting || f.gone[id] != nil
 }
 
-// Lapse stops counting a member that has long been unreachable. It is not reported as ended, and
-// counts again from its next link: each side of a partition would else have the other drop its data.
-// The caller must then keep out what has been removed meanwhile (Coverage).
+// Lapse drops a member that has been unreachable for a long time. The member is not reported as
+// exited, and becomes a member again with its next link. Otherwise each side of a partition would
+// make the other discard its data. When the member returns, the caller must use a Coverage to
+// reject elements that were removed in the meantime.
 func (f *Frontier) Lapse(id cache.NodeID) {
 	f.updateMember(id, func(m *memberState) {
 		switch {
@@ -304,7 +314,8 @@ func (f *Frontier) Lapse(id cache.NodeID) {
 	})
 }
 
-// updateMember updates a member, if the id is one, and then the derived values.
+// updateMember calls do for the member with the given ID, if there is one, and then recomputes the
+// derived state.
 func (f *Frontier) updateMember(id cache.NodeID, do func(m *memberState)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -10,23 +10,25 @@ import (
 	"lateral/cache"
 )
 
-// A sketch is an invertible Bloom lookup table (Goodrich and Mitzenmacher, Allerton 2011;
-// Eppstein et al., SIGCOMM 2011). An element has a word, 40 bits of its hash and 24 check
-// bits, which is added to one cell in each of three tables. The difference of two sketches,
-// cell by cell, contains only the elements that one side lacks. A cell with a single element
-// shows its word, which is then removed from the two other cells, and so on until nothing is
-// left. That works as long as there are fewer such elements than about 4/5 of the cells.
+// A sketch is an invertible Bloom lookup table (Goodrich and Mitzenmacher, Allerton 2011; Eppstein
+// et al., SIGCOMM 2011). Each element is represented by a word, made of 40 bits of its hash and 24
+// check bits, which is added to one cell in each of three tables. Subtracting two sketches cell by
+// cell leaves only the elements that one side lacks. A cell with a single element reveals that
+// element's word. Subtracting the word from its other two cells may reveal more words, and so on
+// until all cells are zero. This succeeds if the number of differing elements is below about 4/5 of
+// the number of cells.
 //
-// The upper bits of a number select the cell in a table of 2^level cells. So two adjacent
-// cells add up to one of the next smaller level, and the one sketch that a Digest maintains
-// serves all smaller levels.
+// A table has 2^level cells, and the upper bits of a hash select the cell. Two adjacent cells
+// therefore add up to one cell of the next smaller level, so the single sketch that a Digest
+// maintains can produce all smaller levels.
 
 const (
-	// tables is the number of cells per element: three decode the most elements per cell.
+	// tables is the number of cells that each element is added to. Three gives the most decodable
+	// elements per cell.
 	tables = 3
-	// KeptLevel is the level of the sketch that a Digest maintains: 48 KiB, enough for about
-	// 2,400 elements of which each side has another version. A larger one is computed in a
-	// pass over the region (SketchOf).
+	// KeptLevel is the level of the sketch that a Digest maintains. It takes 48 KiB, and decodes
+	// about 2,400 keys whose versions differ between the two sides. Larger sketches require a scan
+	// of the region (SketchOf).
 	KeptLevel = 11
 	// MaxLevel is the level of the largest sketch: 3 MiB, for 300,000 elements.
 	MaxLevel = 17
@@ -34,7 +36,8 @@ const (
 	checkBits = 24
 )
 
-// A Sketch is the sum of some elements by their words, or the difference of two such sums.
+// A Sketch is the cell-wise sum of the words of a set of elements, or the difference of two such
+// sums.
 type Sketch []uint64
 
 // CellsOf returns the number of cells of a sketch with a level.
@@ -43,11 +46,11 @@ func CellsOf(level int) int { return tables << level }
 // level returns the level of a sketch, by its length.
 func (k Sketch) level() int { return bits.Len(uint(len(k)/tables)) - 1 }
 
-// mixConstants are odd numbers; their products with a hash are mixed.
+// mixConstants are odd multipliers for mixing hashes.
 var mixConstants = [4]uint64{0x9e3779b97f4a7c15, 0xc2b2ae3d27d4eb4f, 0x165667b19e3779f9, 0xd6e8feb86659fd93}
 
-// word returns what an element adds to its cells. With a salt, words that were equal by chance
-// differ.
+// word returns the value that an element adds to its cells. A different salt separates words that
+// collided by chance.
 func word(hash, salt uint64) uint64 {
 	if salt != 0 {
 		hi, lo := bits.Mul64(hash^salt, mixConstants[0])
@@ -57,7 +60,8 @@ func word(hash, salt uint64) uint64 {
 	return x<<checkBits | checkBitsOf(x)
 }
 
-// checkBitsOf must not be linear: otherwise the check of a sum would be the sum of checks.
+// checkBitsOf returns the check bits for the hash bits x. It must not be linear, or a sum of
+// several words would look like a valid word.
 func checkBitsOf(x uint64) uint64 { return mix(x, mixConstants[3]) >> (64 - checkBits) }
 
 func mix(x, by uint64) uint64 {
@@ -67,7 +71,8 @@ func mix(x, by uint64) uint64 {
 	return x ^ x>>32
 }
 
-// cellOfWord returns the cell of a word in one of the tables, each of which uses 21 different bits.
+// cellOfWord returns the index of a word's cell in one of the tables. Each table uses a different
+// 21 bits of the mixed hash.
 func cellOfWord(w uint64, table, level int) int {
 	return cellIndex(mix(w>>checkBits, mixConstants[1]), table, level)
 }
@@ -89,9 +94,9 @@ func (k Sketch) Minus(o Sketch) {
 	}
 }
 
-// Decode decodes the difference of two sketches: the words that were only in the first, and
-// those only in the second. ok is false if there are too many; the result is then useless. k
-// is destroyed.
+// Decode decodes k, the difference of two sketches, into the words found only in the first and the
+// words found only in the second. ok is false if there are too many differences to decode. Decode
+// destroys the contents of k.
 func (k Sketch) Decode() (first, second []uint64, ok bool) {
 	level := k.level()
 	todo := make([]int, len(k))
@@ -106,19 +111,23 @@ func (k Sketch) Decode() (first, second []uint64, ok bool) {
 			continue
 		}
 		if len(first)+len(second) >= len(k) {
-			return nil, nil, false // more than cells: a sketch that a peer invented, which could go on for ever
+			// A valid sketch cannot hold more words than cells. A forged one could make this loop
+			// run forever.
+			return nil, nil, false
 		}
 		if sign > 0 {
 			first = append(first, w)
 		} else {
 			second = append(second, w)
 		}
+		// Remove the word from its cells and revisit them, since each may now hold a single word.
 		for t := range tables {
 			at := cellOfWord(w, t, level)
 			k[at] -= w * uint64(sign)
 			todo = append(todo, at)
 		}
 	}
+	// Any nonzero cell holds words that could not be separated.
 	for _, c := range k {
 		if c != 0 {
 			return nil, nil, false
@@ -127,8 +136,8 @@ func (k Sketch) Decode() (first, second []uint64, ok bool) {
 	return first, second, true
 }
 
-// single returns the word of a cell if it has just one, with sign 1 if it is of the first
-// side, -1 if of the second; sign is 0 if the cell has none or several.
+// single returns the word in cell i if the cell holds exactly one. sign is 1 if the word belongs to
+// the first sketch, -1 if it belongs to the second, and 0 if the cell holds no word or several.
 func (k Sketch) single(i, level int) (w uint64, sign int64) {
 	for _, sign := range [...]int64{1, -1} {
 		w := k[i] * uint64(sign)
@@ -150,7 +159,7 @@ func (d *Digest) Sketch(level int) Sketch {
 	return k
 }
 
-// A Range has the buckets from From up to, but not including, To.
+// A Range is the half-open interval of buckets [From, To).
 type Range struct{ From, To int }
 
 // All is every bucket.
@@ -180,15 +189,15 @@ func SketchOf(d *Digest, r Replica, g Range, level int, salt uint64) Sketch {
 	return k
 }
 
-// Find returns the entries with the given words that offer accepts, in one pass over the
-// replica. If two elements have the same word by chance both are returned; elements that were
-// removed meanwhile are not. words are sorted by it.
+// Find scans a replica once and returns the entries in range g whose word is in words and for which
+// offer returns true. If two elements share a word by chance, both are returned. Elements removed
+// since the sketch was made are not. Find sorts words in place.
 func Find(d *Digest, r Replica, g Range, salt uint64, words []uint64, offer func(e *cache.Element) bool) (out []Entry) {
 	if len(words) == 0 {
 		return nil
 	}
 	const few = 1 << 16
-	var some [few / 64]uint64 // a bitmap that spares most elements the search
+	var some [few / 64]uint64 // a bitmap filter that avoids the binary search for most elements
 	slices.Sort(words)
 	for _, w := range words {
 		some[w%few/64] |= 1 << (w % 64)
@@ -219,8 +228,9 @@ func Keys(d *Digest, r Replica, g Range) (out []string) {
 	return out
 }
 
-// keyArena copies the keys that a sync has still to send. A replica keeps a key and its value in one
-// allocation, so the key itself would keep the value in memory after its eviction.
+// A keyArena copies keys into shared blocks while they wait to be sent in a sync. A replica stores
+// a key and its value in one allocation, so retaining the original key would keep the value in
+// memory after its eviction.
 type keyArena struct{ block strings.Builder }
 
 const keyBlockSize = 64 << 10

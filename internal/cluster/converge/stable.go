@@ -10,25 +10,27 @@ import (
 	"lateral/cache"
 )
 
-// Stable returns S: everything that was written up to then is replicated to all members; 0 if
-// no such time is known. Only Withdraw lowers it, and costs one atomic load.
+// Stable returns the stable time S: every write up to S has reached all members. It returns 0 if no
+// such time is known. S decreases only through Withdraw. The call costs one atomic load.
 func (f *Frontier) Stable() uint64 { return f.stable.Load() }
 
-// Direct returns the part of S that all members have reported to this node themselves, and so behind their changes.
-// A member that S has passed by the word of another (Told) may still send a change that it made before it had a
-// removal from that time.
+// Direct returns the stable time computed only from reports that each member sent to this node
+// directly, and that therefore arrived after the member's changes. S can be ahead of it by adopting
+// another node's stable time (Told). In that interval, a member may still send a change that it
+// made before it received a removal.
 func (f *Frontier) Direct() uint64 { return f.direct.Load() }
 
-// F returns this node's F, and the version of the set (Set) over which it is computed.
+// F returns this node's frontier, the time up to which it has every member's writes, and the
+// version of the member set used to compute it.
 func (f *Frontier) F() (frontier, version uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.minHeard(), f.version
 }
 
-// Set returns this node's set of members, itself included, its F over them, the time up to
-// which everything is replicated to all of them, and the version of the set. The set must not
-// be changed.
+// Set returns this node's member set including itself, its frontier F, the time up to which every
+// write has reached all of those members, and the version of the set. The caller must not modify
+// set.
 func (f *Frontier) Set() (set []Member, frontier, everywhere, version uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -36,17 +38,18 @@ func (f *Frontier) Set() (set []Member, frontier, everywhere, version uint64) {
 	return set, f.minHeard(), f.everywhere(), f.version
 }
 
-// A memberSnapshot has the members in the forms that each heartbeat of each link needs. It is only
-// rebuilt for a new version, which is rare.
+// A memberSnapshot caches the lists of members that every heartbeat needs. It is rebuilt only when
+// the member set changes, which is rare.
 type memberSnapshot struct {
 	version uint64
 	all     []*memberState
-	leaving []*memberState // whose process has ended
+	leaving []*memberState // members whose process has exited
 	listed  int            // number of listed former members
 	set     []Member       // what Set returns
 }
 
-// snapshot returns the roll of the current version.
+// snapshot returns the memberSnapshot for the current version, rebuilding it if necessary. f.mu
+// must be held.
 func (f *Frontier) snapshot() *memberSnapshot {
 	if f.cachedSnapshot != nil && f.cachedSnapshot.version == f.version {
 		return f.cachedSnapshot
@@ -71,7 +74,7 @@ func (f *Frontier) snapshot() *memberSnapshot {
 	return r
 }
 
-// Holding returns the member that holds S back, and the time at which it does.
+// Holding returns the member that limits the stable time, and the time to which it is limited.
 func (f *Frontier) Holding() (id cache.NodeID, at uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -87,8 +90,8 @@ func (f *Frontier) Holding() (id cache.NodeID, at uint64) {
 	return id, at
 }
 
-// Progress returns up to when this node has everything that a member wrote, and the member's
-// last F, 0 if none has counted.
+// Progress returns the time up to which this node has all of a member's writes, and the member's
+// last accepted F, or 0 if there is none.
 func (f *Frontier) Progress(id cache.NodeID) (heard, told uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -98,7 +101,8 @@ func (f *Frontier) Progress(id cache.NodeID) (heard, told uint64) {
 	return 0, 0
 }
 
-// waitedFor reports whether a member's F counts for S: a process that has ended holds nothing.
+// waitedFor reports whether S must wait for the member's F. It need not if the member receives no
+// changes, or has exited and so holds no elements.
 func (m *memberState) waitedFor() bool { return m.Receives && m.Standing == Counting }
 
 // minHeard returns F.
@@ -113,7 +117,7 @@ func (f *Frontier) minHeard() uint64 {
 	return least
 }
 
-// recompute updates what follows from a change: the members that have gone, and S.
+// recompute releases the departed members that have been handed over, and updates the stable time.
 func (f *Frontier) recompute() {
 	for _, m := range f.snapshot().leaving {
 		if m.Standing == Departed && f.handedOver(m) {
@@ -128,8 +132,8 @@ func (f *Frontier) recompute() {
 	f.advanceStable(s)
 }
 
-// everywhere returns S for the current members. Unlike S itself it decreases when a new one
-// joins.
+// everywhere returns the stable time for the current members. Unlike S, it decreases when a new
+// member joins.
 func (f *Frontier) everywhere() uint64 {
 	s := f.minHeard()
 	for _, m := range f.snapshot().all {
@@ -140,7 +144,7 @@ func (f *Frontier) everywhere() uint64 {
 	return s
 }
 
-// advanceStable advances S.
+// advanceStable raises S to s, unless Await, Withdraw or a full member set prevents that.
 func (f *Frontier) advanceStable(s uint64) {
 	if f.awaitingMembers || f.withdrawn || len(f.members) >= MaxMembers-1 {
 		return
@@ -148,13 +152,13 @@ func (f *Frontier) advanceStable(s uint64) {
 	f.stable.Store(max(s, f.stable.Load()))
 }
 
-// handedOver reports whether this node has all that any other has of a departed member. For
-// that it requests a round of syncs with each other member, beginning after nothing more could
-// arrive at either end.
+// handedOver reports whether this node has every change of the departed member d that any other
+// member has. To get there, it schedules a sync round with each other member, once none of d's
+// changes can arrive at either end any more.
 func (f *Frontier) handedOver(d *memberState) bool {
 	all := true
 	for id, m := range f.members {
-		if m.Standing != Counting { // its process has ended too, and has its own rounds
+		if m.Standing != Counting { // This member has exited too, and is handed over separately.
 			continue
 		}
 		at, due := d.rounds[id]
@@ -185,13 +189,15 @@ func (f *Frontier) depart(m *memberState) {
 	}
 }
 
+// release turns a member into a former member.
 func (f *Frontier) release(m *memberState) {
 	delete(f.members, m.ID)
 	f.remember(m.ID)
 	f.version++
 }
 
-// remember prevents an id from coming back, as long as there is room.
+// remember records a former member so that its ID cannot rejoin. If too many are recorded, it first
+// discards some that are no longer listed.
 func (f *Frontier) remember(id cache.NodeID) {
 	for old, d := range f.gone {
 		if len(f.gone) < MaxMembers/2 {
@@ -204,7 +210,7 @@ func (f *Frontier) remember(id cache.NodeID) {
 	f.gone[id] = &formerMember{listed: true}
 }
 
-// applyMemberSet updates this node's members from the set that a member has sent.
+// applyMemberSet stores the member set that m has sent, and updates this node's members from it.
 func (f *Frontier) applyMemberSet(m *memberState, set []Member) {
 	m.set, m.coveredVersion = make(map[cache.NodeID]Standing, len(set)), 0
 	for _, s := range set {
@@ -214,18 +220,18 @@ func (f *Frontier) applyMemberSet(m *memberState, set []Member) {
 		case s.ID == f.self:
 		case f.lapsed[s.ID] && s.Standing == Counting:
 		case d != nil:
-			if s.Standing != Gone && !d.listed { // the member knows it from others
+			if s.Standing != Gone && !d.listed { // m still counts this former member, so list it again.
 				d.listed = true
 				f.version++
 			}
-		case s.Standing == Gone && f.members[s.ID] == nil: // it never counted here
+		case s.Standing == Gone && f.members[s.ID] == nil: // It was never a member here.
 		default:
 			f.learn(s)
 		}
 	}
 }
 
-// learn adds a member that another one counts.
+// learn adds a member that was reported by another node or by an operator.
 func (f *Frontier) learn(s Member) {
 	known := f.members[s.ID] != nil
 	delete(f.lapsed, s.ID)

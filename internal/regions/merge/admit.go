@@ -7,14 +7,16 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Admit decides between a foreign version and the one that is held. It returns Keep if the foreign
-// one wins, Tombstone if it wins and a range tombstone covers it, and else Drop. It advances the
-// clock, and counts a refused change of a peer.
+// Admit compares a foreign version (one that arrives with a stamp) with the stored version. It
+// returns Keep if the foreign version wins, Tombstone if it wins but a range tombstone covers it,
+// and Drop otherwise. It advances the clock, and counts the change as refused if it came from a
+// peer and is dropped.
 func (l *Layer) Admit(c *cache.Command, w *store.Write) store.Verdict {
 	peer := FromPeer(c.Origin)
 	current := w.Prev.Stamp
 	if peer {
-		current = w.Prev.SharedStamp() // a local value does not stand in the way of a replicated one
+		// Compare with the shared version only: a local value never blocks a replicated one.
+		current = w.Prev.SharedStamp()
 	}
 	followed := Observe(l.clock, w.Now, c)
 	fate := store.Drop
@@ -27,7 +29,8 @@ func (l *Layer) Admit(c *cache.Command, w *store.Write) store.Verdict {
 	return fate
 }
 
-// compare is the decision of Admit, for a stamp that the clock has followed. It changes nothing.
+// compare returns the verdict for Admit, once the clock has accepted the stamp. It has no side
+// effects.
 func (l *Layer) compare(c *cache.Command, current cache.Stamp) store.Verdict {
 	peer := FromPeer(c.Origin)
 	if !current.Before(c.Stamp) {
@@ -35,13 +38,14 @@ func (l *Layer) compare(c *cache.Command, current cache.Stamp) store.Verdict {
 	}
 	fate := l.ranges.verdictOn(c.Key, store.TagsOf(c), c.Stamp)
 	if fate == store.Tombstone && !peer {
-		return store.Drop // a tier's copy says nothing about what peers hold
+		// A tier's copy does not show what peers hold, so it leaves no tombstone.
+		return store.Drop
 	}
 	return fate
 }
 
-// Observe advances the clock beyond a command's stamp and the time of its lifetime. It returns
-// false if one of them is too far ahead to follow.
+// Observe advances the clock past a command's stamp and past the time at which its TTL was set. It
+// returns false if either is too far in the future to accept.
 func Observe(clock *cache.Clock, now int64, c *cache.Command) (followed bool) {
 	followed = clock.Observe(now, c.Stamp)
 	if followed && c.Attr != nil {
@@ -50,11 +54,11 @@ func Observe(clock *cache.Clock, now int64, c *cache.Command) (followed bool) {
 	return followed
 }
 
-// FromPeer reports whether a change comes by the log of a peer, or by a sync.
+// FromPeer reports whether a change came from a peer, through its log or through a sync.
 func FromPeer(o cache.Origin) bool { return o == cache.FromLateral || o == cache.FromSync }
 
-// LastAccessOf returns when the element of a foreign command was last used on any replica. Its
-// write counts as a use.
+// LastAccessOf returns when the element in a foreign command was last accessed on any replica (Unix
+// ms, at most now). The write itself counts as an access.
 func LastAccessOf(now int64, c *cache.Command) int64 {
 	return min(now, max(c.Accessed, c.Stamp.UnixMilli()))
 }

@@ -8,18 +8,20 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// mergeCollection takes in a peer's put or removal, where that or what is held is a
-// collection. If done is false the larger stamp decides, as for any element; the command or w.prev
-// may have been changed for that.
+// mergeCollection merges a peer's put or removal when the incoming or the stored value is a
+// collection. If done is false, the caller must decide by stamp as for any other element; c or
+// w.Prev may have been adjusted for that.
 func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (done bool) {
 	incoming := l.elementOf(c)
 	incoming.Accessed = LastAccessOf(w.Now, c)
 	if c.Op == cache.Remove {
 		incoming.State = cache.Tombstone
 	}
+	// Ignore the tombstone of an expiry if the collection's TTL was extended here. See
+	// collections_expiry.go.
 	if outlivesExpiry(&w.Prev.Element, &incoming) && w.LiveShared() {
 		l.refusals.stale.Add(1)
-		l.resyncDue.Store(true) // the peer lacks the members
+		l.resyncDue.Store(true) // The peer has dropped the members and needs them again.
 		d.set(Ignore, w.Prev.Stamp)
 		return true
 	}
@@ -28,6 +30,7 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 		d.set(Ignore, w.Prev.Stamp)
 		return true
 	}
+	// In some cases a value that is not a collection needs no merge by member.
 	if !store.IsCollection(&c.Value) {
 		if replacesCollection(&incoming, &w.Prev) || l.followsEmptied(&incoming, &w.Prev) {
 			return false
@@ -37,7 +40,7 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 			return false
 		}
 	}
-	var current cache.Element // the replicated version; its Attr is nil if there is none
+	var current cache.Element // the version shared with peers; Attr is nil if there is none
 	if !w.Prev.SharedStamp().IsZero() && !outlivesExpiry(&incoming, &w.Prev.Element) {
 		current = w.Prev.SharedElement()
 	}
@@ -53,11 +56,13 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 	if l.mergeNeedsSync(c, &current) {
 		l.resyncDue.Store(true)
 	}
+	// Merge the members, and drop those that a range tombstone covers.
 	rec, joined, merged := l.joinCollections(w.Now, &current, &incoming)
 	next := joined.Cut(rangeRemoval)
 	if l.removalNeedsSync(&current, &incoming, next.Cleared()) || l.removalNeedsSync(&incoming, &current, next.Cleared()) {
 		l.resyncDue.Store(true)
 	}
+	// If a string has replaced every member, let the caller store the string instead.
 	if text, ok := survivingString(&current, &incoming, next); ok {
 		c.Op = cache.Put
 		c.Value = text.Value
@@ -69,10 +74,11 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 	rec.Attr = l.attrs.ValidLife(rec.Attr, next)
 	switch {
 	case current.Attr == nil && next.Len() == 0 && l.isLate(c):
+		// This is a late duplicate of a removal and deletes nothing, so it leaves no tombstone.
 		l.Forget(c.Stamp.Time)
 		d.set(RemoveFromDisks, rec.Stamp)
 	case sameCollection(&w.Prev, &rec):
-		w.Prev.Value = rec.Value // at most its tombstones are new
+		w.Prev.Value = rec.Value // Only the tombstones of members can have changed.
 		l.table.Store(w.Prev, w.Hash, w.Now)
 		d.set(Ignore, rec.Stamp)
 	default:
@@ -85,8 +91,8 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 	return true
 }
 
-// sameCollection reports whether prev is a live replicated collection with the stamp, the lifetime
-// and the members of rec.
+// sameCollection reports whether prev is a live replicated collection with the same stamp, TTL and
+// members as rec.
 func sameCollection(prev, rec *store.Record) bool {
 	if prev.Collection() == nil || !prev.Shared || prev.State != cache.Live {
 		return false
@@ -97,20 +103,24 @@ func sameCollection(prev, rec *store.Record) bool {
 // mergeNeedsSync reports whether replicas may still differ after a peer's change is merged.
 func (l *Layer) mergeNeedsSync(c *cache.Command, current *cache.Element) bool {
 	if current.Attr == nil {
-		return !c.Replaced.IsZero() // it changes a collection that is not here: a sync brings the rest
+		// A partial change to a collection that is missing here needs a sync to fetch the rest.
+		return !c.Replaced.IsZero()
 	}
 	if store.IsCollection(&current.Value) == store.IsCollection(&c.Value) || l.peers.HasLegacy() {
 		return false
 	}
 	if c.Origin == cache.FromSync {
-		return true // it may have gone one way only, and the peer lacks the result of this merge
+		// The sync may have been one-way, in which case the peer lacks the result of this merge.
+		return true
 	}
-	// A flat hash becomes a collection here. Its writer may never get the change that makes it one there.
+	// A flat hash is converted to a collection here, but its writer may never receive the change
+	// that causes the same conversion there.
 	return c.Value.Form == cache.FormHash && current.State == cache.Tombstone
 }
 
-// removalNeedsSync reports whether replicas may differ because a removal of the key has taken one of two
-// merged versions. Another replica may have kept its later changes, or may keep the other version flat.
+// removalNeedsSync reports whether replicas may differ because a removal of the key has deleted
+// taken, one of two merged versions. Another replica may have kept the later changes of taken, or
+// may still store other as a flat hash.
 func (l *Layer) removalNeedsSync(taken, other *cache.Element, removal cache.Stamp) bool {
 	if collection.LosesLaterChanges(&taken.Value, removal) {
 		return true
@@ -119,11 +129,11 @@ func (l *Layer) removalNeedsSync(taken, other *cache.Element, removal cache.Stam
 	return ok && other.Value.Form == cache.FormHash && !removal.Before(h.Born()) && !l.peers.HasLegacy()
 }
 
-// replacesCollection reports whether a version that is no collection leaves nothing of the
+// replacesCollection reports whether incoming, which is not a collection, completely replaces the
 // collection in prev, so that there is nothing to merge.
 func replacesCollection(incoming *cache.Element, prev *store.Record) bool {
 	if !prev.Shared {
-		return true // a local value gives way to a replicated one
+		return true // A replicated value always replaces a local one.
 	}
 	if bothHashes(incoming, prev) {
 		return false
@@ -135,25 +145,28 @@ func replacesCollection(incoming *cache.Element, prev *store.Record) bool {
 	return prev.Stamp.Before(written)
 }
 
-// followsEmptied reports whether a version comes after an emptied collection that all nodes have had. Its
-// writer may have purged that, and keeps a new hash in flat form.
+// followsEmptied reports whether incoming was written after prev, an emptied collection that all
+// nodes have received. The writer may already have purged that tombstone, and then stores a new
+// hash in flat form.
 func (l *Layer) followsEmptied(incoming *cache.Element, prev *store.Record) bool {
 	return prev.State == cache.Tombstone && prev.Stamp.Before(incoming.Written()) && l.Everywhere(prev.Stamp)
 }
 
-// bothHashes reports whether a flat hash meets the collection in prev, and that is a hash too.
+// bothHashes reports whether incoming is a flat hash and the collection in prev is also a hash.
 func bothHashes(incoming *cache.Element, prev *store.Record) bool {
 	return incoming.Value.Form == cache.FormHash && prev.Collection().Kind() == collection.Hash
 }
 
-// admitCollection is Admit for a change that counts even if it is older than what is held. cut is
-// the newest range tombstone over its key, and gone that of cache.Reply.
+// admitCollection reports whether a peer's change should be merged. Unlike Admit, it can accept a
+// change that is older than the stored version. cut is the stamp of the newest range tombstone over
+// the key. gone is the value for cache.Reply.Gone.
 func (l *Layer) admitCollection(c *cache.Command, w *store.Write, current *cache.Element, cut cache.Stamp) (gone cache.Stamp, ok bool) {
 	followed := Observe(l.clock, w.Now, c)
 	switch {
 	case !followed:
-	case !cut.Before(c.Stamp): // a range tombstone covers it
-	case !mergesByMember(current, c) && !current.Written().Before(c.Stamp): // a newer value or removal took all of it
+	case !cut.Before(c.Stamp): // A range tombstone covers the change.
+	// A newer value or removal supersedes the whole change.
+	case !mergesByMember(current, c) && !current.Written().Before(c.Stamp):
 	case l.table.EvictedNewer(c.Key, w.Hash, c.Stamp):
 	case l.resurrects(c, current.Attr != nil):
 		gone = store.Successor(c.Stamp)
@@ -172,16 +185,17 @@ func mergesByMember(current *cache.Element, c *cache.Command) bool {
 	return current.Value.Form == cache.FormHash && collection.KindOf(&c.Value) == collection.Hash
 }
 
-// joinCollections merges two versions of which at least one is a collection; current may be zero.
-// Against one of another type a version counts as a removal of the key. merged is the delta that
-// makes the current collection into next, or nil if there is none.
+// joinCollections merges two versions, at least one of which is a collection; current may be zero.
+// If their types differ, the version whose type loses acts as a removal of the key. merged is the
+// delta that turns the current collection into next, or nil if there is no such delta.
 func (l *Layer) joinCollections(now int64, current, incoming *cache.Element) (rec store.Record, next *collection.Collection, merged *collection.Delta) {
 	rec.Element = cache.Element{Key: incoming.Key, Stamp: incoming.Stamp, Accessed: max(current.Accessed, incoming.Accessed)}
 	if incoming.Stamp.Before(current.Stamp) {
 		rec.Stamp = current.Stamp
 	}
 	kind := winningKind(current, incoming)
-	// A flat hash that does not decode counts as a removal, too.
+	// Decode each version that has the winning type. A flat hash that cannot be decoded also acts
+	// as a removal.
 	var delta *collection.Delta
 	if collection.KindOf(&incoming.Value) == kind {
 		delta, _ = collection.DeltaOf(incoming.Value, incoming.Stamp)
@@ -190,10 +204,10 @@ func (l *Layer) joinCollections(now int64, current, incoming *cache.Element) (re
 		next, _ = collection.Of(current.Value, current.Stamp)
 	}
 	switch {
-	case delta == nil: // the incoming version is a removal
+	case delta == nil: // The incoming version acts as a removal.
 		rec.Attr = current.Attr
 		return rec, next.Cut(incoming.Written()), nil
-	case next == nil: // the current one is
+	case next == nil: // The current version acts as a removal.
 		rec.Attr = l.attrs.ForCollection(incoming, false)
 		next = collection.Empty(kind).Cut(current.Written())
 	case expiredBefore(current, delta.Born()):
@@ -202,7 +216,7 @@ func (l *Layer) joinCollections(now int64, current, incoming *cache.Element) (re
 	case expiredBefore(incoming, next.Born()):
 		rec.Attr = l.attrs.ForCollection(current, false)
 		return rec, next, nil
-	case current.State != cache.Live && current.Stamp.Before(delta.Born()): // its lifetime ended with its last member
+	case current.State != cache.Live && current.Stamp.Before(delta.Born()): // The old TTL ended when the collection was emptied.
 		rec.Attr, merged = l.attrs.ForCollection(incoming, false), delta
 	default:
 		rec.Attr, merged = l.laterTTL(*current, *incoming), delta
@@ -225,13 +239,13 @@ func winningKind(current, incoming *cache.Element) collection.Kind {
 	return collection.KindOf(&incoming.Value)
 }
 
-// expiredBefore reports whether an element had expired when a collection was created under its
-// key. That holds by the writer's clock, whatever the time is here.
+// expiredBefore reports whether e had already expired when a new collection was created under its
+// key at stamp born. It uses the creator's clock, not the local time.
 func expiredBefore(e *cache.Element, born cache.Stamp) bool {
 	return e.State == cache.Live && e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, born.UnixMilli())
 }
 
-// laterTTL returns the attributes of the version with the lifetime that was set last.
+// laterTTL returns the attributes of whichever version had its TTL set later.
 func (l *Layer) laterTTL(current, incoming cache.Element) *cache.Attributes {
 	current.Attr = l.attrs.ForCollection(&current, false)
 	incoming.Attr = l.attrs.ForCollection(&incoming, false)
@@ -241,8 +255,9 @@ func (l *Layer) laterTTL(current, incoming cache.Element) *cache.Attributes {
 	return current.Attr
 }
 
-// survivingString returns the string among two versions if nothing is left of the collection that it
-// replaced. It gets a stamp that beats the collection's everywhere.
+// survivingString returns the string among two versions if it replaced the collection and no member
+// is left in merged. If necessary, the string gets a new stamp that wins against the collection on
+// every node.
 func survivingString(current, incoming *cache.Element, merged *collection.Collection) (text cache.Element, ok bool) {
 	text, other := *current, incoming
 	if store.IsCollection(&current.Value) {
@@ -256,7 +271,7 @@ func survivingString(current, incoming *cache.Element, merged *collection.Collec
 		return text, false
 	}
 	if merged.Cleared() != text.Written() {
-		return text, false // a later removal or replacement took the string, too
+		return text, false // A later removal or replacement deleted the string too.
 	}
 	if !other.Stamp.Before(text.Stamp) {
 		attr := text.Attr.WithLife(&text)

@@ -8,13 +8,14 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A collection may expire on one side of a partition after the other side has prolonged it. The later
-// lifetime wins, so the tombstone of that expiry must take no members.
+// A collection can expire on one side of a partition after the other side has extended its TTL. The
+// later TTL wins, so the tombstone of that expiry must not delete the other side's members.
 //
-// A tombstone has no lifetime on the wire. This one has the time at which the lifetime was set as its
-// stamp, and the end of what it removes as Attributes.Written. Only a successor has an even writer,
-// which distinguishes it from a removal that a Join has restamped. A node that does not know this rule treats
-// it as any other removal.
+// Tombstones carry no TTL on the wire. An expiry tombstone therefore uses the time at which the TTL
+// was set as its stamp, and stores the newest version that it removes in Attributes.Written. That
+// Written stamp comes from store.Successor and has an even node ID, which no real node has. This
+// distinguishes the tombstone from a removal that a Join has restamped. Nodes that do not know this
+// rule treat it as an ordinary removal.
 
 // ExpiryTombstone returns the stamp and Attributes.Written of the tombstone that an expired element
 // leaves.
@@ -26,8 +27,9 @@ func (l *Layer) ExpiryTombstone(rec *store.Record) (stamp, written cache.Stamp) 
 	return store.Successor(cache.Stamp{Time: max(end.Time, rec.LifeTime()), Node: end.Node}), end
 }
 
-// mayBeProlonged reports whether an expired element is a collection that a peer's copy may bring back.
-// That is not so while a peer may lack a removal, of which no trace would be left.
+// mayBeProlonged reports whether an expired element is a collection that a peer could revive by
+// having extended its TTL. It returns false while a peer may lack the removal of a member, because
+// the expiry would erase all record of that removal.
 func (l *Layer) mayBeProlonged(rec *store.Record) bool {
 	members := rec.Collection()
 	if members == nil || rec.Attr.LifeFrom <= cache.OwnLife || l.peers.HasLegacy() {
@@ -36,7 +38,8 @@ func (l *Layer) mayBeProlonged(rec *store.Record) bool {
 	return members.LastRemoval() <= l.Stable()
 }
 
-// isExpiry reports whether an element is the tombstone of a collection that may have been prolonged.
+// isExpiry reports whether e is the tombstone of an expired collection whose TTL a peer may have
+// extended.
 func isExpiry(e *cache.Element) bool {
 	if e.State != cache.Tombstone {
 		return false
@@ -45,14 +48,15 @@ func isExpiry(e *cache.Element) bool {
 	return written != e.Stamp && written.Node%2 == 0
 }
 
-// A History is what a collection and a delta both say about their key.
+// A History is implemented by both collections and deltas. It reports when the collection was
+// created, and up to which time its TTLs are void.
 type History interface {
 	Born() cache.Stamp
 	LifeCutoff() uint64
 }
 
-// expiredAs returns the history of a version of the collection that expired and left a tombstone, or nil
-// if e is something else.
+// expiredAs returns the History of e if e is a live version of the collection whose expiry left
+// tombstone. Otherwise it returns nil.
 func expiredAs(e, tombstone *cache.Element) History {
 	if e.State != cache.Live || !isExpiry(tombstone) || collection.KindOf(&e.Value) == collection.None {
 		return nil
@@ -64,14 +68,16 @@ func expiredAs(e, tombstone *cache.Element) History {
 	return h
 }
 
-// outlivesExpiry reports whether a collection has a later lifetime than the one that left a tombstone.
+// outlivesExpiry reports whether the TTL of collection e was set after the TTL whose expiry left
+// tombstone.
 func outlivesExpiry(e, tombstone *cache.Element) bool {
 	h := expiredAs(e, tombstone)
 	return h != nil && max(e.Attr.LifeFrom, h.LifeCutoff()) > tombstone.Stamp.Time
 }
 
-// sharesExpiry reports whether a peer's change of a collection has expired, as the collection has
-// here. Merging it would make the tombstone final, though the peer's next change may prolong it.
+// sharesExpiry reports whether e, a peer's change to a collection that has expired here, has
+// expired as well. Such a change must be ignored: merging it would make the tombstone final,
+// although the peer's next change may extend the TTL.
 func sharesExpiry(e, tombstone *cache.Element, now int64) bool {
 	if expiredAs(e, tombstone) == nil || outlivesExpiry(e, tombstone) {
 		return false

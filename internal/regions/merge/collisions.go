@@ -12,24 +12,27 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A write that depends on what it read (cache.Dependency) collides with an earlier write of a peer
-// that arrives after it: no order of the two explains both results. Each shard therefore remembers
-// this node's latest dependent writes, and the general path compares a peer's put with them. A put
-// that is applied in place follows the version held here, and collides with nothing.
+// A dependent write is one that is based on what it read (cache.Dependency), such as INCR. It
+// collides with an earlier write by a peer that arrives only afterwards, because no serial order of
+// the two writes explains both results. Each shard therefore remembers this node's latest dependent
+// writes, and the region's general write path checks each put from a peer against them. A put that
+// is applied in place directly follows the stored version, so it cannot collide.
 //
-// Only the node that wrote later notices. It needs nothing from the peer but the stamp, so the peer may
-// be of any version. A plain write that comes later is no collision: it would have replaced the value
-// on one server, too.
+// Only the node that wrote later detects the collision. It needs only the stamp of the peer's
+// write, so the peer may run any release. A later write that is not dependent is no collision,
+// because it would have replaced the value on a single server too.
 
-// A dependentWrite stands for a series of this node's writes to one string, member or end of a queue.
+// A dependentWrite summarizes a series of this node's writes to one string, member or end of a
+// queue.
 type dependentWrite struct {
 	id    uint64 // see dependentID; 0 in a free slot
-	known uint64 // peers' writes up to this time were read, or have been counted
-	last  uint64 // the time of the latest write
+	known uint64 // peers' writes up to this stamp time have been read or already counted
+	last  uint64 // stamp time of the latest write in the series
 }
 
-// dependentWrites is a set-associative cache: a write displaces the oldest of its set. That loses a
-// collision only if a shard takes about 128 other dependent writes while a change is on its way.
+// dependentWrites is a set-associative cache in which a new write displaces the oldest entry of its
+// set. A collision is missed only if the shard sees about 128 other dependent writes while the
+// peer's change is in flight.
 type dependentWrites [16][8]dependentWrite
 
 // kindBits is the width of a cache.Dependency in an id.
@@ -37,10 +40,10 @@ const kindBits = 3
 
 // dependentID combines the hash of a key, a collection.MemberID or 0, and the kind. It is never 0.
 func dependentID(hash uint64, member uint32, kind cache.Dependency) uint64 {
-	return ((hash^uint64(member))+uint64(kind))<<kindBits | uint64(kind) // the sum gives each kind another set
+	return ((hash^uint64(member))+uint64(kind))<<kindBits | uint64(kind) // Adding kind puts each kind in a different set.
 }
 
-// slot returns that of an id, or else the one that it is to take.
+// slot returns the slot that holds id or, if there is none, the oldest slot of its set.
 func (t *dependentWrites) slot(id uint64) *dependentWrite {
 	set := &t[id>>kindBits%uint64(len(t))]
 	oldest := &set[0]
@@ -65,8 +68,8 @@ func (t *dependentWrites) find(hash uint64, member uint32, kind cache.Dependency
 	return nil
 }
 
-// NoteDependent remembers a write of this node, if it is dependent. read is the version that the key
-// had. The caller has locked the shard.
+// NoteDependent records a write by this node if it is dependent. read is the key's stamp before the
+// write. The shard must be locked.
 func (cs *Collisions) NoteDependent(hash uint64, d collection.Dependency, read, written cache.Stamp) {
 	if cs == nil || d.Kind == cache.Independent {
 		return
@@ -83,17 +86,19 @@ func (cs *Collisions) NoteDependent(hash uint64, d collection.Dependency, read, 
 	if w.id != id {
 		*w = dependentWrite{id: id}
 		if d.Kind == cache.Increments || d.Kind == cache.Locks {
-			w.known = read.Time // that value has replaced all earlier ones, unlike the last change of a queue
+			// The value that was read supersedes all earlier ones. That is not true of the last
+			// change to a queue.
+			w.known = read.Time
 		}
 	}
-	// A version of this node says nothing about what it has read of its peers.
+	// Reading a version that this node wrote does not show which of the peers' writes it has seen.
 	if read.Node != cs.node {
 		w.known = max(w.known, read.Time)
 	}
 	w.last = written.Time
 }
 
-// DependencyOf returns that of a put by this node.
+// DependencyOf returns how a put by this node depends on the value that it read.
 func DependencyOf(c *cache.Command) collection.Dependency {
 	if c.Origin != cache.Application {
 		return collection.Dependency{}
@@ -110,8 +115,8 @@ func DependencyOf(c *cache.Command) collection.Dependency {
 	return collection.Dependency{Kind: c.Depends}
 }
 
-// find counts a peer's put if a dependent write of this node has missed it. It is called before
-// the put is merged.
+// find counts a collision if a dependent write by this node did not see the peer's put c. It must
+// be called before the put is merged.
 func (cs *Collisions) find(c *cache.Command, w *store.Write) {
 	if cs == nil {
 		return
@@ -131,13 +136,15 @@ func (cs *Collisions) find(c *cache.Command, w *store.Write) {
 	}
 }
 
-// missed reports whether the series was written without a version, and notes that this is counted.
+// missed reports whether the writes in w did not see an earlier version written by a peer. If so,
+// it updates w so that the version is counted only once.
 func (cs *Collisions) missed(w *dependentWrite, version cache.Stamp) bool {
 	if w == nil || version.Node == cs.node || version.Time <= w.known {
 		return false
 	}
 	if !version.Before(cache.Stamp{Time: w.last, Node: cs.node}) {
-		return false // the peer wrote later, and notices it if its write was dependent
+		// The peer wrote later, so it detects the collision if its own write was dependent.
+		return false
 	}
 	w.known = version.Time
 	return true
@@ -149,7 +156,8 @@ func (cs *Collisions) stringCollision(own *dependentWrites, c *cache.Command, w 
 		if !cs.missed(series, c.Stamp) {
 			continue
 		}
-		// A value that had expired by then would not have been read on one server either.
+		// If the peer's value had expired by the time of our write, a single server would not have
+		// read it either.
 		written := cache.Stamp{Time: series.last}.UnixMilli()
 		if !cs.table.Attributes().Of(c.Attr).Expired(c.Stamp.UnixMilli(), LastAccessOf(w.Now, c), written) {
 			return kind
@@ -185,22 +193,24 @@ func (cs *Collisions) memberCollision(own *dependentWrites, c *cache.Command, w 
 	return found
 }
 
-// Collisions finds and keeps those of a region. A nil one finds none.
+// Collisions detects and records the collisions of one region. A nil *Collisions detects none.
 type Collisions struct {
-	table     *store.Table
-	node      cache.NodeID
-	dependent [store.MaxShards]*dependentWrites // under the lock of each shard; nil until it has such a write
+	table *store.Table
+	node  cache.NodeID
+	// guarded by the shard locks; nil until the shard's first dependent write
+	dependent [store.MaxShards]*dependentWrites
 
 	mu     sync.Mutex
 	total  uint64
 	recent []cache.Collision // at most cache.MaxCollisions, in the order in which they last occurred
 }
 
-// NewCollisions returns the finder for the writes of a node to a table.
+// NewCollisions returns a collision detector for the writes that node makes to t.
 func NewCollisions(t *store.Table, node cache.NodeID) *Collisions {
 	return &Collisions{table: t, node: node}
 }
 
+// add counts a collision, grouped by its kind and key prefix, and makes that group the most recent.
 func (cs *Collisions) add(now int64, kind cache.Dependency, key string) {
 	head := prefixOf(key)
 	cs.mu.Lock()

@@ -8,10 +8,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The builds 282077b, 513e499 and c582e3b drop and refuse every version that is older than
-// Config.Retention. While one of them is linked, elements get a newer stamp after half of that time.
+// Releases 282077b, 513e499 and c582e3b drop and refuse every version that is older than
+// Config.Retention. While a node with such a release is linked, elements are renewed (given a newer
+// stamp) after half the retention.
 
-// renewsInPass returns Peers.Renews with its answers cached, since a pass asks for every old element.
+// renewsInPass returns a memoizing wrapper of Peers.Renews, because a housekeeping pass calls it
+// for every old element.
 func (l *Layer) renewsInPass() func(writer cache.NodeID) bool {
 	answers := map[cache.NodeID]bool{}
 	return func(writer cache.NodeID) bool {
@@ -24,8 +26,8 @@ func (l *Layer) renewsInPass() func(writer cache.NodeID) bool {
 	}
 }
 
-// NeedsRenewal reports whether an older build would drop an element before its lifetime ends, and
-// the stable time is late enough to prevent that.
+// NeedsRenewal reports whether an older release would drop rec before it expires, and the stable
+// time, which becomes the new stamp, is recent enough to prevent that.
 func (l *Layer) NeedsRenewal(now int64, rec *store.Record) bool {
 	written, retention := rec.Stamp.UnixMilli(), l.retention.Milliseconds()
 	if !rec.Shared || rec.State != cache.Live || now-written <= retention/2 {
@@ -35,8 +37,9 @@ func (l *Layer) NeedsRenewal(now int64, rec *store.Record) bool {
 	return mayOutlive && cache.Stamp{Time: l.Stable()}.UnixMilli()-written > retention/4
 }
 
-// flattenForLegacyPeer stores the held hash in flat form if a flat one arrives while a node of 282077b knows
-// no other, so that all nodes join the same two versions. It reports whether it has.
+// flattenForLegacyPeer converts the stored hash to flat form when a flat hash arrives while a node
+// of release 282077b is linked. That release supports only flat hashes, and all nodes must join the
+// same two versions. It reports whether it converted the hash.
 func (l *Layer) flattenForLegacyPeer(incoming *cache.Element, w *store.Write) bool {
 	if !bothHashes(incoming, &w.Prev) || !l.peers.HasLegacy() {
 		return false
@@ -54,12 +57,13 @@ func (l *Layer) flattenForLegacyPeer(incoming *cache.Element, w *store.Write) bo
 	return true
 }
 
-// Renews reports whether this node is to give an element a newer stamp.
+// Renews reports whether this node should give rec a newer stamp.
 func (p *Pass) Renews(rec *store.Record) bool {
 	return p.layer != nil && p.layer.NeedsRenewal(p.now, rec) && p.renews(rec.Stamp.Node)
 }
 
-// MayRenew is false for most versions for which Renews is, and needs no record.
+// MayRenew is a cheap filter for Renews that needs only the stamp. If it returns false, so would
+// Renews.
 func (p *Pass) MayRenew(s cache.Stamp) bool {
 	return p.layer != nil && p.now-s.UnixMilli() > p.layer.retention.Milliseconds()/2 && p.renews(s.Node)
 }

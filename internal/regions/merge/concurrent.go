@@ -7,14 +7,14 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Two writers that do not know of each other's write to a key are concurrent: of the two the
-// larger stamp wins, and what the other wrote is lost. Each put therefore says what it
-// replaced (cache.Change.Replaced). A node that holds something newer than that sees a
-// concurrent overwrite, and counts it.
+// Two writes to a key are concurrent if neither writer knew of the other write. The larger stamp
+// wins, and the other value is lost. To detect this, each put carries the stamp of the version it
+// replaced (cache.Change.Replaced). A node that holds a newer version than that counts a concurrent
+// overwrite.
 
-// A Merger makes one value of two that were written concurrently. ours is what
-// this node wrote, and what would win; theirs what it overwrites. ok is false if
-// ours may stay as it is. It must not block: a link waits for it.
+// A Merger combines two values that were written concurrently. ours is the value that this node
+// wrote, which would otherwise win, and theirs is the peer's losing value. It returns ok=false to
+// keep ours unchanged. It must not block, because the link to the peer waits for it.
 type Merger func(key string, ours, theirs cache.Element) (v cache.Value, ok bool)
 
 // SetMerger sets the function that merges concurrent overwrites in a replicated region, or nil. It
@@ -37,8 +37,8 @@ func overwritesConcurrent(c *cache.Command, w *store.Write) bool {
 	return c.Origin == cache.FromLateral && w.LiveShared() && c.Replaced.Before(w.Prev.Stamp)
 }
 
-// staleReply is the reply to a foreign put that was refused. If that lost against a concurrent
-// write of this node, the reply carries the winner, for MergeConcurrent.
+// staleReply builds the reply to a foreign put that was refused. If the put lost against a
+// concurrent write by this node, the reply carries the winning element for MergeConcurrent.
 func (l *Layer) staleReply(c *cache.Command, w *store.Write) cache.Reply {
 	rep := cache.Reply{Stamp: w.Prev.Stamp}
 	ownWriteWon := w.Prev.Stamp.Node == l.clock.Node && c.Stamp.Before(w.Prev.Stamp)
@@ -48,8 +48,10 @@ func (l *Layer) staleReply(c *cache.Command, w *store.Write) cache.Reply {
 	return rep
 }
 
-// MergeConcurrent takes the winner out of the reply to a refused put, counts the overwrite, and returns the
-// put of what the Merger makes of both values, or nil. No lock is held, so that put is conditional.
+// MergeConcurrent handles a peer's put that lost against a concurrent write by this node. It
+// removes the winning element from rep, counts the overwrite, and calls the Merger. It returns a
+// put of the merged value, or nil if there is nothing to store. The put is conditional because no
+// lock is held.
 func (l *Layer) MergeConcurrent(c *cache.Command, rep *cache.Reply) *cache.Command {
 	ours := rep.Element
 	rep.Element = cache.Element{}
@@ -69,7 +71,8 @@ func (l *Layer) MergeConcurrent(c *cache.Command, rep *cache.Reply) *cache.Comma
 	return &cache.Command{Op: cache.Put, Key: c.Key, Value: merged, Attr: ours.Attr, Seen: &seen}
 }
 
-// CountOverwrite is called for a put that is stored.
+// CountOverwrite counts a concurrent overwrite if c, a put that is being stored, replaces a value
+// that its writer had not seen.
 func (l *Layer) CountOverwrite(c *cache.Command, w *store.Write) {
 	if overwritesConcurrent(c, w) {
 		l.overwrites.Add(1)

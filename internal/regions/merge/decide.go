@@ -10,30 +10,33 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// An Action is what a region must do about a foreign change.
+// An Action tells a region how to apply a foreign change.
 type Action uint8
 
-// The actions. They use the command as the decision has left it.
+// The actions. They refer to the command after the decision, which may have modified it.
 const (
 	Ignore          Action = iota
 	StoreValue             // store the command's value
 	StoreCollection        // store Decision.Record
-	StoreTTL               // store Decision.Record, of which only the lifetime is new
+	StoreTTL               // store Decision.Record, in which only the TTL has changed
 	StoreRemoval           // leave a tombstone, and pass the removal on to the tiers
 	StoreCovered           // leave a tombstone in place of a value that a range tombstone covers
-	RemoveHere             // leave a tombstone that each replica makes by itself
-	DropFromDisks          // memory stays, and the disks must not serve this version or an older one
-	RemoveFromDisks        // memory has no use for the removal, but the disks may have
-	PutJoined              // the removal has become a put, which is decided on next
+	// leave a tombstone without sending it, since each replica derives the same one
+	RemoveHere
+	// leave memory unchanged, and drop this and older versions from the disks
+	DropFromDisks
+	RemoveFromDisks // leave memory unchanged, and send the removal to the disks
+	PutJoined       // a join turned the removal into a put, which must be decided next
 )
 
-// A Decision is the result of a merge. It is filled in, being too large to be returned cheaply.
+// A Decision is the result of a merge. It is passed as an out parameter because it is too large to
+// return cheaply.
 type Decision struct {
 	Action    Action
 	Record    store.Record
 	Reply     cache.Reply
-	Counts    bool // as a put that was received
-	Flattened bool // the table has got Write.Prev in another form; see compat.go
+	Counts    bool // the change counts as a received put
+	Flattened bool // Write.Prev was stored again as a flat hash; see compat.go
 }
 
 func (d *Decision) set(action Action, stamp cache.Stamp) {
@@ -42,8 +45,8 @@ func (d *Decision) set(action Action, stamp cache.Stamp) {
 	d.Counts = true
 }
 
-// DecidePut merges a peer's put with what its key holds, into a zero decision. Each step either
-// decides, or leaves in c the version that the next one decides on.
+// DecidePut merges a peer's put with the key's stored version and writes the result to d, which
+// must be zero. Each step either reaches a decision, or updates c for the next step.
 func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
 	if l.mayOutliveRemoval(c, w) {
 		l.refusals.stale.Add(1)
@@ -51,6 +54,7 @@ func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
 		return
 	}
 	l.collisions.find(c, w)
+	// First merge the parts that have versions of their own: members, hash fields and the TTL.
 	if store.IsCollection(&c.Value) || store.IsCollection(&w.Prev.Value) {
 		done := l.mergeCollection(c, w, d)
 		if done {
@@ -67,6 +71,7 @@ func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
 		d.Reply.Stamp = w.Prev.Stamp
 		return
 	}
+	// Reject a version that was superseded by a removal or write that has since been evicted.
 	if l.resurrects(c, w.Found) {
 		l.refuse(c, w, cache.Stamp{}, true)
 		d.Reply.Gone = store.Successor(c.Stamp)
@@ -76,6 +81,7 @@ func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
 		l.refusals.stale.Add(1)
 		return
 	}
+	// In the remaining cases the larger stamp wins.
 	fate := l.Admit(c, w)
 	switch fate {
 	case store.Drop:
@@ -87,7 +93,8 @@ func (l *Layer) DecidePut(c *cache.Command, w *store.Write, d *Decision) {
 	}
 }
 
-// decideAdmitted has a version stored that has won, unless it has expired on its way.
+// decideAdmitted decides on a version that has won by stamp. It is stored, unless it has expired in
+// transit.
 func (l *Layer) decideAdmitted(c *cache.Command, w *store.Write, d *Decision) {
 	if invariant.Enabled {
 		l.checkNewer(c, w)
@@ -100,23 +107,26 @@ func (l *Layer) decideAdmitted(c *cache.Command, w *store.Write, d *Decision) {
 	onlyIdle := w.LogTime <= store.LifeEnd(&incoming)
 	switch {
 	case !w.Found && (c.Replaced.IsZero() || onlyIdle):
-		// This node may have dropped it already. It would come back with every sync until the
-		// peer's clock has come as far.
+		// This node may already have expired the element. If stored, it would come back with every
+		// sync until it also expires by the peer's clock.
 		l.refusals.stale.Add(1)
 		d.Action = DropFromDisks
 	case onlyIdle:
-		d.set(StoreValue, c.Stamp) // a peer's access may yet prolong it
+		d.set(StoreValue, c.Stamp) // An access on a peer may still extend the idle timeout.
 	default:
-		// Also if the key is not here: the version that it replaced may yet come, by the log of
-		// another peer, and live longer.
+		// Leave a tombstone even if the key is absent. The version that the put replaced may have a
+		// longer TTL, and may still arrive through another peer's log.
 		d.set(RemoveHere, c.Stamp)
-		if w.LiveShared() { // its writer may have dropped it without a tombstone, and fetched the older one from here
+		// The writer may have expired the element without a tombstone, and then fetched the older
+		// version from this node.
+		if w.LiveShared() {
 			l.resyncDue.Store(true)
 		}
 	}
 }
 
-// DecideRemoval is DecidePut for the removal of a key by a peer or a tier.
+// DecideRemoval merges the removal of a key by a peer or tier with the stored version, and writes
+// the result to d. It may modify c.
 func (l *Layer) DecideRemoval(c *cache.Command, w *store.Write, d *Decision) {
 	prev := &w.Prev
 	if store.IsCollection(&prev.Value) && FromPeer(c.Origin) {
@@ -130,9 +140,12 @@ func (l *Layer) DecideRemoval(c *cache.Command, w *store.Write, d *Decision) {
 		return
 	}
 	if !w.Found && l.table.EvictedNewer(c.Key, w.Hash, c.Stamp) {
-		l.refusals.stale.Add(1) // a tombstone in place of the marker would let versions between the two in
+		// Keep the eviction marker: replacing it with this older tombstone would admit versions
+		// between the two.
+		l.refusals.stale.Add(1)
 		return
 	}
+	// A removal below the stable time is a duplicate unless it deletes something; see isLate.
 	if l.isLate(c) {
 		deletes := prev.State == cache.Live && prev.Shared && prev.Stamp.Before(c.Stamp)
 		if !deletes {
@@ -155,7 +168,7 @@ func (l *Layer) DecideRemoval(c *cache.Command, w *store.Write, d *Decision) {
 	d.set(StoreRemoval, c.Stamp)
 }
 
-// elementOf returns the element of a foreign put, as its sender had it.
+// elementOf converts a foreign put into the element that its sender holds.
 func (l *Layer) elementOf(c *cache.Command) cache.Element {
 	return cache.Element{Key: c.Key, Value: c.Value, Attr: l.attrs.Of(c.Attr), Stamp: c.Stamp, Accessed: c.Accessed}
 }

@@ -8,22 +8,27 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A peer that has restored a region from its files may hold what was removed while it was off, and those
-// tombstones are purged by now. But a version that this node has had, and has no trace of, was removed.
-// So it is answered with the least tombstone that takes it, which takes no other write.
+// A peer that has restored a region from its files may hold elements that were removed while it was
+// down, and whose tombstones have since been purged. If this node once had a version and now has no
+// record of it, that version must have been removed. The node then denies it: it replies with the
+// oldest tombstone that removes the version, so that no other write is affected.
 
-// Deny takes out of a peer's element what has been removed here, and returns the change that does the same
-// at the peer. had reports whether a version has been on this node, and was not evicted. Lifetimes and
-// accesses up to known (ms) have been here too. If nothing is left of the element, its stamp is zero.
-// onDisk reports whether a disk has a key.
+// Deny strips from a peer's element whatever has been removed on this node, and returns the change
+// that does the same on the peer. If nothing is left of the element, it sets e.Stamp to zero.
+//
+// had reports whether this node has received a version and not evicted it. known is the time (Unix
+// ms) up to which this node has also received TTL changes and accesses. onDisk reports whether a
+// disk holds a key.
 func (l *Layer) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64, onDisk func(key string) bool) (denial cache.Change, denied bool) {
 	if l == nil || e.State != cache.Live {
 		return denial, false
 	}
 	held, found := l.table.Lookup(e.Key)
-	if e.LifeTime() == e.Stamp.Time && had(e.Stamp) && e.Attr.MaxIdle <= 0 { // the lifetime has come with that version
+	// The TTL was set together with a version that this node has had.
+	if e.LifeTime() == e.Stamp.Time && had(e.Stamp) && e.Attr.MaxIdle <= 0 {
 		known = max(known, e.LifeBegan())
 	}
+	// A missing key proves no removal if it may have expired here or been spooled to disk.
 	if !found && (mayHaveExpired(e, known) || onDisk(e.Key)) {
 		return denial, false
 	}
@@ -34,6 +39,7 @@ func (l *Layer) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, kn
 		}
 		return l.denyKey(e), true
 	}
+	// For a collection, compare member by member.
 	members, ok := comparedMembers(now, &held, kind)
 	delta, err := collection.DeltaOf(e.Value, e.Stamp)
 	if !ok || err != nil {
@@ -43,7 +49,8 @@ func (l *Layer) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, kn
 	switch {
 	case removals == nil:
 		return denial, false
-	case kind == collection.Hash && !found && lasting: // the removal of a hash takes its later fields too
+	// Deny the whole key, because removing a hash also removes its later fields.
+	case kind == collection.Hash && !found && lasting:
 		return l.denyKey(e), true
 	}
 	if e.Attr.LifeFrom == 0 {
@@ -62,7 +69,8 @@ func (l *Layer) denyKey(e *cache.Element) cache.Change {
 	return denial
 }
 
-// mayHaveExpired reports whether a peer has prolonged the life of an element without this node's knowledge.
+// mayHaveExpired reports whether e may have expired here because the peer extended its TTL, or
+// accessed it, after the time known.
 func mayHaveExpired(e *cache.Element, known int64) bool {
 	a := e.Attr
 	if a.Eternal {
@@ -71,8 +79,9 @@ func mayHaveExpired(e *cache.Element, known int64) bool {
 	return e.LifeBegan() > known || (a.MaxIdle > 0 && e.Accessed > known)
 }
 
-// comparedMembers returns what a key has of a collection of a kind, which is empty if it holds nothing. ok is
-// false if it holds something else, which the stamps decide on.
+// comparedMembers returns the stored collection to compare a peer's members with, which is empty if
+// the key is absent. ok is false if the key holds anything but an unexpired, shared collection of
+// this kind; the stamps then decide.
 func comparedMembers(now int64, held *store.Record, kind collection.Kind) (members *collection.Collection, ok bool) {
 	if held.Attr == nil {
 		return collection.Empty(kind), true

@@ -10,23 +10,24 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Digest sums up what a replicated region holds. Its methods may be called
-// by many goroutines at once. Package converge has one.
+// A Digest is an incrementally updated summary of a replicated region's contents. Its methods may
+// be called concurrently. converge.Digest implements it.
 type Digest interface {
 	Add(key string, s cache.Stamp)
 	Remove(key string, s cache.Stamp)
-	// Replace is Remove of one version of a key and Add of another.
+	// Replace removes one version of a key and adds another.
 	Replace(key string, old, now cache.Stamp)
 	// Reset removes everything.
 	Reset()
 }
 
-// UpdateDigest keeps the digest in step with memory when rec takes the place of prev.
+// UpdateDigest updates the digest when rec replaces prev.
 func (l *Layer) UpdateDigest(prev, rec *store.Record) {
 	l.ReplaceInDigest(rec.Key, prev.SharedVersion(), rec.SharedVersion())
 }
 
-// ReplaceInDigest is UpdateDigest with the versions as the digest counts them. Zero is none.
+// ReplaceInDigest replaces one version of a key with another in the digest. The stamps are results
+// of SharedVersion; a zero stamp means no version.
 func (l *Layer) ReplaceInDigest(key string, old, next cache.Stamp) {
 	switch {
 	case old == next, l.onDemand && l.uncounted[l.table.ShardOf(l.table.Hash(key))]:
@@ -43,12 +44,13 @@ func (l *Layer) ReplaceInDigest(key string, old, next cache.Stamp) {
 	}
 }
 
-// RemoveFromDigest keeps the digest in step when a record leaves memory.
+// RemoveFromDigest updates the digest when rec is dropped from memory.
 func (l *Layer) RemoveFromDigest(rec *store.Record) {
 	l.ReplaceInDigest(rec.Key, rec.SharedVersion(), cache.Stamp{})
 }
 
-// ResetDigest keeps the digest in step with store.Table.Reset: only the range tombstones stay. l may be nil.
+// ResetDigest updates the digest after store.Table.Reset, so that it counts only the range
+// tombstones. l may be nil.
 func (l *Layer) ResetDigest() {
 	if l != nil {
 		clear(l.sums[:])
@@ -65,15 +67,17 @@ func (l *Layer) resetToRanges() {
 	}
 }
 
-// DigestAsTombstone keeps the digest in step when a sweep turns a record into a tombstone.
+// DigestAsTombstone updates the digest when a sweep turns rec into a tombstone.
 func (l *Layer) DigestAsTombstone(rec *store.Record) {
 	l.ReplaceInDigest(rec.Key, rec.SharedVersion(), rec.SharedStamp())
 }
 
-// Counting reports whether the digest may count elements. l may be nil.
+// Counting reports whether the digest is being maintained, so that changes must be reported to it.
+// l may be nil.
 func (l *Layer) Counting() bool { return l != nil && !l.idle.Load() }
 
-// Count returns when the digest counts all elements. That takes a pass over them if the layer was idle.
+// Count makes sure that the digest covers all elements. If the layer is on demand and idle, this
+// scans the whole table.
 func (l *Layer) Count(now int64) {
 	if !l.onDemand {
 		return
@@ -94,10 +98,12 @@ func (l *Layer) Count(now int64) {
 	})
 }
 
-// digestKeepMillis is how long after a call of Count the digest is kept, in ms. It outlasts a verification.
+// digestKeepMillis is how long an on-demand digest is maintained after a call of Count. It is
+// longer than a verification takes.
 const digestKeepMillis = 30_000
 
-// Rest makes the layer idle if the digest has not been wanted for a while. l may be nil.
+// Rest stops maintaining an on-demand digest if Count has not been called for digestKeepMillis. l
+// may be nil.
 func (l *Layer) Rest(now int64) {
 	if l == nil || !l.onDemand {
 		return

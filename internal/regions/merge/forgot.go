@@ -7,13 +7,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A removal is remembered, as a tombstone or a range tombstone, until one of two things
-// is known: that every node that holds the region has it (Peers.Stable), or
-// that the nodes which lack it no longer count (retention); deny.go covers their return.
-// Where a bound of the tombstones pushes one out earlier, what a
-// peer still has of it is distinguished by what this node has had (resurrects).
+// A removal is remembered as a tombstone or range tombstone until every node that holds the region
+// has received it (Peers.Stable), or until the retention has passed. deny.go handles nodes that
+// return after the retention. If the limit on tombstones evicts one earlier, Layer.resurrects
+// recognizes the removed element when a peer sends it again.
 
-// Stable returns up to where removals need not be remembered.
+// Stable returns the stamp time up to which every node has received every change, or 0 if it is
+// unknown. Tombstones up to that time can be purged.
 func (l *Layer) Stable() uint64 {
 	if l == nil || l.peers.Stable == nil {
 		return 0
@@ -21,9 +21,9 @@ func (l *Layer) Stable() uint64 {
 	return l.peers.Stable()
 }
 
-// Forgot returns the version time of the newest removal or overwrite whose record this node, or the
-// node that filled it, may have purged; 0 if none. Older elements on the disk of a returning peer
-// may be obsolete.
+// Forgot returns the stamp time of the newest removal or overwrite whose record may have been
+// purged, by this node or by the node it got its data from. It returns 0 if there is none. Older
+// elements on the disk of a returning peer may be obsolete.
 func (l *Layer) Forgot() uint64 {
 	if l == nil {
 		return 0
@@ -35,7 +35,8 @@ func (l *Layer) Forgot() uint64 {
 	return f
 }
 
-// Forget notes a removal that is not remembered any more, here or at a peer.
+// Forget records that the tombstone of a removal at the given stamp time has been purged, here or
+// on a peer.
 func (l *Layer) Forget(time uint64) {
 	if l == nil {
 		return
@@ -43,7 +44,8 @@ func (l *Layer) Forget(time uint64) {
 	l.forgot.Raise(time)
 }
 
-// RecordStable keeps what follows from the stable time, which is about to be withdrawn.
+// RecordStable saves the state that is derived from the stable time. It must be called before the
+// stable time is reset.
 func (l *Layer) RecordStable() {
 	if l == nil {
 		return
@@ -54,9 +56,9 @@ func (l *Layer) RecordStable() {
 	}
 }
 
-// Unseen returns the version time of the newest element that was evicted or expired before all
-// nodes had it; 0 if none. No sync delivers it any more, so their disks may hold an older
-// version.
+// Unseen returns the stamp time of the newest element that was evicted or expired before all nodes
+// had received it, or 0. No sync can deliver that element any more, so the disks of other nodes may
+// hold an older version.
 func (l *Layer) Unseen() uint64 {
 	if l == nil {
 		return 0
@@ -72,10 +74,12 @@ func (l *Layer) Evicted() uint64 {
 	return l.evicted.Load()
 }
 
-// NoteMissing raises Evicted to a version that memory or the files no longer have.
+// NoteMissing records that version s is missing from memory or from the files, by raising Evicted
+// to its time.
 func (l *Layer) NoteMissing(s cache.Stamp) { l.evicted.Raise(s.Time) }
 
-// Rewind forgets all after a version time, and returns the range tombstones that it has dropped.
+// Rewind drops the range tombstones after the given stamp time and returns them. It also lowers
+// Forgot, Evicted and Unseen to that time.
 func (l *Layer) Rewind(time uint64) []cache.Element {
 	if l == nil {
 		return nil

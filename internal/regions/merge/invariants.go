@@ -10,7 +10,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// checkNewer guards the rule that the version of a key never falls, not even after an eviction.
+// checkNewer asserts that the version of a key never decreases, not even after an eviction.
 func (l *Layer) checkNewer(c *cache.Command, w *store.Write) {
 	if held := w.Prev.SharedStamp(); !held.Before(c.Stamp) {
 		invariant.Fail("%q falls from version %v to %v", c.Key, held, c.Stamp)
@@ -20,7 +20,8 @@ func (l *Layer) checkNewer(c *cache.Command, w *store.Write) {
 	}
 }
 
-// trackDigest repeats a change of the digest in the sum of the key's shard. A zero stamp is no version.
+// trackDigest applies a digest change to the checksum of the key's shard, for checkDigest. A zero
+// stamp means no version.
 func (l *Layer) trackDigest(key string, old, next cache.Stamp) {
 	hash := l.table.Hash(key)
 	l.sums[l.table.ShardOf(hash)] += digestTerm(hash, next) - digestTerm(hash, old)
@@ -30,7 +31,7 @@ func digestTerm(hash uint64, s cache.Stamp) uint64 {
 	return (hash | 1) * (s.Time*0x9e3779b97f4a7c15 + uint64(s.Node))
 }
 
-// checkDigest tests that the digest counts what the table holds.
+// checkDigest asserts that the digest counts exactly the versions in the table.
 func (l *Layer) checkDigest() {
 	l.table.EachShard(func(shard int, records iter.Seq[store.Record]) {
 		var sum uint64

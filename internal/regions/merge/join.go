@@ -8,24 +8,26 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Join merges two versions of a key where the larger stamp alone would lose
-// what the older one has: values whose form is cache.FormHash, whose fields
-// have stamps of their own. Of older only a live hash gives fields; anything
-// else, a tombstone too, takes away the fields that were written before it, and
-// is what remains if newer was written into a hash that it had ended. It then gets a
-// larger stamp, by which it replaces that hash everywhere, and keeps the one that it
-// had as Attributes.Written: what was written between the two is not lost.
+// A Join merges two versions of a key when letting the larger stamp win would lose data. That
+// applies to flat hashes (cache.FormHash), whose fields have individual stamps.
 //
-// same says that newer is what remains, as it is. Else joined has a stamp that is
-// larger than both and the same on every node that joins these two, so that
-// replicas which met different versions first stay comparable; a sync brings
-// together what no two of them have joined yet.
+// If older is a live hash, it contributes its fields. Any other older version, including a
+// tombstone, removes the fields that were written before it. If newer was written into a hash that
+// older had already replaced or removed, the result is older. It then gets a larger stamp, so that
+// it replaces the hash on every node, and keeps its original stamp in Attributes.Written, so that
+// writes between the two stamps are not lost.
 //
-// Join must be idempotent, commutative and associative in what values hold.
+// If same is true, the result is newer, unchanged. Otherwise joined has a stamp that is larger than
+// both and identical on every node that joins these two versions. This keeps replicas comparable
+// when they receive versions in different orders; a sync joins any versions that no node has joined
+// yet.
+//
+// With respect to the contents of the values, Join must be idempotent, commutative and associative.
 type Join func(older, newer cache.Element) (joined cache.Element, same bool)
 
-// joins reports whether the newer of two versions is to be joined with the other: it is a hash, or
-// has won against one. Whatever else is newer replaces all that is older, field by field too.
+// joins reports whether the newer of two versions must be joined with the older: it is a flat hash,
+// or it has won a join against one. Any other newer version simply replaces the older one,
+// including all fields.
 func (l *Layer) joins(newer *cache.Element) bool {
 	if l.join == nil {
 		return false
@@ -34,7 +36,8 @@ func (l *Layer) joins(newer *cache.Element) bool {
 	return isHash || newer.Written() != newer.Stamp
 }
 
-// forJoin returns the record as an argument of a Join. A value that is not live counts as removed.
+// forJoin converts a record into an argument for Join. If live is false, a value is passed as a
+// tombstone.
 func forJoin(rec *store.Record, live bool) cache.Element {
 	e := rec.Element
 	if !live && e.State == cache.Live {
@@ -43,22 +46,24 @@ func forJoin(rec *store.Record, live bool) cache.Element {
 	return e
 }
 
-// joinPut turns a foreign put into the command that stores its join with what is held, if that is
-// neither of the two versions. The command may become a removal.
+// joinPut joins a peer's put with the stored version. If the result differs from the newer of the
+// two, it rewrites c to store the result, which may turn c into a removal.
 func (l *Layer) joinPut(c *cache.Command, w *store.Write) {
 	if !w.Found {
 		return
 	}
 	expired := w.Prev.State == cache.Live && !w.Live
 	if expired && w.Prev.Stamp.Before(c.Stamp) {
-		return // its writer saw the element live: a lifetime that ended only here takes no fields
+		// The writer still saw the element as live, so an expiry on this node alone must not remove
+		// any fields.
+		return
 	}
 	incoming := l.elementOf(c)
 	l.joinInto(c, w, &incoming)
 }
 
-// joinRemoval joins a peer's removal with what is held. If it comes too late for a newer hash, it
-// takes the fields that are older. joined is false if the stamps alone decide.
+// joinRemoval joins a peer's removal with the stored version. If the stored hash is newer than the
+// removal, only its older fields are removed. joined is false if comparing stamps is enough.
 func (l *Layer) joinRemoval(c *cache.Command, w *store.Write, d *Decision) (joined bool) {
 	if !w.Found {
 		return false
@@ -77,8 +82,8 @@ func (l *Layer) joinRemoval(c *cache.Command, w *store.Write, d *Decision) (join
 	return true
 }
 
-// joinInto makes c store the join of what is held with an incoming version. It returns false, and
-// leaves c alone, if the stamps alone give the same result.
+// joinInto rewrites c to store the join of the stored version and incoming. If comparing stamps
+// gives the same result, it leaves c unchanged and returns false.
 func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Element) bool {
 	prev := &w.Prev
 	if !FromPeer(c.Origin) || prev.Hidden != nil || !prev.Shared {
@@ -115,14 +120,14 @@ func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Eleme
 	return true
 }
 
-// JoinOwn gives a hash that this node creates the stamp that its fields must be newer than, so that
-// peers drop what they hold of an older one.
+// JoinOwn adjusts a flat hash that this node creates over an earlier entry. It records the stamp
+// that all fields must be newer than, so that peers drop the fields of the earlier hash.
 func (l *Layer) JoinOwn(rec *store.Record, w *store.Write) {
 	if l == nil || !w.Found || !l.joins(&rec.Element) {
 		return
 	}
 	if w.Live && collection.KindOf(&w.Prev.Value) == collection.Hash {
-		return // the hash continues
+		return // The write updates an existing hash.
 	}
 	joined, same := l.join(forJoin(&w.Prev, false), rec.Element)
 	if !same && joined.Value.Form == cache.FormHash {
@@ -130,12 +135,12 @@ func (l *Layer) JoinOwn(rec *store.Record, w *store.Write) {
 	}
 }
 
-// CrossesRemoval reports whether a caller on this node writes fields of a hash that a peer has just
-// removed, and cannot know that yet. The write counts as the earlier of the two; otherwise a single
-// field of the object would remain.
+// CrossesRemoval reports whether a local caller is writing fields of a hash that a peer removed so
+// recently that the caller cannot know of the removal. Such a write is ordered before the removal
+// and discarded. Otherwise a fragment of the removed object would remain.
 func (l *Layer) CrossesRemoval(c *cache.Command, w *store.Write) bool {
 	if l == nil || c.Seen == nil || c.Value.Form != cache.FormHash {
-		return false // it does not change a hash that it has read
+		return false // The command is not an update of a hash that the caller has read.
 	}
 	prev := &w.Prev
 	if prev.State != cache.Tombstone || !prev.Shared || prev.Hidden != nil {
@@ -149,7 +154,7 @@ func (l *Layer) CrossesRemoval(c *cache.Command, w *store.Write) bool {
 	return w.Now-arrived < l.peers.Unanswered(remover).Milliseconds()
 }
 
-// decideJoinedRemoval decides on a command that a join has made a removal.
+// decideJoinedRemoval fills in d for a command that a join has turned into a removal.
 func (l *Layer) decideJoinedRemoval(c *cache.Command, w *store.Write, d *Decision) {
 	l.clock.Observe(w.Now, c.Stamp)
 	l.NoteRemoval(c.Origin, w.LiveShared())

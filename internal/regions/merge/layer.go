@@ -11,7 +11,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Config is what a Layer is made from.
+// Config configures a Layer.
 type Config struct {
 	Region     string
 	Table      *store.Table
@@ -22,19 +22,19 @@ type Config struct {
 	Collisions *Collisions // may be nil
 	Join       Join        // may be nil
 
-	Retention  time.Duration // of a tombstone that not every node is known to have
-	Spills     bool          // what memory has no room for goes to a disk
+	Retention  time.Duration // how long to keep a tombstone that some node may not have received
+	Spills     bool          // evicted elements are written to a disk
 	TierMerges bool          // see Members
 
-	// OnDemand has the digest count the elements only from a call of Count on.
+	// OnDemand makes the layer maintain the digest only between Count and Rest.
 	OnDemand bool
 }
 
-// A Layer merges the versions of one region. A region that does not merge has a nil Layer, which has
-// neither tombstones nor a digest. Only the methods that decide on a change, or take a shared record,
-// need one that is not nil.
+// A Layer merges the versions of one replicated region. Other regions use a nil *Layer, which has
+// no tombstones and no digest. Most methods accept a nil receiver; the exceptions are those that
+// decide on a change or are given a shared record.
 type Layer struct {
-	// New sets the fields down to spills, and they never change.
+	// New sets the fields from here to spills, and they never change afterwards.
 	region     string
 	table      *store.Table
 	attrs      *store.Attributes
@@ -47,26 +47,27 @@ type Layer struct {
 	retention  time.Duration
 	spills     bool
 
-	// digest counts the SharedVersion of every entry, and every range tombstone. It changes under
-	// the same lock as these.
+	// digest counts the SharedVersion of every entry, and every range tombstone. It is updated
+	// under the lock of the entry or range tombstone.
 	digest Digest
-	sums   [store.MaxShards]uint64 // of what the digest counts for each shard; only in a checking build
+	// per-shard checksum of the digest's contents; used only if invariant.Enabled
+	sums [store.MaxShards]uint64
 
-	// Only a layer with Config.OnDemand changes these.
-	uncounted   [store.MaxShards]bool // the digest leaves the shard out; guarded by its lock
-	idle        atomic.Bool           // it leaves all out
-	countMu     sync.Mutex            // guards wanted, and is held to change the two above
+	// These fields change only with Config.OnDemand.
+	uncounted   [store.MaxShards]bool // the digest omits the shard; guarded by the shard lock
+	idle        atomic.Bool           // the digest omits all shards
+	countMu     sync.Mutex            // guards lastCountAt, and is held to change uncounted and idle
 	lastCountAt int64                 // when Count was last called, in ms; 0 while the layer is idle
 	onDemand    bool
 
 	ranges  rangeTombstones
 	expired expiredVersions
 
-	// These are times of stamps, and 0 for none. They only grow, but for Rewind and RecordStable.
+	// These are stamp times, or 0 if unset. Only Rewind and RecordStable lower them.
 	evictedRemoval store.HighWater  // the newest tombstone that was evicted before all nodes had it; see resurrects
 	evicted        store.HighWater  // see Evicted
 	forgot         *store.HighWater // see Forgot
-	memberRemoved  store.HighWater  // when a collection last got a tombstone
+	memberRemoved  store.HighWater  // when a member was last removed from a collection
 	unseen         store.HighWater  // see Unseen
 
 	overwrites    atomic.Uint64 // see concurrent.go
@@ -76,7 +77,7 @@ type Layer struct {
 	merger atomic.Pointer[Merger] // nil if there is none
 }
 
-// New makes the layer over an empty table.
+// New creates a merge layer for c.Table. It does not add existing entries to the digest.
 func New(c Config) *Layer {
 	l := &Layer{
 		region: c.Region, table: c.Table, attrs: c.Table.Attributes(), clock: c.Clock, digest: c.Digest, peers: c.Peers,
@@ -91,7 +92,8 @@ func New(c Config) *Layer {
 	return l
 }
 
-// Counts returns the number of range tombstones, and that of concurrent overwrites since the start.
+// Counts returns the current number of range tombstones, and the total number of concurrent
+// overwrites.
 func (l *Layer) Counts() (ranges int, overwrites uint64) {
 	if l == nil {
 		return 0, 0

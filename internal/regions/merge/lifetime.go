@@ -7,19 +7,18 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The lifetime of an element has a version of its own (cache.Attributes.LifeFrom), which replicas
-// merge apart from the value: the later one wins. So a command that only prolongs or shortens a
-// life carries the value along for nodes that lack it, but never replaces a newer one, and never
-// undoes a removal.
+// The TTL of an element is versioned separately from its value (cache.Attributes.LifeFrom), and the
+// TTL that was set later wins. A command that only changes the TTL carries the value for nodes that
+// lack it, but never replaces a newer value and never undoes a removal.
 //
-// A write that sets a lifetime (SET) replaces earlier ones, and gives way to one that was set later
-// for an older value. A write that keeps the lifetime (HSET, INCR) and finds no element has the
-// earliest of all: else a counter that one node creates and another gives an end could stay
-// without one.
+// A write that sets a TTL, such as SET, replaces earlier TTLs, but loses against a TTL that was set
+// later for an older value. A write that preserves the TTL, such as HSET or INCR, gives a new key
+// the oldest possible TTL version (cache.OwnLife). Otherwise a counter that one node creates while
+// another sets its TTL could end up without a TTL.
 
-// mergeTTL merges the lifetime that a peer's put brings with that of the element held here.
-// If the put has the newer value, c gets the later lifetime. done is whether nothing else of the
-// put is to be applied.
+// mergeTTL merges the TTL of a peer's put with the TTL of the stored element. If the put has the
+// newer value, c is updated to carry the later TTL. done is true if the rest of the put must not be
+// applied.
 func (l *Layer) mergeTTL(c *cache.Command, w *store.Write, d *Decision) (done bool) {
 	if !l.mergesTTLs(c, w) {
 		return false
@@ -32,6 +31,7 @@ func (l *Layer) mergeTTL(c *cache.Command, w *store.Write, d *Decision) (done bo
 		}
 		return false
 	}
+	// The stored value is at least as new, so only the put's TTL can still win.
 	olderValue := c.Stamp.Before(prev.Stamp)
 	if olderValue && restartsDefaultTTL(prev.Attr, c.Attr) {
 		return false
@@ -41,7 +41,7 @@ func (l *Layer) mergeTTL(c *cache.Command, w *store.Write, d *Decision) (done bo
 		wins = l.clock.Observe(w.Now, cache.Stamp{Time: incoming.LifeTime()})
 	}
 	if !wins {
-		// An Expire that comes late for a newer value is no concurrent write.
+		// An Expire for an older value is simply ignored; it does not count as a concurrent write.
 		isExpire := incoming.LifeTime() > incoming.Stamp.Time
 		return olderValue && isExpire
 	}
@@ -51,8 +51,10 @@ func (l *Layer) mergeTTL(c *cache.Command, w *store.Write, d *Decision) (done bo
 	return true
 }
 
-// mayOutliveRemoval reports whether a peer's log brings a new lifetime for a value that this node may have removed and purged.
-// The peer may have got the removal after it logged the change. A comparison brings the value if the peer still has it.
+// mayOutliveRemoval reports whether a put from a peer's log sets a new TTL for a value that may
+// have been removed here, with its tombstone already purged. The peer may have logged the put
+// before it received the removal. Such a put is ignored; if the peer still has the value, a sync
+// fetches it.
 func (l *Layer) mayOutliveRemoval(c *cache.Command, w *store.Write) bool {
 	if w.Found || c.Origin != cache.FromLateral || l.peers.Direct == nil {
 		return false
@@ -63,8 +65,8 @@ func (l *Layer) mayOutliveRemoval(c *cache.Command, w *store.Write) bool {
 	return max(c.Stamp.Time, l.peers.Direct()) < min(l.forgot.Load(), l.Stable())
 }
 
-// mergesTTLs reports whether a put and the element that it meets each have a replicated
-// lifetime. Collections merge theirs in joinCollections.
+// mergesTTLs reports whether both the put and the stored element have a replicated TTL to merge.
+// The TTLs of collections are merged in joinCollections instead.
 func (l *Layer) mergesTTLs(c *cache.Command, w *store.Write) bool {
 	if c.Attr == nil {
 		return false
@@ -76,8 +78,8 @@ func (l *Layer) mergesTTLs(c *cache.Command, w *store.Write) bool {
 	return prev.Shared && prev.Hidden == nil && !store.IsCollection(&prev.Value)
 }
 
-// restartsDefaultTTL reports whether a write has started the same lifetime again that an older one came
-// with, the region's. The older one then has none to give.
+// restartsDefaultTTL reports whether the newer write restarted the region's default TTL, which the
+// older write also had. The older write's TTL must then not be carried over.
 func restartsDefaultTTL(newer, older *cache.Attributes) bool {
 	return newer.LifeFrom == cache.OwnLife && older.LifeFrom == 0 && store.SameTTL(newer, older)
 }

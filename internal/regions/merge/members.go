@@ -5,27 +5,30 @@ package merge
 import "lateral/internal/storage/collection"
 
 // Members applies deltas to collections. It keeps the tombstones of removed members for as long as
-// another copy may be merged: by a Layer, or by a tier.
+// a Layer or a tier may still merge another copy of the collection.
 type Members struct {
 	Layer      *Layer // may be nil
 	TierMerges bool
 }
 
-// How many bytes of tombstones a collection keeps while a member of the mesh lacks them: some
-// 80,000. A node that knows no members needs them only for one that it is about to meet.
+// These limit the bytes of member tombstones that a collection keeps while some node may lack them.
+// keepRemoved is enough for about 80,000. keepRemovedAlone applies to a node without known peers,
+// which needs tombstones only for a peer that is about to connect.
 const (
 	keepRemoved      = 4 << 20
 	keepRemovedAlone = 4 << 10
 )
 
-// Merge merges a delta that arrives at a time of the clock, and purges tombstones.
+// Merge returns a copy of onto with a delta applied and old member tombstones purged. at is the
+// clock's stamp time when the delta arrived.
 func (m *Members) Merge(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection {
 	next := onto.Fork()
 	m.Apply(next, d, at)
 	return next
 }
 
-// Apply is Merge in place.
+// Apply applies a delta to c in place, after purging old member tombstones. at is the clock's stamp
+// time when the delta arrived.
 func (m *Members) Apply(c *collection.Collection, d *collection.Delta, at uint64) {
 	if !m.KeepsRemoved() {
 		c.Apply(d, 0)
@@ -38,11 +41,12 @@ func (m *Members) Apply(c *collection.Collection, d *collection.Delta, at uint64
 	c.Apply(d, at)
 }
 
-// KeepsRemoved reports whether collections are merged with those of other nodes.
+// KeepsRemoved reports whether removed members need tombstones, because collections are merged with
+// the copies of other nodes or a tier.
 func (m *Members) KeepsRemoved() bool { return m.Layer != nil || m.TierMerges }
 
-// Purge drops the tombstones of members that all nodes have, or that are over the limit. at is the
-// time of the clock.
+// Purge drops the member tombstones that all nodes have received or that exceed the size limit. at
+// is the clock's current stamp time.
 func (m *Members) Purge(c *collection.Collection, at uint64) {
 	if c.RemovedBytes() == 0 {
 		return

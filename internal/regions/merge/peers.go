@@ -8,50 +8,55 @@ import (
 	"lateral/cache"
 )
 
-// Peers is what a layer asks about the other nodes that hold its region. The functions may be called
-// under the lock of a shard.
+// Peers holds the callbacks through which a Layer learns about the other nodes that hold its
+// region. They may be called under a shard lock.
 type Peers struct {
-	// MaxAbsence is how long a node without a link counts. Unless the node is Alone, tombstones
-	// are kept for at least that long, since an element may have a longer lifetime than its region.
+	// MaxAbsence is how long a disconnected node remains a member. Unless this node is Alone,
+	// tombstones are retained for at least that long, because an element's TTL may be longer than
+	// the region's default.
 	MaxAbsence time.Duration
 
-	// Renews reports whether this node rewrites the old elements of a writer (compat.go). nil is never.
+	// Renews reports whether this node is responsible for renewing the old elements of a writer
+	// (compat.go). A nil function counts as false.
 	Renews func(writer cache.NodeID) bool
 
-	// Stable returns up to which time (cache.Stamp.Time) every node that holds
-	// the region has every change of it, 0 if that is not known of any: so far
-	// removals need not be remembered. nil is always 0.
+	// Stable returns the time (cache.Stamp.Time) up to which every node that holds the region has
+	// received every change, or 0 if that is unknown. Tombstones up to that time can be purged. A
+	// nil function counts as 0.
 	Stable func() uint64
 
-	// Direct returns the part of the stable time that each node has reported itself, behind its changes. nil is all.
+	// Direct returns the stable time computed only from reports that came directly from each node,
+	// and so arrived after that node's changes. If Direct is nil, the whole stable time counts as
+	// direct.
 	Direct func() uint64
 
-	// Had reports whether what was written with a stamp has been here. It is asked
-	// about what a peer holds and this node does not, where the removal may be
-	// forgotten (see Layer.resurrects). nil is always.
+	// Had reports whether this node has ever received the write with stamp s. It is called for an
+	// element that a peer holds and this node does not, when the tombstone may have been evicted
+	// (see Layer.resurrects). A nil function counts as true.
 	Had func(s cache.Stamp) bool
 
-	// Unanswered returns for how long after its arrival here a removal by a peer
-	// cannot have been answered there and be known to a caller of this node: with
-	// acknowledgements by all, a round trip. nil is never.
+	// Unanswered returns for how long after a peer's removal arrives here a local caller cannot
+	// know of it, because the peer has not yet acknowledged it to its own caller. If writes wait
+	// for all peers, this is one round trip. A nil function counts as 0.
 	Unanswered func(writer cache.NodeID) time.Duration
 
-	// Alone reports whether no other node holds the region, or is expected to:
-	// nothing can have been missed then. nil is never.
+	// Alone reports whether no other node holds the region or is expected to, in which case no
+	// change can have been missed. A nil function counts as false.
 	Alone func() bool
 
-	// Plain reports whether a node holds the region that knows no lifetime
-	// apart from the value. Then Expire writes the element as a put does. nil is
-	// never.
+	// Plain reports whether the region is shared with a legacy node, which cannot version a TTL
+	// separately from the value. Expire then rewrites the element like a put. A nil function counts
+	// as false.
 	Plain func() bool
 }
 
-// HasLegacy reports whether a node knows no lifetime apart from the value.
+// HasLegacy reports whether some peer is too old to version a TTL separately from the value.
 func (p *Peers) HasLegacy() bool { return p.Plain != nil && p.Plain() }
 
 func (p *Peers) alone() bool { return p.Alone != nil && p.Alone() }
 
-// RetentionOf returns how long a region with a setting keeps a tombstone that not every node is known to have.
+// RetentionOf returns the effective tombstone retention for a configured one: at least MaxAbsence,
+// unless this node is alone.
 func (p *Peers) RetentionOf(setting time.Duration) time.Duration {
 	if setting >= p.MaxAbsence || p.alone() {
 		return setting

@@ -11,33 +11,36 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// rangeTombstones are the removals of everything, a group, a prefix or a tag (cache.Floor in the
-// public API). Each is one stamp, and only newer elements are visible, so an older put that arrives
-// later resurrects nothing. A merge keeps the larger stamp, and one that is older than that of the
-// whole region is dropped. Both rules commute, so replicas agree.
+// rangeTombstones records the removals of all keys, or of a group, prefix or tag (cache.Floor in
+// the public API). Each removal is a single stamp, and only newer elements in its range are
+// visible, so an older put that arrives late cannot resurrect a key. Of two tombstones for the same
+// range the larger stamp is kept, and any that is older than the tombstone of the whole region is
+// dropped. Both rules are independent of the order of arrival, so replicas agree.
 //
-// An element that the tombstone of the whole region covers is dropped. One that another covers
-// becomes a tombstone with its own stamp; otherwise what a bounded region evicts would depend on
-// the order of arrival.
+// An element covered by the tombstone of the whole region is dropped. An element covered by any
+// other range tombstone becomes a tombstone that keeps the element's stamp. Otherwise the evictions
+// of a bounded region would depend on the order of arrival.
 //
-// The digest counts each of them under its cache.FloorKey.
+// The digest counts each range tombstone under its cache.FloorKey.
 type rangeTombstones struct {
 	mu       sync.RWMutex           // guards the fields down to lengths; taken after a shard's lock
-	all      cache.Stamp            // of the whole region; zero if there is none
-	groups   map[string]cache.Stamp // in these three maps every stamp is newer than all
+	all      cache.Stamp            // removal of the whole region; zero if there is none
+	groups   map[string]cache.Stamp // every stamp in groups, prefixes and tags is newer than t.all
 	prefixes map[string]cache.Stamp
 	tags     map[string]cache.Stamp
 	lengths  map[int]int // how many prefixes have each length; no count is 0
 
-	purgeAfter atomic.Uint64 // the time that must be stable before any is purged; see Layer.isLate
-	count      atomic.Int64  // of all four kinds, so that a region without any pays one load
+	// none is purged until the stable time reaches this stamp time; see Layer.isLate
+	purgeAfter atomic.Uint64
+	// total number of range tombstones; lets readers skip the lock if it is 0
+	count atomic.Int64
 }
 
-// maxRangeTombstones bounds how many a region keeps. Beyond it the older half is evicted, like
-// tombstones that have no room; see Layer.resurrects.
+// maxRangeTombstones limits the range tombstones of a region, to bound their memory. When it is
+// exceeded, the older half is evicted; see Layer.resurrects.
 const maxRangeTombstones = 1 << 16
 
-// add merges a range tombstone, keeps the digest in step and reports whether anything has changed.
+// add merges a range tombstone, updates the digest, and reports whether anything changed.
 func (t *rangeTombstones) add(op cache.Op, name string, s cache.Stamp, d Digest) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -57,7 +60,8 @@ func (t *rangeTombstones) add(op cache.Op, name string, s cache.Stamp, d Digest)
 	return true
 }
 
-// stampOf, set, prune, recount, coversKey and coversTags need mu.
+// stampOf returns the stamp of a range tombstone, or zero. Callers of stampOf, set, prune, recount,
+// coversKey and coversTags must hold t.mu.
 func (t *rangeTombstones) stampOf(op cache.Op, name string) cache.Stamp {
 	switch op {
 	case cache.RemoveGroup:
@@ -92,7 +96,8 @@ func (t *rangeTombstones) set(op cache.Op, name string, s cache.Stamp) {
 	}
 }
 
-// prune drops the range tombstones that match, except that of the whole region.
+// prune drops the group, prefix and tag tombstones for which drop returns true. It leaves t.all
+// unchanged.
 func (t *rangeTombstones) prune(drop func(s cache.Stamp) bool, d Digest) {
 	for op, named := range map[cache.Op]map[string]cache.Stamp{cache.RemoveGroup: t.groups, cache.RemoveTag: t.tags} {
 		for name, s := range named {
@@ -122,7 +127,8 @@ func (t *rangeTombstones) recount() {
 	t.count.Store(int64(n))
 }
 
-// verdictOn returns what becomes of an element written at s; tags are joined.
+// verdictOn returns Keep if no range tombstone covers an element with stamp s, Drop if t.all covers
+// it, and otherwise Tombstone. tags has the format of cache.Attributes.Tags.
 func (t *rangeTombstones) verdictOn(key, tags string, s cache.Stamp) store.Verdict {
 	if t.count.Load() == 0 {
 		return store.Keep
@@ -227,7 +233,7 @@ func (t *rangeTombstones) expire(before int64, d Digest) {
 	t.recount()
 }
 
-// drop drops the range tombstones up to a stamp.
+// drop drops the group, prefix and tag tombstones up to and including a stamp.
 func (t *rangeTombstones) drop(upTo cache.Stamp, d Digest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -235,7 +241,7 @@ func (t *rangeTombstones) drop(upTo cache.Stamp, d Digest) {
 	t.recount()
 }
 
-// median returns the stamp in the middle once there are too many range tombstones.
+// median returns the median stamp and true if there are more than maxRangeTombstones.
 func (t *rangeTombstones) median() (cache.Stamp, bool) {
 	if t.count.Load() <= maxRangeTombstones {
 		return cache.Stamp{}, false
@@ -245,7 +251,7 @@ func (t *rangeTombstones) median() (cache.Stamp, bool) {
 	return els[len(els)/2].Stamp, true
 }
 
-// takeAfter drops the range tombstones from after a time, and returns them.
+// takeAfter drops and returns the range tombstones whose stamp time is after time.
 func (t *rangeTombstones) takeAfter(time uint64, d Digest) (taken []cache.Element) {
 	for _, e := range t.elements() {
 		if e.Stamp.Time > time {
@@ -267,7 +273,8 @@ func (t *rangeTombstones) takeAfter(time uint64, d Digest) (taken []cache.Elemen
 	return taken
 }
 
-// newestCovering is Layer.NewestRange.
+// newestCovering returns the newest range tombstone whose range includes the key or one of the
+// tags. The stamp is zero if there is none.
 func (t *rangeTombstones) newestCovering(key, tags string) (s cache.Stamp, op cache.Op, name string) {
 	if t.count.Load() == 0 {
 		return s, op, name
@@ -284,8 +291,8 @@ func (t *rangeTombstones) newestCovering(key, tags string) (s cache.Stamp, op ca
 	return s, op, name
 }
 
-// eachNamed visits the tags of an element, and its group or its prefixes, each with the stamp of
-// its range tombstone or zero. It needs mu.
+// eachNamed calls visit for the tags of an element and for its group or prefixes, passing the stamp
+// of the corresponding range tombstone, or zero. t.mu must be held.
 func (t *rangeTombstones) eachNamed(key, tags string, visit func(op cache.Op, name string, at cache.Stamp)) {
 	for _, tag := range cache.SplitTags(tags) {
 		visit(cache.RemoveTag, tag, t.tags[tag])

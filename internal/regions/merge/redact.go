@@ -10,8 +10,9 @@ import (
 	"lateral/cache"
 )
 
-// Keys can be session ids, and reports reach logs and screens. These functions return what of a key
-// identifies the application's code, and nothing that would log anyone in.
+// Keys can contain session IDs, and collision reports end up in logs and on screens. These
+// functions keep the part of a key that identifies the application code, and omit anything that
+// could be used to log in.
 
 const (
 	maxPrefix    = 48 // bytes
@@ -37,7 +38,8 @@ func isID(word string) bool {
 	return len(word) > longestWord || mixedCase || strings.ContainsFunc(word, unicode.IsDigit)
 }
 
-// firstID returns where the first id in a text begins, or the length of the text.
+// firstID returns the offset of the first word in text that looks like an ID, or len(text) if there
+// is none.
 func firstID(text string) int {
 	for at := 0; at < len(text); {
 		length := strings.IndexFunc(text[at:], func(c rune) bool { return !inWord(c) })
@@ -64,8 +66,9 @@ func firstRunes(text string, n int) string {
 	return text
 }
 
-// prefixOf returns the start of a key up to the first colon that follows a letter, as Django's keys
-// begin with ":1:". Without one it is the start up to another separator, or a few characters.
+// prefixOf returns a key's prefix up to and including the first colon that follows a letter.
+// Earlier colons are skipped because Django's keys begin with ":1:". Without such a colon, it stops
+// at another separator or after a few characters.
 func prefixOf(key string) string {
 	text := cache.KeyText(key)
 	text = text[:min(len(text), 2*maxPrefix)]
@@ -80,7 +83,8 @@ func prefixOf(key string) string {
 	return strings.ToValidUTF8(firstRunes(head, shownIDChars), "?")
 }
 
-// Redacted returns a key up to the first characters of its first id. The result is a copy.
+// Redacted returns a copy of key that is cut off a few characters into the first word that looks
+// like an ID.
 func Redacted(key string) string {
 	text := cache.KeyText(key)
 	id := firstID(text)

@@ -11,8 +11,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Refusals are the last changes that a region did not take, for people who ask
-// why; by hash of the key, so that noting one costs no memory.
+// Refusals counts the changes that a region has rejected, and remembers the latest ones for
+// diagnostics. It stores only the hash of each key, so recording a refusal does not allocate.
 type Refusals struct {
 	stale, skewed atomic.Uint64
 
@@ -28,7 +28,8 @@ type refusal struct {
 	reason string
 }
 
-// maxDateMillis (ms) ends what has a date of four digits.
+// maxDateMillis is the end of the year 9999 (Unix ms), the latest time that formats with a
+// four-digit year.
 const maxDateMillis = 253_402_300_799_999
 
 func (f *Refusals) note(now int64, hash uint64, s cache.Stamp, why string) {
@@ -41,7 +42,7 @@ func (f *Refusals) note(now int64, hash uint64, s cache.Stamp, why string) {
 	f.mu.Unlock()
 }
 
-// Last returns the newest that is remembered of a key, nil if none is.
+// Last returns the most recent refusal remembered for a key's hash, or nil.
 func (f *Refusals) Last(hash uint64) *cache.Refused {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -53,7 +54,7 @@ func (f *Refusals) Last(hash uint64) *cache.Refused {
 	return nil
 }
 
-// Why a peer's change is not taken.
+// The reasons for rejecting a peer's change.
 const (
 	reasonSkewed         = "its clock is further ahead than MaxAhead: following it would make its writes win for as long"
 	reasonOlder          = "a newer version is stored here"
@@ -61,8 +62,8 @@ const (
 	reasonResurrects     = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
 )
 
-// Add counts a peer's change that was not taken, and notes why. has is the version that the key has, and
-// followed the result of Observe.
+// Add counts a rejected change from a peer and records the reason. has is the key's stored version,
+// and followed is the result of Observe.
 func (f *Refusals) Add(c *cache.Command, w *store.Write, has cache.Stamp, followed bool) {
 	f.stale.Add(1)
 	why := reasonRangeTombstone
@@ -71,17 +72,19 @@ func (f *Refusals) Add(c *cache.Command, w *store.Write, has cache.Stamp, follow
 		f.skewed.Add(1)
 		why = reasonSkewed
 	case c.Stamp == has:
-		return // it came twice
+		return // A duplicate is not worth recording.
 	case c.Stamp.Compare(has) < 0:
 		why = reasonOlder
 	}
 	f.note(w.Now, w.Hash, c.Stamp, why)
 }
 
-// Counts returns the number of all refusals, and of those for a clock that is too far ahead.
+// Counts returns the total number of refusals, and how many of them were caused by a clock that is
+// too far ahead.
 func (f *Refusals) Counts() (stale, skewed uint64) { return f.stale.Load(), f.skewed.Load() }
 
-// refuse is Refusals.Add with the reason that only a layer has.
+// refuse records a rejected change in l.refusals. It also recognizes a key whose tombstone was
+// evicted, which Refusals.Add cannot.
 func (l *Layer) refuse(c *cache.Command, w *store.Write, has cache.Stamp, followed bool) {
 	if followed && has.IsZero() && c.Stamp.Time <= l.evictedRemoval.Load() {
 		l.refusals.stale.Add(1)

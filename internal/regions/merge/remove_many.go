@@ -7,7 +7,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// DecideRange decides on a foreign removal of many: StoreRemoval, RemoveFromDisks or Ignore. It advances the clock.
+// DecideRange decides how to apply a foreign range removal, and returns StoreRemoval,
+// RemoveFromDisks or Ignore. It advances the clock.
 func (l *Layer) DecideRange(now int64, c *cache.Command, op cache.Op, name string) Action {
 	if l.isLate(c) {
 		if !l.hasOlderInRange(op, name, c.Stamp) {
@@ -18,7 +19,8 @@ func (l *Layer) DecideRange(now int64, c *cache.Command, op cache.Op, name strin
 		l.resyncDue.Store(true)
 	}
 	followed := l.clock.Observe(now, c.Stamp)
-	if !followed { // its range tombstone would hide writes until that time
+	// A range tombstone from the future would hide all writes until that time.
+	if !followed {
 		l.refusals.stale.Add(1)
 		l.refusals.skewed.Add(1)
 		return Ignore
@@ -26,7 +28,8 @@ func (l *Layer) DecideRange(now int64, c *cache.Command, op cache.Op, name strin
 	return StoreRemoval
 }
 
-// AdmitRange is AddRange for a command, which it counts if it is refused.
+// AdmitRange adds the range tombstone of a command and reports whether it is new. If it is not, the
+// command is counted as refused.
 func (l *Layer) AdmitRange(now int64, c *cache.Command, op cache.Op, name string, stamp cache.Stamp) (added bool) {
 	if l.isLate(c) {
 		l.ranges.purgeAfter.Store(l.clock.Reached(now))
@@ -38,7 +41,8 @@ func (l *Layer) AdmitRange(now int64, c *cache.Command, op cache.Op, name string
 	return added
 }
 
-// hasOlderInRange reports whether a removal of many would delete a replicated value or a member.
+// hasOlderInRange reports whether a range removal would delete any replicated value or collection
+// member.
 func (l *Layer) hasOlderInRange(op cache.Op, name string, stamp cache.Stamp) (found bool) {
 	l.table.Each(func(rec store.Record) bool {
 		if rec.State == cache.Live && rec.Shared {
@@ -49,8 +53,9 @@ func (l *Layer) hasOlderInRange(op cache.Op, name string, stamp cache.Stamp) (fo
 	return found
 }
 
-// AddRange records a removal of many, and reports whether it is newer than those that
-// cover its range. Over maxRangeTombstones it evicts the older half.
+// AddRange adds a range tombstone. It returns false if an existing tombstone for the same range, or
+// for the whole region, is at least as new. If there are then more than maxRangeTombstones, it
+// evicts the older half.
 func (l *Layer) AddRange(op cache.Op, name string, stamp cache.Stamp) bool {
 	added := l.ranges.add(op, name, stamp, l.digest)
 	if !added {
@@ -64,8 +69,8 @@ func (l *Layer) AddRange(op cache.Op, name string, stamp cache.Stamp) bool {
 	return true
 }
 
-// SweepRange removes what a new range tombstone covers, and counts the values. It returns the keys of the
-// collections that stay, and may have older members.
+// SweepRange removes the entries that a new range tombstone covers, and returns how many were live.
+// newer lists the collections in the range that survive but may contain older members.
 func (l *Layer) SweepRange(op cache.Op, name string, stamp cache.Stamp) (removed int, newer []string) {
 	if op == cache.RemoveAll {
 		removed, dropped := l.table.Reset(stamp.Time, l.ResetDigest)
@@ -91,7 +96,8 @@ func (l *Layer) SweepRange(op cache.Op, name string, stamp cache.Stamp) (removed
 	return removed, newer
 }
 
-// rangeVerdict returns what a range tombstone makes of an element; see rangeTombstones.
+// rangeVerdict returns what to do with rec when a range tombstone is applied; see rangeTombstones
+// for the rules.
 func rangeVerdict(rec *store.Record, op cache.Op, name string, stamp cache.Stamp) store.Verdict {
 	switch {
 	case op == cache.RemoveTag:
@@ -102,14 +108,15 @@ func rangeVerdict(rec *store.Record, op cache.Op, name string, stamp cache.Stamp
 		return store.Drop
 	case rec.State == cache.Tombstone:
 		return store.Keep
-	case rec.SharedStamp().IsZero(): // peers know nothing of the key
+	case rec.SharedStamp().IsZero(): // Peers do not hold the key, so no tombstone is needed.
 		return store.Drop
 	}
 	return store.Tombstone
 }
 
-// tagVerdict is rangeVerdict for a tag. Unlike a key, a tag belongs to one version: the replicated
-// one may have it, or the local value that hides that, or both.
+// tagVerdict returns what to do with rec when a tag is removed. Tags belong to a version rather
+// than a key, so the tag may be on the replicated version, on the local value that hides it, or on
+// both.
 func tagVerdict(rec *store.Record, tag string, stamp cache.Stamp) store.Verdict {
 	covered := func(a *cache.Attributes, s cache.Stamp, state cache.State) bool {
 		return state != cache.Tombstone && s.Compare(stamp) <= 0 && a.Tagged(tag)
@@ -117,7 +124,7 @@ func tagVerdict(rec *store.Record, tag string, stamp cache.Stamp) store.Verdict 
 	hidden := rec.Hidden
 	switch {
 	case hidden != nil && covered(hidden.Attr, hidden.Stamp, hidden.State):
-		return store.Tombstone // the local value goes, too: a cache may forget
+		return store.Tombstone // This drops the local value too, which is acceptable in a cache.
 	case !covered(rec.Attr, rec.Stamp, rec.State):
 		return store.Keep
 	case hidden != nil:

@@ -7,8 +7,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Shared returns what peers hold of a key too, in any state, range tombstones included:
-// what is hidden here rather than what hides it. ok is whether there is any.
+// Shared returns the version of a key that this node shares with its peers, in any state, or a
+// range tombstone if key is a cache.FloorKey. If a local value hides the shared version, Shared
+// returns the hidden version. ok is false if there is none.
 func (l *Layer) Shared(key string) (e cache.Element, ok bool) {
 	if l == nil {
 		return e, false
@@ -20,10 +21,10 @@ func (l *Layer) Shared(key string) (e cache.Element, ok bool) {
 	return rec.SharedElement(), ok && !rec.SharedStamp().IsZero()
 }
 
-// Each offers every element that peers hold too, and every range tombstone, until yield
-// returns false. Where this node forgot or hides what its peers hold, the
-// element is Forgotten or a Tombstone with the peers' stamp. Writers of a part
-// of the region wait meanwhile: yield must not call back.
+// Each calls yield for every range tombstone and every element shared with peers, until yield
+// returns false. A version that was removed or hidden only on this node appears as Forgotten or as
+// a Tombstone, with the stamp that peers hold. yield runs under a shard lock, and must not call the
+// region.
 func (l *Layer) Each(yield func(cache.Element) bool) {
 	if l == nil {
 		return
@@ -36,10 +37,10 @@ func (l *Layer) Each(yield func(cache.Element) bool) {
 	l.table.Each(func(rec store.Record) bool { return rec.SharedStamp().IsZero() || yield(rec.SharedElement()) })
 }
 
-// Common returns the version of a key that a replicated region has in common
-// with its peers, whatever this node hides it with: the live element; else, as
-// a Tombstone, the newest removal that is known, of the key alone or of many;
-// else false. It notes no access.
+// Common returns the version of a key that this node shares with its peers, ignoring any local
+// value. That is the live element, or else a Tombstone for the newest known removal of the key or
+// of a range that includes it. ok is false if there is neither. The call does not count as an
+// access.
 func (l *Layer) Common(now int64, key string) (e cache.Element, ok bool) {
 	if l == nil {
 		return e, false
@@ -67,9 +68,9 @@ func (l *Layer) Common(now int64, key string) (e cache.Element, ok bool) {
 	return e, true
 }
 
-// Covering returns the range tombstones of groups, prefixes and tags that cover a key at a stamp.
-// The tombstone that one of them leaves has the stamp of its element, so a digest cannot distinguish
-// the two: it must be sent together with the range tombstone.
+// Covering returns the group, prefix and tag tombstones that cover a key at stamp s. An element
+// deleted by one of them becomes a tombstone with the same stamp, which a digest cannot distinguish
+// from the live element. Such a tombstone must therefore be sent together with its range tombstone.
 func (l *Layer) Covering(key, tags string, s cache.Stamp) []cache.Element {
 	if l == nil {
 		return nil
@@ -94,7 +95,7 @@ func (l *Layer) Ranges() []cache.Element {
 	return l.ranges.elements()
 }
 
-// Covers reports whether a range tombstone covers a version of a key with some tags.
+// Covers reports whether a range tombstone covers version s of a key with the given tags.
 func (l *Layer) Covers(key, tags string, s cache.Stamp) bool {
 	return l != nil && l.ranges.verdictOn(key, tags, s) != store.Keep
 }
@@ -108,7 +109,8 @@ func (l *Layer) NewestRange(key, tags string) (s cache.Stamp, op cache.Op, name 
 	return l.ranges.newestCovering(key, tags)
 }
 
-// RemovedUpTo returns the stamp of NewestRange.
+// RemovedUpTo returns the stamp of the newest range tombstone that includes the key or one of the
+// tags, or zero.
 func (l *Layer) RemovedUpTo(key, tags string) cache.Stamp {
 	s, _, _ := l.NewestRange(key, tags)
 	return s

@@ -8,24 +8,27 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// MayBeOutdated reports whether an element that leaves memory may have a successor of which no trace
-// is left. On a disk it would be served for good. Every other element is spooled.
+// MayBeOutdated reports whether an evicted element may have been replaced by a newer version that
+// has expired without a tombstone. Such an element must not be spooled, because the disk would keep
+// serving it.
 func (l *Layer) MayBeOutdated(rec *store.Record) bool {
 	if l == nil || rec.Stamp.Time > l.unseen.Load() {
-		return false // nothing newer has left memory early: the usual case
+		// This is the usual case: no newer version has left memory before all nodes had it.
+		return false
 	}
-	// A successor that was evicted is on the disk, which keeps the larger stamp.
+	// Only expired versions matter here. A newer version that was evicted is on disk, and the disk
+	// keeps the larger stamp.
 	return rec.Stamp.Time < l.expired.get(l.table.Hash(rec.Key))
 }
 
 // maxExpiredVersions is the size of each generation of expiredVersions.
 const maxExpiredVersions = 1 << 14
 
-// expiredVersions are the latest versions that expired without a tombstone before all nodes had
-// them. An older version of the same key may still arrive.
+// expiredVersions remembers the latest versions that expired without a tombstone before all nodes
+// had received them. An older version of the same key may still arrive.
 type expiredVersions struct {
-	mu         sync.Mutex        // guards what follows
-	young, old map[uint64]uint64 // times of stamps, by the hash of the key
+	mu         sync.Mutex        // guards the fields below
+	young, old map[uint64]uint64 // two generations of stamp times, by key hash
 }
 
 func (v *expiredVersions) add(hash, time uint64) {
@@ -38,7 +41,7 @@ func (v *expiredVersions) add(hash, time uint64) {
 	v.young[hash] = max(v.young[hash], time)
 }
 
-// get returns the time of a key's version, or 0.
+// get returns the stamp time of the key's expired version, or 0.
 func (v *expiredVersions) get(hash uint64) uint64 {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -7,30 +7,32 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Everywhere reports whether every node that holds the region has had what was
-// written with a stamp.
+// Everywhere reports whether every node that holds the region has received the write with stamp s.
 func (l *Layer) Everywhere(s cache.Stamp) bool { return s.Time <= l.Stable() }
 
 // isLate reports whether a peer's removal is at or below the stable time, so that all known nodes
-// should have it. If it deletes nothing here it is a duplicate and leaves no tombstone. Otherwise
-// its writer had not joined when the stable time was computed, and its tombstone is kept until the
-// present is stable.
+// should already have it. If it deletes nothing here, it is a duplicate and leaves no tombstone.
+// Otherwise its writer was not yet a member when the stable time was computed, and its tombstone is
+// kept until the stable time passes its arrival.
 func (l *Layer) isLate(c *cache.Command) bool {
 	return FromPeer(c.Origin) && c.Stamp.Time <= l.Stable()
 }
 
-// NoteRemoval notes a removal that a sync brought, not the log, and that found something.
+// NoteRemoval requests another sync if a removal that deleted something arrived through a sync
+// instead of the log.
 func (l *Layer) NoteRemoval(o cache.Origin, found bool) {
 	if found && o == cache.FromSync {
 		l.resyncDue.Store(true)
 	}
 }
 
-// ResyncDue reports, once, whether replicas have to be compared: for example, a late removal has
-// deleted an element that this node may have sent to peers after they purged the tombstone.
+// ResyncDue reports whether the replicas should be compared, and clears the request. For example, a
+// late removal may have deleted an element that this node had sent to peers after they purged the
+// tombstone.
 func (l *Layer) ResyncDue() bool { return l != nil && l.resyncDue.Load() && l.resyncDue.Swap(false) }
 
-// rangesStableUpTo returns the time (ms) before which all nodes have the range tombstones, or 0.
+// rangesStableUpTo returns the time (Unix ms) before which range tombstones may be purged because
+// all nodes have them, or 0.
 func (l *Layer) rangesStableUpTo() int64 {
 	if s := l.Stable(); s >= l.ranges.purgeAfter.Load() {
 		return cache.Stamp{Time: s}.UnixMilli()
@@ -38,8 +40,8 @@ func (l *Layer) rangesStableUpTo() int64 {
 	return 0
 }
 
-// Settle drops the tombstones and range tombstones that every node has by now, and
-// returns how many. It costs next to nothing where there are none.
+// Settle purges the tombstones and range tombstones that every node has received, and returns the
+// number of key tombstones purged. It is very cheap when there are none.
 func (l *Layer) Settle() (n int) {
 	s := l.Stable()
 	if s == 0 {
@@ -50,7 +52,7 @@ func (l *Layer) Settle() (n int) {
 	return n
 }
 
-// SettleUpTo drops the tombstones of keys up to a time.
+// SettleUpTo purges the key tombstones up to a stamp time, and returns their number.
 func (l *Layer) SettleUpTo(stable uint64) (dropped int) {
 	if l == nil {
 		return 0
@@ -70,8 +72,9 @@ func (l *Layer) expireRanges(upTo int64) {
 	}
 }
 
-// NoteEvicted records what a bound has pushed out: the stamp of the newest version that some node may
-// lack, and of the newest such removal. It returns the result of store.Hooks.Evicted.
+// NoteEvicted records the eviction of an element or tombstone in the times reported by Evicted,
+// Forgot and Unseen. It returns true, as the result for store.Hooks.Evicted, if the table should
+// keep an eviction marker because some node may lack the version.
 func (l *Layer) NoteEvicted(rec *store.Record) (leavesMarker bool) {
 	s := rec.SharedStamp()
 	if s.IsZero() {
@@ -81,7 +84,9 @@ func (l *Layer) NoteEvicted(rec *store.Record) (leavesMarker bool) {
 		l.NoteMissing(s)
 		l.NoteUnequalEviction()
 	}
-	l.Forget(s.Time) // of a value, too: what it replaced may be on a disk elsewhere
+	// This applies to values too, because the version they replaced may still be on another node's
+	// disk.
+	l.Forget(s.Time)
 	if l.Everywhere(s) {
 		return false
 	}
@@ -94,7 +99,7 @@ func (l *Layer) NoteEvicted(rec *store.Record) (leavesMarker bool) {
 
 // NoteUnequalEviction records that one replica may have evicted what another keeps; see Lacks.
 func (l *Layer) NoteUnequalEviction() {
-	if !l.evictedShared.Load() { // the load keeps the cache line shared
+	if !l.evictedShared.Load() { // Loading first avoids a write to a contended cache line.
 		l.evictedShared.Store(true)
 	}
 }
@@ -102,10 +107,10 @@ func (l *Layer) NoteUnequalEviction() {
 // RequestResync makes ResyncDue true.
 func (l *Layer) RequestResync() { l.resyncDue.Store(true) }
 
-// resurrects reports whether a peer sends an element that was removed here, with a tombstone that was
-// evicted while a node was unreachable. That is so if this node once had the element and has no
-// trace of it. The peer then gets a tombstone with the next larger stamp, which deletes no other
-// version.
+// resurrects reports whether a peer is sending an element that was removed here, and whose
+// tombstone was evicted while a node was unreachable. It concludes this if this node once had the
+// element and now has no entry for it. The peer is then sent a tombstone with the next larger
+// stamp, which deletes only that version.
 func (l *Layer) resurrects(c *cache.Command, found bool) bool {
 	at := l.evictedRemoval.Load()
 	if found || !FromPeer(c.Origin) {
@@ -117,8 +122,9 @@ func (l *Layer) resurrects(c *cache.Command, found bool) bool {
 	return l.peers.Had == nil || l.peers.Had(c.Stamp)
 }
 
-// Lacks reports, once, whether a bounded replicated region has evicted and has room again. A peer
-// that received a removal earlier may not have evicted, so the caller compares the replicas.
+// Lacks reports whether a bounded region has evicted shared elements and now has free capacity
+// again. It returns true only once per such event. The caller should then compare the replicas,
+// because a peer that received a removal earlier may not have had to evict.
 func (l *Layer) Lacks() bool {
 	return l != nil && l.evictedShared.Load() && !l.table.WouldEvict(0) && l.evictedShared.Swap(false)
 }

@@ -8,24 +8,25 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// If an element replaces one with a longer lifetime and then expires, a node that missed it still
-// holds the older one, which a sync would copy back. Such an element therefore leaves a tombstone
-// until all nodes have it.
+// Suppose an element replaces a version with a later expiry time, and then expires. A node that
+// missed the replacement still holds the older version, and a sync would copy it back. To prevent
+// that, such an element leaves a tombstone when it expires, unless all nodes have received it.
 
-// ShortensLife reports whether a replicated version that rec replaces may outlive it.
+// ShortensLife reports whether rec may expire before a replicated version that it replaces,
+// directly or indirectly.
 func ShortensLife(rec, prev *store.Record) bool {
 	if prev.SharedStamp().IsZero() {
 		return false
 	}
 	old := prev.SharedElement()
-	if prev.ShortensLife || old.State == cache.Tombstone { // an earlier version may
+	if prev.ShortensLife || old.State == cache.Tombstone { // A version before prev may expire later.
 		return true
 	}
 	return old.Attr != rec.Attr && store.LifeEnd(&old) > store.LifeEnd(&rec.Element)
 }
 
-// ExpiryLeavesTombstone reports whether an expired element must leave a tombstone. Where it need
-// not, it records what that means for disks (Forgot, Unseen).
+// ExpiryLeavesTombstone reports whether an expired element must leave a tombstone. If not, it
+// updates Forgot or Unseen where needed, so that older versions on disks are not trusted.
 func (l *Layer) ExpiryLeavesTombstone(now int64, rec *store.Record) bool {
 	if !rec.Shared {
 		return false
@@ -39,17 +40,17 @@ func (l *Layer) ExpiryLeavesTombstone(now int64, rec *store.Record) bool {
 		}
 		return false
 	}
-	onlyIdle := now <= store.LifeEnd(&rec.Element) // it may be in use elsewhere
+	onlyIdle := now <= store.LifeEnd(&rec.Element) // An element that is only idle here may be in use on another node.
 	if everywhere || onlyIdle {
-		l.Forget(rec.Stamp.Time) // a node that comes back with elements from a disk may have the older one
+		l.Forget(rec.Stamp.Time) // A node that restores from its disk may still have the older version.
 		return false
 	}
 	return true
 }
 
-// expiryStamp returns the stamp of the tombstone that an expired element leaves. If the lifetime was
-// set after the value, peers may hold the same version with a longer one. The tombstone is then the
-// least that is newer, so that it removes that version and no later write.
+// expiryStamp returns the stamp for the tombstone of an expired element. If the TTL was set after
+// the value, peers may hold the same value with a longer TTL. The result is then the next larger
+// stamp, which removes that version but no later write.
 func expiryStamp(rec *store.Record) cache.Stamp {
 	if rec.Attr.LifeFrom > cache.OwnLife {
 		return store.Successor(rec.Stamp)
@@ -57,8 +58,9 @@ func expiryStamp(rec *store.Record) cache.Stamp {
 	return rec.Stamp
 }
 
-// Tombstone returns what the removal of a key leaves in the table, if anything. After a LocalOnly removal
-// that is a placeholder for the version that peers hold, so that the digest stays. attr may be nil.
+// Tombstone returns the record that the removal of a key leaves in the table; leaves is false if
+// there is none. A LocalOnly removal leaves a placeholder for the version that peers hold, so that
+// the digest does not change. attr may be nil.
 func (l *Layer) Tombstone(w *store.Write, key string, origin cache.Origin, stamp cache.Stamp, attr *cache.Attributes) (rec store.Record, leaves bool) {
 	if l == nil {
 		return rec, false
@@ -67,9 +69,10 @@ func (l *Layer) Tombstone(w *store.Write, key string, origin cache.Origin, stamp
 	rec.Element = cache.Element{Key: key, Attr: l.attrs.ForTombstone(attr), Stamp: stamp, Accessed: w.Now, State: cache.Tombstone}
 	rec.Shared = true
 	if prev.State == cache.Tombstone && prev.Written() == rec.Written() {
-		rec.Accessed = prev.Accessed // when that removal arrived: see CrossesRemoval
+		rec.Accessed = prev.Accessed // Keep the time at which this removal first arrived; see CrossesRemoval.
 	}
-	if stamp.Time <= l.Stable() { // see isLate
+	// Keep the tombstone of a late removal until its arrival is stable; see isLate.
+	if stamp.Time <= l.Stable() {
 		rec.PurgeAfter = l.clock.Reached(w.Now)
 	}
 	if origin != cache.LocalOnly {
@@ -83,17 +86,17 @@ func (l *Layer) Tombstone(w *store.Write, key string, origin cache.Origin, stamp
 	rec.Stamp = hidden.Stamp
 	rec.State = hidden.State
 	if rec.State == cache.Forgotten {
-		l.NoteMissing(rec.Stamp) // a restart leaves no trace of it
+		l.NoteMissing(rec.Stamp) // The placeholder does not survive a restart.
 	}
 	return rec, true
 }
 
-// A Pass judges the traces of elements during one pass of housekeeping.
+// A Pass decides which tombstones and placeholders to purge during one housekeeping pass.
 type Pass struct {
 	layer   *Layer
 	now     int64
-	oldest  int64 // the start of the retention
-	horizon int64 // earlier tombstones may go
+	oldest  int64 // start of the retention period (Unix ms)
+	horizon int64 // tombstones before this time may be purged (Unix ms)
 	renews  func(writer cache.NodeID) bool
 }
 
@@ -108,7 +111,7 @@ func (l *Layer) BeginPass(now int64) Pass {
 	return Pass{layer: l, now: now, oldest: oldest, horizon: horizon, renews: l.renewsInPass()}
 }
 
-// DropHidden takes the version that a record hides out of it, if that may go.
+// DropHidden removes the version hidden by rec, if that version can be purged.
 func (p *Pass) DropHidden(rec *store.Record) {
 	if hidden := rec.Hidden; hidden != nil && isPurgeable(hidden.State, hidden.Attr, hidden.Stamp, p.now, p.horizon) {
 		p.layer.RemoveFromDigest(rec)
@@ -116,14 +119,17 @@ func (p *Pass) DropHidden(rec *store.Record) {
 	}
 }
 
-// JudgeTombstone returns the verdict on a record without a value, and keeps the digest in step.
+// JudgeTombstone returns whether to keep or drop a tombstone or Forgotten placeholder. For a drop,
+// it updates the digest.
 func (p *Pass) JudgeTombstone(rec *store.Record) store.Verdict {
 	if !isPurgeable(rec.State, rec.Attr, rec.Stamp, p.now, p.horizon) {
 		return store.Keep
 	}
 	if rec.State == cache.Tombstone {
 		if rec.Accessed >= p.horizon && rec.Stamp.UnixMilli() < p.oldest {
-			return store.Keep // the expiry or denial of an old element has its stamp, but is recent
+			// The tombstone was created recently, by the expiry or denial of an old element whose
+			// stamp it carries.
+			return store.Keep
 		}
 		p.layer.Forget(rec.Stamp.Time)
 	}
@@ -131,7 +137,7 @@ func (p *Pass) JudgeTombstone(rec *store.Record) store.Verdict {
 	return store.Drop
 }
 
-// End drops the range tombstones that may go.
+// End finishes the pass by purging the range tombstones that are no longer needed.
 func (p *Pass) End() {
 	l := p.layer
 	if l == nil {
@@ -143,9 +149,9 @@ func (p *Pass) End() {
 	}
 }
 
-// isPurgeable reports whether the trace of an element may go: a tombstone once it is
-// older than the retention, or every node has it; what was only forgotten here once its peers'
-// copies are over their lifetime, since before that they would bring it back.
+// isPurgeable reports whether a tombstone or placeholder can be dropped. A tombstone can be dropped
+// once it is older than horizon. A Forgotten placeholder must stay until the peers' copies have
+// expired, because a sync would otherwise bring the element back.
 func isPurgeable(state cache.State, a *cache.Attributes, s cache.Stamp, now, horizon int64) bool {
 	if state == cache.Forgotten {
 		return a.Expired(s.UnixMilli(), now, now)
@@ -153,7 +159,8 @@ func isPurgeable(state cache.State, a *cache.Attributes, s cache.Stamp, now, hor
 	return s.UnixMilli() < horizon
 }
 
-// AsHidden returns what remains in the digest if this node hides rec, nil if nothing does.
+// AsHidden returns the version that must stay in the digest when a local change hides rec, or nil
+// if peers do not share rec.
 func AsHidden(rec *store.Record) *store.HiddenVersion {
 	switch {
 	case rec.Hidden != nil:

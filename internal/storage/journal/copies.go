@@ -14,17 +14,18 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// A Source is an element whose value a put copies. The log then names the element, and a collection shares
-// its leaves. In a database no other write may run between the read and the put.
+// A Source is the element whose value is copied by a put such as COPY. The log then refers to the
+// source instead of repeating its value, and a copied collection shares its tree leaves with the
+// original. In a database, no other write may run between reading the source and the put.
 type Source struct {
 	From    *Dataset
 	Element cache.Element
 }
 
-// Value returns the source as the value of a Put.
+// Value wraps the source as the value of a put, with the form changelog.FormCopy.
 func (s *Source) Value() cache.Value { return cache.Value{Held: s, Form: changelog.FormCopy} }
 
-// Copy returns the value for the destination, which is written at a stamp.
+// Copy returns the value to store at the destination key, which is written with the given stamp.
 func (s *Source) Copy(stamp cache.Stamp) cache.Value {
 	members, ok := s.Element.Value.Held.(*collection.Collection)
 	if !ok {
@@ -35,13 +36,15 @@ func (s *Source) Copy(stamp cache.Stamp) cache.Value {
 	return members.Value()
 }
 
-// Effect returns the bytes of changelog.FormCopy.
+// Effect returns the log encoding of the copy (changelog.FormCopy): the source's dataset name, key
+// and stamp.
 func (s *Source) Effect() string {
 	b := valuecodec.AppendText(valuecodec.AppendText(nil, s.From.Name), s.Element.Key)
 	return string(valuecodec.AppendStamp(b, s.Element.Stamp))
 }
 
-// SourceOf returns the element whose value a record copies, if it does.
+// SourceOf returns the region and key that a record copies its value from. copies is false if the
+// record is not a copy.
 func SourceOf(c *cache.Change) (region, key string, copies bool) {
 	if c.Op != cache.Put || c.Element.Value.Form != changelog.FormCopy {
 		return "", "", false
@@ -50,18 +53,19 @@ func SourceOf(c *cache.Change) (region, key string, copies bool) {
 	return in.Text(), in.Text(), true
 }
 
-// Copies connects the datasets of a node, for the puts that have a Source.
+// Copies lets the datasets of a node find each other, for puts that copy a Source.
 //
-// An export may see the destination before such a put and the source after its next write. The log could then not
-// repeat the put. So a Pass ends by reading those destinations again.
+// An export may read the destination before such a put, and the source after it has been
+// overwritten. The put could then not be replayed from the log. A Pass therefore tracks the
+// destinations, and reads them again at the end of the export.
 type Copies struct {
-	Dataset func(name string) *Dataset // nil if the node has none with the name
+	Dataset func(name string) *Dataset // returns nil if the node has no such dataset
 
 	mu     sync.Mutex // taken before the lock of a shard
 	passes []*Pass
 }
 
-// A Pass is an export of several datasets. It has the destinations of the copies since its beginning.
+// A Pass records the destination keys of all copies made during an export of several datasets.
 type Pass struct {
 	copies *Copies
 	copied map[datasetKey]bool
@@ -72,7 +76,8 @@ type datasetKey struct {
 	key     string
 }
 
-// find returns the source that an effect names, or nil if this node lacks that version.
+// find decodes the result of Source.Effect and returns the source, or nil if this node does not
+// hold that exact version.
 func (cs *Copies) find(effect string) *Source {
 	in := valuecodec.Reader{Rest: effect}
 	name, key, stamp := in.Text(), in.Text(), in.Stamp()
@@ -95,7 +100,8 @@ func (cs *Copies) find(effect string) *Source {
 	return &Source{d, rec.Element}
 }
 
-// NoteCopy follows a put with a Source, under no lock, before the next write of the source.
+// NoteCopy records key as the destination of a copy in every open Pass. Call it after the put and
+// before the source is written again, with no shard lock held.
 func (d *Dataset) NoteCopy(key string) {
 	cs := d.Copies
 	if cs == nil {
@@ -108,7 +114,7 @@ func (d *Dataset) NoteCopy(key string) {
 	}
 }
 
-// Begin precedes the exports of a pass. Close must follow.
+// Begin starts a Pass. Call it before the exports, and call Pass.Close after them.
 func (cs *Copies) Begin() *Pass {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -117,7 +123,8 @@ func (cs *Copies) Begin() *Pass {
 	return p
 }
 
-// Close returns what the destinations hold, by dataset. A second call returns nothing.
+// Close ends the pass and returns the current elements of the recorded destinations, sorted by
+// dataset and key. A second call returns nothing.
 func (p *Pass) Close() (copied []Source) {
 	p.copies.mu.Lock()
 	defer p.copies.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// AnnouncedSize returns the size of a long value if a record for Restore is its first part, and otherwise 0.
+// AnnouncedSize returns the total size of a value that is split over several records, if c is the
+// first of those records. Otherwise it returns 0.
 func AnnouncedSize(kind byte, c *cache.Change) int {
 	size, first := changelog.FirstPart(c.Hash)
 	if kind != Effect || !first {
@@ -36,7 +37,8 @@ func (d *Dataset) EffectCost(c *cache.Change) int {
 	return d.measure(c.Element.Key, func(at *store.Cursor) int { return at.PatchCost(length) })
 }
 
-// stringLength returns 0 for an absent key and for a collection, whose copy shares its members.
+// stringLength returns the length of the string stored under key. It returns 0 for an absent key
+// and for a collection, because a copy of a collection shares its members.
 func (cs *Copies) stringLength(region, key string) int {
 	if cs == nil {
 		return 0
@@ -53,7 +55,7 @@ func (cs *Copies) stringLength(region, key string) int {
 	})
 }
 
-// measure calls size under the lock of a key.
+// measure calls size with a cursor at key, while the key's shard is locked.
 func (d *Dataset) measure(key string, size func(at *store.Cursor) int) int {
 	var at store.Cursor
 	hash := d.Table.Hash(key)

@@ -9,8 +9,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// An Output takes the records of an export in steps. Between Begin and End the table has no part of a transaction, and
-// no Flush is called.
+// An Output receives the records of an export in steps, each enclosed by Begin and End. During a
+// step the table must not contain a partly applied transaction, and the export does not call Flush.
 type Output interface {
 	Sink
 	Begin(region string)
@@ -18,7 +18,8 @@ type Output interface {
 	Flush() error
 }
 
-// Export passes on all that the table holds, with or without its tombstones. It ends at the first error.
+// Export writes the table's contents to an Output, including the tombstones of keys if tombstones
+// is true. It stops at the first error.
 func (d *Dataset) Export(to Output, tombstones bool) error {
 	to.Begin(d.Name)
 	defer to.End()
@@ -26,10 +27,13 @@ func (d *Dataset) Export(to Output, tombstones bool) error {
 		op, name, _ := cache.SplitFloor(e.Key)
 		to.Append(Range, Removal(d.Name, op, name, e.Stamp))
 	}
-	var others []cache.Element // whose records are made outside the locks
+	// Small values are appended directly under the shard lock. All other elements are collected
+	// here, and encoded between steps with no lock held.
+	var others []cache.Element
 	visit := func(e *store.Entry) {
 		ordinary := e.HasValue() && e.Form() != cache.FormCollection && e.Hidden() == nil
 		switch {
+		// Skip values that exist only on this node.
 		case d.Shared && !e.IsShared() && e.Hidden() == nil:
 		case ordinary && e.Size() <= store.MaxPrivate:
 			to.Append(Stored, putOf(e, e.LentKey(), e.Bytes()))
@@ -50,7 +54,8 @@ func (d *Dataset) Export(to Output, tombstones bool) error {
 	})
 }
 
-// ExportElements passes on elements that a step has read, after its End.
+// ExportElements writes elements that were read during a step, and flushes. Call it after that
+// step's End.
 func (d *Dataset) ExportElements(to Output, elements ...cache.Element) error {
 	for _, e := range elements {
 		if e.State == cache.Forgotten {
@@ -63,7 +68,8 @@ func (d *Dataset) ExportElements(to Output, elements ...cache.Element) error {
 	return to.Flush()
 }
 
-// appendPaced lets the collector keep up with a large element, beside which writes go on.
+// appendPaced appends an element. For a large one it throttles after each part, so that the garbage
+// collector can keep up while writes continue.
 func (d *Dataset) appendPaced(to Output, e cache.Element) error {
 	if e.Value.Size() <= changelog.PartSize {
 		return AppendElement(to, e, d.Parts, to.Flush)
@@ -78,11 +84,12 @@ func (d *Dataset) appendPaced(to Output, e cache.Element) error {
 	})
 }
 
-// NoFlush is the flush of a Sink that needs none.
+// NoFlush is a flush function that does nothing, for a Sink that needs no flushing.
 func NoFlush() error { return nil }
 
-// AppendElement appends all of an element. A large one takes several records, and flush follows each. With parts that
-// includes a long string which one record could hold.
+// AppendElement appends the records that describe an element, and calls flush after each. A large
+// element takes several records. If parts is true, a string longer than changelog.PartSize is split
+// even if it would fit into one record.
 func AppendElement(to Sink, e cache.Element, parts bool, flush func() error) (err error) {
 	members, _ := e.Value.Held.(*collection.Collection)
 	plain := members != nil && members.IsPlain()
@@ -100,6 +107,8 @@ func AppendElement(to Sink, e cache.Element, parts bool, flush func() error) (er
 		changelog.Split(&c, appendPart)
 		return err
 	}
+	// A plain collection is written as batches of operations. The first batch creates it, and each
+	// later one builds on the same stamp.
 	for operations := range members.Operations(changelog.PartSize / 2) {
 		c.Element.Value = cache.Value{Bytes: operations, Form: changelog.FormOperations}
 		changelog.Split(&c, appendPart)
@@ -111,7 +120,8 @@ func AppendElement(to Sink, e cache.Element, parts bool, flush func() error) (er
 	return err
 }
 
-// AppendVersioned is AppendElement without effects, so that files of version 1 can hold it.
+// AppendVersioned appends the records that describe an element without using Effect records, so
+// that files of version 1 can hold them.
 func AppendVersioned(to Sink, e cache.Element, flush func() error) error {
 	if !store.IsCollection(&e.Value) {
 		to.Append(Stored, ChangeOf(e))
@@ -120,13 +130,15 @@ func AppendVersioned(to Sink, e cache.Element, flush func() error) error {
 	return appendVersionedParts(to, e, flush)
 }
 
-// appendVersionedParts is apart because its loop moves the arguments to the heap.
+// appendVersionedParts appends a collection in parts. It is a separate function because its loop
+// makes the arguments escape to the heap.
 func appendVersionedParts(to Sink, e cache.Element, flush func() error) error {
 	const partSize = 1 << 20 // bounds the memory that the encoding takes
 	kind := byte(Stored)
 	for part := range collection.PartsOf(e.Value, partSize) {
 		e.Value = part.Encoded()
 		to.Append(kind, ChangeOf(e))
+		// Later parts are merged into the collection that the first part stored.
 		kind = FullSyncDone
 		if err := flush(); err != nil {
 			return err

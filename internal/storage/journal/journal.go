@@ -1,14 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package journal has the records by which files and refills describe keys. It reads a table into records
-// (export.go), and repeats records on a table (restore.go, repeat.go). Package persist stores them.
+// Package journal defines the records that describe keys in files and in full syncs. It exports a
+// table as records (export.go), and replays records on a table (restore.go, repeat.go). Package
+// persist stores the records.
 //
-// A journal gets the result or the effect of each change, whatever its origin. Repeating it decides nothing, so that
-// depends on neither time nor peers. Expiry and the purging of tombstones are left out, since they happen again.
+// A journal receives one of two things for each change, whatever its origin: the result, or an
+// effect, which describes how to derive the new value from the previous version (a patch, for
+// example). Replaying a record involves no decisions, so it depends on neither the time nor peers.
+// Expiry and the purging of tombstones are not recorded, because they happen again after a restore.
 //
-// An export reads while the table is written. Its records, followed by all records of the journal from before its
-// beginning to beyond its end, give the table's state. An effect applies to one version of its key, so none is applied
-// twice.
+// An export runs concurrently with writes. To reconstruct the table, replay the export and then all
+// journal records from before the export began until after it ended. An effect applies only to one
+// specific version of its key, so no effect is applied twice.
 package journal
 
 import (
@@ -20,61 +23,70 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A Sink copies what it needs of a record. Append must not block, and may run under the lock of a shard.
+// A Sink receives records. Append must copy whatever it retains and must not block, because it may
+// run under a shard lock.
 type Sink interface {
 	Append(kind byte, c cache.Change)
 }
 
-// The kinds of records. They are stored: only append to this list.
+// The kinds of records. The values are stored in files, so only append to this list.
 const (
-	Stored       = iota + 1 // the key holds this value or tombstone
-	Merged                  // a delta of the live collection that the key holds
-	FullSyncDone            // a delta of an emptied collection, which may have been purged
-	Range                   // a removal of many keys
-	Dropped                 // the key holds nothing; with a stamp, no version up to that
-	Touched                 // an access, at the time of the stamp; without a key, a note of package backing
-	Effect                  // see changelog.IsEffect
+	Stored = iota + 1 // the key holds this value or tombstone
+	Merged            // a delta for the live collection under the key
+	// a delta for a collection that was emptied and may have been purged, or a later part of a
+	// large collection
+	FullSyncDone
+	Range   // a removal of many keys
+	Dropped // the key is absent; if a stamp is given, so are all versions up to it
+	// a read at the time of the stamp; without a key, a marker written by package backing
+	Touched
+	// a change relative to another version, or one part of a long value; see changelog.IsEffect
+	Effect
 )
 
-// ChangesContent reports whether a kind of record is more than an access.
+// ChangesContent reports whether a kind of record changes keys, as opposed to recording a read.
 func ChangesContent(kind byte) bool { return kind != Touched }
 
-// A Dataset is the keys of one database or cache region, as records describe them. Set its exported fields before the
-// first use.
+// A Dataset exports and restores the keys of one database or cache region. Set its exported fields
+// before the first use.
 type Dataset struct {
 	Name    string
 	Table   *store.Table
 	Clock   *cache.Clock
-	Shared  bool // other nodes hold the same versions
-	Parts   bool // its records may be effects
-	Kept    bool // it has a journal
+	Shared  bool // the keys are replicated to other nodes
+	Parts   bool // exports may split long strings into Effect records
+	Kept    bool // the dataset has a journal
 	Copies  *Copies
 	History History
 
-	joinMu   sync.Mutex
-	joiner   changelog.Joiner
-	salvaged sync.Map // the version by key of the collections of which damaged files have lost a part
+	joinMu sync.Mutex
+	joiner changelog.Joiner
+	// maps key to current stamp for collections that lost members because of damaged files
+	salvaged sync.Map
 }
 
-// History is what the owner of a Dataset knows beyond its table, for the sake of tiers and of peers that merge.
+// History is implemented by the owner of a Dataset. It provides the state outside the table that
+// tiers and merging peers need.
 type History interface {
-	// Replaced follows a change of the SharedVersion of a key, under its lock.
+	// Replaced is called under the shard lock after a key's SharedVersion has changed.
 	Replaced(key string, before, after cache.Stamp)
-	// MergeMembers returns a collection with a delta applied that has arrived at a version time.
+	// MergeMembers returns a copy of onto with d applied. at is the stamp time at which d arrived.
 	MergeMembers(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection
-	// Ranges returns the removals of many keys that are remembered, and RestoreRange repeats one.
+	// Ranges returns the range tombstones, and RestoreRange replays one range removal.
 	Ranges() []cache.Element
 	RestoreRange(now int64, op cache.Op, name string, stamp cache.Stamp)
-	// OnDisk returns the live element of a key that a disk tier has. It may run under the lock of the key.
+	// OnDisk returns the key's live element from a disk tier. It may be called under the shard
+	// lock.
 	OnDisk(key string) (cache.Element, bool)
 }
 
-// Removal returns the change that removes a key, or many.
+// Removal returns the change that removes a key or a range of keys.
 func Removal(region string, op cache.Op, key string, s cache.Stamp) cache.Change {
 	return cache.Change{Op: op, Region: region, Element: cache.Element{Key: key, Stamp: s, State: cache.Tombstone}}
 }
 
-// PutOf returns a live entry as a put of a value, without sharing the entry's own.
+// PutOf returns a put with the key and metadata of a live entry and the given value. The caller
+// supplies the value so that the entry's own bytes need not be shared.
 func PutOf(e *store.Entry, value string) cache.Change { return putOf(e, e.Key(), value) }
 
 func putOf(e *store.Entry, key, value string) cache.Change {
@@ -82,7 +94,7 @@ func putOf(e *store.Entry, key, value string) cache.Change {
 		Attr: e.Attr(), Stamp: e.Stamp(), Accessed: e.LastAccess()}}
 }
 
-// ChangeOf returns the put of an element, or the removal of a tombstone.
+// ChangeOf converts a live element into a put, and a tombstone into a removal.
 func ChangeOf(e cache.Element) cache.Change {
 	if e.State == cache.Tombstone {
 		return cache.Change{Op: cache.Remove, Element: e}
@@ -90,16 +102,16 @@ func ChangeOf(e cache.Element) cache.Change {
 	return cache.Change{Op: cache.Put, Element: e}
 }
 
-// Observe has all later stamps follow those of an element, however far ahead they are.
+// Observe advances the clock past the stamps in e, no matter how far in the future they are.
 func (d *Dataset) Observe(e *cache.Element) {
 	newest := cache.Stamp{Time: changelog.TimeOf(e)}
 	d.Clock.Observe(newest.UnixMilli(), newest)
 }
 
-// Garbage estimates what the write of an effect or a value leaves.
+// Garbage estimates how many bytes of garbage are produced by writing a value or effect.
 func Garbage(v *cache.Value) int {
-	const copies = 4                        // in the request or frame, the edit, the log and the journal
-	const manyMembers, leaves = 1 << 10, 64 // each member may move a leaf
+	const copies = 4                        // one each in the request or frame, the edit, the log and the journal
+	const manyMembers, leaves = 1 << 10, 64 // each member may cause a tree leaf to be copied
 	if v.Form == changelog.FormOperations && len(v.Bytes) > manyMembers {
 		return leaves * min(len(v.Bytes), changelog.PartSize)
 	}

@@ -13,27 +13,34 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A follower, a refill and a restart repeat puts by this code.
+// The code in this file replays puts. It is shared by replicas that apply the log, by full syncs
+// and by restarts.
 
-// ErrNoBase is final for a follower, which is then refilled.
+// ErrNoBase is returned when an effect builds on a version that is missing here. A replica can
+// recover from it only through a full sync.
 var ErrNoBase = errors.New("the change builds on a version that this copy lacks")
 
-// A Put is a change that stores a value or has an effect, with all its parts.
+// A Put is a change to be replayed that stores a value or applies an effect. Dataset.Prepare
+// assembles it if it arrives in parts.
 type Put struct {
 	cache.Change
-	whole  string  // see cache.Command.Whole
-	Source *Source // of a copy, if this node has it
+	whole string // see cache.Command.Whole
+	// the element to copy, if the put is a copy and this node holds the source
+	Source *Source
 }
 
 // Base returns the version that the put builds on, or zero.
 func (p *Put) Base() cache.Stamp {
 	if p.Element.Value.Form < changelog.FormOperations {
-		return cache.Stamp{} // it names the version that it replaces, but needs nothing of it
+		// A full value records the version it replaces, but does not depend on it.
+		return cache.Stamp{}
 	}
 	return p.Replaced
 }
 
-// Prepare completes a put that has only its Change, under no lock. Of the parts of a value only the last is complete.
+// Prepare fills in a Put of which only Change is set: it resolves the source of a copy, and
+// assembles a value that was split into parts. complete is false for every part but the last. No
+// shard lock may be held.
 func (d *Dataset) Prepare(p *Put) (complete bool, err error) {
 	e := &p.Element
 	if e.Value.Form == changelog.FormCopy {
@@ -55,14 +62,15 @@ func (d *Dataset) Prepare(p *Put) (complete bool, err error) {
 	return true, nil
 }
 
-// DropParts frees the parts of a put whose writer has stopped before the last.
+// DropParts discards a partly assembled value whose remaining parts will never arrive.
 func (d *Dataset) DropParts() {
 	d.joinMu.Lock()
 	defer d.joinMu.Unlock()
 	d.joiner = changelog.Joiner{}
 }
 
-// Reload brings an element that the table lacks back from a disk tier, and reports whether there was one.
+// Reload reads an element that is missing from the table back from a disk tier, and reports whether
+// it found one.
 func (d *Dataset) Reload(at *store.Cursor, key string, now int64) (found bool) {
 	rec := store.Record{Shared: d.Shared}
 	rec.Element, found = d.History.OnDisk(key)
@@ -79,14 +87,16 @@ func (d *Dataset) Reload(at *store.Cursor, key string, now int64) (found bool) {
 	return true
 }
 
-// Repeat makes a key hold the result of a put. It judges no lifetime, since the writer has found the base live. It
-// keeps no string of the put but the whole of its parts. After ErrNoBase the caller drops the key.
+// Repeat replays a put on the key at the cursor. It does not check for expiry, because the writer
+// already found the base version live. It retains none of the put's strings, except a value that
+// Prepare assembled from parts. If it returns ErrNoBase, the caller must drop the key.
 func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
 	e, base := &p.Element, p.Base()
 	attr, accessed := d.Table.Attributes().Of(e.Attr), min(e.Accessed, now)
 	if !base.IsZero() && (!at.Live() || at.Entry.Stamp() != base) {
 		return ErrNoBase
 	}
+	// Modify the existing entry in place if possible.
 	if at.Live() && at.Entry.IsShared() == d.Shared {
 		done, err := d.repeatInPlace(at, p)
 		if done {
@@ -96,6 +106,7 @@ func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
 		}
 	}
 	rec := store.Record{Element: cache.Element{Key: e.Key, Attr: attr, Stamp: e.Stamp, Accessed: accessed}, Whole: p.whole, Shared: d.Shared}
+	// If the operations create a new collection, try to build it in a pooled buffer.
 	if kind := collection.KindOfOperations(e.Value.Bytes); e.Value.Form == changelog.FormOperations && base.IsZero() && kind != collection.None {
 		replay := func(members *collection.Collection) error { return d.replayPaced(members, e.Value.Bytes) }
 		built := store.Build(kind, replay, func(members *collection.Collection) {
@@ -107,6 +118,7 @@ func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
 			return nil
 		}
 	}
+	// Otherwise compute the new value from the base, and replace the entry.
 	var onto cache.Element
 	if !base.IsZero() {
 		onto = at.Entry.Record().Element
@@ -119,7 +131,8 @@ func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
 	return err
 }
 
-// repeatInPlace changes the value of an entry, if it has the form for that.
+// repeatInPlace applies a put directly to the existing entry. done is false if the forms of the put
+// and the entry do not allow that.
 func (d *Dataset) repeatInPlace(at *store.Cursor, p *Put) (done bool, err error) {
 	v, builds, isString := &p.Element.Value, !p.Replaced.IsZero(), at.Entry.Form() == cache.FormBytes
 	switch {
@@ -149,7 +162,8 @@ func (d *Dataset) replayPaced(members *collection.Collection, operations string)
 	return members.ReplayPaced(operations, d.Table.Budget().Throttle)
 }
 
-// Onto returns what an effect makes of an element outside a table. It fails unless it builds on that version.
+// Onto applies the put to an element that is not in a table, and returns the result. It returns
+// ErrNoBase unless base is the live version that the put builds on.
 func (p *Put) Onto(base *cache.Element) (e cache.Element, err error) {
 	if base.Attr == nil || base.State != cache.Live || base.Stamp != p.Base() {
 		return e, ErrNoBase
@@ -159,7 +173,8 @@ func (p *Put) Onto(base *cache.Element) (e cache.Element, err error) {
 	return e, err
 }
 
-// result returns the value that the put makes of its base, which is zero if it has none.
+// result returns the value produced by applying the put to base. base is a zero element if the put
+// needs none.
 func (p *Put) result(base *cache.Element, whole *string) (cache.Value, error) {
 	switch v := p.Element.Value; {
 	case v.Form < changelog.FormOperations && v.Form != cache.FormCollection:
@@ -178,7 +193,8 @@ func (p *Put) result(base *cache.Element, whole *string) (cache.Value, error) {
 	return cache.Value{}, fmt.Errorf("%w: an effect of the form %d", changelog.ErrRecord, p.Element.Value.Form)
 }
 
-// Decoded returns the value of an element, which may be of a tier, as memory holds it.
+// Decoded returns an element's value in its in-memory form. It decodes a collection that was read
+// from a tier.
 func Decoded(e *cache.Element) (cache.Value, error) {
 	if !store.IsCollection(&e.Value) {
 		return e.Value, nil
@@ -187,7 +203,8 @@ func Decoded(e *cache.Element) (cache.Value, error) {
 	return members.Value(), err
 }
 
-// An replayFunc is Collection.Replay or Collection.Salvage.
+// A replayFunc applies encoded operations to a collection, like Collection.Replay and
+// Collection.Salvage.
 type replayFunc func(*collection.Collection, string) error
 
 func (p *Put) replayed(base *cache.Element, operate replayFunc) (v cache.Value, err error) {
@@ -206,7 +223,9 @@ func (p *Put) replayed(base *cache.Element, operate replayFunc) (v cache.Value, 
 func replay(members *collection.Collection, p *Put, operate replayFunc) error {
 	members.Restamp(p.Element.Stamp)
 	err := operate(members, p.Element.Value.Bytes)
-	if err == nil && members.Len() == 0 { // its writer would have logged a removal
+	// If the operations had emptied the writer's collection, it would have logged a removal, so the
+	// base must differ.
+	if err == nil && members.Len() == 0 {
 		return ErrNoBase
 	}
 	return err

@@ -12,25 +12,29 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// An Origin is where records come from.
+// An Origin identifies the source of the records passed to Restore.
 type Origin uint8
 
-// The origins.
+// The sources of records.
 const (
-	FullSync Origin = iota // an export of the primary, whose records replace what the log has made so far
-	Files                  // a snapshot, and then the journal
-	// Damaged is Files after records have been lost. The change of a collection is kept although earlier members are
-	// missing, because the other keys of that transaction are kept too.
+	// the primary's export, whose records replace whatever the log has produced so far
+	FullSync Origin = iota
+	Files           // a snapshot file, followed by the journal
+	// Damaged means files from which records have been lost. A change to a collection is applied
+	// even though earlier members are missing, because the other keys of the same transaction are
+	// restored too.
 	Damaged
 )
 
-// Restore repeats a record, and passes nothing on. It keeps no string of the change. In a refill, ErrNoBase says that
-// the first part of a collection has been evicted meanwhile.
+// Restore replays one record on the table without propagating it. It retains none of the strings in
+// c. During a full sync, ErrNoBase means that the first part of a collection has been evicted in
+// the meantime.
 func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) error {
 	e := &c.Element
 	if from != FullSync {
 		d.Table.SetRestoring(true)
 	}
+	// Throttle the restore so that the garbage collector can keep up.
 	d.Table.Budget().Allocated(Garbage(&e.Value))
 	d.Table.Budget().Pace()
 	if kind == Touched {
@@ -50,7 +54,9 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 	if isEffect {
 		complete, err := d.Prepare(&p)
 		if !complete && from != FullSync {
-			return nil // if the journal has begun amid the parts, the snapshot has the value
+			// More parts follow. If the journal began in the middle of a value, the snapshot has
+			// that value.
+			return nil
 		}
 		if !complete {
 			return err
@@ -59,6 +65,7 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 	if e.Value.Form == changelog.FormCopy {
 		defer d.NoteCopy(e.Key)
 	}
+	// The remaining kinds change one key. Report the change of its version before unlocking.
 	var at store.Cursor
 	hash := d.Table.Hash(e.Key)
 	d.Table.Lock(hash)
@@ -73,16 +80,20 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 	return d.restoreResult(&at, kind, e, now, from)
 }
 
-// EndRestore follows the last record of the files.
+// EndRestore must be called after the last record from the files.
 func (d *Dataset) EndRestore() {
 	d.Table.SetRestoring(false)
 	d.DropParts()
 	d.salvaged.Clear()
 }
 
+// restoreResult replays a record that holds the result of a change: a value, a collection delta, a
+// tombstone or a dropped key.
 func (d *Dataset) restoreResult(at *store.Cursor, kind byte, e *cache.Element, now int64, from Origin) error {
 	if from != FullSync && at.Live() && !e.Stamp.IsZero() && e.Stamp.Before(at.Entry.Stamp()) {
-		return nil // the journal may be unable to make that version again: see Copies
+		// Keep the newer version from the snapshot, because the journal may be unable to reproduce
+		// it; see Copies.
+		return nil
 	}
 	rec := store.Record{Element: *e, Shared: d.Shared}
 	if store.IsCollection(&e.Value) {
@@ -108,7 +119,8 @@ func (d *Dataset) restoreResult(at *store.Cursor, kind byte, e *cache.Element, n
 	return nil
 }
 
-// restoredCollection returns the collection after a record, or nil if the record does not apply.
+// restoredCollection returns the collection that results from applying a record, or nil if the
+// record does not apply.
 func (d *Dataset) restoredCollection(at *store.Cursor, kind byte, e *cache.Element, from Origin) (*collection.Collection, error) {
 	delta, err := collection.Decode(e.Value.Bytes)
 	if err != nil {
@@ -122,7 +134,8 @@ func (d *Dataset) restoredCollection(at *store.Cursor, kind byte, e *cache.Eleme
 	switch {
 	case onto != nil && onto.Kind() == delta.Kind():
 	case kind == Merged && from != Damaged:
-		return nil, nil // the snapshot is later than the end of that collection
+		// The collection was removed or replaced before the snapshot read its key.
+		return nil, nil
 	case kind == FullSyncDone && from == FullSync && onto == nil:
 		return nil, ErrNoBase
 	default:
@@ -131,6 +144,8 @@ func (d *Dataset) restoredCollection(at *store.Cursor, kind byte, e *cache.Eleme
 	return d.History.MergeMembers(onto, delta, e.Stamp.Time), nil
 }
 
+// restoreEffect replays a complete Effect record, first reloading its base from a disk tier if
+// necessary.
 func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin) (err error) {
 	e, base := &p.Element, p.Base()
 	if at.Absent() && !base.IsZero() {
@@ -140,6 +155,7 @@ func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin
 	if !at.Absent() {
 		held = at.Entry.Stamp()
 	}
+	// Skip a journal record that is older than the version from the snapshot.
 	if from != FullSync && e.Stamp.Before(held) {
 		return nil
 	}
@@ -152,19 +168,24 @@ func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin
 	switch {
 	case err == nil, err != ErrNoBase && from != Damaged:
 		return err
-	case from != FullSync && held == e.Stamp: // the snapshot has its result
+	case from != FullSync && held == e.Stamp: // The snapshot already includes this effect.
 		return nil
-	case from == Files && lacks && !held.IsZero() && held.Before(base): // records are missing
+	// The records between the stored version and the base are missing.
+	case from == Files && lacks && !held.IsZero() && held.Before(base):
 		return err
 	}
-	at.Drop() // in files the key is gone later
+	// Drop the key, since its value cannot be reproduced. When restoring from files this is no
+	// error, because the key is removed later anyway.
+	at.Drop()
 	if from == FullSync {
 		return err
 	}
 	return nil
 }
 
-// salvage is Repeat for damaged files. It keeps a collection with whatever is left of it.
+// salvage replays a put from damaged files. If earlier changes to a collection were lost, it
+// applies the operations to whatever members remain. lacks is true if the put's base version is
+// missing, and held is the key's current stamp.
 func (d *Dataset) salvage(at *store.Cursor, p *Put, now int64, lacks bool, held cache.Stamp) error {
 	e := &p.Element
 	version, _ := d.salvaged.Load(e.Key)
