@@ -10,20 +10,21 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// An Absence is a time in which members did not count this node, as they took it for dead.
+// An Absence is a period during which the other members considered this node dead, and so kept no
+// tombstones for it.
 type Absence struct {
 	mesh.Absence
 	Ended time.Time
 }
 
-// absenceCheckWindow is for how long after an absence regions are held against what peers have
-// forgotten: by then this node counts with all, and has been compared with some.
+// absenceCheckWindow is how long after an absence each new peer is checked for purged tombstones.
+// By then this node has rejoined all members, and has synced with some of them.
 const absenceCheckWindow = 30 * time.Second
 
-// dropForgotten drops what may have been removed while this node was not counted, if a
-// peer does not remember all removals of that time any more. What was written by others,
-// or has arrived at some peer, comes back by the comparison that follows unless it was
-// removed.
+// dropForgotten drops the elements that may have been removed during this node's last absence, if a
+// peer has already purged tombstones from that period. forgot is the stamp time of the newest
+// tombstone that the peer has purged. Only this node's own writes that no peer has acknowledged are
+// kept. The following sync restores every dropped element that was not removed.
 func (m *Region) dropForgotten(forgot uint64) {
 	was := m.Absence.Load()
 	if was == nil {
@@ -45,8 +46,9 @@ func (m *Region) dropForgotten(forgot uint64) {
 	m.Process.Log.Info("keys are fetched again: they may have been removed while peers took this host for dead", "region", m.Region.Name(), "dropped", n)
 }
 
-// Linking is called before a new link is used, with what its peer has forgotten. A released region follows the log of
-// a primary, and must not change its copy by itself.
+// Linking must be called before a new link is used. It drops data that may be stale, given the
+// tombstones that the peer has purged (f). If released is true, the region follows a primary's log
+// and must not modify its replica, so nothing is dropped.
 func (m *Region) Linking(f mesh.Forgotten, meeting mesh.LinkHistory, released bool) {
 	if released {
 		for _, d := range m.Disks {
@@ -64,7 +66,9 @@ func (m *Region) Linking(f mesh.Forgotten, meeting mesh.LinkHistory, released bo
 			m.dropRestoredIfStale(d, f.Removed)
 		}
 	}
-	if meeting == mesh.Reconnected { // a first link is with a peer that has only what it was given, or restored
+	// On a first link this is unnecessary, because the peer holds only data that it was sent or has
+	// restored.
+	if meeting == mesh.Reconnected {
 		m.wipeDisksIfStale(f.Unseen)
 	}
 }

@@ -12,19 +12,20 @@ import (
 const (
 	// collisionPause is the time after which collisions of one prefix and kind are logged again.
 	collisionPause = time.Hour
-	// maxCollisionLines bounds the lines of a region within that time, however many prefixes there are.
+	// maxCollisionLines limits how many lines a region logs per collisionPause, however many
+	// prefixes collide.
 	maxCollisionLines = cache.MaxCollisions
 )
 
-// A collisionLog is what a region has logged since a time.
+// A collisionLog rate-limits the log lines about a region's collisions.
 type collisionLog struct {
 	since    time.Time
 	logged   map[cache.Collision]bool // by Kind and Prefix
-	lastPass time.Time                // of the last pass
-	total    uint64                   // of the region then
+	lastPass time.Time                // when LogCollisions last ran
+	total    uint64                   // the region's collision count at lastPass
 }
 
-// ModeAt returns the file and line of the region's Mode, or "".
+// ModeAt returns the ccf file and line that set the region's Mode, or "" if none does.
 func (m *Region) ModeAt() string {
 	if at := m.Process.CCF.Position(m.Region.Name(), "Mode"); at != (ccf.Pos{}) {
 		return at.String()
@@ -32,7 +33,7 @@ func (m *Region) ModeAt() string {
 	return ""
 }
 
-// collisionRemedy says how to give the region one order of writes.
+// collisionRemedy returns advice on how to configure the region so that its writes are ordered.
 func (m *Region) collisionRemedy() string {
 	remedy := "set " + cache.OrderedLine(m.Region.Name()) + " on all nodes"
 	if at := m.ModeAt(); at != "" {
@@ -41,7 +42,8 @@ func (m *Region) collisionRemedy() string {
 	return remedy
 }
 
-// LogCollisions logs those that have occurred since the last pass. Only housekeep calls it.
+// LogCollisions logs the collisions that have occurred since the previous call. Only the
+// housekeeping goroutine may call it.
 func (m *Region) LogCollisions(now time.Time) {
 	l := &m.collisionLog
 	recent, total := m.Region.Collisions()

@@ -20,20 +20,22 @@ import (
 	"lateral/internal/storage/disk"
 )
 
-// A Disk is one auxiliary of one region.
+// A Disk is a disk tier of one region.
 type Disk struct {
 	*disk.Disk
 	name               string
 	c                  *ccf.Disk
-	swap               bool // DiskUsagePattern=SWAP: at the end it is given what memory holds
+	swap               bool // DiskUsagePattern=SWAP: memory is written to the disk at shutdown
 	restored, unproven atomic.Uint64
-	restoredRun        atomic.Pointer[disk.PreviousRun] // of what was restored; nil: nothing was, or it was dropped
+	// describes the run that wrote the restored data; nil if nothing was restored, or it has been
+	// dropped
+	restoredRun atomic.Pointer[disk.PreviousRun]
 
 	repopulating                         atomic.Bool
-	repopulatedResets, repopulatedLosses atomic.Uint64 // what Anew said before all of memory was noted last
+	repopulatedResets, repopulatedLosses atomic.Uint64 // results of Disk.Anew when the last successful Refill started
 }
 
-// OpenDisk opens a disk of a region that is about to be made.
+// OpenDisk opens a disk tier for a region that is being created.
 func (m *Region) OpenDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.Mode, swap bool, protection func() disk.Protection, lost func()) *Disk {
 	n, c := m.Process, a.Disk
 	return &Disk{name: a.Name, c: c, swap: swap,
@@ -44,7 +46,7 @@ func (m *Region) OpenDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.M
 			Protection: protection, Lost: lost, Now: n.Wall, Log: n.Log.With("auxiliary", a.Name)})}
 }
 
-// trustLevel says when a region's disk is believed at the start (disk.Trust).
+// trustLevel returns the condition under which the data on a disk may be used after a restart.
 func trustLevel(c *ccf.Disk, mode coherence.Mode) disk.Trust {
 	switch {
 	case mode.Invalidated() || c.Restore == "NEVER":
@@ -55,13 +57,13 @@ func trustLevel(c *ccf.Disk, mode coherence.Mode) disk.Trust {
 	return disk.TrustAlone
 }
 
-// Restore loads the newest of what an earlier life left on disk into memory, by the merge that
-// every element goes through, and starts the disks. The region is not in the table yet.
+// Restore loads the newest elements from each disk into memory, through the normal merge path, and
+// starts the disk writers. It is called before the region is registered with the node.
 func (m *Region) Restore() error {
 	links := m.Process.Linkings.Load()
 	newest := m.Region.Settings().MaxObjects
 	if m.FromFiles {
-		newest = 0 // the state directory has what memory held
+		newest = 0 // Memory is restored from the state directory instead.
 	}
 	for _, d := range m.Disks {
 		life := d.Restore(newest, func(e cache.Element) {
@@ -71,13 +73,16 @@ func (m *Region) Restore() error {
 				d.restored.Add(1)
 			}
 		})
-		m.Process.Clock.Observe(m.Process.Now(), cache.Stamp{Time: life.Latest}) // not all of it may be in memory
+		// Advance the clock past everything on disk, including elements that were not loaded.
+		m.Process.Clock.Observe(m.Process.Now(), cache.Stamp{Time: life.Latest})
 		m.Region.Merge().Forget(life.Forgot)
 		if life.Latest != 0 {
 			d.restoredRun.Store(&life)
 		}
 		if m.Digest != nil && d.c.Restore != "ALWAYS" && (m.hasPeers() || m.Process.Linkings.Load() != links) {
-			m.dropRestoredIfStale(d, math.MaxUint64>>1) // no peer has reported what it has forgotten of this region
+			// A peer is already linked, and has not reported which tombstones it has purged for
+			// this region, so assume the worst.
+			m.dropRestoredIfStale(d, math.MaxUint64>>1)
 		}
 		if !m.Process.Disks.Run(func() { d.Run(m.Process.Disks.Life) }) {
 			d.Close()
@@ -88,7 +93,7 @@ func (m *Region) Restore() error {
 	return nil
 }
 
-// TellAlone has the disks know whether any peer is linked.
+// TellAlone records on each disk whether this node has any peers.
 func (m *Region) TellAlone() {
 	if len(m.Disks) == 0 {
 		return
@@ -97,7 +102,9 @@ func (m *Region) TellAlone() {
 	alone := !m.hasPeers()
 	for _, d := range m.Disks {
 		d.SetAlone(alone)
-		if alone && m.Process.Linkings.Load() != before { // a link is coming up: linking may have said so before
+		// A link came up meanwhile, and we may just have overwritten the false that Linking
+		// recorded.
+		if alone && m.Process.Linkings.Load() != before {
 			d.SetAlone(false)
 		}
 	}
@@ -108,8 +115,8 @@ func (m *Region) hasPeers() bool {
 	return slices.ContainsFunc(m.Endpoints, (*Peers).hasPeers)
 }
 
-// hasPeers reports whether there is another node, in either protocol: linked, or lost not
-// long ago without an orderly shutdown.
+// hasPeers reports whether the endpoint has a mesh or Java peer. A mesh peer also counts if it was
+// lost recently without a clean shutdown.
 func (e *Peers) hasPeers() bool {
 	if !e.Net.Mesh.MemberList().AllPeersLeft() {
 		return true
@@ -121,8 +128,9 @@ func (e *Peers) hasPeers() bool {
 	return len(links) > 0
 }
 
-// dropRestoredIfStale drops what was restored from a disk if a peer has forgotten removals
-// that are newer.
+// dropRestoredIfStale wipes a disk, and drops the elements restored from it, if a peer has purged
+// tombstones for removals that may have happened while this node was down. forgot is the stamp time
+// of the newest purged tombstone.
 func (m *Region) dropRestoredIfStale(d *Disk, forgot uint64) {
 	life := d.restoredRun.Load()
 	if life == nil || forgot == 0 || forgot+cache.StampAt(clock.MaxDifference.Milliseconds(), 0).Time <= life.Until {
@@ -131,7 +139,7 @@ func (m *Region) dropRestoredIfStale(d *Disk, forgot uint64) {
 	d.restoredRun.Store(nil)
 	d.unproven.Add(1)
 	d.Wipe()
-	if m.FromFiles { // memory has nothing of that disk
+	if m.FromFiles { // Nothing was loaded from this disk into memory.
 		return
 	}
 	for _, e := range m.Endpoints {
@@ -141,8 +149,8 @@ func (m *Region) dropRestoredIfStale(d *Disk, forgot uint64) {
 		"region", m.Region.Name(), "auxiliary", d.name, "dropped", m.Region.DropOlder(max(life.Until, life.Latest)))
 }
 
-// wipeDisksIfStale drops what disks have beyond memory if a peer had versions, which are not in its
-// memory any more, that this node has not had. What is in memory a sync compares.
+// wipeDisksIfStale wipes the disks if this node may have missed versions that a peer no longer has
+// in memory (see merge.Layer.Unseen). Memory is left alone, because a sync repairs it.
 func (m *Region) wipeDisksIfStale(unseen uint64) {
 	if len(m.Disks) == 0 || !m.Region.Doubts(unseen) {
 		return
@@ -154,8 +162,8 @@ func (m *Region) wipeDisksIfStale(unseen uint64) {
 	}
 }
 
-// WipeDisks empties the disks of a replicated region. What memory holds stays valid, and reaches
-// them when it is evicted or the node ends.
+// WipeDisks empties the disks of a replicated region. The elements in memory stay valid, and are
+// written to disk when they are evicted or the node shuts down.
 func (m *Region) WipeDisks() {
 	if len(m.Disks) == 0 || !m.Region.Mode().Replicated() {
 		return
@@ -169,8 +177,9 @@ func (m *Region) WipeDisks() {
 // closeTime is how long the disks have to close their files, after the time for spooling.
 const closeTime = 15 * time.Second
 
-// KeepOnDisk is the end of the disks. A writer can hang in a system call, which nothing interrupts,
-// so the node ends without it when its time is over.
+// KeepOnDisk writes the regions' memory to their disks at shutdown, and closes the disks. A writer
+// can hang in a system call that cannot be interrupted, so disks that exceed their time limit are
+// abandoned.
 func KeepOnDisk(n *local.Process, regions []*Region) {
 	var disks []*Disk
 	var limit time.Duration
@@ -191,6 +200,7 @@ func KeepOnDisk(n *local.Process, regions []*Region) {
 		return
 	case <-time.After(limit + closeTime):
 	}
+	// The time limit has passed, so stop waiting for the writers.
 	n.Disks.Stop()
 	var all sync.WaitGroup
 	for _, d := range disks {
@@ -199,7 +209,7 @@ func KeepOnDisk(n *local.Process, regions []*Region) {
 	all.Wait()
 }
 
-// spoolAll gives the disks what is in memory, where that is to be found there again.
+// spoolAll writes memory to every disk whose data may be used after a restart, in parallel.
 func spoolAll(regions []*Region) {
 	var all sync.WaitGroup
 	for _, m := range regions {
@@ -212,14 +222,14 @@ func spoolAll(regions []*Region) {
 	all.Wait()
 }
 
-// WatchDisks is called once a second.
+// WatchDisks lets each disk check its writer's progress. It must be called once a second.
 func (m *Region) WatchDisks() {
 	for _, d := range m.Disks {
 		d.Tick(time.Second)
 	}
 }
 
-// StalledDisk says which disk's writer makes no progress, or returns "".
+// StalledDisk describes a disk whose writer is making no progress, or returns "" if there is none.
 func (m *Region) StalledDisk() string {
 	for _, d := range m.Disks {
 		if why := d.Stalled(); why != "" {
@@ -229,13 +239,15 @@ func (m *Region) StalledDisk() string {
 	return ""
 }
 
-// spool writes one disk for the last time, for as long as ShutdownSpoolTimeLimit
-// says, and notes whether the next start finds all of memory there.
+// spool performs the final write to a disk, for at most ShutdownSpoolTimeLimit. It sets m.Kept if
+// the next start will find all of memory on the disk.
 func (m *Region) spool(d *Disk) {
 	ctx, cancel := context.WithTimeout(m.Process.Disks.Life, max(d.c.ShutdownSpoolTimeLimit, time.Millisecond))
 	defer cancel()
 	d.Repair(ctx)
 	before, all := d.Status(), false
+	// A disk that receives every put is already complete, unless it has lost data or sessions must
+	// be saved.
 	if d.swap || m.Region.Doubted() || m.Leftover.Load() || d.mayLackElements() {
 		if d.Flush(ctx) == nil {
 			handed, ok := m.copyMemoryToDisks(ctx, d, d.PrepareFinalFlush(), disk.FinalFlushBytes)
@@ -253,8 +265,9 @@ func (m *Region) spool(d *Disk) {
 	}
 }
 
-// copyMemoryToDisks notes all that memory holds on the region's disks, and waits for one of them after
-// so many elements or bytes. It returns how many elements it noted, and whether it came to the end.
+// copyMemoryToDisks queues all elements in memory for the region's disks. It flushes d after every
+// room elements or bytes bytes, so that the queue does not overflow. It returns the number of
+// elements queued; ok is false if a flush failed.
 func (m *Region) copyMemoryToDisks(ctx context.Context, d *Disk, room int, bytes int64) (handed int, ok bool) {
 	n, size := 0, int64(0)
 	ok = true
@@ -270,15 +283,16 @@ func (m *Region) copyMemoryToDisks(ctx context.Context, d *Disk, room int, bytes
 	return handed, ok
 }
 
-// mayLackElements reports whether the disk may lack what memory holds although it is told of every put: it
-// began anew, or had no room for values that were to wait.
+// mayLackElements reports whether a disk that receives every put may still lack elements, because
+// it has restarted empty or has lost values since the last Refill.
 func (d *Disk) mayLackElements() bool {
 	times, lost := d.RestartsAndLosses()
 	return times != d.repopulatedResets.Load() || lost != d.repopulatedLosses.Load()
 }
 
-// Refill gives disks that began anew while the node runs what memory holds, if they are to have
-// it at any time. Where peers may know better it is compared first, until the node ends.
+// Refill starts copying memory to each disk that has restarted empty while the node was running,
+// unless the disk uses the SWAP pattern. It does nothing if the region is Doubted, because memory
+// may then be outdated; those disks are written at shutdown.
 func (m *Region) Refill() {
 	for _, d := range m.Disks {
 		times, lost := d.RestartsAndLosses()
@@ -307,12 +321,13 @@ func (m *Region) DiskStatus() (out []cache.DiskStatus) {
 	return out
 }
 
-// AwaitDisks paces a writer, since the queue of a disk is bounded.
+// AwaitDisks throttles a writer by waiting up to maxWait for each disk whose bounded queue is at
+// least half full.
 func (m *Region) AwaitDisks(maxWait time.Duration) {
 	for _, d := range m.Disks {
 		if d.Crowded() {
 			ctx, cancel := context.WithTimeout(m.Process.Life, maxWait)
-			d.Flush(ctx) // a disk that fails counts its losses
+			d.Flush(ctx) // The error is ignored, because a failing disk counts its own losses.
 			cancel()
 		}
 	}

@@ -1,20 +1,25 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cached adds to the memory of a cache region what has to wait: peers, disks and remote caches.
+// Package cached implements the operations of a cache region that may block on peers, disks or
+// remote tiers. It wraps a region.Region, which holds the elements in memory and never waits for
+// the network.
 //
-//	reads.go    what a miss asks, and what is kept of the answer
-//	outage.go   when memory may not be read, because a link is down
-//	strict.go   the leases of a strict region
-//	take.go     the removal that only one caller wins
-//	disks.go    the disk tiers, and when their contents are believed
-//	remotes.go  the remote caches
-//	absence.go  what is dropped after a time without the peers
+// Read the files in this order:
+//
+//   - region.go: the Region type.
+//   - reads.go: how a miss is fetched from the auxiliaries, and when the result is cached.
+//   - outage.go and strict.go: when memory must be bypassed, because a link is down or a lease is
+//     missing.
+//   - disks.go and remotes.go: the disk tiers and remote tiers, and when their contents are
+//     trusted.
+//   - take.go: the removal that at most one caller in the cluster wins.
 //
 // # Conditions of the guarantees
 //
-// In a strict region no node caches a key while Update runs, and an Update that could not lock the key
-// has not called its function. A stopping node waits one second for running updates, and then counts as
-// crashed. A node with Receive=false serves nothing from memory. Strictness does not cover:
+// In a strict region, no node caches a key while Update runs, and an Update that could not lock the
+// key has not called its function. A stopping node waits one second for running updates; after
+// that, its peers treat it as crashed. A node with Receive=false serves nothing from memory. The
+// guarantees of a strict region do not cover:
 //
 //   - Put, calls that ask for no acknowledgement, and the time between a change of the source and the
 //     return of Remove;
@@ -25,9 +30,10 @@
 //   - monotonic clocks that drift by more than 1 % or stop, as in a suspended machine (SIGSTOP is
 //     covered).
 //
-// While a member has never had a link with this node, its invalidated regions answer no gets of peers.
+// As long as some member has never been linked with this node, this node's invalidated regions do
+// not answer gets from peers.
 //
-// Take waits at most 10 s. It assumes that the limit of tombstones is not exceeded, and that the caller's
-// machine is not suspended during the call. A caller that gets nothing may have lost to one that then
-// failed.
+// Take waits at most 10 s. It assumes that the limit on tombstones is not exceeded, and that the
+// caller's machine is not suspended during the call. A caller that gets no element may have lost to
+// another caller that then failed.
 package cached

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// Known returns what this node knows of a key.
+// Known returns diagnostic information about a key on this node, including whether memory is being
+// bypassed.
 func (m *Region) Known(now int64, key string) cache.Known {
 	k := m.Region.Known(now, key)
 	if m.Outage != nil {
@@ -28,7 +29,7 @@ func (m *Region) Known(now int64, key string) cache.Known {
 	return k
 }
 
-// Reasons says in words which rules decide about a key, from what is known of it.
+// Reasons returns sentences for the user that explain what a get of the key would find, and why.
 func Reasons(x *cache.Explanation) (why []string) {
 	say := func(format string, args ...any) { why = append(why, fmt.Sprintf(format, args...)) }
 	own := &x.Held[0].Known
@@ -62,7 +63,7 @@ func Reasons(x *cache.Explanation) (why []string) {
 	return why
 }
 
-// ownReason says what a get on this node finds in memory.
+// ownReason describes what a get on this node finds in memory.
 func ownReason(k *cache.Known) string {
 	switch {
 	case k.FloorAt.Compare(k.Stamp) > 0:
@@ -93,7 +94,8 @@ func invalidReasons(k *cache.Known) (why []string) {
 	return why
 }
 
-// replicaReasons compares what the members hold.
+// replicaReasons describes which hosts have the newest version of the key, and how long its
+// tombstone is kept.
 func replicaReasons(x *cache.Explanation) (why []string) {
 	newest, holders, lack := cache.Stamp{}, 0, ""
 	for i := range x.Held {
@@ -149,7 +151,7 @@ func (m *Region) CapacityReasons(own *cache.Known) []string {
 	return []string{reason}
 }
 
-// DiskReasons says what the disks of a region have of a key, beside memory.
+// DiskReasons describes what each of the region's disks holds for a key.
 func (m *Region) DiskReasons(key string) (why []string) {
 	for _, d := range m.Disks {
 		switch e, state := d.Look(key); state {
@@ -166,7 +168,8 @@ func (m *Region) DiskReasons(key string) (why []string) {
 	return why
 }
 
-// LookTiers asks the remote tiers of a region what they have of a key, all at once.
+// LookTiers queries the region's remote tiers, and those in more, for a key in parallel. The
+// results arrive on the returned channel.
 func (m *Region) LookTiers(ctx context.Context, key string, more ...LookedTier) <-chan []cache.TierHolding {
 	out := make(chan []cache.TierHolding, 1)
 	go func() {
@@ -186,7 +189,7 @@ func (m *Region) LookTiers(ctx context.Context, key string, more ...LookedTier) 
 	return out
 }
 
-// A LookedTier is a remote tier of either kind.
+// A LookedTier is a remote or backing tier that LookTiers can query.
 type LookedTier struct {
 	Name, Servers string
 	Read          func(ctx context.Context, key string) (e cache.Element, state cache.KnownState, waits bool, err error)
@@ -206,7 +209,7 @@ func (t LookedTier) look(ctx context.Context, now int64, key string) cache.TierH
 	return h
 }
 
-// TierReasons says what the remote tiers of a region have of a key.
+// TierReasons describes what each remote tier holds for a key.
 func TierReasons(tiers []cache.TierHolding) (why []string) {
 	for i := range tiers {
 		h := &tiers[i]

@@ -11,26 +11,28 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// Flights are the misses of one region that are under way: one per key, for all callers.
+// Flights deduplicates concurrent misses in one region, like singleflight: callers that miss the
+// same key share one fetch.
 //
-// They differ by ticket, too: a caller that asks after an invalidation must not get what was
-// asked for before it.
+// The ticket is part of a flight's key, because a caller that arrives after an invalidation must
+// not receive the result of a fetch that started before it.
 type Flights struct {
 	Failed func(value any, stack []byte) error // see Config.LoaderFailed
 
-	mu    sync.Mutex // guards what follows, and flight.waiting; taken before an element's lock
+	mu    sync.Mutex // guards byKey and flight.waiting; acquired before a shard lock
 	byKey map[flightKey]*flight
 }
 
 type flightKey struct {
-	key  string
-	t    region.Ticket
-	load bool // from the source; else from the auxiliaries only
+	key string
+	t   region.Ticket
+	// the flight may load from the data source, not only from the auxiliaries
+	load bool
 
-	unique uint64 // a number of its own, where no other caller may join; else 0
+	unique uint64 // a unique number if no other caller may share the flight, else 0
 }
 
-// A flight is one miss. Its result is written before done is closed.
+// A flight is one fetch in progress. Its result is written before done is closed.
 type flight struct {
 	done    chan struct{}
 	waiting int
@@ -39,14 +41,15 @@ type flight struct {
 	e        cache.Element
 	found    bool
 	err      error
-	panicked bool // then err says so
+	panicked bool // the load panicked, and err describes the panic
 }
 
 type loadFunc func(ctx context.Context) (cache.Element, bool, error)
 
-// join waits for the flight of k, starting it with do if there is none, unless peek finds by
-// then what a flight before has left. The work goes on for as long as a caller waits for it;
-// closed ends all waiting.
+// join waits for the flight with key k and returns its result. If there is no such flight, it first
+// calls peek, in case a flight has just cached the value, and otherwise starts one that runs do.
+// The flight continues as long as any caller waits for it. Closing closed makes join return
+// cache.ErrClosed.
 func (f *Flights) join(ctx context.Context, closed <-chan struct{}, k flightKey, peek func() (cache.Element, bool), do loadFunc) (cache.Element, bool, error) {
 	if err := ctx.Err(); err != nil {
 		return cache.Element{}, false, err
@@ -65,6 +68,7 @@ func (f *Flights) join(ctx context.Context, closed <-chan struct{}, k flightKey,
 	f.mu.Unlock()
 	select {
 	case <-l.done:
+		// Re-raise a panic only in the caller that started the flight. The others get an error.
 		if owner && l.panicked {
 			panic(l.err)
 		}
@@ -89,7 +93,7 @@ func (f *Flights) startLocked(ctx context.Context, k flightKey, do loadFunc) *fl
 	return l
 }
 
-// run does the work, whatever becomes of it.
+// run calls do and then completes the flight, even if do panics or exits its goroutine.
 func (f *Flights) run(ctx context.Context, k flightKey, l *flight, do loadFunc) {
 	returned := false
 	defer func() {
@@ -107,8 +111,8 @@ func (f *Flights) run(ctx context.Context, k flightKey, l *flight, do loadFunc) 
 	returned = true
 }
 
-// stopWaiting is called when a caller stops waiting. The work is cancelled when the last one does,
-// and the next caller starts it again.
+// stopWaiting removes a caller from a flight. When the last caller leaves, the flight is cancelled,
+// and the next miss starts a new one.
 func (f *Flights) stopWaiting(k flightKey, l *flight) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,7 +13,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// ExportDisks follows Dataset.Export. What is written later is in the log, whole or as a change of what was sent.
+// ExportDisks exports the keys that are on the region's disks, and is called after Dataset.Export.
+// It stops at the current time, because later writes are in the log, either whole or as changes to
+// exported values.
 func (m *Region) ExportDisks(to journal.Output) (err error) {
 	const piece = 1024
 	end := m.Process.Clock.Next(m.Process.Now()).UnixMilli()
@@ -33,10 +35,11 @@ func (m *Region) ExportDisks(to journal.Output) (err error) {
 	return err
 }
 
-// exportSpooled passes on the first of some keys that a disk has listed, and returns the rest. A key that has left the
-// disk meanwhile was written, and the log has all of it.
+// exportSpooled exports one batch from the start of keys, which a disk has listed, and returns the
+// remaining keys. A key that is no longer on the disk is skipped, because it has been written since
+// and the log holds its full value.
 func (m *Region) exportSpooled(to journal.Output, keys []string) (rest []string, err error) {
-	const stepKeys, stepBytes = 32, 256 << 10 // writers wait meanwhile
+	const stepKeys, stepBytes = 32, 256 << 10 // small, because writers wait during each batch
 	var elements []cache.Element
 	to.Begin(m.Region.Name())
 	for size := 0; len(keys) > 0 && len(elements) < stepKeys && size < stepBytes; keys = keys[1:] {
@@ -53,13 +56,14 @@ func (m *Region) exportSpooled(to journal.Output, keys []string) (rest []string,
 	return keys, m.Region.Dataset().ExportElements(to, elements...)
 }
 
+// A memorySnapshot is a point-in-time snapshot of a region's memory and disks.
 type memorySnapshot struct {
 	region *Region
 	memory *store.Snapshot
 	spool  *snapshots.Spool
 	disks  []*disk.Snapshot
 
-	Check   func() error // is called at the moment of the image, which fails with its error; may be nil
+	Check   func() error // if set, is called by Take; an error fails the snapshot
 	failure error
 }
 
@@ -68,7 +72,8 @@ func (m *Region) NewSnapshot() *memorySnapshot {
 	return &memorySnapshot{region: m, memory: m.Region.NewSnapshot(to), spool: to}
 }
 
-// Take has the disks at the same moment as memory: an element that moved in between could be in neither.
+// Take captures memory and the disks at the same instant. Otherwise an element that moved between
+// them could be missing from both.
 func (i *memorySnapshot) Take() {
 	if i.Check != nil {
 		i.failure = i.Check()
@@ -91,7 +96,7 @@ func (i *memorySnapshot) Detach() (err error) {
 }
 
 func (i *memorySnapshot) Each(now int64, yield func(*cache.Element) bool) error {
-	earlier := map[string]bool{} // the keys of memory and of the disks before the current one
+	earlier := map[string]bool{} // keys already seen in memory or on an earlier disk
 	more := true
 	visit := func(hides bool) func(*cache.Element) bool {
 		return func(e *cache.Element) bool {

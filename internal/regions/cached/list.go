@@ -17,16 +17,18 @@ import (
 	"lateral/internal/storage/disk"
 )
 
-// What is only on disk is listed with what is in memory: a get finds it. Elements go from one
-// to the other meanwhile, so the order of a hash, which only memory has, will not do: a scan
-// of a region with disks goes by stamps. What is written again gets a later one, so a scan
-// that goes from the oldest on, and looks in memory first in each piece, misses nothing that
-// is there all the while.
+// Listings include keys that are only on disk, because a get would find them. Elements move between
+// memory and disk during a scan, and disks have no hash order, so a region with disks is scanned in
+// stamp order. Rewriting a key gives it a later stamp. A scan that starts with the oldest stamp,
+// and reads memory before the disks for each page, therefore returns every key that exists
+// throughout the scan.
 
-// scanUnit is the precision to which a place remembers when its scan began.
+// scanUnit is the precision with which a cursor records the start time of its scan.
 const scanUnit = time.Minute
 
-// A place has 42 bits of a time in ms since 1970, until 2109, and of its scan's begin the minute, modulo 8.
+// A cursor consists of, from the highest bit: the stamp time to resume from (42 bits of Unix ms,
+// enough until 2109), the minute in which the scan began modulo 8 (beganBits), and cursorZeroBits
+// zero bits.
 const (
 	cursorZeroBits = 19
 	beganBits      = 3
@@ -36,43 +38,52 @@ func encodeCursor(at, began int64) uint64 {
 	return (uint64(max(at, 1))<<beganBits | uint64(began)&(1<<beganBits-1)) << cursorZeroBits
 }
 
-// decodeCursor returns the time, and up to when at least its scan had not begun.
+// decodeCursor returns the time to resume from (Unix ms), and the minute in which the scan began
+// (counted from 1970).
 func decodeCursor(from uint64, now int64) (at, began int64) {
 	minute := now / scanUnit.Milliseconds()
 	if from == 0 {
 		return 0, minute
 	}
 	began = int64(from >> cursorZeroBits & (1<<beganBits - 1))
-	began = minute - (minute-began)&(1<<beganBits-1) // the last minute of that number; of a scan that takes longer than 8 a later one, which only makes its last piece larger
+	// Take the latest minute with these low bits. For a scan that has run for more than 8 minutes,
+	// this is later than the true start.
+	began = minute - (minute-began)&(1<<beganBits-1)
 	return int64(from >> (cursorZeroBits + beganBits)), began
 }
 
-// ScanAll is Scan of memory and disks.
+// ScanAll returns the next page of about n keys from memory and disks, and the cursor for the
+// following page. A cursor of 0 starts a scan, and marks its end.
 func (m *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uint64) {
 	if len(m.Disks) == 0 {
 		return m.Region.Table().Scan(now, from, n)
 	}
 	at, began := decodeCursor(from, now)
 	if at > (began+1)*scanUnit.Milliseconds() {
-		n = math.MaxInt // what is left was written since the scan began: to go on in pieces might never end
+		// All remaining keys were written after the scan began. Return them at once, because paging
+		// might never catch up with the writers.
+		n = math.MaxInt
 	}
 	var found []disk.KeyTime
 	inPiece := func(at int64, key string) { found = append(found, disk.KeyTime{At: at, Key: key}) }
 	end := m.Region.Table().Since(now, at, n, inPiece)
 	inMemory := len(found)
+	// Add the keys from the disks. The page ends at the earliest time at which any source stopped.
 	for _, d := range m.Disks {
 		onDisk, last := d.Since(at, max(n, inMemory))
 		end = min(end, last)
 		for _, k := range onDisk {
 			if _, listed := slices.BinarySearchFunc(found[:inMemory], k, compareDated); listed || k.At >= end {
-				continue // which spares reading its record
+				continue // Skipping the key here avoids reading its record.
 			}
 			if e, state := d.Look(k.Key); state == cache.KnownLive && e.Stamp.UnixMilli() == k.At && m.Region.Lists(now, &e) {
 				found = append(found, k)
 			}
 		}
 	}
-	if end == math.MaxInt64 { // no later piece would find what a put has taken from the disks meanwhile
+	// On the last page, read memory again: a put may have moved a key from disk to memory, and no
+	// later page would find it.
+	if end == math.MaxInt64 {
 		m.Region.Table().Since(now, at, math.MaxInt, inPiece)
 	}
 	slices.SortFunc(found, func(a, b disk.KeyTime) int { return cmp.Or(cmp.Compare(a.Key, b.Key), cmp.Compare(a.At, b.At)) })
@@ -91,7 +102,7 @@ func compareDated(a, b disk.KeyTime) int {
 	return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.Key, b.Key))
 }
 
-// maxMatched bounds the bytes of values on disk that one GetMatching returns.
+// maxMatched limits the total size of the values that one GetMatching reads from disk into memory.
 const maxMatched = 64 << 20
 
 var errMatched = fmt.Errorf("more than %d MB of values on disk match, which are not read into memory at once; name fewer keys, or list them and get one by one", maxMatched>>20)
@@ -122,13 +133,14 @@ func (m *Region) List(now int64, c *cache.Command) (cache.Reply, error) {
 			d.Each(prefixes(c.Pattern), found)
 		}
 	}
-	again, err := m.Region.Apply(now, *c) // what was on disk alone and is written meanwhile is there no more, but in memory
+	// Query memory again, because a concurrent write may have moved a key from disk to memory.
+	again, err := m.Region.Apply(now, *c)
 	l.addAll(&again)
 	return l.rep, errors.Join(err, l.err)
 }
 
-// literalKeys returns the keys that a pattern means if it is one text only: a whole
-// file need not be read for them.
+// literalKeys returns the keys that pattern can match if it is a literal string, and otherwise nil.
+// Such keys can be looked up without scanning the whole disk.
 func literalKeys(pattern string) (keys []string) {
 	if re, err := regexp.Compile(pattern); err == nil && pattern != "" {
 		if text, whole := re.LiteralPrefix(); whole && !strings.ContainsRune(text, utf8.RuneError) {
@@ -138,12 +150,13 @@ func literalKeys(pattern string) (keys []string) {
 	return nil
 }
 
-// prefixes returns what keys start with that may match a pattern. Those that are no texts
-// start with NUL, whatever people read of them.
+// prefixes returns the prefixes to scan on disk for keys that may match pattern. They include NUL,
+// because keys that are not plain strings are stored with that prefix, whatever their displayed
+// text.
 func prefixes(pattern string) []string {
 	if re, err := regexp.Compile(pattern); err == nil {
 		text, _ := re.LiteralPrefix()
-		text, _, _ = strings.Cut(text, string(utf8.RuneError)) // which any byte that is no UTF-8 matches
+		text, _, _ = strings.Cut(text, string(utf8.RuneError)) // Stop at RuneError, which matches any byte that is not valid UTF-8.
 		if text != "" && text[0] != 0 {
 			return []string{text, "\x00"}
 		}
@@ -151,7 +164,7 @@ func prefixes(pattern string) []string {
 	return []string{""}
 }
 
-// lister gathers a reply, each key once.
+// A lister builds the reply to Keys or GetMatching, without duplicates.
 type lister struct {
 	values bool
 	rep    cache.Reply
@@ -184,7 +197,7 @@ func (l *lister) add(e *cache.Element) bool {
 	return true
 }
 
-// addAll adds what memory has by now, and sorts.
+// addAll adds the keys or elements of rep that are still missing, and sorts the reply.
 func (l *lister) addAll(rep *cache.Reply) {
 	for _, k := range rep.Keys {
 		if !l.seen[k] {

@@ -11,29 +11,30 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// A outageSource tells whether removals may be missing: *mesh.OutageTracker those of peers,
-// *remote.Server those of a remote tier.
+// An outageSource reports since when a connection that delivers removals has been down, and how
+// often it was lost. *mesh.OutageTracker implements it for peers, and *remote.Server for a remote
+// tier.
 type outageSource interface {
 	Since() (since time.Time, ok bool)
 	Losses() uint64
 }
 
-// An outage is what a region does while removals cannot arrive, because the
-// link to a peer, or the connection with a remote tier, is down (WhenLinkDown,
-// StaleMax). Replicated regions have none, nor have local ones without a remote tier, nor those that
-// apply nothing of what peers send.
+// An outage implements the settings WhenLinkDown and StaleMax, which control how a region behaves
+// while removals cannot arrive because a peer or remote tier is disconnected. Replicated regions
+// have no outage, nor do local regions without a remote tier.
 type outage struct {
-	policy         string // serve, bypass, drop
-	staleMax       time.Duration
-	maxStaleMillis int64           // ms that what memory serves may be old, whatever breaks
-	sources        []outageSource  // of the region's endpoints and remote tiers
-	seen           []atomic.Uint64 // drop: losses that the region was emptied for
+	policy   string // WhenLinkDown: "serve", "bypass" or "drop"
+	staleMax time.Duration
+	// upper bound on the staleness of values served from memory: staleMax plus the link timeout
+	maxStaleMillis int64
+	sources        []outageSource  // the region's receiving endpoints and remote tiers
+	seen           []atomic.Uint64 // for "drop": each source's Losses when the region was last emptied
 
 	Bypassed atomic.Uint64
 }
 
-// OutageOf returns the outage of a region that is about to be made, nil if it
-// has none, and sets for how long it is to keep nothing of what peers answer.
+// OutageOf returns the outage state for a region that is being created, or nil if it needs none. It
+// also sets s.Quiet to the longest time for which a peer may serve stale values.
 func OutageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints []*Peers, servers map[string]*RemoteServer) *outage {
 	if mode.Replicated() {
 		return nil
@@ -64,8 +65,8 @@ func OutageOf(c *ccf.Region, mode coherence.Mode, s *region.Settings, endpoints 
 	return o
 }
 
-// DropLost empties the region if a link was lost since it was asked last. So it is empty
-// before it is read, and within a second if it is not read.
+// DropLost empties a region with WhenLinkDown=drop if a link has been lost since the previous call.
+// It runs before each read, and once a second for regions that are not being read.
 func (m *Region) DropLost() {
 	o := m.Outage
 	if o == nil || o.policy != "drop" {
@@ -78,8 +79,8 @@ func (m *Region) DropLost() {
 	}
 }
 
-// Stale returns how stale at most what an invalidated region serves from memory
-// may be, whatever link fails, and as things are.
+// Stale returns two bounds on how stale a value served from an invalidated region's memory can be:
+// most holds under any link failure, and now holds given the current state of the links.
 func (m *Region) Stale() (most, now time.Duration) {
 	if m.bypass() {
 		return 0, 0
@@ -90,6 +91,8 @@ func (m *Region) Stale() (most, now time.Duration) {
 			return most, most - m.Outage.staleMax + min(time.Since(since), m.Outage.staleMax)
 		}
 	}
+	// No link is known to be down, so the bound is the longest time since any peer or tier was last
+	// heard from.
 	var silent []func() (time.Duration, bool)
 	for _, e := range m.Endpoints {
 		silent = append(silent, e.Net.Mesh.Silence)
@@ -107,5 +110,6 @@ func (m *Region) Stale() (most, now time.Duration) {
 	return most, min(now, most)
 }
 
-// Gap drops everything, because removals may have been missed.
+// Gap empties the region because removals may have been missed. It returns the number of elements
+// dropped.
 func (m *Region) Gap() int { return m.Region.DropAll(m.Process.Now()) }

@@ -20,7 +20,7 @@ import (
 	"lateral/internal/regions/repair"
 )
 
-// Peers is an endpoint with the protocols that cache regions run on its links.
+// Peers bundles an endpoint with the protocols that cache regions run over its links.
 type Peers struct {
 	Net       endpoints.Endpoint
 	Repairer  *repair.Repairer
@@ -28,15 +28,17 @@ type Peers struct {
 	Leases    *lease.Leases
 	Voters    *lease.Voters
 	Inspector *survey.Inspector
-	Java      *javanodes.Side // nil: Java nodes are not spoken to
+	Java      *javanodes.Side // nil if the endpoint does not talk to Java nodes
 }
 
-// Auxiliary is the endpoint as a region writes to it and asks it.
+// Auxiliary returns the cache.Auxiliary through which a region sends changes to this endpoint's
+// peers and fetches from them.
 //
-// A region with Acks whose values are replicated is one of sessions: what is put there
-// must be found wherever the next request goes (docs/jcs/modes.md, "Sessions").
-// A large value may take up to 30 s in place of AckTimeout, as long as its parts flow. A local or invalidated
-// region cannot give acknowledgements, so a write that asks for them there is applied, and fails.
+// session is true for a replicated region with Acks. Such a region holds sessions: a value that was
+// put must be found on whichever node gets the next request (docs/jcs/modes.md, "Sessions"). A
+// large value may take up to 30 s instead of AckTimeout, as long as the transfer makes progress.
+// Local and invalidated regions cannot acknowledge writes, so a write that asks for
+// acknowledgements there is applied but returns an error.
 func (e *Peers) Auxiliary(session bool) cache.Auxiliary {
 	switch {
 	case e.Net.Config.ListenOnly:
@@ -49,7 +51,8 @@ func (e *Peers) Auxiliary(session bool) cache.Auxiliary {
 	return e.peers()
 }
 
-// meshPeers is the auxiliary of a mesh: changes go to its log, and misses and accesses to its fetcher.
+// meshPeers is the auxiliary for mesh peers. It appends changes to the mesh's log, and handles
+// misses and touches with a Fetcher.
 type meshPeers struct {
 	*fetch.Fetcher
 	mesh *mesh.Mesh
@@ -61,7 +64,8 @@ func (p meshPeers) Reserve(bytes int)      { p.mesh.Reserve(bytes) }
 
 func (e *Peers) peers() meshPeers { return meshPeers{e.Fetcher, e.Net.Mesh} }
 
-// noopAuxiliary is the auxiliary of an observed region, which neither sends nor asks.
+// noopAuxiliary is the auxiliary of an endpoint with ListenOnly, which sends no changes and no
+// requests.
 type noopAuxiliary struct{}
 
 // Note does nothing.
@@ -72,19 +76,20 @@ func (noopAuxiliary) Fetch(context.Context, string, string) (cache.Element, bool
 	return cache.Element{}, false, nil
 }
 
-// sessionPeers is the mesh for regions of sessions: it waits for the answers of all peers
-// and takes the newest, in which a removal counts. Java nodes have no versions to
-// compare, and are not asked.
+// sessionPeers is the auxiliary for regions that hold sessions. On a miss it waits for all peers
+// and takes the newest version, which may be a removal. Java nodes are not asked, because they have
+// no versions to compare.
 type sessionPeers struct{ meshPeers }
 
-// Fetch returns the newest version that any linked peer has, unless that is a
-// removal. A peer that is sick, or does not answer in time, is left out.
+// Fetch returns the newest version held by any linked peer, unless that version is a removal. Peers
+// that are excluded as unhealthy, or do not answer in time, are ignored.
 func (n sessionPeers) Fetch(ctx context.Context, region, key string) (cache.Element, bool, error) {
 	e, known := n.NewestOfHealthy(ctx, region, key)
 	return e, known && e.State == cache.Live, nil
 }
 
-// meshAndJavaPeers is the mesh with Java nodes, which are asked for what no member has.
+// meshAndJavaPeers is the auxiliary for an endpoint that also has Java nodes. They are asked only
+// for keys that no mesh peer has.
 type meshAndJavaPeers struct {
 	meshPeers
 	java *link.Links
@@ -124,8 +129,9 @@ func (m *Region) JavaLinks() (all []*link.Links) {
 	return all
 }
 
-// CheckAcks returns an error if a caller asks for acknowledgements in a region that sends no values.
-// A local region has no linked peer, so it has the acknowledgements of all of those.
+// CheckAcks returns an error if a caller asks for acknowledgements in a region that does not
+// replicate values. LinkedAcks is allowed in a local region, where it is trivially met because
+// there are no linked peers.
 func (m *Region) CheckAcks(want cache.Acks) error {
 	switch {
 	case want == cache.RegionAcks, want == cache.NoAcks, m.Digest != nil:
@@ -140,7 +146,8 @@ func (m *Region) CheckAcks(want cache.Acks) error {
 		cache.ErrNotReplicated, m.Region.Name())
 }
 
-// AwaitPeers gives up after a time: a peer that is so slow catches up as after any other writes.
+// AwaitPeers waits up to maxWait for the peers to apply this node's changes. A slower peer catches
+// up later through normal replication.
 func (m *Region) AwaitPeers(ctx context.Context, maxWait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
@@ -149,7 +156,8 @@ func (m *Region) AwaitPeers(ctx context.Context, maxWait time.Duration) {
 	}
 }
 
-// VerifyObserved says what Java nodes disagree on, as far as can be heard.
+// VerifyObserved reports the conflicting writes that this listen-only endpoint has observed among
+// Java nodes. Without any, the verdict is Unknown, because an observer cannot query the nodes.
 func (e *Peers) VerifyObserved(m *Region) cache.RegionVerdict {
 	v := cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.Net.Name, Verdict: cache.Unknown, At: e.Net.Process.Wall().UTC(), Members: []cache.VerifyMember{}, Observed: true}
 	nodes := e.Java.Links.Observed().Nodes
@@ -169,14 +177,15 @@ func (e *Peers) VerifyObserved(m *Region) cache.RegionVerdict {
 	return v
 }
 
-// AskMembers sets the questions that a replicated region has about the other members.
-// Which changes are stable is known within one endpoint only: members of two that share a
-// region would have to wait for each other.
+// AskMembers installs in s the callbacks through which a replicated region queries the state of its
+// peers.
 func (m *Region) AskMembers(s *region.Settings, acks cache.Acks) {
 	var meshes []*mesh.Mesh
 	for _, e := range m.Endpoints {
 		meshes = append(meshes, e.Net.Mesh)
 	}
+	// The stable time is known only per endpoint. A region that is shared over two endpoints has
+	// none, because their members would have to wait for each other.
 	if len(meshes) == 1 {
 		s.Stable, s.Direct = meshes[0].Stable, meshes[0].Direct
 	}

@@ -12,8 +12,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Get returns a live element from memory, if the region's memory may be looked
-// at now. Peers that ask are answered by it, too.
+// Get returns a live element from memory, or reports a miss while memory must be bypassed. Gets
+// from peers use it too.
 func (m *Region) Get(now int64, key string) (cache.Element, bool) {
 	if m.Strict != nil {
 		return m.strictGet(now, key)
@@ -25,11 +25,11 @@ func (m *Region) Get(now int64, key string) (cache.Element, bool) {
 	return m.Region.Get(now, key)
 }
 
-// bypass reports whether memory must not be looked at now.
+// bypass reports whether reads must currently bypass memory because it may be stale.
 func (m *Region) bypass() bool { return m.BypassAt(m.Process.Now()) }
 
-// BypassAt does so for a caller that knows the time. While no link is missed that
-// costs a few atomic loads.
+// BypassAt reports whether reads must bypass memory at time now, because a lease is missing or
+// removals may have been missed. While all links are up, it costs a few atomic loads.
 func (m *Region) BypassAt(now int64) bool {
 	if m.Strict != nil {
 		return !m.Strict.Good(m.Strict.Take())
@@ -37,6 +37,8 @@ func (m *Region) BypassAt(now int64) bool {
 	if m.Outage == nil {
 		return false
 	}
+	// Housekeeping updates Awake regularly. If it is old, the process was paused, and may not have
+	// noticed a lost link yet.
 	if len(m.Outage.sources) > 0 && now-m.Process.Awake.Load() > m.Outage.maxStaleMillis {
 		return true
 	}
@@ -49,6 +51,8 @@ func (m *Region) BypassAt(now int64) bool {
 	return false
 }
 
+// FindOnce fetches a missed key from the auxiliaries, including the peers if peers is true. In that
+// case, concurrent callers share one fetch.
 func (m *Region) FindOnce(ctx context.Context, key string, peers bool) (cache.Element, bool, error) {
 	if !peers {
 		return m.askWith(ctx, key, m.Region.Ticket(key), false)
@@ -59,7 +63,8 @@ func (m *Region) FindOnce(ctx context.Context, key string, peers bool) (cache.El
 	})
 }
 
-// Peeker looks whether a flight that has just ended has left the key in memory.
+// Peeker returns a function that looks for key in memory, in case a flight that just finished has
+// cached it.
 func (m *Region) Peeker(key string) func() (cache.Element, bool) {
 	return func() (cache.Element, bool) {
 		if m.Strict == nil {
@@ -74,9 +79,9 @@ func (m *Region) Peeker(key string) func() (cache.Element, bool) {
 	}
 }
 
-// ask asks the auxiliaries in order, and keeps what is found. Peers that may
-// have missed a removal are not asked, nor may this node's memory be: then it
-// is the remote tiers alone.
+// ask fetches a key from the auxiliaries in their configured order, and caches the result. While
+// memory is bypassed it asks only the remote tiers, because peers and disks may have missed a
+// removal too.
 func (m *Region) ask(ctx context.Context, key string, t region.Ticket) (cache.Element, bool, error) {
 	return m.askWith(ctx, key, t, true)
 }
@@ -101,38 +106,42 @@ func (m *Region) fetchAndFill(ctx context.Context, key string, t region.Ticket, 
 		fetch = m.Region.Fetch
 	}
 	e, from, ok, err := fetch(ctx, key)
-	if ok && from == cache.FromDisk && m.bypass() { // what it holds is as old as memory
+	if ok && from == cache.FromDisk && m.bypass() { // The disk can be as stale as memory.
 		return cache.Element{}, false, nil
 	}
 	expired := ok && !e.Stamp.IsZero() && e.Attr != nil && e.Attr.Expired(e.Stamp.UnixMilli(), m.Process.Now(), m.Process.Now())
 	if expired {
-		return cache.Element{}, false, nil // it ended while the other peers were waited for
+		return cache.Element{}, false, nil // The element expired while we waited for the other peers.
 	}
 	if ok && collection.Over(&e.Value, m.Process.Now()) {
 		return cache.Element{}, false, nil
 	}
 	if ok {
 		m.Region.NoteAuxHit()
-		m.Process.Clock.Observe(m.Process.Now(), e.Stamp) // a write that follows must be newer, even if memory does not keep it
+		// Advance the clock even if the element is not cached, so that a subsequent write gets a
+		// newer stamp.
+		m.Process.Clock.Observe(m.Process.Now(), e.Stamp)
 		_, err = m.fill(cache.Command{Origin: from, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: e.Stamp, Accessed: e.Accessed}, 0, t)
 		e, ok = m.latestAfterMerge(e)
 	}
 	return e, ok, err
 }
 
-// fill keeps what was loaded, where memory may be looked at now.
+// fill caches a loaded value, unless memory is being bypassed or the region is only observed.
 func (m *Region) fill(c cache.Command, version uint64, t region.Ticket) (kept bool, err error) {
 	if m.bypass() || m.Observed != "" {
 		return false, nil
 	}
 	if c.Origin == cache.FromRemote && !c.Stamp.IsZero() && !m.Owner.MayKeepFetched() {
-		return false, nil // the tier may be behind the log, whose next change would build on it
+		// The tier may lag behind the log, whose next change would then be applied to an outdated
+		// value.
+		return false, nil
 	}
 	return m.Region.Fill(m.Process.Now(), c, version, t)
 }
 
-// Removed reports whether a session is known here to be gone: ids of sessions are not used
-// twice, so no peer need be asked.
+// Removed reports whether key is a session for which this node has a tombstone. Session IDs are
+// never reused, so there is no need to ask peers.
 func (m *Region) Removed(key string) bool {
 	if !m.Session {
 		return false
@@ -141,8 +150,8 @@ func (m *Region) Removed(key string) bool {
 	return e.State == cache.Tombstone
 }
 
-// latestAfterMerge returns what has become of an element that peers answered with, once
-// it is merged: something newer may have arrived meanwhile, be it a removal.
+// latestAfterMerge returns the current state of a session that was just fetched and merged, because
+// a newer value or a removal may have arrived in the meantime. In other regions it returns e.
 func (m *Region) latestAfterMerge(e cache.Element) (cache.Element, bool) {
 	if !m.Session {
 		return e, true
@@ -154,12 +163,12 @@ func (m *Region) latestAfterMerge(e cache.Element) (cache.Element, bool) {
 	if c, ok := m.Region.Merge().Common(now, e.Key); ok && c.State == cache.Tombstone && c.Stamp.Compare(e.Stamp) > 0 {
 		return cache.Element{}, false
 	}
-	return e, true // there was no room for it
+	return e, true // The element was not kept in memory.
 }
 
-// A token names a write, for reads elsewhere that are to see it: a session
-// whose next request goes to another node reads what it wrote (Terry et al.,
-// PDIS 1994). docs/jcs/modes.md, "Read your writes", says what that promises.
+// A token identifies a write, so that a read on another node can insist on seeing it. This gives
+// read-your-writes consistency to a session whose requests go to different nodes (Terry et al.,
+// PDIS 1994). See docs/jcs/modes.md, "Read your writes", for the exact guarantee.
 
 type tokenKey struct{}
 
@@ -168,16 +177,17 @@ type parsedToken struct {
 	err error
 }
 
-// WithToken returns a context for reads that are to see the write of a token.
+// WithToken returns a context whose reads must see the write identified by token.
 func WithToken(ctx context.Context, token string) context.Context {
 	t, err := cache.ParseToken(token)
 	return context.WithValue(ctx, tokenKey{}, &parsedToken{t, err})
 }
 
-// HasToken reports whether Current may have anything to do.
+// HasToken reports whether ctx carries a token from WithToken.
 func HasToken(ctx context.Context) bool { return ctx.Value(tokenKey{}) != nil }
 
-// TokenOf returns what a read is to see, the zero token if nothing.
+// TokenOf returns the token that a read must satisfy: own if it is set, otherwise the token in ctx,
+// otherwise the zero token.
 func TokenOf(ctx context.Context, own cache.Token) (cache.Token, error) {
 	if !own.IsZero() {
 		return own, nil
@@ -188,8 +198,10 @@ func TokenOf(ctx context.Context, own cache.Token) (cache.Token, error) {
 	return cache.Token{}, nil
 }
 
+// Current reads a key subject to the token in ctx. asked is false if no token applies, in which
+// case the caller should do an ordinary get.
 func (m *Region) Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error) {
-	if m.Digest == nil { // without common versions a token means nothing
+	if m.Digest == nil { // Tokens are meaningless unless the nodes share versions.
 		return e, false, false, nil
 	}
 	t, err := TokenOf(ctx, cache.Token{})
@@ -200,14 +212,16 @@ func (m *Region) Current(ctx context.Context, key string) (e cache.Element, aske
 	return e, true, ok, err
 }
 
-// CurrentAt is a get that is to see the write of a token, or a newer one. Where
-// values do not travel there is no version in common, so it sees what is there.
+// CurrentAt returns a version of key that is at least as new as the write identified by t, asking
+// the peers if necessary. It returns an error wrapping cache.ErrNotCurrent if that version should
+// exist but cannot be found.
 func (m *Region) CurrentAt(ctx context.Context, key string, t cache.Token) (cache.Element, bool, error) {
 	if e, ok := m.Get(m.Process.Now(), key); ok && e.Stamp.Compare(t.Stamp) >= 0 {
 		return e, true, nil
 	}
 	newest, known := m.Region.Merge().Common(m.Process.Now(), key)
 	silent := 0
+	// This node has not received the write yet, so take the newest version among the peers.
 	if newest.Stamp.Compare(t.Stamp) < 0 {
 		for _, e := range m.Endpoints {
 			theirs, ok, quiet := e.Fetcher.Newest(ctx, m.Region.Name(), key)
@@ -225,7 +239,8 @@ func (m *Region) CurrentAt(ctx context.Context, key string, t cache.Token) (cach
 		exists := collection.DropExpired(&newest, m.Process.Now())
 		return newest, exists, nil
 	case newest.Stamp.Compare(t.Stamp) >= 0, !known && silent == 0 && (t.Removed || m.tokenExpired(t)),
-		!known && m.Region.Merge().Everywhere(t.Stamp): // so it was removed since, and that is forgotten by now
+		// Every node received the write, so it has since been removed and its tombstone purged.
+		!known && m.Region.Merge().Everywhere(t.Stamp):
 		return cache.Element{}, false, nil
 	}
 	have := "nothing"
@@ -236,7 +251,8 @@ func (m *Region) CurrentAt(ctx context.Context, key string, t cache.Token) (cach
 		cache.ErrNotCurrent, m.Region.Name(), key, t.Stamp, have, silent)
 }
 
-// mergeFetched merges what a peer answered with; e is what has become of it.
+// mergeFetched merges an element that a peer returned. If memory has a newer version by then, it
+// stores that version in *e.
 func (m *Region) mergeFetched(e *cache.Element) {
 	m.Region.NoteAuxHit()
 	m.fill(cache.Command{Origin: cache.FromLateral, Key: e.Key, Value: e.Value, Attr: e.Attr, Stamp: e.Stamp, Accessed: e.Accessed}, 0, m.Region.Ticket(e.Key))
@@ -245,27 +261,30 @@ func (m *Region) mergeFetched(e *cache.Element) {
 	}
 }
 
-// tokenExpired reports whether what was written with a token is over by now, as far as the
-// region's own lifetimes say: then no node is expected to have it.
+// tokenExpired reports whether the write identified by t is older than the region's default TTL or
+// idle timeout, so that no node is expected to hold it.
 func (m *Region) tokenExpired(t cache.Token) bool {
 	age := time.Duration(m.Process.Now()-t.UnixMilli()) * time.Millisecond
 	over := func(limit time.Duration) bool { return limit > 0 && age > limit }
 	return !m.Attr.Eternal && (over(m.Attr.MaxLife) || over(m.Attr.MaxIdle))
 }
 
-// A Source loads a value, and returns it with its version there (0: none).
+// A Source loads a value from the application's data source. It also returns the source's version
+// of the value, or 0 if there is none.
 type Source = func(context.Context) (cache.Value, uint64, error)
 
-// LoadShared asks the auxiliaries and then the source, once for all callers that ask at the same time.
+// LoadShared fetches a key from the auxiliaries or, failing that, loads it from the source.
+// Concurrent callers share one load.
 func (m *Region) LoadShared(ctx context.Context, key string, from Source) (cache.Element, error) {
 	k := m.flightKey(key, true)
 	t := k.t
 	e, _, err := m.Flights.join(ctx, m.Process.Done, k, m.Peeker(key), func(ctx context.Context) (cache.Element, bool, error) {
-		// A peer that does not answer is no reason not to ask the source.
+		// Ignore errors: an unreachable peer must not keep us from loading from the source.
 		if e, ok, _ := m.ask(ctx, key, t); ok {
 			return e, true, nil
 		}
 		c := cache.Command{Key: key}
+		// Take the stamp before loading, so that a removal during the load wins on the remote tier.
 		if m.sendsLoadsToTiers() {
 			c.Origin, c.Stamp = cache.FromRemote, loadStamp(m.Process)
 		}

@@ -14,59 +14,62 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// A Region is the memory of a region with its peers, disks and remote caches, and the rules for when that memory may be read.
+// A Region combines a region's memory with its peers, disks and remote tiers, and decides when
+// memory may be read.
 type Region struct {
 	// These fields do not change once the region is open.
-	Region     *region.Region
-	Owner      Owner
-	Process    *local.Process
-	Endpoints  []*Peers // not empty unless the region is local
-	FromFiles  bool     // memory is restored from the state directory
-	Attr       *cache.Attributes
-	Digest     *converge.Digest // nil unless the region is replicated
-	Disks      []*Disk
-	Tiers      []*regionTier // the remote ones, without a backing tier
-	UseRemote  bool          // puts may go to the remote tiers
-	Observed   string        // the endpoint with ListenOnly through which a cluster writes here, "" if none
-	Acks       cache.Acks    // never RegionAcks
+	Region    *region.Region
+	Owner     Owner
+	Process   *local.Process
+	Endpoints []*Peers // not empty unless the region is local
+	FromFiles bool     // memory is restored from the state directory
+	Attr      *cache.Attributes
+	Digest    *converge.Digest // nil unless the region is replicated
+	Disks     []*Disk
+	Tiers     []*regionTier // remote tiers, excluding the backing tier
+	UseRemote bool          // puts may go to the remote tiers
+	// name of the ListenOnly endpoint through which the region is observed, or ""
+	Observed   string
+	Acks       cache.Acks // never RegionAcks
 	AckTimeout time.Duration
-	Session    bool         // replicated, and acks is not NoAcks
-	Strict     *strictState // nil without Strict
-	Outage     *outage      // nil with strict, and where a link that is down makes no difference
+	Session    bool         // the region is replicated and Acks is not NoAcks
+	Strict     *strictState // nil unless Strict=true
+	Outage     *outage      // nil in a strict region, and if a lost link does not affect reads
 
 	Flights  Flights
 	votes    voteTable
-	Absence  atomic.Pointer[Absence] // the last one, as long as it may matter
-	Leftover atomic.Bool             // it has sessions that no peer took over, see Node.drain
-	Kept     atomic.Bool             // all of memory is on disk, for the next start
-	Fronted  atomic.Bool             // a listener serves it, and logs evictions by itself
+	Absence  atomic.Pointer[Absence] // the last absence, until it no longer needs checking
+	Leftover atomic.Bool             // the region holds sessions that no peer took over at shutdown
+	Kept     atomic.Bool             // all of memory was written to disk for the next start
+	Fronted  atomic.Bool             // a listener serves the region, and logs its evictions itself
 
 	// Only housekeeping uses these fields.
-	warned       bool      // watchers know that memory is bypassed, see warn
+	warned       bool      // watchers have been told that memory is bypassed; see Warn
 	loggedFull   bool      // the first eviction has been logged
-	compared     time.Time // when replicas were last compared because there was room again
-	compareAgain bool      // the second of the two comparisons is due, see compare
+	compared     time.Time // when free capacity last triggered a sync
+	compareAgain bool      // a second sync is due; see Compare
 	collisionLog collisionLog
 }
 
-// An Owner takes the calls that go another way if the memory belongs to a database.
+// An Owner provides the operations whose implementation differs when the region's memory belongs to
+// a database.
 type Owner interface {
 	Apply(now int64, c cache.Command) (cache.Reply, error)
 	Find(ctx context.Context, key string) (cache.Element, bool, error)
 	// Await waits for the acknowledgements of a write.
 	Await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error
-	// MayKeepFetched reports whether memory may keep what a remote tier has answered.
+	// MayKeepFetched reports whether a value fetched from a remote tier may be cached in memory.
 	MayKeepFetched() bool
 }
 
-// compareEvery bounds how often a bounded region has its replicas compared
-// because there is room again; a busy one has room every other moment.
+// compareEvery is the minimum interval between syncs triggered by free capacity. Without it a busy,
+// bounded region would sync constantly.
 const compareEvery = 10 * time.Second
 
-// Compare has replicas compared where something shows that they may differ: peers may have
-// what this node has no longer, or has room for only now. The latter twice: the first
-// comparison brings elements here, the second takes them to peers that could not get them
-// while this node had no room.
+// Compare starts a sync if there are signs that the replicas differ: the merge layer has requested
+// one, or the region has free capacity again after evictions. Free capacity triggers two syncs. The
+// first fetches elements to this node, and the second passes them on to peers that could not get
+// them while this node was full.
 func (m *Region) Compare() {
 	due := m.Region.Built().ResyncDue() || m.compareAgain
 	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Region.Built().Lacks()
@@ -81,8 +84,8 @@ func (m *Region) Compare() {
 	}
 }
 
-// WarnFull logs the first eviction of a region whose values are replicated: what
-// was written there is found nowhere else.
+// WarnFull logs a warning the first time a replicated region evicts because it is full. The evicted
+// values may exist nowhere else.
 func (m *Region) WarnFull() {
 	if m.loggedFull || m.Digest == nil || m.Fronted.Load() {
 		return
@@ -94,10 +97,9 @@ func (m *Region) WarnFull() {
 	}
 }
 
-// Warn tells the watchers of a region whose memory is not looked at any more,
-// because removals may be missing, that what they keep of it may be stale, too.
-// Those that arrive when the link is back they hear one by one. Only the
-// housekeeper calls it.
+// Warn notifies the region's watchers when memory starts being bypassed, because anything they have
+// cached may be stale too. Removals that arrive after the link recovers are reported individually.
+// Only the housekeeping goroutine may call Warn.
 func (m *Region) Warn() {
 	now := m.bypass()
 	if now && !m.warned {

@@ -20,10 +20,11 @@ import (
 	"lateral/internal/storage/remote/credentials"
 )
 
+// A RemoteServer is the connection to a remote tier's servers, shared by the regions that use it.
 type RemoteServer struct {
 	*remote.Server
 	Config *ccf.Remote
-	start  func() // connects, unless it has been called before
+	start  func() // starts connecting; later calls do nothing
 }
 
 // A regionTier is one remote tier of one region.
@@ -33,7 +34,8 @@ type regionTier struct {
 	s    *RemoteServer
 }
 
-// OpenRemotes reads what the ccf's remote tiers need, and begins to connect.
+// OpenRemotes adds a RemoteServer to servers for each remote tier in the ccf file, loads its
+// credentials, and starts connecting.
 func OpenRemotes(n *local.Process, servers map[string]*RemoteServer) error {
 	for _, a := range n.CCF.Auxiliaries {
 		if a.Remote == nil || len(a.Remote.Servers) == 0 {
@@ -49,27 +51,30 @@ func OpenRemotes(n *local.Process, servers map[string]*RemoteServer) error {
 			n.Remotes.Start(s.Run, func(ctx context.Context) { credentials.KeepCertificate(ctx, cert, c.Log) })
 		})
 		servers[a.Name] = s
-		if !a.Remote.Backing { // else the cluster's setting may take its place
+		// Do not connect to a backing tier yet, because the cluster's setting may override it.
+		if !a.Remote.Backing {
 			s.start()
 		}
 	}
 	return nil
 }
 
-// OpenTier makes a remote tier of a region that is about to be made.
+// OpenTier creates a remote tier for a region that is being created.
 func (m *Region) OpenTier(name string, on *RemoteServer, s *region.Settings, mode coherence.Mode) *regionTier {
 	c := remote.TierConfig{Region: s.Name, ByStamp: mode.Replicated(), Retention: s.TierRetention(), Attr: m.Attr, Hear: tierView{m}}
 	on.start()
 	return &regionTier{name: name, s: on, Tier: on.Tier(c)}
 }
 
-// RunTiers connects the region with its remote tiers. It is not in the table yet.
+// RunTiers attaches the region to its remote tiers and starts them. It is called before the region
+// is registered with the node.
 func (m *Region) RunTiers() error {
 	if m.Process.Closed.Load() {
 		return cache.ErrClosed
 	}
 	if len(m.Tiers) > 0 && len(m.Disks) > 0 && !m.Region.Mode().Replicated() {
-		m.Gap() // no invalidations came since the earlier life that left it
+		// The data on disk is stale, because no invalidations arrived while the node was down.
+		m.Gap()
 	}
 	for _, t := range m.Tiers {
 		t.Attach()
@@ -78,8 +83,8 @@ func (m *Region) RunTiers() error {
 	return nil
 }
 
-// EndRemotes is the end of the remote tiers: what waits is written, for as long
-// as DrainTimeout says.
+// EndRemotes shuts down the remote tiers, after flushing each tier's queued writes for at most
+// DrainTimeout.
 func EndRemotes(n *local.Process, regions []*Region) {
 	var all sync.WaitGroup
 	for _, m := range regions {
@@ -97,8 +102,7 @@ func EndRemotes(n *local.Process, regions []*Region) {
 	n.Remotes.End()
 }
 
-// Written waits until what was written on this node is on the remote tiers that
-// write through.
+// Written waits until this node's writes have reached every remote tier that has WriteThrough set.
 func (m *Region) Written(ctx context.Context) error {
 	var errs []error
 	for _, t := range m.Tiers {
@@ -122,13 +126,13 @@ func (m *Region) explainUnwritten(t *regionTier, err error) error {
 	return nil
 }
 
-// Through reports whether writes wait for a remote cache.
+// Through reports whether any remote tier has WriteThrough set, so that writes must wait for it.
 func (m *Region) Through() bool {
 	return slices.ContainsFunc(m.Tiers, func(t *regionTier) bool { return t.s.Config.WriteThrough })
 }
 
-// askTiers asks the remote tiers alone, and keeps nothing: memory may not be
-// looked at now.
+// askTiers fetches a key from the remote tiers only, without caching it. It is used while memory is
+// bypassed.
 func (m *Region) askTiers(ctx context.Context, key string) (e cache.Element, ok bool, err error) {
 	for i := range m.Tiers {
 		e, ok, ferr := m.Tiers[i].Fetch(ctx, m.Region.Name(), key)
@@ -143,23 +147,24 @@ func (m *Region) askTiers(ctx context.Context, key string) (e cache.Element, ok 
 	return cache.Element{}, false, err
 }
 
-// sendsLoadsToTiers reports whether what is loaded from the source goes to a remote tier.
-// In a region whose values travel a load stays on its node.
+// sendsLoadsToTiers reports whether values loaded from the data source are also written to the
+// remote tiers. In a replicated region, a loaded value stays on its node.
 func (m *Region) sendsLoadsToTiers() bool {
 	return len(m.Tiers) > 0 && m.Digest == nil && m.Attr.Remote && m.UseRemote
 }
 
-// loadStamp is that of a value that is about to be loaded: older than any
-// removal from now on, on nodes whose clocks are behind by no more than clocks as well. Its writer is
-// no node, so that no write of this one can have the same.
+// loadStamp returns the stamp for a value that is about to be loaded. It is backdated by
+// clock.MaxDifference, so that any later removal wins, even from a node whose clock is that far
+// behind. Its node ID belongs to no real node, so it cannot equal the stamp of a write.
 func loadStamp(n *local.Process) cache.Stamp {
 	s := n.Clock.Next(n.Now())
 	s.Time -= cache.StampAt(clock.MaxDifference.Milliseconds(), 0).Time
-	s.Node &^= 1 // nodes are odd
+	s.Node &^= 1 // Real node IDs are odd.
 	return s
 }
 
-// sendLoadToTiers hands the remote tiers what was loaded, with the stamp from before.
+// sendLoadToTiers queues a loaded value for the remote tiers. e carries the stamp that was taken
+// before the load.
 func (m *Region) sendLoadToTiers(e cache.Element) {
 	for _, t := range m.Tiers {
 		t.Note(cache.Change{Op: cache.Put, Region: m.Region.Name(), Element: e})
@@ -172,8 +177,8 @@ func (t *regionTier) Status() cache.RemoteStatus {
 	return st
 }
 
-// tierView is a region as its remote tiers see it: its memory, and what is on its disks alone, as
-// that is served, too, before any tier is asked.
+// tierView is the interface through which remote tiers inspect and invalidate a region. It covers
+// both memory and disks, because both are served before a remote tier is asked.
 type tierView struct{ m *Region }
 
 func (h tierView) Look(key string) (cache.Element, bool) {
@@ -199,13 +204,14 @@ func (h tierView) Merge(e cache.Element) {
 }
 
 func (h tierView) Replace(old, e cache.Element) bool {
-	generation := h.m.Region.Generation(e.Key) // the condition if the element is on disk, or was emptied
+	// detects a concurrent change if the element is only on disk, or was emptied
+	generation := h.m.Region.Generation(e.Key)
 	if now, _ := h.Look(e.Key); now.Stamp != old.Stamp {
 		return false
 	}
 	reply, err := h.m.Owner.Apply(h.m.Process.Now(), cache.Command{Op: cache.Merge, Origin: cache.FromRemote, Key: e.Key, Value: e.Value,
 		Attr: e.Attr, Stamp: e.Stamp, Accessed: e.Accessed, State: e.State, Seen: &old.Stamp, SeenGeneration: generation})
-	return err != nil || !reply.Conflict // a repetition would fail, too
+	return err != nil || !reply.Conflict // Report an error as done, because a retry would fail too.
 }
 
 func (h tierView) apply(c cache.Command) {

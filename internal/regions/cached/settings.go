@@ -19,7 +19,8 @@ import (
 	"lateral/internal/regions/region"
 )
 
-// Settings returns what the peers of the endpoint compare with their own settings.
+// Settings returns the region settings that this endpoint sends to its peers, so that they can
+// detect mismatches.
 func (e *Peers) Settings() *mesh.Settings {
 	c := e.Net.Process.CCF
 	s := &mesh.Settings{Regions: map[string]mesh.RegionSettings{}, Databases: map[string]cache.Setting{}, Light: e.Net.Config.Light}
@@ -29,6 +30,7 @@ func (e *Peers) Settings() *mesh.Settings {
 			s.Regions[r.Name] = regionSettings(c, &r, mode)
 		}
 	}
+	// Kind is a hash of the declared region names, which identifies the kind of service.
 	var declared []string
 	witnesses := 0
 	for _, r := range c.Regions {
@@ -42,7 +44,7 @@ func (e *Peers) Settings() *mesh.Settings {
 	slices.Sort(declared)
 	s.Kind = strconv.FormatUint(xxh3.HashString(strings.Join(declared, "\x00")), 16)
 	if witnesses > 0 && witnesses >= len(declared) {
-		return s // it only votes, and has no clients
+		return s // A pure witness has no clients, so its databases are irrelevant.
 	}
 	for _, d := range c.Databases {
 		if d.Where != "" || !isExtraDatabase(d.Region) {
@@ -52,14 +54,15 @@ func (e *Peers) Settings() *mesh.Settings {
 	return s
 }
 
-// modeOf returns the mode that a region has or will have, or "" if it is shared over other
-// endpoints only.
+// modeOf returns the mode of a region according to its configuration, or "" if the region is shared
+// only over other endpoints.
 func (e *Peers) modeOf(r *ccf.Region) coherence.Mode {
 	var gates []region.Filters
 	for _, name := range r.Auxiliaries {
 		a, _ := e.Net.Process.CCF.Auxiliary(name)
 		if a.Lateral != nil {
-			gates = append(gates, FiltersOf(a.Lateral, r)) // the other endpoints may not be open yet
+			// Use the configuration, because the other endpoints may not be open yet.
+			gates = append(gates, FiltersOf(a.Lateral, r))
 		}
 	}
 	switch {
@@ -71,13 +74,15 @@ func (e *Peers) modeOf(r *ccf.Region) coherence.Mode {
 	return region.ModeOf(&r.Attr, gates)
 }
 
+// regionSettings returns the settings of one region that peers compare, each with the place where
+// it is configured.
 func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) mesh.RegionSettings {
 	setting := func(value any, attributes ...string) cache.Setting {
 		return cache.Setting{Value: fmt.Sprint(value), Where: position(c, r, attributes...).String()}
 	}
 	s := mesh.RegionSettings{Mode: setting(mode, "Mode", "IsLateral"), MaxObjects: setting(r.MaxObjects, "MaxObjects"), Witness: r.Witness}
 	if r.Mode == "" && s.Mode.Where == (ccf.Pos{}).String() {
-		s.Mode.Where = r.Where.String() // the list of its auxiliaries decides
+		s.Mode.Where = r.Where.String() // The mode follows from the region's list of auxiliaries.
 	}
 	switch {
 	case mode.Consensus():
@@ -107,7 +112,7 @@ func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) mesh.Regi
 	return s
 }
 
-// position returns the line of the first of some attributes that is written for a region.
+// position returns the ccf position of the first of the given attributes that is set for a region.
 func position(c *ccf.Config, r *ccf.Region, attributes ...string) (at ccf.Pos) {
 	for _, name := range attributes {
 		at = cmp.Or(at, c.Position(r.Name, name))
@@ -115,7 +120,7 @@ func position(c *ccf.Config, r *ccf.Region, attributes ...string) (at ccf.Pos) {
 	return at
 }
 
-// ttlText is "" for elements that never expire.
+// ttlText formats the TTL and idle timeout in a. It returns "" if elements never expire.
 func ttlText(a *cache.Attributes) string {
 	var parts []string
 	if !a.Eternal && a.MaxLife > 0 {
@@ -127,14 +132,15 @@ func ttlText(a *cache.Attributes) string {
 	return strings.Join(parts, " or ")
 }
 
-// isExtraDatabase is true beyond the first sixteen. A hello has no room for thousands, so only their number is compared.
+// isExtraDatabase reports whether region is database number 16 or higher. The mesh handshake cannot
+// list thousands of databases, so for these only the count is compared.
 func isExtraDatabase(region string) bool {
 	digits, ok := strings.CutPrefix(region, ccf.DatabasePrefix)
 	number, _ := strconv.Atoi(digits)
 	return ok && number >= 16
 }
 
-// FiltersOf returns the settings of a region and an endpoint that decide what passes between them.
+// FiltersOf returns the filters that apply between a region and a lateral auxiliary.
 func FiltersOf(e *ccf.Lateral, c *ccf.Region) region.Filters {
 	replicate := coherence.Mode(c.Mode).Replicated()
 	return region.Filters{
@@ -151,8 +157,8 @@ func FiltersOf(e *ccf.Lateral, c *ccf.Region) region.Filters {
 	}
 }
 
-// LeaseOf is the shortest lease that a strict region wants of an endpoint, 0
-// if it has none.
+// LeaseOf returns the shortest lease length among the strict regions that use an endpoint, or 0 if
+// there are none.
 func LeaseOf(c *ccf.Config, endpoint string) (lease time.Duration) {
 	for _, r := range append([]ccf.Region{c.Default}, c.Regions...) {
 		for _, name := range r.Auxiliaries {

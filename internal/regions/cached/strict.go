@@ -16,19 +16,19 @@ import (
 	"lateral/internal/regions/lease"
 )
 
-// strictState is what a region with Strict=true has besides: its memory is served only under leases
-// from all members of its endpoints, and a removal returns when no member serves what was
-// removed any more.
+// strictState is the additional state of a region with Strict=true. Such a region serves from
+// memory only while it holds a lease from every member of its endpoints, and a removal returns only
+// when no member can serve the removed value any more.
 type strictState struct {
-	started time.Time // of the node; leases are counted from it
+	started time.Time // when the node started; lease times are relative to it
 	leases  []*lease.Leases
 
-	Unleased    atomic.Uint64 // gets that found no lease
-	uniqueLoads atomic.Uint64 // numbers the loads that no other caller may join
+	Unleased    atomic.Uint64 // counts the gets that missed because a lease had expired
+	uniqueLoads atomic.Uint64 // source of flightKey.unique
 }
 
-// StrictOf returns the strict of a region that is about to be made, nil if it
-// has none.
+// StrictOf returns the strictState for a region that is being created, or nil if the region is not
+// strict.
 func StrictOf(n *local.Process, c *ccf.Region, mode coherence.Mode, endpoints []*Peers) (*strictState, error) {
 	if !c.Strict {
 		return nil, nil
@@ -47,10 +47,11 @@ func StrictOf(n *local.Process, c *ccf.Region, mode coherence.Mode, endpoints []
 	return s, nil
 }
 
-// A leaseEnd says till when memory may be served: ns since the node's start.
+// A leaseEnd is the time until which memory may be served, in nanoseconds since the node started.
 type leaseEnd int64
 
-// Take is to be called before memory is read.
+// Take returns when the current leases expire. Call it before reading memory, and pass the result
+// to Good afterwards.
 func (s *strictState) Take() leaseEnd {
 	l := leaseEnd(math.MaxInt64)
 	for _, m := range s.leases {
@@ -59,14 +60,15 @@ func (s *strictState) Take() leaseEnd {
 	return l
 }
 
-// Good is to be called after memory was read: the process may have been
-// stopped in between for any time, and a lease that came since says nothing of
-// what was read before.
+// Good reports whether the leases returned by Take are still valid. Call it after reading memory.
+// The process may have been paused for any length of time in between, and a lease granted since
+// then does not cover the earlier read.
 func (s *strictState) Good(l leaseEnd) bool {
 	return leaseEnd(time.Since(s.started)) < l
 }
 
-// strictGet is Get of a strict region.
+// strictGet reads a key from memory, and reports a miss unless the leases were valid throughout the
+// read.
 func (m *Region) strictGet(now int64, key string) (cache.Element, bool) {
 	l := m.Strict.Take()
 	e, ok := m.Region.Get(now, key)
@@ -77,14 +79,14 @@ func (m *Region) strictGet(now int64, key string) (cache.Element, bool) {
 	return e, ok
 }
 
-// needsOwnLoad reports whether a load of the key must be made for its caller alone: one that began
-// before that caller asked may have read what is old by now. It is to be asked before a ticket
-// is taken.
+// needsOwnLoad reports whether a caller must not share a load of key with others. While a lease is
+// missing or the key is held, a load that began earlier may return a stale value. Call it before
+// taking a ticket.
 func (m *Region) needsOwnLoad(key string) bool {
 	return m.Strict != nil && (!m.Strict.Good(m.Strict.Take()) || m.Region.Held(key))
 }
 
-// flightKey is the key under which callers find each other's loads.
+// flightKey returns the key under which concurrent callers share a fetch or load.
 func (m *Region) flightKey(key string, load bool) flightKey {
 	k := flightKey{key: key, load: load}
 	if m.needsOwnLoad(key) {
@@ -94,7 +96,7 @@ func (m *Region) flightKey(key string, load bool) flightKey {
 	return k
 }
 
-// Settle waits until no member serves what was removed.
+// Settle waits until no member can serve a value that this node removed before the call.
 func (s *strictState) Settle(ctx context.Context) error {
 	for _, m := range s.leases {
 		if err := m.Settle(ctx); err != nil {
@@ -104,7 +106,8 @@ func (s *strictState) Settle(ctx context.Context) error {
 	return nil
 }
 
-// HoldKey keeps a key out of every memory until release is called, if the region is strict.
+// HoldKey keeps a key from being cached on any member until release is called. It does nothing
+// unless the region is strict.
 func (m *Region) HoldKey(ctx context.Context, key string) (release func(), err error) {
 	if m.Strict == nil {
 		return func() {}, nil
@@ -112,7 +115,9 @@ func (m *Region) HoldKey(ctx context.Context, key string) (release func(), err e
 	m.Region.Hold(m.Process.Now(), key)
 	undo := []func(){func() { m.Region.Release(m.Process.Now(), key) }}
 	release = func() {
-		for _, peers := range m.Strict.leases { // a member that gets a lease from now on has applied the removal before
+		// Fence first, so that any member that is granted a lease from now on has already received
+		// the removal.
+		for _, peers := range m.Strict.leases {
 			peers.Fence()
 		}
 		for _, f := range undo {
@@ -130,7 +135,7 @@ func (m *Region) HoldKey(ctx context.Context, key string) (release func(), err e
 	return release, nil
 }
 
-// Left returns for how long memory may be served if no lease is renewed.
+// Left returns how much longer memory may be served if no lease is renewed.
 func (s *strictState) Left() time.Duration {
 	age := time.Since(s.started)
 	return min(max(time.Duration(s.Take()), age)-age, lease.MaxLease)

@@ -15,25 +15,26 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// voteTable are those that this node has given to takers, by key: at most one of
-// each, whatever the version, so that two cannot take two versions of one
+// A voteTable holds the votes that this node has granted to Take attempts. There is at most one
+// vote per key, regardless of version, so two callers cannot take different versions of the same
 // element either.
 type voteTable struct {
-	mu    sync.Mutex // guards what follows; taken before an element's lock
+	mu    sync.Mutex // guards byKey; acquired before a shard lock
 	byKey map[string]grantedVote
 }
 
 type grantedVote struct {
-	id      cache.Stamp // of the attempt
-	version cache.Stamp // of what it takes; if done, of the removal
-	done    bool        // it has been taken
+	id      cache.Stamp // identifies the attempt
+	version cache.Stamp // the version being taken or, if done, the stamp of its removal
+	done    bool        // the attempt has won and removed the element
 	until   time.Time
 }
 
-// maxVotes bounds the votes that a region remembers. Ballots beyond it are refused.
+// maxVotes limits how many votes a region remembers, to bound their memory. Further ballots are
+// refused.
 const maxVotes = 1 << 16
 
-// Vote decides on a ballot, of this node or of a peer.
+// Vote returns this node's vote on a ballot from itself or a peer.
 func (m *Region) Vote(t lease.Ballot) lease.Vote {
 	if m.Digest == nil {
 		return lease.NoVote
@@ -41,6 +42,7 @@ func (m *Region) Vote(t lease.Ballot) lease.Vote {
 	v := &m.votes
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	// Refuse if the version to take has already been removed or replaced.
 	if e, ok := m.Region.Merge().Common(m.Process.Now(), t.Key); ok && e.Stamp.Compare(t.Version) > 0 {
 		if e.State == cache.Tombstone {
 			return lease.Gone
@@ -49,6 +51,8 @@ func (m *Region) Vote(t lease.Ballot) lease.Vote {
 	}
 	now := time.Now()
 	old, ok := v.byKey[t.Key]
+	// An unexpired vote for another attempt blocks this ballot. If that attempt has won, it blocks
+	// only the versions it removed.
 	binds := ok && old.id != t.ID && now.Before(old.until)
 	switch {
 	case binds && old.done && t.Version.Compare(old.version) <= 0:
@@ -60,7 +64,7 @@ func (m *Region) Vote(t lease.Ballot) lease.Vote {
 	return lease.Granted
 }
 
-// makeSpaceLocked makes room for one more, if it can.
+// makeSpaceLocked drops expired votes if the table is full, and reports whether another vote fits.
 func (v *voteTable) makeSpaceLocked(now time.Time) bool {
 	if v.byKey == nil {
 		v.byKey = map[string]grantedVote{}
@@ -75,9 +79,9 @@ func (v *voteTable) makeSpaceLocked(now time.Time) bool {
 	return len(v.byKey) < maxVotes
 }
 
-// Unvote takes back a vote for a ballot whose taker needs it no longer: it has
-// removed nothing; or it has won, and the version is that of its removal, of
-// which this node knows from now on, be it by that vote alone.
+// Unvote ends the vote for a ballot. If the attempt removed nothing, the vote is released. If it
+// won, t.Version is the stamp of its removal, and the vote is kept as a record of the removal,
+// which may not have arrived here yet.
 func (m *Region) Unvote(t lease.Ballot) {
 	m.votes.mu.Lock()
 	defer m.votes.mu.Unlock()
@@ -91,19 +95,20 @@ func (m *Region) Unvote(t lease.Ballot) {
 	}
 }
 
-// maxTake bounds how long a take may last, whatever AckTimeout says: votes bind
-// for twice that.
+// maxTake limits the duration of a Take attempt, regardless of AckTimeout, because votes must stay
+// binding for twice as long.
 const maxTake = lease.MaxKeep / 2
 
-// takeTries is how often a take begins anew because it found a newer version.
+// takeTries is how many attempts Take makes when it keeps finding newer versions.
 const takeTries = 4
 
-// Take removes an element and returns it, to one caller at most.
+// Take removes an element and returns it. At most one caller in the cluster receives the element.
 func (m *Region) Take(ctx context.Context, c *cache.Command) (e cache.Element, ok bool, err error) {
 	if err := m.Region.Check(cache.Command{Op: cache.Put, Key: c.Key}); err != nil {
 		return e, false, err
 	}
-	if err := m.CheckAcks(c.Acks); err != nil { // first, as the element would be lost with the error
+	// Check this first, because an error after the removal would lose the element.
+	if err := m.CheckAcks(c.Acks); err != nil {
 		return e, false, err
 	}
 	if held, found := m.Region.Peek(m.Process.Now(), c.Key); found && collection.IsOversized(&held.Value) {
@@ -118,7 +123,7 @@ func (m *Region) Take(ctx context.Context, c *cache.Command) (e cache.Element, o
 	return cache.Element{}, false, fmt.Errorf("%w: region %s, key %q is written faster than it can be taken", cache.ErrNotReplicated, m.Region.Name(), c.Key)
 }
 
-// errNewer has a take begin anew.
+// errNewer makes Take retry, because the element has a newer version.
 var errNewer = errors.New("a newer version is known")
 
 func (m *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Element, ok bool, err error) {
@@ -134,7 +139,8 @@ func (m *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 	switch common, _ := m.Region.Merge().Common(m.Process.Now(), c.Key); {
 	case m.Region.Mode().Invalidated():
 		return cache.Element{}, false, fmt.Errorf("%w: region %s is not replicated, so nodes cannot agree on a take", cache.ErrNotReplicated, m.Region.Name())
-	case m.Region.Mode() == coherence.Local, held && common.Stamp.Compare(e.Stamp) < 0: // no other node has this version
+	// No other node has this version, so no vote is needed.
+	case m.Region.Mode() == coherence.Local, held && common.Stamp.Compare(e.Stamp) < 0:
 		_, err = m.removeTaken(c, cache.Command{Origin: cache.LocalOnly, Seen: &e.Stamp, SeenGeneration: generation})
 	case common.Stamp.Compare(e.Stamp) > 0:
 		err = errNewer
@@ -147,7 +153,8 @@ func (m *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 	return e, true, nil
 }
 
-// removeTaken removes the key of a take, with the origin and under the condition that remove has.
+// removeTaken removes the key of the Take command c, and returns the removal's stamp. remove
+// supplies the origin and the condition. If the condition fails, it returns errNewer.
 func (m *Region) removeTaken(c *cache.Command, remove cache.Command) (removal cache.Stamp, err error) {
 	remove.Op, remove.Key, remove.Caller = cache.Remove, c.Key, c.Caller
 	rep, err := m.Owner.Apply(m.Process.Now(), remove)
@@ -157,14 +164,15 @@ func (m *Region) removeTaken(c *cache.Command, remove cache.Command) (removal ca
 	return rep.Stamp, err
 }
 
-// takeByMajority gets the votes of more than half, removes the element and waits until more than half
-// have applied that, all within AckTimeout. Votes bind twice as long.
+// takeByMajority collects votes from a majority, removes the element, and waits until a majority
+// has applied the removal, all within AckTimeout. Votes stay binding for twice that time.
 //
-// Two takers cannot both win. Let T be the timeout, and suppose that a and b have won. Their
-// majorities share a member, which voted for a first, say. That vote was never given back, so it
-// bound until at least 2T after a began. As b got the vote later and took less than T, b began
-// more than T after a, when a had already won and a majority had applied its removal. One of
-// those voted for b; but a member that has applied a removal does not vote for what it removed.
+// Two callers cannot both win. Let T be the timeout, and suppose that a and b have both won. Their
+// majorities share a member; say it voted for a first. That vote was never released, so it was
+// binding until at least 2T after a began. Since b got the vote later and took less than T, b began
+// more than T after a. By then a had won, and a majority had applied its removal. One member of
+// that majority voted for b. But a member never votes for a version that it has removed, which is a
+// contradiction.
 func (m *Region) takeByMajority(caller context.Context, c *cache.Command, e cache.Element) (won bool, err error) {
 	group, err := m.electorate()
 	if err != nil {
@@ -181,7 +189,9 @@ func (m *Region) takeByMajority(caller context.Context, c *cache.Command, e cach
 		return false, tallyError(m, c.Key, &t)
 	}
 	seen := e.Stamp
-	if _, live := m.Region.Peek(m.Process.Now(), c.Key); !live { // memory has no room for it, and the votes exclude other takers
+	// The element is not in memory, so there is no version to check. The votes already exclude
+	// other callers.
+	if _, live := m.Region.Peek(m.Process.Now(), c.Key); !live {
 		seen = cache.Stamp{}
 	}
 	removal, err := m.removeTaken(c, cache.Command{Origin: cache.Application, Seen: &seen})
@@ -189,22 +199,26 @@ func (m *Region) takeByMajority(caller context.Context, c *cache.Command, e cach
 		m.releaseVotes(group.Voters, ballot)
 		return false, err
 	}
+	// Wait for a majority to apply the removal, or for more peers if the caller asked for them.
 	err = group.Net.Mesh.Supervisor().WaitAcks(ctx, m.Region.Name(), group.Net.Mesh.Logged(), max(m.requiredAcks(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
 	if err == nil && time.Since(began) >= most {
 		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}
-	if err == nil && m.AcksOf(c.Acks) == cache.LinkedAcks { // a slow peer is left out, which takes longer than the votes
+	// Wait for LinkedAcks outside the vote's deadline, because excluding a slow peer takes longer
+	// than that.
+	if err == nil && m.AcksOf(c.Acks) == cache.LinkedAcks {
 		err = m.Owner.Await(caller, cache.Remove, cache.LinkedAcks, m.Process.Now())
 	}
 	if err != nil {
 		return false, fmt.Errorf("region %s, key %q is removed, and this node does not have it: %w", m.Region.Name(), c.Key, err)
 	}
+	// Tell the voters that this attempt has won.
 	ballot.Version = removal
 	m.releaseVotes(group.Voters, ballot)
 	return true, nil
 }
 
-// AcksOf resolves cache.RegionAcks.
+// AcksOf returns a, or the region's own setting if a is cache.RegionAcks.
 func (m *Region) AcksOf(a cache.Acks) cache.Acks {
 	if a == cache.RegionAcks {
 		return m.Acks
@@ -212,7 +226,8 @@ func (m *Region) AcksOf(a cache.Acks) cache.Acks {
 	return a
 }
 
-// requiredAcks is how many of the others are to have a removal while its votes bind, in numbers.
+// requiredAcks converts an Acks setting into the number of other members that must apply a removal
+// before the vote's deadline.
 func (m *Region) requiredAcks(a cache.Acks, others int) cache.Acks {
 	a = m.AcksOf(a)
 	switch {
@@ -229,8 +244,8 @@ func (m *Region) releaseVotes(voters *lease.Voters, t lease.Ballot) {
 	voters.GiveBack(t)
 }
 
-// tallyError says why a take has not got the votes: nil is that another has, or
-// that there is nothing to take.
+// tallyError returns the error for an attempt that did not win the vote. It returns nil if the
+// element is already gone or another caller is taking it.
 func tallyError(m *Region, key string, t *lease.Tally) error {
 	switch {
 	case t.Gone:
@@ -244,7 +259,7 @@ func tallyError(m *Region, key string, t *lease.Tally) error {
 		cache.ErrNotReplicated, m.Region.Name(), key, t.Of, t.Need(), t.Granted)
 }
 
-// electorate returns the endpoint whose members decide on the region's elements.
+// electorate returns the endpoint whose members vote on a Take in this region.
 func (m *Region) electorate() (*Peers, error) {
 	switch of := m.Endpoints; {
 	case len(of) > 1:

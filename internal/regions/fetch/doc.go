@@ -1,25 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fetch is what reads send over a mesh: a miss asks the peers for the element, and a hit is
-// reported to them, so that it is not idle there.
+// Package fetch implements the mesh messages caused by reads. On a miss, a node asks its peers for
+// the element. On a hit, it reports the access to them, so that the element does not expire as idle
+// there.
 //
 // # Get
 //
-// A get goes to all linked peers that receive, at once. Each answers from its memory, also
-// when it has nothing, so a miss everywhere costs one round trip. In a replicated region the
-// answer is the version shared with the other members, which may be a removal, not one that
-// exists only on the answering node.
+// A get is sent in parallel to all linked peers that receive changes. Each peer answers from its
+// memory, even if it has nothing, so a miss on all nodes costs one round trip. In a replicated
+// region, a peer answers with the version that it shares with the other members, which may be a
+// removal, and never with a value that is local to it.
 //
 // # Touches
 //
-// A read is not a change: it has no number, is not in the log and is not acknowledged. In a
-// replicated region, for an element with a maximum idle time (MaxIdle), the first read in each
-// eighth of that time, counted from the write, is reported to the peers that hold the region.
-// Reports are collected for 100 ms. They give the age of the read, so clocks need not agree. A
-// peer keeps the later of two access times, and ignores a touch of an element that it does not
-// have or has only as a tombstone. When there are many touches or the connection is slow, they
-// are dropped instead of queued: the next eighth brings another.
+// A touch reports a read to the peers that replicate the region. It is not a change: it has no
+// sequence number, is not logged and is not acknowledged. For an element with an idle timeout
+// (MaxIdle), time since the write is divided into intervals of one eighth of that timeout, and the
+// first read in each interval is reported.
 //
-// While a member reports that half of its memory for data is used, the reads of all elements with
-// a lifetime are reported in the same way, once in ten seconds.
+// Touches are batched for 100 ms. They carry the age of the read, so clocks need not agree. A peer
+// keeps the later of the two access times, and ignores touches for keys that it lacks or has only
+// as tombstones. Under high load or on a slow link, touches are dropped rather than queued; the
+// next interval produces another.
+//
+// While any member reports that half of its data memory is in use, reads of all elements with a TTL
+// are reported in the same way, once every ten seconds.
 package fetch

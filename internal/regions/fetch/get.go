@@ -30,7 +30,8 @@ const (
 
 // Config configures a Fetcher.
 type Config struct {
-	Timeout time.Duration // for the answer to a get (JCS: SocketTimeOut); 0 is 1 s
+	// how long to wait for the answers to a get (JCS: SocketTimeOut); 0 means 1 s
+	Timeout time.Duration
 	// Unmerged reports whether a member may hold restored elements that have been removed here.
 	// Its answers then count as misses.
 	Unmerged func(*mesh.Member) bool
@@ -65,14 +66,15 @@ func New(m *mesh.Mesh, c Config) *Fetcher {
 	return f
 }
 
-// An getReply is one peer's live element, or possibly a tombstone.
+// A getReply is one peer's answer to a get: a live element (found is true), a tombstone, or
+// nothing.
 type getReply struct {
 	found   bool
 	element cache.Element
 }
 
-// A Common is a Region that can tell which of its elements its peers have as well. A
-// replicated region without this method answers with whatever it holds.
+// A Common is a region that can return the version of a key that it shares with its peers. A
+// replicated region that does not implement it answers gets with whatever it holds.
 type Common interface {
 	// Common returns the live element of a key if peers have it too; otherwise, as a
 	// Tombstone, the newest known removal of the key, whether of the single key or of a range;
@@ -88,8 +90,9 @@ func (f *Fetcher) Newest(ctx context.Context, region, key string) (e cache.Eleme
 	return f.newest(ctx, f.memberList.Linked(), region, key)
 }
 
-// NewestOfHealthy is Newest for a miss, which must not wait for a sick peer. With Acks=linked
-// it does not ask peers that writes do not wait for either.
+// NewestOfHealthy returns the newest version of a key among the healthy peers, which may be a
+// Tombstone. It serves cache misses, which must not wait for an excluded peer. With Acks=linked it
+// also skips peers without a full replica, since writes do not wait for those either.
 func (f *Fetcher) NewestOfHealthy(ctx context.Context, region, key string) (e cache.Element, known bool) {
 	peers := f.healthyPeers()
 	if f.supervisor.AwaitsLinked() {
@@ -99,7 +102,7 @@ func (f *Fetcher) NewestOfHealthy(ctx context.Context, region, key string) (e ca
 	return e, known
 }
 
-// healthyPeers returns the linked peers that are not excluded.
+// healthyPeers returns the linked peers that have not been excluded for being slow or unresponsive.
 func (f *Fetcher) healthyPeers() []*mesh.Member {
 	return slices.DeleteFunc(f.memberList.Linked(), (*mesh.Member).Excluded)
 }
@@ -141,11 +144,13 @@ func (f *Fetcher) Fetch(ctx context.Context, region, key string) (cache.Element,
 	return found.element, found.found, nil
 }
 
-// askPeers asks the peers at once and passes each answer about the key to enough, until
-// that returns true, all have answered or Config.Timeout is over. It returns the number of missing
-// answers. With again, a peer whose link ended without a goodbye is asked once more on its
-// next link, if that is up in time: when two links are dialled at once one of them ends, and
-// requests on it get no answer.
+// askPeers sends a get to the peers in parallel and calls enough with each reply. It returns when
+// enough returns true, all peers have answered, or Config.Timeout has passed. silent is the number
+// of peers that had not answered by the timeout.
+//
+// If again is true, a request whose link closes without a goodbye is repeated on the peer's next
+// link, if that comes up in time. This happens when two nodes dial each other simultaneously: one
+// link is closed, and its requests are never answered.
 func (f *Fetcher) askPeers(caller context.Context, peers []*mesh.Member, region, key string, again bool, enough func(getReply) bool) (silent int) {
 	ctx, cancel := context.WithTimeout(caller, f.timeout)
 	defer cancel()
@@ -156,7 +161,7 @@ func (f *Fetcher) askPeers(caller context.Context, peers []*mesh.Member, region,
 	frame := binary.BigEndian.AppendUint64(nil, number)
 	frame = mesh.AppendFrame(nil, frameGet, valuecodec.AppendText(valuecodec.AppendText(frame, region), key))
 	for _, p := range peers {
-		// a peer that applies no changes might answer with stale elements
+		// Skip peers that do not apply changes, because their elements may be stale.
 		switch l := p.Link(); {
 		case l == nil || !l.Receives() || l.Forbids(f.mesh.ExistingRegion(region)):
 			continue
@@ -182,17 +187,19 @@ func (f *Fetcher) askPeers(caller context.Context, peers []*mesh.Member, region,
 				return 0
 			}
 		case <-ctx.Done():
+			// If our own timeout expired, exclude the silent peers so that the next miss does not
+			// wait for them.
 			if caller.Err() == nil {
 				f.supervisor.ExcludeSilent(f.requests.Unanswered(number), len(peers), f.timeout)
 			}
-			return open // counted as misses, as in JCS
+			return open // Missing answers count as misses, as in JCS.
 		}
 	}
 	return 0
 }
 
-// retryOnNextLink repeats a request on the link that follows an ended one. It returns false if none
-// follows, or if the peer sent a goodbye.
+// retryOnNextLink repeats a request on the link that replaces l. It returns false if no link
+// replaces l, for example because the peer said goodbye.
 func (f *Fetcher) retryOnNextLink(ctx context.Context, l *mesh.Link, number uint64, frame []byte) bool {
 	next := l.Successor(ctx)
 	if next == nil || !next.Receives() || !f.requests.Expect(next, number) {
@@ -234,7 +241,9 @@ func (f *Fetcher) receiveReply(l *mesh.Link, s *mesh.Payload) error {
 		return err
 	}
 	var a getReply
-	if s.Rest != "" && !f.unmerged(l.Member()) { // else it may be an element that was removed here
+	// Treat the reply of an unmerged peer as a miss, because its element may have been removed
+	// here.
+	if s.Rest != "" && !f.unmerged(l.Member()) {
 		c, _, _, err := changelog.Decode(s.Rest, 0, nil)
 		if err != nil {
 			return fmt.Errorf("%w: a reply: %w", mesh.ErrProtocol, err)

@@ -17,35 +17,37 @@ import (
 
 // Limits and timing of touches.
 const (
-	touchDelay   = 100 * time.Millisecond // how long touches are collected
-	maxTouches   = 1 << 16                // touches queued for sending; further ones are dropped
-	touchFrame   = 4 << 10                // size at which a frame is sent: the longest key still fits its limit
-	maxTouchWait = 64                     // frames queued on a link up to which touches are added
-	maxTouchAge  = 1 << 40                // ms, 35 years: prevents an overflow by a peer's number
+	touchDelay = 100 * time.Millisecond // how long touches are collected
+	maxTouches = 1 << 16                // touches queued for sending; further ones are dropped
+	// payload size at which a frame is cut; adding the longest key still fits the frame limit
+	touchFrame   = 4 << 10
+	maxTouchWait = 64 // touches are dropped if this many frames are already queued on a link
+	// in ms, about 35 years; keeps an age sent by a peer from causing an overflow
+	maxTouchAge = 1 << 40
 )
 
-// touchQueue are reads on this node to report to peers.
+// A touchQueue collects the reads on this node that have yet to be reported to peers.
 type touchQueue struct {
 	wake             chan struct{} // signals new touches
 	in, out, dropped atomic.Int64
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	byRegion map[string][]touchRecord
 	n        int
 }
 
 type touchRecord struct {
 	key string
-	at  int64 // ms
+	at  int64 // time of the read (Unix ms)
 }
 
-// A Toucher is a Region that uses the touches of its peers.
+// A Toucher is a region that records the reads reported by its peers.
 type Toucher interface {
 	Touched(now int64, key string, at int64) bool
 }
 
-// Touch reports a read to the peers that replicate the region. If the queue is full it is
-// dropped: the next eighth of the idle time brings another.
+// Touch queues a read to be reported to the peers that replicate the region. If the queue is full,
+// the touch is dropped; a later read of the key produces another.
 func (f *Fetcher) Touch(region, key string, at int64) {
 	t := &f.touches
 	t.mu.Lock()

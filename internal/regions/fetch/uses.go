@@ -9,15 +9,17 @@ import (
 	"slices"
 )
 
-// frameUses has reads for the eviction policies of Redis. It is a wire number.
+// frameUses reports which keys were read and how often, for the Redis eviction policies. The number
+// is part of the wire protocol.
 const frameUses mesh.FrameType = 69
 
 const (
-	usesVersion  = 9
-	maxUsesFrame = 4 << 20 // the reports of all shards, each ending with the longest key
+	usesVersion = 9
+	// fits the reports of all shards, even if each ends with a key of maximum length
+	maxUsesFrame = 4 << 20
 )
 
-// A UseMerger is a Region that evicts by the reads of its peers too.
+// A UseMerger is a region whose eviction policy also considers the reads on its peers.
 type UseMerger interface {
 	MergeUse(now int64, key string, frequency uint8)
 }

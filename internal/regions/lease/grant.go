@@ -13,7 +13,8 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// leaseRequest is a peer's request for a lease.
+// A leaseRequest is a peer's request for a lease. sent is the peer's mesh Age when it asked, and
+// lease is the requested length, both in nanoseconds.
 type leaseRequest struct{ sent, lease uint64 }
 
 func (l *leaseLink) receiveAsk(s *mesh.Payload) error {
@@ -38,8 +39,8 @@ func (l *leaseLink) appendAsk(buf []byte) []byte {
 	return binary.BigEndian.AppendUint64(buf, uint64(l.leases.requestedLength))
 }
 
-// appendGrant appends the lease that the peer has asked for, once the peer has been sent every
-// change and every hold that a caller on this node waits for.
+// appendGrant appends the grant for the peer's pending lease request. It postpones the grant until
+// the peer has been sent every change and hold that a caller on this node is waiting for.
 func (l *leaseLink) appendGrant(w *mesh.Writer, buf []byte) []byte {
 	a := l.pendingRequest.Load()
 	if a == nil || w.NextChange() == 0 {
@@ -64,6 +65,7 @@ func (l *leaseLink) appendGrant(w *mesh.Writer, buf []byte) []byte {
 			return buf
 		}
 	}
+	// Record when the lease expires by our clock, with a margin for clock drift.
 	e.granted = max(e.granted, int64(l.leases.mesh.Age())+int64(a.lease+a.lease/rateMargin))
 	l.pendingRequest.CompareAndSwap(a, nil)
 	buf = mesh.AppendHeader(buf, frameLease, 16)
@@ -71,8 +73,8 @@ func (l *leaseLink) appendGrant(w *mesh.Writer, buf []byte) []byte {
 	return binary.BigEndian.AppendUint64(buf, a.lease)
 }
 
-// Fence makes sure that every lease granted from now on goes to a member that has been sent
-// all changes made here until now.
+// Fence ensures that no further lease is granted to a member until it has been sent all changes
+// logged here so far.
 func (s *Leases) Fence() {
 	s.mu.Lock()
 	s.fenceLocked()
@@ -81,9 +83,9 @@ func (s *Leases) Fence() {
 
 func (s *Leases) fenceLocked() { s.fence = max(s.fence, s.mesh.Logged()) }
 
-// Settle returns when no member serves from memory what was removed here before the call: each
-// has acknowledged the removals, or its lease from this node has expired. The error wraps
-// cache.ErrUnsettled if a known member could not be linked yet or ctx ended.
+// Settle waits until no member can serve from memory an element that was removed here before the
+// call: each member has acknowledged the removals, or its lease from this node has expired. The
+// error wraps cache.ErrUnsettled if a known member could not be linked in time or ctx ended.
 func (s *Leases) Settle(ctx context.Context) error {
 	s.mu.Lock()
 	s.fenceLocked()
@@ -95,8 +97,8 @@ func (s *Leases) Settle(ctx context.Context) error {
 	return nil
 }
 
-// grantedLocked returns when the leases currently held by the members expire. Later leases
-// need no waiting: they are granted only after the changes were sent.
+// grantedLocked returns when each member's current lease from this node expires. Callers need not
+// wait for later leases, because those are granted only after the changes have been sent.
 func (s *Leases) grantedLocked() map[cache.NodeID]int64 {
 	g := make(map[cache.NodeID]int64, len(s.members))
 	for id, e := range s.members {
@@ -105,12 +107,14 @@ func (s *Leases) grantedLocked() map[cache.NodeID]int64 {
 	return g
 }
 
-// maxWait is how long to wait, in addition to its lease, for a member that is known but was
-// never linked: the time it takes to detect a dead link.
+// maxWait returns how long to wait for a member that is known but was never linked: one lease
+// length, plus the time to detect a dead link.
 func (s *Leases) maxWait() time.Duration {
 	return time.Duration(s.requestedLength) + s.c.LinkTimeout
 }
 
+// waitForMembers waits until, for every member, done returns true or the lease in granted has
+// expired. It returns an error that describes a missing member if it times out or ctx ends.
 func (s *Leases) waitForMembers(ctx context.Context, granted map[cache.NodeID]int64, done func(id cache.NodeID, p *mesh.Member) bool) error {
 	s.ackers.Subscribe()
 	defer s.ackers.Unsubscribe()
@@ -119,7 +123,8 @@ func (s *Leases) waitForMembers(ctx context.Context, granted map[cache.NodeID]in
 		giveUp = max(giveUp, time.Duration(over)+1)
 	}
 	for {
-		news := s.ackers.Next() // before checking, so that no change is missed in between
+		// Get the channel before checking, so that no wakeup is missed in between.
+		news := s.ackers.Next()
 		next, reason := s.unsettled(granted, done)
 		now := s.mesh.Age()
 		switch {
@@ -140,8 +145,8 @@ func (s *Leases) waitForMembers(ctx context.Context, granted map[cache.NodeID]in
 	}
 }
 
-// unsettled describes one of the members being waited for, or returns "" if there is none, and
-// returns when the wait may end by time alone.
+// unsettled describes one reason to keep waiting, or returns "" if there is none. next is the mesh
+// Age at which to check again, even without an acknowledgement.
 func (s *Leases) unsettled(granted map[cache.NodeID]int64, done func(cache.NodeID, *mesh.Member) bool) (next time.Duration, reason string) {
 	peers := map[cache.NodeID]*mesh.Member{}
 	for _, p := range s.memberList.All() {

@@ -12,8 +12,9 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A keyLock keeps a key out of the memory of every member while its source changes. Without it
-// one node could load the new value while another still serves the old one.
+// A keyLock is a hold requested by this node. It keeps a key out of every member's memory while its
+// data source changes. Without it, one node could load the new value while another still serves the
+// old one.
 type keyLock struct {
 	region, key string
 	held        map[cache.NodeID]bool // members that have confirmed it
@@ -22,15 +23,15 @@ type keyLock struct {
 // maxHolds bounds how many keys one node may lock at a time.
 const maxHolds = 4096
 
-// A Holder is a Region whose keys can be locked; see region.Region.
+// A Holder is a region that supports holds on its keys; see region.Region.Hold.
 type Holder interface {
 	Hold(now int64, key string)
 	Release(now int64, key string)
 }
 
-// Hold returns when no other member has the key in memory, or will have it until release is
-// called: each has confirmed that, or its lease has expired. On an error, which wraps
-// cache.ErrUnsettled, the key is not locked.
+// Hold keeps the other members from caching a key until release is called. It returns once each
+// member has confirmed the hold or its lease has expired. If it returns an error, the key is not
+// held. The error wraps cache.ErrUnsettled, or is cache.ErrClosed during shutdown.
 func (s *Leases) Hold(ctx context.Context, region, key string) (release func(), err error) {
 	s.mu.Lock()
 	if s.refusingHolds {
@@ -54,7 +55,7 @@ func (s *Leases) Hold(ctx context.Context, region, key string) (release func(), 
 		s.sendHolds()
 	}
 	s.sendHolds()
-	// settle calls this with mu held.
+	// waitForMembers calls the callback with s.mu held.
 	err = s.waitForMembers(ctx, granted, func(id cache.NodeID, _ *mesh.Member) bool { return h.held[id] })
 	if err != nil {
 		release()
@@ -83,6 +84,7 @@ func (s *Leases) endHolds(ctx context.Context) {
 	}
 }
 
+// sendHolds wakes the write loop of every link to send new holds and releases.
 func (s *Leases) sendHolds() {
 	for _, l := range s.memberList.Links() {
 		s.linkOf(l).holdDue.Store(true)
@@ -160,8 +162,9 @@ func (l *leaseLink) receiveRelease(s *mesh.Payload) error {
 	return nil
 }
 
-// releaseAll is called when the link is no longer the peer's and the peer's lease no longer
-// counts: the locked keys may be changing.
+// releaseAll releases all holds that the peer requested over this link. It is called once the link
+// has been detached and the peer's lease is void. The lease must end first, because the held keys
+// may still be changing.
 func (l *leaseLink) releaseAll() {
 	for n, release := range l.held {
 		release()

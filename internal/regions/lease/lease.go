@@ -41,7 +41,8 @@ func (s *Leases) status() (out []cache.LeaseStatus) {
 	return out
 }
 
-// noLeaseReason returns the reason why this node holds no lease from the member, or "" if it does.
+// noLeaseReason explains why this node holds no lease from the member, or returns "" if it holds
+// one.
 func (f *leaseMember) noLeaseReason(now int64) string {
 	switch {
 	case f.until > now:
@@ -66,22 +67,24 @@ const (
 	// MaxLease bounds the length of a lease: a longer one delays removals too much. Package ccf
 	// has the lower bound, below which a lease would be lost in any pause of the process.
 	MaxLease = time.Minute
-	// rateMargin is the fraction by which the granter counts longer: each of the two clocks
-	// may run up to 1 % fast or slow, 20 times what NTP slews.
+	// rateMargin makes the granter count a lease 1/50 (2 %) longer than the holder. Each of the two
+	// clocks may then run up to 1 % fast or slow, which is 20 times NTP's maximum slew.
 	rateMargin = 50
-	// asksPerLease: a lease lapses only after three late answers in a row.
+	// asksPerLease is the number of requests per lease length. A lease expires only after three
+	// late answers in a row.
 	asksPerLease = 4
 )
 
-// Leases are the members of the group as strict regions count them, the leases that they have
-// granted to this node, and those that it has granted to them.
+// Leases tracks the members that strict regions must account for, the leases they have granted to
+// this node, and the leases this node has granted to them.
 //
-// A member is every node that this one has had a link with and that has not said goodbye,
-// without a time limit: a node that is cut off may be removing elements. It stops being one
-// when its process is known to have ended: this node or a peer has seen its successor,
-// or an operator confirms it (mesh.Mesh.Forget). Members are also the nodes that a
-// linked peer counts, linked or not (see converge.Frontier), and those that discovery reports,
-// by id or by a configured address.
+// Every node that has been linked with this node is a member until it says goodbye. There is no
+// time limit, because a partitioned node may still be removing elements. Without a goodbye,
+// membership ends only when the process is known to have exited: this node or a peer has seen its
+// successor, or an operator confirms it (mesh.Mesh.Forget).
+//
+// Nodes that were never linked here are members too if a linked peer counts them (see
+// converge.Frontier), or if discovery reports them by ID or by a configured address.
 type Leases struct {
 	mesh       *mesh.Mesh
 	c          *mesh.Config
@@ -90,49 +93,50 @@ type Leases struct {
 	ackers     *mesh.Notifier
 	linkOf     func(*mesh.Link) *leaseLink
 
-	requestedLength int64        // ns of the lease that this node asks for; 0 if no region is strict
-	until           atomic.Int64 // ns since mesh.Config.Started until which this node holds a lease from every member
+	requestedLength int64        // lease length that this node requests, in ns; 0 if no region is strict
+	until           atomic.Int64 // mesh Age (ns) until which this node holds a lease from every member
 
-	refreshing sync.Mutex // one refreshMembers at a time; taken before all other locks
+	refreshing sync.Mutex // serializes refreshMembers; acquired before all other locks
 
-	mu             sync.Mutex // guards what follows; taken last
+	mu             sync.Mutex // guards the fields below; acquired last
 	members        map[cache.NodeID]*leaseMember
 	unreachedAddrs []string // configured addresses at which no member was found yet
-	fence          uint64   // leases are granted only to peers that were sent our changes up to this one
-	holds          map[uint64]*keyLock
-	lastHold       uint64
-	leaving        bool  // nothing is served any more
-	joined         int64 // Age when this incarnation began
-	refusingHolds  bool  // no new key locks
+	// a peer is granted a lease only after it has been sent our log up to this change number
+	fence         uint64
+	holds         map[uint64]*keyLock
+	lastHold      uint64
+	leaving       bool  // the node is about to say goodbye, and no longer serves from memory
+	joined        int64 // mesh Age (ns) when the node last rejoined; 0 if it never has
+	refusingHolds bool  // set at shutdown; Hold then fails
 }
 
-// A leaseMember is one member of Leases.
+// A leaseMember is the lease state for one other node.
 type leaseMember struct {
 	cache.Party
-	receive    bool       // applies our removals, so it may serve from memory
-	link       *leaseLink // nil if it has none now
-	everLinked bool       // it has had a link
-	reported   bool       // see Leases
-	left       bool       // it said goodbye
-	until      int64      // end of the lease that this node holds from it
-	granted    int64      // end of the last lease that it holds from this node
+	receive    bool       // the member applies our removals, so it may serve from memory
+	link       *leaseLink // nil while disconnected
+	everLinked bool
+	reported   bool  // discovery or a linked peer currently reports the member
+	left       bool  // the member said goodbye or is known to have exited
+	until      int64 // mesh Age (ns) at which our lease from the member expires
+	granted    int64 // mesh Age (ns) at which the member's last lease from us expires
 }
 
 func (f *leaseMember) counts() bool { return !f.left && (f.everLinked || f.reported) }
 
-// Until returns the Age until which this node holds leases from all members. A caller that
-// reads Until first, then memory, and then finds that Age is still smaller serves no element
-// whose removal has already returned on any node.
+// Until returns the mesh Age until which this node holds leases from all members. To read safely,
+// call Until, read memory, and then check that Age is still below the result. The element read is
+// then not one whose removal has already returned on any node.
 func (s *Leases) Until() time.Duration { return time.Duration(s.until.Load()) }
 
-// renew requests leases for as long as there are strict regions.
+// renew periodically requests leases from all linked peers until ctx ends.
 func (s *Leases) renew(ctx context.Context) error {
 	for ctx.Err() == nil {
 		for _, l := range s.memberList.Links() {
 			s.linkOf(l).requestLease()
 		}
 		s.mu.Lock()
-		s.recountLocked() // the start phase, in which other members are found, may be over
+		s.recountLocked() // The startup period for finding other members may have ended.
 		s.mu.Unlock()
 		sleep.For(ctx, time.Duration(s.requestedLength)/asksPerLease)
 	}
@@ -147,9 +151,9 @@ func (l *leaseLink) requestLease() {
 	}
 }
 
-// receiveLease handles a granted lease. It counts from the time of the request, which the frame
-// echoes. Because frames arrive in order, everything that the peer had removed before the
-// grant has arrived.
+// receiveLease handles a granted lease. The lease counts from the time of the request, which the
+// peer sends back. Frames arrive in order, so every removal that the peer made before the grant has
+// already arrived.
 func (l *leaseLink) receiveLease(s *mesh.Payload) error {
 	sent, lease := s.Uint64(), s.Uint64()
 	if err := s.Err(); err != nil {
@@ -183,9 +187,9 @@ func (s *Leases) recountLocked() {
 	s.until.Store(until)
 }
 
-// setLink records the link of a member; nil if it has none. Leases and key locks belong to
-// one link, so both start over. left means that the peer said goodbye and all its changes have
-// arrived; it must be recorded in the same step, see dropDeadMembers.
+// setLink sets a member's link, or clears it if l is nil. Leases and holds belong to one link, so
+// both start over. left is true if the peer said goodbye and all its changes have arrived. It must
+// be recorded in the same step, or dropDeadMembers could mistake the member for a crashed one.
 func (s *Leases) setLink(id cache.NodeID, l *leaseLink, left bool) {
 	s.mu.Lock()
 	e := s.memberLocked(id)
@@ -197,15 +201,15 @@ func (s *Leases) setLink(id cache.NodeID, l *leaseLink, left bool) {
 		e.left = true
 	}
 	if l == nil && !s.Strict() {
-		delete(s.members, id) // no lease is requested any more
+		delete(s.members, id) // Without strict regions, this node needs no lease from the member.
 	}
 	s.recountLocked()
 	s.mu.Unlock()
 	s.ackers.Wake()
 }
 
-// stopServing is called before the goodbye: peers that have read the goodbye do not wait for
-// this node any more.
+// stopServing stops serving from memory. It must be called before the goodbye is sent, because
+// peers stop waiting for this node once they receive it.
 func (s *Leases) stopServing() {
 	s.mu.Lock()
 	s.leaving = true
@@ -222,8 +226,8 @@ func (s *Leases) memberLocked(id cache.NodeID) *leaseMember {
 	return e
 }
 
-// restart puts the leases in the state after a process start: during the first lease length
-// the node has to find the other members.
+// restart resets the leases after the node has rejoined the mesh. As after a process start, the
+// node serves nothing for one lease length while it finds the other members.
 func (s *Leases) restart() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

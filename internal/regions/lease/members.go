@@ -4,8 +4,8 @@ package lease
 
 import "lateral/cache"
 
-// refreshMembers updates which nodes count as members without ever having had a link:
-// those that the directory reports, and those that linked peers count (see Leases).
+// refreshMembers updates the members that were never linked with this node but are reported by
+// discovery or by linked peers. See Leases.
 func (s *Leases) refreshMembers() {
 	if s.requestedLength == 0 {
 		return
@@ -24,7 +24,8 @@ func (s *Leases) refreshMembers() {
 	}
 	for id, e := range s.members {
 		if e.link == nil && e.counts() && s.frontier.Ended(id) {
-			continue // dropDeadMembers empties memory first
+			// Leave this member to dropDeadMembers, which must empty the regions first.
+			continue
 		}
 		_, e.reported = reported[id]
 		if !e.reported && (e.left || !e.everLinked) && e.link == nil {
@@ -37,9 +38,9 @@ func (s *Leases) refreshMembers() {
 	s.ackers.Wake()
 }
 
-// dropDeadMembers removes the members of strict regions whose process is known to have ended,
-// from this node or its peers, and empties invalidated regions, because the last removals of
-// these members are unknown.
+// dropDeadMembers stops requiring leases from members whose process is known to have exited without
+// a goodbye. It empties the invalidated regions, because the last removals of those members may
+// have been lost.
 func (s *Leases) dropDeadMembers() {
 	if s.requestedLength == 0 {
 		return
@@ -48,7 +49,7 @@ func (s *Leases) dropDeadMembers() {
 	if len(dead) == 0 {
 		return
 	}
-	dropped := s.mesh.DropStale() // before leases allow serving from memory again
+	dropped := s.mesh.DropStale() // This must happen before the leases allow serving from memory again.
 	s.mu.Lock()
 	for _, id := range dead {
 		if e := s.members[id]; e != nil && e.link == nil {
@@ -79,7 +80,8 @@ func (f *leaseMember) name() string {
 	return f.Host + "/" + f.Service + "." + f.Endpoint
 }
 
-// Counted returns the members from which a lease is needed, with their names as far as known.
+// Counted returns the members from which this node needs a lease, mapped to their names, or to ""
+// if a name is unknown.
 func (s *Leases) Counted() map[cache.NodeID]string {
 	if !s.Strict() {
 		return nil

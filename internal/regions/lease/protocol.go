@@ -26,7 +26,7 @@ const (
 	frameRelease mesh.FrameType = 32 // ends a hold
 )
 
-// A leaseLink is a mesh.Link with its leases and holds.
+// A leaseLink holds the lease and hold state of one mesh.Link.
 type leaseLink struct {
 	Link   *mesh.Link
 	leases *Leases
@@ -34,12 +34,15 @@ type leaseLink struct {
 	askDue         atomic.Bool
 	holdDue        atomic.Bool
 	pendingRequest atomic.Pointer[leaseRequest] // the lease requested by the peer
-	sentHolds      map[uint64]bool              // owned by the write loop: this node's locks that the peer has been sent
-	held           map[uint64]func()            // owned by the read loop: number of a lock by the peer → its release
+	// numbers of our holds that the peer has been sent; used only by the write loop
+	sentHolds map[uint64]bool
+	// release functions of the peer's holds, by number; used only by the read loop
+	held map[uint64]func()
 }
 
-// New registers leases and holds with a mesh that is not running yet. length is that of the leases
-// that this node requests; with 0 it has no strict region, and only answers.
+// New registers the lease and hold protocol with a mesh that is not running yet. length is the
+// lease length that this node requests. It is 0 if the node has no strict region, in which case it
+// only answers its peers.
 func New(m *mesh.Mesh, length time.Duration) *Leases {
 	s := &Leases{mesh: m, c: m.Config(), memberList: m.MemberList(), frontier: m.Frontier(), ackers: m.Acknowledgements(),
 		requestedLength: int64(length), members: map[cache.NodeID]*leaseMember{}, holds: map[uint64]*keyLock{}}
@@ -54,12 +57,14 @@ func New(m *mesh.Mesh, length time.Duration) *Leases {
 		mesh.Frame{Type: frameHeld, Name: "held", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveHeld)},
 		mesh.Frame{Type: frameRelease, Name: "release", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveRelease)},
 	)
+	// Leases and holds are tied to links, so follow the life cycle of each link.
 	m.On.Adopted.Add(func(l *mesh.Link) { s.setLink(l.Member().ID(), of(l), false) })
 	m.On.LinkUp.Add(func(l *mesh.Link) { of(l).start() })
 	m.On.Unlinked.Add(func(u mesh.Unlinking) { s.setLink(u.Member.ID(), nil, u.Left) })
 	m.On.LinkReleased.Add(func(l *mesh.Link) { of(l).releaseAll() })
 	m.On.Urgent.Add(func(w *mesh.Writer, buf []byte) []byte { return of(w.Link()).appendDue(buf) })
 	m.On.AfterChanges.Add(func(w *mesh.Writer, buf []byte) []byte { return of(w.Link()).appendGrant(w, buf) })
+	// Track changes of membership, and this node's own shutdown and rejoin.
 	m.On.MembersReported.Add(s.refreshMembers)
 	m.On.MembersEnded.Add(s.dropDeadMembers)
 	m.On.Closing.Add(s.endHolds)

@@ -22,7 +22,7 @@ const (
 	frameVote mesh.FrameType = 27 // the vote, or the reason for a refusal
 )
 
-// Voters are the members that decide which node takes an element.
+// Voters runs the votes that decide which node may take an element.
 type Voters struct {
 	mesh       *mesh.Mesh
 	memberList *mesh.MemberList
@@ -43,28 +43,28 @@ func NewVoters(m *mesh.Mesh) *Voters {
 // A Ballot requests the right to take a key out of a replicated region exactly once.
 type Ballot struct {
 	Region, Key string
-	Version     cache.Stamp   // of the element to take
-	ID          cache.Stamp   // of this attempt
-	Keep        time.Duration // how long a vote for it binds, at most MaxKeep
+	Version     cache.Stamp   // version of the element to take
+	ID          cache.Stamp   // identifies this attempt
+	Keep        time.Duration // how long a vote for this ballot is binding; at most MaxKeep
 }
 
-// MaxKeep is the longest time that a vote may bind, so that a node that crashes during a take
-// does not block the key for long.
+// MaxKeep is the longest time for which a vote is binding, so that a node that crashes during a
+// Take does not block the key for long.
 const MaxKeep = 20 * time.Second
 
-// A Vote is a node's answer to a ballot. Wire numbers: only append.
+// A Vote is a node's answer to a ballot. The values are sent on the wire, so only append new ones.
 type Vote byte
 
 // The votes.
 const (
 	NoVote  Vote = iota // unknown, or the member could not be asked
 	Granted             // no other ballot gets this vote until Keep is over
-	Gone                // a removal is known
-	Newer               // a newer version is held
+	Gone                // the voter knows that the element was removed
+	Newer               // the voter holds a newer version
 	Taken               // voted for another ballot
 )
 
-// An Elector is a Region that votes.
+// An Elector is a region that can vote on ballots.
 type Elector interface {
 	Vote(b Ballot) Vote
 	Unvote(b Ballot) // see GiveBack
@@ -72,14 +72,15 @@ type Elector interface {
 
 // A Tally is the result of a vote among the members that hold a region.
 type Tally struct {
-	Of      int // all members that hold it, including this node and unreachable ones
+	// number of members that hold the region, including this node and unreachable ones
+	Of      int
 	Granted int
 	Gone    bool
 	Newer   bool
 	Taken   bool // some have voted for another ballot
 }
 
-// Need is the majority, which two ballots cannot both have.
+// Need returns the number of votes that make a majority.
 func (t *Tally) Need() int {
 	return t.Of/2 + 1
 }
@@ -97,19 +98,20 @@ func (t *Tally) add(v Vote) {
 	}
 }
 
-// Elect asks the members that hold the region for their votes; own returns this node's. The
-// member with the smallest id is asked first and alone, so that of several simultaneous
-// ballots all but one end there. Elect returns when b has a majority, when it can no longer
-// get one, or when ctx ends.
+// Elect collects votes for b from the members that hold the region; own supplies this node's vote.
+// It returns when b has a majority, when it can no longer get one, or when ctx ends.
 func (v *Voters) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
 	links, of := v.memberList.ReplicaLinks(b.Region)
 	t.Of = of
 	if len(links)+1 < t.Need() {
 		return t
 	}
-	if len(links) > 1 && links[0].Member().Excluded() { // all others would wait for it
+	// Do not ask an excluded (slow) member first, because the whole vote would wait for it.
+	if len(links) > 1 && links[0].Member().Excluded() {
 		links = append(links[1:], links[0])
 	}
+	// Ask the member with the smallest ID first, and alone. Of several simultaneous ballots, all
+	// but one then fail at this step instead of splitting the votes.
 	if len(links) > 0 && links[0].Member().ID() < v.mesh.ID() {
 		v.poll(ctx, b, links[:1], &t)
 		if t.Granted == 0 {
@@ -150,8 +152,8 @@ func (v *Voters) poll(ctx context.Context, b Ballot, links []*mesh.Link, t *Tall
 	}
 }
 
-// GiveBack releases the votes for a ballot that has removed nothing; or, if its Version is now
-// that of its removal, reports that it has won.
+// GiveBack tells the voters that an attempt is over. If the attempt removed nothing, they release
+// their votes. If it won, the caller first sets b.Version to the stamp of the removal.
 func (v *Voters) GiveBack(b Ballot) {
 	links, _ := v.memberList.ReplicaLinks(b.Region)
 	frame := appendBallot(0, b)
