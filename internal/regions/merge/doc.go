@@ -9,7 +9,7 @@
 // that take a store.Write or a record require the key's shard to be locked.
 //
 // Collections are merged member by member, flat hashes field by field (join.go), and TTLs
-// independently of values (lifetime.go). In all other cases the larger stamp wins. Removing a key
+// independently of values (ttl.go). In all other cases the larger stamp wins. Removing a key
 // leaves a tombstone, and removing many keys leaves a range tombstone. A tombstone can be purged
 // once it is older than the stable time, up to which every node has received every change.
 //
@@ -22,7 +22,7 @@
 //   - layer.go: the Layer type and its state.
 //   - decide.go: the steps that decide on a peer's put or removal.
 //   - admit.go: the basic rule that the larger stamp wins.
-//   - tombstone.go and forgot.go: when tombstones are created and purged.
+//   - tombstone.go and tombstone_purge.go: when tombstones are created and purged.
 //   - collections.go: how collections are merged.
 //
 // # Collisions

@@ -8,7 +8,7 @@
 // Apply does no I/O, starts no goroutines and reads no clock, so a whole cluster can be simulated
 // in one goroutine. Each change is passed to the auxiliaries (peers, disks and remote tiers) while
 // the element's shard is locked. The exception to the rule about I/O is a put that depends on an
-// element on disk, which is read under that lock (recall.go).
+// element on disk, which is read under that lock (disk_reload.go).
 //
 // Read the files in this order:
 //
@@ -43,7 +43,7 @@
 // evicts if necessary.
 //
 //	PutBytes, Patch                        Apply (apply.go)
-//	       |                                 | put.go          | remove.go, lifetime.go
+//	       |                                 | put.go          | remove.go, ttl.go
 //	       v                                 v                 v
 //	in place: inplace.go, patch.go  <--  Put only  -->  general path
 //
@@ -67,10 +67,10 @@
 //
 // Peers accept only whole values, so Patch defers the logging of a long value that is patched
 // repeatedly (patch.go). A change to many members of a collection is merged before the shard is
-// locked (plan.go).
+// locked (collections_plan.go).
 //
 // Each node removes the expired fields of a hash independently, before the hash is accessed
-// (field_expiry.go). During a transaction, expired fields are only hidden.
+// (expire_fields.go). During a transaction, expired fields are only hidden.
 //
 // A removal of many keys (remove_many.go) first adds its range tombstone, which rejects older
 // versions, and then sweeps one shard at a time.
@@ -86,7 +86,7 @@
 //
 // # Region adapters
 //
-// A RegionAdapter (mirror.go) is a region that shares its table with the engine of a database;
+// A RegionAdapter (adapter.go) is a region that shares its table with the engine of a database;
 // neither package imports the other. The adapter passes the engine's changes to the tiers, the
 // tickets and the digest. It also handles what the engine does not support: changes from peers that
 // merge, and values that stay on this node. Settings.RegionAdapter replaces the table's hooks, so
@@ -96,7 +96,7 @@
 // # Memory
 //
 // When a node evicts to stay within its store.Budget, it asks its peers to evict the same versions
-// (notice.go).
+// (eviction.go).
 //
 // A peer that has written or read the key in the meantime keeps it, and a later sync copies it
 // back, so replicas can differ for about 10 s after a burst of evictions. Java nodes and nodes with

@@ -42,7 +42,7 @@ type Settings struct {
 	Session bool          // the Budget evicts from other regions first
 
 	// TakesNotices reports whether every member can distinguish an eviction notice from a removal
-	// (notice.go). A nil function counts as false.
+	// (eviction.go). A nil function counts as false.
 	TakesNotices func() bool
 
 	// RegionAdapter, if set, makes the region an adapter for a database; see the type
