@@ -18,7 +18,7 @@ const Buckets = 4096
 // A Sum is the sum of the hashes of the elements in one or more buckets.
 type Sum [2]uint64
 
-// IsZero reports whether the sum is that of no elements.
+// IsZero reports whether s is the sum of an empty set of elements.
 func (s Sum) IsZero() bool { return s == Sum{} }
 
 // String prints the sum in hexadecimal.

@@ -159,7 +159,7 @@ func (f *Frontier) Unlinked(id cache.NodeID) {
 	f.updateMember(id, func(m *memberState) { m.linked = false; f.depart(m) })
 }
 
-// Died records that a member's process has certainly ended.
+// Died records that a member's process has certainly exited.
 func (f *Frontier) Died(id cache.NodeID) { f.updateMember(id, f.died) }
 
 // Restart gives this node a new ID and clears its members. It keeps S and the record of former

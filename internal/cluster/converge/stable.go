@@ -181,7 +181,8 @@ func (f *Frontier) died(m *memberState) {
 	}
 }
 
-// depart records that nothing more of a dead member can arrive.
+// depart advances a Dead member to Departed once its link is closed, since no more of its changes
+// can arrive.
 func (f *Frontier) depart(m *memberState) {
 	if m.Standing == Dead && !m.linked {
 		m.Standing, m.rounds = Departed, map[cache.NodeID]uint64{}

@@ -31,8 +31,9 @@ type Disk struct {
 	// dropped
 	restoredRun atomic.Pointer[disk.PreviousRun]
 
-	repopulating                         atomic.Bool
-	repopulatedResets, repopulatedLosses atomic.Uint64 // results of Disk.Anew when the last successful Refill started
+	repopulating atomic.Bool
+	// results of RestartsAndLosses when the last successful Region.Refill started
+	repopulatedResets, repopulatedLosses atomic.Uint64
 }
 
 // OpenDisk opens a disk tier for a region that is being created.

@@ -96,7 +96,7 @@ func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode) mesh.Regi
 	if r.Strict {
 		s.Strict = setting(true, "Strict")
 	}
-	if r.Persist && mode.Replicated() { // an exact region reports its members itself
+	if r.Persist && mode.Replicated() { // The members of an exact region report persistence separately.
 		s.Persist = cache.Setting{Value: "true", Where: "--persist"}
 		if at := cmp.Or(c.Position(r.Name, "Persist"), c.Position("", "Persist")); at != (ccf.Pos{}) {
 			s.Persist.Where = at.String()

@@ -36,8 +36,8 @@ func (m *Region) ExportDisks(to journal.Output) (err error) {
 }
 
 // exportSpooled exports one batch from the start of keys, which a disk has listed, and returns the
-// remaining keys. A key that is no longer on the disk is skipped, because it has been written since
-// and the log holds its full value.
+// remaining keys. It prefers the version in memory. A key that is found in neither place is
+// skipped, because it has been changed since the listing and the log holds that change.
 func (m *Region) exportSpooled(to journal.Output, keys []string) (rest []string, err error) {
 	const stepKeys, stepBytes = 32, 256 << 10 // small, because writers wait during each batch
 	var elements []cache.Element

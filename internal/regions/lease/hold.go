@@ -20,7 +20,8 @@ type keyLock struct {
 	held        map[cache.NodeID]bool // members that have confirmed it
 }
 
-// maxHolds bounds how many keys one node may lock at a time.
+// maxHolds limits how many keys one node may hold at a time, which bounds the state that a peer can
+// create here.
 const maxHolds = 4096
 
 // A Holder is a region that supports holds on its keys; see region.Region.Hold.
@@ -92,7 +93,7 @@ func (s *Leases) sendHolds() {
 	}
 }
 
-// appendHolds appends the locks and releases that the peer has not been sent yet.
+// appendHolds appends the holds and releases that the peer has not been sent yet.
 func (l *leaseLink) appendHolds(buf []byte) []byte {
 	if !l.Link.Receives() {
 		return buf
@@ -172,7 +173,7 @@ func (l *leaseLink) releaseAll() {
 	}
 }
 
-// Holding reports whether this node has locked a key.
+// Holding reports whether this node has an active hold on any key.
 func (s *Leases) Holding() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

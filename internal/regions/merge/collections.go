@@ -227,8 +227,8 @@ func (l *Layer) joinCollections(now int64, current, incoming *cache.Element) (re
 	return rec, l.members.Merge(next, delta, l.clock.Reached(now)), merged
 }
 
-// winningKind returns the type of the collection among two versions, or that of the newer one if
-// both are collections.
+// winningKind returns the collection type that results from merging two versions. If only one
+// version is a collection, its type wins. If both are, the newer version's type wins.
 func winningKind(current, incoming *cache.Element) collection.Kind {
 	if !store.IsCollection(&incoming.Value) {
 		return collection.KindOf(&current.Value)

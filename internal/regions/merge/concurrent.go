@@ -17,9 +17,9 @@ import (
 // keep ours unchanged. It must not block, because the link to the peer waits for it.
 type Merger func(key string, ours, theirs cache.Element) (v cache.Value, ok bool)
 
-// SetMerger sets the function that merges concurrent overwrites in a replicated region, or nil. It
-// must be set on all nodes. The winning writer merges when it receives the other write, and puts
-// the result. If it stops before that, its value stays unmerged.
+// SetMerger sets the function that merges concurrent overwrites in a replicated region; nil removes
+// it. It must be set on all nodes. The node whose write won calls the Merger when it receives the
+// losing write, and puts the result. If that node stops first, its value stays unmerged.
 func (l *Layer) SetMerger(m Merger) {
 	if l == nil {
 		return

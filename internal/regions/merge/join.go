@@ -93,7 +93,7 @@ func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Eleme
 		return false // a duplicate
 	}
 	if store.IsCollection(&prev.Value) && incoming.Value.Form != cache.FormHash {
-		return false // mergeCollection has decided
+		return false // mergeCollection has already handled this case.
 	}
 	older, newer := forJoin(prev, w.Live), *incoming
 	if newer.Stamp.Before(older.Stamp) {
@@ -103,7 +103,7 @@ func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Eleme
 		return false
 	}
 	if l.Covers(c.Key, store.TagsOf(c), incoming.Written()) {
-		return false // its fields were removed with the range
+		return false // A range tombstone has removed the incoming fields.
 	}
 	joined, same := l.join(older, newer)
 	if same {

@@ -22,7 +22,7 @@ type Filters struct {
 	AllowGet               bool // a miss may ask the peers, unless PutOnlyMode is set
 	PutOnlyMode            bool // a miss never asks the peers
 	Receive                bool // false: nothing that peers send is applied
-	FilterRemoveByHashCode bool // skip a removal whose hash equals that of the held value
+	FilterRemoveByHashCode bool // skip a removal whose hash matches the stored value
 }
 
 // A Sending is what an auxiliary receives for a change: nothing, the value or a removal.

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// auxiliaries passes the changes of a region to its peers, disks and remote tiers.
+// auxiliaries sends a region's changes to its peers, disks and remote tiers.
 type auxiliaries struct {
 	region       string
 	mode         coherence.Mode

@@ -79,8 +79,9 @@ func (r *Region) fetchedRecord(c *cache.Command) store.Record {
 	}
 }
 
-// storeTTL stores an element whose TTL has changed, and sends it to the auxiliaries. A local value
-// is not sent, unless the region is not replicated and has a remote tier.
+// storeTTL stores an element whose TTL has changed, and sends it to the auxiliaries. If the element
+// was in memory and is not shared with peers, the change counts as LocalOnly, except in a
+// non-replicated region with a remote tier.
 func (r *Region) storeTTL(c *cache.Command, w *store.Write, rec *store.Record) {
 	prev := &w.Prev
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: rec.Key, Caller: c.Caller, More: c.More}
