@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/ccf"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/db/cmdlock"
@@ -180,6 +181,7 @@ const (
 	membersNote = "members\x00"
 	earlierNote = "earlier\x00"
 	recentNote  = "recent\x00"
+	crashNote   = "crash\x00"
 )
 
 // dayNote holds the current date. It causes a write every day, so that the files of an idle node do
@@ -199,7 +201,8 @@ func (n *Node) persistNotes() map[string]string {
 		members, _ := json.Marshal(e.Repairer.Members())
 		notes[membersNote+e.name] = string(members)
 		for region, recent := range e.Repairer.Coverages() {
-			if settings, _ := n.local.CCF.Region(region); !settings.Persist {
+			settings, _ := n.local.CCF.Region(region)
+			if !settings.Persist {
 				continue
 			}
 			earlier := converge.Coverage{Writers: maps.Clone(recent.Writers)}
@@ -207,6 +210,12 @@ func (n *Node) persistNotes() map[string]string {
 			maps.DeleteFunc(recent.Writers, func(_ cache.NodeID, time uint64) bool { return time < boundary })
 			notes[earlierNote+e.name+"\x00"+region] = string(earlier.Append(nil))
 			notes[recentNote+e.name+"\x00"+region] = string(recent.Append(nil))
+			if settings.Mode == ccf.ModeOrdered {
+				continue // the primary's log decides which of its writes survive a crash
+			}
+			if text, needed := e.Repairer.CrashNote(region); needed {
+				notes[crashNote+e.name+"\x00"+region] = text
+			}
 		}
 	}
 	return notes

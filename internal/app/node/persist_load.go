@@ -182,11 +182,15 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	}
 }
 
-// storedRepairState decodes the endpoint's members and coverages from the notes in the data files.
+// storedRepairState decodes the endpoint's members, coverages and crashes from the notes in the data files.
 func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
-	s := repair.Stored{Node: loaded.Owner, End: loaded.End, Clean: loaded.Clean, Coverages: map[string]converge.Coverage{}}
+	s := repair.Stored{End: loaded.End, Coverages: map[string]converge.Coverage{}, CrashNotes: map[string]string{}}
+	s.LastRun = repair.LastRun{Node: loaded.NotesOwner, End: loaded.NotesEnd, Clean: loaded.NotesClean}
 	json.Unmarshal([]byte(loaded.Notes[membersNote+e.name]), &s.Members) // the note is empty if the endpoint is new
 	for i, member := range s.Members {
+		if member.Until == 0 {
+			s.LastRun.Linked = append(s.LastRun.Linked, member.Node)
+		}
 		// The notes are older than the files' last write, so the link that they show as up belonged
 		// to an earlier process. It ended with the notes.
 		if member.Until == 0 && !loaded.NotesEnd.Equal(loaded.End) {
@@ -215,6 +219,7 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 		}
 		settings, _ := e.n.local.CCF.Region(m.Region.Name())
 		s.Coverages[m.Region.Name()], s.Wait = all, max(s.Wait, settings.PersistWait)
+		s.CrashNotes[m.Region.Name()] = loaded.Notes[crashNote+e.name+"\x00"+m.Region.Name()]
 	}
 	return s
 }

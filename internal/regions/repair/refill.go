@@ -59,7 +59,7 @@ func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage
 	if own.Common(&theirs.Coverage) == 0 || !theirs.Exceeds(&own) {
 		return false
 	}
-	return !own.Exceeds(&theirs.Coverage) || (!s.Clean && s.wasOutlivedBy(l, theirs))
+	return !own.Exceeds(&theirs.Coverage) || len(s.crashesOutlivedBy(l, region, theirs)) > 0
 }
 
 // awaitsFirstCopy reports whether a region has neither answered clients nor been compared with a full copy.

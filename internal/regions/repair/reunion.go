@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/converge"
 )
@@ -32,12 +31,13 @@ type StoredMember struct {
 
 // Stored is what a node has recorded of an endpoint before it stopped.
 type Stored struct {
-	Node      cache.NodeID // its last process
-	End       time.Time    // of the files
-	Clean     bool         // the node has written all that it had
+	End       time.Time // of the files
 	Wait      time.Duration
 	Members   []StoredMember
 	Coverages map[string]converge.Coverage // of each region that is restored
+
+	LastRun    LastRun
+	CrashNotes map[string]string // by region: the last result of Repairer.CrashNote
 }
 
 const (
@@ -50,6 +50,7 @@ const (
 // A restartWait is the state of the members that keep files. Its lock is taken last.
 type restartWait struct {
 	stored atomic.Pointer[Stored] // nil before Restore
+	loaded sync.Map               // the keys are the regions that need no crashNote any more, even if a rejoin loads them again
 
 	mu       sync.Mutex // guards what follows
 	members  map[string]*StoredMember

@@ -3,35 +3,107 @@
 package repair
 
 import (
+	"encoding/json"
+	"slices"
 	"strconv"
+	"time"
 
 	"lateral/cache"
 )
 
-// A running cluster is the truth, so a node that returns to one gives up some of what it has restored.
+// A node that crashes may have changes in its files that reached no peer. If the cluster keeps serving meanwhile,
+// its clients see the data without those changes, so the node discards them when it returns.
 
-// dropUnreplicated is called with the first coverage of a peer. If that has gone on after this node's crash, the
-// last changes in the files that it lacks are dropped: its clients have seen the data without them. A small
-// peer counts too. It knows which writes it has had, and would else pass these changes on before a full copy is linked.
+// LastRun describes the last process that recorded its links in the files. A later process may have ended before it did.
+type LastRun struct {
+	Node   cache.NodeID
+	End    time.Time // when it last wrote its files
+	Clean  bool      // it stopped with everything written
+	Linked []string  // StoredMember.Node of the peers that were linked at the end
+}
+
+// A crash describes the unclean end of a process. Its JSON form is stored in the files.
+type crash struct {
+	Node   cache.NodeID   `json:"node"`   // the process that crashed
+	End    int64          `json:"end"`    // when it last wrote its files (ms)
+	Newest int64          `json:"newest"` // the newest write in the region's coverage (ms)
+	Linked []cache.NodeID `json:"linked"` // the peer processes that were linked at the end
+}
+
+// A crashNote keeps a crash in the files until the region has been loaded. Without it, a process that ends before it
+// reaches the cluster would hide the crash of its predecessor from the next start.
+type crashNote struct {
+	Crash crash `json:"crash"`
+	// Writer is the process that wrote the note. The note is obsolete if another process has written notes
+	// since, such as one of an earlier release.
+	Writer cache.NodeID `json:"writer"`
+}
+
+// crashes returns the crashes whose unreplicated changes may still be in a restored region, oldest first.
+// It leaves out a process that had no links, because no peer can have outlived it.
+func (s *Stored) crashes(region string) (list []crash) {
+	var note crashNote
+	if err := json.Unmarshal([]byte(s.CrashNotes[region]), &note); err == nil && note.Writer == s.LastRun.Node {
+		list = append(list, note.Crash)
+	}
+	coverage := s.Coverages[region]
+	last := crash{Node: s.LastRun.Node, End: s.LastRun.End.UnixMilli(), Newest: cache.Stamp{Time: coverage.Newest()}.UnixMilli()}
+	for _, id := range s.LastRun.Linked {
+		if node, err := strconv.ParseUint(id, 16, 64); err == nil {
+			last.Linked = append(last.Linked, cache.NodeID(node))
+		}
+	}
+	if !s.LastRun.Clean && len(last.Linked) > 0 {
+		list = append(list, last)
+	}
+	return list
+}
+
+// CrashNote returns the text that the next start needs in Stored.CrashNotes. It is empty once the region has been
+// loaded. needed is false if the files of this process never have such a note for the region.
+func (rp *Repairer) CrashNote(region string) (text string, needed bool) {
+	s := rp.restartWait.files()
+	if _, restored := s.Coverages[region]; !restored {
+		return "", false
+	}
+	if _, loaded := rp.restartWait.loaded.Load(region); loaded {
+		return "", true
+	}
+	crashes := s.crashes(region)
+	if len(crashes) == 0 {
+		return "", false
+	}
+	if rp.supervisor.IsFilled(region) {
+		rp.restartWait.loaded.Store(region, true)
+		return "", true
+	}
+	encoded, _ := json.Marshal(crashNote{Crash: crashes[0], Writer: rp.c.Node})
+	return string(encoded), true
+}
+
+// dropUnreplicated is called with the first coverage of a peer. If the peer's cluster has kept serving after this
+// node's crash, it discards the last changes before the crash that the peer lacks. A small peer counts too: it knows
+// which writes it has had, and would otherwise pass these changes on before a full replica is linked.
 func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
 	s := rp.restartWait.files()
 	own, restored := s.Coverages[region]
 	r, ok := rp.mesh.ExistingRegion(region).(PersistentRegion)
-	if !ok || !restored || s.Clean || (!theirs.serving && !theirs.lossy) {
+	if !ok || !restored || (!theirs.serving && !theirs.lossy) || rp.supervisor.IsFilled(region) {
 		return
 	}
-	if rp.supervisor.IsFilled(region) || !s.wasOutlivedBy(l, theirs) {
+	outlived := s.crashesOutlivedBy(l, region, theirs)
+	if len(outlived) == 0 {
 		return
 	}
 	if theirs.lacks(rp.storedName()) {
 		return // it has never had all that is in these files, and says so
 	}
 	rp.WithdrawCoverage(region)
-	since, until := s.End.Add(-2*rp.c.LinkTimeout).UnixMilli(), max(s.End.Add(staleBy).UnixMilli(), cache.Stamp{Time: own.Newest()}.UnixMilli())
 	dropped := r.DropChanges(func(stamp cache.Stamp) bool {
-		known := own.Writers[stamp.Node] != 0 || stamp.Node == s.Node
-		last := since <= stamp.UnixMilli() && stamp.UnixMilli() <= until
-		return known && last && !theirs.Covers(stamp)
+		return !theirs.Covers(stamp) && slices.ContainsFunc(outlived, func(c crash) bool {
+			known := own.Writers[stamp.Node] != 0 || stamp.Node == c.Node
+			return known && c.isAmongLastChanges(stamp, rp.c.LinkTimeout)
+		})
 	})
 	rp.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
 	rp.Compare()
@@ -43,18 +115,18 @@ func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverag
 	}
 }
 
-// wasOutlivedBy reports whether a process that was linked at the end of the files is the peer's, or has
-// written well after that.
-func (s *Stored) wasOutlivedBy(l *link, theirs *peerCoverage) bool {
-	later := cache.StampAt(s.End.Add(staleBy).UnixMilli(), 0).Time
-	for _, member := range s.Members {
-		node, err := strconv.ParseUint(member.Node, 16, 64)
-		if member.Until != 0 || err != nil {
-			continue
-		}
-		if cache.NodeID(node) == l.process.Node || theirs.Writers[cache.NodeID(node)] > later {
-			return true
-		}
-	}
-	return false
+// isAmongLastChanges reports whether a change was made so shortly before the crash that a link may have been dead
+// without the process noticing.
+func (c crash) isAmongLastChanges(stamp cache.Stamp, linkTimeout time.Duration) bool {
+	since, until := c.End-2*linkTimeout.Milliseconds(), max(c.End+staleBy.Milliseconds(), c.Newest)
+	return since <= stamp.UnixMilli() && stamp.UnixMilli() <= until
+}
+
+// crashesOutlivedBy returns the crashes after which the peer's cluster has kept serving: a process that was linked
+// at the crash is the peer itself, or has written well after the crash.
+func (s *Stored) crashesOutlivedBy(l *link, region string, theirs *peerCoverage) []crash {
+	return slices.DeleteFunc(s.crashes(region), func(c crash) bool {
+		later := cache.StampAt(c.End+staleBy.Milliseconds(), 0).Time
+		return !slices.ContainsFunc(c.Linked, func(node cache.NodeID) bool { return node == l.process.Node || theirs.Writers[node] > later })
+	})
 }

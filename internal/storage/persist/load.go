@@ -38,8 +38,10 @@ type Loaded struct {
 	End   time.Time    // when it did
 	Clean bool         // it has stopped with everything written
 
-	// NotesEnd is End for the last process that has written notes. One that ends soon after its start has written none.
-	NotesEnd time.Time
+	// These fields describe the last process that has written notes. That is not Owner if Owner ended soon after its start.
+	NotesOwner cache.NodeID
+	NotesEnd   time.Time // when it last wrote
+	NotesClean bool      // it stopped with everything written
 
 	Mark      string // the last that the records include; "" if there is none
 	AfterMark bool   // an ordered region has changed after it
@@ -88,7 +90,6 @@ type loader struct {
 	last    uint64            // the number of the present log
 	base    uint64            // that of the snapshot, or 0
 	end     point             // of the last block
-	noter   cache.NodeID      // the owner of the last block with notes
 	buf     []byte
 	change  cache.Change
 
@@ -338,10 +339,10 @@ func (l *loader) applyBlock(h *head, records string) error {
 	maps.Copy(l.Notes, h.notes)
 	l.Owner, l.End, l.Clean = h.owner, time.UnixMilli(h.time), h.last
 	if len(h.notes) > 0 {
-		l.noter = h.owner
+		l.NotesOwner = h.owner
 	}
-	if h.owner == l.noter {
-		l.NotesEnd = l.End
+	if h.owner == l.NotesOwner {
+		l.NotesEnd, l.NotesClean = l.End, l.Clean
 	}
 	l.end = h.end
 	switch {
@@ -410,6 +411,7 @@ func (l *loader) setAside() {
 	l.AsideDir = l.newAsideDir(reason)
 	l.keptIn = l.AsideDir
 	l.asideDir, l.Clean = l.AsideDir, l.Clean && len(l.Damage) == 0
+	l.NotesClean = l.NotesClean && len(l.Damage) == 0
 	files, _ := l.list()
 	for _, f := range files {
 		l.aside, l.number = append(l.aside, f.path), f.number

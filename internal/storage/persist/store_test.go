@@ -552,5 +552,8 @@ func TestNotesEndWithTheProcessThatWroteThem(t *testing.T) {
 		if !found.NotesEnd.Equal(first) || !found.End.Equal(second) {
 			t.Errorf("after one without: %+v, want %v for the notes and %v for the files", found, first, second)
 		}
+		if found.NotesOwner != 1 || !found.NotesClean {
+			t.Errorf("after one without: %+v, want the clean stop of process 1 for the notes", found)
+		}
 	})
 }

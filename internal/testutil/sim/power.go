@@ -177,7 +177,7 @@ func (p *powerMaker) strand() {
 	p.add(p.span, "strand", n, lasts)
 	p.span += lasts
 	p.pass(4*time.Second, 8*time.Second)
-	p.start(n)
+	p.boot(n)
 	p.pass(2*time.Second, 4*time.Second)
 }
 
