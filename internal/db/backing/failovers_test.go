@@ -86,6 +86,20 @@ func TestNextPrimaryRemembersTheReplica(t *testing.T) {
 	})
 }
 
+// The hosts miss the first failover, and reach its new master only when a second failover has replaced that one too.
+func TestMasterIsReplacedBeforeItsFirstWrite(t *testing.T) {
+	runUnderSentinel(t, func(r rig) {
+		r.valkey.Promote(0, 0, 0)
+		wait := r.promote(0)
+		time.Sleep(2 * time.Second)
+		r.Client(1).Run("SET k v")
+		wait()
+		time.Sleep(3 * time.Second)
+		r.expectValues("k", "v")
+		r.expectProblems(1)
+	})
+}
+
 // The follower cannot reach the Sentinel until just before it becomes the primary, and the old master still answers.
 func TestNextPrimaryLeavesTheOldMaster(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {

@@ -31,6 +31,9 @@ type replicaSet struct {
 	Syncs    uint64 `json:"syncs,omitempty"` // how many of the master's syncs are accounted for
 	// CatchUp is the offset that a replica has to reach to count again. It is 0 unless a replica has exceeded replicaGrace.
 	CatchUp uint64 `json:"catch_up,omitempty"`
+	// MayBeDeposed is set if the process had lost a replica before it was first seen, since that replica may have been
+	// promoted. No write is safe until the replicas are back, or the process is still the master after replicaGrace.
+	MayBeDeposed bool `json:"may_be_deposed,omitempty"`
 
 	Usual      int   `json:"usual,omitempty"`       // the highest Required of this master and its predecessors
 	ShortSince int64 `json:"short_since,omitempty"` // since when fewer replicas than that work, in Unix ms; or 0
@@ -67,14 +70,20 @@ func (t *replicaTracker) observe(r masters.Replication, watermark uint64, now, m
 		t.Syncs = r.Syncs
 	}
 
+	if len(r.Acked) >= max(t.Usual, 1) {
+		t.MayBeDeposed = false
+	}
+
 	t.marks = append(t.marks, offsetMark{watermark, r.Offset, now})
 	for len(t.marks) > 0 {
 		mark := t.marks[0]
-		if have := countAtLeast(r.Acked, mark.offset); have < t.Required {
-			overdue := masterConfirmed.Sub(mark.seen) > replicaGrace || now.Sub(mark.seen) > maxReplicaGrace
-			if !overdue {
-				break
-			}
+		have := countAtLeast(r.Acked, mark.offset)
+		overdue := masterConfirmed.Sub(mark.seen) > replicaGrace || now.Sub(mark.seen) > maxReplicaGrace
+		if (have < t.Required || t.MayBeDeposed) && !overdue {
+			break
+		}
+		t.MayBeDeposed = false
+		if have < t.Required {
 			t.Required, t.CatchUp, timedOut = have, max(r.Offset, 1), true
 		}
 		safe, t.marks = max(safe, mark.watermark), t.marks[1:]
@@ -92,6 +101,7 @@ func (t *replicaTracker) followProcess(r masters.Replication) {
 	if t.Run != r.Run {
 		t.Run, t.Required, t.CatchUp, t.marks = r.Run, 0, 0, nil
 		t.Syncs = r.Syncs - min(uint64(len(r.Acked)), r.Syncs)
+		t.MayBeDeposed = t.Syncs > 0
 	}
 }
 

@@ -56,9 +56,22 @@ func TestReplicaTracker(t *testing.T) {
 			{second: 12, offset: 30, syncs: 1, acked: []uint64{15}, safe: 30, reported: true},
 			{second: 13, offset: 40, syncs: 1, acked: []uint64{35}, safe: 30},
 		},
+		"a new master that never had a replica delays nothing": {
+			{offset: 10, syncs: 1, acked: []uint64{10}, safe: 10},
+			{second: 1, offset: 20, run: "new", safe: 20},
+		},
+		"a new master may have been replaced already": {
+			{offset: 10, syncs: 2, acked: []uint64{10, 10}, safe: 10},
+			{second: 1, offset: 20, syncs: 2, run: "new", acked: []uint64{20}, safe: 10},
+			{second: 2, offset: 30, syncs: 3, run: "new", acked: []uint64{30, 0}, safe: 30},
+		},
+		"the first master may have been replaced already": {
+			{offset: 10, syncs: 1},
+			{second: 11, offset: 20, syncs: 1, safe: 20},
+		},
 		"the old master has a minute to rejoin": {
 			{offset: 10, syncs: 1, acked: []uint64{10}, safe: 10},
-			{second: 1, offset: 20, syncs: 7, run: "new", safe: 20},
+			{second: 1, offset: 20, syncs: 7, run: "new", safe: 10},
 			{second: 60, offset: 30, syncs: 7, run: "new", safe: 30},
 			{second: 62, offset: 30, syncs: 7, run: "new", safe: 30, reported: true},
 			{second: 63, offset: 40, syncs: 8, run: "new", acked: []uint64{0}, safe: 40},
