@@ -15,6 +15,7 @@ import (
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/backing"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
 )
 
 func TestOnAndOffWhileClientsWork(t *testing.T) {
@@ -244,5 +245,43 @@ func TestLightHostInvalidatesAKeyThatExpiresInTheTier(t *testing.T) {
 		evictAll(r.Client(1))
 		time.Sleep(time.Minute)
 		reader.Expect(">invalidate [k]<", "PING")
+	})
+}
+
+// A watched version has another form with a tier than without one, and a client may keep its WATCH while that changes.
+func TestWatchOutlastsTurningTheTier(t *testing.T) {
+	run(t, cluster.Options{Light: 3}, func(r rig) {
+		r.Boot(3)
+		type watcher struct {
+			conn       *respconn.Conn
+			name, want string
+		}
+		for _, turn := range []func(){r.turnOn, func() { r.turn(offRequest, backing.Off) }} {
+			var watchers []watcher
+			var changes []string
+			for host := 1; host <= 3; host++ {
+				for i, create := range []string{"SET %s v", "HSET %s f v", "EXISTS %s"} {
+					for j, change := range []string{"", "DEL %s", "SET %s other"} {
+						key := fmt.Sprintf("watched%d%d%d", host, i, j)
+						r.Client(1).Run("DEL "+key, fmt.Sprintf(create, key), "EXPIRE "+key+" 9000")
+						w := watcher{r.Client(host), fmt.Sprintf("h%d, %q and then %q", host, create, change), "[OK]"}
+						w.conn.Run("WATCH " + key)
+						if removesNothing := i == 2 && j == 1; change != "" && !removesNothing {
+							w.want, changes = "nil", append(changes, fmt.Sprintf(change, key))
+						}
+						watchers = append(watchers, w)
+					}
+				}
+			}
+			turn()
+			time.Sleep(time.Second)
+			r.Client(1).Run(changes...)
+			for _, w := range watchers {
+				w.conn.Run("MULTI", "SET result v")
+				if got := w.conn.Do("EXEC"); got != w.want {
+					t.Errorf("%s: EXEC gives %s, want %s", w.name, got, w.want)
+				}
+			}
+		}
 	})
 }

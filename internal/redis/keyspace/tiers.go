@@ -186,6 +186,9 @@ func tieredVersionOf(k Key) (v watchedVersion) {
 	case !r.found:
 		return v
 	}
+	if k.Region.Ordered { // the tier may be turned off before this is compared; see isPortableOnly
+		return watchedVersion{portable: portableVersion(k.Region, &r.element)}
+	}
 	return watchedVersion{stamp: r.element.Stamp, portable: portableVersion(k.Region, &r.element)}
 }
 

@@ -41,6 +41,22 @@ type watchedVersion struct {
 var unknownVersion = watchedVersion{stamp: cache.Stamp{Time: 1}, portable: cache.Stamp{Time: 1}}
 
 // versionOf returns the current version of k, for WATCH.
+// isPortableOnly reports whether v is the version of an existing key in an ordered region that had
+// a tier at the time. Its zero stamp must not be mistaken for that of an absent key.
+func (v watchedVersion) isPortableOnly() bool { return v.stamp.IsZero() && !v.portable.IsZero() }
+
+// differs reports whether a key has changed between the versions v and now. A tier may have been
+// turned on or off in between.
+func (v watchedVersion) differs(now watchedVersion) bool {
+	switch {
+	case v == unknownVersion || now == unknownVersion:
+		return true
+	case v.isPortableOnly() || now.isPortableOnly():
+		return v.portable != now.portable
+	}
+	return v != now
+}
+
 func versionOf(k Key) (v watchedVersion) {
 	if k.Region.tiered.Load() {
 		return tieredVersionOf(k)
@@ -136,10 +152,21 @@ func (l *Watchlist) All() iter.Seq2[Key, cache.Stamp] {
 	}
 }
 
+// HasCommonVersions reports whether the primary can check all watched keys from the stamps that All
+// yields.
+func (l *Watchlist) HasCommonVersions() bool {
+	for k, v := range l.keys {
+		if !k.Region.HasCommonVersions() || v.isPortableOnly() {
+			return false
+		}
+	}
+	return true
+}
+
 // Changed reports whether a watched key has changed.
 func (l *Watchlist) Changed() bool {
 	for k, v := range l.keys {
-		if v == unknownVersion || versionOf(k) != v {
+		if v.differs(versionOf(k)) {
 			return true
 		}
 	}

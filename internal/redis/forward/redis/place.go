@@ -81,10 +81,7 @@ func PlaceOf(ks *keyspace.Session, cmd *command.Command, args [][]byte) Place {
 
 // PlaceOfTransaction returns the place of a transaction that watches some keys.
 func PlaceOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queued []command.Request) Place {
-	var f footprint
-	for key := range watched.All() {
-		f.bound = f.bound || !key.Region.HasCommonVersions()
-	}
+	f := footprint{bound: !watched.HasCommonVersions()}
 	repeatable := command.Repeatable(queued)
 	command.Preview(ks, queued, func(q command.Request) error {
 		f.add(ks, q.Command, q.Args)
@@ -113,10 +110,7 @@ func Relayable(ks *keyspace.Session, cmd *command.Command, args [][]byte) bool {
 // RelayableTransaction reports whether the primary can run a transaction from its arguments and
 // watched versions alone.
 func RelayableTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queued []command.Request) bool {
-	relayable := true
-	for key := range watched.All() {
-		relayable = relayable && key.Region.HasCommonVersions()
-	}
+	relayable := watched.HasCommonVersions()
 	command.Preview(ks, queued, func(q command.Request) error {
 		relayable = relayable && Relayable(ks, q.Command, q.Args)
 		return nil
