@@ -301,3 +301,29 @@ func TestTagOfAnUnwrittenValueRemovesTheOldOneToo(t *testing.T) {
 		r.Client(2).Expect("nil", "GET", "k")
 	})
 }
+
+// A null reply would tell the client that another client has changed the key.
+func TestUnreadableWatchedKeyIsAnError(t *testing.T) {
+	for host := 1; host <= 2; host++ {
+		run(t, cluster.Options{}, func(r rig) {
+			r.turnOn()
+			early, late := r.Client(host), r.Client(host)
+			early.Run("SET k v", "WATCH k", "MULTI", "SET other v")
+			r.leaveToValkey("k")
+			r.valkey.SetDown(0, true)
+			if reply := early.Do("EXEC"); !strings.HasPrefix(reply, "-EXECABORT") || !strings.Contains(reply, "remote tier") {
+				t.Errorf("h%d: EXEC gets %s", host, reply)
+			}
+			if reply := late.Do("WATCH", "k"); !strings.Contains(reply, "remote tier") {
+				t.Errorf("h%d: WATCH gets %s", host, reply)
+			}
+
+			// A client that ignores the error must not run its transaction unguarded.
+			r.valkey.SetDown(0, false)
+			time.Sleep(5 * time.Second)
+			late.Run("MULTI", "SET other v")
+			late.Expect("nil", "EXEC")
+			late.Expect("nil", "GET", "other")
+		})
+	}
+}

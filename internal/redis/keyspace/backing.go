@@ -3,6 +3,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -112,11 +113,29 @@ func failWithReadError(s *Session, err error) {
 	if err == nil || s.committing || s.readErr != nil {
 		return
 	}
-	if _, overLimit := err.(wire.LimitError); !overLimit && err != ErrLoading && err != ErrMissed {
-		err = fmt.Errorf("cannot read from the remote tier: %w", err)
+	s.readErr = cmp.Or(asTierError(err), err)
+	s.Transaction().Refuse(s.readErr)
+}
+
+// asTierError returns the error that a client gets for a failed read of the backing tier. It
+// returns nil if err is nil or has another cause.
+func asTierError(err error) error {
+	if _, overLimit := err.(wire.LimitError); overLimit || err == nil || err == ErrLoading || err == ErrMissed {
+		return nil
 	}
-	s.readErr = err
-	s.Transaction().Refuse(err)
+	return fmt.Errorf("cannot read from the remote tier: %w", err)
+}
+
+// TierError returns an error if k is not available because the backing tier has failed to return
+// it for the current request. Call it after EnsureFetched.
+func TierError(s *Session, k Key) error {
+	if s.fetchError(k) == nil || !k.Region.Backed() {
+		return nil
+	}
+	if _, known := k.readWithoutWaiting(k.Region.Now()); known {
+		return nil
+	}
+	return asTierError(s.fetchError(k))
 }
 
 // TakeReadError returns and clears the error of a read that failed during the last command. If it

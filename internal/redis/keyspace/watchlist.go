@@ -3,6 +3,7 @@
 package keyspace
 
 import (
+	"cmp"
 	"iter"
 
 	"lateral/cache"
@@ -96,9 +97,22 @@ func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 	for _, key := range keys {
 		EnsureFetched(s, s.Key(key))
 	}
+	var unreadable error
 	for _, key := range keys {
 		if k := s.Key(key); !l.Has(k) && !s.Missed() {
-			l.set(k, versionOf(k))
+			l.set(k, versionOf(k)) // An unreadable key counts as changed from now on.
+			unreadable = cmp.Or(unreadable, TierError(s, k))
+		}
+	}
+	return unreadable
+}
+
+// TierError returns an error if a watched key cannot be compared because the backing tier has
+// failed to return it. Call it after EnsureFetched.
+func (l *Watchlist) TierError(s *Session) error {
+	for k := range l.keys {
+		if err := TierError(s, k); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -186,6 +186,9 @@ func runExec(c *client, _ [][]byte) error {
 func (tx *transaction) run(c *client) error {
 	return c.runner.Exec(&c.out, tx.queued, func() error {
 		tx.watched.EnsureFetched(c.session)
+		if err := tx.watched.TierError(c.session); err != nil {
+			return command.Aborted(err)
+		}
 		if tx.watched.Changed() {
 			// The null reply depends on the watched keys, so it must wait for their uncommitted
 			// writes.

@@ -3,6 +3,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -22,6 +23,8 @@ type boundRun struct {
 
 	parts []resultPart          // one for each command started so far
 	read  map[keyspace.Key]bool // keys read by the current command
+	// watchErr is set by watchedChanged if the backing tier has failed to return a watched key.
+	watchErr error
 }
 
 // maxOriginKeyspaces bounds the cache of other hosts' database maps. If a map is dropped, its host
@@ -146,8 +149,10 @@ func (b *boundRun) watchedChanged(ks *keyspace.Session) (changed bool, err error
 	}
 	// A version may differ only because the key is not in memory. Record a miss in that case, so
 	// that the key is fetched.
+	b.watchErr = nil
 	for _, key := range keys {
 		keyspace.EnsureFetched(ks, key)
+		b.watchErr = cmp.Or(b.watchErr, keyspace.TierError(ks, key))
 	}
 	return len(keys) > 0, nil
 }

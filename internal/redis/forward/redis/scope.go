@@ -339,6 +339,9 @@ func (s *primaryScope) runChecked(u *forward.Unit, requests []command.Request, c
 	if refusal == nil && len(requests) == 1 && len(s.request.Payload) > wire.MaxKeptBuffer {
 		refusal = ks.ReserveToStore(requests[0].Command.EstimateMemory(requests[0].Args))
 	}
+	if refusal == nil && s.bound != nil {
+		refusal = s.bound.watchErr
+	}
 	switch {
 	case refusal != nil && u.Multi:
 		s.Runner.Fail(&s.Out, command.Aborted(refusal))
