@@ -83,6 +83,7 @@ type Done struct {
 	Java      int    `json:"java_nodes,omitempty"`
 	JavaDown  int    `json:"java_down,omitempty"`
 	Unmatched string `json:"unmatched,omitempty"`
+	Uncertain bool   `json:"uncertain,omitempty"`
 }
 
 // DoneOf converts the reply to the operation op into a Done.

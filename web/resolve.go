@@ -57,13 +57,19 @@ func (f *Front) write(ctx context.Context, c cache.Command) (Done, error) {
 	if err != nil || c.Op == cache.Put || c.Op == cache.PutIfAbsent {
 		return d, err
 	}
-	d.Java, d.JavaDown, d.Unmatched = res.Java, res.JavaDown, res.Unmatched
+	d.Java, d.JavaDown, d.Unmatched, d.Uncertain = res.Java, res.JavaDown, res.Unmatched, res.Uncertain
 	for _, key := range res.Keys[1:] {
 		rep, err = f.Do(ctx, cache.Command{Op: cache.Remove, Origin: c.Origin, Region: c.Region, Key: key, Acks: c.Acks})
 		if err != nil {
 			return d, err
 		}
 		d.Found = d.Found || rep.Found
+	}
+	for _, group := range res.Groups {
+		_, err = f.Do(ctx, cache.Command{Op: cache.RemoveGroup, Origin: c.Origin, Region: c.Region, Key: group, Acks: c.Acks})
+		if err != nil {
+			return d, err
+		}
 	}
 	return d, nil
 }

@@ -55,14 +55,18 @@ func (*rmCmd) Help() string {
 	return `The removal is sent to peers even if this service does not have the key.
 A key that is a Java object is named as lateral keys lists it, in single quotes.
 Open-Xchange's keys can also be written as CONTEXT:ID, even if this service has
-never seen them. A prefix matches only keys that are text.
+never seen them. This also removes the related keys that Open-Xchange would
+remove. '[CONTEXT,ID,...]' is exactly one such key, with any number of IDs.
+A prefix matches only keys that are text.
 
-Exit status: 0 removed or sent; 1 the removal cannot match in Java; 2 error.
+Exit status: 0 removed or sent; 1 the removal cannot match in Java, or the form
+of the region's keys is unknown; 2 error.
 
 Examples:
 
   lateral rm User 424242:3                       user 3 of context 424242
   lateral rm MailAccount 424242:0:3              mail account 0 of that user
+  lateral rm UserConfiguration '[424242,3]'      exactly this key
   lateral rm Context 424242                      the context's own record
   lateral rm GlobalFolderCache --group 424242    the folders of the context
   lateral rm Pages news:                         every key that starts with news:`
@@ -109,7 +113,11 @@ func remove(o *inspect.Selector, ctx context.Context, s *console.Streams, cmd ca
 // invalidated.
 func warnAboutJavaNodes(s *console.Screen, done *web.Done) {
 	if done.Unmatched != "" {
-		s.Printf("%s\n", s.Paint(console.Red, "the removal cannot match in Java: "+console.Escape(done.Unmatched)))
+		verdict := "the removal cannot match in Java: "
+		if done.Uncertain {
+			verdict = "the removal was sent, but may not match in Java: "
+		}
+		s.Printf("%s\n", s.Paint(console.Red, verdict+console.Escape(done.Unmatched)))
 	} else if done.JavaDown > 0 {
 		s.Printf("%s\n", s.Paint(console.Yellow, "the removal waits for "+console.Count(done.JavaDown, "unconnected Java node")+"; see lateral mesh"))
 	}

@@ -85,6 +85,7 @@ func (v *service) resolve(ctx context.Context, c cache.Command) (cache.Resolutio
 	res, err := v.node.Resolve(ctx, c)
 	if v.options.Beside && res.Java == 0 && c.Origin != cache.LocalOnly && c.Op != cache.RemoveTag {
 		res.Unmatched = "no Java node that shares " + c.Region + " is connected; see lateral mesh"
+		res.Uncertain = false
 	}
 	return res, err
 }

@@ -19,7 +19,11 @@ type keyEvidence struct {
 	texts   bool   // Java nodes have sent a String as a key
 	example string // a non-String key that Java nodes have sent, or ""
 
+	inCluster   bool // the Java nodes are Open-Xchange processes
 	openXchange bool // the region belongs to Open-Xchange, and layout describes its keys
+	// unknown is set for a region in an Open-Xchange cluster that is not listed, and for which no
+	// Java node has sent a key. Its layout is a guess.
+	unknown bool
 	// layout comes from openxchange.Regions, and was not guessed from traffic
 	listed  bool
 	layout  openxchange.Region
@@ -41,11 +45,14 @@ func (r *Region) gatherEvidence() (e keyEvidence) {
 		usesKeyClass = usesKeyClass || (ok && s.Region == r.Name)
 	}
 	layout, listed := openxchange.Regions[r.Name]
+	e.inCluster = r.OpenXchange || len(e.forms) > 0
 	switch {
-	case listed && (r.OpenXchange || len(e.forms) > 0):
+	case listed && e.inCluster:
 		e.openXchange, e.listed, e.layout = true, true, layout
 	case usesKeyClass:
 		e.openXchange, e.layout = true, openxchange.Other
+	case e.inCluster:
+		e.layout, e.unknown = openxchange.Other, !e.texts && e.example == ""
 	}
 	return e
 }
@@ -60,53 +67,73 @@ func (r *Region) localCandidates(typed string) []string {
 		return nil
 	}
 	e := r.gatherEvidence()
-	if !e.openXchange {
+	if !e.mayUseKeyClass(typed) {
 		return nil
 	}
-	return append(r.held(e.layout.Keys(typed, allForms)), e.layout.Keys(typed, e.forms)...)
+	keys := e.layout.Entry(typed)
+	return append(r.held(keys.Encode(allForms)), keys.Encode(e.forms)...)
 }
 
-// javaCandidates returns the keys to remove on Java nodes in addition to the operator's text
-// itself. If no removal can match there, unmatched explains why.
-func (r *Region) javaCandidates(ctx context.Context, typed string) (keys []string, unmatched string) {
+// mayUseKeyClass reports whether Open-Xchange keys should be built from the operator's text.
+func (e *keyEvidence) mayUseKeyClass(typed string) bool {
+	return e.openXchange || e.unknown || (e.inCluster && openxchange.IsExact(typed))
+}
+
+// addJavaCandidates adds to res what must be removed on Java nodes in addition to the operator's
+// text itself. If the removal cannot match there, or may not, it says why in res.Unmatched.
+func (r *Region) addJavaCandidates(ctx context.Context, typed string, res *cache.Resolution) {
 	e := r.gatherEvidence()
-	keys, err := r.buildKeys(ctx, &e, typed)
+	keys, groups, err := r.buildKeys(ctx, &e, typed)
+	res.Keys, res.Groups = append(res.Keys, keys...), groups
+	entry, exact := e.layout.Entry(typed), openxchange.IsExact(typed)
 	// Report a failure to build keys only if the text cannot match as a plain String either.
 	switch {
-	case err == nil, e.layout.Texts && !cache.IsPrefix(typed):
-		return keys, ""
+	case e.unknown && !exact && !r.Holds(typed) && !slices.Contains(r.recent(), typed):
+		res.Unmatched, res.Uncertain = "the form of the keys in "+r.Name+" is unknown, because no Java node has sent one. "+spellOut, true
+	case err == nil && e.openXchange && !e.listed && !e.texts && !exact && !entry.Resemble(e.example):
+		res.Unmatched, res.Uncertain = "the last key that Java nodes have sent for "+r.Name+" has another form: "+cache.KeyText(e.example)+". "+spellOut, true
+	case err == nil:
+	case exact && e.inCluster:
+		res.Unmatched = err.Error()
+	case e.layout.Texts && !cache.IsPrefix(typed):
 	case e.texts && e.example == "": // the region has an Open-Xchange name, but its keys are Strings
-		return nil, ""
-	case e.texts && len(e.layout.Keys(typed, allForms)) == 0: // the keys are mixed, and this one can only be a String
-		return nil, ""
-	case !e.listed && (r.Holds(typed) || len(openxchange.Other.Keys(typed, allForms)) == 0):
-		return nil, "" // the samples do not rule out that the region also has String keys
+	case e.texts && len(entry) == 0: // the keys are mixed, and this one can only be a String
+	case !e.listed && (r.Holds(typed) || len(openxchange.Other.Entry(typed)) == 0):
+		// The samples do not rule out that the region also has String keys.
 	case cache.IsPrefix(typed):
-		return nil, "JCS applies a prefix only to Strings, and the keys of " + r.Name + " are other objects"
+		res.Unmatched = "JCS applies a prefix only to Strings, and the keys of " + r.Name + " are other objects"
+	default:
+		res.Unmatched = err.Error()
 	}
-	return nil, err.Error()
 }
 
-// buildKeys builds the Java key objects that the operator's text stands for, and probes the Java
-// nodes if the form of the key class is still unknown. It returns no keys and no error if the
-// region seems to use plain Strings.
-func (r *Region) buildKeys(ctx context.Context, e *keyEvidence, typed string) (keys []string, err error) {
+const spellOut = "If you know the key, spell it out as '[CONTEXT,ID,...]' or '42 (Integer)'; lateral clear removes all keys"
+
+// buildKeys builds the Java key objects and the groups that a removal of the operator's text stands
+// for, and probes the Java nodes if the form of the key class is still unknown. It returns no keys
+// and no error if the region seems to use plain Strings.
+func (r *Region) buildKeys(ctx context.Context, e *keyEvidence, typed string) (keys, groups []string, err error) {
+	if !e.mayUseKeyClass(typed) {
+		if e.example == "" || e.texts {
+			return nil, nil, nil
+		}
+		return nil, nil, errors.New("the key is a String, but Java nodes have sent only keys like " + cache.KeyText(e.example))
+	}
+	invalidated, groups := e.layout.Invalidation(typed)
 	switch {
-	case !e.openXchange && (e.example == "" || e.texts):
-		return nil, nil
-	case !e.openXchange:
-		return nil, errors.New("the key is a String, but Java nodes have sent only keys like " + cache.KeyText(e.example))
-	case !e.layout.UsesKeyClass():
+	case !invalidated.UseKeyClass():
 	case e.formErr != nil:
-		return nil, e.formErr
-	case len(e.forms) == 0 && len(e.layout.Keys(typed, allForms)) > 0:
+		return nil, nil, e.formErr
+	case len(e.forms) == 0:
 		e.forms, err = r.probe(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
 	}
-	keys = e.layout.Keys(typed, e.forms)
-	if err == nil && len(keys) == 0 {
-		err = errors.New("a key of Open-Xchange's " + r.Name + " is written as " + e.layout.Usage)
+	if len(e.layout.Entry(typed).Encode(e.forms)) == 0 {
+		return nil, nil, errors.New("a key of Open-Xchange's " + r.Name + " is written as " + e.layout.Usage)
 	}
-	return keys, err
+	return invalidated.Encode(e.forms), groups, nil
 }
 
 // probe asks the Java nodes which forms of the key class they can read.

@@ -90,14 +90,13 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 		return res, nil
 	}
 	// Java nodes may hold keys that this node has never seen, so build those for the invalidation.
-	var built []string
 	switch {
 	case isName && len(objects) == 0 && hasJava && !holdsText:
 		res.Unmatched = "this node knows no key of that name, and cannot build a Java object from a name"
 	case !isName && hasJava:
-		built, res.Unmatched = r.javaCandidates(ctx, c.Key)
+		r.addJavaCandidates(ctx, c.Key, &res)
 	}
-	res.Keys = distinct(append(res.Keys, built...))
+	res.Keys = distinct(res.Keys)
 	return res, nil
 }
 
@@ -107,6 +106,14 @@ func (r *Region) receivers() (connected, down int) {
 		connected, down = connected+c, down+d
 	}
 	return connected, down
+}
+
+// recent returns the keys that Java nodes have recently removed or listed.
+func (r *Region) recent() (keys []string) {
+	for _, j := range r.Java {
+		keys = append(keys, j.Recent(r.Name)...)
+	}
+	return keys
 }
 
 var boxedName = regexp.MustCompile(` \((Byte|Character|Double|Float|Integer|Long|Short|Boolean)\)$`)
@@ -130,10 +137,7 @@ func (r *Region) listedAs(text string) (keys []string) {
 			keys = append(keys, cache.GroupKey(text[:i], text[i+1:]))
 		}
 	}
-	var recent []string
-	for _, j := range r.Java {
-		recent = append(recent, j.Recent(r.Name)...)
-	}
+	recent := r.recent()
 	return slices.DeleteFunc(keys, func(key string) bool { return !r.Holds(key) && !slices.Contains(recent, key) })
 }
 
@@ -164,10 +168,7 @@ func (r *Region) objectKeysNamed(ctx context.Context, text string, hasJava bool)
 	if errors.Is(err, cache.ErrLight) { // a light host cannot list its keys, but can still look up the text
 		return nil, false, nil
 	}
-	keys = held.Keys
-	for _, j := range r.Java {
-		keys = append(keys, j.Recent(r.Name)...)
-	}
+	keys = append(held.Keys, r.recent()...)
 	return slices.DeleteFunc(distinct(keys), func(key string) bool { return cache.KeyText(key) != text }), true, err
 }
 

@@ -5,6 +5,7 @@ package resolve
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -46,7 +47,7 @@ func (p *peers) resolve(t *testing.T, op cache.Op, region, key string) cache.Res
 
 var (
 	stringForm = openxchange.Families[1]
-	user       = openxchange.Other.Keys("1:3", stringForm)[0]
+	user       = openxchange.Other.Entry("1:3").Encode(stringForm)[0]
 )
 
 func TestListedNamesAreResolved(t *testing.T) {
@@ -79,7 +80,7 @@ func TestRemovals(t *testing.T) {
 		unmatched   string
 	}{
 		"form seen elsewhere": {peers{samples: seen("SessionCache", user)}, "User", "1:3", []string{asStrings}, ""},
-		"unlisted region":     {peers{samples: seen("Own", user)}, "Own", "1:3", []string{asStrings}, ""},
+		"unlisted region":     {peers{samples: seen("Own", user)}, "Own", "1:3", []string{asStrings, asStrings}, ""},
 		"form probed":         {peers{reads: stringForm[0].Probe()}, "User", "1:3", []string{asStrings}, ""},
 		"version 6": {peers{reads: openxchange.Families[0][0].Probe()}, "User", "1:3",
 			[]string{"hash=995,keyObjs=java.io.Serializable[3]}", `Serializable["3"]}`, "hash=2,keyObj=3}", `hash=50,keyObj="3"}`}, ""},
@@ -87,9 +88,13 @@ func TestRemovals(t *testing.T) {
 		"context's name":     {peers{}, "Context", "example.com", nil, ""},
 		"in a group":         {peers{}, "Capabilities", cache.GroupKey("1", "3"), []string{"1/3 (Integer)"}, ""},
 		"texts":              {peers{samples: []link.Sample{{Region: "User", Text: true}}}, "User", "1:", nil, ""},
-		"nothing known":      {peers{}, "Own", "1:3", nil, ""},
+		"nothing known":      {peers{reads: stringForm[0].Probe()}, "Own", "1:3", []string{asStrings, asStrings}, "keys in Own is unknown"},
+		"unknown, as text":   {peers{}, "Own", "index", nil, "keys in Own is unknown"},
+		"known as texts":     {peers{samples: []link.Sample{{Region: "Own", Text: true}}}, "Own", "1:3", nil, ""},
+		"other ID count":     {peers{samples: seen("Own", user)}, "Own", "1:3:4", []string{`["3","4"]}`, `["3","4"]}`}, "has another form"},
+		"brackets, no form":  {peers{}, "Context", "[1,3]", nil, "no known version"},
 		"group missing":      {peers{}, "Capabilities", "3", nil, "--group CONTEXT"},
-		"too many IDs":       {peers{}, "User", "1:2:3", nil, "CONTEXT:USER"},
+		"context missing":    {peers{}, "User", "3", nil, "CONTEXT:USER"},
 		"prefix":             {peers{}, "User", "1:", nil, "prefix"},
 		"no form":            {peers{}, "User", "1:3", nil, "no known version"},
 		"no answer":          {peers{err: errors.New("silent")}, "User", "1:3", nil, "silent"},
@@ -111,6 +116,65 @@ func TestRemovals(t *testing.T) {
 		}
 		if !slices.EqualFunc(names, c.want, strings.HasSuffix) || !strings.Contains(res.Unmatched, c.unmatched) || (c.unmatched == "") != (res.Unmatched == "") {
 			t.Errorf("%s: %q, unmatched %q", name, names, res.Unmatched)
+		}
+	}
+}
+
+// shortNames returns the keys of a resolution other than the typed text, as GROUP/CONTEXT["ID",...],
+// followed by its whole groups.
+func shortNames(res cache.Resolution, typed string) string {
+	noise := regexp.MustCompile(`java:[^{]*\{contextId=|,hash=-?\d+,keyObjs=String|\}`)
+	var names []string
+	for _, key := range res.Keys {
+		if key != typed {
+			names = append(names, noise.ReplaceAllString(cache.KeyText(key), ""))
+		}
+	}
+	for _, group := range res.Groups {
+		names = append(names, group+"/*")
+	}
+	return strings.Join(names, " ")
+}
+
+func TestOpenXchangeInvalidations(t *testing.T) {
+	p := peers{samples: []link.Sample{{Region: "SessionCache", Object: user}}}
+	for _, c := range []struct{ region, typed, want string }{
+		{"User", "7:3", `7["3"]`},
+		{"User", "7:a:b:c:d:e", `7["a","b","c","d","e"]`},
+		{"UserConfiguration", "7:3", `7["3"] 7["3","false"]`},
+		{"UserConfiguration", "7:3:false", `7["3","false"]`},
+		{"UserConfiguration", "[7,3]", `7["3"]`},
+		{"Group", "7:1", `7["1"] 7["-1"]`},
+		{"Resource", "7:1", `7["1"] 7["*"]`},
+		{"OXFolderCache", "7:25", `7["25"] 7/7["25"]`},
+		{"OXFolderCache", cache.GroupKey("7", "7:25"), `7/7["25"]`},
+		{"GlobalFolderCache", "7:1:25", `7["1","25"] 7/1["1","25"] 7["0","25"] 7/1["0","25"]`},
+		{"OXDBPoolCache", "7", `7[]`},
+		{"OXDBPoolCache", "7:2", `7["2"] 7[]`},
+		{"OXDBPoolCache", "4:oxdb_5", `4["oxdb_5"]`},
+		{"MailAccount", "7:2:3", `7["2","3"] 7["3"] 7/*`},
+		{"MailAccount", "7:3", `7["3"] 7["0","3"] 7/*`},
+		{"CapabilitiesUser", cache.GroupKey("7", "3"), `7/3 (Integer)`},
+		{"Own", "[7]", `7[]`},
+		{"Own", "[7,a:b,]", `7["a:b",""]`},
+	} {
+		res := p.resolve(t, cache.Remove, c.region, c.typed)
+		if got := shortNames(res, c.typed); got != c.want || res.Unmatched != "" {
+			t.Errorf("%s %q: %s, unmatched %q; want %s", c.region, c.typed, got, res.Unmatched, c.want)
+		}
+	}
+	// A read must not return a related entry in place of the one that was asked for.
+	if got := shortNames(p.resolve(t, cache.Get, "Group", "7:1"), "7:1"); got != `7["1"]` {
+		t.Errorf("a get tries %s", got)
+	}
+}
+
+func TestOtherClustersHaveTextKeys(t *testing.T) {
+	r := Region{Name: "Own", Java: []Java{new(peers)}, Samples: func() []link.Sample { return nil }, Holds: func(string) bool { return false }}
+	for _, typed := range []string{"1:3", "[1,3]", "index"} {
+		res, err := r.Resolve(t.Context(), cache.Command{Op: cache.Remove, Key: typed})
+		if err != nil || len(res.Keys) != 1 || res.Unmatched != "" {
+			t.Errorf("%s: %+v, %v", typed, res, err)
 		}
 	}
 }
@@ -156,14 +220,14 @@ func TestTextNeedsNoSearchWithoutJava(t *testing.T) {
 }
 
 func FuzzResolve(f *testing.F) {
-	for _, text := range []string{"1:3", "1:0:0:0:0", "-1:\xff", "g/42 (Integer)", cache.KeyText(user), cache.GroupKey("g", "1:2:3")} {
+	for _, text := range []string{"1:3", "1:0:0:0:0", "-1:\xff", "[1]", "[1,a:b,,true]", "1:1:2:3:4:5:6", "g/42 (Integer)", cache.KeyText(user), cache.GroupKey("g", "1:2:3")} {
 		f.Add(text, user)
 		f.Add(text, openxchange.Families[0][0].Probe())
 	}
 	f.Fuzz(func(t *testing.T, text, sent string) {
-		for _, region := range []string{"Own", "GlobalFolderCache", "Context"} {
+		for _, region := range []string{"Own", "GlobalFolderCache", "Context", "MailAccount", "OXDBPoolCache"} {
 			p := peers{recent: []string{sent}, samples: []link.Sample{{Region: region, Object: sent}}, reads: stringForm[0].Probe()}
-			if res := p.resolve(t, cache.Remove, region, text); len(res.Keys) > 64 {
+			if res := p.resolve(t, cache.Remove, region, text); len(res.Keys) > 128 { // at most 4 keys, each in 16 combinations of types, in 2 forms
 				t.Errorf("%q stands for %d keys", text, len(res.Keys))
 			}
 		}

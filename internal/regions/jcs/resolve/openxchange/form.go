@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package openxchange builds the cache keys of Open-Xchange 6 and 7 from a context number and IDs.
+// Package openxchange builds the cache keys of Open-Xchange from a context number and IDs.
 //
-// Most Open-Xchange keys are objects of one key class, which holds a context number, one or more
+// Most Open-Xchange keys are objects of one key class, which holds a context number, a list of
 // IDs and a hash. The hash is a serialized field, so a key matches only if the sender computes the
 // hash correctly. Across versions the class has kept its serialVersionUID, but its package, the
 // type of its IDs and its hash function have changed.
@@ -84,6 +84,21 @@ func FormOf(key string) (f Form, ok bool, err error) {
 	return f, true, nil
 }
 
+// idCount returns the number of IDs in a key that a Java node has sent. ok is false if the key is not
+// of a known form.
+func idCount(key string) (n int, ok bool) {
+	f, ok, _ := FormOf(key)
+	if !ok {
+		return 0, false
+	}
+	v, _ := jcs.ObjectOf(key)
+	field, _ := v.(*javaser.Object).Field(f.field())
+	if a, isArray := field.(*javaser.Array); isArray {
+		return len(a.Refs), true
+	}
+	return 1, true
+}
+
 func (f Form) field() string {
 	if f.ids == oneObject {
 		return "keyObj"
@@ -109,10 +124,20 @@ func (f Form) hash(context int32, ids []javaser.Value) (hash int32, ok bool) {
 // the form.
 func (f Form) Probe() string { return f.keys(-1, []string{"lateral"})[0] }
 
-// keys returns a key for each combination of the types that the IDs may have, Integers first.
-func (f Form) keys(context int32, ids []string) (keys []string) {
-	if f.ids == oneObject && len(ids) > 1 {
-		return nil
+// maxMixedIDs is the number of IDs up to which all combinations of their types are built. Each ID
+// can double the number of keys.
+const maxMixedIDs = 4
+
+// combinations returns the lists of Java values that the IDs may stand for. For many IDs there are
+// just two lists: one with every possible Integer or Boolean, and one of Strings.
+func (f Form) combinations(ids []string) [][]javaser.Value {
+	if len(ids) > maxMixedIDs {
+		var boxed, texts []javaser.Value
+		for _, id := range ids {
+			values := f.values(id)
+			boxed, texts = append(boxed, values[0]), append(texts, values[len(values)-1])
+		}
+		return [][]javaser.Value{boxed, texts}
 	}
 	combinations := [][]javaser.Value{nil}
 	for _, id := range ids {
@@ -124,7 +149,15 @@ func (f Form) keys(context int32, ids []string) (keys []string) {
 		}
 		combinations = longer
 	}
-	for _, values := range combinations {
+	return combinations
+}
+
+// keys returns a key for each combination of the types that the IDs may have, Integers first.
+func (f Form) keys(context int32, ids []string) (keys []string) {
+	if f.ids == oneObject && len(ids) != 1 {
+		return nil
+	}
+	for _, values := range f.combinations(ids) {
 		key, _, err := jcs.KeyOf(f.object(context, values))
 		if err == nil { // otherwise an ID is not a valid String, and Java has no such key
 			keys = append(keys, key)
@@ -133,15 +166,20 @@ func (f Form) keys(context int32, ids []string) (keys []string) {
 	return keys
 }
 
-// values returns the Java values that an ID may stand for: an Integer if the ID is numeric and the
-// form allows it, and a String.
+// values returns the Java values that an ID may stand for: an Integer or a Boolean if the ID reads
+// as one and the form allows it, and a String.
 func (f Form) values(id string) []javaser.Value {
 	text := &javaser.String{S: id}
-	n, isNumber := parseInt(id)
-	if !isNumber || f.ids == stringArray {
+	var primitive any
+	if n, isNumber := parseInt(id); isNumber {
+		primitive = n
+	} else if id == "true" || id == "false" {
+		primitive = id == "true"
+	}
+	if primitive == nil || f.ids == stringArray {
 		return []javaser.Value{text}
 	}
-	boxed, _ := javaser.Of(n) // every int32 has a Java value
+	boxed, _ := javaser.Of(primitive) // every int32 and bool has a Java value
 	return []javaser.Value{boxed, text}
 }
 

@@ -2,109 +2,120 @@
 
 package openxchange
 
-import (
-	"slices"
-	"strings"
-
-	"lateral/cache"
-)
+import "slices"
 
 // MarkerRegion identifies an Open-Xchange configuration, because every Open-Xchange cache.ccf
 // declares it. Other region names, such as User, are too common for this.
 const MarkerRegion = "OXFolderCache"
-
-// Limits for a key that an operator types.
-const (
-	maxIDs  = 4       // each ID can double the number of keys to remove
-	maxText = 1 << 10 // bytes
-)
 
 // A Region describes the keys of one Open-Xchange region.
 type Region struct {
 	Usage string // how an operator writes a key
 	Texts bool   // some keys are Strings
 
-	minIDs, maxIDs int  // number of IDs in a key; 0 if the keys are plain Integers
-	needsGroup     bool // every key is in the group of its context
-	// later versions use the context as the group, and 1 as the key's context
-	folders bool
+	integers   bool // the keys are Integers, and not objects of the key class
+	minIDs     int  // a key with fewer IDs is taken for a mistake, such as a forgotten context
+	needsGroup bool // every key is in the group of its context
+
+	// variants returns the other keys under which some version of Open-Xchange stores the same
+	// entry as under k. It may be nil.
+	variants func(k Key) []Key
+	// dependents returns the keys of other entries that Open-Xchange removes together with k. It
+	// may be nil.
+	dependents func(k Key) []Key
+	// clearsGroup is set if Open-Xchange also removes the whole group of the context with each key.
+	clearsGroup bool
 }
 
 var (
-	ofUser = Region{Usage: "CONTEXT:USER", minIDs: 1, maxIDs: 1}
+	ofUser        = Region{Usage: "CONTEXT:USER", minIDs: 1}
+	ofUserInGroup = Region{Usage: "USER --group CONTEXT", integers: true, needsGroup: true}
 
-	// Other describes a region of which it is only known that it uses the key class.
-	Other = Region{Usage: "CONTEXT:ID", minIDs: 1, maxIDs: maxIDs}
+	// Other describes a region whose keys are not known, except that they may use the key class.
+	Other = Region{Usage: "CONTEXT:ID", minIDs: 1, variants: inContextGroup}
 )
 
-// Regions describes the regions that Open-Xchange shares between its nodes, by name.
+// Regions describes the regions that Open-Xchange shares between its nodes, by name. It has all
+// such regions of the cache.ccf of version 8.19, and those of the regions defined at run time that
+// hold data about users.
 var Regions = map[string]Region{
-	"User":               ofUser,
-	"UserConfiguration":  ofUser,
-	"UserPermissionBits": ofUser,
-	"UserSettingMail":    ofUser,
-	"UserFolderCache":    Other,
-	"OXFolderCache":      {Usage: "CONTEXT:FOLDER", minIDs: 1, maxIDs: 1},
-	"OXDBPoolCache":      {Usage: "CONTEXT:SERVER", minIDs: 1, maxIDs: 1},
-	"MailAccount":        {Usage: "CONTEXT:ACCOUNT:USER", minIDs: 1, maxIDs: 2},
-	"GlobalFolderCache":  {Usage: "CONTEXT:TREE:FOLDER", minIDs: 2, maxIDs: 2, folders: true},
-	"SessionCache":       {Usage: "1:SESSION or CONTEXT:USER", minIDs: 1, maxIDs: 1},
-	"Context":            {Usage: "CONTEXT", Texts: true},
-	"Filestore":          {Usage: "the number of the file store"},
-	"Capabilities":       {Usage: "USER --group CONTEXT", needsGroup: true},
+	"User":                ofUser,
+	"UserAlias":           ofUser,
+	"UserConfiguration":   {Usage: "CONTEXT:USER", minIDs: 1, dependents: withoutExtendedPermissions},
+	"UserPermissionBits":  ofUser,
+	"UserSettingMail":     ofUser,
+	"UserFolderCache":     Other,
+	"Group":               {Usage: "CONTEXT:GROUP", minIDs: 1, dependents: contextList("-1")},
+	"Resource":            {Usage: "CONTEXT:RESOURCE", minIDs: 1, dependents: contextList("*")},
+	"OXFolderCache":       {Usage: "CONTEXT:FOLDER", minIDs: 1, variants: inContextGroup},
+	"OXDBPoolCache":       {Usage: "CONTEXT, CONTEXT:SERVER or POOL:SCHEMA", variants: withoutServer},
+	"MailAccount":         {Usage: "CONTEXT:ACCOUNT:USER", minIDs: 1, dependents: relatedAccounts, clearsGroup: true},
+	"GlobalFolderCache":   {Usage: "CONTEXT:TREE:FOLDER", minIDs: 2, variants: withContextAsGroup, dependents: inRealTree},
+	"SessionCache":        {Usage: "1:SESSION or CONTEXT:USER", minIDs: 1},
+	"Context":             {Usage: "CONTEXT", integers: true, Texts: true},
+	"Filestore":           {Usage: "the number of the file store", integers: true},
+	"Capabilities":        ofUserInGroup,
+	"CapabilitiesUser":    ofUserInGroup,
+	"CapabilitiesContext": {Usage: "CONTEXT", integers: true},
 }
 
-// MayBeKey reports whether text typed by an operator could be an Open-Xchange key. In every region,
-// such a key begins with a number.
-func MayBeKey(typed string) bool {
-	if _, name, grouped := cache.SplitGroup(typed); grouped {
-		typed = name
-	}
-	first, _, _ := strings.Cut(typed, ":")
-	_, ok := parseInt(first)
-	return ok
-}
-
-// UsesKeyClass reports whether the keys of the region depend on the Form.
-func (r Region) UsesKeyClass() bool { return r.maxIDs > 0 }
-
-// Keys returns the cache keys that text typed by an operator, such as "1:42", stands for in the
-// given forms. It returns none if the text does not follow r.Usage.
-func (r Region) Keys(typed string, forms []Form) []string {
-	group, text, grouped := cache.SplitGroup(typed)
-	switch {
-	case grouped:
-		return inGroup(group, r.keys(text, forms))
-	case r.needsGroup:
+// inContextGroup returns k as a member of the group of its context, where later versions keep it.
+func inContextGroup(k Key) []Key {
+	if k.grouped {
 		return nil
 	}
-	keys := r.keys(typed, forms)
-	if r.folders && len(keys) > 0 {
-		context, ids, _ := strings.Cut(typed, ":")
-		keys = append(keys, inGroup(context, r.keys("1:"+ids, forms))...)
-	}
-	return keys
+	return []Key{k.inGroup(k.contextGroup())}
 }
 
-func (r Region) keys(text string, forms []Form) (keys []string) {
-	parts := strings.SplitN(text, ":", maxIDs+2)
-	number, ok := parseInt(parts[0])
-	ids := parts[1:]
-	if !ok || len(ids) < r.minIDs || len(ids) > r.maxIDs || slices.Contains(ids, "") || len(text) > maxText {
+// withContextAsGroup returns the key of a global folder in later versions, which use the context as
+// the group, and 1 in place of the context.
+func withContextAsGroup(k Key) []Key {
+	if k.grouped {
 		return nil
 	}
-	if !r.UsesKeyClass() {
-		return []string{cache.JavaKey('I', text)}
-	}
-	for _, f := range forms {
-		keys = append(keys, f.keys(number, ids)...)
-	}
-	return keys
+	k = k.inGroup(k.contextGroup())
+	k.context = 1
+	return []Key{k}
 }
 
-func inGroup(group string, keys []string) []string {
-	for i, key := range keys {
-		keys[i] = cache.GroupKey(group, key)
+// inRealTree returns the key of the same folder in tree 0, from which the other trees are derived.
+func inRealTree(k Key) []Key { return []Key{k.withIDs(slices.Concat([]string{"0"}, k.ids[1:])...)} }
+
+// withoutServer returns the key of a context's database assignment in later versions, which leave
+// out the ID of the server. An ID that is not a number is the name of a schema.
+func withoutServer(k Key) []Key {
+	if len(k.ids) != 1 {
+		return nil
 	}
-	return keys
+	if _, isServer := parseInt(k.ids[0]); !isServer {
+		return nil
+	}
+	return []Key{k.withIDs()}
+}
+
+// withoutExtendedPermissions returns the key of a user's second configuration, which is cached
+// without the extended permissions.
+func withoutExtendedPermissions(k Key) []Key {
+	if len(k.ids) != 1 {
+		return nil
+	}
+	return []Key{k.withIDs(k.ids[0], "false")}
+}
+
+// contextList returns the dependents function for a region that stores the list of all IDs in a
+// context under a special ID.
+func contextList(id string) func(Key) []Key {
+	return func(k Key) []Key { return []Key{k.withIDs(id)} }
+}
+
+// relatedAccounts returns the keys of a user's list of accounts for CONTEXT:ACCOUNT:USER, and of the
+// user's primary account for CONTEXT:USER.
+func relatedAccounts(k Key) []Key {
+	switch len(k.ids) {
+	case 1:
+		return []Key{k.withIDs("0", k.ids[0])}
+	case 2:
+		return []Key{k.withIDs(k.ids[1])}
+	}
+	return nil
 }
