@@ -72,6 +72,9 @@ type Attributes struct {
 	Created, Accessed time.Time     // precise to milliseconds, in JCS 4 to nanoseconds
 	MaxLife, MaxIdle  time.Duration // < 0 is unlimited
 	Size              int
+	// Atomic selects the class of Open-Xchange's build of JCS 1.3, whose fields are AtomicLongs and
+	// the like. It is ignored when writing for later generations.
+	Atomic bool
 	// the Java class has a "version" field, which distinguishes JCS 1.3 from 1.3.3
 	hasVersionField bool
 	unit            time.Duration // wire unit of MaxLife and MaxIdle; if 0, writeUnit chooses one

@@ -85,7 +85,7 @@ func ParseElement(v javaser.Value) (*Element, error) {
 }
 
 func parseAttributes(v javaser.Value) (*Attributes, error) {
-	o, err := expectObject(v, "engine.ElementAttributes")
+	o, err := expectObject(unwrapAdapters(v), "engine.ElementAttributes")
 	if err != nil {
 		return nil, err
 	}
@@ -93,6 +93,8 @@ func parseAttributes(v javaser.Value) (*Attributes, error) {
 	a := &Attributes{Eternal: f.bool("IS_ETERNAL", "IsEternal"), Lateral: f.bool("IS_LATERAL", "IsLateral"), Remote: f.bool("IS_REMOTE", "IsRemote"),
 		Spool: f.bool("IS_SPOOL", "IsSpool"), Size: int(f.int64("size")), unit: time.Second}
 	_, a.hasVersionField = o.Field("version")
+	eternal, _ := o.Field("IS_ETERNAL")
+	_, a.Atomic = eternal.(*javaser.Object)
 	// JCS 2 and 3 send the unit of the TTLs as timeFactor, in milliseconds. Accept units of up to a
 	// day.
 	if n, ok := f.value("timeFactor").(int64); ok && n > 0 && n <= 1000*3600*24 {
@@ -154,13 +156,19 @@ func (f fieldReader) value(names ...string) javaser.Value {
 	return nil
 }
 
+// primitive reads a field that is a primitive in stock JCS, and may be an atomic in Open-Xchange's
+// build.
+func (f fieldReader) primitive(names ...string) javaser.Value {
+	return unwrapAtomic(f.value(names...))
+}
+
 func (f fieldReader) bool(names ...string) bool {
-	b, _ := f.value(names...).(bool)
+	b, _ := f.primitive(names...).(bool)
 	return b
 }
 
 func (f fieldReader) int64(names ...string) int64 {
-	switch n := f.value(names...).(type) {
+	switch n := f.primitive(names...).(type) {
 	case int32:
 		return int64(n)
 	case int64:
@@ -173,7 +181,7 @@ func (f fieldReader) int64(names ...string) int64 {
 // years 1970 to 9999 is replaced by the Unix epoch.
 func (f fieldReader) time(name string) time.Time {
 	t := time.UnixMilli(0)
-	switch v := f.value(name).(type) {
+	switch v := f.primitive(name).(type) {
 	case int64:
 		t = time.UnixMilli(v)
 	case *javaser.Object:
@@ -192,7 +200,7 @@ func (f fieldReader) time(name string) time.Time {
 // ttl reads a TTL field that holds a count of unit or a java.time.Duration. It returns -1, meaning
 // unlimited, for a count of -1, a negative Duration or a missing field.
 func (f fieldReader) ttl(unit time.Duration, names ...string) time.Duration {
-	switch v := f.value(names...).(type) {
+	switch v := f.primitive(names...).(type) {
 	case int64:
 		switch {
 		case v == -1:

@@ -84,6 +84,14 @@ func (e *Element) Object(g *Generation) *javaser.Object {
 }
 
 func (a *Attributes) object(g *Generation) *javaser.Object {
+	if a.Atomic && g.Root == JCS13.Root {
+		return a.atomicObject()
+	}
+	return a.stockObject(g)
+}
+
+// stockObject builds the ElementAttributes of an unmodified JCS.
+func (a *Attributes) stockObject(g *Generation) *javaser.Object {
 	unit := a.writeUnit(g)
 	var times map[fieldRole]javaser.Value
 	if g == JCS4 {
