@@ -20,6 +20,17 @@ type JavaNode struct {
 	Observer   bool      `json:"observer,omitempty"` // a Lateral node that is an observer itself (ListenOnly)
 }
 
+// An UnconnectedJavaNode is a Java node that has no connection to an endpoint.
+type UnconnectedJavaNode struct {
+	Addr string `json:"addr"`
+	// Discovered is set if the node takes part in discovery, and so is expected to connect. A node
+	// that is known only from TcpServers connects only if its own TcpServers lists the endpoint.
+	Discovered bool `json:"discovered,omitempty"`
+	// Ambiguous is set if some Java nodes on the same host are connected, and this may be one of
+	// them. JCS connections do not always identify their node.
+	Ambiguous bool `json:"ambiguous,omitempty"`
+}
+
 // JavaHeld is one Java node's report of what it holds for a region, in memory and on disk.
 type JavaHeld struct {
 	Addr       string

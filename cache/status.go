@@ -61,6 +61,12 @@ type EndpointStatus struct {
 	Leases    []LeaseStatus    `json:"leases,omitempty"` // per member, if a region is strict
 	// JavaDown maps the address of each unconnected Java node to the cause.
 	JavaDown map[string]string `json:"java_down,omitempty"`
+	// JavaUnconnected lists the Java nodes that this endpoint can reach, but that have not connected
+	// to it and therefore send it no changes.
+	JavaUnconnected []UnconnectedJavaNode `json:"java_unconnected,omitempty"`
+	// JavaRejectedPuts maps the address of each Java node that has closed its connection after a put
+	// in the last ten minutes to the key and region of that put.
+	JavaRejectedPuts map[string]string `json:"java_rejected_puts,omitempty"`
 	// JavaNodes lists the Java nodes seen in the discovery group, whether connected or not.
 	JavaNodes  []JavaNode `json:"java_nodes,omitempty"`
 	ListenOnly bool       `json:"listen_only,omitempty"` // the endpoint only observes Java nodes; see Observed

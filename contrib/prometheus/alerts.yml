@@ -263,6 +263,22 @@ groups:
           summary: "{{ $labels.instance }} has no connection to {{ $value }} Java nodes"
           description: "They receive no changes from this node. lateral mesh says why."
 
+      - alert: LateralJavaRejectedPut
+        expr: lateral_health_problems{code="java-rejected-put"} > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Java node rejects puts"
+          description: "lateral status has the details. Why it matters: it probably cannot read the value, and it has also missed the changes that were sent just after the put. What to do: look for an exception in the log of the Java process, and repeat recent removals. The warning ends after ten minutes."
+
+      - alert: LateralJavaUnconnected
+        expr: lateral_health_problems{code="java-unconnected"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: Java node not connected"
+          description: "lateral status has the details. Why it matters: this node misses the puts and removals of that Java node, and may serve stale values. What to do: wait half a minute, in which this node announces a fresh port. Otherwise check the firewall, or restart the Java process. JCS 2 connects only to the nodes in its TcpServers."
+
       - alert: LateralJavaUntold
         expr: increase(lateral_jcs_messages_untold_total[15m]) > 0
         labels: {severity: warning}

@@ -27,6 +27,32 @@ var javaConditions = []*Condition{
 			"They receive no changes from this node. lateral mesh says why."},
 	},
 	{
+		Code: "java-unconnected", Level: Warning, Topic: TopicMesh, Headline: "Java node not connected", Fault: true, Delay: 5 * time.Minute,
+		Sentence: "the Java node at {value} has not connected to {node}, and sends it no changes",
+		Why:      "this node misses the puts and removals of that Java node, and may serve stale values",
+		Remedy: "wait half a minute, in which this node announces a fresh port. Otherwise check the firewall, or restart the Java process. " +
+			"JCS 2 connects only to the nodes in its TcpServers",
+		Find: findUnconnectedJava(true),
+	},
+	{
+		Code: "java-one-way", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Java node only receives", Only: InMesh | InOverview,
+		Sentence: "the Java node at {value}, known only from TcpServers, has not connected to {node}, and sends it no changes",
+		Why:      "this node can invalidate keys there, but misses the puts and removals of that Java node",
+		Remedy:   "to receive its changes, list this node in its TcpServers, and restart the Java process",
+		Find:     findUnconnectedJava(false),
+	},
+	{
+		Code: "java-rejected-put", Level: Warning, Topic: TopicLoss, Headline: "Java node rejects puts", Delay: time.Minute,
+		Sentence: "the Java node at {subject} closed its connection from {node} after a put of {value}",
+		Why:      "it probably cannot read the value, and it has also missed the changes that were sent just after the put",
+		Remedy:   "look for an exception in the log of the Java process, and repeat recent removals. The warning ends after ten minutes",
+		Find: EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+			for _, addr := range slices.Sorted(maps.Keys(e.JavaRejectedPuts)) {
+				report(Problem{Subject: addr, Value: e.JavaRejectedPuts[addr]})
+			}
+		}),
+	},
+	{
 		Code: "java-disagree", Level: Warning, Topic: TopicAgreement, Headline: "Java nodes disagree", Only: InAlerts,
 		Sentence: "the Java nodes that {node} observes disagree on {value}",
 		Why:      "they wrote concurrently, and JCS keeps the last write to arrive",
@@ -46,6 +72,23 @@ var javaConditions = []*Condition{
 			"{{ $labels.instance }} has changes that cannot be sent to Java nodes",
 			"They keep their old values of these keys. lateral stats says why, and names region, class and the last key."},
 	},
+}
+
+// findUnconnectedJava finds the Java nodes that have not connected, among either the discovered
+// nodes or the others.
+func findUnconnectedJava(discovered bool) Finder {
+	return EachEndpoint(func(e *cache.EndpointStatus, report func(Problem)) {
+		for _, n := range e.JavaUnconnected {
+			if n.Discovered != discovered {
+				continue
+			}
+			which := n.Addr
+			if n.Ambiguous {
+				which += " (or another on its host)"
+			}
+			report(Problem{Subject: n.Addr, Value: which})
+		}
+	})
 }
 
 // countJava estimates the number of connected Java processes. A process has several connections,

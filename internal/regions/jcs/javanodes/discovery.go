@@ -24,7 +24,7 @@ import (
 // endpoint's regions, and a solicitation adds a REQUEST, which Java nodes answer at once.
 //
 // The messages in front can share a datagram with Lateral's own message, because JCS ignores
-// trailing bytes. The encrypted messages in alone each need their own datagram.
+// trailing bytes. The messages in alone, such as encrypted ones, each get their own datagram.
 func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 	var names []string
 	for _, r := range j.regions.All() {
@@ -39,11 +39,11 @@ func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 	}
 	j.mu.Lock()
 	gens := slices.Clone(j.gens)
-	late := j.port
+	port, extraPort := j.port, j.extraJCS13Port
 	j.mu.Unlock()
 	for _, g := range gens {
-		p := jcs.Packet{Gen: g, Kind: jcs.Passive, Host: j.host(), Port: late, Requester: j.Requester.Load(), Regions: names}
-		// JCS 1.3 does redial, so it is always given the endpoint's own port. See needsNewPort.
+		p := jcs.Packet{Gen: g, Kind: jcs.Passive, Host: j.host(), Port: port, Requester: j.Requester.Load(), Regions: names}
+		// JCS 1.3 is always given the endpoint's own port. See offerFreshPorts.
 		if g.Family == jcs.JCS13.Family {
 			p.Port = j.e.Discoverer.Port()
 		}
@@ -65,6 +65,12 @@ func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 				alone = append(alone, b)
 			default:
 				front = append(front, b)
+			}
+		}
+		if g.Family == jcs.JCS13.Family && extraPort != 0 && slices.Contains(kinds, jcs.Passive) {
+			p.Kind, p.Port = jcs.Passive, extraPort
+			if b, err := p.Encode(&j.ser); err == nil {
+				alone = append(alone, b)
 			}
 		}
 	}
@@ -120,12 +126,8 @@ func (j *Side) HandleDatagram(from beacon.Source, b []byte) {
 	case err != nil:
 		j.e.Process.Log.Debug("a Java node is not dialled", "endpoint", j.e.Name, "from", from.Addr, "error", err)
 	case p.Kind == jcs.Withdrawal:
-		j.mu.Lock()
-		delete(j.nodes, addr)
-		j.mu.Unlock()
 		j.Links.Withdrawn(addr)
 	case j.shares(p):
-		j.addNode(addr, javaNode{gen: p.Gen, ip: ip, first: time.Now(), id: p.Requester})
 		// Announce this node at once, so that a new Java node dials back.
 		if j.Links.Announced(addr, p) {
 			j.e.Discoverer.Announce()
@@ -164,17 +166,6 @@ func (j *Side) addGeneration(g *jcs.Generation) {
 	}
 	if !slices.Contains(j.gens, g) {
 		j.gens = append(j.gens, g)
-	}
-}
-
-func (j *Side) addNode(addr string, n javaNode) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if old, ok := j.nodes[addr]; ok && old.id == n.id {
-		return
-	}
-	if len(j.nodes) < maxJavaNodes {
-		j.nodes[addr] = n
 	}
 }
 

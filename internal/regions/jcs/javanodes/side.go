@@ -18,7 +18,6 @@ import (
 
 	"lateral/cache"
 	"lateral/ccf"
-	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/jcs/link"
@@ -34,14 +33,12 @@ type Side struct {
 	ser       jcs.Serializer
 	gen       *jcs.Generation // the generation configured in the ccf file
 
-	mu   sync.Mutex        // guards what follows
-	gens []*jcs.Generation // generations to announce to: the configured one and any that were heard
-	// nodes holds the discovered nodes that share a region, by dial address.
-	nodes         map[string]javaNode
-	regionless    map[int64]*regionlessNode // by requester ID
-	seen          map[int64]*cache.JavaNode // all recent senders, for the status report; by requester ID
-	port          int                       // the port announced to JCS 2 and later
-	extraListener net.Listener              // listens on port after switchPort; nil before
+	mu             sync.Mutex                // guards what follows
+	gens           []*jcs.Generation         // generations to announce to: the configured one and any that were heard
+	regionless     map[int64]*regionlessNode // by requester ID
+	seen           map[int64]*cache.JavaNode // all recent senders, for the status report; by requester ID
+	port           int                       // the port announced to JCS 2 and later
+	extraJCS13Port int                       // announced to JCS 1.3 in addition to the endpoint's port, if not 0; see fresh_port.go
 
 	heardOwnFamily bool // a datagram from the same family as gen has arrived
 }
@@ -52,14 +49,6 @@ type Regions struct {
 	All     func() []link.Region
 	Find    func(name string) (link.Region, bool)
 	Changed func()
-}
-
-// A javaNode is a discovered node that shares a region with this endpoint.
-type javaNode struct {
-	gen   *jcs.Generation
-	ip    netip.Addr
-	first time.Time // when this process was first heard
-	id    int64
 }
 
 // A regionlessNode is a Java node that announced itself before it had created any regions. Its next
@@ -88,7 +77,7 @@ func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.Node
 		e.Process.Log.Error("Java nodes are not spoken to: "+err.Error(), "endpoint", e.Name, "at", a.Where.String())
 		return nil
 	}
-	j := &Side{e: e, regions: regions, ser: ser, nodes: map[string]javaNode{}, regionless: map[int64]*regionlessNode{}, seen: map[int64]*cache.JavaNode{}, port: port}
+	j := &Side{e: e, regions: regions, ser: ser, regionless: map[int64]*regionlessNode{}, seen: map[int64]*cache.JavaNode{}, port: port}
 	j.Requester.Store(int64(id))
 	switch a.Generation {
 	case "2":
@@ -131,19 +120,15 @@ func (j *Side) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// watchEvery is the interval of the periodic checks in watch. freshAfter is how long a discovered
-// Java node may take to dial this node. A node that takes longer believes that it already has a
-// connection.
-const (
-	watchEvery = 100 * time.Millisecond
-	freshAfter = 5 * time.Second
-)
+// watchEvery is the interval of the periodic checks in watch.
+const watchEvery = 100 * time.Millisecond
 
 // watch runs the periodic checks. It repeats discovery requests, forgets Java nodes that have
 // stopped announcing themselves, and opens a new port if some nodes do not dial the current one.
 func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 	tick := time.NewTicker(watchEvery)
 	defer tick.Stop()
+	forFramed, forJCS13 := newFreshPort(framedPatience, 0), newFreshPort(jcs13Patience, firstRetryPause)
 	for {
 		select {
 		case <-ctx.Done():
@@ -155,57 +140,8 @@ func (j *Side) watch(ctx context.Context, g *errgroup.Group) {
 		}
 		j.Links.Expire(j.memberTimeout())
 		j.expireSeen(j.memberTimeout())
-		if !j.needsNewPort() {
-			continue
-		}
-		ln, err := j.e.Process.Network.Listen(j.e.Config.TcpListenerHost, 0)
-		if err != nil {
-			j.e.Process.Log.Warn("cannot open a fresh port for Java nodes that do not reconnect", "endpoint", j.e.Name, "error", err)
-			continue
-		}
-		j.switchPort(ln)
-		g.Go(func() error { return j.Links.Accept(ctx, filteredListener{ln, j.e}) })
+		j.offerFreshPorts(ctx, g, forFramed, forJCS13)
 	}
-}
-
-// needsNewPort reports whether discovered nodes of JCS 2 or later have failed to dial this node.
-// They never redial a port to which they once had a connection, for example before this process
-// restarted. The port is switched at most once.
-func (j *Side) needsNewPort() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.extraListener != nil || !j.e.Config.Receive {
-		return false
-	}
-	waiting := map[netip.Addr]int{}
-	for _, n := range j.nodes {
-		if n.gen.Family != jcs.JCS13.Family && !jcs.IsObserver(n.id) && time.Since(n.first) > freshAfter {
-			waiting[n.ip]++
-		}
-	}
-	for ip, n := range waiting {
-		if j.Links.InboundCount(ip) < n {
-			return true
-		}
-	}
-	return false
-}
-
-// switchPort withdraws the port that Java nodes know, and announces the port of ln instead.
-func (j *Side) switchPort(ln net.Listener) {
-	front, alone := j.Datagrams(discovery.Withdraw)
-	for _, b := range append(front, alone...) {
-		j.e.Conn.Send(b)
-	}
-	j.mu.Lock()
-	j.extraListener = ln
-	if a, ok := ln.Addr().(*net.TCPAddr); ok {
-		j.port = a.Port
-	}
-	j.mu.Unlock()
-	j.e.Process.Log.Info("Java nodes do not reconnect after this node's restart: a fresh port is announced to them",
-		"endpoint", j.e.Name, "port", j.port)
-	j.e.Discoverer.Announce()
 }
 
 // Status adds the Java nodes and their links to the endpoint's status.
@@ -220,7 +156,12 @@ func (j *Side) Status(st *cache.EndpointStatus) {
 		st.ListenOnly, st.Observed = true, j.Links.Observed()
 		st.Listen = j.e.Listener.Addr().String()
 		st.Members[0].Addr, st.Members[0].Receive, st.Members[0].Role = st.Listen, true, "observer"
+	} else { // an observer reports unconnected nodes in JavaDown
+		for _, n := range j.unconnected() {
+			st.JavaUnconnected = append(st.JavaUnconnected, n.UnconnectedJavaNode)
+		}
 	}
+	st.JavaRejectedPuts = j.Links.RejectedPuts()
 	st.JavaLosses, st.Relayed = j.Links.Losses()
 	for k, v := range j.Links.Counters() {
 		st.Counters[k] = v

@@ -58,6 +58,9 @@ func (p *peer) recordDisconnect(err error) {
 		p.l.c.Logger.Info("jcs: no connection to a Java node", "addr", p.addr, "generation", p.gen.Family, "error", why)
 		p.downReason = why
 	}
+	if p.conn == nil {
+		p.suspectPut = nil // a dial has failed, so the previous connection ended with the process
+	}
 	p.conn = nil
 }
 
@@ -105,10 +108,11 @@ func (p *peer) connect(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	p.l.counters.dialled.Add(1)
 	p.mu.Lock()
-	p.gen, p.readable = g, map[string]bool{}
+	p.gen, p.readable, p.formTested = g, map[string]bool{}, false
 	p.conn, p.since, p.downReason, p.remoteIP = conn, time.Now(), "", netconn.RemoteIP(conn)
 	p.mu.Unlock()
 	p.l.c.Logger.Info("jcs: connected to a Java node", "addr", p.addr, "generation", g.Family)
+	p.confirmRejectedPut(g)
 	s := &session{peer: p, g: g, conn: conn, w: jcs.NewWriter(g, p.l.c.Serializer), ackPollInterval: minAckPoll, listening: listening}
 	// Read in the background to notice a closed connection even when there is nothing to send. The
 	// first error from either direction becomes the result.
@@ -128,6 +132,7 @@ func (p *peer) connect(ctx context.Context) error {
 	if errors.Is(err, errHungUp) {
 		p.hungUp(g)
 	}
+	s.suspectLastPut(err)
 	return err
 }
 
@@ -151,6 +156,9 @@ type session struct {
 	written         int64         // total bytes written to conn
 	// changes that are written but not known to be acknowledged, oldest first
 	inFlight []inFlightChange
+
+	chosenForm attributeForm // the form of the puts; unknownForm before the first put
+	lastPut    sentPut
 }
 
 // An inFlightChange records that change seq of a feed is delivered once the peer's kernel has

@@ -31,6 +31,9 @@
 // An invalid message is counted and skipped if its end can be found. Closing the connection would
 // be worse, because JCS 2 and later never redial an address to which they once had a connection.
 //
+// A JCS 1.3 node may be connected to two ports of this node, and then sends each change twice
+// (serve_duplicates.go). unconnected.go finds the nodes that are not connected at all.
+//
 // # Versions
 //
 // JCS has no versions: the last change to arrive wins, and that may be a different change on each
@@ -63,6 +66,9 @@
 //
 // No changes are sent for Config.Settle after each dial, because JCS listens before it has created
 // its regions, and loses what it receives until then.
+//
+// Before the first put to a JCS 1.3 node, a request tests which form of the attributes it reads
+// (attribute_form.go). A node that closes the connection after a put is reported (rejected_puts.go).
 //
 // # Requests
 //

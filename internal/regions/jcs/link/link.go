@@ -97,6 +97,8 @@ type Links struct {
 	warnLimiter    *rate.Limiter // limits log lines that unauthenticated clients can cause
 	tagWarning     sync.Once     // logs once that JCS cannot remove by tag
 
+	duplicates atomic.Pointer[duplicateFilter] // nil until ExpectDuplicates
+
 	group *errgroup.Group // guarded by mu; nil while Run is not running
 	work  context.Context // the context of group; set by Run
 }

@@ -215,6 +215,9 @@ func TestSend(t *testing.T) {
 			r.do(cache.Command{Op: cache.RemoveTag, Key: "u"})
 			r.do(cache.Command{Op: cache.RemoveGroup, Key: "grp"})
 			r.do(cache.Command{Op: cache.RemoveAll})
+			if g.Family == jcs.JCS13.Family {
+				l.answerFormTest(stockForm)
+			}
 			var got []string
 			for range 6 {
 				m := read(t, c, &in)
@@ -468,6 +471,7 @@ func TestBridge(t *testing.T) {
 	same := remove(text("k"))
 	same.Hash = javaser.HashString("v")
 	from.send(same) // which has no effect here
+	old.answerFormTest(stockForm)
 	for _, want := range []string{"UPDATE k", "REMOVE grp", "REMOVE k"} {
 		m := read(t, oc, &oin)
 		if key, _, _ := jcs.KeyOf(m.Key); m.Op.String()+" "+key != want || m.Requester != ourID {

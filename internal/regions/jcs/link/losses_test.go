@@ -109,6 +109,7 @@ func TestBridgeNamesClasses(t *testing.T) {
 	m.Key = object("com.example.Key")
 	from.send(m)
 	from.send(update("plain", "v", 0))
+	old.answerFormTest(stockForm)
 	for range 3 {
 		read(t, oc, &oin)
 		read(t, yc, &yin)

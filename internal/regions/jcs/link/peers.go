@@ -58,6 +58,10 @@ type peer struct {
 	identified        bool           // a connection has shown that it is not a Lateral node
 	poolClosed        bool
 	readable          map[string]bool // cached results of Reads by key; reset on each connection
+	form              attributeForm   // the form that the peer was last found to read
+	formTested        bool            // form was tested during the current connection
+	suspectPut        *sentPut        // the put after which the last connection was closed; see rejected_puts.go
+	rejectedPut       *sentPut        // the latest suspectPut whose receiver turned out to be running
 }
 
 // Announced records that a Java node listens at addr and has the regions in p. It returns true if
@@ -86,6 +90,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 	}
 	if x.requester != 0 && x.requester != p.Requester {
 		fresh = true // a different process has taken over the address
+		x.suspectPut, x.rejectedPut = nil, nil
 	}
 	x.regions = regions
 	x.gen, x.requester, x.announcedAt = p.Gen, p.Requester, time.Now()

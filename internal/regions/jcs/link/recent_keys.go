@@ -104,10 +104,7 @@ func (in *inboundConn) sample(region, key string) {
 
 // Samples returns a Sample for each region of each open connection.
 func (l *Links) Samples() (all []Sample) {
-	l.mu.Lock()
-	open := slices.Collect(maps.Keys(l.inbound))
-	l.mu.Unlock()
-	for _, in := range open {
+	for _, in := range l.inboundConns() {
 		in.mu.Lock()
 		all = slices.AppendSeq(all, maps.Values(in.samples))
 		in.mu.Unlock()

@@ -104,7 +104,7 @@ func TestFetchByEarlierKey(t *testing.T) {
 func TestJavaPatternsSkipObjects(t *testing.T) {
 	r := newRig(t, nil)
 	r.dialler(jcs.JCS13).putObject(equalKeys()[0], "v")
-	got := r.buildReply(&jcs.Message{Gen: jcs.JCS3, Op: jcs.GetMatching, Element: jcs.Element{Region: "alpha", Key: text(".*7.*")}})
+	got := (&inboundConn{l: r.Links}).buildReply(&jcs.Message{Gen: jcs.JCS3, Op: jcs.GetMatching, Element: jcs.Element{Region: "alpha", Key: text(".*7.*")}})
 	if tree(got) != tree(javaser.HashMap(nil)) {
 		t.Error("the pattern matches the name of an object")
 	}

@@ -70,17 +70,30 @@ func (p *peer) reads(ctx context.Context, region, key string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	closed := true
-	// Try twice, because one connection may close for an unrelated reason.
-	for try := 0; closed && try < 2; try++ {
-		_, err = p.request(ctx, g, jcs.Message{Op: jcs.Get, Element: jcs.Element{Region: region, Key: object}})
-		closed = errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
-	}
-	if err != nil && !closed {
+	reads, err = p.deserializes(ctx, g, jcs.Element{Region: region, Key: object})
+	if err != nil {
 		return false, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	answers[key] = !closed
-	return !closed, nil
+	answers[key] = reads
+	return reads, nil
+}
+
+// deserializes sends e to a JCS 1.3 node in a get request. It returns true if the node replies, and
+// false if the node closes the connection, as it does after a message that it cannot deserialize.
+func (p *peer) deserializes(ctx context.Context, g *jcs.Generation, e jcs.Element) (bool, error) {
+	// Try twice, because one connection may close for an unrelated reason.
+	for range 2 {
+		_, err := p.request(ctx, g, jcs.Message{Op: jcs.Get, Element: e})
+		if !closedByPeer(err) {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
+// closedByPeer reports whether err means that the other end has closed the connection.
+func closedByPeer(err error) bool {
+	return slices.ContainsFunc([]error{errHungUp, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE}, func(target error) bool { return errors.Is(err, target) })
 }

@@ -95,6 +95,9 @@ func TestAsk(t *testing.T) {
 				t.Errorf("%+v", m)
 			}
 			r.put("meanwhile", "v")
+			if g.Family == jcs.JCS13.Family {
+				l.answerFormTest(stockForm)
+			}
 			if m := read(t, c, &in); m.Key.(*javaser.String).S != "meanwhile" {
 				t.Errorf("while a question waits: %+v", m)
 			}

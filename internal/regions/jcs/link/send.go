@@ -5,6 +5,7 @@ package link
 import (
 	"context"
 	"errors"
+	"time"
 
 	"lateral/cache"
 	"lateral/internal/cluster/jcs"
@@ -37,6 +38,9 @@ func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq 
 		}
 		c.Region = names[region]
 		m, err := s.l.message(s.g, &c)
+		if err == nil && m.Op == jcs.Update {
+			m.Attr.Atomic = s.putForm(ctx, c.Region) == atomicForm
+		}
 		var b []byte
 		if err == nil {
 			b, err = s.w.Encode(m)
@@ -56,6 +60,9 @@ func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq 
 			continue
 		}
 		s.l.counters.sent.Add(1)
+		if m.Op == jcs.Update {
+			s.lastPut = sentPut{from: f.from, region: c.Region, key: c.Element.Key, at: time.Now()}
+		}
 		if f.from != "" {
 			s.l.relayedTo(f.from, s.g, c.Region, c.Element.Key, c.Element.Value)
 		}

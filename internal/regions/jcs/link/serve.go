@@ -7,9 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
-	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -37,6 +38,7 @@ type inboundConn struct {
 	regions   map[string]bool
 	// behind is the age of the last element put, at its arrival. It estimates the clock skew.
 	behind time.Duration
+	form   attributeForm // of the last put
 	// by region; kept per connection, because a restarted node may use other classes
 	samples map[string]Sample
 }
@@ -80,6 +82,13 @@ func (l *Links) unregister(in *inboundConn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.inbound, in)
+}
+
+// inboundConns returns the open connections from Java nodes.
+func (l *Links) inboundConns() []*inboundConn {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Collect(maps.Keys(l.inbound))
 }
 
 func (in *inboundConn) family() string {
@@ -204,6 +213,8 @@ func (in *inboundConn) handleMessage(m *jcs.Message, framed bool) error {
 	case m.Requester == l.c.Requester && !m.Op.IsRequest():
 		l.counters.own.Add(1)
 		return nil
+	case in.isDuplicate(m):
+		return nil
 	}
 	if l.observer != nil {
 		l.observer.record(m, in.conn.RemoteAddr().String(), in.requesterID())
@@ -231,6 +242,7 @@ func (in *inboundConn) note(m *jcs.Message) {
 	}
 	if m.Op == jcs.Update {
 		in.behind = in.l.c.Now().Sub(m.Attr.Created)
+		in.form = formOf(m.Attr)
 	}
 }
 
@@ -240,18 +252,6 @@ func (in *inboundConn) requesterID() int64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return in.requester
-}
-
-// InboundCount returns the number of connections from a host.
-func (l *Links) InboundCount(ip netip.Addr) (n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for in := range l.inbound {
-		if a, err := netip.ParseAddrPort(in.conn.RemoteAddr().String()); err == nil && a.Addr().Unmap() == ip.Unmap() {
-			n++
-		}
-	}
-	return n
 }
 
 // Accept serves a separate listener for Java nodes until ctx ends.

@@ -19,7 +19,7 @@ import (
 func (in *inboundConn) answer(m *jcs.Message, framed bool) error {
 	l := in.l
 	l.counters.questions.Add(1)
-	v := l.buildReply(m)
+	v := in.buildReply(m)
 	if v == nil {
 		l.counters.misses.Add(1)
 	}
@@ -40,7 +40,8 @@ func (in *inboundConn) answer(m *jcs.Message, framed bool) error {
 
 // buildReply returns the reply to a request, or nil for a miss. It never creates a region. With
 // ListenOnly it returns no elements, because the Java node would cache them.
-func (l *Links) buildReply(m *jcs.Message) javaser.Value {
+func (in *inboundConn) buildReply(m *jcs.Message) javaser.Value {
+	l := in.l
 	var all []Region
 	if !l.c.ListenOnly {
 		all = l.c.Regions()
@@ -66,7 +67,7 @@ func (l *Links) buildReply(m *jcs.Message) javaser.Value {
 		// Drop keys that are Java objects. They matched by a name that exists only in Lateral, so
 		// the Java node's pattern cannot have meant them.
 		list = slices.DeleteFunc(list, func(e cache.Element) bool { return jcs.IsObject(e.Key) })
-		return l.elementMap(m.Gen, m.Region, list)
+		return l.elementMap(m.Gen, in.replyForm(m), m.Region, list)
 	case jcs.GetKeySet:
 		if r == nil {
 			return javaser.HashSet(nil)
@@ -80,7 +81,7 @@ func (l *Links) buildReply(m *jcs.Message) javaser.Value {
 		return nil
 	}
 	if e, ok := r.Get(now, key); ok {
-		o, err := javaElement(m.Gen, m.Region, &e)
+		o, err := javaElement(m.Gen, in.replyForm(m), m.Region, &e)
 		if err == nil {
 			return o
 		}
@@ -124,7 +125,7 @@ func (l *Links) matching(r Region, now int64, pattern string) (list []cache.Elem
 var errNull = errors.New("its value is null")
 
 // javaElement converts a cached element to a CacheElement object of generation g.
-func javaElement(g *jcs.Generation, region string, e *cache.Element) (*javaser.Object, error) {
+func javaElement(g *jcs.Generation, form attributeForm, region string, e *cache.Element) (*javaser.Object, error) {
 	key, err := g.JavaKey(region, e.Key)
 	if err != nil {
 		return nil, err
@@ -137,15 +138,16 @@ func javaElement(g *jcs.Generation, region string, e *cache.Element) (*javaser.O
 		return nil, errNull
 	}
 	out := jcs.Element{Region: region, Key: key, Value: value, Attr: jcs.AttributesOf(e)}
+	out.Attr.Atomic = form == atomicForm
 	return out.Object(g), nil
 }
 
 // elementMap builds the HashMap from key to element that answers GET_MATCHING. Elements that cannot
 // be converted are counted and left out.
-func (l *Links) elementMap(g *jcs.Generation, region string, list []cache.Element) javaser.Value {
+func (l *Links) elementMap(g *jcs.Generation, form attributeForm, region string, list []cache.Element) javaser.Value {
 	var flat []javaser.Value
 	for i := range list {
-		o, err := javaElement(g, region, &list[i])
+		o, err := javaElement(g, form, region, &list[i])
 		key, kerr := g.JavaKey(region, list[i].Key)
 		if err = cmp.Or(err, kerr); err != nil {
 			l.countUnsent("", g, region, list[i].Key, err)

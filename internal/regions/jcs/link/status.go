@@ -25,9 +25,7 @@ func (l *Links) Status() (links []cache.LinkStatus, down map[string]string) {
 			links = append(links, st)
 		}
 	}
-	l.mu.Lock()
-	in := slices.Collect(maps.Keys(l.inbound))
-	l.mu.Unlock()
+	in := l.inboundConns()
 	if l.c.ListenOnly {
 		l.reportUnconnected(in, down)
 	}

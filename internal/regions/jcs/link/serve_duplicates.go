@@ -1,0 +1,119 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package link
+
+import (
+	"hash/maphash"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/internal/cluster/jcs"
+)
+
+// JCS 1.3 cannot be told to forget a port. After this node has announced a fresh port (see package
+// javanodes), a Java node may therefore send each change twice, once to each port. Applying the
+// later copy could undo a newer change, so the copies are matched and only the first is applied.
+// Neither connection can simply be ignored, because JCS drops changes while it repairs one.
+
+const (
+	// duplicateTime is how far apart the copies of a change may arrive and still be matched.
+	duplicateTime = 5 * time.Second
+	// maxTrackedChanges bounds a duplicateFilter. Further changes are applied without being tracked.
+	maxTrackedChanges = 1 << 16
+)
+
+// A changeID is equal for the copies of a change. It is also equal for repeated removals of a key.
+type changeID struct {
+	requester int64
+	op        jcs.Op
+	target    uint64 // hash of the region and the key
+	hash      int32
+	created   int64 // for a put, the creation time in milliseconds
+}
+
+// A delivery is a change that has been applied, with the connections that have delivered it.
+type delivery struct {
+	at  time.Time
+	via []*inboundConn
+}
+
+// A duplicateFilter remembers the changes of the last few seconds. It is safe for concurrent use.
+type duplicateFilter struct {
+	mu         sync.Mutex
+	deliveries map[changeID][]delivery // oldest first
+	count      int                     // of all deliveries
+	swept      time.Time
+}
+
+// seen records that a change has arrived on a connection, and reports whether it is a copy of a
+// change that has arrived on another port.
+func (f *duplicateFilter) seen(id changeID, in *inboundConn, now time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now.Sub(f.swept) > duplicateTime {
+		f.sweepLocked(now)
+	}
+	local := in.conn.LocalAddr().String()
+	samePort := func(other *inboundConn) bool { return other.conn.LocalAddr().String() == local }
+	list := f.deliveries[id]
+	// Find the deliveries that this port has not made yet. They are at the end of the list. A
+	// connection cannot carry a copy of a change that arrived before the connection was opened.
+	first := len(list)
+	for first > 0 {
+		d := &list[first-1]
+		if slices.ContainsFunc(d.via, samePort) || d.at.Before(in.since) || now.Sub(d.at) > duplicateTime {
+			break
+		}
+		first--
+	}
+	if first < len(list) {
+		list[first].via = append(list[first].via, in)
+		return true
+	}
+	if f.count < maxTrackedChanges {
+		f.deliveries[id] = append(list, delivery{now, []*inboundConn{in}})
+		f.count++
+	}
+	return false
+}
+
+// sweepLocked forgets the deliveries that are too old to be matched.
+func (f *duplicateFilter) sweepLocked(now time.Time) {
+	kept := map[changeID][]delivery{}
+	f.count = 0
+	for id, list := range f.deliveries {
+		list = slices.DeleteFunc(list, func(d delivery) bool { return now.Sub(d.at) > duplicateTime })
+		if len(list) > 0 {
+			kept[id] = list
+			f.count += len(list)
+		}
+	}
+	f.deliveries, f.swept = kept, now
+}
+
+// ExpectDuplicates must be called before a second port is announced to JCS 1.3 nodes.
+func (l *Links) ExpectDuplicates() { l.duplicates.CompareAndSwap(nil, new(duplicateFilter)) }
+
+var targetSeed = maphash.MakeSeed()
+
+// isDuplicate reports whether m is a change that its sender has already delivered to another port.
+func (in *inboundConn) isDuplicate(m *jcs.Message) bool {
+	filter := in.l.duplicates.Load()
+	if filter == nil || m.Op.IsRequest() || m.Gen.Family != jcs.JCS13.Family {
+		return false
+	}
+	key, whole, err := jcs.KeyOf(m.Key)
+	if err != nil {
+		return false
+	}
+	type target struct {
+		region, key string
+		wholeGroup  bool
+	}
+	id := changeID{requester: m.Requester, op: m.Op, target: maphash.Comparable(targetSeed, target{m.Region, key, whole}), hash: m.Hash}
+	if m.Op == jcs.Update {
+		id.created = m.Attr.Created.UnixMilli()
+	}
+	return filter.seen(id, in, time.Now())
+}
