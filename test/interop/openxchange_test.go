@@ -200,6 +200,7 @@ func (x *installation) removesLikeTheHelp() {
 	for line, key := range map[string]string{
 		"lateral rm User 424242:3":                    "User key:424242,#3",
 		"lateral rm MailAccount 424242:0:3":           "MailAccount key:424242,#0,#3",
+		"lateral rm UserConfiguration '[424242,3]'":   "UserConfiguration key:424242,#3",
 		"lateral rm Context 424242":                   "Context i:424242",
 		"lateral rm GlobalFolderCache --group 424242": "GlobalFolderCache 424242 key:1,0,25",
 	} {
@@ -263,6 +264,7 @@ func TestOpenXchangeListed(t *testing.T) {
 	}
 	x.want("lateral run --beside /opt/open-xchange/etc/groupware &", 0, "")
 	x.want("lateral mesh --wait 60s --nodes 3", 0, "3 nodes (2 Java)")
+	x.want("lateral mesh", 0, "known only from TcpServers, has not connected")
 	x.want("lateral rm User 424242:3", 1, "cannot match…no known version")
 	x.want("lateral rm CalendarCache 424242:3", 1, "cannot match…no Java node that shares")
 	x.drops("Context i:424242", "lateral rm Context 424242", "2 Java nodes")

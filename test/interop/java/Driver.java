@@ -62,6 +62,10 @@ public final class Driver {
             return "ok";
         case "lives":
             return lives(q);
+        case "ttls": {
+            Object attr = call(call(access(q[1]), "getCacheElement", value(q[2])), "getElementAttributes");
+            return call(attr, "getIsEternal") + " " + call(attr, old() ? "getMaxLifeSeconds" : "getMaxLife") + " " + call(attr, "getIdleTime");
+        }
         case "get": {
             long began = System.nanoTime();
             Object v = call(access(q[1]), "get", value(q[2]));
