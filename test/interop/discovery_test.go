@@ -83,7 +83,15 @@ func TestDiscovery(t *testing.T) {
 		l2 := openAt(t, discovering(g, group, ports[2]))
 		j2 := start(t, discovering(g, group, ports[3]))
 		began := time.Now()
-		eventually(t, "the two Lateral nodes have one mesh link", func() bool { m := l1.Mesh(); return m.Complete && m.Nodes == 2 })
+		// JCS 2 does not dial the nodes that announce themselves, so each of its nodes is a fault.
+		settled := func(m cache.MeshStatus) bool {
+			if g.profile != "jcs2" {
+				return m.Complete && m.Nodes == 2
+			}
+			otherFault := func(f cache.Fault) bool { return f.Kind != "java-unconnected" }
+			return !m.Complete && m.Nodes == 2 && len(m.Missing) == 0 && len(m.Faults) == 2 && !slices.ContainsFunc(m.Faults, otherFault)
+		}
+		eventually(t, "the two Lateral nodes have one mesh link", func() bool { return settled(l1.Mesh()) })
 		linked(t, l1, g, 2)
 		linked(t, l2, g, 2)
 		t.Logf("all Java nodes are dialled %v after the last has its regions", time.Since(began).Round(time.Millisecond))
@@ -105,7 +113,7 @@ func TestDiscovery(t *testing.T) {
 					t.Errorf("a link speaks %s", k.Protocol)
 				}
 			}
-			if m := l.Mesh(); !m.Complete || m.Nodes != 2 || len(m.Links) < 3 {
+			if m := l.Mesh(); !settled(m) || len(m.Links) < 3 {
 				t.Errorf("%+v", m)
 			}
 		}
