@@ -203,7 +203,11 @@ func misses(t *testing.T, j *jvm, l *lateral.Node) {
 	if !<-missed {
 		t.Error("what nobody has was found")
 	}
-	if n := l.Status().Endpoints[0].Counters["jcs_asked"]; n != 4 {
+	want := int64(4)
+	if j.g.profile == "jcs13" {
+		want++ // the request that tests the form of the attributes
+	}
+	if n := l.Status().Endpoints[0].Counters["jcs_asked"]; n != want {
 		t.Errorf("%d questions", n)
 	}
 	j.want("ok", "clear alpha")

@@ -28,6 +28,7 @@ var javaConditions = []*Condition{
 	},
 	{
 		Code: "java-unconnected", Level: Warning, Topic: TopicMesh, Headline: "Java node not connected", Fault: true, Delay: 5 * time.Minute,
+		Only:     InMesh | InOverview | InAlerts, // the doctor has its own check, jcs-nodes
 		Sentence: "the Java node at {value} has not connected to {node}, and sends it no changes",
 		Why:      "this node misses the puts and removals of that Java node, and may serve stale values",
 		Remedy: "wait half a minute, in which this node announces a fresh port. Otherwise check the firewall, or restart the Java process. " +
