@@ -85,7 +85,7 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	value, how := c.Value, c.Value
 	if source, ok := c.Value.Held.(*journal.Source); ok {
 		value, how = source.Copy(stamp), cache.Value{Bytes: source.Effect(), Form: changelog.FormCopy}
-		w.change.Replaced, w.change.standalone = cache.Stamp{}, !source.From.Kept
+		w.change.Replaced, w.change.standalone = cache.Stamp{}, !source.From.HasJournal
 	} else if mayContinue(c.Depends) && w.db.isRecorded() && !w.logsWhole {
 		how = w.patchFor(value)
 	}

@@ -53,8 +53,8 @@ type Files interface {
 // A Reader maintains the state, other than the log, that depends on the keys: tiers, loads in
 // progress, and a digest.
 type Reader interface {
-	// Follows reports whether Changed and journal.History.Replaced currently have to be called.
-	Follows() bool
+	// NeedsChanges reports whether Changed and journal.History.Replaced currently have to be called.
+	NeedsChanges() bool
 	// Changed is called after a change, under the lock of its key if it concerns a single key. For
 	// a put, e is the entry that was written.
 	Changed(now int64, kind cache.EventKind, origin cache.Origin, c *cache.Change, e *store.Entry)

@@ -97,12 +97,12 @@ func (w *Write) follow(p *journal.Put, head string) error {
 		return nil
 	}
 	replacedHere := !w.at.Absent() && !w.heldByAllReplicas() && w.at.Entry.State() != cache.Tombstone
-	err := d.keys.Repeat(&w.at, p, w.by.Now)
+	err := d.keys.Replay(&w.at, p, w.by.Now)
 	// ErrNoBase means that this replica does not have the value that the effect builds on. There
 	// are three legitimate reasons for that.
 	switch {
 	case err == nil:
-		w.change.standalone = recalled || (p.Source != nil && !p.Source.From.Kept)
+		w.change.standalone = recalled || (p.Source != nil && !p.Source.From.HasJournal)
 		w.finishChange(cache.Written)
 		return nil
 	case err != journal.ErrNoBase:

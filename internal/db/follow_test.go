@@ -247,12 +247,12 @@ func TestDigestOnDemandEqualsOneThatWasKept(t *testing.T) {
 			}
 			kept.mustEqual("a digest on demand", late.accounts(), kept.accounts())
 			for _, d := range late.dbs {
-				d.mirror.Merge().Rest(late.now + 1000)
-				if !d.mirror.Merge().Counting() {
+				d.mirror.Merge().DropIdleDigest(late.now + 1000)
+				if !d.mirror.Merge().MaintainsDigest() {
 					t.Fatal("the digest rests while it is in use")
 				}
-				d.mirror.Merge().Rest(late.now + time.Hour.Milliseconds())
-				if d.mirror.Merge().Counting() || d.digest.Load() != 0 {
+				d.mirror.Merge().DropIdleDigest(late.now + time.Hour.Milliseconds())
+				if d.mirror.Merge().MaintainsDigest() || d.digest.Load() != 0 {
 					t.Fatal("the digest does not rest")
 				}
 			}
@@ -270,8 +270,8 @@ func TestDigestIsCountedBesideWrites(t *testing.T) {
 		var writer sync.WaitGroup
 		writer.Go(func() { p.play(40) })
 		for _, d := range p.dbs {
-			d.mirror.Merge().Rest(base + time.Hour.Milliseconds())
-			d.mirror.Merge().Count(base)
+			d.mirror.Merge().DropIdleDigest(base + time.Hour.Milliseconds())
+			d.mirror.Merge().EnsureDigest(base)
 		}
 		writer.Wait()
 		p.audit()

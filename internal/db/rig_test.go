@@ -362,7 +362,7 @@ func (h *host) settle() {
 func (h *host) countDigests() {
 	for _, d := range h.dbs {
 		if !h.local {
-			d.mirror.Merge().Count(h.now)
+			d.mirror.Merge().EnsureDigest(h.now)
 		}
 	}
 }
@@ -452,7 +452,7 @@ func (h *host) audit() {
 		if violation := invariant.Catch(d.table.Check); violation != "" {
 			h.t.Fatal(violation)
 		}
-		if !d.mirror.Merge().Counting() {
+		if !d.mirror.Merge().MaintainsDigest() {
 			continue
 		}
 		var digest uint64

@@ -38,7 +38,7 @@ type Write struct {
 	hash         uint64
 	by           Writer
 	origin       cache.Origin
-	notifyReader bool              // result of Reader.Follows when the key was locked
+	notifyReader bool              // result of Reader.NeedsChanges when the key was locked
 	version      cache.Stamp       // the entry's SharedVersion as last reported to the history
 	attr         *cache.Attributes // cache of the entry's attributes, or nil; see entryAttributes
 
@@ -81,7 +81,7 @@ func (d *DB) open(key string, hash uint64, origin cache.Origin) *Write {
 	w := *kept
 	w.key, w.hash, w.origin = key, hash, origin
 	w.at.Seek(d.table, key, hash)
-	w.notifyReader = d.config.Reader.Follows()
+	w.notifyReader = d.config.Reader.NeedsChanges()
 	if w.notifyReader {
 		w.version = w.at.Entry.SharedVersion()
 	}

@@ -25,8 +25,8 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 	if b := m.localDB.Backing(); b != nil && want != cache.NoAcks && store.Writes(op) {
 		b.Await(ctx, began)
 	}
-	if m.cached.Through() && want != cache.NoAcks && store.Writes(op) {
-		if err := m.cached.Written(ctx); err != nil {
+	if m.cached.HasWriteThrough() && want != cache.NoAcks && store.Writes(op) {
+		if err := m.cached.AwaitWriteThrough(ctx); err != nil {
 			return err
 		}
 	}
@@ -84,7 +84,7 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 // Awaits reports whether a write may have to wait after it is applied: for peers or a remote tier
 // to acknowledge it or, in a strict region, until no node serves the value that it replaced.
 func (m *memoryEngine) Awaits() bool {
-	return m.cached.Strict != nil || m.cached.Through() || m.cached.Session || m.localDB.Backing() != nil
+	return m.cached.Strict != nil || m.cached.HasWriteThrough() || m.cached.Session || m.localDB.Backing() != nil
 }
 
 func (m *memoryEngine) AwaitSince(ctx context.Context, began int64) error {

@@ -63,7 +63,7 @@ func (n *Node) rewind() {
 	limit, count := cache.StampAt(now, 0).Time, 0
 	// The stable time may be in the future too. Record what follows from it before it is withdrawn.
 	for _, m := range n.regions.memoryEngines() {
-		m.Region.Built().RecordStable()
+		m.Region.MergeIfBuilt().RecordStable()
 	}
 	for _, e := range n.endpoints {
 		e.mesh.WithdrawStable(limit)

@@ -141,7 +141,7 @@ func TestDigestOfADatabaseIsKeptOnlyOnDemand(t *testing.T) {
 		client := c.Client(c.Replicas()[0])
 		counting := func() (hosts int) {
 			for host := range c.Nodes {
-				if database0(c, host).DirectMemory().Built().Counting() {
+				if database0(c, host).DirectMemory().MergeIfBuilt().MaintainsDigest() {
 					hosts++
 				}
 			}

@@ -51,14 +51,14 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 		sleep.Wake(m.n.regions.expiryWake)
 	}
 	m.cached.DropLost()
-	m.cached.Warn()
+	m.cached.NotifyIfBypassed()
 	m.updateMergingPeer() // no event reports that a Java node has left
 	m.Region.Settle(now.UnixMilli())
 	m.cached.Compare()
 	m.cached.WatchDisks()
 	m.reconcileDiskLoss()
-	m.cached.TellAlone()
-	m.cached.Refill()
+	m.cached.UpdateDisksAlone()
+	m.cached.RepopulateDisks()
 	m.cached.WarnFull()
 	m.cached.LogCollisions(now)
 	m.logFlush()

@@ -239,7 +239,7 @@ func (m *memoryEngine) allowsDirectReads() bool {
 
 // Timeless reports whether reads can do without the current time. They need it if the region is
 // strict, or has outage rules, which use the time to decide whether to bypass memory.
-func (m *memoryEngine) Timeless() bool { return m.Region.Timeless() && m.allowsDirectReads() }
+func (m *memoryEngine) Timeless() bool { return m.Region.ReadsNeedNoClock() && m.allowsDirectReads() }
 
 // Mode returns the region's mode. A database needs a special case, because the underlying
 // region.Region regards it as replicated.
@@ -281,7 +281,7 @@ func (m *memoryEngine) AckTimeout() time.Duration { return m.cached.AckTimeout }
 // Digest implements mesh.Region.
 func (m *memoryEngine) Digest() *converge.Digest {
 	if m.cached.Digest != nil {
-		m.Region.Merge().Count(m.n.local.Now())
+		m.Region.Merge().EnsureDigest(m.n.local.Now())
 	}
 	return m.cached.Digest
 }

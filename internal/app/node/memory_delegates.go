@@ -42,17 +42,17 @@ func (m *memoryEngine) Common(now int64, key string) (cache.Element, bool) {
 	return m.Region.Merge().Common(now, key)
 }
 func (m *memoryEngine) Covering(key, tags string, s cache.Stamp) []cache.Element {
-	return m.Region.Built().Covering(key, tags, s)
+	return m.Region.MergeIfBuilt().Covering(key, tags, s)
 }
 func (m *memoryEngine) SetMerger(f merge.Merger) { m.Region.Merge().SetMerger(f) }
-func (m *memoryEngine) Evicted() uint64          { return m.Region.Built().Evicted() }
-func (m *memoryEngine) Unseen() uint64           { return m.Region.Built().Unseen() }
+func (m *memoryEngine) Evicted() uint64          { return m.Region.MergeIfBuilt().Evicted() }
+func (m *memoryEngine) Unseen() uint64           { return m.Region.MergeIfBuilt().Unseen() }
 
 func (m *memoryEngine) Forgot() uint64 {
 	if m.cached.Digest == nil {
 		return 0
 	}
-	return max(m.Region.Built().Forgot(), m.Region.Table().Forgot().Load())
+	return max(m.Region.MergeIfBuilt().Forgot(), m.Region.Table().Forgot().Load())
 }
 
 func (m *memoryEngine) Watch(room int) *store.Watcher { return m.Region.Watchers().Watch(room) }

@@ -83,7 +83,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		s.Journal, m.localDB.Files = files, files
 	}
 	s.Flushing = m.beginFlush
-	m.cached.AskMembers(&s, cache.Acks(c.Acks))
+	m.cached.SetPeerCallbacks(&s, cache.Acks(c.Acks))
 	s.Renews = m.renews
 	if m.replicator != nil {
 		s.Stable, s.Direct = m.orderedStable, nil

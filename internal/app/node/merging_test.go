@@ -42,7 +42,7 @@ func withLayer(c *cluster.Cluster) (list []string) {
 	for _, host := range c.Running() {
 		for _, st := range c.Nodes[host].Status().Regions {
 			r, _ := node.OfNode(c.Nodes[host].Node).Region(st.Region)
-			if strings.HasPrefix(st.Region, ccf.DatabasePrefix) && r.DirectMemory().Built() != nil {
+			if strings.HasPrefix(st.Region, ccf.DatabasePrefix) && r.DirectMemory().MergeIfBuilt() != nil {
 				list = append(list, st.Region+" "+st.MergesWith)
 			}
 		}

@@ -267,7 +267,7 @@ func (n *Node) start(ctx context.Context) {
 		n.recording.wait()
 		cached.EndRemotes(&n.local, n.regions.caches())
 		n.err = errors.Join(n.err, n.closePersistence())
-		cached.KeepOnDisk(&n.local, n.regions.caches())
+		cached.FlushAndCloseDisks(&n.local, n.regions.caches())
 		n.exact.Close()
 		n.local.UnlockDataDir()
 		close(n.local.Done)

@@ -229,7 +229,7 @@ func (n *Node) closePersistence() error {
 		return nil
 	}
 	for _, m := range n.persistentEngines() {
-		m.Region.SendAllHeld()
+		m.Region.SendAllDeferred()
 		if m.cached.Digest == nil && !m.cached.Attr.Eternal && m.cached.Attr.MaxIdle > 0 {
 			// The log of a local region does not record access times, which MaxIdle needs, so write
 			// a snapshot.

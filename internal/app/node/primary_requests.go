@@ -72,7 +72,7 @@ func (r requestTarget) Read(ctx context.Context, c cache.Command) (cache.Reply, 
 	return r.m.n.regions.lookup(r.m.Region.Name()).Do(ctx, &c)
 }
 
-func (r requestTarget) Awaits() bool { return r.m.replicator == nil || r.m.cached.Through() }
+func (r requestTarget) Awaits() bool { return r.m.replicator == nil || r.m.cached.HasWriteThrough() }
 
 // barrierTime bounds the wait for peers when the primary has the region with Mode=replicate.
 const barrierTime = time.Second
@@ -81,7 +81,7 @@ func (r requestTarget) AwaitWrites(ctx context.Context) error {
 	if r.m.replicator == nil { // the host that forwarded the write must be able to read it back
 		r.m.cached.AwaitPeers(ctx, barrierTime)
 	}
-	return r.m.cached.Written(ctx)
+	return r.m.cached.AwaitWriteThrough(ctx)
 }
 
 func (r requestTarget) Delay() func() {

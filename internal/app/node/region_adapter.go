@@ -98,7 +98,7 @@ func (m *memoryEngine) DropKeys() {
 	m.diskLoss.Store(noLoss)
 }
 
-func (m *memoryEngine) IsOnlyAck() bool                 { return !m.cached.Session && !m.cached.Through() }
+func (m *memoryEngine) IsOnlyAck() bool                 { return !m.cached.Session && !m.cached.HasWriteThrough() }
 func (m *memoryEngine) OwnSnapshot() snapshots.Snapshot { return m.cached.NewSnapshot() }
 
 func (m *memoryEngine) BindBacking(name string, tier *backing.Database, evicts bool) {

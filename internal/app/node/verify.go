@@ -163,9 +163,9 @@ func (n *Node) Explain(ctx context.Context, region, key string) (cache.Explanati
 
 func (m *memoryEngine) Explain(ctx context.Context, key string, out *cache.Explanation) error {
 	out.Mode = m.Mode().String()
-	var backed []cached.LookedTier
+	var backed []cached.QueryableTier
 	if b := m.localDB.Backed.Load(); b != nil {
-		backed = []cached.LookedTier{{Name: b.Name, Servers: b.Status().Servers, Read: b.Look}}
+		backed = []cached.QueryableTier{{Name: b.Name, Servers: b.Status().Servers, Read: b.Look}}
 	}
 	tiers := m.cached.LookTiers(ctx, key, backed...)
 	for _, e := range m.endpoints {

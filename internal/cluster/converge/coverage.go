@@ -23,7 +23,7 @@ type Coverage struct {
 	// Evicted is the stamp time of the newest version that may be absent because it was evicted.
 	Evicted uint64
 	// Restored is true if some of the data came from a node's files, or if an unreachable member
-	// was dropped (Frontier.Lapse).
+	// was dropped (Frontier.DropUnreachable).
 	Restored bool
 }
 

@@ -99,7 +99,7 @@ func (m *model) stepsTo(i, j int, yield func(what string, next *model)) {
 		// The minimum that i may answer with is what it holds at this moment.
 		a, b := c.n[i], c.n[j]
 		c.send(i, j, message{what: synced, v: a.v, round: b.f.Round()})
-		return a.v != b.v || b.f.Wants(a.node(), 0) // otherwise it would change nothing, as in most cases
+		return a.v != b.v || b.f.NeedsSync(a.node(), 0) // otherwise it would change nothing, as in most cases
 	})
 }
 

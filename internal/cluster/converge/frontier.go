@@ -181,9 +181,9 @@ func (f *Frontier) Withdraw() {
 	f.direct.Store(0)
 }
 
-// Vouched records an operator's confirmation that the process with this ID has exited. Unlike Died,
+// ConfirmExited records an operator's confirmation that the process with this ID has exited. Unlike Died,
 // it also accepts an ID that is not yet a member.
-func (f *Frontier) Vouched(id cache.NodeID) {
+func (f *Frontier) ConfirmExited(id cache.NodeID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if id != f.self && f.gone[id] == nil {
@@ -207,16 +207,16 @@ func (f *Frontier) Gap(id cache.NodeID) {
 	f.updateMember(id, func(m *memberState) { f.tick++; m.gap = f.tick })
 }
 
-// Reckons records the complete member set that a member has sent.
-func (f *Frontier) Reckons(id cache.NodeID, set []Member) {
+// SetMembersOf records the complete member set that a member has sent.
+func (f *Frontier) SetMembersOf(id cache.NodeID, set []Member) {
 	f.updateMember(id, func(m *memberState) { f.applyMemberSet(m, set[:min(len(set), MaxMembers)]) })
 }
 
-// Told records a member's report: frontier is its F, and everywhere is its stable time for the
+// RecordReport records a member's report: frontier is its F, and everywhere is its stable time for the
 // member set that it last sent. The report is ignored unless that set includes all our members. The
 // member's stable time then applies here too. Without adopting it, a node whose S is held back by
 // an unreachable member would keep different tombstones than its peers forever.
-func (f *Frontier) Told(id cache.NodeID, frontier, everywhere uint64) {
+func (f *Frontier) RecordReport(id cache.NodeID, frontier, everywhere uint64) {
 	f.updateMember(id, func(m *memberState) {
 		if !f.covers(m) {
 			return
@@ -249,8 +249,8 @@ func (f *Frontier) Synced(id cache.NodeID, round uint64) {
 	})
 }
 
-// Wants reports whether another sync round with a member is needed after the given round.
-func (f *Frontier) Wants(id cache.NodeID, round uint64) bool {
+// NeedsSync reports whether another sync round with a member is needed after the given round.
+func (f *Frontier) NeedsSync(id cache.NodeID, round uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if m := f.members[id]; m != nil && m.gap > round {
@@ -296,11 +296,11 @@ func (f *Frontier) Ended(id cache.NodeID) bool {
 	return m != nil && m.Standing != Counting || f.gone[id] != nil
 }
 
-// Lapse drops a member that has been unreachable for a long time. The member is not reported as
+// DropUnreachable drops a member that has been unreachable for a long time. The member is not reported as
 // exited, and becomes a member again with its next link. Otherwise each side of a partition would
 // make the other discard its data. When the member returns, the caller must use a Coverage to
 // reject elements that were removed in the meantime.
-func (f *Frontier) Lapse(id cache.NodeID) {
+func (f *Frontier) DropUnreachable(id cache.NodeID) {
 	f.updateMember(id, func(m *memberState) {
 		switch {
 		case m.linked:

@@ -249,9 +249,9 @@ func (m *model) deliver(i, j int) {
 		y.f.Gap(id)
 	case front:
 		if msg.set != nil {
-			y.f.Reckons(id, msg.set)
+			y.f.SetMembersOf(id, msg.set)
 		}
-		y.f.Told(id, msg.f, msg.s)
+		y.f.RecordReport(id, msg.f, msg.s)
 		y.f.Heard(id, msg.t)
 	case synced:
 		y.take(msg.v, &m.clock)

@@ -74,8 +74,8 @@ func (f *Frontier) snapshot() *memberSnapshot {
 	return r
 }
 
-// Holding returns the member that limits the stable time, and the time to which it is limited.
-func (f *Frontier) Holding() (id cache.NodeID, at uint64) {
+// SlowestMember returns the member that limits the stable time, and the time to which it is limited.
+func (f *Frontier) SlowestMember() (id cache.NodeID, at uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	at = math.MaxUint64

@@ -186,7 +186,7 @@ func (l *Link) handleFrontier(s *Payload) error {
 		// the skew itself.
 		return nil
 	}
-	l.m.frontier.Told(l.peer.id, f, everywhere)
+	l.m.frontier.RecordReport(l.peer.id, f, everywhere)
 	if t != 0 && l.m.c.Clock != nil {
 		l.m.c.Clock.Observe(now, cache.Stamp{Time: t})
 		l.m.frontier.Heard(l.peer.id, t)
@@ -244,7 +244,7 @@ func (w *Writer) requestRoundIfNeeded() {
 	l := w.l
 	l.m.awaitUnmet()
 	t := &w.frontierState
-	if l.m.frontier.Wants(l.peer.id, t.requestedRound) {
+	if l.m.frontier.NeedsSync(l.peer.id, t.requestedRound) {
 		t.requestedRound = l.m.frontier.Round()
 		l.RequestRound()
 	}

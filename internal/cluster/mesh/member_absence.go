@@ -98,7 +98,7 @@ func (m *Mesh) lapseLocked(member cache.NodeID) {
 		// The member may still be removing elements of strict regions; see Forget.
 		return
 	}
-	m.frontier.Lapse(member)
+	m.frontier.DropUnreachable(member)
 	m.silences.lapsed[id(member)] = true
 	m.memberList.ensure(member).lapsed.Store(true)
 	m.c.Logger.Warn("removals are no longer kept for a peer that has been unreachable for 90 days", "member", m.memberList.NameOf(member))
@@ -113,7 +113,7 @@ func (m *Mesh) boundSilencesLocked() map[id]int64 {
 	for _, member := range byTime[:max(0, len(byTime)-maxSilent)] {
 		delete(latest, member)
 		if s.lapsed[member] {
-			m.frontier.Vouched(cache.NodeID(member))
+			m.frontier.ConfirmExited(cache.NodeID(member))
 		}
 	}
 	return latest

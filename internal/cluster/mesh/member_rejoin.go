@@ -32,7 +32,7 @@ func (l *Link) handleMemberSet(s *Payload) error {
 	if l.m.listsSelfAsEnded(set) {
 		l.m.rejoin(textfmt.Host(l.peer.Name()))
 	}
-	l.m.frontier.Reckons(l.peer.id, set)
+	l.m.frontier.SetMembersOf(l.peer.id, set)
 	l.m.On.MembersReported.emit() // must happen before a lease frame that follows this frame is handled
 	l.m.On.MembersEnded.emit()
 	return nil

@@ -77,7 +77,7 @@ func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
 			continue
 		}
 		s.Dropped = m.DropStale()
-		m.frontier.Vouched(id)
+		m.frontier.ConfirmExited(id)
 		if outages, ok := m.c.Directory.(*OutageTracker); ok {
 			outages.cancelOutage(id)
 		}

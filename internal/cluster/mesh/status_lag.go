@@ -58,7 +58,7 @@ func (m *Mesh) slowestMember() (id cache.NodeID, linked bool) {
 	if id != 0 {
 		return id, false
 	}
-	id, _ = m.frontier.Holding()
+	id, _ = m.frontier.SlowestMember()
 	return id, true
 }
 

@@ -99,7 +99,7 @@ func applyOrphans(e cache.Element, orphans []cache.Change) cache.Element {
 	for _, c := range orphans {
 		next, err := c.Element, error(nil)
 		if changelog.IsEffect(&c) {
-			next, err = (&journal.Put{Change: c}).Onto(&e)
+			next, err = (&journal.Put{Change: c}).ApplyTo(&e)
 		} else if next.Stamp == e.Stamp && e.Attr != nil { // only the lifetime can be new
 			next.Value, next.Attr = e.Value, renewedAtAccess(&next)
 		}

@@ -113,7 +113,7 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 		Write:    p.Write,
 		Frequent: p.Frequent,
 		// Do not hold the patch back if the reply has to wait for peers.
-		MayHoldBack: !k.Region.needsAcks.Load() && !s.WritePermit.Uncommitted() && !s.inGroup,
+		MayDefer: !k.Region.needsAcks.Load() && !s.WritePermit.Uncommitted() && !s.inGroup,
 	})
 	if result == region.PatchDeclined {
 		return 0, false
@@ -122,9 +122,9 @@ func (p Patch) applyToReplica(s *Session, k Key) (length int, done bool) {
 	if result != region.PatchUnchanged {
 		s.afterWrite(k.Region)
 	}
-	if result == region.PatchHeld {
+	if result == region.PatchDeferred {
 		name := strings.Clone(k.Name)
-		time.AfterFunc(holdTime(length), func() { m.Region.SendHeld(name) })
+		time.AfterFunc(holdTime(length), func() { m.Region.SendDeferred(name) })
 	}
 	return length, true
 }
@@ -150,7 +150,7 @@ func holdTime(length int) time.Duration {
 // sendHeld appends to the log the patched strings that the region has held back.
 func (r *Region) sendHeld() {
 	if r.memory != nil {
-		r.memory.Region.SendAllHeld()
+		r.memory.Region.SendAllDeferred()
 	}
 }
 

@@ -32,7 +32,7 @@ type Disk struct {
 	restoredRun atomic.Pointer[disk.PreviousRun]
 
 	repopulating atomic.Bool
-	// results of RestartsAndLosses when the last successful Region.Refill started
+	// results of RestartsAndLosses when the last successful Region.RepopulateDisks started
 	repopulatedResets, repopulatedLosses atomic.Uint64
 }
 
@@ -90,12 +90,12 @@ func (m *Region) Restore() error {
 			return cache.ErrClosed
 		}
 	}
-	m.TellAlone()
+	m.UpdateDisksAlone()
 	return nil
 }
 
-// TellAlone records on each disk whether this node has any peers.
-func (m *Region) TellAlone() {
+// UpdateDisksAlone records on each disk whether this node has any peers.
+func (m *Region) UpdateDisksAlone() {
 	if len(m.Disks) == 0 {
 		return
 	}
@@ -153,7 +153,7 @@ func (m *Region) dropRestoredIfStale(d *Disk, forgot uint64) {
 // wipeDisksIfStale wipes the disks if this node may have missed versions that a peer no longer has
 // in memory (see merge.Layer.Unseen). Memory is left alone, because a sync repairs it.
 func (m *Region) wipeDisksIfStale(unseen uint64) {
-	if len(m.Disks) == 0 || !m.Region.Doubts(unseen) {
+	if len(m.Disks) == 0 || !m.Region.MarkDisksStaleIfMissed(unseen) {
 		return
 	}
 	for _, d := range m.Disks {
@@ -178,10 +178,10 @@ func (m *Region) WipeDisks() {
 // closeTime is how long the disks have to close their files, after the time for spooling.
 const closeTime = 15 * time.Second
 
-// KeepOnDisk writes the regions' memory to their disks at shutdown, and closes the disks. A writer
+// FlushAndCloseDisks writes the regions' memory to their disks at shutdown, and closes the disks. A writer
 // can hang in a system call that cannot be interrupted, so disks that exceed their time limit are
 // abandoned.
-func KeepOnDisk(n *local.Process, regions []*Region) {
+func FlushAndCloseDisks(n *local.Process, regions []*Region) {
 	var disks []*Disk
 	var limit time.Duration
 	for _, m := range regions {
@@ -249,7 +249,7 @@ func (m *Region) spool(d *Disk) {
 	before, all := d.Status(), false
 	// A disk that receives every put is already complete, unless it has lost data or sessions must
 	// be saved.
-	if d.swap || m.Region.Doubted() || m.Leftover.Load() || d.mayLackElements() {
+	if d.swap || m.Region.DisksMayBeIncomplete() || m.Leftover.Load() || d.mayLackElements() {
 		if d.Flush(ctx) == nil {
 			handed, ok := m.copyMemoryToDisks(ctx, d, d.PrepareFinalFlush(), disk.FinalFlushBytes)
 			all = ok && handed == m.Region.Status().Elements
@@ -272,7 +272,7 @@ func (m *Region) spool(d *Disk) {
 func (m *Region) copyMemoryToDisks(ctx context.Context, d *Disk, room int, bytes int64) (handed int, ok bool) {
 	n, size := 0, int64(0)
 	ok = true
-	handed = m.Region.Keep(func(weight int) bool {
+	handed = m.Region.SpoolAll(func(weight int) bool {
 		n++
 		if n > room || size+int64(weight) > bytes {
 			n, size = 1, 0
@@ -291,13 +291,13 @@ func (d *Disk) mayLackElements() bool {
 	return times != d.repopulatedResets.Load() || lost != d.repopulatedLosses.Load()
 }
 
-// Refill starts copying memory to each disk that has restarted empty while the node was running,
+// RepopulateDisks starts copying memory to each disk that has restarted empty while the node was running,
 // unless the disk uses the SWAP pattern. It does nothing if the region is Doubted, because memory
 // may then be outdated; those disks are written at shutdown.
-func (m *Region) Refill() {
+func (m *Region) RepopulateDisks() {
 	for _, d := range m.Disks {
 		times, lost := d.RestartsAndLosses()
-		if d.swap || times == d.repopulatedResets.Load() || m.Region.Doubted() || !d.repopulating.CompareAndSwap(false, true) {
+		if d.swap || times == d.repopulatedResets.Load() || m.Region.DisksMayBeIncomplete() || !d.repopulating.CompareAndSwap(false, true) {
 			continue
 		}
 		if !m.Process.Disks.Run(func() {

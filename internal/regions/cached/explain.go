@@ -170,12 +170,12 @@ func (m *Region) DiskReasons(key string) (why []string) {
 
 // LookTiers queries the region's remote tiers, and those in more, for a key in parallel. The
 // results arrive on the returned channel.
-func (m *Region) LookTiers(ctx context.Context, key string, more ...LookedTier) <-chan []cache.TierHolding {
+func (m *Region) LookTiers(ctx context.Context, key string, more ...QueryableTier) <-chan []cache.TierHolding {
 	out := make(chan []cache.TierHolding, 1)
 	go func() {
-		var tiers []LookedTier
+		var tiers []QueryableTier
 		for _, t := range m.Tiers {
-			tiers = append(tiers, LookedTier{t.name, t.Status().Servers, t.Look})
+			tiers = append(tiers, QueryableTier{t.name, t.Status().Servers, t.Look})
 		}
 		tiers = append(tiers, more...)
 		held := make([]cache.TierHolding, len(tiers))
@@ -189,13 +189,13 @@ func (m *Region) LookTiers(ctx context.Context, key string, more ...LookedTier) 
 	return out
 }
 
-// A LookedTier is a remote or backing tier that LookTiers can query.
-type LookedTier struct {
+// A QueryableTier is a remote or backing tier that LookTiers can query.
+type QueryableTier struct {
 	Name, Servers string
 	Read          func(ctx context.Context, key string) (e cache.Element, state cache.KnownState, waits bool, err error)
 }
 
-func (t LookedTier) look(ctx context.Context, now int64, key string) cache.TierHolding {
+func (t QueryableTier) look(ctx context.Context, now int64, key string) cache.TierHolding {
 	h := cache.TierHolding{Name: t.Name, Servers: t.Servers}
 	e, state, waits, err := t.Read(ctx, key)
 	if err != nil {

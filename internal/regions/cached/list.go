@@ -76,7 +76,7 @@ func (m *Region) ScanAll(now int64, from uint64, n int) (keys []string, next uin
 			if _, listed := slices.BinarySearchFunc(found[:inMemory], k, compareDated); listed || k.At >= end {
 				continue // Skipping the key here avoids reading its record.
 			}
-			if e, state := d.Look(k.Key); state == cache.KnownLive && e.Stamp.UnixMilli() == k.At && m.Region.Lists(now, &e) {
+			if e, state := d.Look(k.Key); state == cache.KnownLive && e.Stamp.UnixMilli() == k.At && m.Region.IncludedInScan(now, &e) {
 				found = append(found, k)
 			}
 		}
@@ -120,7 +120,7 @@ func (m *Region) List(now int64, c *cache.Command) (cache.Reply, error) {
 	l := lister{values: c.Op == cache.GetMatching, rep: rep, seen: map[string]bool{}}
 	l.markSeen(&rep)
 	found := func(e *cache.Element) bool {
-		return !matches(e.Key) || l.seen[e.Key] || !m.Region.Beside(e) || l.add(e)
+		return !matches(e.Key) || l.seen[e.Key] || !m.Region.IsOnlyOnDisk(e) || l.add(e)
 	}
 	keys := literalKeys(c.Pattern)
 	for _, d := range m.Disks {

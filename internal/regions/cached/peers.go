@@ -177,9 +177,9 @@ func (e *Peers) VerifyObserved(m *Region) cache.RegionVerdict {
 	return v
 }
 
-// AskMembers installs in s the callbacks through which a replicated region queries the state of its
+// SetPeerCallbacks installs in s the callbacks through which a replicated region queries the state of its
 // peers.
-func (m *Region) AskMembers(s *region.Settings, acks cache.Acks) {
+func (m *Region) SetPeerCallbacks(s *region.Settings, acks cache.Acks) {
 	var meshes []*mesh.Mesh
 	for _, e := range m.Endpoints {
 		meshes = append(meshes, e.Net.Mesh)
@@ -189,7 +189,7 @@ func (m *Region) AskMembers(s *region.Settings, acks cache.Acks) {
 	if len(meshes) == 1 {
 		s.Stable, s.Direct = meshes[0].Stable, meshes[0].Direct
 	}
-	s.Had = func(at cache.Stamp) bool {
+	s.HasReceived = func(at cache.Stamp) bool {
 		return slices.ContainsFunc(meshes, func(peers *mesh.Mesh) bool { return peers.HasReceived(at) })
 	}
 	s.Alone = func() bool {
@@ -203,7 +203,7 @@ func (m *Region) AskMembers(s *region.Settings, acks cache.Acks) {
 			return d
 		}
 	}
-	s.Plain = func() bool {
+	s.HasLegacyPeer = func() bool {
 		return slices.ContainsFunc(meshes, (*mesh.Mesh).HasLegacyPeer)
 	}
 	s.TakesNotices = func() bool {

@@ -240,7 +240,7 @@ func (m *Region) CurrentAt(ctx context.Context, key string, t cache.Token) (cach
 		return newest, exists, nil
 	case newest.Stamp.Compare(t.Stamp) >= 0, !known && silent == 0 && (t.Removed || m.tokenExpired(t)),
 		// Every node received the write, so it has since been removed and its tombstone purged.
-		!known && m.Region.Merge().Everywhere(t.Stamp):
+		!known && m.Region.Merge().IsStable(t.Stamp):
 		return cache.Element{}, false, nil
 	}
 	have := "nothing"

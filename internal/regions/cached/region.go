@@ -71,8 +71,8 @@ const compareEvery = 10 * time.Second
 // first fetches elements to this node, and the second passes them on to peers that could not get
 // them while this node was full.
 func (m *Region) Compare() {
-	due := m.Region.Built().ResyncDue() || m.compareAgain
-	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Region.Built().Lacks()
+	due := m.Region.MergeIfBuilt().ResyncDue() || m.compareAgain
+	m.compareAgain = time.Since(m.compared) >= compareEvery && m.Region.MergeIfBuilt().HasSpaceAfterEviction()
 	if m.compareAgain {
 		m.compared = time.Now()
 	}
@@ -97,10 +97,10 @@ func (m *Region) WarnFull() {
 	}
 }
 
-// Warn notifies the region's watchers when memory starts being bypassed, because anything they have
+// NotifyIfBypassed notifies the region's watchers when memory starts being bypassed, because anything they have
 // cached may be stale too. Removals that arrive after the link recovers are reported individually.
 // Only the housekeeping goroutine may call Warn.
-func (m *Region) Warn() {
+func (m *Region) NotifyIfBypassed() {
 	now := m.bypass()
 	if now && !m.warned {
 		m.Region.Watchers().SendMissed()

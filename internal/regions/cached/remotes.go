@@ -102,8 +102,8 @@ func EndRemotes(n *local.Process, regions []*Region) {
 	n.Remotes.End()
 }
 
-// Written waits until this node's writes have reached every remote tier that has WriteThrough set.
-func (m *Region) Written(ctx context.Context) error {
+// AwaitWriteThrough waits until this node's writes have reached every remote tier that has WriteThrough set.
+func (m *Region) AwaitWriteThrough(ctx context.Context) error {
 	var errs []error
 	for _, t := range m.Tiers {
 		if t.s.Config.WriteThrough {
@@ -126,8 +126,8 @@ func (m *Region) explainUnwritten(t *regionTier, err error) error {
 	return nil
 }
 
-// Through reports whether any remote tier has WriteThrough set, so that writes must wait for it.
-func (m *Region) Through() bool {
+// HasWriteThrough reports whether any remote tier has WriteThrough set, so that writes must wait for it.
+func (m *Region) HasWriteThrough() bool {
 	return slices.ContainsFunc(m.Tiers, func(t *regionTier) bool { return t.s.Config.WriteThrough })
 }
 

@@ -200,7 +200,7 @@ func (m *Region) takeByMajority(caller context.Context, c *cache.Command, e cach
 		return false, err
 	}
 	// Wait for a majority to apply the removal, or for more peers if the caller asked for them.
-	err = group.Net.Mesh.Supervisor().WaitAcks(ctx, m.Region.Name(), group.Net.Mesh.Logged(), max(m.requiredAcks(c.Acks, t.Of-1), cache.Acks(t.Need()-1)))
+	err = group.Net.Mesh.Supervisor().WaitAcks(ctx, m.Region.Name(), group.Net.Mesh.Logged(), max(m.requiredAcks(c.Acks, t.Members-1), cache.Acks(t.Need()-1)))
 	if err == nil && time.Since(began) >= most {
 		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}
@@ -241,7 +241,7 @@ func (m *Region) requiredAcks(a cache.Acks, others int) cache.Acks {
 
 func (m *Region) releaseVotes(voters *lease.Voters, t lease.Ballot) {
 	m.Unvote(t)
-	voters.GiveBack(t)
+	voters.ReleaseVotes(t)
 }
 
 // tallyError returns the error for an attempt that did not win the vote. It returns nil if the
@@ -256,7 +256,7 @@ func tallyError(m *Region, key string, t *lease.Tally) error {
 		return nil
 	}
 	return fmt.Errorf("%w: region %s, key %q is not taken: of %d members that hold the region %d are needed to agree and %d did, the others cannot be reached or did not answer",
-		cache.ErrNotReplicated, m.Region.Name(), key, t.Of, t.Need(), t.Granted)
+		cache.ErrNotReplicated, m.Region.Name(), key, t.Members, t.Need(), t.Granted)
 }
 
 // electorate returns the endpoint whose members vote on a Take in this region.

@@ -68,7 +68,7 @@ func TestAnswersOfTheApart(t *testing.T) {
 		if !asks("User") || !asks("State") {
 			t.Fatal("not answered at all")
 		}
-		b.Frontier().Reckons(a.ID(), []converge.Member{{ID: a.ID()}, {ID: b.ID()}, {ID: 9, Receives: true}})
+		b.Frontier().SetMembersOf(a.ID(), []converge.Member{{ID: a.ID()}, {ID: b.ID()}, {ID: 9, Receives: true}})
 		time.Sleep(2 * b.Config().Heartbeat)
 		if asks("User") || !asks("State") {
 			t.Errorf("with a member never linked: invalidated %v, replicated %v", asks("User"), asks("State"))

@@ -139,7 +139,7 @@ func TestBallotNeedsAMajority(t *testing.T) {
 		s := started(t, n, 1)[0]
 		p := meshtest.Greet(t, n, 2, s, func(h *meshtest.Hello) { h.State = coherence.Replicate })
 		s.Directory.Learn(mesh.Peer{ID: 9, Receive: true})
-		for vote, want := range map[Vote]Tally{Granted: {Of: 3, Granted: 2}, Taken: {Of: 3, Granted: 1, Taken: true}} {
+		for vote, want := range map[Vote]Tally{Granted: {Members: 3, Granted: 2}, Taken: {Members: 3, Granted: 1, Taken: true}} {
 			result := make(chan Tally)
 			go func() {
 				result <- s.Elect(t.Context(), Ballot{Region: "State", Key: "k"}, func() Vote { return Granted })

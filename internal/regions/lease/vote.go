@@ -67,13 +67,13 @@ const (
 // An Elector is a region that can vote on ballots.
 type Elector interface {
 	Vote(b Ballot) Vote
-	Unvote(b Ballot) // see GiveBack
+	Unvote(b Ballot) // see ReleaseVotes
 }
 
 // A Tally is the result of a vote among the members that hold a region.
 type Tally struct {
 	// number of members that hold the region, including this node and unreachable ones
-	Of      int
+	Members int
 	Granted int
 	Gone    bool
 	Newer   bool
@@ -82,7 +82,7 @@ type Tally struct {
 
 // Need returns the number of votes that make a majority.
 func (t *Tally) Need() int {
-	return t.Of/2 + 1
+	return t.Members/2 + 1
 }
 
 func (t *Tally) add(v Vote) {
@@ -102,7 +102,7 @@ func (t *Tally) add(v Vote) {
 // It returns when b has a majority, when it can no longer get one, or when ctx ends.
 func (v *Voters) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
 	links, of := v.memberList.ReplicaLinks(b.Region)
-	t.Of = of
+	t.Members = of
 	if len(links)+1 < t.Need() {
 		return t
 	}
@@ -152,9 +152,9 @@ func (v *Voters) poll(ctx context.Context, b Ballot, links []*mesh.Link, t *Tall
 	}
 }
 
-// GiveBack tells the voters that an attempt is over. If the attempt removed nothing, they release
+// ReleaseVotes tells the voters that an attempt is over. If the attempt removed nothing, they release
 // their votes. If it won, the caller first sets b.Version to the stamp of the removal.
-func (v *Voters) GiveBack(b Ballot) {
+func (v *Voters) ReleaseVotes(b Ballot) {
 	links, _ := v.memberList.ReplicaLinks(b.Region)
 	frame := appendBallot(0, b)
 	for _, l := range links {

@@ -149,7 +149,7 @@ func replacesCollection(incoming *cache.Element, prev *store.Record) bool {
 // nodes have received. The writer may already have purged that tombstone, and then stores a new
 // hash in flat form.
 func (l *Layer) followsEmptied(incoming *cache.Element, prev *store.Record) bool {
-	return prev.State == cache.Tombstone && prev.Stamp.Before(incoming.Written()) && l.Everywhere(prev.Stamp)
+	return prev.State == cache.Tombstone && prev.Stamp.Before(incoming.Written()) && l.IsStable(prev.Stamp)
 }
 
 // bothHashes reports whether incoming is a flat hash and the collection in prev is also a hash.

@@ -72,13 +72,13 @@ func (l *Layer) DigestAsTombstone(rec *store.Record) {
 	l.ReplaceInDigest(rec.Key, rec.SharedVersion(), rec.SharedStamp())
 }
 
-// Counting reports whether the digest is being maintained, so that changes must be reported to it.
+// MaintainsDigest reports whether the digest is being maintained, so that changes must be reported to it.
 // l may be nil.
-func (l *Layer) Counting() bool { return l != nil && !l.idle.Load() }
+func (l *Layer) MaintainsDigest() bool { return l != nil && !l.idle.Load() }
 
-// Count makes sure that the digest covers all elements. If the layer is on demand and idle, this
+// EnsureDigest makes sure that the digest covers all elements. If the layer is on demand and idle, this
 // scans the whole table.
-func (l *Layer) Count(now int64) {
+func (l *Layer) EnsureDigest(now int64) {
 	if !l.onDemand {
 		return
 	}
@@ -102,9 +102,9 @@ func (l *Layer) Count(now int64) {
 // longer than a verification takes.
 const digestKeepMillis = 30_000
 
-// Rest stops maintaining an on-demand digest if Count has not been called for digestKeepMillis. l
+// DropIdleDigest stops maintaining an on-demand digest if Count has not been called for digestKeepMillis. l
 // may be nil.
-func (l *Layer) Rest(now int64) {
+func (l *Layer) DropIdleDigest(now int64) {
 	if l == nil || !l.onDemand {
 		return
 	}

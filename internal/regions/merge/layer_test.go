@@ -162,7 +162,7 @@ func TestNilLayerKeepsNothing(t *testing.T) {
 	_, leaves := l.Tombstone(new(store.Write), "k", cache.Application, at(0, 1), nil)
 	_, shared := l.Shared("k")
 	_, common := l.Common(now, "k")
-	if answers := []bool{leaves, shared, common, l.Lacks(), l.ResyncDue(), l.Covers("k", "", at(0, 1))}; slices.Contains(answers, true) {
+	if answers := []bool{leaves, shared, common, l.HasSpaceAfterEviction(), l.ResyncDue(), l.Covers("k", "", at(0, 1))}; slices.Contains(answers, true) {
 		t.Errorf("answers: %v", answers)
 	}
 	if max(l.Forgot(), l.Unseen(), l.Evicted(), l.Stable()) != 0 || l.Settle() != 0 || l.Rewind(0) != nil {

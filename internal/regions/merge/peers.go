@@ -30,10 +30,10 @@ type Peers struct {
 	// direct.
 	Direct func() uint64
 
-	// Had reports whether this node has ever received the write with stamp s. It is called for an
+	// HasReceived reports whether this node has ever received the write with stamp s. It is called for an
 	// element that a peer holds and this node does not, when the tombstone may have been evicted
 	// (see Layer.resurrects). A nil function counts as true.
-	Had func(s cache.Stamp) bool
+	HasReceived func(s cache.Stamp) bool
 
 	// Unanswered returns for how long after a peer's removal arrives here a local caller cannot
 	// know of it, because the peer has not yet acknowledged it to its own caller. If writes wait
@@ -44,14 +44,14 @@ type Peers struct {
 	// change can have been missed. A nil function counts as false.
 	Alone func() bool
 
-	// Plain reports whether the region is shared with a legacy node, which cannot version a TTL
+	// HasLegacyPeer reports whether the region is shared with a legacy node, which cannot version a TTL
 	// separately from the value. Expire then rewrites the element like a put. A nil function counts
 	// as false.
-	Plain func() bool
+	HasLegacyPeer func() bool
 }
 
 // HasLegacy reports whether some peer is too old to version a TTL separately from the value.
-func (p *Peers) HasLegacy() bool { return p.Plain != nil && p.Plain() }
+func (p *Peers) HasLegacy() bool { return p.HasLegacyPeer != nil && p.HasLegacyPeer() }
 
 func (p *Peers) alone() bool { return p.Alone != nil && p.Alone() }
 

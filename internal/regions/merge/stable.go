@@ -7,8 +7,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Everywhere reports whether every node that holds the region has received the write with stamp s.
-func (l *Layer) Everywhere(s cache.Stamp) bool { return s.Time <= l.Stable() }
+// IsStable reports whether every node that holds the region has received the write with stamp s.
+func (l *Layer) IsStable(s cache.Stamp) bool { return s.Time <= l.Stable() }
 
 // isLate reports whether a peer's removal is at or below the stable time, so that all known nodes
 // should already have it. If it deletes nothing here, it is a duplicate and leaves no tombstone.
@@ -87,7 +87,7 @@ func (l *Layer) NoteEvicted(rec *store.Record) (leavesMarker bool) {
 	// This applies to values too, because the version they replaced may still be on another node's
 	// disk.
 	l.Forget(s.Time)
-	if l.Everywhere(s) {
+	if l.IsStable(s) {
 		return false
 	}
 	l.unseen.Raise(s.Time)
@@ -119,12 +119,12 @@ func (l *Layer) resurrects(c *cache.Command, found bool) bool {
 	if c.Stamp.Time > at || at <= l.Stable() {
 		return false
 	}
-	return l.peers.Had == nil || l.peers.Had(c.Stamp)
+	return l.peers.HasReceived == nil || l.peers.HasReceived(c.Stamp)
 }
 
-// Lacks reports whether a bounded region has evicted shared elements and now has free capacity
+// HasSpaceAfterEviction reports whether a bounded region has evicted shared elements and now has free capacity
 // again. It returns true only once per such event. The caller should then compare the replicas,
 // because a peer that received a removal earlier may not have had to evict.
-func (l *Layer) Lacks() bool {
+func (l *Layer) HasSpaceAfterEviction() bool {
 	return l != nil && l.evictedShared.Load() && !l.table.WouldEvict(0) && l.evictedShared.Swap(false)
 }

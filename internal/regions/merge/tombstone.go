@@ -119,9 +119,9 @@ func (p *Pass) DropHidden(rec *store.Record) {
 	}
 }
 
-// JudgeTombstone returns whether to keep or drop a tombstone or Forgotten placeholder. For a drop,
+// TombstoneVerdict returns whether to keep or drop a tombstone or Forgotten placeholder. For a drop,
 // it updates the digest.
-func (p *Pass) JudgeTombstone(rec *store.Record) store.Verdict {
+func (p *Pass) TombstoneVerdict(rec *store.Record) store.Verdict {
 	if !isPurgeable(rec.State, rec.Attr, rec.Stamp, p.now, p.horizon) {
 		return store.Keep
 	}

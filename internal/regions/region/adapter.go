@@ -14,17 +14,17 @@ import (
 // through these methods, which keep the tiers, the tickets and the digest up to date.
 type RegionAdapter struct{ Region *Region }
 
-// Follows reports whether a tier, the digest or a ticket currently needs to learn of the engine's
+// NeedsChanges reports whether a tier, the digest or a ticket currently needs to learn of the engine's
 // changes.
-func (r RegionAdapter) Follows() bool {
-	return r.Region.tiered.Load() || r.Region.Built().Counting() || r.Region.invalidations.used()
+func (r RegionAdapter) NeedsChanges() bool {
+	return r.Region.tiered.Load() || r.Region.MergeIfBuilt().MaintainsDigest() || r.Region.invalidations.used()
 }
 
 // Generation returns a number that grows with each change of a key.
 func (r RegionAdapter) Generation(key string) uint64 { return r.Region.Generation(key) }
 
 // Cleared resets the digest. It must be called from store.Table.Reset, while the table is locked.
-func (r RegionAdapter) Cleared() { r.Region.Built().ResetDigest() }
+func (r RegionAdapter) Cleared() { r.Region.MergeIfBuilt().ResetDigest() }
 
 // Removing must be called before the engine removes many keys.
 func (r RegionAdapter) Removing(now int64, op cache.Op, name string, stamp cache.Stamp) {
@@ -69,7 +69,7 @@ func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Ori
 // canSkipMergeLayer reports whether the region is a replicated adapter that has not needed its
 // merge layer: the layer is not built, and there are no tiers or tombstones.
 func (r *Region) canSkipMergeLayer() bool {
-	if r.buildLayer == nil || r.Built() != nil || r.tiered.Load() {
+	if r.buildLayer == nil || r.MergeIfBuilt() != nil || r.tiered.Load() {
 		return false
 	}
 	_, tombstones, _ := r.mem.Counts()
@@ -81,7 +81,7 @@ func (r *Region) canSkipMergeLayer() bool {
 func (r *Region) Settle(now int64) {
 	if !r.canSkipMergeLayer() {
 		r.Merge().Settle()
-		r.Merge().Rest(now)
+		r.Merge().DropIdleDigest(now)
 	} else if stamp := r.flushed.Load(); stamp != nil && stamp.Time <= r.settings.Stable() {
 		r.flushed.CompareAndSwap(stamp, nil)
 	}
@@ -92,7 +92,7 @@ func (r *Region) Settle(now int64) {
 func (r RegionAdapter) Rewind() {
 	r.Region.flushed.Store(nil)
 	r.Region.mem.Forgot().Store(0)
-	r.Region.Built().Rewind(0)
+	r.Region.MergeIfBuilt().Rewind(0)
 }
 
 // ExpireDue removes expired fields and keys through the table's hooks. It is the housekeeping pass

@@ -25,8 +25,8 @@ func TestRestoredFlushIsKeptUntilItIsStable(t *testing.T) {
 		}
 		r.Dataset().History.RestoreRange(2000, cache.RemoveAll, "", flush)
 		r.Settle(2000)
-		if exported := r.Dataset().History.Ranges(); r.Built() != nil || len(exported) != want {
-			t.Errorf("a snapshot gets %v, want %d; a layer is built: %t", exported, want, r.Built() != nil)
+		if exported := r.Dataset().History.Ranges(); r.MergeIfBuilt() != nil || len(exported) != want {
+			t.Errorf("a snapshot gets %v, want %d; a layer is built: %t", exported, want, r.MergeIfBuilt() != nil)
 		}
 		if got := r.Merge().Ranges(); len(got) != want {
 			t.Errorf("a later layer has %v, want %d", got, want)

@@ -157,7 +157,7 @@ func (r *Region) invalidateVariants(c *cache.Command, stamp cache.Stamp, others 
 		return // replicas hold the same variant as this node
 	}
 	for _, b := range r.aux.bindings() {
-		if b.Kind != cache.Lateral || Fanout(c.Origin, b.Kind, c.Op, r.attrs.Of(c.Attr), b.Filters) != TheRemoval {
+		if b.Kind != cache.Lateral || Fanout(c.Origin, b.Kind, c.Op, r.attrs.Of(c.Attr), b.Filters) != SendRemoval {
 			continue
 		}
 		for _, key := range others {

@@ -249,7 +249,7 @@ func TestJoinerSpoolsWhatItReceives(t *testing.T) {
 		g.do(cache.Command{Op: cache.Put, Origin: cache.FromSync, Key: key, Value: text("v"), Stamp: at(ms, 2)})
 	}
 	receive("held", -500)
-	if !g.Doubts(at(-100, 2).Time) {
+	if !g.MarkDisksStaleIfMissed(at(-100, 2).Time) {
 		t.Fatal("no doubt")
 	}
 	receive("received", -200)

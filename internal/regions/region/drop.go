@@ -90,11 +90,11 @@ func (r *Region) DropAll(now int64) int {
 	return n
 }
 
-// Doubts reports whether this node may have missed versions that a sync can no longer deliver;
+// MarkDisksStaleIfMissed reports whether this node may have missed versions that a sync can no longer deliver;
 // unseen is the peer's merge.Layer.Unseen. Those versions may have replaced elements that are in
 // memory here, so if the result is true, the elements currently in memory are not written to disk
 // when they are evicted. The caller must clear the disks.
-func (r *Region) Doubts(unseen uint64) bool {
+func (r *Region) MarkDisksStaleIfMissed(unseen uint64) bool {
 	if !r.mode.Replicated() || unseen <= r.Merge().Stable() {
 		return false
 	}
@@ -114,6 +114,6 @@ func (r *Region) Doubts(unseen uint64) bool {
 // below every real stamp, so evicted elements are still written to disk.
 func (r *Region) NoteWipedDisks() { r.aux.doubtedUpTo.Raise(1) }
 
-// Doubted reports whether the disks may lack elements that are in memory, because Doubts or
+// DisksMayBeIncomplete reports whether the disks may lack elements that are in memory, because Doubts or
 // NoteWipedDisks recorded that they were cleared.
-func (r *Region) Doubted() bool { return r.aux.doubtedUpTo.Load() > 0 }
+func (r *Region) DisksMayBeIncomplete() bool { return r.aux.doubtedUpTo.Load() > 0 }

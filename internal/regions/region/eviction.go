@@ -31,7 +31,7 @@ func (x *auxiliaries) sendEvictionNotice(key string, stamp cache.Stamp, heat int
 		return
 	}
 	for _, b := range x.bindings() {
-		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Filters) == TheRemoval {
+		if b.Kind == cache.Lateral && Fanout(cache.Application, b.Kind, cache.Remove, x.defaults, b.Filters) == SendRemoval {
 			notice := x.removal(cache.Remove, key, store.Successor(stamp))
 			notice.Hash = changelog.NoticeHash(heat)
 			b.Aux.Note(notice)

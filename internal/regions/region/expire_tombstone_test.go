@@ -133,12 +133,12 @@ func TestUnseen(t *testing.T) {
 	if g.Shrink(g.now); g.Merge().Unseen() != e {
 		t.Errorf("%d, but what was over last is of %d", g.Merge().Unseen(), e)
 	}
-	if g.Doubts(stable) || g.Doubted() {
+	if g.MarkDisksStaleIfMissed(stable) || g.DisksMayBeIncomplete() {
 		t.Error("what all have is doubted")
 	}
 	g.disk.take()
 	g.put("f", "v")
-	if !g.Doubts(g.Merge().Unseen()) || !g.Doubted() {
+	if !g.MarkDisksStaleIfMissed(g.Merge().Unseen()) || !g.DisksMayBeIncomplete() {
 		t.Error("what was not seen here is not doubted")
 	}
 	g.pass(time.Millisecond)

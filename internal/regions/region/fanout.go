@@ -31,8 +31,8 @@ type Sending uint8
 // The possible results of Fanout.
 const (
 	Nothing Sending = iota
-	TheValue
-	TheRemoval
+	SendValue
+	SendRemoval
 )
 
 // Fanout returns what an auxiliary of kind k receives for a change with origin o and operation op.
@@ -60,9 +60,9 @@ func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Fi
 		case o == cache.FromDisk:
 			return Nothing
 		case !put:
-			return TheRemoval
+			return SendRemoval
 		case g.UseDisk && g.DiskUpdate && a.Spool:
-			return TheValue
+			return SendValue
 		}
 		return Nothing
 	}
@@ -71,18 +71,18 @@ func Fanout(o cache.Origin, k cache.Kind, op cache.Op, a *cache.Attributes, g Fi
 	case o != cache.Application:
 		return Nothing
 	case !put:
-		return TheRemoval
+		return SendRemoval
 	case k == cache.RemoteTier:
 		if g.UseRemote && a.Remote {
-			return TheValue
+			return SendValue
 		}
 		return Nothing
 	case g.UseLateral && a.Lateral && g.IssueRemoveOnPut:
-		return TheRemoval
+		return SendRemoval
 	case g.UseLateral && a.Lateral && g.AllowPut:
-		return TheValue
+		return SendValue
 	case op == cache.Update:
-		return TheRemoval // The data source changed, so peers must drop their cached value.
+		return SendRemoval // The data source changed, so peers must drop their cached value.
 	}
 	return Nothing
 }
@@ -113,7 +113,7 @@ func ModeOf(a *cache.Attributes, laterals []Filters) coherence.Mode {
 	m := coherence.Local
 	for _, g := range laterals {
 		m = coherence.Invalidate
-		if Fanout(cache.Application, cache.Lateral, cache.Put, a, g) == TheValue {
+		if Fanout(cache.Application, cache.Lateral, cache.Put, a, g) == SendValue {
 			return coherence.Replicate
 		}
 	}

@@ -89,14 +89,14 @@ func (r *Region) isCurrent(e *cache.Element) bool {
 	return !(ok && e.Stamp.Before(rec.Stamp)) && !r.Merge().Covers(e.Key, tags, e.Stamp)
 }
 
-// Keep writes the live elements in memory to the disks, regardless of DiskUsagePattern, and returns
+// SpoolAll writes the live elements in memory to the disks, regardless of DiskUsagePattern, and returns
 // how many it queued. It is used at shutdown (JCS: CompositeCache.dispose), and to repopulate a
 // disk that has lost data.
 //
 // before is called for each element with the size of its key and value, and stops the pass by
 // returning false. It runs with no lock held, so it may block. The temporary list of keys takes 16
 // bytes per element.
-func (r *Region) Keep(before func(bytes int) bool) (kept int) {
+func (r *Region) SpoolAll(before func(bytes int) bool) (kept int) {
 	live, _, _ := r.mem.Counts()
 	keys := make([]string, 0, live)
 	r.mem.Each(func(rec store.Record) bool {
@@ -135,18 +135,18 @@ func (r *Region) Keep(before func(bytes int) bool) (kept int) {
 	return kept
 }
 
-// Beside reports whether an element read from disk is still valid and its key has no entry in
+// IsOnlyOnDisk reports whether an element read from disk is still valid and its key has no entry in
 // memory.
-func (r *Region) Beside(e *cache.Element) bool {
+func (r *Region) IsOnlyOnDisk(e *cache.Element) bool {
 	_, _, known := r.lookup(e.Key)
 	return !known && r.isCurrent(e)
 }
 
-// Lists reports whether a scan should return the key of an element read from disk. That is the case
+// IncludedInScan reports whether a scan should return the key of an element read from disk. That is the case
 // if the key is live in memory, or if it has no entry there and the element is still valid. A key
 // that is live in memory must be included because a get may have loaded it after the scan of memory
 // (store.Table.Since) passed its stamp.
-func (r *Region) Lists(now int64, e *cache.Element) bool {
+func (r *Region) IncludedInScan(now int64, e *cache.Element) bool {
 	rec, _, known := r.lookup(e.Key)
 	if known {
 		return rec.Live(now)

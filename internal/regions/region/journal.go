@@ -48,7 +48,7 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 		journal.AppendVersioned(j.to, rec.Element, journal.NoFlush)
 		return
 	}
-	kind := byte(journal.FullSyncDone)
+	kind := byte(journal.MergedOrCreated)
 	if w.Live {
 		kind = journal.Merged
 	}

@@ -103,7 +103,7 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	r.mem = store.New(c)
 	r.attrs, r.watchers = r.mem.Attributes(), r.mem.Watchers()
 	r.dataset = journal.Dataset{Name: s.Name, Table: r.mem, Clock: r.clock, Shared: r.mode.Replicated(),
-		Parts: s.RegionAdapter != nil && !r.tiered.Load(), Kept: s.Journal != nil, Copies: s.Copies, History: journalHistory{r}}
+		SplitLongValues: s.RegionAdapter != nil && !r.tiered.Load(), HasJournal: s.Journal != nil, Copies: s.Copies, History: journalHistory{r}}
 	if r.mode.Replicated() {
 		r.buildLayer = sync.OnceValue(func() *merge.Layer { return r.newLayer(digest) })
 	}

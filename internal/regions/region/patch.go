@@ -10,7 +10,7 @@ import (
 
 // A patch changes part of a value in place, at a cost proportional to the bytes changed. Peers that
 // merge accept only whole values, however, so logging every version of a long value would be
-// expensive. Instead the region defers logging until the caller calls SendHeld or the key is
+// expensive. Instead the region defers logging until the caller calls SendDeferred or the key is
 // written in some other way, and then logs only the latest version.
 
 // MaxSentAtOnce is the value length in bytes above which the logging of a patch may be deferred.
@@ -24,9 +24,9 @@ type Patch struct {
 	// Write modifies the value, which has been padded with zeros to the new length, and reports
 	// whether anything changed. It must not retain b.
 	Write func(b []byte) (changed bool)
-	// MayHoldBack allows logging to be deferred. The caller must then call SendHeld if the result
-	// is PatchHeld.
-	MayHoldBack bool
+	// MayDefer allows logging to be deferred. The caller must then call SendDeferred if the result
+	// is PatchDeferred.
+	MayDefer bool
 	// Frequent indicates that many such patches tend to follow each other, so logging is deferred
 	// even for a short value.
 	Frequent bool
@@ -40,7 +40,7 @@ const (
 	PatchDeclined  PatchResult = iota // nothing was done; the caller must use Apply
 	PatchUnchanged                    // the value already had these bytes
 	PatchStored
-	PatchHeld // stored, and starts a series of patches whose logging is deferred
+	PatchDeferred // stored, and starts a series of patches whose logging is deferred
 )
 
 // A deferredChange is the latest version of a patched key that has not been logged yet. It shares
@@ -91,7 +91,7 @@ func (u *inPlaceWrite) patch(p Patch) PatchResult {
 	replaced := e.Stamp()
 	u.setStamp(u.nextStamp(), u.now)
 	u.noteDependent(collection.Dependency{Kind: cache.Appends}, replaced)
-	if p.MayHoldBack && (p.Frequent || length > MaxSentAtOnce) {
+	if p.MayDefer && (p.Frequent || length > MaxSentAtOnce) {
 		return u.deferSend(replaced)
 	}
 	// This patch has overwritten the deferred version's bytes, so log the new version in its place.
@@ -118,7 +118,7 @@ func (u *inPlaceWrite) deferSend(replaced cache.Stamp) PatchResult {
 		}
 		s.deferred[e.Key()] = held
 		r.deferredCount.Add(1)
-		result = PatchHeld
+		result = PatchDeferred
 	} else {
 		r.clock.End(u.clockTicket)
 	}
@@ -153,16 +153,16 @@ func (r *Region) dropDeferred(s *shardState, held *deferredChange) {
 	r.deferredCount.Add(-1)
 }
 
-// SendHeld logs the version of key that Patch deferred, unless it has been logged already.
-func (r *Region) SendHeld(key string) {
+// SendDeferred logs the version of key that Patch deferred, unless it has been logged already.
+func (r *Region) SendDeferred(key string) {
 	hash := r.mem.Hash(key)
 	r.mem.Lock(hash)
 	defer r.mem.Unlock(hash)
 	r.sendDeferred(key, hash)
 }
 
-// SendAllHeld logs every version that Patch has deferred.
-func (r *Region) SendAllHeld() {
+// SendAllDeferred logs every version that Patch has deferred.
+func (r *Region) SendAllDeferred() {
 	if r.deferredCount.Load() == 0 {
 		return
 	}

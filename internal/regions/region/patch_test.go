@@ -40,9 +40,9 @@ func (g *rig) sendTo(peer *rig) []cache.Change {
 
 func (g *rig) setByte(key string, at int, to byte, mayHoldBack bool) PatchResult {
 	return g.Patch(g.now, key, false, Patch{
-		Length:      func(present int) (int, bool) { return max(present, at+1), true },
-		Write:       func(b []byte) bool { b[at] = to; return true },
-		MayHoldBack: mayHoldBack,
+		Length:   func(present int) (int, bool) { return max(present, at+1), true },
+		Write:    func(b []byte) bool { b[at] = to; return true },
+		MayDefer: mayHoldBack,
 	})
 }
 
@@ -68,7 +68,7 @@ func TestPatchesReachAPeerInOrder(t *testing.T) {
 				e, _ := g.Get(g.now, "k")
 				read, readThen = e.Value.Bytes, strings.Clone(e.Value.Bytes)
 			case 2:
-				g.SendHeld("k")
+				g.SendDeferred("k")
 			default:
 				to := byte(random.Uint32())
 				result := g.setByte("k", at, to, random.IntN(8) > 0)
@@ -79,7 +79,7 @@ func TestPatchesReachAPeerInOrder(t *testing.T) {
 				}
 			}
 		}
-		g.SendAllHeld()
+		g.SendAllDeferred()
 		var last cache.Stamp
 		for _, ch := range g.sendTo(peer) {
 			if ch.Replaced != last {
@@ -97,7 +97,7 @@ func TestPatchesReachAPeerInOrder(t *testing.T) {
 		}
 		g.mustAudit()
 	}
-	if results[PatchHeld] < 50 || results[PatchStored] < 50 {
+	if results[PatchDeferred] < 50 || results[PatchStored] < 50 {
 		t.Errorf("results: %v", results)
 	}
 }
@@ -114,7 +114,7 @@ func TestPatchesOfALongValueAreSentAsOne(t *testing.T) {
 	if settled := g.clock.Settled(g.now + 2); settled >= e.Stamp.Time || len(g.peers.changes) > 0 {
 		t.Errorf("settled %d, held back %d, %d changes sent", settled, e.Stamp.Time, len(g.peers.changes))
 	}
-	g.SendHeld("k")
+	g.SendDeferred("k")
 	if settled := g.clock.Settled(g.now + 3); settled < e.Stamp.Time || len(g.peers.changes) != 1 {
 		t.Errorf("settled %d, sent %d in %d changes", settled, e.Stamp.Time, len(g.peers.changes))
 	}
@@ -184,13 +184,13 @@ func TestFrequentPatchesOfAShortValueAreSentAsOne(t *testing.T) {
 	g.sendTo(peer)
 	for range 3 {
 		g.Patch(g.now, "k", false, Patch{
-			Length:      func(present int) (int, bool) { return present, true },
-			Write:       func(b []byte) bool { b[0]++; return true },
-			MayHoldBack: true,
-			Frequent:    true,
+			Length:   func(present int) (int, bool) { return present, true },
+			Write:    func(b []byte) bool { b[0]++; return true },
+			MayDefer: true,
+			Frequent: true,
 		})
 	}
-	g.SendHeld("k")
+	g.SendDeferred("k")
 	if sent := g.sendTo(peer); len(sent) != 1 || sent[0].Element.Value.Bytes != "d" {
 		t.Errorf("sent %v", sent)
 	}

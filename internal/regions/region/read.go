@@ -40,9 +40,9 @@ func (r *Region) Stored(key string) (cache.Element, bool) {
 // Len counts the elements in memory; see store.Table.Len.
 func (r *Region) Len() int { return r.mem.Len() }
 
-// Timeless reports whether Read may be called with now=0. That saves reading the clock, which takes
+// ReadsNeedNoClock reports whether Read may be called with now=0. That saves reading the clock, which takes
 // as long as the lookup itself.
-func (r *Region) Timeless() bool { return r.timeless }
+func (r *Region) ReadsNeedNoClock() bool { return r.timeless }
 
 // Read is the fast way to get a value of cache.FormBytes: it returns the value without building a
 // cache.Element. If result is store.UseGet, the caller must use Get instead.

@@ -184,9 +184,9 @@ func (r *Region) Merge() *merge.Layer {
 	return r.buildLayer()
 }
 
-// Built returns the merge layer if it has been built, and otherwise nil. Statistics and
+// MergeIfBuilt returns the merge layer if it has been built, and otherwise nil. Statistics and
 // housekeeping use it to avoid building the layer.
-func (r *Region) Built() *merge.Layer { return r.layer.Load() }
+func (r *Region) MergeIfBuilt() *merge.Layer { return r.layer.Load() }
 
 func (r *Region) members() *merge.Members {
 	return &merge.Members{Layer: r.Merge(), TierMerges: r.tierMerges}
@@ -211,7 +211,7 @@ func (r *Region) Status() cache.RegionStatus {
 		st.Auxiliaries = append(st.Auxiliaries, b.Name)
 	}
 	st.Elements, st.Tombstones, st.Bytes = r.mem.Counts()
-	ranges, _ := r.Built().Counts()
+	ranges, _ := r.MergeIfBuilt().Counts()
 	st.Tombstones += ranges
 	st.Stats = r.Stats()
 	st.Collisions, st.Stats.Collisions = r.collisions.Recent()
@@ -227,7 +227,7 @@ func (r *Region) Stats() cache.Stats {
 		Fills: c.fills.Load(), RejectedFills: c.rejected.Load(), Gaps: c.gaps.Load(),
 	}
 	s.Stale, s.Skewed = r.refusals.Counts()
-	_, s.Overwrites = r.Built().Counts()
+	_, s.Overwrites = r.MergeIfBuilt().Counts()
 	r.mem.AddStats(&s)
 	return s
 }

@@ -18,7 +18,7 @@ func (r *Region) Dataset() *journal.Dataset { return &r.dataset }
 type journalHistory struct{ Region *Region }
 
 func (r journalHistory) Replaced(key string, before, after cache.Stamp) {
-	if r.Region.Built().Counting() {
+	if r.Region.MergeIfBuilt().MaintainsDigest() {
 		r.Region.Merge().ReplaceInDigest(key, before, after)
 	}
 }
@@ -28,10 +28,10 @@ func (r journalHistory) MergeMembers(onto *collection.Collection, d *collection.
 }
 
 func (r journalHistory) Ranges() []cache.Element {
-	if stamp := r.Region.flushed.Load(); stamp != nil && r.Region.Built() == nil {
+	if stamp := r.Region.flushed.Load(); stamp != nil && r.Region.MergeIfBuilt() == nil {
 		return []cache.Element{{Key: cache.FloorKey(cache.RemoveAll, ""), Stamp: *stamp, State: cache.Floor}}
 	}
-	return r.Region.Built().Ranges()
+	return r.Region.MergeIfBuilt().Ranges()
 }
 
 func (r journalHistory) OnDisk(key string) (cache.Element, bool) { return r.Region.diskCopy(key) }
@@ -47,7 +47,7 @@ func (r journalHistory) RestoreRange(now int64, op cache.Op, name string, stamp 
 		}
 		// If Reset declined because of later writes, continue below, where the merge layer spares
 		// them.
-		if dropped != nil && r.Region.Built() == nil {
+		if dropped != nil && r.Region.MergeIfBuilt() == nil {
 			return
 		}
 	}

@@ -22,15 +22,15 @@ type auxiliaries struct {
 	defaults     *cache.Attributes
 	bound        atomic.Pointer[[]*Binding] // the list is replaced, never modified
 	takesNotices func() bool                // Settings.TakesNotices
-	// evicted elements up to this stamp time are not spooled; see Region.Doubts
+	// evicted elements up to this stamp time are not spooled; see Region.MarkDisksStaleIfMissed
 	doubtedUpTo store.HighWater
 }
 
 func (x *auxiliaries) bindings() []*Binding { return *x.bound.Load() }
 
 // sendPut sends a put to the auxiliaries that Fanout selects. For a collection, peers receive delta
-// if it is not nil. The result is what peers were sent: TheValue if any lateral received the value,
-// otherwise TheRemoval or Nothing.
+// if it is not nil. The result is what peers were sent: SendValue if any lateral received the value,
+// otherwise SendRemoval or Nothing.
 func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cache.Stamp, delta *collection.Delta) Sending {
 	sent := Nothing
 	for _, b := range x.bindings() {
@@ -48,9 +48,9 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 		}
 		what := Fanout(c.Origin, b.Kind, op, rec.Attr, b.Filters)
 		switch what {
-		case TheValue:
+		case SendValue:
 			x.sendValue(b, c, rec, replaced, delta)
-		case TheRemoval:
+		case SendRemoval:
 			x.sendPutAsRemoval(b, c, rec)
 		case Nothing:
 			if b.Kind == cache.RemoteTier && c.Origin == cache.Application && b.UseRemote {
@@ -58,7 +58,7 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 				b.Aux.Note(x.invalidationFor(rec))
 			}
 		}
-		if b.Kind == cache.Lateral && what != Nothing && sent != TheValue {
+		if b.Kind == cache.Lateral && what != Nothing && sent != SendValue {
 			sent = what
 		}
 	}
@@ -130,7 +130,7 @@ func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s c
 			continue
 		}
 		switch {
-		case Fanout(c.Origin, b.Kind, op, x.defaults, b.Filters) == TheRemoval:
+		case Fanout(c.Origin, b.Kind, op, x.defaults, b.Filters) == SendRemoval:
 			ch := x.removal(op, key, s)
 			if b.Kind == cache.Disk && x.staysLocal(c.Origin, x.defaults) {
 				ch.Element.State = cache.Forgotten
@@ -165,7 +165,7 @@ func (x *auxiliaries) invalidateDiskCopies(c *cache.Command, rec *store.Record) 
 		if b.Kind != cache.Disk {
 			continue
 		}
-		hasValue := !x.staysLocal(c.Origin, rec.Attr) && Fanout(c.Origin, b.Kind, c.Op, rec.Attr, b.Filters) == TheValue
+		hasValue := !x.staysLocal(c.Origin, rec.Attr) && Fanout(c.Origin, b.Kind, c.Op, rec.Attr, b.Filters) == SendValue
 		if !hasValue {
 			b.Aux.Note(x.invalidationFor(rec))
 		}

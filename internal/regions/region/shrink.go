@@ -30,7 +30,7 @@ func (r *Region) Shrink(now int64) int {
 		pass.DropHidden(rec)
 		switch {
 		case rec.State != cache.Live:
-			return pass.JudgeTombstone(rec)
+			return pass.TombstoneVerdict(rec)
 		case !rec.Live(expiry):
 			if rec.Hidden != nil {
 				return store.Keep // The hidden version must stay in the digest for now.

@@ -22,7 +22,7 @@ func TestKeepIsInOrder(t *testing.T) {
 			g.remove("key3")
 			g.disk.take()
 			asked, bytes := 0, 0
-			kept := g.Keep(func(n int) bool {
+			kept := g.SpoolAll(func(n int) bool {
 				asked, bytes = asked+1, bytes+n
 				if asked == 100 {
 					g.remove("key5") // would wait for ever for a lock that is held

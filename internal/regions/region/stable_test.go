@@ -77,7 +77,7 @@ func TestSettle(t *testing.T) {
 func TestForgottenRemovalHolds(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		stable, had := uint64(0), at(100, 0)
-		g := open(t, Replicate, Settings{MaxObjects: 3, Peers: merge.Peers{Stable: func() uint64 { return stable }, Had: func(s cache.Stamp) bool { return s.Before(had) }}})
+		g := open(t, Replicate, Settings{MaxObjects: 3, Peers: merge.Peers{Stable: func() uint64 { return stable }, HasReceived: func(s cache.Stamp) bool { return s.Before(had) }}})
 		g.reopen(0, 2)
 		g.arrives("k", "v", at(1, 2))
 		g.arrives("lives", "v", at(1, 3))
@@ -180,18 +180,18 @@ func TestLacks(t *testing.T) {
 		g.now++
 	}
 	g.remove("x") // evicts nothing
-	if g.Merge().Lacks() {
+	if g.Merge().HasSpaceAfterEviction() {
 		t.Error("nothing was pushed out")
 	}
 	g.put("c", "v")
-	if g.Merge().Lacks() {
+	if g.Merge().HasSpaceAfterEviction() {
 		t.Error("there is no room")
 	}
 	g.remove("b")
-	if !g.Merge().Lacks() {
+	if !g.Merge().HasSpaceAfterEviction() {
 		t.Error("a may be somewhere")
 	}
-	if g.Merge().Lacks() {
+	if g.Merge().HasSpaceAfterEviction() {
 		t.Error("it was said already")
 	}
 }

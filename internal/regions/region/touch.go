@@ -13,7 +13,7 @@ func (r *Region) forwardTouches() func(key string, at int64) {
 	var peers []cache.Toucher
 	for _, b := range r.settings.Auxiliaries {
 		to, can := b.Aux.(cache.Toucher)
-		if can && Fanout(cache.Application, b.Kind, cache.Put, &r.settings.Attr, b.Filters) == TheValue {
+		if can && Fanout(cache.Application, b.Kind, cache.Put, &r.settings.Attr, b.Filters) == SendValue {
 			peers = append(peers, to)
 		}
 	}

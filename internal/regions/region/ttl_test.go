@@ -220,7 +220,7 @@ func TestShortenedLifeStaysOver(t *testing.T) {
 // With a member that knows no lifetime apart from the value it is written as
 // that member knows it.
 func TestTTLForOldMembers(t *testing.T) {
-	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{Plain: func() bool { return true }}})
+	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{HasLegacyPeer: func() bool { return true }}})
 	before := g.put("k", "v").Stamp
 	g.pass(time.Second)
 	if !g.expireIn("k", time.Minute) {

@@ -84,11 +84,11 @@ func (r *Region) commit(c *cache.Command, w *store.Write, rec *store.Record) {
 func (r *Region) setPeerState(c *cache.Command, rec, prev *store.Record, sent Sending) {
 	rec.ShortensLife = merge.ShortensLife(rec, prev)
 	switch {
-	case sent == TheValue, merge.FromPeer(c.Origin):
+	case sent == SendValue, merge.FromPeer(c.Origin):
 		rec.Shared = true
 	case isForeign(c) && rec.Attr.Lateral: // a tier's copy of a replicated element
 		rec.Shared = true
-	case sent == TheRemoval:
+	case sent == SendRemoval:
 		rec.Hidden = &store.HiddenVersion{Stamp: rec.Stamp, Attr: r.attrs.Default, State: cache.Tombstone}
 	default:
 		rec.Hidden = merge.AsHidden(prev)

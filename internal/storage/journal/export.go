@@ -72,12 +72,12 @@ func (d *Dataset) ExportElements(to Output, elements ...cache.Element) error {
 // collector can keep up while writes continue.
 func (d *Dataset) appendPaced(to Output, e cache.Element) error {
 	if e.Value.Size() <= changelog.PartSize {
-		return AppendElement(to, e, d.Parts, to.Flush)
+		return AppendElement(to, e, d.SplitLongValues, to.Flush)
 	}
 	budget := d.Table.Budget()
 	budget.Pin()
 	defer budget.Unpin()
-	return AppendElement(to, e, d.Parts, func() error {
+	return AppendElement(to, e, d.SplitLongValues, func() error {
 		budget.Allocated(changelog.PartSize)
 		budget.Pace()
 		return to.Flush()
@@ -139,7 +139,7 @@ func appendVersionedParts(to Sink, e cache.Element, flush func() error) error {
 		e.Value = part.Encoded()
 		to.Append(kind, ChangeOf(e))
 		// Later parts are merged into the collection that the first part stored.
-		kind = FullSyncDone
+		kind = MergedOrCreated
 		if err := flush(); err != nil {
 			return err
 		}

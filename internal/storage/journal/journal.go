@@ -35,7 +35,7 @@ const (
 	Merged            // a delta for the live collection under the key
 	// a delta for a collection that was emptied and may have been purged, or a later part of a
 	// large collection
-	FullSyncDone
+	MergedOrCreated
 	Range   // a removal of many keys
 	Dropped // the key is absent; if a stamp is given, so are all versions up to it
 	// a read at the time of the stamp; without a key, a marker written by package backing
@@ -50,14 +50,14 @@ func ChangesContent(kind byte) bool { return kind != Touched }
 // A Dataset exports and restores the keys of one database or cache region. Set its exported fields
 // before the first use.
 type Dataset struct {
-	Name    string
-	Table   *store.Table
-	Clock   *cache.Clock
-	Shared  bool // the keys are replicated to other nodes
-	Parts   bool // exports may split long strings into Effect records
-	Kept    bool // the dataset has a journal
-	Copies  *Copies
-	History History
+	Name            string
+	Table           *store.Table
+	Clock           *cache.Clock
+	Shared          bool // the keys are replicated to other nodes
+	SplitLongValues bool // exports may split long strings into Effect records
+	HasJournal      bool // the dataset has a journal
+	Copies          *Copies
+	History         History
 
 	joinMu sync.Mutex
 	joiner changelog.Joiner

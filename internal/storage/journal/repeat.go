@@ -87,10 +87,10 @@ func (d *Dataset) Reload(at *store.Cursor, key string, now int64) (found bool) {
 	return true
 }
 
-// Repeat replays a put on the key at the cursor. It does not check for expiry, because the writer
+// Replay replays a put on the key at the cursor. It does not check for expiry, because the writer
 // already found the base version live. It retains none of the put's strings, except a value that
 // Prepare assembled from parts. If it returns ErrNoBase, the caller must drop the key.
-func (d *Dataset) Repeat(at *store.Cursor, p *Put, now int64) error {
+func (d *Dataset) Replay(at *store.Cursor, p *Put, now int64) error {
 	e, base := &p.Element, p.Base()
 	attr, accessed := d.Table.Attributes().Of(e.Attr), min(e.Accessed, now)
 	if !base.IsZero() && (!at.Live() || at.Entry.Stamp() != base) {
@@ -162,9 +162,9 @@ func (d *Dataset) replayPaced(members *collection.Collection, operations string)
 	return members.ReplayPaced(operations, d.Table.Budget().Throttle)
 }
 
-// Onto applies the put to an element that is not in a table, and returns the result. It returns
+// ApplyTo applies the put to an element that is not in a table, and returns the result. It returns
 // ErrNoBase unless base is the live version that the put builds on.
-func (p *Put) Onto(base *cache.Element) (e cache.Element, err error) {
+func (p *Put) ApplyTo(base *cache.Element) (e cache.Element, err error) {
 	if base.Attr == nil || base.State != cache.Live || base.Stamp != p.Base() {
 		return e, ErrNoBase
 	}

@@ -102,7 +102,7 @@ func (d *Dataset) restoreResult(at *store.Cursor, kind byte, e *cache.Element, n
 			return err
 		}
 		rec.Value = members.Value()
-		if (kind == FullSyncDone || (kind == Merged && from == Damaged)) && members.Len() == 0 {
+		if (kind == MergedOrCreated || (kind == Merged && from == Damaged)) && members.Len() == 0 {
 			rec.State = cache.Tombstone
 		}
 	}
@@ -136,7 +136,7 @@ func (d *Dataset) restoredCollection(at *store.Cursor, kind byte, e *cache.Eleme
 	case kind == Merged && from != Damaged:
 		// The collection was removed or replaced before the snapshot read its key.
 		return nil, nil
-	case kind == FullSyncDone && from == FullSync && onto == nil:
+	case kind == MergedOrCreated && from == FullSync && onto == nil:
 		return nil, ErrNoBase
 	default:
 		onto = collection.Empty(delta.Kind())
@@ -163,7 +163,7 @@ func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin
 	if from == Damaged {
 		err = d.salvage(at, p, now, lacks, held)
 	} else {
-		err = d.Repeat(at, p, now)
+		err = d.Replay(at, p, now)
 	}
 	switch {
 	case err == nil, err != ErrNoBase && from != Damaged:
@@ -190,13 +190,13 @@ func (d *Dataset) salvage(at *store.Cursor, p *Put, now int64, lacks bool, held 
 	e := &p.Element
 	version, _ := d.salvaged.Load(e.Key)
 	if !lacks && version != p.Replaced {
-		return d.Repeat(at, p, now)
+		return d.Replay(at, p, now)
 	}
 	if e.Value.Form != changelog.FormOperations || (lacks && held == e.Stamp) {
 		if !lacks {
 			d.salvaged.Store(strings.Clone(e.Key), e.Stamp)
 		}
-		return d.Repeat(at, p, now)
+		return d.Replay(at, p, now)
 	}
 	d.salvaged.Store(strings.Clone(e.Key), e.Stamp)
 	var rec store.Record
