@@ -16,8 +16,8 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A Call is a request as its origin sees it. Until it finishes, it is either in Calls.waiting or in
-// Calls.sent.
+// A Call is a request to the primary, as seen by its origin (the host that sends it). Until it
+// finishes, it is either in Calls.waiting or in Calls.sent.
 type Call struct {
 	service Service
 	payload []byte
@@ -40,14 +40,17 @@ type callAttempt struct {
 	to          *member // the primary; nil if that is this host
 	link        Link    // nil if the link has closed, or if to is nil
 	epochNumber uint64
-	gaps        uint64 // followState.gaps when the request was sent
-	at          time.Time
+	// followState.gaps at send time; a later change means that this host may have missed the
+	// outcome in the log
+	gaps uint64
+	at   time.Time
 	// notBefore is an index in the log of the epoch epochNumber. If the request has run at all, it
 	// ran after this index.
 	notBefore uint64
 
-	parked   bool // this host is the primary and has parked the request
-	ran      bool // this host has applied the end mark that lists the request
+	// this host is the primary, and has left the request waiting, as for BLPOP
+	parked   bool
+	ran      bool // this host has applied the log record that says the request has run
 	answered bool // the request is committed, and waits in Calls.answered
 	hasReply bool
 	reply    string
@@ -72,9 +75,10 @@ type Calls struct {
 	// answered holds the calls in sent that have a reply, and wait for the log to reach their
 	// position.
 	answered []*Call
-	logged   []loggedCall // calls whose reply arrived in an end mark, in log order
-	// orphans holds the calls in sent that have lost their link, and that no barrier asks about
-	// yet.
+	// calls whose reply has arrived in the log but not yet in a reply message, in log order
+	logged []loggedCall
+	// orphans holds the calls in flight whose link has closed, until this host asks the primary
+	// whether they have run.
 	orphans []*Call
 	buffer  []byte
 
@@ -114,7 +118,8 @@ func (cs *Calls) Try(s Service, payload []byte, pooled bool, done func(reply []b
 	cs.submit(&Call{service: s, payload: payload, pooled: pooled, done: done, since: now, expires: now.Add(maxTryWait)})
 }
 
-// maxTryWait is longer than a planned handover, and shorter than the timeout of a client.
+// maxTryWait is how long Try waits for a primary. It is longer than a planned handover, and shorter
+// than the timeout of a client.
 const maxTryWait = 100 * time.Millisecond
 
 func (c *Call) isExpired(now time.Time) bool { return !c.expires.IsZero() && now.After(c.expires) }
@@ -157,8 +162,8 @@ func (cs *Calls) Do(ctx context.Context, s Service, payload []byte) ([]byte, err
 // Reach waits until a primary has answered an empty request.
 func (cs *Calls) Reach(ctx context.Context) error {
 	err := cs.Barrier(ctx)
-	// An error of this kind also shows that a primary has answered, or has been succeeded by
-	// another.
+	// ErrInDoubt counts as success unless ctx is done. The request wrote nothing, and the error
+	// shows that a primary has answered it or has been replaced by another.
 	if errors.Is(err, cache.ErrInDoubt) {
 		return ctx.Err()
 	}
@@ -279,10 +284,12 @@ func (cs *Calls) send(c *Call, a callAttempt, single bool) {
 		return
 	}
 	c.link, c.gaps = a.to.link, cs.core.followed.gaps
-	// Deferred, so that the request does not wait for the system call that sets the alarm.
+	// Arm the timer that detects a late reply. The call is deferred, so that the request does not
+	// wait for that system call.
 	defer cs.probes.expect(a.to)
-	// The request can only run after the position that the primary last announced. An inquiry after
-	// a failover needs that bound; see outcomeLedger.answer.
+	// The request can only run after the log position that the primary last announced. After a
+	// failover, the new primary needs this lower bound to prove that the request did not run; see
+	// outcomeLedger.answer.
 	if p := &a.to.received.Position; p.Epoch.First == a.epochNumber && !p.Inexact {
 		c.notBefore = p.Index
 	}
@@ -360,8 +367,8 @@ func (cs *Calls) resend(c *Call, then *callbacks) {
 		return
 	}
 	cs.endAttempt(c)
-	// The request was parked, for example until a list had an item. That time does not count as
-	// waiting for a primary.
+	// Restart the timeout if the primary had kept the request waiting, as for a BLPOP on an empty
+	// list. That time does not count as waiting for a primary.
 	if now := time.Now(); c.parked || now.Sub(c.at) > cs.core.config.LinkTimeout {
 		c.since = now
 	}
@@ -392,7 +399,8 @@ func (cs *Calls) deliverAnswered(then *callbacks) {
 		if (c.position > 0 || c.service == barrier) && (!cs.core.followed.complete || cs.syncs.deliverableIndex() < c.position) {
 			return false
 		}
-		// The value references to the payload have been resolved, so its buffer can be reused.
+		// Log records may refer to values in the payload instead of repeating them. Those records
+		// have been applied by now, so the buffer can be reused.
 		if c.pooled && c.position > 0 {
 			borrow.Return(c.payload)
 			c.payload = nil
@@ -412,7 +420,7 @@ func (cs *Calls) deliverAll(then *callbacks) {
 }
 
 // orphanAll stops waiting for replies from a member whose link has closed, or that is no longer the
-// primary. A barrier later determines the outcomes of the affected calls.
+// primary. This host later asks the primary whether each affected call has run.
 func (cs *Calls) orphanAll(m *member) {
 	cs.answered = slices.DeleteFunc(cs.answered, func(c *Call) bool { return c.to == m })
 	var orphans []*Call
@@ -428,16 +436,17 @@ func (cs *Calls) orphanAll(m *member) {
 	}
 }
 
-// orphan stops waiting for the reply message of a call, and queues the call for an inquiry. A
-// barrier has no effect, so it is simply sent again.
+// orphan stops waiting for the reply to a call, and queues the call so that reconcile asks the
+// primary whether it has run. A barrier (a request that changes nothing) is simply sent again.
 func (cs *Calls) orphan(c *Call) {
 	c.link = nil
 	if c.service == barrier {
 		cs.resend(c, nil)
 		return
 	}
-	// If this host has seen every end mark since the request was sent, and none listed it, the
-	// request did not run up to the applied index.
+	// The log lists each request that has run. If this host has missed no part of the log since it
+	// sent the request, and has not found it there, the request can only have run after the applied
+	// index.
 	if !c.ran && c.gaps == cs.core.followed.gaps && c.epochNumber == cs.core.followed.appliedEpoch {
 		c.notBefore = max(c.notBefore, cs.core.followed.applied)
 	}
@@ -450,8 +459,8 @@ const removedPause = 100 * time.Millisecond
 
 var errRemoved = fmt.Errorf("%w: this host has been removed from its cluster", cache.ErrLoading)
 
-// reconcile asks the primary about orphaned calls, sends and delivers what it can, and fails the
-// calls that have waited too long for a primary.
+// reconcile asks the primary whether the calls that lost their link have run, and sends and
+// delivers what it can. It fails the calls that have waited too long for a primary.
 func (cs *Calls) reconcile(now time.Time, then *callbacks) {
 	if orphans := cs.orphans; len(orphans) > 0 {
 		cs.orphans = nil
@@ -489,10 +498,13 @@ func (cs *Calls) addBarrier(inquiry []byte, now time.Time, done func(answer []by
 // small messages; see Link.Send.
 const maxInOrderSize = 64 << 10
 
-// abandonBarriers completes the answered barriers with errLogSkipped if this host is not going to
-// receive the end marks that precede them. That is the case while it loads its files, needs or has
-// refused a full sync, is a light host, or has been removed. The orphaned calls then rely on the
-// primary's answer alone, instead of waiting.
+// abandonBarriers completes the answered barriers (requests that change nothing) with errLogSkipped
+// if this host is not following the log. Their replies would otherwise wait for log records that
+// are not coming.
+//
+// A host does not follow the log while it loads its files, if it needs or has refused a full sync,
+// if it is a light host, or if it has been removed. It then learns the outcomes of its calls from
+// the primary's answer alone.
 func (cs *Calls) abandonBarriers(then *callbacks) {
 	follows := cs.core.followed.complete || (!cs.core.followed.fullSyncPending && cs.core.state.Refused == "" && cs.core.runsRules())
 	if follows && !cs.core.isRemoved() {
@@ -506,15 +518,17 @@ func (cs *Calls) abandonBarriers(then *callbacks) {
 	})
 }
 
-// resolve decides the outcomes of orphaned calls, once the barrier that asked about them has
-// finished. answer comes from the primary's outcome ledger, and may be empty.
+// resolve finishes or resends the calls that lost their link, after this host has asked the primary
+// whether they have run. answer is the primary's reply, and may be empty. barrierErr is the error
+// of the request that asked.
 func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 	var then callbacks
 	cs.core.mu.Lock()
 	defer cs.core.unlock(&then)
 	in := valuecodec.Reader{Rest: string(answer)}
 	for _, c := range orphans {
-		// Prefer the primary's answer, and fall back on the end marks that this host has applied.
+		// Prefer the primary's answer, and fall back on the outcomes that this host has seen in the
+		// log.
 		known := requestOutcome{fate: requestFate(in.Byte()), reply: in.Text()}
 		if in.Bad != "" || known.fate == fateUnknown {
 			known = cs.outcomeInLog(c, barrierErr)
@@ -526,8 +540,8 @@ func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 			cs.orphans = append(cs.orphans, c)
 			cs.core.wake()
 		case known.fate == fateNotRun:
-			// This includes a call that the old primary answered, but whose changes did not survive
-			// the failover.
+			// The call had no lasting effect, so send it again. The old primary may even have
+			// answered it, if its changes were then lost in the failover.
 			cs.resend(c, &then)
 		case known.fate == fateAnswered:
 			cs.finish(c, bytesOf(known.reply), nil, &then)
@@ -539,9 +553,10 @@ func (cs *Calls) resolve(orphans []*Call, answer []byte, barrierErr error) {
 	}
 }
 
-// outcomeInLog derives the outcome of a call from the end marks that this host has applied. It
-// works even if the primary has restarted and lost its ledger. The outcome is unknown if the
-// barrier failed, or if marks may have been skipped.
+// outcomeInLog derives the outcome of a call from the log that this host has applied, which lists
+// the requests that have run. That works even if the primary has restarted and forgotten the
+// outcome. The outcome is unknown if barrierErr is not nil, or if this host may have skipped part
+// of the log.
 func (cs *Calls) outcomeInLog(c *Call, barrierErr error) requestOutcome {
 	switch {
 	case barrierErr != nil, c.gaps != cs.core.followed.gaps:
@@ -552,8 +567,8 @@ func (cs *Calls) outcomeInLog(c *Call, barrierErr error) requestOutcome {
 	return requestOutcome{fate: fateNotRun}
 }
 
-// failWaiting fails the unsent calls of clients. It keeps barriers, because other calls depend on
-// them.
+// failWaiting fails the unsent calls of clients. It keeps barriers (internal requests that change
+// nothing), because other calls need them to learn their outcome.
 func (cs *Calls) failWaiting(why error, then *callbacks) {
 	cs.waiting = slices.DeleteFunc(cs.waiting, func(c *Call) bool {
 		if c.service != barrier {
@@ -580,7 +595,8 @@ func (cs *Calls) Barrier(ctx context.Context) error {
 }
 
 // choosePrimary sets MemberList.primary, the member to which calls are sent, from the current view.
-// Calls in flight to a previous primary become orphans, and its replies are ignored.
+// Replies from a previous primary are ignored from then on, and the new primary is asked about the
+// calls that were in flight.
 func (cs *Calls) choosePrimary() {
 	v := cs.core.View()
 	next := cs.memberList.linkedProcess(v.Epoch().Process)
@@ -594,7 +610,8 @@ func (cs *Calls) choosePrimary() {
 	}
 	cs.memberList.primary = next
 	if next != nil && next.clock != 0 {
-		// The heartbeat may have waited unread during a stall of this process, and a stall lasts
+		// Report the primary's clock, and how long its heartbeat may have waited unread while this
+		// process was stalled. On average a timer expires halfway through a stall, so a stall lasts
 		// twice the mean timer delay.
 		cs.core.host.PrimaryClock(next.clock+time.Since(next.clockAt).Milliseconds(), 2*cs.stalls.late)
 		next.clock = 0

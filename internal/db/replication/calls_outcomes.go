@@ -14,10 +14,10 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// An origin normally finds the outcomes of its requests in the end marks of the log, but a full
-// sync skips those marks. So every host also keeps the outcomes in a ledger until their origin
-// confirms them. After a failover the origin sends an inquiry, and the new primary answers it from
-// its ledger.
+// The host that sent a request (its origin) normally finds the outcome in the log, in the mark that
+// ends the request's group of changes. A full sync skips those marks. So every host also keeps the
+// outcomes in a ledger until their origin confirms that it has them. After a failover the origin
+// asks about its open requests, and the new primary answers from its ledger.
 
 // A logPlace is an index in the log of the epoch with the given number.
 type logPlace struct{ epochNumber, index uint64 }
@@ -30,17 +30,19 @@ func (p logPlace) after(other logPlace) bool {
 // log.
 type outcomeLedger struct {
 	mu sync.Mutex // guards the fields below; no other lock is taken under it
-	// Every end mark after since has been recorded. It is zero if there is no such place.
+	// since is the log position from which the ledger has seen the outcome of every request. It is
+	// zero if there is no such position.
 	since    logPlace
 	accounts map[cache.NodeID]*originAccount
 }
 
-// An originAccount holds the ledger's outcomes for one origin.
+// An originAccount holds the recorded outcomes of the requests from one process.
 type originAccount struct {
 	outcomes  []requestOutcome // in log order
 	bytes     int
 	forgotten uint64 // the highest request id that was dropped without a confirmation
-	// confirmed is the latest confirmation. It may arrive before the end marks that it covers.
+	// confirmed says which outcomes the origin no longer needs. It may arrive before those outcomes
+	// appear in this host's log.
 	confirmed confirmation
 }
 
@@ -61,7 +63,7 @@ const (
 	fateReplyLost // the request has run, but its reply was not kept
 )
 
-// fateOfMarked returns the fate of a request that is listed in an end mark.
+// fateOfMarked returns the fate of a request that the log lists as run, with or without its reply.
 func fateOfMarked(hasReply bool) requestFate {
 	if hasReply {
 		return fateAnswered
@@ -78,8 +80,8 @@ const (
 
 func (o requestOutcome) weight() int { return outcomeWeight + len(o.reply) }
 
-// A confirmation says that an origin no longer needs the outcomes of its requests up to the id
-// last, except those in open.
+// A confirmation says that a host no longer needs the outcomes of its requests with ids <= last.
+// The ids in the field open are exceptions: those requests are still in flight.
 type confirmation struct {
 	last uint64
 	open []uint64 // ascending
@@ -90,8 +92,8 @@ func (c *confirmation) covers(id uint64) bool {
 	return id <= c.last && !isOpen
 }
 
-// begin records that no end mark will be skipped from the given place on. It keeps an earlier place
-// if there is one.
+// begin records that the ledger sees every outcome from the given log position on. It keeps an
+// earlier position if there is one.
 func (l *outcomeLedger) begin(at logPlace) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -176,15 +178,15 @@ func (l *outcomeLedger) confirm(origin cache.NodeID, c confirmation) {
 	}
 }
 
-// origins returns the processes that have an account.
+// origins returns the processes for which the ledger has an entry.
 func (l *outcomeLedger) origins() []cache.NodeID {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Collect(maps.Keys(l.accounts))
 }
 
-// forget drops the outcomes of an origin that may still ask for them. Unlike close, it keeps the
-// account, so that the answer is "unknown" rather than "not run".
+// forget drops the outcomes of a process that may still ask for them. It remembers the highest
+// dropped id, so that a later question gets the answer "unknown" rather than "not run".
 func (l *outcomeLedger) forget(origin cache.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -193,14 +195,15 @@ func (l *outcomeLedger) forget(origin cache.NodeID) {
 	a.confirmed = confirmation{}
 }
 
-// close drops the account of a process that has ended.
+// close drops all outcomes of a process that has exited.
 func (l *outcomeLedger) close(origin cache.NodeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.accounts, origin)
 }
 
-// answer returns the fate and the reply of each request in an inquiry.
+// answer tells a host whether its requests have run. inquiry lists the requests (see inquiryAbout),
+// and the result has the fate and the reply of each.
 func (l *outcomeLedger) answer(origin cache.NodeID, inquiry string) (answer []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -215,8 +218,9 @@ func (l *outcomeLedger) answer(origin cache.NodeID, inquiry string) (answer []by
 		o, found := byID[id]
 		// Answer each id only once, so that repeating an id cannot multiply a large reply.
 		delete(byID, id)
-		// A missing outcome proves that the request did not run only if the ledger has seen every
-		// end mark since the request could have run, and has not dropped it.
+		// A missing outcome proves that the request did not run only under two conditions. The
+		// ledger must have been recording since the earliest point at which the request could have
+		// run, and it must not have dropped the outcome.
 		watched := l.since != logPlace{} && !l.since.after(notBefore)
 		if !found && watched && id > a.forgotten {
 			o.fate = fateNotRun
@@ -226,7 +230,8 @@ func (l *outcomeLedger) answer(origin cache.NodeID, inquiry string) (answer []by
 	return answer
 }
 
-// inquiryAbout returns the payload of a barrier that asks for the outcomes of calls.
+// inquiryAbout returns the payload of a request that asks the primary whether the given calls have
+// run.
 func inquiryAbout(calls []*Call) (inquiry []byte) {
 	for _, c := range calls {
 		inquiry = binary.AppendUvarint(inquiry, c.id)
@@ -236,16 +241,17 @@ func inquiryAbout(calls []*Call) (inquiry []byte) {
 	return inquiry
 }
 
-// answerBarrier answers a barrier. If the barrier carries an inquiry, the ledger is read after the
-// commit, when it also has the outcomes of the barrier's own group.
+// answerBarrier answers a barrier, a request that changes nothing and may ask for the outcomes of
+// earlier requests. The outcomes are looked up after the commit, so that they include the requests
+// that ran in the same group as the barrier.
 func (e *Executor) answerBarrier(r *Request) {
 	if r.Local() || len(r.Payload) == 0 {
 		r.Answer(nil)
 		return
 	}
 	r.AnswerAfter(func() []byte {
-		// With too few replicas, give no outcomes. An origin may then acknowledge a write only if
-		// it has the write in its own log.
+		// If min-replicas-to-write is not met, report no outcomes. The asking host may then
+		// acknowledge a write only if it finds the write in its own log.
 		if e.core.LacksReplicas() {
 			return nil
 		}
@@ -253,8 +259,9 @@ func (e *Executor) answerBarrier(r *Request) {
 	})
 }
 
-// recordOutcomes processes the outcomes in an end mark that this replica has applied. It marks this
-// host's own calls as run, and adds the outcomes of other hosts' requests to the ledger.
+// recordOutcomes processes the request outcomes that the log lists at the end of a group of
+// changes, after this replica has applied the group. It marks this host's own calls as run, and
+// stores the outcomes of other hosts' requests in the ledger.
 func (cs *Calls) recordOutcomes(outcomes string) {
 	cs.core.mu.Lock()
 	defer cs.core.mu.Unlock()
@@ -291,9 +298,9 @@ func (cs *Calls) recordOutcomes(outcomes string) {
 	}
 }
 
-// reconcileOutcomes periodically confirms this host's finished calls to the other hosts. It also
-// drops the outcomes of origins that are no longer in the member list, and so will send no
-// confirmations.
+// reconcileOutcomes periodically tells the other hosts which of this host's calls have finished, so
+// that they can forget the outcomes. It also drops the outcomes kept for processes that have left
+// the member list, and so will never report that.
 func (cs *Calls) reconcileOutcomes(now time.Time) {
 	if now.Sub(cs.confirmedAt) < cs.core.config.Silence/beatsPerSilence/2 {
 		return

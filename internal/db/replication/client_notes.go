@@ -21,18 +21,19 @@ type Notes struct {
 	memberList *MemberList
 	heartbeats *Heartbeats
 
-	wanted atomic.Bool // another host has asked for notes
+	wanted atomic.Bool // another host wants to know which client made each change
 	reader atomic.Pointer[NoteReader]
 }
 
-// A NoteReader returns the cache.Command.Caller for a note. It must neither block nor retain the
-// note.
+// A NoteReader decodes a note, which identifies the client that made a change, into a
+// cache.Command.Caller. It must neither block nor retain the note.
 type NoteReader func(note string) (caller uint64)
 
 const noteMark = 3
 
-// SetNoteReader asks the primary for notes, and passes them to read. With nil it stops asking. The
-// primary learns of the change before it receives any later request from this host.
+// SetNoteReader asks the primary to log a note that identifies the client before each change, and
+// sets the function that decodes the notes. With nil it stops asking. The primary learns of this
+// before it receives any later request from this host.
 func (n *Notes) SetNoteReader(read NoteReader) {
 	n.core.mu.Lock()
 	defer n.core.mu.Unlock()
@@ -45,14 +46,15 @@ func (n *Notes) SetNoteReader(read NoteReader) {
 	}
 }
 
-// NotesWanted reports whether another host has asked for notes.
+// NotesWanted reports whether another host has asked for notes, which identify the client that made
+// each change.
 func (n *Notes) NotesWanted() bool { return n.wanted.Load() }
 
 func (n *Notes) reconcile() {
 	n.wanted.Store(n.memberList.find(func(m *member) bool { return !m.gone && m.state.Watches }) != nil)
 }
 
-// Note appends a note for the next change of a key.
+// Note appends a log record that identifies the client behind the next change of a key.
 func (n *Notes) Note(key, note string) {
 	mark := append(borrow.Take(1+binary.MaxVarintLen32+len(key)+len(note)), noteMark)
 	mark = append(valuecodec.AppendText(mark, key), note...)
@@ -60,7 +62,8 @@ func (n *Notes) Note(key, note string) {
 	borrow.Return(mark)
 }
 
-// ReadNote decodes a mark if it is a note.
+// ReadNote decodes a control record of the log (a mark) if it identifies the client behind a key's
+// next change.
 func (t subscriptionTarget) ReadNote(mark string) (key string, caller uint64, isNote bool) {
 	r := valuecodec.Reader{Rest: mark}
 	if r.Byte() != noteMark {

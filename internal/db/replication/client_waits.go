@@ -12,8 +12,8 @@ import (
 
 // This file has the blocking client operations that involve several components of the Replicator.
 
-// AwaitRead blocks until the changes behind a ticket from Reads.Uncommitted are committed. After an
-// error, the result of the read must not be returned to the client.
+// AwaitRead blocks until the changes that a read has seen are committed. ticket comes from
+// Reads.Uncommitted. After an error, the result of the read must not be returned to the client.
 func (o *Replicator) AwaitRead(ctx context.Context, ticket uint64) error {
 	if ticket == 0 {
 		return nil
@@ -35,7 +35,7 @@ func (o *Replicator) AwaitWrites(ctx context.Context) error {
 	switch {
 	case ticket == 0 || !o.leading.Load(): // a forwarded write is already committed when it returns
 		return nil
-	case ctx.Err() != nil: // for example within a transaction
+	case ctx.Err() != nil: // the caller cannot wait, as within a transaction
 		return context.Cause(ctx)
 	}
 	return o.AwaitRead(ctx, ticket)
@@ -72,10 +72,11 @@ func (o *Replicator) AwaitSynced(ctx context.Context, own bool, others int) (isO
 	return isOwn, onOthers
 }
 
-// Failover hands over the primary role; see Failovers.Failover. If the caller does not choose a
-// successor, it first waits for an empty write. A replica that has only just died holds that write
-// up until it is no longer in sync, so it cannot be chosen. The handover would have to wait for
-// that replica anyway.
+// Failover hands over the primary role; see Failovers.Failover.
+//
+// If the caller does not choose a successor, Failover first commits an empty write. That write
+// waits until any replica that has just died is dropped from the in-sync list, so a dead replica is
+// not chosen. This costs no time, because the handover would have to wait for that replica anyway.
 func (o *Replicator) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
 	if to == 0 && (o.Reads.HasLease() || o.Reads.Relays()) {
 		barrierCtx, cancel := context.WithTimeout(ctx, o.config.LinkTimeout)
@@ -97,8 +98,11 @@ func (o *Replicator) afterSync(then *callbacks) {
 }
 
 // awaitsMessage reports whether a client is still waiting for a message from a member, so that
-// probes are useful. Only the most recent call is considered. The replies to earlier calls are
-// followed by another TCP segment anyway, or belong to blocking commands.
+// probing the link for a lost packet is useful.
+//
+// Only the most recent call is considered. If the reply to an earlier call is lost, a later TCP
+// segment reveals that to the kernel without a probe. Or else the call is a blocking command, whose
+// reply is not due.
 func (o *Replicator) awaitsMessage(m *member) bool {
 	if m.link == nil || o.closed {
 		return false

@@ -18,7 +18,7 @@ type Term struct {
 	lead         *Lead
 	epochNumber  uint64
 	epoch        view.EpochID
-	dataDiscards uint64 // core.dataDiscards when the term began
+	dataDiscards uint64 // how often this host had discarded its data when the term began
 	ctx          context.Context
 	cancel       context.CancelFunc
 }
@@ -99,8 +99,8 @@ func (l *Lead) endTerm() {
 
 type enteredKey struct{}
 
-// WithEntered marks a context as belonging to a caller that holds the command lock, has entered a
-// term whenever it writes to a database, and commits its writes itself.
+// WithEntered marks a context to say that the caller manages replication itself: it holds the
+// command lock, calls Executor.Enter before it writes to a database, and commits its own writes.
 func WithEntered(ctx context.Context) context.Context {
 	return context.WithValue(ctx, enteredKey{}, true)
 }
@@ -124,7 +124,8 @@ type pendingCommit struct {
 	number   uint64
 	position uint64
 	// origin is the replica that sent the request, or nil. The commit does not wait for that
-	// replica, because the replica applies the log before it replies.
+	// replica's acknowledgement, because the replica itself applies the write before it answers its
+	// client.
 	origin *member
 	// link is the link on which done queues the reply, and which must be flushed afterwards. It may
 	// be nil.
@@ -233,8 +234,9 @@ func (l *Lead) addCommit(c pendingCommit, then *callbacks) {
 // lowest acknowledged index, slowest is the replica that sent it, and second is the lowest index
 // among the other replicas.
 //
-// For example, if replica A has acknowledged index 7 and B has acknowledged 9, a write from A can
-// be committed up to index 9, and any other write up to 7.
+// A write does not wait for the replica that forwarded it. So if replica A has acknowledged index 7
+// and B has acknowledged 9, a write from A can be committed up to index 9, and any other write up
+// to 7.
 type ackProgress struct {
 	slowest       *member
 	least, second uint64
@@ -247,7 +249,9 @@ func (l *Lead) ackProgress() ackProgress {
 			q.add(f.member, f.acked)
 		}
 	}
-	// The keys that light hosts cache hold commits back like one more replica.
+	// A write also cannot be committed while a light host still caches the old value. The light
+	// hosts therefore count as one more replica, which has acknowledged the log up to the first
+	// such write.
 	q.add(nil, l.grants.directory.Barrier())
 	return q
 }
@@ -270,7 +274,8 @@ func (q *ackProgress) without(m *member) uint64 {
 }
 
 // maxUnbatched is the number of pending commits above which sending is left to the write loops of
-// the links. More messages are then about to follow, and the loops combine them into fewer packets.
+// the links. With that many commits pending, more messages will follow soon, and the loops combine
+// them into fewer packets.
 const maxUnbatched = 4
 
 // A linkSet is a small set of links.

@@ -27,8 +27,8 @@ import (
 // With only two hosts, the primary's data wins.
 
 const (
-	// The pause between two background comparisons grows with the number of keys, so that they take
-	// a constant share of the CPU.
+	// The pause between two background comparisons is pausePerKey for each key, and at least
+	// minComparePause. Comparisons thus take a constant share of the CPU as the data grows.
 	minComparePause = 10 * time.Minute
 	pausePerKey     = time.Millisecond
 	// maxSumWait limits how long the primary waits for the replicas' checksums after it has
@@ -98,8 +98,9 @@ func (c *Comparisons) reconcile(now time.Time) {
 	}
 	switch {
 	case c.outvoted != "" && c.core.followed.complete:
-		// This host has handed over because its data differs. Make the new primary detect the
-		// difference too.
+		// This host has given up the primary role because its data differs from the majority's. Ask
+		// the new primary for a comparison, so that it detects the difference and sends a full
+		// sync.
 		c.compareInBackground(c.outvoted)
 		c.outvoted = ""
 	case !c.core.IsActivePrimary() || len(c.lead.replicas) == 0:
@@ -132,8 +133,8 @@ func (c *Comparisons) compare(region string) Comparison {
 	if len(asked) == 0 {
 		return Comparison{}
 	}
-	// Log the mark, and send it before computing the local checksum, so that the replicas compute
-	// theirs in parallel.
+	// Log the point at which all hosts take their snapshot. Send it before computing the local
+	// checksum, so that the replicas compute theirs in parallel.
 	term, sum := c.takeSnapshot(id, region)
 	if term == nil {
 		return Comparison{}
@@ -198,8 +199,9 @@ func (c *Comparisons) takeSnapshot(id uint64, region string) (*Term, func() Sum)
 		return nil, nil
 	}
 	defer c.executor.Leave()
-	// The checksums leave out the keys that have expired by this time. No host has removed a key
-	// that expires later.
+	// All hosts leave the keys that have expired by this time out of their checksums. The time must
+	// not be earlier than any at which a host has removed expired keys, or the checksums would
+	// differ.
 	now := max(c.core.config.Now().UnixMilli(), c.ticks.reached.Load())
 	mark := binary.BigEndian.AppendUint64([]byte{replica.CompareMark}, uint64(c.core.config.Node))
 	mark = binary.AppendUvarint(binary.AppendUvarint(mark, id), uint64(now))
@@ -253,9 +255,9 @@ func (c *Comparisons) compareSums(region string, own Sum, asked []comparedReplic
 	return result
 }
 
-// Compare takes a replica's snapshot at a compare mark, and sends the checksum to the primary from
-// a new goroutine. It ignores a mark that an earlier primary logged, since no host waits for that
-// checksum.
+// Compare is called when a replica reaches a comparison request in the log. It takes a snapshot,
+// and sends the checksum to the primary from a new goroutine. It ignores a request from an earlier
+// primary, since no host waits for that checksum.
 func (t subscriptionTarget) Compare(mark string) {
 	in := valuecodec.Reader{Rest: mark[1:]}
 	primary, id, now := cache.NodeID(in.Uint64()), in.Uvarint64(), int64(in.Uvarint64())

@@ -33,8 +33,8 @@ func (s *State) headroom() int64 { return cmp.Or(s.Headroom, s.Limit/7) }
 // tier refuses the subscription unless Known is set.
 type compatTier struct {
 	Known bool `json:"known,omitempty"`
-	// Positions means that the host calls Executor.LogPosition when it is the primary. Release
-	// 173fc03f does not.
+	// Positions means that the host, as the primary, logs how much of the data the backing tier has
+	// stored (Executor.LogPosition). Release 173fc03f does not.
 	Positions bool `json:"positions,omitempty"`
 }
 
@@ -48,8 +48,8 @@ func (r *MemberList) PrimaryLogsNoPosition() bool {
 	return r.primary != nil && !r.core.leading.Load() && !r.primary.state.Tier.Positions
 }
 
-// compatSubscribe holds the compatibility field of a subscribeRequest. Unless it is set, a primary
-// of release 173fc03f sends a replica's own values back in full.
+// compatSubscribe holds the compatibility field of a subscribeRequest. The field tells a primary of
+// release 173fc03f that it need not send a replica the values that came from that replica.
 type compatSubscribe struct {
 	ValueRefs bool `json:"echoes,omitempty"`
 }
@@ -128,7 +128,8 @@ func (r *MemberList) refusal() string {
 	return r.core.config.Refusal()
 }
 
-// prevailsOver reports whether this host may serve, so that the old host has to wait.
+// prevailsOver reports whether this host may serve, so that a host running release 7ef80dee has to
+// wait.
 func (v *Views) prevailsOver(old oldHost) bool {
 	own := v.core.View()
 	switch {

@@ -27,8 +27,8 @@ type Config struct {
 	LinkTimeout time.Duration
 
 	Now func() time.Time // the clock by which keys expire
-	// Atomic is called at the beginning and the end of each group, whether this host writes it or
-	// applies it from the log. It may be nil.
+	// Atomic is called at the beginning and the end of each atomic group of changes, whether this
+	// host writes the group or applies it from the log. It may be nil.
 	Atomic func(open bool)
 
 	// ViewsBegin is called when this host gets its first view.
@@ -104,9 +104,9 @@ type Host struct {
 	Name               string
 	Witness, Ephemeral bool
 	TakeoverAfter      time.Duration // negative means never
-	TakeoverAtStart    bool          // see view.Config
-	MaxRestartWait     time.Duration // see view.Config
-	Discovery          time.Duration // see view.Config
+	TakeoverAtStart    bool          // apply TakeoverAfter even if the other host was never reached
+	MaxRestartWait     time.Duration // how long a restarted host waits for missing hosts
+	Discovery          time.Duration // how long the other hosts may need to find a host that has started
 	// AckTimeout is how long a replica may regularly take to acknowledge a write. An occasional
 	// write may take half a lease.
 	AckTimeout time.Duration
@@ -116,17 +116,19 @@ type Host struct {
 	Light   partial.Store
 	Records *changelog.Log // storage for the log; must be empty, and used by nothing else
 	Files   Files          // nil unless the data is persisted
-	// Merged matters only before the first view. It means that the files were written in another
-	// mode, in which the peers received their changes.
+	// Merged means that the files were written while the regions had another mode, such as
+	// Mode=replicate, in which the peers received this host's changes. It matters only before the
+	// first view.
 	Merged bool
 
-	Record []byte                    // the bytes that Save last stored; nil at the first start
-	Save   func(record []byte) error // nil without a state directory
+	// the host's stored identity, view and vote, as last passed to Save; nil at the first start
+	Record []byte
+	Save   func(record []byte) error // stores Record on disk; nil without a state directory
 
 	// The following functions must not block. HasIP reports whether this machine has an IP address.
 	HasIP func(ip string) bool
-	// Resolved returns the IP addresses that the platform lists for all hosts, including this one.
-	// It may be nil.
+	// Resolved returns the IP addresses behind the DNS name that covers all hosts, including this
+	// one, as for Kubernetes pods. It may be nil.
 	Resolved func() []string
 	FilesLag func() bool // reports whether the files have failed or fallen behind; may be nil
 	// MayFound reports whether this host may create the first view of a new cluster.
@@ -137,22 +139,24 @@ type Host struct {
 	Awaits   func() string // returns why the first view may not be created yet, or ""; may be nil
 	Spare    func() int64  // returns how many bytes the log may use beyond its limit; may be nil
 	Room     func() Room
-	// PeerRoom is called repeatedly with the smallest limits among the other in-sync hosts. It may
-	// be nil.
+	// PeerRoom is called repeatedly with the smallest memory limits among the other in-sync hosts.
+	// It may be nil.
 	PeerRoom func(least Room)
 	// WorkRoom returns the memory that one command may use on this host, or 0 for no limit. It may
 	// be nil.
-	WorkRoom    func() int64
-	LacksRoom   func() bool  // see Replicator.LacksRoom; may be nil
-	CommonAhead func() int64 // see Replicator.CommonAhead; may be nil
+	WorkRoom func() int64
+	// reports whether this replica has too little memory for its data; may be nil
+	LacksRoom func() bool
+	// returns how many ms the cluster's clock is ahead of the time that clients see; may be nil
+	CommonAhead func() int64
 	// PrimaryClock receives the time on the primary's clock, in ms since 1970. unread is how long
 	// the heartbeat with that time may have waited here for a CPU. That delay must not be mistaken
 	// for a local clock that is ahead.
 	PrimaryClock func(ms int64, unread time.Duration)
 	// Stall is set only in simulations. It returns how long the process is going to be stalled.
 	Stall func() time.Duration
-	// Leads is called repeatedly on the primary, with true if the view has other hosts. It may be
-	// nil.
+	// Leads is called repeatedly while this host is the primary. Its argument says whether the view
+	// has other hosts. It may be nil.
 	Leads func(company bool)
 }
 
@@ -180,18 +184,18 @@ type Copy interface {
 	// Fits before a full sync. Neither may block.
 	Keys() int
 	Size() int64
-	// Limit passes the primary the smallest memory limit among the in-sync replicas, or 0, and the
-	// name of that replica. It must not block.
+	// Limit tells the primary's data store the smallest memory limit among the in-sync replicas, or
+	// 0, and the name of that replica. It must not block.
 	Limit(bytes int64, host string)
 	// Export sends all keys for a full sync.
 	Export(to *replica.FullSync) error
 
 	// Regions returns the names of all regions. It must not block.
 	Regions() []string
-	// Snapshot captures the content of a region, and calls also at the same moment. It is called
-	// under the command lock. The caller must then call sum exactly once; the checksum leaves out
-	// the keys that have expired by now. sum is nil if this host's data may legitimately differ
-	// from other hosts.
+	// Snapshot captures the content of a region, and calls atSnapshot at the same moment. It is
+	// called under the command lock. The caller must then call sum exactly once; the checksum
+	// leaves out the keys that have expired at the given time. sum is nil if this host's data may
+	// legitimately differ from that of other hosts.
 	Snapshot(region string, now int64, also func()) (sum func() Sum)
 
 	// Prepare, Admit and EffectCost guard this host's memory before a write is applied; see replica.Target.

@@ -38,7 +38,7 @@ type core struct {
 	clock monotonicClock
 
 	view    atomic.Pointer[view.View] // the current view; never nil again once it is set
-	loading atomic.Bool               // see Loading
+	loading atomic.Bool               // this host is still loading its files
 	removed atomic.Bool               // the current view lists this host as removed
 	leading atomic.Bool               // this host is the primary of the view
 	term    atomic.Pointer[Term]      // nil unless this host is the primary and accepts writes
@@ -100,8 +100,8 @@ func (c *core) Changed() <-chan struct{} {
 	return c.changed
 }
 
-// awaitView waits until holds returns true, for at most limit. It calls holds under core.mu,
-// immediately and after each reconcile pass.
+// awaitView waits until the given condition is true, or until limit has passed. It checks the
+// condition under core.mu, immediately and after each reconcile pass.
 func (c *core) awaitView(ctx context.Context, limit time.Duration, holds func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -146,9 +146,9 @@ func (c *core) IsWitness() bool { return c.host.Witness }
 // IsActivePrimary reports whether this host is the active primary: it is the primary and accepts writes.
 func (c *core) IsActivePrimary() bool { return c.term.Load() != nil }
 
-// Follows reports whether only the primary's log may change the local data. That is not yet the
-// case before the first view, when a host loads the regions from peers that run them in another
-// mode.
+// Follows reports whether only the primary's log may change the local data. It is false on the
+// active primary. It is also false before the first view, when the host may still load keys from
+// peers that run the regions in another mode, such as Mode=replicate.
 func (c *core) Follows() bool { return !c.IsActivePrimary() && c.HasView() }
 
 // reconnectGrace returns how long a member may take to reconnect after it has lost its link.
@@ -168,15 +168,15 @@ func (c *core) CommandLock() *cmdlock.Lock { return &c.commandLock }
 // Index returns the index of the last record of the log.
 func (c *core) Index() uint64 { return c.log.Index() }
 
-// logEnd returns the index of the last record outside an open group. A commit of the writes so far
-// waits for this index.
+// logEnd returns the index of the last log record, not counting an atomic group that is still being
+// written. A commit of the writes so far waits for this index.
 func (c *core) logEnd() uint64 {
 	p, _ := c.log.Position()
 	return p.Index
 }
 
-// appendMark appends a mark to the log. A mark is encoded as a removal without a version, and
-// changes no region.
+// appendMark appends a mark, a control record that changes no key, to the log. It is encoded as a
+// removal without a version.
 func (c *core) appendMark(mark string) {
 	change := cache.Change{Op: cache.Remove}
 	change.Element.Value.Bytes = mark
@@ -195,8 +195,8 @@ func (c *core) Transferred() uint64 { return c.transferred.Load() }
 // data.
 func (c *core) LacksMemory() bool { return c.host.LacksRoom != nil && c.host.LacksRoom() }
 
-// CommonAhead returns by how many milliseconds the cluster's shared clock is ahead of the time of
-// day that all hosts use for times that clients compare, such as stream IDs.
+// CommonAhead returns how many milliseconds the cluster's shared clock is ahead of the clock behind
+// client-visible times, such as stream IDs. All hosts use the same such clock.
 func (c *core) CommonAhead() int64 {
 	if c.host.CommonAhead == nil {
 		return 0

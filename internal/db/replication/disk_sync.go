@@ -38,7 +38,7 @@ type Syncs struct {
 	done filePlace
 
 	// The next three fields are used on the primary.
-	soleCopy atomic.Bool // see disk_sync_sole_copy.go; it changes only under core.mu
+	soleCopy atomic.Bool // the primary has no replica that could replace it, so it syncs each write; changes only under core.mu
 	// flushed is the last log index that is in the files. Only records up to this index are
 	// streamed to replicas.
 	flushed       uint64
@@ -112,7 +112,7 @@ func (s *Syncs) reconcile() {
 	s.begin()
 }
 
-// askedIndex returns the index of p, or 0 if p belongs to another epoch.
+// askedIndex returns the log index in a sync request, or 0 if the request belongs to another epoch.
 func (s *Syncs) askedIndex(p syncPoint) uint64 {
 	if p.EpochNumber != s.core.View().Epoch().First {
 		return 0
@@ -167,8 +167,11 @@ func (s *Syncs) ackableIndex() uint64 {
 }
 
 // deliverableIndex returns the log index up to which this replica may deliver replies to its
-// clients. The primary does not wait for the origin of a write, so the origin has to wait for its
-// own disk. It stops doing so once its lagging disk has got it dropped from the in-sync replicas.
+// clients.
+//
+// The primary does not wait for the replica that forwarded a write, so with SyncAlways that replica
+// has to wait for its own disk. A replica that has been dropped from the in-sync list and whose
+// disk lags no longer waits.
 func (s *Syncs) deliverableIndex() uint64 {
 	if s.lagging && !s.core.View().IsInSync(s.core.config.Node) {
 		return s.core.followed.applied

@@ -25,9 +25,10 @@ import (
 // behind count as lagging.
 const maxSyncWait = time.Second
 
-// reconcileSoleCopy updates Syncs.soleCopy after each step of the view state machine. When a
-// replica returns, the primary keeps syncing until the view with that replica is on disk, since a
-// restart would otherwise forget the replica.
+// reconcileSoleCopy decides, after each step of the view state machine, whether the primary must
+// sync each write because it has the only copy. When a replica returns, the primary keeps syncing
+// until the view with that replica is on disk. With the older view, a restarted primary would not
+// wait for the replica's writes.
 func (s *Syncs) reconcileSoleCopy(isSoleCopy, viewIsStored bool) {
 	needed := isSoleCopy || (s.soleCopy.Load() && !viewIsStored)
 	s.soleCopy.Store(needed && s.core.host.Files != nil)

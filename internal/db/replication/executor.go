@@ -23,8 +23,8 @@ import (
 	"lateral/internal/db/replication/partial"
 )
 
-// Executor runs writes on the primary. It admits writers to the current term, encloses their
-// changes in groups, and runs the requests of all origins. core.mu guards none of its fields.
+// Executor runs writes on the primary. It tracks the writers in progress, encloses their changes in
+// atomic groups, and runs the requests from all hosts. core.mu guards none of its fields.
 type Executor struct {
 	core       *core
 	memberList *MemberList
@@ -44,15 +44,16 @@ type Service byte
 
 // The services.
 const (
-	barrier     Service = iota // changes nothing, but is committed like a write
-	Commands                   // a cache.Command
-	RESP                       // commands of a Redis client
-	Revocations                // deletions from a discarded history; see package splitbrain
-	Batches                    // writes of an import
-	emptyWrites                // a group without changes; see Calls.Barrier
-	comparison                 // the name of a region; see Comparisons.Compare
-	Settings                   // the lock of the shared settings; see package shared
-	Tiers                      // requests about the backing tier; see package backing
+	barrier  Service = iota // changes nothing, but is committed like a write
+	Commands                // the payload is one cache.Command
+	RESP                    // commands of a Redis client
+	// deletions made on the losing side of a split brain; see package splitbrain
+	Revocations
+	Batches     // writes of an import
+	emptyWrites // a group without changes; see Calls.Barrier
+	comparison  // compares the hosts' data; the payload is the name of a region
+	Settings    // the lock of the shared settings; see package shared
+	Tiers       // requests about the backing tier; see package backing
 	services
 )
 
@@ -68,19 +69,21 @@ type Handler func(r *Request)
 // handler.
 func (e *Executor) Handle(s Service, h Handler) { e.core.queue.handlers[s].Store(&h) }
 
-// A Request is a call as the primary sees it. Its methods must be called within a group that has a
-// Term.
+// A Request is a call from any host, as the primary sees it. Its methods must be called under the
+// exclusive command lock, within a group that began while this host was the active primary (see
+// Executor.Term).
 type Request struct {
 	// Payload must not be modified. If the service has a Decoder, Payload is valid only until the
 	// reply has been sent.
 	Payload []byte
 	// Decoded is the result of the service's Decoder, or nil.
 	Decoded any
-	// NeedsReplicas makes the request fail after its commit if Replicator.ConfirmReplicas fails.
+	// NeedsReplicas makes the request fail after its commit if min-replicas-to-write is no longer
+	// met.
 	NeedsReplicas bool
-	// Blocks says that the origin withdraws the request when the command's timeout expires. The
-	// request still gets one complete attempt to run, even if it is postponed when the withdrawal
-	// arrives.
+	// Blocks marks a blocking command, which its host withdraws when the command's timeout expires.
+	// The request still gets one complete attempt to run, even if it is postponed when the
+	// withdrawal arrives.
 	Blocks bool
 
 	executor *Executor
@@ -94,11 +97,11 @@ type Request struct {
 	pooled      bool   // Payload comes from borrow.Take
 	published   bool
 	forbidden   bool                  // the origin's role does not permit the service
-	withdraw    func()                // set while the request is parked; see Park
-	after       func() ([]byte, bool) // see ReadAfter
-	delayed     bool                  // see AnswerDelayed
+	withdraw    func()                // cancels the wait of a request that is left unanswered; see Park
+	after       func() ([]byte, bool) // computes the reply after the commit, or is nil; see ReadAfter
+	delayed     bool                  // the reply is known, but is held back; see AnswerDelayed
 
-	originRoom int64 // see OriginFreeMemory
+	originRoom int64 // bytes that the sending host has free for one command, or 0
 
 	invalidations      partial.Wait
 	postponed, resumed bool
@@ -157,9 +160,9 @@ func (r *Request) Answer(reply []byte) {
 	}
 }
 
-// MarkPublished records the request in the log even if it changes no key, so that its messages are not
-// published twice after a retry. It returns the ID of this process, on which the messages are
-// published.
+// MarkPublished notes that the request publishes Pub/Sub messages. The request is then recorded in
+// the log even if it changes no key, so that a retry does not publish the messages twice.
+// MarkPublished returns the ID of this process, on which the messages are published.
 func (r *Request) MarkPublished() cache.NodeID {
 	r.published = true
 	r.executor.Changing()
@@ -173,15 +176,16 @@ func (r *Request) AnswerAfter(reply func() []byte) {
 	r.ReadAfter(func() ([]byte, bool) { return reply(), true })
 }
 
-// ReadAfter answers a request that has no effect with the result of read, which is called in a new
-// goroutine after the commit. If read returns final as false, the origin sends the request again.
+// ReadAfter answers a read-only request. After the commit, it calls the given function in a new
+// goroutine, and sends its result as the reply. If the function returns final == false, the
+// requesting host sends the request again.
 func (r *Request) ReadAfter(read func() (reply []byte, final bool)) {
 	r.after = read
 	r.Answer(nil)
 }
 
-// recordsReply reports whether the reply goes into the end mark, so that the origin may answer its
-// client from the log. An origin that does so only knows that one replica has the write, namely
+// recordsReply reports whether the reply is written to the log, from where the requesting host may
+// deliver it to its client. A host that does so only knows that one replica has the write, namely
 // itself. So the reply is left out if the write needs more replicas than that.
 func (r *Request) recordsReply() bool {
 	return !r.Local() && (r.after == nil || r.delayed) && (!r.NeedsReplicas || r.executor.core.MinReplicas() <= 1)
@@ -267,26 +271,28 @@ func appendReplyHead(message []byte, id uint64, s replyStatus, position uint64) 
 // is set.
 type executorJob struct {
 	request  *Request
-	resume   *Request // see Postpone
-	call     func()   // see PostponeFor
+	resume   *Request // a postponed request to run again
+	call     func()   // a function to run; see PostponeFor
 	withdraw requestKey
 	// abandon is a link whose parked requests must be canceled, because it has closed or its host
 	// was removed.
-	abandon   Link
-	endOfTerm bool // return all parked requests, so that they go to the next primary
-	tick      bool // see Ticks.renew
+	abandon Link
+	// return all waiting requests to their hosts, which resend them to the next primary
+	endOfTerm bool
+	tick      bool // record the primary's time for key expiry; see Ticks.renew
 }
 
-// A jobQueue holds the executor's jobs in order of arrival. A barrier therefore runs after every
-// request that arrived on its origin's previous link.
+// A jobQueue holds the executor's jobs in order of arrival. When a host reconnects and asks whether
+// its earlier requests have run, the question is therefore handled after all of those requests.
 type jobQueue struct {
-	executor      *Executor // answers the requests
-	handlers      [services]atomic.Pointer[Handler]
-	decoders      [services]atomic.Pointer[Decoder]
-	wakeup        chan struct{}
-	parked        map[requestKey]*Request // guarded by the command lock
-	executorAwake atomic.Bool             // the executor goroutine is running jobs
-	loops         sync.WaitGroup          // counts the read loops that are running jobs inline
+	executor *Executor // answers the requests
+	handlers [services]atomic.Pointer[Handler]
+	decoders [services]atomic.Pointer[Decoder]
+	wakeup   chan struct{}
+	// requests that are left waiting, as for BLPOP; guarded by the command lock
+	parked        map[requestKey]*Request
+	executorAwake atomic.Bool    // the executor goroutine is running jobs
+	loops         sync.WaitGroup // counts the read loops that are running jobs inline
 
 	mu      sync.Mutex // guards the fields below; no other lock is taken under it
 	stopped bool
@@ -309,8 +315,8 @@ func (q *jobQueue) add(j executorJob) {
 
 func (q *jobQueue) wake() { sleep.Wake(q.wakeup) }
 
-// admitLoop registers a read loop that is about to run jobs in q.loops. It returns false if the
-// executor has stopped.
+// admitLoop adds a link's read loop to q.loops before the loop runs jobs itself. It returns false
+// if the executor has stopped.
 func (q *jobQueue) admitLoop() (admitted bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -350,7 +356,8 @@ func (q *jobQueue) pop() (j executorJob, found bool) {
 	return j, true
 }
 
-// takeRequests removes and returns all queued requests except barriers.
+// takeRequests removes and returns all queued requests except barriers, which are internal and
+// change nothing.
 func (q *jobQueue) takeRequests() (taken []*Request) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -407,7 +414,8 @@ func (e *Executor) serveJobs(ctx context.Context, resume func()) (relieved bool)
 				e.core.commandLock.Lock()
 				e.runGroup()
 			}
-			// Flush even if there was no job, on behalf of a loop that could not flush itself.
+			// Flush even if there was no job: a read loop or event loop that could not flush the
+			// log itself wakes this goroutine to do it.
 			relieved = e.lead.flushInLoop(resume, e.lead.flushLog)
 			if relieved {
 				return true
@@ -468,8 +476,8 @@ func (e *Executor) runJob(j *executorJob) {
 	case j.withdraw.id != 0:
 		e.withdraw(e.core.queue.parked[j.withdraw])
 	default:
-		// A term or a link has ended. Return its parked requests in id order, so that the blocked
-		// clients of each origin keep their order.
+		// This host has stopped accepting writes, or a link has closed. Return the affected waiting
+		// requests in id order, so that the blocked clients of each host keep their order.
 		byID := func(a, b *Request) int { return cmp.Compare(a.id, b.id) }
 		for _, r := range slices.SortedFunc(maps.Values(e.core.queue.parked), byID) {
 			if j.endOfTerm || r.link == j.abandon {
@@ -487,7 +495,7 @@ func (e *Executor) withdraw(r *Request) {
 	e.unpark(r)
 }
 
-// unpark cancels a parked request, and returns it to its origin as not run.
+// unpark cancels a waiting request, such as a BLPOP, and tells its host that it has not run.
 func (e *Executor) unpark(r *Request) {
 	// The request has already been answered.
 	if r == nil {

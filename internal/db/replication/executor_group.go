@@ -21,8 +21,8 @@ type writeGroup struct {
 	open    atomic.Bool
 	partial atomic.Bool // the regions contain only part of a group; see Executor.AwaitGroupBoundary
 
-	// mu guards marked and the changes of open. It is needed because an eviction may write
-	// concurrently with the holder of the command lock.
+	// mu guards marked, and is held whenever open is cleared. It is needed because an eviction may
+	// write concurrently with the holder of the command lock.
 	mu sync.Mutex
 	// marked is true once the begin mark has been logged.
 	marked bool
@@ -46,13 +46,14 @@ const (
 	endMark   = replica.EndMark
 )
 
-// The replies in an end mark are sent to every replica, so their size is limited. If a write's
-// reply is too large for the mark, and the link to the primary closes before the reply message
-// arrives, the write is in doubt.
+// The mark that ends a group in the log contains the replies to the group's requests. Every replica
+// receives them, so their size is limited. If a write's reply is too large for the mark, and the
+// link to the primary closes before the reply message arrives, the write is in doubt.
 const (
 	maxLoggedReply      = 1 << 20
 	maxLoggedWriteReply = 8 << 20
-	// Beyond maxEndMarkBytes, a mark only takes replies of up to maxLoggedReply bytes.
+	// Once an end mark has reached maxEndMarkBytes, only replies of up to maxLoggedReply bytes are
+	// added to it.
 	maxEndMarkBytes = 32 << 20
 )
 
@@ -72,8 +73,8 @@ func (e *Executor) Resume() {
 	e.core.config.Atomic(true)
 }
 
-// Term returns the term in which the current group began, or nil. The group counts as a writer of
-// that term, so it may finish even if the term ends.
+// Term returns the term (period as the active primary) in which the current group began, or nil.
+// The group counts as a writer of that term, so it may finish even if the term ends.
 func (e *Executor) Term() *Term { return e.group.term }
 
 // Changing must be called before a change to a database is appended to the log. At the first change
@@ -89,8 +90,9 @@ func (e *Executor) Changing() {
 		return
 	}
 	g.partial.Store(true)
-	// Check for writers rather than for g.term: a writer may outlast its term, and a group that it
-	// begins then has no term.
+	// Log the mark if any writer is registered. Checking g.term is not enough: a writer may still
+	// be running after this host has stopped accepting new writes, and a group that it begins then
+	// has a nil term.
 	needed := e.core.writers.Load() > 0
 	g.marked = needed
 	if g.marked {
@@ -112,8 +114,8 @@ func (e *Executor) leaveGroup() {
 	}
 }
 
-// Suspend ends and sends the group so far, but stays in its term. Earlier requests of the group
-// then need not wait for a long script.
+// Suspend ends the current group and sends it, but keeps the caller registered as a writer. The
+// group's earlier requests then need not wait for a long script. Resume starts the next group.
 func (e *Executor) Suspend() {
 	due := e.closeGroup()
 	if due {
@@ -196,14 +198,15 @@ func (e *Executor) commitAnswers() {
 	g, position := &e.group, e.core.logEnd()
 	for _, a := range g.answers {
 		origin, awaits := a.request.from, position
-		// Normally the origin waits for the log itself, and the commit need not wait for the
-		// origin. An origin that replies at once gets neither a position nor that exemption.
+		// Normally the requesting host applies the log up to position before it answers its client,
+		// so the commit need not wait for that host. A host that is not in sync answers at once: it
+		// is sent no position, and the commit makes no exception for it.
 		if e.repliesAtOnce(a.request) {
 			origin, awaits = nil, 0
 		}
 		done := func(err error) { a.request.committed(err, awaits, a.reply) }
-		// Only local calls wait without a timeout. A remote origin finds out the outcome with a
-		// barrier.
+		// Only calls from this host wait without a timeout. Another host can ask for the outcome
+		// later.
 		patient := a.request.Local() && a.request.service.waitsWithoutTimeout()
 		e.lead.addCommit(pendingCommit{position: position, origin: origin, link: a.request.link, term: g.term, noTimeout: patient, done: done}, &then)
 	}
@@ -231,9 +234,9 @@ func (e *Executor) Apply(mark string, f func() error) error {
 	return err
 }
 
-// AwaitGroupBoundary waits until the regions contain no partly applied group. A read of a single key that
-// calls it first needs no command lock: if the read sees a change of the next group, the following
-// read waits for the rest of that group.
+// AwaitGroupBoundary waits until no atomic group of changes is partly applied. A single-key read
+// that calls it first needs no command lock. The read may still see a change of the next group, but
+// the client's following read then waits for the rest of that group, so the group appears atomic.
 func (e *Executor) AwaitGroupBoundary() {
 	if e.group.partial.Load() {
 		e.core.commandLock.RLock()
@@ -260,7 +263,8 @@ func (e *Executor) noteGroupBoundary() {
 // the primary logs changes, so other hosts drop it.
 func (e *Executor) Append(c *cache.Change, head string) {
 	e.Changing()
-	// A change that the region makes on its own has not entered a term yet.
+	// If no writer is registered, the region has made this change on its own. Register as a writer,
+	// which fails unless this host is the active primary.
 	if e.core.writers.Load() == 0 {
 		term := e.Enter()
 		if term == nil {
@@ -275,8 +279,8 @@ func (e *Executor) Append(c *cache.Change, head string) {
 	}
 }
 
-// checkGroup verifies that the command lock is held exclusively, and that a local group is open or
-// not, as given. It is called in builds with invariant checks. No message from another host can
+// checkGroup verifies that the command lock is held exclusively, and that the group's open flag has
+// the given value. It is called in builds with invariant checks. No message from another host can
 // make it fail.
 func (e *Executor) checkGroup(open bool) {
 	shared := e.core.commandLock.Try(cmdlock.Shared)

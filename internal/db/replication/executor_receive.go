@@ -67,8 +67,8 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 	}
 	r.from, r.link, r.node, r.light = m, m.link, m.process, m.state.Light
 	r.originRoom = m.workRoom
-	// The grants for a light host refer to keys in the payload until they are sent, so the buffer
-	// must not be reused.
+	// The keys that a light host is allowed to cache point into the payload until they are sent, so
+	// the buffer must not be reused.
 	r.pooled = r.pooled && !r.light
 	if e.core.state.Busy {
 		// A long script is running. The reconcile pass returns the request to its origin.
@@ -76,7 +76,8 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 	}
 	origin := e.core.roleOf(m)
 	if m.received.View.Epoch() != e.core.View().Epoch() || origin == role.Removed {
-		// No term has epoch number 0, so the request will be returned to its origin as not run.
+		// The sender is in another epoch or has been removed. No primary has epoch number 0, so the
+		// request will be returned as not run.
 		r.epochNumber = 0
 	}
 	r.forbidden = !r.service.permits(origin)

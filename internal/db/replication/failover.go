@@ -25,9 +25,9 @@ type Failovers struct {
 	request view.Failover // the operator's request, while Failover waits for it
 }
 
-// Failover asks the primary to hand over to the host to, or to the fastest eligible host if to is 0.
-// It returns the new primary once that host accepts writes. Nothing changes if to is already the
-// primary, or if the error is cache.ErrHostsUnchanged.
+// Failover asks the primary to hand over to the given host, or to the fastest eligible host if the
+// ID is 0. It returns the new primary once that host accepts writes. Nothing changes if the host is
+// already the primary, or if the error is cache.ErrHostsUnchanged.
 func (fo *Failovers) Failover(ctx context.Context, to view.HostID) (view.HostID, error) {
 	request, err := fo.begin(to)
 	if err != nil {
@@ -117,8 +117,8 @@ func (fo *Failovers) statusOf(h view.Host) (status view.Status, linked bool) {
 	return m.received.Status, true
 }
 
-// paceOf returns the pace of this host or of a linked host. A host that has died reports no delays,
-// so the time by which its heartbeat is overdue also counts as a delay.
+// paceOf returns how quickly this host or a linked host responds. A host that has died reports no
+// delays, so the time by which its heartbeat is overdue also counts as a delay.
 func (fo *Failovers) paceOf(h view.Host) pace {
 	if h.Process == fo.core.config.Node {
 		return fo.stalls.own.pace
@@ -155,12 +155,12 @@ func (fo *Failovers) fastestSuccessor() (view.HostID, error) {
 	return slices.MinFunc(able, faster).ID, nil
 }
 
-// due returns the value for view.Input.Failover: the operator's request, or else this primary's own
+// due returns the failover to request now: the operator's request, or else this primary's own
 // request if it is slow and a much faster host is available.
 //
 // The primary role itself can make a host slow, for example when all hosts have the same CPU quota.
-// The previous primary's probation then grows with each round, so the role moves less and less
-// often.
+// The role does not circle quickly even then: each time a host turns slow again, it must stay fast
+// for longer before it is eligible.
 func (fo *Failovers) due() view.Failover {
 	resigns := fo.core.leading.Load() && fo.core.state.Slow
 	if fo.request != (view.Failover{}) || !resigns {

@@ -40,18 +40,19 @@ type Following struct {
 	// frames is the number of the latest applyProgress, and noted is the number of the latest one
 	// that is in the files.
 	frames, noted uint64
-	awaitsFiles   bool           // the goroutine started by awaitFiles is running
-	due           *applyProgress // what that goroutine writes next
+	awaitsFiles   bool           // a goroutine is writing the applied records to the files
+	due           *applyProgress // the progress that the goroutine of awaitFiles writes next, or nil
 
 	acked uint64 // the last index acknowledged to the primary
 
 	epoch view.EpochID // the epoch of the subscription
 
-	cleared      bool               // the data has been discarded for a full sync
-	cancelFilled context.CancelFunc // cancels the running Copy.Filled; nil if none is running
-	retryAt      time.Time          // the earliest time to subscribe again after a refusal
+	cleared bool // the data has been discarded for a full sync
+	// cancels the work that completes a full sync (Copy.Filled); nil if none is running
+	cancelFilled context.CancelFunc
+	retryAt      time.Time // the earliest time to subscribe again after this host has refused data
 
-	// See refuseWrite.
+	// The next two fields are used when this host has no memory for a write; see refuseWrite.
 	refusedAt     view.Position // the log position at which a write was last refused
 	wantsFullSync bool          // the next subscription asks for a full sync instead of resuming
 }
@@ -64,18 +65,19 @@ type followState struct {
 	// applied is the last index that has been applied and written to the files.
 	applied      uint64
 	appliedEpoch uint64         // the number of the epoch that applied refers to
-	awaited      []cache.NodeID // see replica.Subscription.Awaited
+	awaited      []cache.NodeID // the other replicas that must have a record before it is committed
 	// origins lists the hosts whose requests have been applied since the last acknowledgement; see
 	// peer_acks.go.
 	origins []cache.NodeID
 	// fullSyncPending is true from when the data is discarded until Copy.Filled has finished. This
 	// host cannot be in sync during that time.
 	fullSyncPending bool
-	gaps            uint64 // incremented whenever end marks may have been skipped
+	// incremented whenever this host may have missed request outcomes in the log, as in a full sync
+	gaps uint64
 }
 
-// An applyProgress is a log index that a subscription has applied in memory, with the replicas that
-// were awaited at that point.
+// An applyProgress is a log index that has been applied in memory, together with the other replicas
+// that the primary was waiting for at that point.
 type applyProgress struct {
 	number  uint64 // a sequence number; 0 if no write to the files is needed
 	index   uint64
@@ -148,7 +150,8 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	f.core.mu.Lock()
 	defer f.core.unlock(&then)
 	f.busy--
-	// No heartbeat was read for a whole lease, so treat the time as a pause of this process.
+	// This goroutine also reads the heartbeats. If applying the frame took a whole lease period, no
+	// heartbeat was read meanwhile, so treat the time as a pause of this process.
 	if time.Since(began) >= f.core.config.Silence {
 		f.views.machine.Suspended(f.views.now())
 	}
@@ -159,7 +162,8 @@ func (f *Following) ReceiveLog(l Link, frame string) error {
 	case errors.Is(err, replica.ErrFrame):
 		return err
 	case err == replica.ErrValueRef:
-		// The data is intact. A new subscription will bring the value itself.
+		// A record referred to a value in a request that this host no longer has. The data is
+		// intact, and a new subscription will bring the value itself.
 		f.unsubscribe()
 		f.core.wake()
 	case err != nil && f.keepsDataAfter(err):
@@ -262,9 +266,9 @@ func (f *Following) noteApplied(p applyProgress, then *callbacks) {
 	f.acknowledge(first, then)
 }
 
-// acknowledge reports this replica's progress to the origins of the applied requests. It also
-// acknowledges to the primary if the index has advanced, or if first is true. The local data must
-// be complete.
+// acknowledge reports this replica's progress to the hosts whose requests it has applied. It also
+// acknowledges to the primary if the index has advanced, or if this is the subscription's first
+// acknowledgement. The local data must be complete.
 func (f *Following) acknowledge(first bool, then *callbacks) {
 	f.ackToOrigins(then)
 	if first || f.syncs.ackableIndex() > f.acked {
@@ -340,7 +344,8 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 	if in.Bad != "" || f.core.followed.link != m.link || f.id != id {
 		return
 	}
-	// The primary no longer waits for this host, so the replies that have arrived are final.
+	// The primary offers a full sync only after it has dropped this host from the in-sync list. The
+	// replies that have arrived are final, so deliver them without waiting for the log.
 	f.calls.deliverAll(then)
 	f.reads.lease.Store(0)
 	position, partial := f.core.log.Position()
@@ -366,8 +371,9 @@ func (f *Following) receiveOffer(m *member, in *valuecodec.Reader, then *callbac
 	})
 }
 
-// discardData ends the subscription, and runs clear in a new goroutine. No new subscription starts
-// until clear has returned. If clear fails, this host refuses the full sync.
+// discardData ends the subscription, and calls the given function in a new goroutine to discard the
+// data. No new subscription starts until the function has returned. If it fails, this host refuses
+// the full sync.
 func (f *Following) discardData(clear func() error) {
 	f.unsubscribe()
 	if f.cancelFilled != nil {
@@ -377,7 +383,7 @@ func (f *Following) discardData(clear func() error) {
 	f.busy++
 	f.core.followed.gaps++
 	f.core.dataDiscards.Add(1)
-	f.core.wake() // pending commits need a settlement from here on
+	f.core.wake() // pending commits must now learn their outcome from the new primary
 	f.core.tasks.Go(func() {
 		err := clear()
 		f.core.mu.Lock()

@@ -22,7 +22,8 @@ type Heartbeats struct {
 	announced State // core.state as it was last sent
 }
 
-// A State is what a host announces about itself, in its hello and in each heartbeat.
+// A State is what a host announces about itself, in its hello (the first frame of a link) and in
+// each heartbeat.
 type State struct {
 	compatState
 
@@ -33,17 +34,17 @@ type State struct {
 
 	InView   bool   `json:"in_view,omitempty"`   // the host has a view
 	Limit    int64  `json:"limit,omitempty"`     // its memory limit, in bytes
-	Headroom int64  `json:"headroom,omitempty"`  // see Room
-	TooSmall bool   `json:"too_small,omitempty"` // see Room
+	Headroom int64  `json:"headroom,omitempty"`  // bytes that running commands may use beyond Limit
+	TooSmall bool   `json:"too_small,omitempty"` // Limit has dropped below the size of the data
 	Refused  string `json:"refused,omitempty"`   // why it cannot hold the data, or ""
-	Watches  bool   `json:"watches,omitempty"`   // it asks the primary for notes; see Notes
+	Watches  bool   `json:"watches,omitempty"`   // it needs to know which client made each change; see Notes
 
-	OnlyLogged bool `json:"only_logged,omitempty"` // it holds no value that did not come through the log
+	OnlyLogged bool `json:"only_logged,omitempty"` // all its values came through the replication log
 
-	// Slow means that the host is short of CPU, that its disk or its links are failing, or that it
-	// is on probation after that.
+	// Slow means that the host is short of CPU, or that its disk or its links are failing. It stays
+	// set for a probation period after the host has recovered.
 	Slow  bool `json:"slow,omitempty"`
-	Light bool `json:"light,omitempty"` // see light.go
+	Light bool `json:"light,omitempty"` // it is a light host, which caches only the keys that its clients read
 
 	Syncs    bool      `json:"syncs,omitempty"`    // it acknowledges only what it has synced to disk
 	AsksSync syncPoint `json:"asks_sync,omitzero"` // the log index that it last asked all hosts to sync
@@ -73,7 +74,8 @@ type heartbeat struct {
 	LeavesOut []cache.NodeID `json:"leaves_out,omitempty"` // from the primary: the processes that it excludes for being slow
 	Lossy     bool           `json:"lossy,omitempty"`      // many of the sender's packets on this link are lost
 
-	WorkRoom int64 `json:"work_room,omitempty"` // see Host.WorkRoom; it changes too often to be part of State
+	// bytes that one command may use on the sender; changes too often to be part of State
+	WorkRoom int64 `json:"work_room,omitempty"`
 
 	// Rules is the heartbeat of the view state machine. Its View is omitted if the same view has
 	// already been sent on the link.
@@ -99,7 +101,8 @@ func (b *Heartbeats) announce(now time.Time, stepped bool) {
 		if !due && rules == nil {
 			continue
 		}
-		// An active primary takes one tick for the whole round; see log_time.go.
+		// An active primary sends its time and log index, by which replicas expire keys. Sample
+		// them once for all members.
 		if b.core.IsActivePrimary() && !ticked {
 			b.ticks.renew(now)
 			ticked = true

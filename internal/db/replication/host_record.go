@@ -113,7 +113,7 @@ func (r *recordWriter) store(latest hostRecord, maxWait time.Duration) {
 	r.await(maxWait)
 }
 
-// repeat makes the next store write the latest record again.
+// repeat makes the next call of store write the latest record again, even if it is unchanged.
 func (r *recordWriter) repeat() { r.stored = hostRecord{} }
 
 // isSaved reports whether the latest record is on disk, or no disk is used.
@@ -139,7 +139,7 @@ func (r *recordWriter) finish(err error) {
 	r.result = nil
 	if err != nil {
 		r.problem.Store(new(err.Error()))
-		r.stored, r.retryAt = hostRecord{}, time.Now().Add(time.Second) // the file may have either record
+		r.stored, r.retryAt = hostRecord{}, time.Now().Add(time.Second) // after an error, the file may hold the old or the new record
 		return
 	}
 	r.stored = r.writing
@@ -156,7 +156,8 @@ func (r *recordWriter) close(maxWait time.Duration) {
 }
 
 // FilesClosed is called after Run has returned, if the files were closed with every change written.
-// It clears view.Record.Behind, because a slow or full disk may have caught up only at that point.
+// It clears the stored flag that says the files lack writes (view.Record.Behind), because a slow or
+// full disk may have caught up only at that point.
 func (v *Views) FilesClosed() {
 	r := &v.recorder
 	if r.latest.Behind && r.latest.View.IsInSync(v.core.config.Node) {

@@ -25,13 +25,13 @@ type HostState struct {
 	// Listed means that the host is in the view's host list. It is false for a joining host, and
 	// for this host after its removal.
 	Listed  bool
-	Linked  bool // always true if Self is
+	Linked  bool // the host has a link to this host, or is this host
 	Loading bool // it is loading its files, and does not count as Linked yet
 	// Silent means that the host has stopped responding (view.Machine.Misses). It may still be
 	// Linked, because a link between two replicas takes longer to time out.
 	Silent     bool
 	Restarted  bool          // the view lists an earlier process of the host
-	CannotVote bool          // see view.Output
+	CannotVote bool          // its disk has failed to store its vote
 	Slow       bool          // it reports itself as slow, or the primary excludes it for its delays
 	Refused    string        // why it cannot hold the data, or ""
 	Position   view.Position // the last position that it announced
@@ -70,8 +70,8 @@ func (v *Views) Hosts() (list []HostState) {
 		// The host has stopped responding, although its link has not timed out yet.
 		case v.core.IsLight() && i >= 0 && !list[i].Current && m.link.Silence() > v.core.config.Silence*3/2:
 		case !m.isLoading() || v.core.IsLight():
-			// A light host cannot use isLoading, because the heartbeats that it receives carry no
-			// time.
+			// The host is up. A light host assumes that of every linked host, because the
+			// heartbeats that it receives carry no time, so all senders would appear to be loading.
 			linked(m.received.Identity, m.addrs, m.state.Refused, m.received.Position).CannotVote = m.received.CannotVote
 		case i >= 0:
 			// The view state machine ignores a loading host, so only the link shows that it is
@@ -201,7 +201,7 @@ func (h *HostState) Status() cache.HostStatus {
 	case h.Loading && !h.Linked:
 	case !h.Linked, h.Silent:
 		st.State = cache.HostMissing
-	case h.Refused != "" && !h.Listed: // the cluster does not count on it
+	case h.Refused != "" && !h.Listed: // the host cannot hold the data, and the cluster does not count on it
 		st.State = cache.HostRefused
 	case h.Restarted:
 	case h.Current, h.Witness && h.Listed:

@@ -47,12 +47,13 @@ func (o *Replicator) WorkInLoop(more bool, resume func()) (relieved bool) {
 // the caller must exit the loop.
 func (o *Replicator) FlushInLoop(resume func()) (relieved bool) {
 	o.Calls.sendSubmitted()
-	// If the loop may not block, wake the executor, which flushes the log even if it has no job.
+	// If the watchdog cannot supervise another write to the files, wake the executor instead. It
+	// flushes the log even if it has no job.
 	return o.Lead.flushInLoop(resume, o.queue.wake)
 }
 
-// delegate passes the work that loops normally do inline to background goroutines, which give up on
-// a stalled disk.
+// delegate passes the work that read loops normally do inline to background goroutines, so that a
+// stalled disk cannot block the loops.
 func (o *Replicator) delegate() {
 	o.queue.wake()
 	o.mu.Lock()

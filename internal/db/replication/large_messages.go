@@ -27,8 +27,8 @@ const (
 	// replyCopies is how many copies of a reply its origin holds: the message, and the client's
 	// output buffer.
 	replyCopies = 2
-	// declinedForMemory is the body of a reply with statusUnsuited. A build that does not know it ignores the body,
-	// and so still learns that the request has not run.
+	// declinedForMemory is the body of a statusUnsuited reply when the primary has no memory for
+	// the request. An older build ignores the body, and still learns that the request has not run.
 	declinedForMemory = "memory"
 	// A request that was declined for lack of memory is retried declineRetries times, each time
 	// after declinePause.
@@ -90,11 +90,12 @@ func (cs *Calls) refusalOfReply(id uint64, size, needed int) error {
 	case cs.readOnly[c.service] != nil && cs.readOnly[c.service](stringOf(c.payload)):
 		return NoMemoryError{needed}
 	case c.service == barrier:
-		// The reply holds the outcomes of earlier writes, and maxAccountBytes limits its size.
+		// Accept the reply: it holds the outcomes of earlier writes, and maxAccountBytes limits its
+		// size.
 		return nil
 	case size <= maxInlinePayload:
-		// Using the reserve below the system's memory limit is better than losing a job that a
-		// client has popped.
+		// Accept a moderately large reply, even if it uses the memory reserve. Skipping it could
+		// lose a job that a client has already popped from a queue.
 		return nil
 	}
 	return errReplySkipped

@@ -26,7 +26,7 @@ type Light struct {
 	epoch     view.EpochID // the epoch of the current session
 	renewedAt time.Time
 
-	announced atomic.Bool // see TracksChanges
+	announced atomic.Bool // the primary notifies this host of every changed key
 
 	local, relayed atomic.Uint64 // how many reads were answered locally, and how many were relayed
 }
@@ -83,7 +83,7 @@ func (s *lightSession) end() {
 }
 
 // chooseView adopts the latest view that descends from the current one. After a split brain, it
-// switches to the view of another branch only if its own branch has no active primary.
+// switches to the other side's view only if its own side has no active primary.
 func (l *Light) chooseView() {
 	for _, m := range l.memberList.members {
 		if next := m.received.View; m.link != nil && !m.state.Light && next != nil && l.core.View() != nil && l.core.View().Precedes(next) {
@@ -146,8 +146,8 @@ func (l *Light) Track(changed partial.Changed) {
 // primary of release 173fc03f reports no changes.
 func (l *Light) TracksChanges() bool { return l.announced.Load() }
 
-// FindGrant returns a light host's grant for a key, or nil. A subsequent read of the key from local
-// memory is valid only if Granted returns true after the read.
+// FindGrant returns a light host's permission to answer reads of a key, or nil. A subsequent read
+// of the key from local memory is valid only if Granted returns true after the read.
 func (l *Light) FindGrant(region, key string) *Grant { return l.session.holder.Find(region, key) }
 
 // Granted reports whether all the grants have stayed valid since FindGrant returned them. If so,

@@ -39,8 +39,9 @@ func (g *Grants) begin() {
 
 func (g *Grants) now() view.Time { return time.Since(g.core.clock.began) }
 
-// addLightHostInput adds the state of the light hosts to the input of a step. It adds nothing until
-// this host has started as the primary, because there is no directory before that.
+// addLightHostInput adds the state of the light hosts to the input of the view state machine. It
+// adds nothing until this host has started as the primary, because only the primary tracks their
+// leases.
 func (g *Grants) addLightHostInput(in *view.Input) {
 	if !g.core.leading.Load() {
 		return
@@ -56,8 +57,8 @@ func (g *Grants) addLightHostInput(in *view.Input) {
 	g.linked = in.LinkedLights
 }
 
-// reconcilePace decides whether a light host is too slow to get a lease. The rule is the one for
-// replicas, but it measures how long the host takes to answer invalidations.
+// reconcilePace decides whether a light host is too slow to get a lease. It measures how long the
+// host takes to answer invalidations, and applies the same thresholds as for a slow replica.
 func (g *Grants) reconcilePace(m *member) {
 	waited, measured := g.directory.TakeWait(m.process)
 	if now := time.Now(); measured || now.Sub(m.waits.began) >= paceWindow {
@@ -66,8 +67,8 @@ func (g *Grants) reconcilePace(m *member) {
 	m.outpaced = m.pace().slow && (m.outpaced || pace{delay: g.stalls.late}.outpaces(m.pace()))
 }
 
-// applyStep updates the terms on which light hosts get leases, after a step of the view state
-// machine on the primary.
+// applyStep updates which light hosts may get a lease, and until when, after a step of the view
+// state machine on the primary.
 func (g *Grants) applyStep(out view.Output) {
 	g.terms = partial.Terms{Lease: g.core.config.Silence, Entries: directoryEntries(g.core.host.Room().Bytes)}
 	g.core.state.Announces = g.core.host.MayGrant == nil || g.core.host.MayGrant()
@@ -84,8 +85,8 @@ func (g *Grants) reconcileDirectory(linked []cache.NodeID) (leased []cache.NodeI
 	return g.directory.Reconcile(g.now(), g.terms, isLinked, g.views.machine.HasEnded)
 }
 
-// directoryEntries returns the maximum number of directory entries, so that the directory takes
-// about 1/32 of the memory limit for data.
+// directoryEntries returns how many keys cached by light hosts the primary may track, so that the
+// tracking takes about 1/32 of the memory limit for data.
 func directoryEntries(room int64) int {
 	const bytesPerEntry, share, withoutLimit = 32, 32, 16 << 20
 	if room == 0 {
@@ -130,7 +131,8 @@ func (g *Grants) HasGrants() bool { return g.directory.Active() }
 // IsGranted reports whether a light host may be caching a key.
 func (g *Grants) IsGranted(region, key string) bool { return g.directory.IsHeld(region, key) }
 
-// WantsKey reports whether the origin is a light host that would be granted a key.
+// WantsKey reports whether the request comes from a light host that would be allowed to cache the
+// key.
 func (r *Request) WantsKey(region, key string) bool {
 	return r.light && r.executor.grants.directory.Wants(r.node, region, key)
 }

@@ -17,11 +17,12 @@ import (
 
 // Restored is what a host has found in its files.
 type Restored struct {
-	Mark    string // the last position mark in the files
+	Mark    string // the last log position recorded in the files, in encoded form
 	Inexact bool   // the files have changes after that mark
 	Lacking bool   // some keys in the files were not restored
 	Damaged bool
-	// Newest is the version time of the last change. It ranks the hosts before the first view.
+	// Newest is the timestamp of the last change. Before the first view, it decides which host has
+	// the newest data.
 	Newest  uint64
 	Backlog string // what Replicator.WriteBacklog wrote at the last shutdown
 }
@@ -68,9 +69,9 @@ func (o *Replicator) Start(r Restored) {
 	o.wake()
 }
 
-// reconcileRelay replaces the step of the view state machine while the files are loading. So that
-// commands can be relayed, it adopts the latest view that this host would accept whatever its files
-// contain.
+// reconcileRelay finds a primary to relay commands to while the files are loading. The view state
+// machine is not running yet, so it adopts only a view that this host would accept whatever its
+// files contain.
 func (o *Replicator) reconcileRelay() {
 	for _, m := range o.MemberList.members {
 		next := m.received.View

@@ -26,13 +26,15 @@ type Ticks struct {
 
 	own     Tick
 	takenAt time.Time
-	queued  bool // an executor job to take the next tick is queued
+	queued  bool // an executor job to record the next Tick is queued
 
-	reached atomic.Int64 // the time of the last tick whose index has been applied, in ms
+	// the primary's time, in ms, up to which this host may remove expired keys
+	reached atomic.Int64
 }
 
 // LogTime returns the time up to which this host may remove expired keys. On the active primary
-// that is now. On other hosts it is the time of the last applied tick, but never later than now.
+// that is the current time. On a replica it is the primary's time at the part of the log that has
+// been applied, but never later than the current time.
 func (t *Ticks) LogTime(now int64) int64 {
 	if t.core.IsActivePrimary() {
 		return now
@@ -40,8 +42,9 @@ func (t *Ticks) LogTime(now int64) int64 {
 	return min(now, t.reached.Load())
 }
 
-// renew takes a tick if the command lock is free. Only when a tick is long overdue does it queue a
-// job for that, which makes clients wait.
+// renew records a new Tick (the current time and log index) if the command lock is free. If the
+// lock has been busy for long, it queues an executor job instead. That is a last resort, because
+// the job makes clients wait.
 func (t *Ticks) renew(now time.Time) {
 	free := t.core.commandLock.Try(cmdlock.Exclusive)
 	if free {
@@ -53,8 +56,8 @@ func (t *Ticks) renew(now time.Time) {
 	}
 }
 
-// take records a new tick. The caller holds the command lock exclusively, because every writer
-// reads the clock under that lock.
+// take records the current time and log index as a new Tick. The caller holds the command lock
+// exclusively. Writers read the clock under that lock, so no later change can have an earlier time.
 func (t *Ticks) take() {
 	t.own = Tick{Time: t.core.config.Now().UnixMilli(), Logged: t.core.logEnd()}
 	if t.core.leading.Load() {
@@ -71,8 +74,9 @@ func (t *Ticks) runJob() {
 	t.take()
 }
 
-// receive stores a tick from the primary, unless an earlier tick has not been reached yet. If each
-// new tick replaced the pending one, a replica that always lags would never reach any.
+// receive stores a Tick from the primary, unless this replica has not yet applied the log up to the
+// previous one. If each new Tick replaced the pending one, a replica that always lags would never
+// reach any, and would never expire keys.
 func (t *Ticks) receive(from *member, tick Tick) {
 	if from != t.memberList.primary || !from.state.Acting {
 		return
@@ -95,8 +99,8 @@ func (t *Ticks) reconcile() {
 	}
 }
 
-// Settled returns a version time such that no future log record has an earlier version, or 0.
-// Tombstones from before that time are no longer needed.
+// Settled returns a stamp time (see cache.Stamp) such that no future log record has an earlier one,
+// or 0. Tombstones from before that time are no longer needed.
 func (t *Ticks) Settled() uint64 {
 	const margin = 1000 // ms by which the next primary's clock may be behind
 	return cache.StampAt(max(t.reached.Load()-margin, 0), 0).Time

@@ -31,7 +31,8 @@ type member struct {
 	link       Link  // nil while disconnected
 	replicates bool  // the member takes part in replication
 	state      State // the last State received from it
-	// tick is the member's earliest tick that this host has not reached yet, or zero.
+	// tick is the primary's time and log index for key expiry, until this host has applied the log
+	// up to that index. It is zero if none is pending.
 	tick Tick
 
 	host           view.HostID // the host ID that it last announced
@@ -43,17 +44,18 @@ type member struct {
 	unanswered     bool           // it needs a heartbeat immediately
 	// clock is the time in the member's last heartbeat. It is reset to 0 once it has been passed to
 	// Host.PrimaryClock.
-	clock                int64
-	clockAt              time.Time
-	acked                peerAck   // its last acknowledgement to this replica
-	synced, syncAnswered syncPoint // its last answer to State.AsksSync, and the last answer sent to it
-	confirmed            uint64    // Calls.ended when the last confirmation was sent on its link
+	clock   int64
+	clockAt time.Time
+	acked   peerAck // its last acknowledgement to this replica
+	// how far the member has reported syncing its disk, and how far this host has reported to it
+	synced, syncAnswered syncPoint
+	confirmed            uint64 // Calls.ended when the member was last told which calls have finished
 	probing              probeState
-	old                  oldHost // see compat.go
+	old                  oldHost // the last heartbeat, if the member runs release 7ef80dee
 
-	stall     time.Duration  // heartbeat.Stall, as last received
-	leavesOut []cache.NodeID // heartbeat.LeavesOut, as last received
-	workRoom  int64          // heartbeat.WorkRoom, as last received
+	stall     time.Duration  // the delay that the member last reported for itself
+	leavesOut []cache.NodeID // the processes that the member, as the primary, excludes for being slow
+	workRoom  int64          // bytes that one command may use on the member, as last reported
 
 	outboundLoss lossMeter // measures the packets that this host sends on the link
 	reportsLoss  bool      // the last heartbeat said that the other direction is lossy
@@ -61,7 +63,7 @@ type member struct {
 	// The next three fields are used while this host is the primary; see slow_replicas.go.
 	waits    paceGauge // how long its acknowledgements take
 	outpaced bool      // it is slow, and a fast replica can replace it
-	tooSlow  bool      // it is too slow even for the last replica
+	tooSlow  bool      // it is so slow that it is dropped even if no other replica remains
 
 	// lateSince is when the member's heartbeats began to be late, or zero if the last one was on
 	// time.
@@ -187,9 +189,9 @@ func (r *MemberList) primaryActs() bool {
 	return p.state.EpochNumber == r.core.View().Epoch().First
 }
 
-// mayRelay reports whether this host may send its reads to the primary. The primary's hello is not
-// enough: only with the primary's first heartbeat does this host have the cluster's users, and
-// learn whether it has been removed.
+// mayRelay reports whether this host may send its reads to the primary. It must have received a
+// heartbeat from the primary, not just the link's handshake. Only then does this host have the
+// cluster's users, and know whether it has been removed.
 func (r *MemberList) mayRelay() bool {
 	return !r.core.host.Witness && r.primaryActs() && r.primary.received.View.Epoch() == r.core.View().Epoch()
 }

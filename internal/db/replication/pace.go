@@ -6,7 +6,8 @@ import "time"
 
 // A pace describes how quickly a host responds.
 type pace struct {
-	slow  bool          // the host has been slow for seconds, or is on probation after that
+	// the host has been slow for seconds, or has not been fast for long enough since
+	slow  bool
 	delay time.Duration // the average delay that it has recently added to a write
 }
 
@@ -25,9 +26,9 @@ func (p pace) outpaces(other pace) bool {
 	return !p.slow && other.slow && other.delay > max(slowDelay, paceFactor*p.delay)
 }
 
-// A paceGauge derives a pace from samples of a delay. It averages the samples over each paceWindow.
-// A slow window adds a strike and a fast window removes one, and the host is slow at maxStrikes. So
-// a single long pause does not make a host slow.
+// A paceGauge decides from samples of a delay whether a host is slow. It averages the samples over
+// each paceWindow. A slow window increments the counter strikes, a fast window decrements it, and
+// the host is slow when it reaches maxStrikes. So a single long pause does not make a host slow.
 type paceGauge struct {
 	pace
 	windows   int // completed windows, capped at maxStrikes
@@ -71,7 +72,8 @@ func (g *paceGauge) endWindow(now time.Time) {
 	} else {
 		g.strikes = max(g.strikes-1, 0)
 	}
-	// Forget earlier relapses after a long healthy period.
+	// Each time the host turns slow again, its probation grows. Reset the probation after a long
+	// healthy period.
 	calm := now.Sub(g.slowAt)
 	if calm > 3*maxProbation {
 		g.probation = 0

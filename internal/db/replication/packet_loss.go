@@ -19,13 +19,14 @@ import (
 const (
 	// minLossShare is the share of lost packets from which a link counts as lossy. Congestion stays below it.
 	minLossShare = 0.04
-	// minLostPackets keeps a brief outage of an idle link from counting, which causes a few retransmissions in a row.
+	// minLostPackets is the number of recent losses below which a link never counts as lossy. A
+	// brief outage of an idle link causes a few retransmissions in a row, which must not count.
 	minLostPackets = 8
-	// A new link is evaluated sooner, because an election may follow within a few round trips. It
-	// counts as new for its first newLinkPackets packets, and as lossy from newLinkLosses losses
-	// on. Fewer retransmissions also occur while a peer boots.
+	// A new link is evaluated sooner, because an election may follow within a few round trips.
+	// During its first newLinkPackets packets, newLinkLosses losses make it count as lossy. The
+	// threshold is not lower because one or two retransmissions are normal while a peer boots.
 	newLinkPackets, newLinkLosses = 64, 3
-	// lossHalfLife is the time after which a packet counts half.
+	// lossHalfLife is the age at which a packet has half its weight in the loss rate.
 	lossHalfLife = 2 * time.Second
 )
 

@@ -21,15 +21,15 @@ import (
 // This is only an optimization. The primary's reply message follows in any case, even if two
 // replicas have no link to each other.
 
-// A peerAck says that a replica has applied and written the log of an epoch up to an index. first
-// and primary identify the epoch.
+// A peerAck tells another replica that the sender has applied and written the log up to an index.
+// The fields first and primary identify the epoch, by its number and its primary's process.
 type peerAck struct {
 	first   uint64
 	primary cache.NodeID
 	index   uint64
 }
 
-// A loggedCall is a call attempt whose reply has arrived in the end mark at index, but not yet in a
+// A loggedCall is a call whose reply has arrived in the log, at the given index, but not yet in a
 // reply message.
 type loggedCall struct{ id, index uint64 }
 
@@ -77,7 +77,8 @@ func (f *Following) receivePeerAck(m *member, in *valuecodec.Reader, then *callb
 // ackedByPeers returns the index up to which this replica knows that all awaited replicas have the
 // log, or 0.
 func (f *Following) ackedByPeers() uint64 {
-	// The primary has not sent the list yet, or reports the commit index itself with each record.
+	// Without a list of replicas, nothing can be concluded. Either the primary has not sent the
+	// list yet, or the list is empty and the primary reports the commit index itself.
 	if len(f.core.followed.awaited) == 0 {
 		return 0
 	}
@@ -101,13 +102,14 @@ func (f *Following) commitByPeers(then *callbacks) {
 	f.calls.deliverAnswered(then)
 }
 
-// answerLogged treats each logged call whose group is committed as if its reply message had
-// arrived.
+// answerLogged finds the calls whose reply has arrived in the log and is committed, and treats them
+// as if their reply message had arrived.
 func (cs *Calls) answerLogged() {
 	if len(cs.logged) == 0 {
 		return
 	}
-	isReplica := cs.core.View().IsInSync(cs.core.config.Node) // see Request.recordsReply
+	// a reply from the log counts only if this host is itself an in-sync replica
+	isReplica := cs.core.View().IsInSync(cs.core.config.Node)
 	cs.logged = slices.DeleteFunc(cs.logged, func(l loggedCall) bool {
 		c := cs.sent[l.id]
 		if c == nil || c.answered || c.link != cs.core.followed.link || !isReplica {
@@ -122,8 +124,8 @@ func (cs *Calls) answerLogged() {
 	})
 }
 
-// noteOrigin adds the origin of an applied request to the receivers of the next acknowledgement, if
-// the primary waits for that origin.
+// noteOrigin records that a request from the given process has been applied, so that the process
+// gets the next acknowledgement too. It does so only if the primary waits for that process.
 func (f *followState) noteOrigin(process cache.NodeID) {
 	if slices.Contains(f.awaited, process) && !slices.Contains(f.origins, process) {
 		f.origins = append(f.origins, process)

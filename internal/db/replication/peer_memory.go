@@ -6,9 +6,10 @@ package replication
 // fit on each of them. And deleting a key that is absent here has to be logged only if another host
 // may hold values that did not come through the log.
 
-// NoteOwnValue records that this host may hold a value that did not come through the log. The flag
-// stays set until the process exits, and reaches the primary half a round trip later. A node that
-// is embedded in an application calls it before it has any link. NoteOwnValue takes no lock.
+// NoteOwnValue records that this host may hold a value that did not come through the log, such as
+// one that an application has stored only locally. That stays recorded until the process exits, and
+// the primary learns of it half a round trip later. A node that is embedded in an application calls
+// NoteOwnValue before it has any link. It takes no lock.
 func (o *Replicator) NoteOwnValue() {
 	noted := o.hasOwnValues.Swap(true)
 	if !noted {

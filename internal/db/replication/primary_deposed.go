@@ -19,11 +19,12 @@ import (
 // survived, and 11 and 12 did not. That result is final once the new primary has answered a
 // barrier, because all in-sync hosts then have the new primary's log.
 
-// A settlement holds the view at the time when a new primary answered a barrier. It decides the
-// commits of all terms whose data had been discarded before the barrier was sent.
+// A settlement tells a deposed primary which of its uncommitted writes have survived. It holds the
+// view as of the moment when the new primary answered an empty request (a barrier). It applies to
+// the writes whose local data had been discarded before that request was sent.
 type settlement struct {
 	view         *view.View
-	dataDiscards uint64 // core.dataDiscards when the barrier was sent
+	dataDiscards uint64 // how often this host had discarded its data when it sent the request
 }
 
 // errUndone fails a commit whose last record did not survive the failover. Earlier writes of the
@@ -49,13 +50,15 @@ func (s Span) Fate() (kept, undone bool) {
 	return kept, exact && !kept && s.From >= end
 }
 
-// settled reports whether the latest settlement decides the commits of this term.
+// settled reports whether this host, after being deposed, has learned from the new primary which
+// writes of this term have survived.
 func (t *Term) settled() bool {
 	s := t.lead.settlement.Load()
 	return s != nil && s.dataDiscards > t.dataDiscards
 }
 
-// settledResult returns the result of a commit whose term is settled.
+// settledResult returns the result of a deposed primary's commit, once it is known which writes
+// have survived.
 func (c *pendingCommit) settledResult() error {
 	if c.afterDiscard {
 		return ErrDeposed
@@ -81,12 +84,15 @@ func (l *Lead) settle(doubts uint64, barrierErr error) {
 	}
 }
 
-// wasAnswered reports whether a barrier that finished with barrierErr was committed by a primary.
+// wasAnswered reports whether a primary has committed a barrier (a request that changes nothing),
+// given the barrier's error.
 func wasAnswered(barrierErr error) bool {
 	return barrierErr == nil || errors.Is(barrierErr, errLogSkipped)
 }
 
-// reconcileSettlement sends a barrier if a pending commit needs a settlement.
+// reconcileSettlement finds out the outcome of pending commits after this host has been deposed and
+// has discarded its log. It sends an empty request to the new primary; once that is answered, the
+// view shows which writes have survived.
 func (o *Replicator) reconcileSettlement(now time.Time) {
 	needed := slices.ContainsFunc(o.Lead.commits, func(c pendingCommit) bool { return c.term.dataDiscarded() })
 	if !needed || o.Lead.settling {

@@ -13,9 +13,10 @@ import (
 // primary's files contain everything that a client has seen on any host.
 func (l *Lead) flushLog() { l.flushLogBy(Files.WriteOut) }
 
-// flushInLoop flushes the log on behalf of a loop, which the watchdog can continue in another
-// goroutine by calling resume; see Replicator.WorkInLoop. If a disk or a command is still blocking
-// an earlier goroutine, it calls otherwise instead of flushing.
+// flushInLoop flushes the log on the goroutine of a read loop or event loop. If the flush blocks,
+// the watchdog continues the loop in another goroutine by calling resume; see
+// Replicator.WorkInLoop. If a disk or a command is still blocking an earlier goroutine, flushInLoop
+// calls fallback instead of flushing.
 func (l *Lead) flushInLoop(resume, otherwise func()) (relieved bool) {
 	if !l.core.leading.Load() || l.core.host.Files == nil {
 		l.flushLog()
@@ -56,11 +57,12 @@ func (l *Lead) flushLogBy(writeOut func(Files)) {
 	l.expectAcks()
 }
 
-// expectAcks arms the probes for the replicas that have not acknowledged the whole log.
+// expectAcks arms the probes, which detect a lost packet, for the replicas that have not
+// acknowledged the whole log.
 //
-// A single replica is a special case, because it answers its own clients' writes and sends probes
-// for them itself. Its acknowledgement matters only if a client of this host is waiting, or if its
-// own probes have begun to back off.
+// With a single replica, probes are often unnecessary: the replica answers its own clients without
+// waiting for the primary to get its acknowledgement. It is probed only if a client of this host is
+// waiting, or if the replica has itself sent a probe.
 func (l *Lead) expectAcks() {
 	awaited := len(l.replicas) > 1 || len(l.commits)+len(l.reads.waiting) > 0
 	for _, f := range l.replicas {

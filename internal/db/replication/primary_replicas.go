@@ -34,15 +34,16 @@ type Lead struct {
 	replicas        map[cache.NodeID]*replicaState // by process; nil unless this host is the primary
 	activeFullSyncs atomic.Int32                   // the number of full syncs that are being sent
 	allInSyncAt     time.Time                      // the last time at which all data hosts of the view were in sync
-	lastCopyDelay   time.Duration                  // see SetLastReplicaDelay
+	lastCopyDelay   time.Duration                  // the average delay above which even the last replica is dropped
 
 	commits    []pendingCommit // in log order; they can remain after this host stops being the primary
 	lastCommit atomic.Uint64   // the number of the most recent commit
 	// drained is set once all writes of the last term are committed, so that this event requests
 	// only one reconcile pass.
-	drained    bool
-	settling   bool                       // a barrier for a settlement is in flight; see primary_deposed.go
-	settlement atomic.Pointer[settlement] // the latest settlement, or nil
+	drained bool
+	// this deposed primary is asking the new one which of its writes have survived
+	settling   bool
+	settlement atomic.Pointer[settlement] // which writes survived after this host was last deposed, or nil
 }
 
 // A replicaState is the primary's record of one replica. core.mu guards it.
@@ -65,7 +66,8 @@ type replicaState struct {
 	expected  uint64 // the end of the log when probes were last armed for the replica
 
 	listed bool // the view or a proposed view lists the replica as in sync
-	joined bool // the replica is not listed yet, but writes already wait for it
+	// the view does not list the replica as in sync yet, but writes already wait for it
+	joined bool
 	// joinAt is the end of the log when joined was set. The replica can be listed as in sync once
 	// it has acknowledged this index.
 	joinAt uint64
@@ -73,7 +75,7 @@ type replicaState struct {
 	sample    uint64        // the index whose acknowledgement is being timed
 	sampledAt time.Time     // when that timing began; zero if none is in progress
 	transfer  time.Duration // extra time that is allowed for the bytes up to sample
-	late      bool          // the replica missed the deadline of a sample, and has not met one since
+	late      bool          // the last timed acknowledgement was overdue
 }
 
 // awaited reports whether writes wait for the replica's acknowledgement.
@@ -174,8 +176,8 @@ func (l *Lead) transferTime(f *replicaState) time.Duration {
 func (l *Lead) reconcileReplicas(now time.Time) (inSync, late []cache.NodeID) {
 	l.reconcilePaces()
 	for process, f := range l.replicas {
-		// Start a new sample if none is in progress, or if a pause of this process has distorted
-		// it.
+		// Time one acknowledgement at a time. Start on the current index if none is being timed, or
+		// if a pause of this process has distorted the timing.
 		if f.sampledAt.IsZero() || f.sampledAt.Before(l.core.resumed) {
 			f.sample, f.sampledAt, f.transfer = l.syncs.flushed, now, l.transferTime(f)
 		}
@@ -190,8 +192,8 @@ func (l *Lead) reconcileReplicas(now time.Time) (inSync, late []cache.NodeID) {
 	return inSync, late
 }
 
-// evaluateSample checks whether a replica has acknowledged the sampled index, and whether it is
-// overdue. Once a replica has acknowledged a sample in time, writes start to wait for it, which is
+// evaluateSample checks whether a replica has acknowledged the log index that is being timed, and
+// whether it is overdue. Once a replica acknowledges in time, writes start to wait for it, which is
 // the first step to becoming in sync.
 func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	if f.sampledAt.IsZero() {
@@ -199,8 +201,9 @@ func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	}
 	waited := now.Sub(f.sampledAt) - f.transfer
 	overdue := waited > l.maxDelay()
-	// A replica whose heartbeats stay late gets only Host.AckTimeout. Not even the last replica may
-	// delay every write by maxDelay.
+	// maxDelay is meant for an occasional pause. A replica whose heartbeats stay late would delay
+	// every write that long, so it gets only the shorter Host.AckTimeout, even if it is the last
+	// replica.
 	if m := f.member; m != nil && !m.lateSince.IsZero() {
 		overdue = overdue || f.late || (waited > l.core.host.AckTimeout && now.Sub(m.lateSince) > l.maxDelay())
 	}
@@ -210,7 +213,7 @@ func (l *Lead) evaluateSample(f *replicaState, now time.Time) {
 	if !f.complete || f.acked < f.sample {
 		return
 	}
-	// The sample is complete.
+	// The replica has acknowledged the timed index.
 	f.sampledAt, f.late = time.Time{}, overdue
 	l.noteWait(f, now, waited)
 	if !barred && !f.awaited() && f.member != nil && !f.member.received.Stopping {
@@ -245,8 +248,8 @@ func (l *Lead) receiveSubscribe(m *member, text string) error {
 	f := l.replicaOf(m.process)
 	f.member, f.subscription, f.complete, f.notified = m, s.ID, false, 0
 	f.acked = min(f.acked, s.Position.Index)
-	// Do not resume a replica that is too small for the data. It gets an offer instead, which it
-	// refuses.
+	// Do not resume a replica whose memory limit is too small for the data. It is offered a full
+	// sync instead, which it refuses.
 	fits := f.listed || m.state.Limit == 0 || l.core.host.Copy.Size() <= m.state.Limit
 	if fits && !m.state.TooSmall && v.Contains(s.Position) {
 		f.feed, _ = l.core.log.Resume(s.ID, s.Position) // nil if the log no longer reaches back that far

@@ -17,7 +17,8 @@ import (
 // The probe reveals a loss on the way there, and the pong a loss on the way back. No probes are
 // sent while answers arrive on time.
 
-// probes schedules and sends the probes on all links.
+// probes sends small messages on links whose answer is late, so that the kernel retransmits a lost
+// packet early.
 type probes struct {
 	core *core
 
@@ -58,7 +59,8 @@ func (p *probes) expect(m *member) {
 	}
 	gap := probeSlack + 2*state.minRoundTrip
 	due := time.Now().Add(gap)
-	// Overlapping writes share one alarm. It then fires early, and sendDue sets it again.
+	// Overlapping writes share one alarm, which is not moved to a later time here. If it fires
+	// before the new deadline, sendDue sets it again.
 	if state.due.IsZero() || due.Before(state.due) {
 		state.alarm.Set(gap)
 	}
@@ -108,8 +110,9 @@ func (p *probes) receiveProbe(m *member, in *valuecodec.Reader) {
 
 func (p *probes) receivePong(m *member, in *valuecodec.Reader) {
 	trip := time.Since(p.began) - time.Duration(in.Uvarint64())
-	// Cap the sample. Otherwise the first pong from a host that was paused could push the gap above
-	// maxProbeGap and stop all probes, and only a later probe could correct the estimate.
+	// Cap the sample. The first pong from a host that was paused could otherwise make the interval
+	// between probes exceed maxProbeGap. No probe would then be sent, so no pong could correct the
+	// estimate.
 	trip = min(trip, maxProbeGap/4)
 	if in.Bad == "" && trip > 0 && (m.probing.minRoundTrip == 0 || trip < m.probing.minRoundTrip) {
 		m.probing.minRoundTrip = trip

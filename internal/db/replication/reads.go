@@ -31,14 +31,15 @@ type Reads struct {
 	alone   atomic.Bool // this host is the primary, and has no replicas, light hosts or files
 	waiting []pendingRead
 
-	// awaitGroup is set if a waiting read has seen part of the open group, which no flush has sent
-	// yet. The group must then be flushed when it ends, because its writer may in turn be waiting
-	// for that reader. For example, a client waits for the goroutine that writes to a tier.
+	// awaitGroup is set if a waiting read has seen part of the atomic group that is still being
+	// written. The log must then be flushed as soon as the group ends, because the group's writer
+	// may go on to wait for that reader, and neither would proceed. For example, the reader may be
+	// the goroutine that writes to a tier.
 	awaitGroup atomic.Bool
 }
 
-// renew takes over the lease from a step of the view state machine. The step's view must already be
-// the current view.
+// renew stores the lease that a step of the view state machine has computed. The step's view must
+// already be the current view.
 func (rs *Reads) renew(out view.Output, relays bool) {
 	rs.lease.Store(int64(out.Lease))
 	rs.relays.Store(relays)
@@ -93,9 +94,9 @@ type pendingRead struct {
 
 var errUnconfirmed = fmt.Errorf("%w: the read has seen a write that the cluster has not confirmed", cache.ErrLoading)
 
-// CommitRead calls done when the changes behind a ticket are committed. done may be called on any
-// goroutine, and must not block. If it gets an error, the result of the read must not be returned
-// to the client.
+// CommitRead calls done when the changes that a read has seen are committed. ticket comes from
+// Uncommitted or UncommittedAny. done may be called on any goroutine, and must not block. If it
+// gets an error, the result of the read must not be returned to the client.
 func (rs *Reads) CommitRead(ticket uint64, done func(error)) {
 	var then callbacks
 	rs.core.mu.Lock()
@@ -136,11 +137,12 @@ func (rs *Reads) advance(then *callbacks) {
 // A read needs no command lock if the changes in progress affect only other keys. To check that, it
 // calls LastGroupBoundary before reading, and UnchangedSince afterwards.
 
-// LastGroupBoundary returns a ticket for the last moment at which the regions contained no partly applied
-// group.
+// LastGroupBoundary returns a ticket that identifies the last point in the log at which no atomic
+// group was partly applied. Pass it to UnchangedSince after the read.
 func (rs *Reads) LastGroupBoundary() (ticket uint64) { return rs.core.log.LastGroupBoundary() }
 
-// UnchangedSince reports whether no change to a key has begun since the moment of the ticket.
+// UnchangedSince reports whether no change to a key has begun since the point in the log that
+// LastGroupBoundary returned.
 func (rs *Reads) UnchangedSince(ticket uint64, key string) bool {
 	return rs.core.log.UnchangedSince(ticket, key)
 }

@@ -74,7 +74,8 @@ func (o *Replicator) reconcileRole(then *callbacks) {
 	room := o.host.Room()
 	o.state.Limit, o.state.Headroom, o.state.TooSmall = room.Bytes, room.Headroom, room.TooSmall
 	o.Lead.trimLog()
-	// Heartbeats normally take the ticks, but a primary without peers sends none.
+	// Advance the time by which keys expire. That normally happens when heartbeats are sent, but a
+	// primary without peers sends none.
 	if o.IsActivePrimary() && time.Since(o.Ticks.takenAt) >= o.config.Silence/4 {
 		o.Ticks.renew(time.Now())
 	}
@@ -144,8 +145,8 @@ func (o *Replicator) input() view.Input {
 	in.Moved, in.Vacated = v.reconcileAddresses()
 	in.Behind = o.filesLag()
 	in.Lossy = o.MemberList.lossyLinks(time.Now())
-	// The data files have just begun to lag. Only writing the record again shows whether the disk
-	// can still store a vote.
+	// The data files have just begun to lag, so the disk may have failed. Rewrite the view record
+	// to find out whether this host can still store a vote.
 	if in.Behind && !o.Syncs.lagging {
 		v.recorder.repeat()
 	}
@@ -156,7 +157,8 @@ func (o *Replicator) input() view.Input {
 	}
 	in.Preferred = o.queue.handlers[RESP].Load() != nil && o.Comparisons.outvoted == ""
 	in.Idle = o.Following.isIdle() && !v.out.Follows
-	// Read the position after Idle, so that it is final if Idle is true.
+	// Read the position after computing Idle. If Idle is true, nothing can append to the log any
+	// more, so the position is final.
 	in.Position, in.Partial = o.log.Position()
 	if o.leading.Load() {
 		in.InSync, in.Late = o.Lead.reconcileReplicas(time.Now())

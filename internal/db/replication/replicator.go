@@ -28,27 +28,29 @@ import (
 // needs a later component is a method of the Replicator.
 type Replicator struct {
 	core
-	MemberList  MemberList   // the other members, their links, and which of them is the primary
-	session     lightSession // a light host's cached keys
-	Stalls      Stalls       // whether this host is slow
-	probes      probes       // the messages that make the kernel repeat a lost packet early
-	Ticks       Ticks        // the primary's time, by which keys expire
-	Reads       Reads        // the lease, and the reads that wait for a commit
-	Views       Views        // the view state machine, its ballots and its record; operator requests
-	Heartbeats  Heartbeats   // the state that this host announces
-	Notes       Notes        // which client has made a change
-	Failovers   Failovers    // handovers, on request or from a slow primary
-	Grants      Grants       // the primary's side of the light hosts
-	Syncs       Syncs        // how much of the log is synced to disk
-	Lead        Lead         // the primary's side: replicas, full syncs and commits
-	Calls       Calls        // the origin's side of requests: attempts, barriers and outcomes
-	Scripts     Scripts      // long scripts, and SCRIPT KILL
-	Light       Light        // a light host's view and lease
-	Executor    Executor     // writers, groups, and the requests that run on this host
-	Following   Following    // the replica's side: the subscription and the acknowledgements
-	Comparisons Comparisons  // checksum comparisons of the hosts' data
+	MemberList MemberList   // the other members, their links, and which of them is the primary
+	session    lightSession // a light host's cached keys
+	Stalls     Stalls       // whether this host is slow
+	probes     probes       // the messages that make the kernel repeat a lost packet early
+	Ticks      Ticks        // the primary's time, by which keys expire
+	Reads      Reads        // the lease, and the reads that wait for a commit
+	Views      Views        // the view state machine, its ballots and its record; operator requests
+	Heartbeats Heartbeats   // the state that this host announces
+	Notes      Notes        // which client has made a change
+	Failovers  Failovers    // handovers, on request or from a slow primary
+	Grants     Grants       // the primary's side of the light hosts
+	Syncs      Syncs        // how much of the log is synced to disk
+	Lead       Lead         // the primary's side: replicas, full syncs and commits
+	// sends this host's requests to the primary, and finds out their outcomes
+	Calls       Calls
+	Scripts     Scripts     // long scripts, and SCRIPT KILL
+	Light       Light       // a light host's view and lease
+	Executor    Executor    // runs writes and requests while this host is the primary
+	Following   Following   // the replica's side: the subscription and the acknowledgements
+	Comparisons Comparisons // checksum comparisons of the hosts' data
 
-	hasOwnValues, peersAreEqual atomic.Bool // see peer_memory.go
+	// whether this host holds values that bypassed the log, and whether no other host does
+	hasOwnValues, peersAreEqual atomic.Bool
 }
 
 // New returns a Replicator that is not running yet. The caller must call Open next.
@@ -378,7 +380,8 @@ func (o *Replicator) receiveHeartbeat(m *member, text string, then *callbacks) e
 	if answer || isNews(rules, &m.received) || !o.isSettled() {
 		o.wake()
 	}
-	// Clear the time, so that the state machine never mistakes a light host for a full host.
+	// The state machine ignores heartbeats without a send time. Clear the time, so that it never
+	// mistakes a light host for a full host.
 	if m.state.Light {
 		rules.Sent = 0
 	}

@@ -24,7 +24,8 @@ type Scripts struct {
 	heartbeats *Heartbeats
 	calls      *Calls
 
-	busy  atomic.Bool    // see PrimaryBusy
+	// the primary is another host, and runs a script that has exceeded busy-reply-threshold
+	busy  atomic.Bool
 	kills []*killRequest // requests that have no result yet
 }
 
@@ -36,11 +37,12 @@ var ErrBusy = fmt.Errorf("%w: the primary is busy running a script", cache.ErrLo
 // busy-reply-threshold.
 func (s *Scripts) PrimaryBusy() bool { return s.busy.Load() }
 
-// HoldChanged must be called when a cmdlock.Hold on the command lock begins, ends or becomes busy.
-// The other hosts learn of the change before they receive any later reply.
+// HoldChanged must be called when a long script takes or releases the command lock, or exceeds
+// busy-reply-threshold (see cmdlock.Hold). The other hosts learn of the change before they receive
+// any later reply.
 func (s *Scripts) HoldChanged() {
-	// The script may be running in the goroutine that reads heartbeats, so move the loops to new
-	// goroutines.
+	// The script may be running in the read loop that receives heartbeats, so continue the loops in
+	// new goroutines.
 	s.core.watchdog.ReplaceAll()
 	var then callbacks
 	s.core.mu.Lock()

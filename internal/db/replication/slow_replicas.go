@@ -32,8 +32,9 @@ func (m *member) pace() pace {
 	return pace{slow: m.state.Slow || m.waits.slow, delay: max(m.stall, m.waits.delay)}
 }
 
-// noteWait records how long a replica took to acknowledge a sample. A replica that is merely
-// catching up is not measured, and a wait counts as zero while this host is slow itself.
+// noteWait records how long a replica took for a timed acknowledgement. A replica that is merely
+// catching up is not measured. While this host is slow itself, a wait counts as zero, because the
+// replica may not be at fault.
 func (l *Lead) noteWait(f *replicaState, now time.Time, waited time.Duration) {
 	if f.member == nil {
 		return
@@ -42,8 +43,8 @@ func (l *Lead) noteWait(f *replicaState, now time.Time, waited time.Duration) {
 		waited = 0
 	}
 	waits := &f.member.waits
-	// Keep measuring a dropped replica until its strikes are gone. Otherwise they would still count
-	// when it returns.
+	// Keep measuring a dropped replica until its count of slow periods is back at zero. Otherwise
+	// the old count would be held against it when it returns.
 	if f.awaited() || waits.slow || waits.strikes > 0 {
 		waits.add(now, max(waited, 0))
 	}
@@ -69,16 +70,17 @@ func (l *Lead) reconcilePaces() {
 	}
 }
 
-// outpaces reports whether m is clearly faster than other. Unless other reports itself as slow, m
-// must have been measured first: a replica that has just joined may have an equally slow disk or
-// network, which only its first writes reveal.
+// outpaces reports whether m is clearly faster than the other member. Unless the other member
+// reports itself as slow, m must have been measured first: a replica that has just joined may have
+// an equally slow disk or network, which only its first writes reveal.
 func (m *member) outpaces(other *member) bool {
 	return (m.waits.isMeasured() || other.state.Slow) && m.pace().outpaces(other.pace())
 }
 
-// keepsUpWith reports whether a replica is slow only by a delay that the other replicas nearly have
-// too, as when all disks are equally slow. In such a cluster it would never count as fast again.
-// The factor is below paceFactor, so that the replica is not dropped again right after it returns.
+// keepsUpWith reports whether a replica that counts as slow is nearly as fast as the given
+// replicas, as when all disks are equally slow. Such a replica may return, because it would
+// otherwise stay excluded forever. The factor used here is below paceFactor, so that it is not
+// dropped again right away.
 func (m *member) keepsUpWith(others []*member) bool {
 	own := m.pace().delay
 	faster := func(other *member) bool { return own > paceFactor/2*other.pace().delay }

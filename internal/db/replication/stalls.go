@@ -18,11 +18,11 @@ type Stalls struct {
 
 	own             paceGauge
 	late            time.Duration // the moving average of how late this host's timers fire
-	diskOrLinksFail bool          // as of the last reconcile pass
+	diskOrLinksFail bool          // the files lag or most links are bad, as of the last reconcile pass
 }
 
 // faultDelay is the delay that a failing disk or failing links count as. It is large enough that
-// any host that is not slow outpaces this one.
+// any healthy host counts as clearly faster, and may take over this host's role.
 const faultDelay = 2 * paceFactor * slowDelay
 
 // run measures the timer delay until ctx is done. A witness and a host without peers delay no

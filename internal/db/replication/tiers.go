@@ -45,9 +45,10 @@ func (r *MemberList) Tiers() map[string]Tier {
 	return tiers
 }
 
-// PostponeFor postpones the request, and calls wait in a new goroutine, outside the command lock.
-// When wait returns, around is called within a group. Its argument resume calls the handler again,
-// unless the request has been withdrawn or returned to its origin meanwhile.
+// PostponeFor sets the request aside, and calls wait in a new goroutine, outside the command lock.
+// When wait returns, the second function is called under the command lock, within a group. It
+// receives a function resume, which runs the request's handler again unless the request has been
+// withdrawn or returned meanwhile.
 func (r *Request) PostponeFor(wait func(), around func(resume func())) {
 	r.Postpone()
 	e := r.executor
@@ -57,8 +58,8 @@ func (r *Request) PostponeFor(wait func(), around func(resume func())) {
 	}()
 }
 
-// Repeat returns a parked request to its origin, which sends it again. The request must have had no
-// effect. The withdraw function given to Park is not called.
+// Repeat returns a waiting request (see Park) to its host, which sends it again. The request must
+// have had no effect. The withdraw function given to Park is not called.
 func (r *Request) Repeat() {
 	delete(r.executor.core.queue.parked, r.requestKey)
 	r.Defer()

@@ -17,21 +17,23 @@ const minValueRefBytes = 256
 // compares bytes, so it needs no knowledge of commands, and is correct even for a change that the
 // request did not cause.
 type valueRefSource struct {
-	// mu guards the fields below. It is needed because a writer that merges changes does not hold
-	// the command lock.
+	// mu guards the fields below. It is needed because a change that is merged from a peer in
+	// another mode is logged without the command lock.
 	mu sync.Mutex
-	// feed is the origin's feed. It is nil unless a request with value references is running.
+	// feed streams the log to the host that sent the running request. It is nil if no request is
+	// running, or if its values have to be sent in full.
 	feed    *replica.Feed
 	request uint64
 	payload string
 	from    int // the offset in payload just after the last value found
 }
 
-// beginValueRefs prepares value references before a request runs. If it returns true, the caller
-// must call endValueRefs afterwards.
+// beginValueRefs is called before a request runs, so that the log sent back to the requesting host
+// can refer to values in the request instead of repeating them. If it returns true, the caller must
+// call endValueRefs afterwards.
 func (e *Executor) beginValueRefs(r *Request) (begun bool) {
-	// An origin that relays does not wait for the log, so it may drop the payload before the
-	// reference arrives.
+	// A host that is not in sync does not wait for the log before it finishes a request, so it may
+	// drop the payload before the reference arrives.
 	if len(r.Payload) < minValueRefBytes || r.Local() || r.Relayed() {
 		return false
 	}
@@ -62,9 +64,9 @@ func (l *Lead) feedForValueRefs(r *Request) *replica.Feed {
 	return f.feed
 }
 
-// note is called for a put that was logged at index. If it finds the value in the request, it
-// registers a value reference with the origin's feed. It searches only a small window after the
-// previous value, so the total cost stays linear.
+// note is called for a put that was logged at index. If the value occurs in the running request,
+// the requesting host is sent a reference to it instead of the bytes. Only a small window after the
+// previous value is searched, so the total cost stays linear.
 func (s *valueRefSource) note(index uint64, value string) {
 	const window, probe = 1 << 10, 64
 	s.mu.Lock()

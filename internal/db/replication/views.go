@@ -29,13 +29,14 @@ type Views struct {
 	ballotOf view.ID
 	recorder recordWriter
 	location locationState
-	brief    struct{ of, view *view.View } // a cache for withoutLights
+	brief    struct{ of, view *view.View } // the current view, and a cached copy of it without the light hosts
 	out      view.Output                   // the output of the last applied step
 
-	loaded   atomic.Bool // see SetLoaded
+	// the mesh has finished looking for other members, and has loaded their data
+	loaded   atomic.Bool
 	restored bool        // the host started with keys from its files
-	damaged  bool        // see Restored
-	newest   uint64      // see Restored
+	damaged  bool        // the files were found damaged at startup
+	newest   uint64      // the timestamp of the last change in the files at startup
 	stored   view.Record // the record that was read at startup
 	stopping bool
 	removals []view.HostID
@@ -63,7 +64,7 @@ func (c *monotonicClock) read() (now view.Time, step time.Duration) {
 	return now, time.Duration(t.UnixNano()-c.began.UnixNano()-c.drift.Load()) - now
 }
 
-// now returns a strictly increasing time for the state machine. If the machine may have been
+// now returns a strictly increasing time for the state machine. If the computer may have been
 // suspended, it cancels this host's leases.
 func (v *Views) now() view.Time {
 	now, step := v.core.clock.read()
@@ -251,8 +252,9 @@ func (v *Views) addBootstrapInput(in *view.Input) {
 	in.Position = view.Position{Writes: uint64(v.core.host.Copy.Keys()), Time: v.newest}
 	in.Unshared = v.restored
 	in.Loaded = v.loaded.Load() && v.bootstrapBlocker() == "" && v.memberList.find(v.mayBringView) == nil
-	// While the mode is being changed host by host, a peer that already has a view also has what
-	// this host wrote in the old mode. So this host joins that view.
+	// The regions may be switching from another mode, one host after another. A peer that already
+	// has a view then also has what this host wrote in the old mode. So this host joins that view
+	// instead of founding a cluster.
 	joins := v.core.host.Merged && v.memberList.find(func(m *member) bool { return m.received.View != nil }) != nil
 	in.Founder = !v.core.host.Witness && v.core.host.MayFound() && !joins
 }
@@ -310,7 +312,8 @@ func (v *Views) reconcileLocation() {
 	}
 	machine := v.machine
 	entry := machine.View.Host(machine.Host)
-	// The view may already list the new address, although this host did not get to store it.
+	// The view may already list this host at its new address, if the previous process exited before
+	// it could store that address.
 	succeeds := p.moved && entry.Name == here.Name && hasIP(entry.Addrs, here.IP) && !hasIP(entry.Addrs, p.own.IP)
 	listed := entry.Process == v.core.config.Node || succeeds
 	if listed && (here.IP != "" || p.moved || p.own.Name == "") {
@@ -319,7 +322,8 @@ func (v *Views) reconcileLocation() {
 	p.moved = p.moved && here != p.own
 }
 
-// reconcileAddresses returns the values for view.Input.Moved and view.Input.Vacated.
+// reconcileAddresses reports whether this host has moved and so may be a clone, and returns the
+// hosts whose address no longer exists.
 //
 // Where one DNS name resolves to all hosts, as for pods, the platform tells which addresses exist.
 // If a host's old address has disappeared from that name, no process runs there any more, so a host
