@@ -19,8 +19,8 @@ const maxInterned = 1024
 // attributes can share one pointer.
 type Attributes struct {
 	Default *cache.Attributes // the region's default attributes
-	// Kept equals Default with LifeFrom set to cache.OwnLife. It is for a write that keeps the
-	// key's TTL.
+	// Kept holds the default attributes for a write that keeps the key's TTL, as SET with KEEPTTL
+	// does. It differs from Default only in having LifeFrom set to cache.OwnLife.
 	Kept      *cache.Attributes
 	ttlCaches [16]atomic.Pointer[ttlAttrCache] // one cache per attribute template, filled from index 0
 
@@ -70,8 +70,9 @@ func (as *Attributes) intern(a *cache.Attributes) *cache.Attributes {
 	return &own
 }
 
-// OwnAttr returns a with the Written field cleared, copying a if necessary. It is for writes made
-// on this node, which happen at their own stamp and so need no earlier Written stamp.
+// OwnAttr returns the attributes a with the Written field cleared, making a copy if necessary.
+// Written holds the original stamp of a write that a merge has given a newer stamp. A new local
+// write must not inherit it.
 func OwnAttr(a *cache.Attributes) *cache.Attributes {
 	if a == nil || a.Written.IsZero() {
 		return a
@@ -109,10 +110,10 @@ func SameApartFromTTL(a, b *cache.Attributes) bool {
 	return sameRights && a.Tags == b.Tags && a.Size == b.Size
 }
 
-// ForCollection returns the attributes to store for the collection e, with LifeFrom filled in. A
-// collection's stamp advances with every write, so a TTL that counted from the stamp would keep
-// being extended. The exception is the region's default TTL, which is meant to restart with each
-// write.
+// ForCollection returns the attributes to store for the collection e, with the start time of the
+// TTL (LifeFrom) filled in. A TTL normally counts from the element's stamp, but a collection gets a
+// new stamp with every write, which would keep extending the TTL. The exception is the region's
+// default TTL, which is meant to restart with each write.
 func (as *Attributes) ForCollection(e *cache.Element, written bool) *cache.Attributes {
 	a := e.Attr
 	switch {
@@ -132,8 +133,9 @@ func LifeIsVoid(a *cache.Attributes, c *collection.Collection) bool {
 	return a.LifeFrom > cache.OwnLife && a.LifeFrom <= c.LifeCutoff()
 }
 
-// ValidLife returns a, with the region's default TTL substituted if LifeIsVoid reports that a's TTL
-// no longer applies to c.
+// ValidLife returns the attributes that apply to the collection c. That is normally a. If the TTL
+// in a was revoked, or was set on an earlier collection under the same key, the result has the
+// region's default TTL instead.
 func (as *Attributes) ValidLife(a *cache.Attributes, c *collection.Collection) *cache.Attributes {
 	if LifeIsVoid(a, c) {
 		return as.withDefaultTTL(a)

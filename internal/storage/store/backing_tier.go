@@ -8,8 +8,10 @@ import "github.com/zeebo/xxh3"
 // not evict an element or tombstone that the tier may be missing, even if that leaves it over its
 // bounds. A Position is immutable.
 type Position struct {
-	Time   uint64          // the tier has all changes up to this stamp time
-	Except map[uint32]bool // except changes to keys whose ExceptionOf is in this set
+	Time uint64 // the tier has all changes up to this stamp time
+	// Except lists the keys whose changes the tier may be missing despite Time. Keys are identified
+	// by their ExceptionOf hash.
+	Except map[uint32]bool
 }
 
 // ExceptionOf returns the hash under which key is listed in Position.Except. The hash is the same
@@ -49,8 +51,9 @@ func (t *Table) Unwritten(e *Entry) bool {
 	return p != nil && e.shared && p.Lacks(e.LentKey(), e.ChangedAt())
 }
 
-// postponePurge requeues a tombstone that the backing tier may not have yet, with a purge time just
-// past after. It reports whether it did.
+// postponePurge puts the tombstone x back in the purge queue if the backing tier may not have the
+// removal yet, and reports whether it did. The new purge time is purgeTime+1, so a purge up to
+// purgeTime does not meet the tombstone again.
 func (t *Table) postponePurge(s *shard, x purgeRef, after uint64) (postponed bool) {
 	postponed = s.holdsTombstone(x) && t.Unwritten(s.at(x.slot))
 	if postponed {

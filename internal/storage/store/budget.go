@@ -29,31 +29,32 @@ type Budget struct {
 	// out of the cache line of the counters.
 	limit              atomic.Int64 // in bytes; 0 means unlimited
 	reportThreshold    atomic.Int64 // bytes by which a shard's weight may change before it is reported
-	sendsReads         atomic.Bool  // see SendReads
+	sendsReads         atomic.Bool  // peers are told about this node's reads; see SendReads
 	overLimit          atomic.Bool  // a hint that eviction is needed
 	noVictim           atomic.Bool  // the last attempt to get below limit failed
 	noVictimForReplica atomic.Bool  // the last attempt to get below replicaCapacity failed
-	// usedAtLimitChange is the usage when SetLimit last set a limit. If it is above the limit, the
-	// ceilings count from it until usage has fallen within the limit.
+	// usedAtLimitChange is the usage, in bytes, when SetLimit last set a limit, or 0 once usage has
+	// fallen within that limit. Until then it can take the limit's place in computing the ceilings
+	// above which writes from peers are refused.
 	usedAtLimitChange atomic.Int64
-	replicaCapacity   atomic.Int64             // see SetReplicaCapacity
-	backlog           atomic.Pointer[Snapshot] // see throttleForSnapshot
+	replicaCapacity   atomic.Int64             // bytes that the smallest other replica can hold; 0 means unlimited
+	backlog           atomic.Pointer[Snapshot] // a snapshot whose queue is so long that writers must flush it, or nil
 	pins              atomic.Int32             // number of Pin calls without a matching Unpin
-	// paced enables throttling in pace. It is set together with sendsReads, and also while the
-	// files are being loaded.
+	// paced is true while writers are slowed down for the garbage collector (see pace). It is set
+	// when usage passes half of the limit, and while reads are reported to peers.
 	paced          atomic.Bool
 	heap           Heap         // may be nil
 	tolerance      atomic.Int64 // bytes allowed above the limit; see reconcileTolerance
 	_              [64]byte
 	used           atomic.Int64
-	stored         atomic.Int64 // see Stored
+	stored         atomic.Int64 // total bytes that writes have added since startup
 	unpaced        atomic.Int64 // bytes of garbage since pace last called Heap.Throttle
 	replicatedUsed atomic.Int64 // the part of used that belongs to tables with a Config.Order
 	_              [64]byte
 
 	now      func() int64
-	changed  chan struct{} // capacity 1; see Changed
-	reported chan struct{} // capacity 1; see Reported
+	changed  chan struct{} // signalled when Pressure may have risen; capacity 1
+	reported chan struct{} // signalled when TakeUses may have reports; capacity 1
 	tables   atomic.Pointer[[]*Table]
 
 	evictions, sessionEvictions atomic.Uint64
@@ -118,8 +119,8 @@ func (b *Budget) SetLimit(limit int64) {
 			break
 		}
 	}
-	// If the data could not be evicted down to the limit, let the ceilings count from the current
-	// usage.
+	// Remember the current usage. If eviction could not get below the new limit, writes from peers
+	// are refused only once usage grows well beyond this level (see ceiling).
 	b.usedAtLimitChange.Store(b.used.Load())
 	b.limit.Store(limit)
 	b.Reconcile()
@@ -157,9 +158,10 @@ func (b *Budget) recordsReads() bool {
 	return b.limit.Load() > 0 || b.replicaCapacity.Load() > 0 || b.sendsReads.Load()
 }
 
-// SendReads sets whether this node reports its reads to its peers. When reporting starts, all
-// recent reads are sent at once. That requires a pass over all elements, so reporting continues for
-// readBonus ms after it was last wanted. Calls must not overlap.
+// SendReads sets whether this node reports its reads to its peers, so that they do not evict keys
+// that are in use here. Starting to report costs a pass over all elements, to send the recent
+// reads. To avoid repeating that pass, reporting stays on for a minute (readBonus) after it was
+// last wanted. Calls must not overlap.
 func (b *Budget) SendReads(wanted bool) {
 	now := b.now()
 	if !wanted {
@@ -192,7 +194,8 @@ func (b *Budget) AdmitForReplica() bool {
 
 func slack(limit int64) int64 { return limit / 64 }
 
-// afterWrite evicts if usage exceeds the limit or the replica capacity by more than the slack.
+// afterWrite evicts if usage exceeds the limit, or the capacity of the smallest replica, by more
+// than 1/64 (see slack).
 func (b *Budget) afterWrite() {
 	if !b.overLimit.Load() {
 		return
@@ -236,8 +239,8 @@ func (b *Budget) exceeded(margin int64) bool {
 // write has to evict.
 const maxMargin = 64 << 10
 
-// evictAll evicts step by step until usage is within the limit, without stopping at the slack. It
-// returns the result of the last call to evict.
+// evictAll evicts until usage is within the limit. A single call to evict may leave usage up to
+// 1/64 above the limit, so evictAll calls it repeatedly, and returns the last result.
 func (b *Budget) evictAll() (fits bool) {
 	fits = b.evict()
 	for steps := slack(max(b.limit.Load(), b.replicaCapacity.Load())) / evictionStep; steps > 0 && fits && b.overLimit.Load(); steps-- {
@@ -246,13 +249,14 @@ func (b *Budget) evictAll() (fits bool) {
 	return fits
 }
 
-// evict evicts one evictionStep, plus everything beyond the slack. It reports whether usage is now
-// within the limit, or is expected to be after further steps or after the current freeze ends.
+// evict frees up to about evictionStep bytes, and continues for as long as usage is more than 1/64
+// above the limit. It reports whether usage is within the limit, or is expected to be after later
+// calls.
 func (b *Budget) evict() (fits bool) {
 	allowed := b.freeze.beginEviction()
 	if !allowed {
-		// Nothing may be evicted during a freeze. Thaw will catch up; until then, go by the outcome
-		// of the last attempt.
+		// Eviction is suspended while a transaction runs (see Freeze), and Thaw will catch up.
+		// Until then, assume that eviction would succeed unless the last attempt failed.
 		b.freeze.overBudget.Store(true)
 		return !b.noVictim.Load() || !b.exceeded(0)
 	}
@@ -287,7 +291,8 @@ func (b *Budget) evictLocked(now int64) (fits bool) {
 	margin := min(b.limit.Load()/1024, maxMargin)
 	end := b.used.Load() - evictionStep
 	for more := true; more && b.exceeded(margin); {
-		// Stop after one step if usage is within the slack, to let other writers run.
+		// Once evictionStep bytes are freed and usage is within 1/64 of the limit, stop to let
+		// other writers run.
 		if b.used.Load() < end && !b.exceeded(-slack(b.limit.Load())) {
 			return true
 		}
@@ -309,7 +314,7 @@ const (
 	HalfFull          // all members should report their reads
 	Full              // writes cause evictions
 	Refusing          // over the limit, and nothing can be evicted
-	Overfull          // over the limit plus the slack, and nothing can be evicted
+	Overfull          // more than 1/64 over the limit, and nothing can be evicted
 )
 
 // Pressure returns the current memory pressure.
@@ -335,10 +340,13 @@ func (b *Budget) Evictions() (all, sessions uint64) {
 	return b.evictions.Load(), b.sessionEvictions.Load()
 }
 
-// A node that cannot evict asks its peers to refuse writes. Writes that arrive anyway are refused
-// above a ceiling, and remain with the sender. A ceiling is the limit plus a fraction of it
-// (limit/...Part), with a minimum headroom. The log has a higher ceiling than a sync, because the
-// log carries writes that were already in flight, as well as the removals that free memory.
+// A node that cannot evict asks its peers to refuse writes. If writes arrive anyway, the node
+// accepts them up to a usage called the ceiling. Above the ceiling it refuses them, and they remain
+// with the sender.
+//
+// The ceiling for a sync is the limit plus limit/syncCeilingPart, and at least minSyncHeadroom
+// above the limit. The ceiling for a peer's log is computed in the same way but is higher, because
+// the log carries writes that were already in flight, as well as the removals that free memory.
 const (
 	syncCeilingPart = 8
 	minSyncHeadroom = 1 << 20
@@ -348,8 +356,8 @@ const (
 
 func syncHeadroom(limit int64) int64 { return max(limit/syncCeilingPart, minSyncHeadroom) }
 
-// MakeRoom evicts to free memory for bytes that are not counted yet. It reports whether usage would
-// stay below the sync ceiling with those bytes added.
+// MakeRoom evicts to make space for the given number of bytes, which are not counted yet. It
+// reports whether they fit. As for data from a sync, usage may exceed the limit by syncHeadroom.
 func (b *Budget) MakeRoom(bytes int64) bool {
 	limit := b.limit.Load()
 	if limit == 0 || bytes <= 0 {
@@ -369,15 +377,16 @@ func (b *Budget) Stored() int64 { return b.stored.Load() }
 // Limited reports whether there is a limit.
 func (b *Budget) Limited() bool { return b.limit.Load() > 0 }
 
-// FarOverLimit reports whether usage exceeds the limit by more than the headroom that a sync is
-// allowed.
+// FarOverLimit reports whether usage exceeds the limit by more than an eighth, and by more than 1
+// MiB (see syncHeadroom).
 func (b *Budget) FarOverLimit() bool {
 	limit := b.limit.Load()
 	return limit > 0 && b.used.Load() > limit+syncHeadroom(limit)
 }
 
-// OverCeiling reports whether nothing can be evicted and usage is above a ceiling: the sync ceiling
-// if sync is true, otherwise the log ceiling.
+// OverCeiling reports whether data from peers must be refused, because usage is far above the limit
+// and nothing can be evicted. sync is true for data from a sync, and false for data from a peer's
+// log, which has a higher threshold.
 func (b *Budget) OverCeiling(sync bool) bool {
 	return b.noVictim.Load() && b.used.Load() > b.ceiling(sync)
 }

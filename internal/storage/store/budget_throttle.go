@@ -6,9 +6,10 @@ package store
 // collector can free it. This file estimates that garbage, and calls Heap.Throttle at intervals.
 
 const (
-	paceEvery    = 256 << 10 // bytes of garbage between calls to Heap.Throttle
-	writeWeight  = 4 << 10   // a generous estimate of a write's garbage, excluding its value
-	pinnedWeight = 16 << 10  // a write's garbage during a Pin: copies of two leaves and their parents
+	paceEvery   = 256 << 10 // bytes of garbage between calls to Heap.Throttle
+	writeWeight = 4 << 10   // a generous estimate of a write's garbage, excluding its value
+	// garbage of one write while an old version is pinned: copies of two leaves and their parents
+	pinnedWeight = 16 << 10
 )
 
 // A Heap keeps the process within its memory limit. Its methods are safe for concurrent use. They
@@ -27,9 +28,11 @@ type Step uint8
 
 // The kinds of steps.
 const (
-	LockedStep Step = iota // the caller may hold a shard's lock, which defragmentation needs
-	FreeStep               // the caller holds no shard's lock
-	PinnedStep             // the caller holds no shard's lock, and has written during a Pin
+	// the caller may hold a shard's lock, so it must not wait for defragmentation
+	LockedStep Step = iota
+	FreeStep        // the caller holds no shard's lock
+	// a write made while an old version is pinned (Budget.Pin); no shard's lock is held
+	PinnedStep
 )
 
 // SetHeap sets the Heap that throttles writers. It must be called before any other use of the

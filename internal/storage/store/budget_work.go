@@ -18,7 +18,8 @@ const MinWorkMemory = 1 << 20
 
 // workMemory is the part of a Budget's state that limits the working memory of commands.
 type workMemory struct {
-	headroom atomic.Int64               // see SetHeadroom
+	// bytes that running commands may use beyond the limit; 0 selects the default
+	headroom atomic.Int64
 	peers    atomic.Pointer[PeerMemory] // nil if no other replica has a limit
 	reserved atomic.Int64               // bytes granted by Reserve and not yet released
 }
@@ -49,8 +50,8 @@ func (b *Budget) SetPeerMemory(room PeerMemory) {
 	b.work.peers.Store(&room)
 }
 
-// Bound returns the effective limit on data: the smaller of this host's limit and the capacity of
-// the smallest replica that it evicts for. Zero means unlimited.
+// Bound returns the effective limit on data, in bytes: the smaller of this host's limit and the
+// capacity set by SetReplicaCapacity. Zero means unlimited.
 func (b *Budget) Bound() int64 {
 	limit, room := b.limit.Load(), b.replicaCapacity.Load()
 	if room > 0 && (limit == 0 || room < limit) {
@@ -134,9 +135,9 @@ func (b *Budget) Release(bytes int64) { b.work.reserved.Add(-bytes) }
 // Measured reports whether Reserve checks reservations against the actual size of the heap.
 func (b *Budget) Measured() bool { return b.heap != nil && b.Limited() }
 
-// CanStore reports whether bytes more data fit, possibly after evictions. As in Redis, one write
-// may take usage above the limit, but only so far that a host could still load the data from its
-// files.
+// CanStore reports whether the given number of additional bytes fit, possibly after evictions. As
+// in Redis, one write may take usage above the limit. The excess is bounded, so that a host can
+// still load the data from its files.
 func (b *Budget) CanStore(bytes int64) bool {
 	bound := b.Bound()
 	lacking := bytes - b.belowBound()

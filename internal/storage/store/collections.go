@@ -42,10 +42,10 @@ func (t *Table) fill(e *Entry, rec *Record) {
 	e.fill(rec, &t.traits, &t.budget.spares)
 }
 
-// Build creates a plain collection in a pooled buffer, calls add to fill it, and passes it to
-// store. If add fails or leaves the collection empty, Build skips store and returns false. The
-// buffer is reused afterwards, so store may put the collection into a Table but must not keep it
-// anywhere else.
+// Build creates a collection for a database (without member versions) in a pooled buffer. It calls
+// add to fill the collection, and then passes it to the store callback. If add fails or leaves the
+// collection empty, Build returns false without calling store. The buffer is reused afterwards, so
+// store may put the collection into a Table but must not keep it anywhere else.
 func Build(kind collection.Kind, add func(*collection.Collection) error, store func(*collection.Collection)) (stored bool) {
 	u := unpackers.Get().(*collection.Unpacker)
 	defer unpackers.Put(u)
@@ -73,8 +73,8 @@ func (c *Cursor) HoldsPlain() bool {
 }
 
 // OwnCollection returns the entry's collection for modification in place. If a reader may still
-// hold the collection, the entry first gets a fork of it. The caller must call CollectionChanged
-// afterwards.
+// hold the collection, the entry first gets a copy-on-write copy. The caller must call
+// CollectionChanged afterwards.
 func (c *Cursor) OwnCollection() *collection.Collection {
 	e := c.Entry
 	if e.holdsPackedCollection() {

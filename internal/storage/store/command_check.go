@@ -89,8 +89,8 @@ func decodeCollection(c *cache.Command) error {
 	return nil
 }
 
-// TooLarge returns the error for a part of a command, named by what, whose size has exceeds the
-// limit may.
+// TooLarge returns the error for a part of a command that exceeds its size limit. what describes
+// the part, such as "key" or "value". size and limit are in bytes.
 func TooLarge(what string, has, may int) error {
 	return fmt.Errorf("%w: a %s of %d bytes, at most %d are allowed", cache.ErrTooLarge, what, has, may)
 }
@@ -118,8 +118,9 @@ func IsOrdinaryKey(key string) bool {
 	return len(key) <= cache.MaxKey && !cache.IsPrefix(key) && checkKey(key) == nil
 }
 
-// InRange reports whether the bulk removal op, whose group, prefix or tag is name, covers the
-// element with the given key and attributes. a may be nil if the element has no tags.
+// InRange reports whether a bulk removal applies to the element with the given key and attributes.
+// op is the kind of removal, and name is the group, prefix or tag that it removes. a may be nil if
+// the element has no tags.
 func InRange(op cache.Op, name, key string, a *cache.Attributes) bool {
 	switch op {
 	case cache.RemoveGroup:

@@ -28,23 +28,27 @@ type Config struct {
 // Hooks tell the table's owner about expiry, eviction and other events that are not caused by a
 // write. They run under the lock of the element's shard. Expire and Evicted are required.
 type Hooks struct {
-	// Expire must remove the element under key if it has expired at time now. If only fields of a
-	// hash have expired, it must remove those, up to the given number.
+	// Expire must remove the element under key if it has expired at time now. If only some fields
+	// of a hash have expired, it must remove those fields. The last argument limits how many.
 	Expire func(now int64, key string, hash uint64, fields int)
 
 	// Evicted is called for every element or tombstone that is evicted, or that is too large to be
-	// stored at all. It reports whether the table should keep an eviction marker for the key (see
+	// stored at all. It reports whether the table should keep an eviction marker: a placeholder
+	// with the evicted stamp, by which older versions of the key can be rejected (see
 	// Table.EvictedNewer).
 	Evicted func(rec Record) (leavesMarker bool)
 
 	// Lost, if set, is called instead of Evicted while the table's Role is Primary or Replica. No
-	// marker is kept, because the replication log cannot deliver an older version of the key
-	// afterwards. rec may come without its value, so version gives the SharedVersion of the
-	// complete record. rec.Key is valid only during the call.
+	// placeholder is kept for the evicted key, because the replication log is ordered and cannot
+	// deliver an older version afterwards.
+	//
+	// rec may come without its value, and rec.Key is valid only during the call. version is the
+	// result of Record.SharedVersion for the complete record.
 	Lost func(rec Record, version cache.Stamp)
 
-	// Chosen, if set, is called just before the eviction of a shared element that was picked by
-	// sampling. heat is the element's eviction rank, for peers to pass to Table.EvictOlder.
+	// Chosen, if set, is called just before a sampled element that peers also hold is evicted. heat
+	// is the element's eviction rank (lower is evicted sooner). Peers repeat the eviction by
+	// calling Table.EvictOlder.
 	Chosen func(key string, stamp cache.Stamp, heat int64)
 
 	// Pinned, if set, is consulted when HasCopies is true. It reports whether an element must not
@@ -54,8 +58,8 @@ type Hooks struct {
 	// Spared, if set, is called when Table.EvictOlder declines to evict an element.
 	Spared func()
 
-	// Touched, if set, is called for some of the reads of a shared element, so that the owner can
-	// report them to peers (touch.go).
+	// Touched, if set, is called for some of the reads of an element that peers also hold, so that
+	// the owner can report those reads to the peers (touch.go).
 	Touched func(key string, at int64)
 
 	// LogTime returns a time such that no write with an earlier time can still arrive. If the hook

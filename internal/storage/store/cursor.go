@@ -38,8 +38,8 @@ func (c *Cursor) Seek(t *Table, key string, hash uint64) {
 	}
 }
 
-// Absent reports whether the key has neither a value nor a tombstone. An eviction marker counts as
-// absent.
+// Absent reports whether the key has neither a value nor a tombstone. The placeholder of an evicted
+// key (evictedMarker) counts as absent.
 func (c *Cursor) Absent() bool { return c.Entry == nil || c.Entry.state == evictedMarker }
 
 // MayHaveNoRoom reports whether the caller must check Table.NoRoomFor before storing a new element.
@@ -88,8 +88,9 @@ func (c *Cursor) EvictIfOversized() {
 	}
 }
 
-// SetBytes replaces a value that is not a collection. whole is as in cache.Command.Whole, and
-// object is the decoded Go value, if any.
+// SetBytes replaces a value that is not a collection. whole is optional: it holds the key followed
+// by the value in one string, which the entry may keep instead of making a copy. object is the
+// decoded Go value, if any.
 func (c *Cursor) SetBytes(value, whole string, object any) {
 	e := c.Entry
 	size, weight := e.dataLen(), e.payloadWeight()
@@ -134,8 +135,8 @@ func (c *Cursor) PatchBytes(length int, write func([]byte) (changed bool)) (chan
 }
 
 // Truncate shortens the value to length bytes, to undo the padding added by PatchBytes. A long
-// value is copied only if it is shared or now fits a smaller allocation, so undoing a series of
-// appends costs no more than the appends did.
+// value is copied only if a reader may still hold it, or if it fits a smaller allocation. Undoing a
+// series of appends therefore costs no more than the appends did.
 func (c *Cursor) Truncate(length int) {
 	e := c.Entry
 	data, keyLen := e.data()
@@ -192,8 +193,8 @@ func (c *Cursor) Restamp(stamp cache.Stamp, accessed, now int64) {
 	s.newest = max(s.newest, stamp.Time)
 	t.recordWrite(s, e, accessed, now)
 	writer := e.writer
-	// The writer is stored in the traits. Under MRU, a write also clears the mark that says the
-	// entry has been read.
+	// Update the entry's traits (the fields that it shares with similar entries) if the writer has
+	// changed. Under MRU, a write must also clear the flag that says the entry has been read.
 	if stamp.Node != writer || (e.mark && t.policy == ByMRU) {
 		next := *e.traits
 		next.writer, next.mark = stamp.Node, e.mark && t.policy != ByMRU

@@ -41,8 +41,9 @@ type defragmentation struct {
 	// gapFillers are allocations that occupy gaps in sparse spans, so that the allocator does not
 	// offer those gaps again.
 	gapFillers []*byte
-	// growth is how many more bytes may be copied into new spans. It is limited because no span is
-	// freed until the run ends.
+	// growth is how many more bytes may be copied into newly allocated heap spans. It is limited
+	// because the emptied spans are freed only after the defragmentation, so until then the copies
+	// add to the heap.
 	growth int64
 }
 
@@ -76,8 +77,8 @@ func (b *Budget) Defragment(thorough bool) (freed int64) {
 
 // A valueVisitor holds the callbacks for one pass over all values.
 type valueVisitor struct {
-	// skipByAddress reports whether a packed value has been dealt with from its address alone. This
-	// avoids loading each value, which would dominate the running time.
+	// skipByAddress handles a value from its address alone if it can, and reports whether it did.
+	// That avoids loading each value, which would dominate the running time.
 	skipByAddress func(address uintptr) bool
 	// replace returns a copy to use instead of memory, or nil to leave the value where it is.
 	replace func(memory []byte) (to []byte)
@@ -96,12 +97,14 @@ func (b *Budget) eachMovableIn(s *shard, visit valueVisitor) {
 	defer s.mu.Unlock()
 	var slot uint32
 	var leaf int
-	// Stop if the shard has a time index, because the index would keep the old memory alive.
+	// Skip a shard that has a time index. The index points to the keys, so it would keep the old
+	// copy of each moved entry alive.
 	for steps := 1; slot < s.used && s.byTime == nil; steps++ {
 		switch e := s.at(slot); {
 		case e.free(), e.extra == nil && visit.skipByAddress(uintptr(unsafe.Pointer(e.head))):
 			leaf = 0
-		case e.boxedCollection() == nil || b.pins.Load() > 0: // moving a leaf of a pinned collection would duplicate it
+		// while old versions are pinned (Budget.Pin), moving a leaf could leave two copies of it
+		case e.boxedCollection() == nil || b.pins.Load() > 0:
 			e.visitBytes(visit)
 			leaf = 0
 		default:
@@ -142,8 +145,8 @@ func (b *Budget) visitLeaf(e *Entry, position int, visit valueVisitor) (next int
 	if to == nil {
 		return next
 	}
-	// Do not move the leaf during a freeze, because a transaction reads collections without the
-	// shard's lock.
+	// Do not move the leaf while a transaction runs (see Budget.Freeze), because a transaction
+	// reads collections without the shard's lock.
 	thawed := b.freeze.evictions.TryRLock()
 	if thawed {
 		e.privateCollection().MoveLeaf(position, to)

@@ -31,9 +31,9 @@ func spanOfBytes(memory []byte) heapSpan {
 }
 
 // A heapCensus records what a defragmentation has learned about the heap's pages. The map key is
-// address / arenaSize. It is consulted for every value, so it is kept dense enough to stay in the
-// CPU cache. It also means that only the first value found in each page has to be loaded from
-// memory.
+// address / arenaSize. The census is consulted for every value, so it is kept small enough to stay
+// in the CPU cache. Once a page is recorded, the other values in that page can be counted from
+// their addresses, without being loaded.
 type heapCensus map[uintptr]*[arenaSize / pageSize]heapPage
 
 const arenaSize = 64 << 20

@@ -60,7 +60,8 @@ func (e *Entry) share() any {
 	return e.extra.object
 }
 
-// Hidden returns the peers' version that this local entry hides, or nil; see Record.Hidden.
+// Hidden returns the version that peers hold if this entry was written only locally, and nil
+// otherwise. See HiddenVersion.
 func (e *Entry) Hidden() *HiddenVersion {
 	if e.extra == nil {
 		return nil
@@ -74,8 +75,9 @@ func (e *Entry) HasRemovedMembers() bool {
 	return c != nil && c.RemovedBytes() > 0
 }
 
-// OrderStamp returns the stamp by which replicas order the entry for eviction: the hidden version's
-// stamp if there is one, otherwise the entry's own.
+// OrderStamp returns the stamp by which replicas order the entry for eviction. For an entry that
+// was written only locally, it is the stamp of the version that peers hold, if there is one.
+// Otherwise it is the entry's own stamp.
 func (e *Entry) OrderStamp() cache.Stamp {
 	if hidden := e.Hidden(); hidden != nil {
 		return hidden.Stamp
@@ -94,7 +96,7 @@ func (e *Entry) Expired(now int64) bool {
 	return e.attr.Expired(e.Stamp().UnixMilli(), e.LastAccess(), now)
 }
 
-// load copies the entry into el, and marks the value as shared. It takes a pointer because
+// load copies the entry into el, and marks the value as immutable. It takes a pointer because
 // returning an Element would copy 96 bytes at every level of the call stack.
 func (e *Entry) load(el *cache.Element) {
 	data, keyLen := e.data()
@@ -162,8 +164,9 @@ func (e *Entry) fill(rec *Record, common *traitCache, from *spares) {
 	e.extra.object, e.extra.hidden = rec.Value.Held, rec.Hidden
 }
 
-// boxedCollection returns the entry's collection, or nil if the value is packed or is not a
-// collection. The result must not be used after the shard is unlocked.
+// boxedCollection returns the entry's collection if it is stored as a Go object. It returns nil for
+// a small collection that is packed into bytes, and for any other value. The result must not be
+// used after the shard is unlocked.
 func (e *Entry) boxedCollection() *collection.Collection {
 	if e.form != cache.FormCollection || e.extra == nil {
 		return nil
@@ -172,8 +175,8 @@ func (e *Entry) boxedCollection() *collection.Collection {
 	return c
 }
 
-// SharedVersion returns the same result as Record.SharedVersion, but without marking the value as
-// shared. It returns the zero stamp if e is nil.
+// SharedVersion returns the version that replicas compare for this key (see Record.SharedVersion),
+// or the zero stamp if e is nil. It avoids building a Record, which would make the value immutable.
 func (e *Entry) SharedVersion() (version cache.Stamp) {
 	switch {
 	case e == nil:

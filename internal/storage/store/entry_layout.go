@@ -31,8 +31,10 @@ const (
 	lengthMask = 1<<lengthBits - 1
 	lifeShift  = 2 * lengthBits
 
-	boxed            = 3 << lifeShift // in place of the number of TTL words; a boxed header has no lengths
-	extraCapacityBit = 1              // only if boxed: the allocation's capacity is patchCapacity(len(data))
+	// boxed marks the header of an entry whose data is in Entry.extra. It takes the place of the
+	// number of TTL words, and such a header holds no lengths.
+	boxed            = 3 << lifeShift
+	extraCapacityBit = 1 // only if boxed: the allocation's capacity is patchCapacity(len(data))
 
 	// keptKeyBit is set if the key may be referenced outside the shard's lock.
 	keptKeyBit = 1 << 30
@@ -112,9 +114,9 @@ func (e *Entry) packed() []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), packedSize(e.head.Load()))
 }
 
-// pack stores a copy of key and value in the packed layout, and sets the entry's traits to t. If
-// t.ttlAttrs is set, the TTL l is stored inline. from supplies recycled allocations, and may be
-// nil.
+// pack copies key and value into a single allocation (the packed layout), and sets the entry's
+// traits to t. If t.ttlAttrs is set, the TTL l is stored in that allocation too. free supplies
+// recycled allocations, and may be nil.
 func (e *Entry) pack(key, value string, t *traits, l entryTTL, from *spares) {
 	words := 0
 	if t.ttlAttrs != nil {
@@ -146,9 +148,9 @@ func (e *Entry) repack(value string, t *traits, l entryTTL, b *Budget) {
 	}
 }
 
-// reserve gives the entry a private packed allocation with header h, and returns the part that
-// holds the value. It keeps the current allocation if that is private and has the same layout and
-// size class.
+// reserve gives the entry a writable allocation with header h, and returns the part that holds the
+// value. The current allocation is reused if no reader has kept its value, and it has the same
+// layout and size class.
 func (e *Entry) reserve(key string, h uint32, from *spares) (value []byte) {
 	h = h&^keptKeyBit | privateBit
 	room := allocated(packedSize(h))
@@ -163,7 +165,8 @@ func (e *Entry) reserve(key string, h uint32, from *spares) (value []byte) {
 		copy(b[keyOffset(h):], key)
 		e.head = (*header)(unsafe.Pointer(&b[0]))
 	}
-	// A plain store is safe because no reader is running. An atomic store would wait for the copy.
+	// A plain store is safe, because the shard's write lock excludes readers. An atomic store would
+	// stall until the bytes copied above had been written out.
 	*(*uint32)(unsafe.Pointer(e.head)) = h
 	return e.packed()[keyOffset(h)+len(key):]
 }
@@ -178,8 +181,8 @@ func (e *Entry) unshared() []byte {
 	return unsafe.Slice((*byte)(unsafe.Pointer(e.head)), allocated(packedSize(h)))
 }
 
-// box switches the entry to the boxed layout, with data as its immutable key and value, and a
-// private copy of t as its traits.
+// box makes the entry keep its key and value in a separate extra struct (the boxed layout). data is
+// the key followed by the value, and is immutable. The entry gets its own copy of the traits t.
 func (e *Entry) box(data string, keyLen int, t traits) {
 	b := &struct {
 		traits traits
@@ -191,7 +194,8 @@ func (e *Entry) box(data string, keyLen int, t traits) {
 }
 
 // setValue replaces the entry's value, choosing the layout by its size. The entry must not have a
-// hidden version. whole is as in cache.Command.Whole.
+// HiddenVersion. whole is optional: it holds the key followed by the value in one string, which the
+// entry may keep instead of making a copy.
 func (e *Entry) setValue(value, whole string, object any, t *Table) {
 	key := e.LentKey()
 	packs := object == nil && len(key)+len(value) <= MaxPrivate
@@ -233,8 +237,8 @@ func isJoined(whole, key, value string) bool {
 	return unsafe.StringData(whole[len(key):]) == unsafe.StringData(value)
 }
 
-// mutableBytes makes the value private, pads it with zeros to length bytes, and returns it for
-// modification.
+// mutableBytes pads the value with zeros to length bytes, and returns it for modification. It first
+// copies the value if a reader may still hold it.
 func (e *Entry) mutableBytes(length int) []byte {
 	data, keyLen := e.data()
 	whole := int(keyLen) + length
@@ -252,7 +256,7 @@ func (e *Entry) mutableBytes(length int) []byte {
 		e.box(data, int(keyLen), e.plainTraits())
 	}
 	var b []byte
-	// Grow within the spare capacity if the value is private, and otherwise copy it.
+	// Grow within the spare capacity if no reader has kept the value. Otherwise copy it.
 	if e.Private() && whole <= patchCapacity(len(data)) {
 		b = unsafe.Slice(unsafe.StringData(data), whole)
 	} else {

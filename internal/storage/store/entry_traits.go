@@ -13,17 +13,19 @@ import (
 // copy. Shared traits are immutable. Traits with a non-nil extra belong to a single entry, and may
 // be modified.
 type traits struct {
-	attr     *cache.Attributes // only a template if ttlAttrs is set; see Entry.ttl
-	ttlAttrs *ttlAttrCache     // set if the entry stores its TTL inline
-	writer   cache.NodeID      // the node in the entry's stamp
-	extra    *extra            // set if the entry is boxed
+	// the element's attributes; if ttlAttrs is set, a template without the real TTL (see Entry.ttl)
+	attr     *cache.Attributes
+	ttlAttrs *ttlAttrCache // set if the entry stores its TTL inline
+	writer   cache.NodeID  // the node in the entry's stamp
+	// the entry's data if it is not packed into one allocation; otherwise nil
+	extra *extra
 	flags
 }
 
 type flags struct {
 	state  cache.State // may also be evictedMarker; call Table.recount before changing it
 	form   cache.Form
-	shared bool // see Record.Shared
+	shared bool // peers hold this same version; see Record.Shared
 	// Under ByMRU, mark is set if the entry has been read since its last put. Under other policies
 	// it holds Record.ShortensLife.
 	mark bool
@@ -60,8 +62,9 @@ func (c *traitCache) get(want traits) *traits {
 		}
 	}
 	t := new(want)
-	// Replace in FIFO order. Cache misses depend on memory addresses, so drawing a random number
-	// here would make seeded simulations nondeterministic.
+	// Insert t at the front of the set, and drop the oldest. Random replacement would make seeded
+	// simulations nondeterministic: whether a lookup misses depends on memory addresses, so the
+	// number of random draws would vary between runs.
 	for i, older := 0, t; i < len(set) && older != nil; i++ {
 		older = set[i].Swap(older)
 	}

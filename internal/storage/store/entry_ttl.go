@@ -68,9 +68,9 @@ func (e *Entry) Attr() *cache.Attributes {
 	return e.ttlAttrs.attributes(e.ttl())
 }
 
-// AttrOr returns the entry's attributes, for use by a writer. A TTL with its own start time is
-// unique to the key, so AttrOr bypasses the cache for it, and returns guess if guess is equal to
-// the attributes. guess may be nil.
+// AttrOr returns the entry's attributes, for use by a writer. guess is what the caller expects them
+// to be, and may be nil. A TTL with its own start time is unique to the key and not worth caching,
+// so in that case AttrOr returns guess if it is correct, and allocates otherwise.
 func (e *Entry) AttrOr(guess *cache.Attributes) *cache.Attributes {
 	if e.ttlAttrs == nil {
 		return e.attr
@@ -102,10 +102,12 @@ type ttlAttrCache struct {
 	recent   [256]atomic.Pointer[cache.Attributes]
 }
 
-// ttlCacheFor returns the cache whose template matches a, or nil if a's TTL should not be stored
-// inline. The result is nil for the region's defaults, for attributes without a TTL, for attributes
-// with an idle time (which entryTTL.end ignores), for attributes that few elements would share, and
-// when all templates are taken.
+// ttlCacheFor returns the cache whose template matches a. It returns nil if a's TTL should not be
+// stored inside the entry, which is the case:
+//   - for the region's defaults, and for attributes without a TTL;
+//   - for attributes with an idle timeout, which entryTTL.end ignores;
+//   - for attributes that few elements would share;
+//   - when all templates are taken.
 func (as *Attributes) ttlCacheFor(a *cache.Attributes) *ttlAttrCache {
 	if a == as.Default || a == as.Kept || a.Eternal || a.MaxLife <= 0 || a.MaxIdle > 0 || isIndividual(a) {
 		return nil

@@ -9,8 +9,8 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// Evict evicts until the table is within its bounds and the node is within its Budget. The caller
-// must not hold a shard's lock.
+// Evict evicts until the table is within its bounds. It also evicts for the node's Budget if usage
+// is more than 1/64 over the limit. The caller must not hold a shard's lock.
 func (t *Table) Evict() {
 	if t.full() || t.exceedsRule() || t.tooManyTombstones() {
 		t.evictToBounds()
@@ -86,16 +86,18 @@ func (t *Table) evictFrom(state cache.State) bool {
 		t.evictForBounds(s, slot)
 	}
 	s.mu.Unlock()
-	// If the backing tier does not have the victim yet, sample another. Waiting might not help,
-	// because the TTL of an old value can be changed again and again.
+	// The first element in eviction order cannot go until the backing tier has its latest change,
+	// so pick another victim by sampling. Waiting might never end: an old value can keep getting
+	// new TTLs, each of which the tier has to receive.
 	if unwritten && isLive(state) {
 		return t.evictSampled()
 	}
 	return !unwritten
 }
 
-// evictForBounds evicts the entry in slot to enforce the table's own bounds. The victim may be an
-// element without a TTL or a copy elsewhere, in which case the table is marked as overflowed.
+// evictForBounds evicts the entry in slot to enforce MaxObjects or MaxBytes. If the victim has
+// neither a TTL nor a copy elsewhere, the table is marked as overflowed, and stops protecting
+// elements without a TTL (evict_volatile.go).
 func (t *Table) evictForBounds(s *shard, slot uint32) {
 	e := s.at(slot)
 	if isLive(e.state) && !t.overflowed.Load() && !t.hasCopies.Load() && !IsVolatile(e.attr) {
@@ -237,9 +239,10 @@ func (t *Table) evictForBudget(s *shard, slot uint32) {
 	t.evictSlot(s, slot)
 }
 
-// EvictOlder repeats an eviction that a peer's Budget has chosen (see Hooks.Chosen). It keeps the
-// element if its version is not older than stamp, or if it has been used more recently than the
-// peer's heat reflects. During a freeze the eviction is postponed.
+// EvictOlder repeats an eviction that a peer has chosen (see Hooks.Chosen). heat is the element's
+// eviction rank on that peer. The element is kept if its version is not older than stamp, or if it
+// was used here more recently than the peer knew. While eviction is suspended by Freeze, the call
+// is queued until Thaw.
 func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64) {
 	allowed := t.budget.freeze.beginOrPostpone(t, key, stamp, heat)
 	if !allowed {
@@ -262,9 +265,12 @@ func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64)
 	}
 }
 
-// hasUnreportedUse reports whether e has been used more recently than a peer's heat for it
-// reflects. The result becomes false as time passes, or once the peer knows the time of the use.
-// Otherwise the peer would evict the element and receive it again forever.
+// hasUnreportedUse reports whether e was used here more recently than a peer knew when it evicted
+// e. theirHeat is the eviction rank that the peer computed (see Table.heat).
+//
+// The result must become false eventually, as time passes or once the peer learns of the use.
+// Otherwise this node would keep the element forever, and the peer would keep receiving and
+// evicting it.
 func (t *Table) hasUnreportedUse(e *Entry, now, theirHeat int64) bool {
 	heat := t.heat(e)
 	if heat <= theirHeat+readPeriod {

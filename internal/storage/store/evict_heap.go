@@ -26,7 +26,7 @@ const (
 	ByArrival
 	ByAccess    // least recently used first (JCS: LRU)
 	ByMRU       // most recently read first (JCS: MRU)
-	ByFrequency // see evict_tinylfu.go
+	ByFrequency // least frequently used first (W-TinyLFU); see evict_tinylfu.go
 )
 
 // order returns the entry's current sort key under the policy; the smallest is evicted first. For
@@ -72,9 +72,9 @@ func (s *shard) heapOf(state cache.State) *evictHeap {
 	return &s.dead
 }
 
-// before reports whether slot a, with the given rank, is evicted before slot b, whose rank is than.
-// Stamps from two writers can have the same time. The smaller writer ID then goes first, so that
-// all replicas evict in the same order.
+// before reports whether slot a is evicted before slot b, given their ranks. Ranks can be equal,
+// because stamps from two writers can have the same time. The smaller writer ID then goes first, so
+// that all replicas evict in the same order.
 func (s *shard) before(a uint32, rank uint64, b uint32, than uint64) bool {
 	return rank < than || (rank == than && s.writerBefore(a, b))
 }
@@ -180,8 +180,8 @@ func (s *shard) unrank(h *evictHeap, slot uint32) {
 	h.noteLeast()
 }
 
-// rerank repositions an entry whose sort key may have decreased, or moves it to the other heap if
-// its state has changed from was.
+// rerank repositions an entry whose sort key may have decreased. If the entry has changed between
+// live and not live since it had oldState, rerank moves it to the other heap.
 func (s *shard) rerank(p Policy, e *Entry, slot uint32, was cache.State) {
 	if h, old := s.heapOf(e.state), s.heapOf(was); old != h {
 		s.unrank(old, slot)
@@ -220,7 +220,7 @@ func (h *evictHeap) noteLeast() {
 }
 
 // evictsBefore reports whether the top of heap h in shard s should be evicted before the top of
-// heap than in shard u.
+// otherHeap in shard u.
 func (s *shard) evictsBefore(h *evictHeap, u *shard, than *evictHeap) bool {
 	if len(h.slots) == 0 || len(than.slots) == 0 {
 		return len(h.slots) > 0

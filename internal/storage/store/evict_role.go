@@ -122,9 +122,10 @@ func (b *Budget) ReplicatedCapacity() int64 {
 // to evict.
 func Tolerance(limit int64) int64 { return limit / 8 }
 
-// reconcileTolerance recomputes b.tolerance from the evictable data in tables with the Replica
-// role. Only the primary can evict that data. Without the tolerance, a replica of a full cache
-// would empty its other tables and refuse writes to them.
+// reconcileTolerance recomputes how far usage may exceed the limit. Only the primary can evict from
+// a table with the Replica role, so the evictable data in such tables is tolerated, up to
+// Tolerance. Otherwise a replica of a full cache would empty its other tables and refuse writes to
+// them.
 func (b *Budget) reconcileTolerance() {
 	var evictable int64
 	for _, t := range *b.tables.Load() {
@@ -151,8 +152,9 @@ func (b *Budget) expireReplicas(now int64) {
 	}
 }
 
-// evictForReplica evicts one evictionStep towards the capacity set by SetReplicaCapacity, plus everything
-// beyond the slack. The caller must hold b.mu.
+// evictForReplica evicts towards the capacity of the smallest replica (see SetReplicaCapacity). It
+// frees up to about evictionStep bytes, and continues for as long as usage is more than 1/64 above
+// that capacity. The caller must hold b.mu.
 func (b *Budget) evictForReplica() {
 	more, end := true, b.used.Load()-evictionStep
 	for more && b.ExceedsReplicaCapacity() && (b.used.Load() >= end || b.exceedsReplicaCapacity(-slack(b.replicaCapacity.Load()))) {

@@ -25,7 +25,8 @@ type activeRule struct {
 // SetRule changes the table's eviction rule. It takes no lock, and does not evict anything itself.
 func (t *Table) SetRule(r eviction.Rule) {
 	chosen := r
-	// If evicted keys survive elsewhere, eviction loses nothing, so use the default policy.
+	// If evicted keys survive elsewhere, eviction loses nothing, so replace noeviction and
+	// volatile-ttl with the default policy.
 	if t.hasCopies.Load() && (r.Order == eviction.Never || r.Order == eviction.TTL) {
 		r.Policy = eviction.Policy{}
 	}
@@ -41,12 +42,12 @@ func (t *Table) Rule() eviction.Rule { return t.rule.Load().Rule }
 func (t *Table) ChosenRule() eviction.Rule { return t.rule.Load().chosen }
 
 // KeyOverhead is the number of bytes that each key counts against eviction.Rule.Limit in addition
-// to its name and value. Unlike a weight, the resulting total is always exact, and is the same on
-// all hosts.
+// to its name and value. It is a constant rather than an estimate of heap use, so that all hosts
+// compute the same total.
 const KeyOverhead = 48
 
-// Counted returns the bytes that count against eviction.Rule.Limit. The Config.Marker key is
-// excluded, so that it does not displace a key from a full cache.
+// Counted returns the bytes that count against eviction.Rule.Limit. The bookkeeping key named by
+// Config.Marker is excluded, so that it does not displace a client's key from a full cache.
 func (t *Table) Counted() int64 {
 	counted := t.bytes.Load() + t.elements.Load()*KeyOverhead
 	if t.Marked() {
@@ -70,8 +71,8 @@ func (t *Table) Admit() bool {
 		return true
 	}
 	t.evictToBounds()
-	// The table may still be over its limit, because a replica leaves eviction to the primary and a
-	// freeze postpones it. Refuse the write only if there is nothing to evict.
+	// The table may still be over its limit, because a replica leaves eviction to the primary, and
+	// a running transaction postpones it. Refuse the write only if there is nothing to evict.
 	return !t.Refuses()
 }
 

@@ -29,8 +29,9 @@ const (
 const (
 	agingPeriod    = 30 // accesses per element, after which all counters are halved
 	ghostsPerEntry = 3
-	handSteps      = 3  // elements that one eviction inspects
-	epochs         = 16 // epochs that pass while a shard evicts as many elements as it holds
+	handSteps      = 3 // elements that one eviction inspects
+	// ticks of lfuState.epoch while a shard evicts as many elements as it holds
+	epochs = 16
 )
 
 // lfuState is a shard's state for the ByFrequency policy.
@@ -66,16 +67,18 @@ func (f *lfuState) ghost(hash uint32) *ghost {
 	return &f.ghosts[uint64(hash)*uint64(len(f.ghosts))>>32]
 }
 
-// epoch returns a coarse clock for one side (0 outside the window, 1 inside). It advances each time
-// that side has evicted 1/epochs of the shard's capacity.
+// epoch returns a coarse clock that measures how recently a key was evicted. side is 1 for
+// evictions from the admission window, and 0 for evictions from the rest of the shard. The clock
+// ticks each time that side has evicted 1/epochs of the shard's capacity.
 func (f *lfuState) epoch(side uint8) uint8 {
 	return uint8(f.evicted[side] * epochs * ghostsPerEntry / uint64(len(f.ghosts)))
 }
 
 func (s *shard) windowSize() int { return 1 + s.count()/100 + s.lfu.window }
 
-// admit adds a new entry to the window. If the key was evicted very recently, the side that evicted
-// it was too small, so admit grows that side.
+// admit adds a new entry to the admission window. It also adapts the window's size if the same key
+// was evicted very recently: the window grows if the key was evicted from the window, and shrinks
+// if the key was evicted from the rest of the shard.
 func (s *shard) admit(e *Entry, slot uint32) {
 	f, uses := &s.lfu, uint8(0)
 	if f.ghosts != nil {
@@ -98,8 +101,8 @@ func (s *shard) admit(e *Entry, slot uint32) {
 	}
 }
 
-// chooseLFUVictim returns the slot of the element to evict, and records its key as a ghost. The
-// shard must have at least one element.
+// chooseLFUVictim returns the slot of the element to evict, and remembers the element's use count
+// in case its key comes back. The shard must have at least one element.
 func (s *shard) chooseLFUVictim() uint32 {
 	f, side := &s.lfu, uint8(0)
 	if !s.ranked {
@@ -134,8 +137,9 @@ func (s *shard) chooseLFUVictim() uint32 {
 	return slot
 }
 
-// findColdest returns a rarely used element outside the window: the least used among its previous
-// result and the next handSteps elements under the clock hand.
+// findColdest returns a rarely used element outside the admission window. As in the CLOCK
+// algorithm, a hand cycles through the slots. The result is the least used among the previous
+// result and the next handSteps elements.
 func (s *shard) findColdest() (slot uint32, found bool) {
 	f := &s.lfu
 	outside := func(slot uint32) bool { return s.pos[slot] == unranked && !s.at(slot).free() }

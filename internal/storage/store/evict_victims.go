@@ -30,9 +30,9 @@ const (
 	numClasses
 )
 
-// hotReserve protects hot elements from eviction while their class uses at most 1/hotReserve of the
-// limit. Above that share they can be evicted too, so that a class in which everything is hot
-// cannot keep the node full.
+// hotReserve protects recently read elements (see isHot) from eviction while their class of tables
+// uses at most 1/hotReserve of the limit. Above that share they can be evicted too, so that a class
+// in which every key is being read cannot keep the node full.
 var hotReserve = [numClasses]int64{caches: 16, sessions: 2, replicatedCaches: 16, replicatedSessions: 2}
 
 // The smallest tables of a class are not sampled as long as they use at most 1/sparedPart of the
@@ -70,8 +70,9 @@ func (t *Table) heat(e *Entry) int64 {
 	return last
 }
 
-// isHot reports whether heat belongs to an element that was read within the last half of readBonus.
-// The other half is a margin, so that keys from writers whose clocks are ahead do not look hot.
+// isHot reports whether an element with the given eviction rank (see Table.heat) was read in the
+// last 30 s. A read adds 60 s (readBonus) to the rank. Requiring the rank to be 30 s in the future
+// keeps unread keys from looking hot when their writer's clock is ahead.
 func isHot(heat, now int64) bool { return heat > now+readBonus/2 }
 
 // evictable reports whether a Budget may evict an entry.
@@ -99,8 +100,9 @@ func (t *Table) evictableIn(s *shard) (n int, bytes int64) {
 	return s.tally.volatile, s.tally.volatileBytes
 }
 
-// An evictionCandidate locates a sampled element without keeping its memory alive. It is stale if
-// the slot's stamp time or heat has changed.
+// An evictionCandidate locates a sampled element without keeping its memory alive. time and heat
+// record the element's stamp time and eviction rank. If either has changed since the sample, the
+// candidate is stale.
 type evictionCandidate struct {
 	table *Table
 	shard *shard
@@ -262,8 +264,8 @@ func (b *Budget) chooseVictims(now int64, c evictionClass, sources []victimSourc
 	if len(p.victims) == 0 || !sources[0].policy.IsDefault() {
 		return
 	}
-	// Keep hot elements as victims only if the sample has nothing colder and the sources exceed
-	// their hotReserve.
+	// Spare the recently read elements, unless the sample has nothing colder and these tables use
+	// more than their protected share of the limit (hotReserve).
 	hot := func(x evictionCandidate) bool { return isHot(x.order, now) }
 	if !hot(p.victims[len(p.victims)-1]) || total <= b.limitOf(c)/hotReserve[c] {
 		p.victims = slices.DeleteFunc(p.victims, hot)
@@ -288,7 +290,7 @@ func (t *Table) mayEvict() bool {
 	return t.hasCopies.Load() || t.rule.Load().Takes(t.hadVolatile.Load())
 }
 
-// candidates appends about n randomly chosen evictable elements to to. It appends at least one if
+// candidates appends about n randomly chosen evictable elements to dst. It appends at least one if
 // the table has any.
 func (t *Table) candidates(to []evictionCandidate, now int64, n int) []evictionCandidate {
 	from, steps := len(to), 0
@@ -356,7 +358,8 @@ func (s *shard) prefetchSample(slot, stride uint64, n int) {
 }
 
 // evictCandidate evicts x, unless it has changed or been used since the sample. If x has expired,
-// it is removed through Hooks.Expire instead, and the result is gone but not evicted.
+// it is removed through Hooks.Expire instead. gone is true in both cases, and evicted only in the
+// first.
 func (t *Table) evictCandidate(now int64, x evictionCandidate) (gone, evicted bool) {
 	s := x.shard
 	s.mu.Lock()

@@ -92,9 +92,9 @@ func (t *Table) holdsBothKinds() bool {
 	return n > 0 && n < t.elements.Load()
 }
 
-// isMixed reports whether the shard's next ByFrequency victim might be an element without a TTL
-// that has to be kept in favour of one with a TTL. arriving holds the attributes of the element
-// being inserted.
+// isMixed reports whether a ByFrequency eviction from this shard could wrongly pick an element
+// without a TTL, while the table has elements with a TTL that should go first. arriving holds the
+// attributes of the element being inserted.
 func (t *Table) isMixed(s *shard, arriving *cache.Attributes) bool {
 	if !t.sparesPermanent() || s.tally.volatile == s.elements() {
 		return false
@@ -137,8 +137,8 @@ func (t *Table) NoRoomFor(key string, size int, attr *cache.Attributes) bool {
 	return e.Attr == nil || e.State != cache.Live
 }
 
-// displaces reports whether a new element has a TTL and would exceed the bounds of a table that
-// prefers to evict elements with a TTL.
+// displaces reports whether storing a new element with a TTL would force an eviction, in a table
+// that evicts elements with a TTL first.
 func (t *Table) displaces(size int, attr *cache.Attributes) bool {
 	return IsVolatile(cmp.Or(attr, t.attrs.Default)) && t.WouldEvict(int64(size)) && t.sparesPermanent() && t.Len() > 0 && !t.rule.Load().governsBounds
 }
@@ -147,8 +147,9 @@ func (t *Table) displaces(size int, attr *cache.Attributes) bool {
 // elsewhere.
 func (t *Table) Overflowed() bool { return t.overflowed.Load() }
 
-// ReconcileOverflow clears the overflowed state if the region is less than half full. Otherwise it
-// sets the state if a peer has overflowed (atPeer), so that all replicas evict in the same order.
+// ReconcileOverflow updates whether the region evicts elements without a TTL like any others (see
+// Overflowed). A region that is less than half full protects them again. A fuller region stops
+// protecting them if a peer has (atPeer), so that all replicas evict in the same order.
 func (t *Table) ReconcileOverflow(atPeer bool) {
 	if !atPeer && !t.overflowed.Load() {
 		return

@@ -10,12 +10,14 @@ import (
 	"lateral/cache"
 )
 
-// Expiry has two stages. Each reader hides an expired element based on the reader's own time. The
-// element is physically removed only once the horizon has passed its expiry time, because a write
-// that saw the element alive may still be in flight, in a replication log or in a transaction.
+// Expiry has two stages. First, each reader hides an element that has expired by the reader's own
+// time. The element is physically removed later, once Table.Horizon has passed its expiry time.
+// Until then a write that saw the element alive may still be in flight, in a replication log or in
+// a transaction.
 
-// Horizon returns the time up to which expired elements and fields may be removed. It lags behind
-// now during a freeze, or while earlier writes may still arrive.
+// Horizon returns the time, in Unix ms, up to which expired elements and fields may be removed. It
+// lags behind the current time while a transaction runs (see Budget.Freeze), or while earlier
+// writes may still arrive.
 func (t *Table) Horizon(now int64) int64 {
 	if at := t.budget.freeze.at.Load(); at != 0 {
 		now = min(now, at)
@@ -23,7 +25,8 @@ func (t *Table) Horizon(now int64) int64 {
 	return t.LogTime(now)
 }
 
-// LogTime returns the result of Hooks.LogTime, or now if that hook is not set.
+// LogTime returns a time before which no more writes can arrive (Hooks.LogTime). Without that hook
+// it returns the current time.
 func (t *Table) LogTime(now int64) int64 {
 	if t.hooks.LogTime == nil {
 		return now
@@ -138,7 +141,7 @@ func (t *Table) ManyExpired(now int64) bool {
 // A HighWater is a timestamp that only increases. It is safe for concurrent use.
 type HighWater struct{ atomic.Uint64 }
 
-// Raise sets h to the larger of its current value and to.
+// Raise sets h to value if value is larger.
 func (h *HighWater) Raise(to uint64) {
 	for done := false; !done; {
 		old := h.Load()

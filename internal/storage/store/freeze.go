@@ -25,9 +25,9 @@ type freeze struct {
 	waiting []postponedEviction
 }
 
-// freezing is the value of freeze.at while Freeze reads the clock. An expiry that still sees 0 must
-// have read the clock before Freeze did, so it cannot remove anything that is live at the freeze's
-// time.
+// freezing is the value of freeze.at while Freeze reads the clock. Freeze sets it first, so code
+// that removes expired keys and still finds freeze.at zero has read the clock before Freeze does.
+// It therefore cannot remove a key that is live at the time that Freeze returns.
 const freezing = 1
 
 // A postponedEviction is a call of EvictOlder that waits for the end of a freeze.
@@ -105,10 +105,10 @@ func (b *Budget) FrozenFor() time.Duration {
 	return time.Duration(now-b.Instant(now)) * time.Millisecond
 }
 
-// ReaderInstant returns the time at which a reader that runs concurrently with a Freeze must
-// evaluate TTLs: the freeze's time, or now if there is no freeze. isPresent reports whether that
-// time is within 1 ms of now. If it is not, the reader would see elements that have already expired
-// on other hosts.
+// ReaderInstant returns the time at which a reader must evaluate TTLs. That is the time of the
+// current Freeze, or the current time if there is none. isPresent reports whether the result is at
+// most 1 ms in the past. With an older time, the reader would see elements that have already
+// expired on other hosts.
 func (b *Budget) ReaderInstant(now int64) (instant int64, isPresent bool) {
 	instant = min(cmp.Or(b.freeze.at.Load(), now), now)
 	return instant, now-instant <= 1
@@ -122,7 +122,7 @@ func (f *freeze) beginEviction() (allowed bool) {
 		return true
 	}
 	f.postponed.Store(true)
-	return f.evictions.TryRLock() // try again, because Thaw may have run before the flag was set
+	return f.evictions.TryRLock() // try again, because Thaw may have run before f.postponed was set
 }
 
 func (f *freeze) endEviction() { f.evictions.RUnlock() }

@@ -79,7 +79,7 @@ func (t *Table) checkShard(s *shard) {
 	invariant.Check(s.tally == weighed, "the tally is %+v, the entries give %+v", s.tally, weighed)
 }
 
-// inHeap reports whether an entry belongs in a heap.
+// inHeap reports whether the entry in slot should be in one of the eviction heaps.
 func (t *Table) inHeap(s *shard, slot uint32) bool {
 	return s.ranked && (t.policy != ByFrequency || s.pos[slot] != unranked)
 }

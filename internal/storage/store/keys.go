@@ -16,9 +16,10 @@ func (t *Table) Keys(now int64, match func(key string) bool) []string {
 	// Collect the keys in pieces, because growing a single slice would leave four times its size as
 	// garbage.
 	var found [MaxShards][][]string
-	var turns []int // the shard of each piece
+	var turns []int // for each piece, in the order found, the number of its shard
 	var removals [MaxShards]uint32
-	// Block compaction for the duration of the walk, and remember each shard's removal count.
+	// Block compaction, which moves entries between slots, for the duration of the walk. Remember
+	// each shard's removal count, to detect below whether a key may have been seen twice.
 	for i := range t.shards {
 		t.shards[i].activePasses.Add(1)
 		removals[i] = t.shards[i].removalsSoFar()

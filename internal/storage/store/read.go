@@ -121,12 +121,13 @@ func (t *Table) Borrow(now int64, key string, use func(string)) (bytes string, h
 		result = Miss
 	case e.form == cache.FormBytes && (e.attr.Eternal || (now != 0 && !e.Expired(now))):
 		s.hits.Add(1)
-		// Skip touch where nothing depends on the time of the read.
+		// Record the access, unless nothing depends on the time of the read.
 		if r := t.rule.Load(); t.policy != ByStamp || !e.attr.Eternal || r.Database || r.tracksUses {
 			t.touch(s, e, now)
 		}
 		if use != nil && e.Private() {
-			// Lend the bytes under the lock, so that the value stays private.
+			// Pass the bytes to use while the lock is held, so that the next write can still modify
+			// them in place.
 			Lend(use, e.Bytes())
 			s.mu.RUnlock()
 			return "", nil, Hit

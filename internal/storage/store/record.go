@@ -14,7 +14,8 @@ const (
 	Keep      Verdict = iota
 	Drop              // remove the entry without leaving a tombstone
 	Tombstone         // replace the entry with a tombstone that has the stamp known to peers
-	Uncover           // replace the entry with the version that it hides (Record.Hidden)
+	// replace a local-only entry with the version that peers hold (Record.Hidden)
+	Uncover
 )
 
 // A Record is an element together with what this node knows about the peers' versions of it.
@@ -22,29 +23,30 @@ const (
 type Record struct {
 	cache.Element
 
-	// Shared is true if peers hold this same version, and the digest that replicas compare includes
-	// it. It is never set in a region that is not replicated.
+	// Shared is true if peers hold this same version. The version is then part of the digest, the
+	// checksum by which replicas compare their contents. Shared is never set in a region that is
+	// not replicated.
 	Shared bool
 
 	// ShortensLife is true if a version that this record replaced may have had a later expiry time.
 	// It is meaningful only in a replicated region.
 	ShortensLife bool
 
-	// Hidden is the version that peers hold if this record is local to the node, and nil otherwise.
-	// The digest includes the hidden version instead of this record.
+	// Hidden is the version that peers hold if this record was written only locally, and nil
+	// otherwise. Replicas compare that version instead of this record.
 	Hidden *HiddenVersion
 
 	// Whole and PurgeAfter are inputs to Table.Store. They are zero in a record that was read from
 	// a table.
-	Whole string // see cache.Command.Whole
-	// PurgeAfter is the time that must be stable before a tombstone is purged, if that is later
-	// than the tombstone's stamp.
+	Whole string // optional: the key followed by the value, which the table may keep without copying
+	// PurgeAfter delays the purge of a tombstone until every member has all changes up to this
+	// stamp time. It has no effect unless it is later than the tombstone's stamp.
 	PurgeAfter uint64
 }
 
 // A HiddenVersion is the version that peers hold for a key that this node has overwritten with a
-// local-only write (LocalOnly, IsLateral=false). It stays in the digest, so that the replicas can
-// still be compared.
+// local-only write (LocalOnly, IsLateral=false). The node remembers it so that replicas, which
+// compare checksums of their versions, still agree.
 type HiddenVersion struct {
 	Stamp cache.Stamp
 	Attr  *cache.Attributes
@@ -63,8 +65,8 @@ func (rec *Record) SharedStamp() cache.Stamp {
 }
 
 // OrderStamp returns the stamp that determines eviction order and is compared with range
-// tombstones. It is the hidden version's stamp if there is one, so that all replicas use the same
-// stamp.
+// tombstones. For a local-only record it is the stamp of the version that peers hold, if there is
+// one, so that all replicas use the same stamp.
 func (rec *Record) OrderStamp() cache.Stamp {
 	if rec.Hidden != nil {
 		return rec.Hidden.Stamp
@@ -72,8 +74,8 @@ func (rec *Record) OrderStamp() cache.Stamp {
 	return rec.Stamp
 }
 
-// SharedElement returns the element that replicas compare: the hidden version if there is one,
-// otherwise the record's own element.
+// SharedElement returns the element that replicas compare. For a local-only record that is the
+// version that peers hold, if there is one. Otherwise it is the record's own element.
 func (rec *Record) SharedElement() cache.Element {
 	if hidden := rec.Hidden; hidden != nil {
 		return cache.Element{Key: rec.Key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: hidden.State}
@@ -116,8 +118,8 @@ func (rec *Record) Live(now int64) bool {
 
 // evictedMarker is the state of a placeholder for an element that was evicted before all nodes had
 // received it. The marker rejects older versions of the key, which a returning node might otherwise
-// bring back once there is free memory. Markers are not part of the digest, and no Record has this
-// state.
+// bring back once there is free memory. Replicas do not compare their markers, and no Record has
+// this state.
 const evictedMarker cache.State = 255
 
 // A Write holds the context of one write that goes through Table.Peek and Table.Store: the time,
@@ -143,8 +145,9 @@ func (w *Write) FoundDead() bool { return w.Found && !w.Live }
 // LiveShared reports whether the key has a live value that peers hold too.
 func (w *Write) LiveShared() bool { return w.Live && w.Prev.Shared }
 
-// SharedVersion returns the version that the digest includes for this record: SharedStamp, combined
-// with the TTL and the collection's members.
+// SharedVersion returns the version by which replicas compare this key. It combines the stamp of
+// the version that peers hold with the TTL and a collection's members. It is zero if peers hold no
+// version.
 func (rec *Record) SharedVersion() cache.Stamp {
 	switch {
 	case rec.Hidden != nil:

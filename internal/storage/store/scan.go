@@ -105,7 +105,8 @@ func (s *shard) scanBuckets(sc *scan, at uint64) (next uint64) {
 		e := s.at(c.slot)
 		switch hash := s.hashOf(e); {
 		case (hash^bits.Reverse32(c.position))&mask != 0: // belongs to another bucket, and was displaced by probing
-		case bits.Reverse32(hash) < c.position: // already returned while the index was larger
+		// a previous call returned this key, before the index shrank and its bucket was merged
+		case bits.Reverse32(hash) < c.position:
 		case e.liveAt(sc.now):
 			sc.keys = append(sc.keys, e.Key())
 		default:

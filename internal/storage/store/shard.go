@@ -30,10 +30,11 @@ type shard struct {
 	entryLock    sync.Mutex // see shard_lock.go; taken before mu
 	mu           sync.RWMutex
 	hits, misses atomic.Uint64 // placed in the cache line that locking mu has already made exclusive
-	tick         atomic.Uint64 // last access time handed out
+	tick         atomic.Uint64 // the last value that nextAccessTime returned
 	puts         uint64
-	edits        uint64   // in-place writes that read the value; accesses, but not hits
-	_            [64]byte // every read writes the fields above, and only reads those below
+	edits        uint64 // in-place writes that read the value; accesses, but not hits
+	// padding, since every read modifies the cache line above but not the fields below
+	_ [64]byte
 
 	seed   uint64 // the table's hash seed
 	number int    // index in Table.shards
@@ -66,10 +67,11 @@ type shard struct {
 
 	// activePasses counts the running passes over the slots that release the lock midway. They
 	// block compaction.
-	activePasses    atomic.Int32
-	reports         useReports
-	tally           shardTally
-	sparesPermanent bool // see evict_volatile.go; changed only with Table.evicting held as well
+	activePasses atomic.Int32
+	reports      useReports
+	tally        shardTally
+	// elements without a TTL are evicted last; changed only with Table.evicting held as well
+	sparesPermanent bool
 
 	evictable atomic.Int64 // evictable weight last seen by Budget.evictableLately; needs no lock
 	// victimAttr is a buffer that lets a key with an inline TTL be evicted without allocating.
@@ -102,16 +104,18 @@ func (s *shard) prefetchAhead(slot uint32) {
 	}
 }
 
-// cell returns the index value for an entry. The bits in slotMask hold slot+1, and the bits above
-// hold part of the hash tag, so that probing rarely has to load a wrong entry. An empty cell is 0.
+// cell returns the value that s.index holds for an entry. The bits in slotMask hold slot+1. The
+// bits above hold part of the key's hash (see tagOf), so that probing rarely has to load a wrong
+// entry. An empty cell is 0.
 func (s *shard) cell(hash, slot uint32) uint32 { return tagOf(hash)&^s.slotMask | (slot + 1) }
 
 // bucketBits is how many low bits of the bucket number a cell stores. They let a scan distinguish
 // neighbouring buckets without loading the key.
 const bucketBits = 3
 
-// tagOf rotates hash so that the low bucketBits bits come first, followed by the hash's highest
-// bits, which play no part in choosing the bucket.
+// tagOf arranges the bits of a hash for storing in the upper part of an index cell. The low
+// bucketBits bits come first. They are followed by the hash's highest bits, which do not choose the
+// bucket and so tell the keys of one bucket apart.
 func tagOf(hash uint32) uint32 { return bits.RotateLeft32(hash, -bucketBits) }
 
 func (s *shard) slotIn(cell uint32) uint32 { return cell&s.slotMask - 1 }
@@ -273,10 +277,10 @@ func (s *shard) remove(slot uint32) {
 	}
 }
 
-// displacement returns how far the cell at position at is from its home bucket. run is the first
-// cell of the surrounding run of occupied cells, and the home bucket cannot lie before it. In a
-// short run the cell's bucket bits are enough to compute the distance, which avoids the cache
-// misses for loading the entry and its key.
+// displacement returns how far the cell at index position at is from the bucket that its key hashes
+// to. run is the first cell of the surrounding run of occupied cells, and that bucket cannot lie
+// before it. A cell stores the low bits of its bucket number, which in a short run are enough to
+// compute the distance. That avoids the cache misses for loading the entry and its key.
 func (s *shard) displacement(at, run uint32) uint32 {
 	const period, shift = 1 << bucketBits, 32 - bucketBits
 	cell, mask := s.index[at], uint32(len(s.index)-1)

@@ -77,9 +77,9 @@ func (s *shard) renumberHeaps() {
 	}
 }
 
-// Shrink releases slots and index space after a transaction that wrote undone keys has been rolled
-// back. Otherwise that memory would count against the limit, and a refused command would cause
-// evictions.
+// Shrink releases slots and index space after a transaction has been rolled back. undone is the
+// number of keys that the transaction had written. Without Shrink that memory would count against
+// the limit, and a refused command would cause evictions.
 func (t *Table) Shrink(undone int) {
 	const notablePart = 256 // less than 1/256 of the keys is not worth a pass over all of them
 	if undone < max(t.Len()/notablePart, minSparse) {

@@ -24,7 +24,7 @@ type Snapshot struct {
 
 	mu     sync.Mutex // guards the queue; taken under a shard's lock
 	queue  []cache.Element
-	queued int64 // bytes
+	queued int64 // estimated memory of the queued elements, in bytes
 }
 
 // A Sink receives each element of a Snapshot exactly once, including expired elements. Its methods
@@ -62,7 +62,7 @@ func (t *Table) NewSnapshot(to Sink, tombstones bool) *Snapshot {
 	return &Snapshot{table: t, sink: to, tombstones: tombstones}
 }
 
-// Take fixes the point in time that the snapshot captures. It calls also while all shards are
+// Take fixes the point in time that the snapshot captures. It calls whileLocked with all shards
 // locked, so that the caller can capture other state at the same instant.
 func (m *Snapshot) Take(also func()) {
 	t := m.table
@@ -170,8 +170,8 @@ func (m *Snapshot) copyStep(s *shard, p *snapshotPart, from uint32) error {
 		switch e := p.takeUncopied(slot); {
 		case e == nil:
 		case e.extra != nil || e.form == cache.FormCollection:
-			// Boxed values and collections are queued, and reach the sink after the shard is
-			// unlocked.
+			// Large values, Go values and collections are queued, and reach the sink after the
+			// shard is unlocked.
 			m.enqueue(e)
 		// Only lend the bytes to the sink, so that the next write can still reuse their memory.
 		default:

@@ -57,8 +57,8 @@ func (b *Budget) sparesCapacity() int64 {
 	return maxSpares
 }
 
-// put adds memory to the free list. If the list would exceed room bytes, put drops all spares,
-// because their sizes are evidently not in demand.
+// put adds memory to the free list. If the list would grow beyond maxBytes, put empties it, because
+// the sizes that it holds are evidently not in demand.
 func (p *spares) put(memory []byte, room int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

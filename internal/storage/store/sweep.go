@@ -21,8 +21,9 @@ func (t *Table) Each(yield func(rec Record) bool) {
 }
 
 // yieldLockPeriodically briefly releases lock every 1024 slots, so that a long pass does not starve
-// other goroutines. A key that is removed and written again meanwhile may be visited twice. That
-// would break the comparison of replicas, so ByStamp tables keep the lock.
+// other goroutines. A key that is removed and written again meanwhile may be visited twice.
+// Replicas are compared with such passes and need each key exactly once, so replicated (ByStamp)
+// tables keep the lock.
 func (t *Table) yieldLockPeriodically(lock sync.Locker, slot uint32) {
 	if slot%1024 == 1023 && t.policy != ByStamp {
 		lock.Unlock()
@@ -53,13 +54,13 @@ func (t *Table) eachIn(s *shard, yield func(rec Record) bool) bool {
 
 // Sweep calls judge for every element and tombstone under the shard's write lock, and applies the
 // returned Verdict. It returns the number of dropped entries. When judge returns Keep, it may set
-// rec.Hidden to nil to discard the hidden version.
+// rec.Hidden to nil to forget the version that peers hold.
 func (t *Table) Sweep(judge func(rec *Record) Verdict) int { return t.SweepSome(nil, judge) }
 
 // SweepSome calls judge for the entries that filter selects, applies each Verdict, and returns the
-// number of dropped entries. The values of the other entries are not marked as shared. A nil filter
-// selects all entries. The lock is released periodically, so a key that is removed and written
-// again meanwhile may be visited twice.
+// number of dropped entries. A nil filter selects all entries. Filtering is cheaper than judging,
+// which makes an entry's value immutable. The lock is released periodically, so a key that is
+// removed and written again meanwhile may be visited twice.
 func (t *Table) SweepSome(filter func(*Entry) bool, judge func(rec *Record) Verdict) (n int) {
 	for i := range t.shards {
 		n += t.sweepShard(&t.shards[i], filter, judge)
@@ -111,8 +112,8 @@ func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *R
 				s.indexTombstone(e.time, e.time, slot)
 			}
 		case Keep:
-			// Discard the hidden version if judge has cleared it. This may change the entry's
-			// eviction order.
+			// If judge has cleared rec.Hidden, forget the version that peers hold. The entry was
+			// ranked by that version's stamp, so its eviction order may change.
 			if e.Hidden() != nil && rec.Hidden == nil {
 				e.extra.hidden = nil
 				s.rerank(t.policy, e, slot, e.state)
@@ -128,8 +129,8 @@ func (t *Table) sweepShard(s *shard, filter func(*Entry) bool, judge func(rec *R
 	return n
 }
 
-// stripValue turns an entry into one without a value, in the given state. The entry keeps the stamp
-// that peers know, which is the hidden version's stamp if there is one.
+// stripValue turns an entry into one without a value, in the given state. An entry that was written
+// only locally takes the stamp of the version that peers hold, if there is one.
 func (t *Table) stripValue(s *shard, e *Entry, slot uint32, state cache.State) {
 	s.beforeChange(slot)
 	was := e.state
@@ -157,9 +158,11 @@ func (t *Table) Clear(dropped func(rec *Record)) {
 }
 
 // Reset removes all entries without visiting them, and returns the number of elements removed. It
-// calls also while the table is empty and still locked. dropped iterates over the removed entries,
-// for callers that may have to restore them. If any entry may have a stamp time at or after before,
-// Reset does nothing and dropped is nil.
+// calls whileLocked when the table is empty and still locked. dropped iterates over the removed
+// entries, for callers that may have to restore them.
+//
+// All entries must have stamp times below cutoff. If that is not certain, Reset does nothing and
+// dropped is nil.
 func (t *Table) Reset(before uint64, also func()) (elements int, dropped iter.Seq[Record]) {
 	t.lockAll()
 	defer t.unlockAll()
@@ -220,9 +223,9 @@ func (s *shard) withRecords(use func(iter.Seq[Record])) {
 // walkSlots is how many slots a pass visits per lock acquisition.
 const walkSlots = 256
 
-// Walk calls visit with every element and tombstone, under the shard's read lock, without marking
-// values as shared. Between batches it calls pause with no lock held, and stops if pause returns an
-// error. pause should call PaceWalk.
+// Walk calls visit with every element and tombstone, under the shard's read lock. Unlike Each, it
+// does not make the values immutable. Between batches it calls pause with no lock held, and stops
+// if pause returns an error. pause should call PaceWalk.
 func (t *Table) Walk(visit func(*Entry), pause func() error) error {
 	for i := range t.shards {
 		if err := t.shards[i].walk(visit, pause); err != nil {

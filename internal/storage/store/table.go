@@ -48,9 +48,10 @@ type Table struct {
 	rule           atomic.Pointer[activeRule] // never nil
 	tierPosition   atomic.Pointer[Position]   // nil without a backing tier
 	hadVolatile    atomic.Bool                // some element has had a TTL
-	marked         atomic.Bool                // see Marked
+	marked         atomic.Bool                // the table holds the key Config.Marker
 	shards         []shard                    // the length is a power of two
-	traits         traitCache                 // also pads the fields that reads use away from the counters' cache line
+	// deduplicates entry traits; its size also keeps the fields above off the counters' cache line
+	traits traitCache
 
 	// evicting serializes evictions, so that two writers that see one element too many do not evict
 	// two. It is taken before a shard's lock.
@@ -60,12 +61,12 @@ type Table struct {
 	nextShard int
 
 	pool       victimPool  // victims for evictSampled; guarded by evicting
-	hasReports atomic.Bool // see TakeUses
+	hasReports atomic.Bool // some shard may have read reports for TakeUses
 
 	byTime             timeIndex
 	expiring           sync.Mutex // held by ExpireDue; taken before a shard's lock
 	watchers           Watchers
-	forgot             HighWater // see Forgot
+	forgot             HighWater // stamp time of the newest removal that has no tombstone
 	removals, received atomic.Uint64
 
 	// These counters are updated under the lock of the affected entry's shard.
@@ -75,15 +76,15 @@ type Table struct {
 	bytes     atomic.Int64 // size of the live entries
 	deadBytes atomic.Int64
 	evictions atomic.Uint64 // number of live entries evicted
-	expiredAt HighWater     // see ExpiredAfter
+	expiredAt HighWater     // the latest time passed to NoteExpiry, in Unix ms
 
-	restoring bool // see SetRestoring
+	restoring bool // the table is being loaded from files
 
 	timedHashes   atomic.Int64 // total number of hashes in the shards' deadline indexes
 	expiredFields atomic.Uint64
 
 	budgetEvictions atomic.Uint64 // the evictions that were not caused by MaxObjects or MaxBytes
-	overflowed      atomic.Bool   // see Overflowed
+	overflowed      atomic.Bool   // elements without a TTL or a copy elsewhere are being evicted
 }
 
 // New creates a table and registers it with its Budget.
@@ -212,8 +213,8 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 	case t.policy == ByFrequency:
 		e.use(now)
 	case t.policy == ByMRU:
-		// A read moves the entry towards the front of the eviction order, so the heap cannot be
-		// updated lazily.
+		// Under MRU a read makes the entry the next victim. The heap tolerates only ranks that are
+		// too low, so it must be updated right away.
 		_, slot := s.find(e.LentKey(), s.hashOf(e))
 		read := *e.traits
 		read.mark = true
@@ -246,7 +247,8 @@ func (t *Table) touch(s *shard, e *Entry, now int64) {
 }
 
 // Peek returns the key's record, which may be a tombstone or expired, without recording an access.
-// It marks the value as shared. The caller must have locked the key.
+// It makes the value immutable, so that the record stays valid after unlocking. The caller must
+// have locked the key.
 func (t *Table) Peek(key string, hash uint64) (rec Record, found bool) {
 	found = t.PeekInto(&rec, key, hash)
 	return rec, found
@@ -349,19 +351,19 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 	return e, slot
 }
 
-// needsRerank reports whether an overwritten entry must be repositioned in the eviction heaps. was
-// and writer are its previous state and writer. An entry can keep its rank as long as the rank is a
-// lower bound of its sort key (see evict_heap.go).
+// needsRerank reports whether an overwritten entry must be repositioned in the eviction heaps.
+// oldState and oldWriter describe the entry before the write. An entry can keep its rank as long as
+// the rank is a lower bound of its sort key (see evict_heap.go).
 func (t *Table) needsRerank(s *shard, e *Entry, slot uint32, was cache.State, writer cache.NodeID) bool {
 	switch {
 	case isLive(was) != isLive(e.state):
-		return true // it belongs to the other heap
+		return true // live entries and tombstones have separate heaps
 	case !s.ranked, t.policy == ByFrequency:
 		return false // the entry has no rank, or writes do not affect it
 	case t.policy == ByArrival:
 		return true // a put is a new arrival, and the FIFO heap is not updated lazily
 	case e.OrderStamp().Node != writer:
-		return true // the writer breaks ties
+		return true // equal ranks are ordered by writer
 	}
 	return s.order(t.policy, e) < s.heapOf(e.state).ranks[s.pos[slot]]
 }
@@ -500,7 +502,8 @@ func (t *Table) Size() int {
 	return live + dead
 }
 
-// WouldEvict reports whether adding one element of more bytes would exceed the table's bounds.
+// WouldEvict reports whether adding one element of the given size, in bytes, would exceed the
+// table's bounds.
 func (t *Table) WouldEvict(more int64) bool {
 	live, _, bytes := t.Counts()
 	if t.maxObjects >= 0 && live >= t.maxObjects {

@@ -17,7 +17,7 @@ import (
 // it.
 type timeIndex struct {
 	use      sync.Mutex // held by Since and DropIdleTimeIndex; taken before a shard's lock
-	lastUsed int64      // ms; guarded by use
+	lastUsed int64      // when Since last used the index, in Unix ms; guarded by use
 
 	mu   sync.Mutex                   // taken under a shard's lock
 	keys *btree.BTreeG[timeIndexItem] // covers the shards whose byTime is set; nil if there is no index

@@ -11,8 +11,9 @@ import (
 
 // A purgeRef locates a tombstone, so that it can be purged without scanning the shard.
 type purgeRef struct {
-	time  uint64 // the time of the tombstone's stamp
-	until uint64 // the tombstone may be purged once this time is stable
+	time uint64 // the time of the tombstone's stamp
+	// the tombstone may be purged once every member has all changes up to this time
+	until uint64
 	slot  uint32
 }
 
@@ -23,8 +24,7 @@ type purgeQueue struct {
 	next int // index of the first reference that has not been processed
 }
 
-// minPurgeQueue is the slack in a purge queue's length, so that short queues are not searched for
-// stale references.
+// minPurgeQueue is the length up to which a purge queue is never searched for stale references.
 const minPurgeQueue = 64
 
 // indexTombstone adds a tombstone to the purge queue. When the queue grows beyond twice the number

@@ -22,7 +22,7 @@ func (e *Entry) touchPeriod(access uint64) int64 {
 	return (int64(access>>tickBits) - e.Stamp().UnixMilli()) / period
 }
 
-// RecordAccess records that a shared element was read on another node at time at. It reports
+// RecordAccess records that another node has read its replica of an element at time at. It reports
 // whether that is later than the last known access.
 func (t *Table) RecordAccess(now int64, key string, at int64) (later bool) {
 	hash := t.Hash(key)
@@ -56,8 +56,8 @@ const (
 // peers.
 const readPeriod = 10_000
 
-// readPeriod returns the number of the readPeriod-long interval, counted from the entry's write,
-// that contains access.
+// readPeriod divides the time since the entry's write into 10-second periods, and returns the
+// number of the period that contains access, a value of Entry.accessed.
 func (e *Entry) readPeriod(access uint64) int64 {
 	return (int64(access>>tickBits) - e.Stamp().UnixMilli()) / readPeriod
 }

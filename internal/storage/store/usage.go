@@ -58,7 +58,8 @@ func (r *activeRule) count(accessed uint64, now int64) (frequency uint8, raised 
 func (r *activeRule) trackWrite(e *Entry, at int64) {
 	switch {
 	case !isLive(e.state):
-		e.accessed = withUsage(0, at, newFrequency-1) // the write that recreates the key will add one
+		// start one below a new key's count, since the write that recreates the key adds one
+		e.accessed = withUsage(0, at, newFrequency-1)
 	case e.LastAccess() == 0:
 		e.accessed = withUsage(0, at, newFrequency)
 	default:
@@ -145,7 +146,7 @@ func (t *Table) reportUse(s *shard, key string, frequency uint8) {
 // Reported returns a channel that receives a value when a table may have reports for TakeUses.
 func (b *Budget) Reported() <-chan struct{} { return b.reported }
 
-// TakeUses appends the buffered reports of reads to to, for sending to the other replicas, and
+// TakeUses appends the buffered reports of reads to dst, for sending to the other replicas, and
 // clears the buffers.
 func (t *Table) TakeUses(to []byte) []byte {
 	has := t.hasReports.Swap(false)

@@ -56,7 +56,7 @@ func (t *Table) Warm(keys []string) {
 		}
 	}
 
-	// Stage 3: the keys and values, and the traits of boxed collections.
+	// Stage 3: the keys and values. For a large collection, also prefetch its entry's traits.
 	for i := range n {
 		if e := all[i].e; e != nil {
 			for at := uintptr(0); at < warmBytes; at += 64 {

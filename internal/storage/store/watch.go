@@ -22,7 +22,8 @@ const (
 	None   Interest = iota
 	Losses          // keys that expire or are evicted
 	Keys            // every change, but a written value may be reduced to its type
-	Values          // every change with its value, which the next write then has to copy
+	// every change with its value, which a later write then cannot modify in place
+	Values
 )
 
 // Watchers is the set of subscribers to the events of a table, or of a region that stores its
@@ -61,8 +62,8 @@ type Watcher struct {
 // keeps its value in memory.
 const MaxWatch = 1 << 20
 
-// Watch returns a new Watcher that queues up to room events, with the interest Values. The caller
-// must close it.
+// Watch returns a new Watcher that receives all events with their values, and queues up to capacity
+// of them. The caller must close it.
 func (ws *Watchers) Watch(room int) *Watcher {
 	w := &Watcher{owner: ws, capacity: min(max(room, 1), MaxWatch), wake: make(chan struct{}, 1)}
 	ws.mu.Lock()
@@ -136,8 +137,9 @@ func (w *Watcher) Next(ctx context.Context) (events []cache.Event, err error) {
 	return nil, err
 }
 
-// add queues an event. If the queue is full, add replaces its contents with a single Missed event,
-// after which the watcher could not rely on the earlier events anyway.
+// add queues an event. If the queue is full, add first replaces its contents with a single Missed
+// event. Nothing more is lost by that, because a watcher that has missed one event cannot rely on
+// the earlier ones.
 func (w *Watcher) add(e *cache.Event) {
 	w.mu.Lock()
 	if e.Kind == cache.Missed || len(w.queue) >= w.capacity {
@@ -214,9 +216,9 @@ func (ws *Watchers) Want(i Interest) bool { return Interest(ws.interest.Load()) 
 // Send queues an event for the watchers that want it.
 func (ws *Watchers) Send(e *cache.Event) { ws.SendUpTo(Values, e) }
 
-// SendUpTo queues an event that was built with the detail needed for the interest offered. A
-// watcher that has raised its interest since then receives Missed instead, because it would mistake
-// the omitted value for an empty one.
+// SendUpTo queues an event that may omit its value. offered is the highest Interest that the event
+// has enough detail for. A watcher that has meanwhile asked for more receives Missed instead,
+// because it would mistake the omitted value for an empty one.
 func (ws *Watchers) SendUpTo(offered Interest, e *cache.Event) {
 	needed := Losses
 	if e.Kind == cache.Written || e.Kind == cache.Removed {

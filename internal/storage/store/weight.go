@@ -19,7 +19,7 @@ const (
 	rankWeight      = 20     // extra bytes per slot once the eviction heaps are built
 	ownAttrWeight   = 80     // attributes that no other entry shares
 	ownTraitsWeight = 48
-	boxWeight       = 96 // traits and extra
+	boxWeight       = 96 // the traits and extra structs of an entry that is not packed
 )
 
 // Weight estimates the heap used by a key and a value, excluding the entry and the index. A Go
@@ -72,7 +72,8 @@ func IsVolatile(a *cache.Attributes) bool { return !a.Eternal && (a.MaxLife > 0 
 
 // A shardTally holds the running totals of a shard. It is guarded by the shard's lock.
 type shardTally struct {
-	stampSum uint64 // sum of the stamp times of the shared live entries; see Fingerprint
+	// sum of the stamp times of the live entries that peers also hold; see Fingerprint
+	stampSum uint64
 	// Total weight of the live entries, and of all other entries, in bytes.
 	live, dead    int64
 	volatile      int   // number of live entries with a TTL
