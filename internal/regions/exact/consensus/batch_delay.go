@@ -20,7 +20,8 @@ type batchDelay struct {
 	want int // queue length that ends the wait; 0 if not waiting
 	// until is the monotonic time at which the wait times out.
 	until time.Duration
-	// pause is the number of batches left that skip the wait.
+	// pause is the number of upcoming batches that are sent without waiting, because an earlier
+	// wait timed out.
 	pause int
 }
 

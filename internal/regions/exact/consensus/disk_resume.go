@@ -139,6 +139,7 @@ func (m *member) resume(n *diskNote, state *raftlog.State) {
 	must(m.log.Append(state.Entries))
 	must(m.log.SetHardState(m.hard))
 	m.noteEntries(state.Entries)
+	// Count the entries that are already applied, so that they are compacted later.
 	for _, e := range state.Entries[:m.applied-state.PriorIndex] {
 		m.log.openBytes += len(e.GetData()) + entryOverhead
 	}
@@ -161,8 +162,8 @@ func (m *member) salvage(damage error) {
 		m.Ended = m.id
 	}
 	m.fail(damage)
-	// Backdate the failure, so that the member may rejoin immediately. Damaged files do not suggest
-	// that a snapshot from the leader would fail too.
+	// A failed member normally waits dropTicks before it rejoins, in case the leader's snapshot
+	// fails too. Damaged files are no sign of that, so backdate the failure to skip the wait.
 	m.failure.tick -= dropTicks + 1
 	m.store.damage = damage.Error()
 }

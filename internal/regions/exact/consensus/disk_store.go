@@ -26,7 +26,8 @@ const (
 	rewriteTicks    = 10  // delay before a failed write is retried
 	resnapshotTicks = 60  // delay before a failed write that includes a snapshot is retried
 	recompactTicks  = 200 // delay before a failed compaction is retried
-	// messages to other members that wait for one update; more are dropped, and Raft retries
+	// maxHeldMessages limits the messages to other members that may wait for one update to become
+	// durable. Further messages are dropped, and Raft sends them again.
 	maxHeldMessages = 256
 )
 
@@ -36,11 +37,12 @@ type diskStore struct {
 	queue []raftlog.Update // updates that are not durable yet, oldest first
 	held  []heldMessages   // held[i] waits for queue[i] to become durable
 
-	revision uint64 // revision of the last queued update; see raft_ids.go
+	// revision of the last queued update; it grows with each update that Raft relies on
+	revision uint64
 	durable  uint64 // the revision on the disk
 	note     []byte // the last queued diskNote, encoded
 	commit   uint64 // the last queued commit index
-	// the last queued update contains nothing that Raft relies on; see sealLog
+	// sealed is set if the last queued update contains nothing that Raft relies on; see sealLog.
 	sealed   bool
 	damage   string // describes damage that was found in the files at startup
 	setAside bool   // keep the old files as a backup when they are replaced
@@ -55,11 +57,12 @@ type diskStore struct {
 	compacting bool
 	compactAt  int   // earliest tick of the next compaction
 	compactErr error // error of the last compaction
-	baseSize   int64 // Stored.Size at the last snapshot
+	baseSize   int64 // result of Stored.Size when the last snapshot was taken
 }
 
 type heldMessages struct {
-	// the node that produced the messages; they are dropped if it has been replaced
+	// raft is the Raft instance that produced the messages. They are dropped if the member has
+	// started a new instance since.
 	raft     *raft.RawNode
 	messages []*pb.Message
 }
@@ -68,7 +71,8 @@ type heldMessages struct {
 type onDisk struct {
 	hasFiles bool // false for a learner until it receives its first snapshot
 	hard     *pb.HardState
-	// the group's clock according to the last batch in the log, applied or not
+	// lastBatch is the group's clock as computed from the timestamp of the last batch in the log,
+	// whether or not that batch is applied.
 	lastBatch groupClock
 }
 
@@ -105,8 +109,8 @@ func (m *member) persist(rd *raft.Ready) (applied []*pb.Message) {
 			dependent = append(dependent, out.Responses...)
 		case pb.MsgStorageApply:
 			applied = out.Responses
-		// A candidate can be elected by the others alone, so its term must be durable first.
-		// Otherwise it could campaign in the same term again after a restart.
+		// Hold back a vote request until the new term is durable. The other voters alone can elect
+		// this member, and after a restart it could otherwise campaign in the same term again.
 		case pb.MsgVote:
 			dependent = append(dependent, out)
 		default:
@@ -208,7 +212,8 @@ func (m *member) requeueSnapshot() {
 		}
 	}
 	s.queue, s.held = nil, nil
-	// The queued updates belonged to an earlier Raft ID, so there is nothing to write.
+	// If the current Raft ID has no files, the queued updates belonged to an earlier ID, and there
+	// is nothing to write.
 	if !m.hasFiles {
 		s.err, s.revision = nil, s.durable
 		return
@@ -230,7 +235,8 @@ func (m *member) finishWrite(n int, compaction *raftlog.Compaction, err error) {
 		return
 	}
 	for i, held := range s.held[:n] {
-		// The compaction was superseded by a later update, and will not run.
+		// If this update asked for a compaction but Write returned none, a later snapshot has
+		// superseded it.
 		if base := s.queue[i].Base; base != nil && !base.Replaces && compaction == nil {
 			s.compacting = false
 		}
@@ -299,9 +305,9 @@ func (m *member) compactionDue() bool {
 	return snapshot+logs > 2*needed+int64(m.keepLog)
 }
 
-// sealLog queues the diskNote if it has changed. After a burst of writes, it also queues an update
-// that is safe to lose. Damage to the last record cannot be distinguished from a torn write, so the
-// last record should not be one that Raft relies on.
+// sealLog queues the diskNote if it has changed. After a burst of writes, it also queues one more
+// update that is safe to lose. At startup, a damaged last record looks like a torn write and is
+// discarded, so the last record should not be one that Raft relies on.
 func (m *member) sealLog() {
 	s := m.store
 	var u raftlog.Update
@@ -357,8 +363,9 @@ func (m *member) diskProblem() string {
 	return ""
 }
 
-// diskObstacle describes a failing disk, here or at a voter that the majority needs, that keeps
-// this member from serving requests. It returns "" if there is none.
+// diskObstacle describes a failing disk that keeps this member from serving requests, or returns ""
+// if there is none. The disk is either this member's own, or belongs to a voter without which there
+// is no majority.
 func (m *member) diskObstacle() string {
 	const advice = "; no acknowledged write is lost, and the region goes on when the disk works"
 	if m.store != nil && m.store.err != nil {

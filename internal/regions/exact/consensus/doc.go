@@ -26,8 +26,9 @@
 // by Raft's log matching property, the entry commits on top of exactly that state or not at all.
 //
 // The entry contains the replies to the requests that wrote, so origins find their replies when
-// they apply it, even if the leader has failed. Small replies to reads also travel in the entry.
-// Large replies are sent after the commit, which proves that they were not read from a stale state.
+// they apply it, even if the leader has failed. A small reply to a follower's read also travels in
+// the entry. The other replies to reads are sent after the commit, which proves that they were not
+// read from a stale state.
 //
 // When an origin applies an entry of a later term, it knows that its unanswered requests had no
 // effect, and sends them again. If it skips entries by loading a snapshot, it cannot know their

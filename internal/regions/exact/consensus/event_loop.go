@@ -28,7 +28,8 @@ const (
 	maxPending  = 256 << 20 // bytes of queued messages beyond which new messages are dropped
 	inlineBytes = 256 << 10 // bytes of queued messages beyond which only Run processes them
 	inlineSteps = 4         // steps that Drive takes before it leaves the rest to Run
-	// a step with more requests than this keeps the CPU busy without Config.Expect
+	// fewRequests is the most requests in a step for which Config.Expect is called. Under a heavier
+	// load the CPU stays busy anyway.
 	fewRequests = 16
 )
 
@@ -53,7 +54,8 @@ func (g *Group) Drive() {
 		g.mu.Lock()
 		idle := len(g.inbox) == 0
 		g.mu.Unlock()
-		// If another goroutine holds stepMu, it checks the inbox again after unlocking.
+		// If another goroutine holds stepMu, leave the events to that goroutine, which checks the
+		// inbox again after unlocking.
 		if idle || !g.stepMu.TryLock() {
 			return
 		}
@@ -122,7 +124,9 @@ func (g *Group) stepLocked(inline, tick bool) (finished bool) {
 		m.advance()
 		g.out.flush()
 	}
-	// Skip Expect while a goroutine waits in Do: it may have just been woken, and needs this CPU.
+	// Under a light load, hint that the next message is due soon, so that the caller polls instead
+	// of sleeping. Skip this while a goroutine waits in Do: it may have just been woken, and needs
+	// this CPU.
 	if n := m.requests.moved; n > 0 && n <= fewRequests && m.Expect != nil && g.awaiting.Load() == 0 {
 		m.Expect()
 	}

@@ -44,9 +44,9 @@ func (m *member) mergeForgotten() {
 	m.forgotten = slices.DeleteFunc(slices.Compact(all), func(id uint64) bool { return !m.forgettable(id) })
 }
 
-// recordID passes this member's ID to Config.Enter, which stores it for the next process. Once the
-// group works, recordID also stops announcing that the predecessor has exited, since that is no
-// longer needed.
+// recordID passes this member's Raft ID to Config.Enter, which stores it for the next process. It
+// also clears Ended (the ID of the crashed previous process) once this member has a working leader,
+// because the other members no longer need to be told.
 func (m *member) recordID() {
 	if m.connected() {
 		m.Ended = 0
@@ -88,8 +88,8 @@ func (m *member) survivesPartner() bool {
 	return err == nil && m.rivalPeer() == nil && m.findPeer(holdsOtherData) == nil
 }
 
-// mayExcludeSelf reports whether e is a membership change that, if it was committed, allows a
-// majority without this member.
+// mayExcludeSelf reports whether e is a membership change after which the group could have a
+// majority without this member: e adds a voter, or changes this member's own role.
 func (m *member) mayExcludeSelf(e *pb.Entry) bool {
 	if !isConfChange(e) {
 		return false

@@ -73,15 +73,16 @@ func (m *member) foundingObstacle(all []*peer) (why, advice string) {
 		need = max(need, p.Founders)
 	}
 	needsCompany := m.Founders == 0 && !m.Standalone
-	// Without a record of former members, two of three members could restart and found a second
-	// group.
+	// If the former members cannot be recorded on disk, require three founders. Otherwise two
+	// members of a group of three could restart behind a partition and found a second group.
 	if needsCompany && m.Remember == nil {
 		need = max(need, minVoters)
 	}
 	absent := slices.DeleteFunc(slices.Clone(m.Former), func(name string) bool {
 		return slices.ContainsFunc(all, func(p *peer) bool { return p.name() == name })
 	})
-	// Two services on one host discover each other even if multicast between hosts is blocked.
+	// Two processes suffice only if they are on different hosts. Two services on one host discover
+	// each other even if multicast between hosts is blocked, so they could miss an existing group.
 	twoHosts := slices.ContainsFunc(all, func(p *peer) bool { return p.Host != m.Host })
 	tooFew := len(all) < need
 	switch {

@@ -26,7 +26,7 @@ type Group struct {
 	progress  atomic.Uint64
 	busy      atomic.Pointer[[]message] // the messages that keepAlive sends; replaced at each tick
 	wake      chan struct{}
-	alarm     *time.Timer   // see environment.wakeAfter
+	alarm     *time.Timer   // wakes Run when the wait for a larger batch times out
 	left      chan struct{} // closed when Leave may return
 	closeLeft func()
 	done      chan struct{} // closed when the member has stopped
@@ -51,7 +51,8 @@ type Group struct {
 }
 
 const (
-	// See the fields of the same names in environment.
+	// keepLog is how many bytes of applied entries are kept for members that lag. loggedReads is
+	// the size in bytes below which the reply to a follower's read travels in the log entry.
 	keepLog     = 4 << 20
 	loggedReads = 512
 )
@@ -348,8 +349,8 @@ func (g *Group) Unready() string { return *g.unready.Load() }
 // member is catching up from it.
 func (g *Group) Progress() uint64 { return g.progress.Load() }
 
-// Now estimates the time on the group's clock, in milliseconds. It returns 0 before the first
-// entry.
+// Now estimates the time on the group's clock, in milliseconds. It returns 0 until the first batch
+// has set the clock.
 func (g *Group) Now() int64 { return groupClock(g.clock.Load()).at(time.Since(g.started)) }
 
 // Status returns the status as of the last tick or membership change. The caller must not modify

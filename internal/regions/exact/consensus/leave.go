@@ -41,14 +41,16 @@ type departure struct {
 	successors  []successor
 
 	done bool
-	last bool  // no other member with the data remains
+	last bool  // no process could take over, so the region stops with this member
 	err  error // why the handover has failed
 }
 
-// A successor is a process that could take over from a leaving member. received is the most
-// snapshot parts that it has reported, and gap is the fewest entries that it has been behind.
+// A successor is a process that could take over from a leaving member. Its fields track its
+// progress in catching up.
 type successor struct {
-	addr          Addr
+	addr Addr
+	// received is the highest count of snapshot parts that the process has reported. gap is the
+	// smallest number of entries by which it has been behind.
 	received, gap uint64
 }
 
@@ -75,8 +77,8 @@ func (m *member) beginDeparture() {
 		return
 	}
 	m.leaving, d.announcedAt, d.advancedAt, d.voters = true, m.ticks, m.ticks, m.conf.GetVoters()
-	// Count the stall from the last contact with a leader, so as not to wait for a majority that
-	// was lost long ago.
+	// Without a leader, measure the lack of progress from the last contact with one. The member
+	// then does not wait for a majority that was lost long ago.
 	if m.leader == 0 {
 		d.advancedAt = m.leaderHeard
 	}
@@ -96,7 +98,7 @@ func (m *member) tickDeparture() {
 	}
 	stalled := m.ticks - d.advancedAt
 	switch {
-	// The member has no data, and without data it is not promoted to voter.
+	// A member that has applied nothing holds no data and has no vote to hand over.
 	case m.applied == 0 && m.failure == nil:
 		d.done = true
 	case m.isReleased():
@@ -172,9 +174,10 @@ func (m *member) noteSuccessors() {
 	}
 }
 
-// hasSuccessor reports whether the region is expected to continue after this member leaves. That is
-// so if a process has been seen that can take over, or if such a member has lost its link and is
-// not known to be gone.
+// hasSuccessor reports whether the region is expected to continue after this member leaves. That
+// needs a process that can take over: one that is not a witness, not leaving and not forgotten. The
+// process must have been reachable during this departure, or be a member of the group while some
+// link is down.
 func (m *member) hasSuccessor() bool {
 	if slices.ContainsFunc(m.departure.successors, func(s successor) bool { return m.mayTakeOver(m.peerAt(s.addr)) }) {
 		return true
@@ -184,9 +187,10 @@ func (m *member) hasSuccessor() bool {
 	})
 }
 
-// isLast reports whether a member without a successor can exit immediately. Members that leave
-// together are removed one at a time, so that the last member still has a majority if a new process
-// starts in the meantime.
+// isLast reports whether a leaving member that has no successor can exit immediately. It cannot
+// while a known process is unlinked, or while another member with data is still in the group.
+// Members that leave together are removed one at a time, so that the last member still has a
+// majority if a new process starts in the meantime.
 func (m *member) isLast() bool {
 	if m.unlinked != "" {
 		return false

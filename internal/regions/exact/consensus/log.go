@@ -110,8 +110,8 @@ const entryOverhead = 160
 // apply applies one committed entry, and completes the requests whose replies it contains.
 func (m *member) apply(e *pb.Entry) error {
 	if e.GetTerm() > m.appliedTerm {
-		// No more entries of earlier terms can commit, so requests that are still unanswered had no
-		// effect.
+		// Once an entry of a later term is committed, no more entries of earlier terms can commit.
+		// Requests that are still unanswered therefore had no effect, and can be sent again.
 		m.retrySent()
 	}
 	// Raft may request a snapshot from within ApplyConfChange, so update conf and applied only
@@ -137,7 +137,8 @@ func (m *member) apply(e *pb.Entry) error {
 	m.noteExtended()
 	m.completeRequests(replies)
 	// If this member proposed the entry, send the replies that were waiting for its commit.
-	// Otherwise set the local estimate of the group's clock to the entry's time.
+	// Otherwise set the local estimate of the group's clock to the entry's time, unless a stale
+	// entry would set it back.
 	if own := m.requests.proposed; own.index == m.applied && own.term == m.appliedTerm {
 		m.requests.proposed = proposal{}
 		m.sendReplies(own.reads)
@@ -150,9 +151,9 @@ func (m *member) apply(e *pb.Entry) error {
 	return nil
 }
 
-// appliesLate reports whether the timestamp of batch e is stale, and so must not set the clock
-// back. That is so if e was loaded from disk, or if e was delayed by an election while this
-// member's clock kept running from an earlier batch of the same term.
+// appliesLate reports whether batch e is being applied long after it was written, so that its
+// timestamp must not set the clock back. There are two cases: e was loaded from disk, or an
+// election delayed e while this member's clock kept running from an earlier batch of the same term.
 func (m *member) appliesLate(e *pb.Entry) bool {
 	return e.GetIndex() <= m.loaded || (e.GetTerm() == m.clockTerm && e.GetTerm() < m.term)
 }
@@ -174,9 +175,9 @@ func (m *member) applyBatch(e *pb.Entry) (now int64, replies []item, err error) 
 	return now, replies, nil
 }
 
-// keepFactor times keepLog is the most log that is retained for a member that is catching up. A
-// member that falls further behind is slower than the incoming writes, so more log would not help
-// it.
+// keepFactor limits the log that is retained for a member that is catching up, as a multiple of
+// keepLog. A member that falls further behind is slower than the incoming writes, so more log would
+// not help it.
 const keepFactor = 64
 
 // compact drops old segments from the in-memory log. It keeps the newest segment, and segments that

@@ -73,7 +73,7 @@ type Config struct {
 	Host, Service string
 	// number of processes needed to found the first group; 0 selects the rules in founding.go
 	Founders   int
-	Standalone bool // no other process can link with it, so it founds a group alone
+	Standalone bool // no other process can link with this one, so it founds a group alone
 	Witness    bool // the member votes but holds no data; see witness.go
 	Machine    Machine
 	Wall       func() int64 // returns the wall clock, in Unix milliseconds
@@ -87,9 +87,9 @@ type Config struct {
 	Former   []string
 	// Existed says that an earlier process with this host and service was in a group.
 	Existed bool
-	// Enter, if not nil, stores this member's Raft ID once it is in a group. The next process with
-	// this host and service receives the ID as Ended, provided that this process has certainly
-	// exited. Enter must not block.
+	// Enter, if not nil, stores this member's Raft ID once the member is in a group. It must not
+	// block. The next process with this host and service receives the stored ID in Ended, provided
+	// that this process has certainly exited.
 	Enter func(id uint64)
 	Ended uint64
 	Disk  *Disk // nil: all state is in memory
@@ -106,15 +106,17 @@ type environment struct {
 	sendUrgent func()
 	monotonic  func() time.Duration
 	wakeAfter  func(time.Duration) // schedules a call of advance, replacing any call scheduled earlier
-	// offload runs work, which may block on the disk, in the background. The function that work
-	// returns then runs as an event of the member.
+	// offload runs a job that may block on the disk in the background. The job returns a callback,
+	// which then runs as an event of the member.
 	offload func(work func(context.Context) (then func()))
 	rand    *rand.Rand
 	keepLog int // bytes of applied entries kept for members that lag
-	// loggedReads is the size in bytes below which the reply to a read is included in the log
-	// entry. That saves the requesting member a round trip.
-	loggedReads    int
-	version, needs int // see version.go
+	// loggedReads is the size in bytes below which the reply to another member's read is included
+	// in the log entry. That saves the leader a separate message.
+	loggedReads int
+	// version is this member's protocol version, and needs is the oldest version that can apply its
+	// entries.
+	version, needs int
 }
 
 const tickInterval = 50 * time.Millisecond
@@ -128,7 +130,7 @@ const (
 	reachTicks        = 20  // silence after which a peer is unreachable
 	settleTicks       = 20  // how long founders must have seen the same set of peers
 	timeoutTicks      = 30  // time without a leader after which requests are rejected immediately
-	replaceTicks      = 40  // silence after which a voter is replaced
+	replaceTicks      = 40  // silence after which a voter is replaced by a learner or removed
 	snapshotTicks     = 200 // time after which an unconfirmed single-message snapshot is sent again
 	abandonTicks      = 60  // time without a leader after which a group without data is abandoned
 	requestTicks      = 100 // time after which a request fails
@@ -154,14 +156,15 @@ type member struct {
 	detours   []relayRoute
 	requests  requestState
 
-	leaderNear    int    // tick until which a new member expects a leader to appear
+	// a member that is still joining expects a leader to appear until this tick
+	leaderNear    int
 	received      uint64 // number of snapshot parts received
 	progress      uint64 // see Group.Progress
 	transferCount uint64
 
 	store   *diskStore // nil without a disk
 	places  []string   // Disk.Places of the process that last wrote the files
-	blocked string     // result of diskObstacle at the last tick
+	blocked string     // why a failing disk blocks requests, or ""; updated at each tick
 	entered uint64     // the last ID passed to Config.Enter
 	notices []notice   // messages that Group has yet to log
 
@@ -176,16 +179,17 @@ type raftState struct {
 
 	// group is the ID of this member's group, or 0. replaces lists the earlier groups that
 	// recoveries have superseded.
-	group     uint64
-	replaces  []uint64
-	raft      *raft.RawNode // nil outside a group
-	log       *memoryLog
-	conf      *pb.ConfState
-	hasData   bool // the log has contained a batch
-	written   bool // the log has contained a batch with effects
-	founder   bool
-	failure   *failure // see recovery.go
-	forgotten []uint64 // see forget.go
+	group    uint64
+	replaces []uint64
+	raft     *raft.RawNode // nil outside a group
+	log      *memoryLog
+	conf     *pb.ConfState
+	hasData  bool // the log has contained a batch of requests, even if they only read
+	written  bool // the log has contained a batch that changed the state
+	founder  bool
+	failure  *failure // set if an entry or snapshot could not be applied
+	// IDs of unreachable members that an operator has declared permanently gone
+	forgotten []uint64
 	arrival   incomingSnapshot
 	transfers []*snapshotTransfer // outgoing snapshots; used only by the leader
 	lag
@@ -196,13 +200,16 @@ type raftState struct {
 
 	leader, term         uint64
 	applied, appliedTerm uint64
-	// index of the last applied entry that touched extended data, or 0; see Extensible
+	// extendedAt is the index of the last applied entry that older releases cannot apply, or 0; see
+	// Extensible.
 	extendedAt uint64
 	clock      groupClock
 	clockTerm  uint64 // term of the last applied batch
 	// index of the last entry that was loaded from an earlier process's files
-	loaded   uint64
-	clockDue bool // a batch is needed to add the group's downtime to its clock
+	loaded uint64
+	// set after a restart: a batch must be proposed, so that the log records how far the clock
+	// advanced meanwhile
+	clockDue bool
 
 	leaderHeard  int // tick of the last contact with a leader
 	leadsSince   int // tick at which the leader or this member's role last changed
@@ -213,7 +220,8 @@ type raftState struct {
 	transferAt   int  // earliest tick of the next transfer of leadership
 }
 
-// groupClock is the group's time minus the monotonic time; 0 before the first entry.
+// groupClock is the offset of the group's time from this process's monotonic time. It is 0 until
+// the first batch has set the clock.
 type groupClock time.Duration
 
 func (c groupClock) at(monotonic time.Duration) int64 {
@@ -375,7 +383,7 @@ func (m *member) receive(msg *message) {
 	if !holds {
 		return
 	}
-	// A Raft message to a process outside any group means that a leader has added it.
+	// If this process is in no group, a Raft message means that a leader has added it to one.
 	if m.raft == nil && msg.kind == kindRaft && m.mayJoin() {
 		m.start(msg.group, nil)
 	}
@@ -493,8 +501,8 @@ func (m *member) processReady(rd raft.Ready) error {
 	}
 	must(m.log.Append(rd.Entries))
 	m.noteEntries(rd.Entries)
-	// With a disk, Raft uses asynchronous storage writes, and these messages take the place of
-	// Advance.
+	// With a disk, Raft uses asynchronous storage writes. Instead of a call of Advance, it then
+	// expects the messages in applied once the committed entries have been applied.
 	var applied []*pb.Message
 	if m.store != nil {
 		applied = m.persist(&rd)

@@ -20,13 +20,14 @@ const (
 	kindAnnouncement = iota + 1 // an announcement, as JSON
 	// a length-prefixed Raft protobuf, followed by the data of a single-message snapshot, if any
 	kindRaft
-	kindRequests  // requests for the leader, as items
-	kindReplies   // replies from the leader, as items
-	kindBusy      // an empty list of items; see Group.keepAlive
+	kindRequests // a list of requests for the leader
+	kindReplies  // a list of replies from the leader
+	// replaces heartbeats while the leader runs a slow request; holds an empty list
+	kindBusy
 	kindPart      // a part of a snapshot
 	kindReceipt   // the acknowledgement of a snapshot part
-	kindRelay     // a nested message; see relay.go
-	kindCommitted // replies as items; see reportCommitted
+	kindRelay     // a nested message that a third member passes on
+	kindCommitted // replies for a member that is too far behind to get them from the log
 )
 
 // A message is what members send to each other. Its encoding starts with kind, from, to and group,
@@ -36,7 +37,7 @@ type message struct {
 
 	announcement *announcement
 	raft         *pb.Message
-	state        func([]byte) []byte // appends the data of raft's snapshot
+	state        func([]byte) []byte // appends the data of a single-message snapshot; otherwise nil
 	items        []item
 	part         *snapshotPart
 	inner        *message
@@ -44,7 +45,7 @@ type message struct {
 	// The remaining fields are not encoded.
 	addr     Addr          // address of the receiver; used only by keepAlive
 	lazy     bool          // a Raft append that no request is waiting for, and that may be delayed
-	extended bool          // see extend
+	extended bool          // extend has merged another append into this message
 	delivery *atomic.Int32 // receives the outcome of streaming a single-message snapshot
 }
 
@@ -60,9 +61,10 @@ type snapshotPart struct {
 const (
 	partEndsPiece = iota
 	partContinued // the piece continues in the next part
-	// holds the group's clock, whether the group has had a write, and Raft's MsgSnap
+	// partLast is the final part. It holds the group's clock, whether the group has had a write,
+	// and Raft's MsgSnap.
 	partLast
-	// asks for a receipt; it has no data, and carries the number of the next unsent part
+	// partProbe asks for a receipt. It has no data, and carries the number of the next unsent part.
 	partProbe
 	receiptTaken
 	receiptMissing // a later part arrived before the expected part
@@ -76,7 +78,8 @@ func bit(set bool) uint64 {
 	return 0
 }
 
-// An item is a request or its reply.
+// An item is a request or its reply. origin is the Raft ID of the member to which the request was
+// submitted.
 type item struct {
 	origin, term, attempt uint64
 	data                  []byte

@@ -54,7 +54,8 @@ type outbox struct {
 	timer     *time.Timer     // wakes Run to flush delayed packets
 	due       time.Time       // when timer fires
 	streams   sync.WaitGroup
-	// set of addresses to which a snapshot or a packet without items is being streamed
+	// streaming is the set of peer addresses to which a large packet or a snapshot is being
+	// streamed. Packets with requests or replies are not tracked.
 	streaming sync.Map
 }
 
@@ -62,7 +63,8 @@ type outbox struct {
 type packet struct {
 	to   Addr
 	data []byte
-	// a lazy append that is not yet encoded into data, so that later appends can be merged into it
+	// held is a Raft append that may be delayed. It is not encoded into data yet, so that later
+	// appends can be merged into it.
 	held   *message
 	size   int // bytes of the entries in held
 	urgent bool
@@ -71,7 +73,7 @@ type packet struct {
 }
 
 const (
-	holdTime    = 4 * time.Millisecond // how long flush delays a lazy message
+	holdTime    = 4 * time.Millisecond // how long flush delays an append that no request is waiting for
 	packetBytes = 64 << 10             // size from which a packet is sent immediately
 )
 
@@ -114,7 +116,7 @@ func (p *packet) encodeHeld() {
 	}
 }
 
-// sendUrgent sends the packets that contain a message that is not lazy.
+// sendUrgent sends the packets that contain a message that must not be delayed.
 func (o *outbox) sendUrgent() {
 	for i := len(o.packets) - 1; i >= 0; i-- {
 		if o.packets[i].urgent {
@@ -164,8 +166,9 @@ func (o *outbox) send(i int) {
 }
 
 func (o *outbox) stream(to Addr, items bool, data []byte) {
-	// Stream one such packet at a time. Raft retransmits unacknowledged messages, so duplicates
-	// would pile up.
+	// If the packet has no requests or replies, drop it while an earlier one is still being
+	// streamed to this peer. Raft retransmits unacknowledged messages, so duplicates would
+	// otherwise pile up.
 	if !items {
 		if _, busy := o.streaming.LoadOrStore(to, true); busy {
 			return

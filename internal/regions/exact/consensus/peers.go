@@ -15,7 +15,9 @@ import (
 // intervals, and whenever its memberFlags or memberLists change.
 type announcement struct {
 	memberFlags
-	Version     int               `json:"version,omitempty"` // see version.go
+	Version int `json:"version,omitempty"` // the sender's protocol version
+	// Needs is the oldest protocol version that can apply the entries that the sender writes as
+	// leader.
 	Needs       int               `json:"needs,omitempty"`
 	Tick        int               `json:"tick"` // orders the announcements of a process
 	Host        string            `json:"host"`
@@ -29,7 +31,7 @@ type announcement struct {
 	FirstIndex  uint64            `json:"first_index"`
 	LastTerm    uint64            `json:"last_term"`
 	LastIndex   uint64            `json:"last_index"`
-	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // entries that each member is behind; set by the leader
+	Lags        map[uint64]uint64 `json:"lags,omitempty"`     // by member, how many entries it is behind; set by the leader
 	Received    uint64            `json:"received,omitempty"` // number of snapshot parts received
 	// the sender's Raft ID, if inherited from an earlier process; see raft_ids.go
 	RaftID   uint64 `json:"seat,omitempty"`
@@ -42,7 +44,7 @@ type announcement struct {
 // tick.
 type memberLists struct {
 	Hears     []Addr   `json:"hears,omitempty"`     // processes that the sender hears directly; see relay.go
-	Forgotten []uint64 `json:"forgotten,omitempty"` // see forget.go
+	Forgotten []uint64 `json:"forgotten,omitempty"` // members that an operator has declared permanently gone
 	Spare     []uint64 `json:"spare,omitempty"`     // set by the leader: learners that are not needed as voters
 	Released  []uint64 `json:"released,omitempty"`  // set by the leader: leaving processes that may exit
 	Accepts   []Addr   `json:"accepts,omitempty"`   // restarted processes whose ID claim the sender accepts; see raft_ids.go
@@ -68,9 +70,9 @@ type memberFlags struct {
 	Leaving   bool   `json:"leaving,omitempty"`
 	Current   bool   `json:"current,omitempty"`  // the member is in sync with the leader; see readiness.go
 	Ready     bool   `json:"ready,omitempty"`    // the member is in sync, and is a voter unless it was not needed as one
-	Written   bool   `json:"written,omitempty"`  // the member's log has contained a batch with effects
+	Written   bool   `json:"written,omitempty"`  // the member's log has contained a batch that changed the state
 	Electing  bool   `json:"electing,omitempty"` // the member reaches a majority but has no leader
-	Failed    bool   `json:"failed,omitempty"`   // see the type failure
+	Failed    bool   `json:"failed,omitempty"`   // the member could not apply an entry or snapshot
 	Claiming  bool   `json:"claiming,omitempty"` // the member is reclaiming its Raft ID; see raft_ids.go
 	Durable   bool   `json:"durable,omitempty"`  // the member has a disk
 	Disk      string `json:"disk,omitempty"`     // description of the disk's problem, if any
@@ -82,14 +84,15 @@ type memberFlags struct {
 type peer struct {
 	*announcement
 	process uint64 // the sender ID in the process's messages
-	// id is the process's Raft ID, or a placeholder while it has not been accepted
+	// id is the process's Raft ID, or a placeholder while this member has not accepted the process
+	// as its holder. group is the ID of the process's group, or 0.
 	id, group uint64
 	direct    bool // an announcement has arrived without a relay
 
-	// The remaining fields are tick numbers. met is the first announcement from the peer, and heard
-	// is the latest.
+	// The remaining fields are tick numbers. met is when the peer's first announcement arrived,
+	// heard when the latest did, and heardDirectly when the latest did without a relay.
 	met, heard, heardDirectly int
-	answered                  int // the latest response to a heartbeat
+	answered                  int // when the peer last answered a heartbeat
 	leavingSince, behindSince int
 }
 
@@ -189,8 +192,9 @@ func (m *member) handleAnnouncement(process, group uint64, b *announcement) {
 		p.announcement, p.process, p.group, p.heard = b, process, group, m.ticks
 		m.assignRaftID(p)
 	}
-	// Learn which groups this group has replaced, or start over if a recovery has replaced this
-	// group.
+	// If the sender is in this member's group, learn from it which earlier groups have been
+	// superseded. If a recovery has superseded this member's group, discard the data and start
+	// over.
 	switch {
 	case m.raft == nil:
 	case group == m.group && len(m.replaces) == 0:

@@ -30,8 +30,8 @@ import (
 // process that does not run where its files were written must be accepted by enough voters that the
 // holder cannot have a majority.
 
-// generationShift is the position of the generation within a revision. The lower bits count
-// updates.
+// generationShift is the bit position of the generation within a revision. The generation counts
+// the restarts that have claimed the Raft ID, and the lower bits count updates.
 const generationShift = 40
 
 // A memberRecord holds the name of another member, and the latest revision of its files that this
@@ -44,14 +44,15 @@ type memberRecord struct {
 // An idClaim is the state of a process that has resumed from its files but does not hold its Raft
 // ID yet.
 type idClaim struct {
-	released bool // see diskNote.Released
+	released bool // the previous process left the group and was removed from it
 	// once the claim is accepted, the revision that must reach the disk; 0 until then
 	revision uint64
-	led      int // number of ticks during which the group had a leader
+	led      int // how many ticks of this claim have passed while the group had a leader
 }
 
-// process returns the sender ID for this member's messages. It always contains the Addr of this
-// process, which an inherited Raft ID does not.
+// process returns the sender ID for this member's messages, whose upper bits are always the Addr of
+// this process. It differs from the Raft ID after a restart from files, because that ID contains
+// the Addr of the process that created it.
 func (m *member) process() uint64 {
 	if addrOf(m.id) == m.Addr {
 		return m.id
@@ -157,10 +158,14 @@ func (m *member) guardRaftID() {
 	}
 }
 
-// yieldsTo reports whether p wants this member's Raft ID and has the stronger right to it. A holder
-// beats a claimant, and of two claimants the newer files win. Of two holders, a holder with a
-// leader wins, and then the earlier generation, which is the original. The lower address breaks
-// ties.
+// yieldsTo reports whether p wants this member's Raft ID and has the stronger right to it. That
+// happens when a state directory was copied. The rules are, in order:
+//
+//   - A process that holds the ID beats one that only claims it.
+//   - Of two claimants, the one with the newer files wins.
+//   - Of two holders, one that has a leader wins, and then the one whose files have the earlier
+//     generation, since that is the original.
+//   - The lower address breaks ties.
 func (m *member) yieldsTo(p *peer) bool {
 	if p.wantedRaftID() != m.id {
 		return false
@@ -210,8 +215,8 @@ func (m *member) tickClaim() {
 		// The claim was accepted. It takes effect once the new generation is on disk.
 		if s.durable >= c.revision {
 			m.idClaim = nil
-			// Skip past the attempt numbers of earlier processes, because the log may still deliver
-			// replies to their requests.
+			// Start numbering requests above the numbers that earlier processes used. The log may
+			// still deliver replies to their requests, which must not match a new request.
 			m.requests.attempts = c.revision
 			m.leaderHeard, m.campaignAt = m.ticks, m.ticks+2+m.rand.IntN(leaderTicks)
 		}
@@ -278,16 +283,21 @@ func (m *member) oldPeer() *peer {
 	return m.findPeer(func(p *peer) bool { return !m.bothSupport(p, versionRaftIDs) && !p.Leaving })
 }
 
-// shedRaftIDs takes the leader's next step towards a group without inherited Raft IDs, so that an
-// oldPeer can join. It removes the other voters one at a time. It then runs a recovery, which loses
-// nothing and gives all members new IDs. due reports whether this procedure applies, and stepped
-// whether a step was taken.
+// shedRaftIDs takes the leader's next step towards a group in which no member has inherited its
+// Raft ID from an earlier process. A process of an older release cannot reach such members (see
+// oldPeer), and so cannot join.
+//
+// The leader removes the other voters one at a time. It then runs a recovery, which loses nothing
+// and gives all members new IDs. due reports whether this procedure applies, and stepped whether a
+// step was taken.
 func (m *member) shedRaftIDs() (due, stepped bool) {
 	resumed := func(p *peer) bool { return p.RaftID != 0 && !p.Claiming && m.inGroup(p.id) && m.reachable(p) }
 	if m.oldPeer() == nil || !slices.ContainsFunc(m.peers, resumed) {
 		return false, false
 	}
-	if m.Witness || m.leaving || m.extended() { // with extended data the old peer could not join anyway
+	// If the state has data that the older release cannot apply, the old peer could not join
+	// anyway.
+	if m.Witness || m.leaving || m.extended() {
 		return false, false
 	}
 	follows := func(p *peer) bool { return m.reachable(p) && m.bothSupport(p, versionRaftIDs) }

@@ -38,7 +38,8 @@ func (m *member) postRaft(out *pb.Message) {
 		// entry. So the append can already carry the new commit index.
 		decides := slices.Contains(own.deciding, to)
 		if decides && out.GetIndex()+uint64(len(out.Entries)) == own.index {
-			// The follower already knows of this commit, so the notification is redundant.
+			// Drop an append that only announces this commit. The follower has learned of the
+			// commit from the append that carried the entry.
 			if len(out.Entries) == 0 && out.GetCommit() == own.index {
 				return
 			}
@@ -72,10 +73,10 @@ func (m *member) isLargeProbe(out *pb.Message) (probe bool) {
 	return probe
 }
 
-// extend merges next into the lazy append m if next directly continues it, and reports whether it
-// did. The receiver then runs Raft once for many entries. This is safe because the leader could
-// have sent the merged message itself. The larger commit index is valid for it, since accepting it
-// means accepting both appends.
+// extend merges the append next into the delayed append m if next directly continues it, and
+// reports whether it did. The receiver then runs Raft once for many entries. This is safe because
+// the leader could have sent the merged message itself. That message may carry the larger commit
+// index, since accepting it means accepting both appends.
 func (m *message) extend(next *message) bool {
 	a, b := m.raft, next.raft
 	if !m.lazy || b.GetType() != pb.MsgApp || m.from != next.from || m.to != next.to {
@@ -119,8 +120,9 @@ func (m *member) decidingVoters() []uint64 {
 	return nil
 }
 
-// urgentReceivers returns the members that need the entry for requests without delay: the origins
-// of the requests, and enough of the most up-to-date voters to form a majority.
+// urgentReceivers returns the members to which the entry for a batch must be sent without delay.
+// These are the members that submitted the requests, and enough of the most up-to-date voters to
+// form a majority.
 func (m *member) urgentReceivers(requests []item) []uint64 {
 	ids, lacking := append(make([]uint64, 0, 4), m.id), len(m.conf.GetVoters())/2
 	for _, q := range requests {

@@ -25,8 +25,9 @@ const (
 type lag struct {
 	current  bool
 	target   uint64
-	targetAt int  // tick at which target was set
-	admitted bool // the member has been current, and was then a voter or not needed as one
+	targetAt int // tick at which target was set
+	// the member has caught up at least once, and was then a voter or not needed as one
+	admitted bool
 }
 
 func (m *member) caughtUp() bool {
@@ -62,9 +63,10 @@ func (m *member) measureLag() {
 	}
 }
 
-// promisesLeader reports whether the group of p has a leader or is electing one. The age of p's
-// announcement is ignored while p can still be routed to, so that a stalled leader does not make a
-// new member report itself ready.
+// promisesLeader reports whether the peer p announces that its group has a leader or is electing
+// one, so that this member can expect to join soon. Even an old announcement counts while there is
+// a route to p. Otherwise a new member would stop waiting for a stalled leader, and report itself
+// ready.
 func (m *member) promisesLeader(p *peer) bool {
 	if m.group != 0 && p.group != m.group {
 		return false
@@ -110,8 +112,8 @@ func (m *member) joining() bool {
 }
 
 // unready returns the reason why this member should not be given work, or "" if it is ready. A
-// missing majority does not make it unready, because processes that are started one after another
-// would then wait for each other.
+// missing majority does not make it unready. Otherwise a deployment that starts each process only
+// after the previous one is ready would never start the second.
 func (m *member) unready() string {
 	switch {
 	case m.diskProblem() != "":

@@ -19,8 +19,11 @@ func (m *member) rivalPeer() *peer {
 
 // yieldsToOtherGroup reports whether this member should leave its group to join another group that
 // it has found. Only a group that has never been written to yields. It yields to any group with
-// writes, and of two groups without writes, the group with the smaller ID wins. No acknowledged
-// write is lost, because a majority would have it in its log, and those members stay.
+// writes. It yields to a group without writes if that group has a leader, and either has the
+// smaller ID or this member has long been without a leader.
+//
+// No acknowledged write is lost, because a majority would have it in their logs, and those members
+// stay.
 func (m *member) yieldsToOtherGroup() bool {
 	if m.written {
 		return false
@@ -108,7 +111,8 @@ func (m *member) recoverable() (risk string, err error) {
 		return "", fmt.Errorf("%s has newer data than this member; recover there", p.name())
 	}
 	const split = "; if unreachable members still run and have a majority, both sides grant the same locks until they meet, and then their side is discarded"
-	// A witness with a longer log may have acknowledged writes that this member lacks.
+	// If a witness has a longer log, clients may have been acknowledged writes that this member
+	// lacks.
 	if p := m.witnessAhead(); p != nil {
 		if up, _ := m.reachableVoters(); up > len(m.conf.GetVoters())/2 && p.FirstIndex <= m.applied+1 {
 			return "", fmt.Errorf("the witness %s is passing on newer writes; the region goes on by itself", p.name())
@@ -155,7 +159,8 @@ func (m *member) applyTail() {
 			continue
 		}
 		now, _, err := m.applyBatch(e)
-		// If the entry cannot be applied, then no member has applied it.
+		// Stop at an entry that cannot be applied. The other members could not apply it either, so
+		// it was never acknowledged.
 		if err != nil {
 			break
 		}

@@ -8,7 +8,8 @@ import "slices"
 // both can reach. A message is relayed at most once and takes only one route, so it is never
 // duplicated. Announcements are also sent directly, to detect when the direct link works again.
 
-// A relayRoute says that messages for the process to are sent through the process via.
+// A relayRoute holds the address of a process (to), and of the relay through which its messages are
+// sent (via).
 type relayRoute struct{ to, via Addr }
 
 // hearsDirectly reports whether announcements from p are arriving without a relay.
@@ -58,7 +59,7 @@ func (m *member) needsDetour(to, via Addr) bool {
 	p := m.peerAt(to)
 	isNew := p == nil || m.ticks-p.met <= reachTicks
 	switch {
-	// The link is new, so the first announcements may still be in flight.
+	// Use no relay for a new direct link, because its first announcements may still be in flight.
 	case isNew && slices.Contains(m.linked, to):
 		return false
 	case !m.heardWithin(p, reachTicks):

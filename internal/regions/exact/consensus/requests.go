@@ -24,14 +24,16 @@ type pendingRequest struct {
 // requestState holds a member's own requests and, on the leader, the requests waiting to be
 // executed.
 type requestState struct {
-	// sent is ordered by attempt, and all its requests were sent in appliedTerm
+	// unsent and sent hold this member's own requests before and after they are sent to the leader.
+	// sent is ordered by attempt number, and all its requests were sent in the term appliedTerm.
 	unsent, sent []*pendingRequest
 	attempts     uint64
-	// awaitingAppend delays further requests until the leader's next append or heartbeat. The
-	// leader could not execute them before that append is acknowledged, so they can share a packet
-	// with the acknowledgement.
+	// awaitingAppend is set after requests have been sent, and holds back further requests until
+	// the leader's next append or heartbeat arrives. The leader could not execute them before that
+	// append is acknowledged anyway, so they can share a packet with the acknowledgement.
 	awaitingAppend bool
-	// the largest number of requests sent, executed or applied at once in this step
+	// moved is the largest number of requests that were sent, executed or applied at once in the
+	// current step. It measures the load; see fewRequests.
 	moved       int
 	applied     []item     // the replies in the last applied entry
 	unsentDelay batchDelay // on a follower, the wait for more unsent requests
@@ -48,10 +50,12 @@ type requestState struct {
 
 // A proposal is the batch that the leader has proposed and that is not yet applied.
 type proposal struct {
-	term, index       uint64
-	size              int      // number of requests
-	reads             []item   // replies that are not in the entry, and are sent after its commit
-	awaited, deciding []uint64 // results of urgentReceivers and decidingVoters
+	term, index uint64
+	size        int    // number of requests
+	reads       []item // replies that are not in the entry, and are sent after its commit
+	// awaited lists the members that must be sent the entry without delay. deciding lists the
+	// voters that each form a majority together with the leader.
+	awaited, deciding []uint64
 }
 
 // batchBytes is the size at which a batch takes no more requests.
@@ -94,7 +98,8 @@ func (c *pendingRequest) abandon(err error) {
 func (m *member) serves() bool { return m.connected() && m.caughtUp() }
 
 // connected reports whether this member has a leader that executes requests, and has applied an
-// entry of the current term. It is false while a disk failure or a rival group blocks requests.
+// entry of the current term. It is false while a disk failure or a split brain (see rivalPeer)
+// blocks requests.
 func (m *member) connected() bool {
 	if m.executor() == 0 || m.blocked != "" {
 		return false
@@ -124,8 +129,8 @@ func (m *member) forward() {
 	if !m.leads() && m.delaysBatch(&r.unsentDelay, len(r.unsent)) {
 		return
 	}
-	// A member without a disk does not wait for the next requests of clients that were just
-	// answered. Waiting would gain 10 to 20% of throughput with 8 to 16 clients, but costs
+	// Send the requests now. Only a member with a disk has waited above for more requests. Without
+	// a disk, waiting would gain 10 to 20% of throughput with 8 to 16 clients, but costs
 	// milliseconds when the requests do not come.
 	r.awaitingAppend, r.moved = true, max(r.moved, len(r.sent)+len(r.unsent))
 	items, size := r.queue, 0
@@ -217,8 +222,8 @@ func (m *member) sentCall(reply *item) *pendingRequest {
 	return m.requests.sent[i]
 }
 
-// reportCommitted sends the replies in a committed entry directly to origins that are too far
-// behind to have been sent the entry.
+// reportCommitted sends the replies in a committed entry directly to the members that submitted the
+// requests, if they are too far behind to have been sent the entry.
 func (m *member) reportCommitted(replies []item) {
 	var late []item
 	for _, r := range replies {
@@ -275,7 +280,8 @@ func (m *member) sendToOrigins(kind uint64, replies []item) {
 func (m *member) proposeNext() bool {
 	r := &m.requests
 	if !m.leads() {
-		// The origins send these requests again in the next term.
+		// A member that does not lead drops the requests that it was sent. Their senders retry them
+		// in the next term.
 		r.queue = nil
 		return false
 	}
@@ -299,7 +305,8 @@ func (m *member) proposeNext() bool {
 		}
 		due = !m.Witness && m.Machine.Due(m.now())
 	}
-	// Drop requests from other terms, which their origins retry. A witness executes nothing.
+	// Drop requests from other terms, which their senders retry. A witness executes nothing, so it
+	// drops all.
 	r.queue = slices.DeleteFunc(r.queue, func(q item) bool {
 		return q.term != m.term || m.Witness
 	})

@@ -19,7 +19,8 @@ type incomingSnapshot struct {
 	aborted        bool
 	heard          int // tick at which the latest part arrived
 
-	// The group's clock and its written flag, from the final part.
+	// now is the group's clock, and written reports whether the group has had a write. Both come
+	// from the final part.
 	now     int64
 	written bool
 }

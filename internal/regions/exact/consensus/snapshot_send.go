@@ -23,7 +23,7 @@ const (
 	// at 1 Mbit/s, a part of this size delays a heartbeat by less than an election timeout
 	partBytes  = 16 << 10
 	minWindow  = 2   // the window is the number of unacknowledged parts allowed
-	maxWindow  = 128 // enough for 1 Gbit/s at 16 ms
+	maxWindow  = 128 // enough for 1 Gbit/s with a round trip of 16 ms
 	probeTicks = 4   // time without a receipt after which the leader asks what is missing
 	// queueTime is how far a part's round trip may exceed the fastest round trip before the window
 	// shrinks.
@@ -43,10 +43,11 @@ type snapshotTransfer struct {
 	rest   []byte // the unsent remainder of piece
 	sealed bool   // the final part has been created
 
-	flight   []sentPart // unacknowledged parts, in order
-	spare    [][]byte   // buffers of acknowledged parts, for reuse
-	acked    uint64     // the part number of flight[0]
-	round    uint64     // counts retransmissions
+	flight []sentPart // unacknowledged parts, in order
+	spare  [][]byte   // buffers of acknowledged parts, for reuse
+	// number of parts acknowledged, which is also the part number of flight[0]
+	acked    uint64
+	round    uint64 // counts retransmissions
 	window   int
 	quickest time.Duration
 	askAt    int // tick at which to send the next probe
@@ -62,8 +63,9 @@ type sentPart struct {
 
 // A wholeSnapshot tracks a snapshot that is sent as a single message.
 type wholeSnapshot struct {
-	delivery  atomic.Int32 // set by the transport
-	writtenAt int          // tick at which the leader saw deliveryWritten
+	delivery atomic.Int32 // deliveryPending, deliveryWritten or deliveryLost; set by the outbox
+	// tick at which the leader saw that the message had been written to the link
+	writtenAt int
 }
 
 const (
@@ -79,7 +81,8 @@ func (m *member) sendSnapshot(out *pb.Message) {
 	t := &snapshotTransfer{to: out.GetTo(), number: m.transferCount, header: out, hasData: m.clock != 0, written: m.written, window: minWindow}
 	m.transfers = append(m.transfers, t)
 	p := m.peer(t.to)
-	// The state is captured only now, so it must still be the one that the header describes.
+	// Raft built the header earlier, but the state is captured only now. Fail the transfer if more
+	// entries have been applied since, or if the receiver is unknown.
 	if p == nil || out.GetSnapshot().GetMetadata().GetIndex() != m.applied {
 		t.failed = true
 		return
@@ -254,8 +257,9 @@ func (m *member) wholeIsLost(t *snapshotTransfer) bool {
 	if t.whole.writtenAt == 0 {
 		t.whole.writtenAt = m.ticks
 	}
-	// The receiver sends no announcements while it decodes, so measure the timeout up to its latest
-	// announcement.
+	// The receiver sends no announcements while it decodes the snapshot, which can take long. So
+	// count the snapshot as lost only if the receiver is still announcing itself snapshotTicks
+	// after the message was written.
 	p := m.peer(t.to)
 	return p == nil || p.heard-t.whole.writtenAt > snapshotTicks
 }

@@ -13,12 +13,15 @@ const (
 	// apply.
 	needsVersion = 0
 
-	versionParts     = 1 // kindPart, kindReceipt
-	versionRelay     = 1 // kindRelay, memberLists.Hears
-	versionCommitted = 1 // kindCommitted
-	versionStanding  = 1 // Current, Ready, Written, Electing, Spare, Released, Received, Forgotten
-	versionExtended  = 1 // effects that touch the extended data of an Extensible
-	// RaftID, Revision, Claiming, Accepts, Refuses, Ended, Durable, Disk, DiskFails
+	versionParts     = 1 // first version with snapshots in parts (kindPart, kindReceipt)
+	versionRelay     = 1 // first version that relays messages (kindRelay, memberLists.Hears)
+	versionCommitted = 1 // first version that understands kindCommitted
+	// versionStanding is the first version whose announcements set Current, Ready, Written,
+	// Electing, Spare, Released, Received and Forgotten.
+	versionStanding = 1
+	versionExtended = 1 // first version that can apply the optional data of an Extensible
+	// versionRaftIDs is the first version that can resume a Raft ID from disk. Its announcements
+	// set RaftID, Revision, Claiming, Accepts, Refuses, Ended, Durable, Disk and DiskFails.
 	versionRaftIDs = 1
 )
 
@@ -43,7 +46,8 @@ func (m *member) extended() bool {
 	return state
 }
 
-// noteExtended records the index of the batch that was just applied, if it touched extended data.
+// noteExtended records the index of the batch that was just applied, if older releases could not
+// apply that batch (see Extensible).
 func (m *member) noteExtended() {
 	if machine, ok := m.Machine.(Extensible); ok {
 		if _, effects := machine.Extended(); effects {
@@ -52,7 +56,8 @@ func (m *member) noteExtended() {
 	}
 }
 
-// reportOutdated calls Extensible.SetOutdated before a batch is executed.
+// reportOutdated tells the Machine, before a batch is executed, whether a process of an older
+// release is present (see Extensible).
 func (m *member) reportOutdated() {
 	if machine, ok := m.Machine.(Extensible); ok {
 		machine.SetOutdated(m.outdated())
@@ -81,8 +86,9 @@ func (m *member) outdated() string {
 	return ""
 }
 
-// dropExtendedLog compacts the log when extended data remains only in old entries, and an outdated
-// process is present. That process can then join by a snapshot.
+// dropExtendedLog lets a process of an older release join once the state no longer has data that
+// this release cannot apply (see Extensible). Old log entries may still contain such data, so it
+// compacts the log, and the process is sent a snapshot instead.
 func (m *member) dropExtendedLog() {
 	if !m.logIsExtended() || m.extended() || m.outdated() == "" {
 		return

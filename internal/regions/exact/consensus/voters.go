@@ -9,10 +9,13 @@ import (
 )
 
 const (
-	// failures never shrink the group below this size, because a lost voter may come back
+	// minVoters is the size at which the group keeps an unreachable voter, because that voter may
+	// come back. The voter is still removed if a learner can replace it, if it is forgotten, or if
+	// it or another voter is leaving.
 	minVoters = 3
 	maxVoters = 7
-	// a member with protocol version 0 is promoted only if it is fewer entries behind than this
+	// maxLag is the number of entries from which a member of protocol version 0 is too far behind
+	// to be promoted. Such a member does not announce whether it is in sync.
 	maxLag      = 64
 	answerTicks = 3 // a responsive voter has answered a heartbeat within this time
 )
@@ -82,11 +85,12 @@ func (m *member) eligible(p *peer) bool {
 }
 
 // removeFirst reports whether the unwanted voter id should be removed before any learner is
-// promoted. replaced says that a learner is ready for promotion.
+// promoted. replaced is true if a learner is ready for promotion.
 func (m *member) removeFirst(id uint64, replaced bool) bool {
 	p := m.peer(id)
 	if m.reachable(p) {
-		// A leaving witness goes first, because its replacement may be a witness too.
+		// Remove a leaving witness first, because its replacement may be a witness too, and only
+		// one witness may vote.
 		return p.Leaving && p.Witness && replaced
 	}
 	if replaced || len(m.conf.GetVoters()) > minVoters || p != nil && p.Leaving {
@@ -107,7 +111,8 @@ func (m *member) retirement(id uint64, wanted []uint64) (_ pb.ConfChangeType, ok
 		return 0, false
 	}
 	// A voter that has just crashed still counts as reachable for a while. So require a majority of
-	// the remaining voters to have answered a heartbeat since the reason for this change arose.
+	// the remaining voters to be in sync and to have answered a heartbeat recently. If p is
+	// leaving, they must have answered since p announced that.
 	since := max(m.ticks-answerTicks, p.leavingSince)
 	proven := func(o *peer) bool {
 		return m.reachable(o) && (o.id == m.id || o.answered > since && m.keepsUp(o))
@@ -121,8 +126,8 @@ func (m *member) retirement(id uint64, wanted []uint64) (_ pb.ConfChangeType, ok
 	case len(m.conf.GetVoters()) > minVoters, p.Witness && slices.ContainsFunc(wanted, m.isWitness):
 		return pb.ConfChangeAddLearnerNode, true
 	}
-	// Demote a lagging voter while another voter is leaving. Otherwise every commit would have to
-	// wait for the lagging voter.
+	// While a voter is leaving, demote a lagging voter. Otherwise the lagging voter would become
+	// part of every majority, and each commit would wait for it.
 	return pb.ConfChangeAddLearnerNode, m.voterLeaves() && m.staysBehind(p)
 }
 
@@ -131,7 +136,8 @@ func (m *member) passLeadership(to uint64) bool {
 	if to == m.id || m.ticks < m.transferAt || !m.keepsUp(p) {
 		return false
 	}
-	m.transferAt = m.ticks + 2*quorumTicks // no request is executed during an attempt
+	// Pause between attempts, because no request is executed during a transfer.
+	m.transferAt = m.ticks + 2*quorumTicks
 	m.raft.TransferLeader(to)
 	return true
 }
@@ -210,8 +216,8 @@ func (m *member) chooseVoters(promotable func(*peer) bool) []uint64 {
 		}
 	}
 	slices.SortStableFunc(fit, func(a, b *peer) int { return m.rank(b) - m.rank(a) })
-	// Only the leader needs to be a preferred member. For the other positions, favor current
-	// voters.
+	// Being preferred (see Group.Prefer) matters only for the leader, which is first in the list.
+	// For the other positions, favor current voters.
 	if len(fit) > 1 {
 		slices.SortStableFunc(fit[1:], func(a, b *peer) int { return m.rank(b)&rankVoter - m.rank(a)&rankVoter })
 	}

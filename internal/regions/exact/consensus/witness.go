@@ -44,9 +44,9 @@ func (m *member) executor() uint64 {
 	return m.leader
 }
 
-// transferFromWitness transfers the leadership away from a witness that cannot commit, and
-// therefore never runs reconcile. The majority may depend on a voter that needs a snapshot, which
-// only a member with data can send.
+// transferFromWitness transfers the leadership away from a witness that leads but cannot commit its
+// log. reconcile would normally do that, but it runs only when the whole log is applied. The commit
+// may depend on a voter that needs a snapshot, which only a member with data can send.
 func (m *member) transferFromWitness() {
 	_, last := m.lastEntry()
 	if !m.Witness || last == m.applied || m.ticks < m.transferAt {
@@ -87,8 +87,8 @@ func (m *member) witnessOutlivedGroup() bool {
 	})
 }
 
-// lastAndOnlyWitness removes all but one witness from the voter candidates in fit, and moves that
-// witness to the end. Every majority must include a member with data. The result is empty if all
+// lastAndOnlyWitness returns the voter candidates with at most one witness, which is placed last.
+// With two witnesses, a majority might include no member with data. The result is empty if all
 // candidates are witnesses.
 func lastAndOnlyWitness(fit []*peer) []*peer {
 	var witness *peer
