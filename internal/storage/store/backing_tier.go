@@ -54,10 +54,10 @@ func (t *Table) Unwritten(e *Entry) bool {
 // postponePurge puts the tombstone x back in the purge queue if the backing tier may not have the
 // removal yet, and reports whether it did. The new purge time is purgeTime+1, so a purge up to
 // purgeTime does not meet the tombstone again.
-func (t *Table) postponePurge(s *shard, x purgeRef, after uint64) (postponed bool) {
+func (t *Table) postponePurge(s *shard, x purgeRef, purgeTime uint64) (postponed bool) {
 	postponed = s.holdsTombstone(x) && t.Unwritten(s.at(x.slot))
 	if postponed {
-		s.indexTombstone(x.time, after+1, x.slot)
+		s.indexTombstone(x.time, purgeTime+1, x.slot)
 	}
 	return postponed
 }

@@ -91,8 +91,8 @@ func decodeCollection(c *cache.Command) error {
 
 // TooLarge returns the error for a part of a command that exceeds its size limit. what describes
 // the part, such as "key" or "value". size and limit are in bytes.
-func TooLarge(what string, has, may int) error {
-	return fmt.Errorf("%w: a %s of %d bytes, at most %d are allowed", cache.ErrTooLarge, what, has, may)
+func TooLarge(what string, size, limit int) error {
+	return fmt.Errorf("%w: a %s of %d bytes, at most %d are allowed", cache.ErrTooLarge, what, size, limit)
 }
 
 func checkKeyAndTags(c *cache.Command) error {

@@ -117,7 +117,7 @@ func (e *Entry) packed() []byte {
 // pack copies key and value into a single allocation (the packed layout), and sets the entry's
 // traits to t. If t.ttlAttrs is set, the TTL l is stored in that allocation too. free supplies
 // recycled allocations, and may be nil.
-func (e *Entry) pack(key, value string, t *traits, l entryTTL, from *spares) {
+func (e *Entry) pack(key, value string, t *traits, l entryTTL, free *spares) {
 	words := 0
 	if t.ttlAttrs != nil {
 		words = l.words()
@@ -125,7 +125,7 @@ func (e *Entry) pack(key, value string, t *traits, l entryTTL, from *spares) {
 	h := uint32(len(key)+len(value)) | uint32(len(key))<<lengthBits | uint32(words)<<lifeShift
 	unchanged := e.head != nil && e.head.Load()&^keptKeyBit == h && unsafe.StringData(e.Bytes()) == unsafe.StringData(value)
 	if !unchanged {
-		copy(e.reserve(key, h, from), value)
+		copy(e.reserve(key, h, free), value)
 	}
 	e.traits = t
 	if words > 0 {

@@ -75,8 +75,8 @@ func (s *shard) heapOf(state cache.State) *evictHeap {
 // before reports whether slot a is evicted before slot b, given their ranks. Ranks can be equal,
 // because stamps from two writers can have the same time. The smaller writer ID then goes first, so
 // that all replicas evict in the same order.
-func (s *shard) before(a uint32, rank uint64, b uint32, than uint64) bool {
-	return rank < than || (rank == than && s.writerBefore(a, b))
+func (s *shard) before(a uint32, rankA uint64, b uint32, rankB uint64) bool {
+	return rankA < rankB || (rankA == rankB && s.writerBefore(a, b))
 }
 
 func (s *shard) writerBefore(a, b uint32) bool {
@@ -182,8 +182,8 @@ func (s *shard) unrank(h *evictHeap, slot uint32) {
 
 // rerank repositions an entry whose sort key may have decreased. If the entry has changed between
 // live and not live since it had oldState, rerank moves it to the other heap.
-func (s *shard) rerank(p Policy, e *Entry, slot uint32, was cache.State) {
-	if h, old := s.heapOf(e.state), s.heapOf(was); old != h {
+func (s *shard) rerank(p Policy, e *Entry, slot uint32, oldState cache.State) {
+	if h, old := s.heapOf(e.state), s.heapOf(oldState); old != h {
 		s.unrank(old, slot)
 		s.rank(p, e, slot)
 	} else if s.ranked && p != ByFrequency {
@@ -221,13 +221,13 @@ func (h *evictHeap) noteLeast() {
 
 // evictsBefore reports whether the top of heap h in shard s should be evicted before the top of
 // otherHeap in shard u.
-func (s *shard) evictsBefore(h *evictHeap, u *shard, than *evictHeap) bool {
-	if len(h.slots) == 0 || len(than.slots) == 0 {
+func (s *shard) evictsBefore(h *evictHeap, u *shard, otherHeap *evictHeap) bool {
+	if len(h.slots) == 0 || len(otherHeap.slots) == 0 {
 		return len(h.slots) > 0
 	}
-	a, b := s.at(h.slots[0]), u.at(than.slots[0])
-	if h.ranks[0] != than.ranks[0] {
-		return h.ranks[0] < than.ranks[0]
+	a, b := s.at(h.slots[0]), u.at(otherHeap.slots[0])
+	if h.ranks[0] != otherHeap.ranks[0] {
+		return h.ranks[0] < otherHeap.ranks[0]
 	}
 	return a.OrderStamp().Node < b.OrderStamp().Node
 }

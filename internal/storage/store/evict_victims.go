@@ -292,12 +292,12 @@ func (t *Table) mayEvict() bool {
 
 // candidates appends about n randomly chosen evictable elements to dst. It appends at least one if
 // the table has any.
-func (t *Table) candidates(to []evictionCandidate, now int64, n int) []evictionCandidate {
-	from, steps := len(to), 0
+func (t *Table) candidates(dst []evictionCandidate, now int64, n int) []evictionCandidate {
+	from, steps := len(dst), 0
 	perShard := max(samplePerShard, n/len(t.shards))
 	first := rand.IntN(len(t.shards))
 	for i := range t.shards {
-		found := len(to) - from
+		found := len(dst) - from
 		if found >= n || (found > 0 && steps > maxSampleSteps) {
 			break
 		}
@@ -308,11 +308,11 @@ func (t *Table) candidates(to []evictionCandidate, now int64, n int) []evictionC
 			if !e.Expired(t.Horizon(now)) {
 				x.order = t.victimOrder(e, now)
 			}
-			to = append(to, x)
+			dst = append(dst, x)
 		})
 		s.mu.RUnlock()
 	}
-	return to
+	return dst
 }
 
 // walkEvictable calls visit with up to n evictable entries of a locked shard, and returns how many

@@ -142,12 +142,12 @@ func (t *Table) ManyExpired(now int64) bool {
 type HighWater struct{ atomic.Uint64 }
 
 // Raise sets h to value if value is larger.
-func (h *HighWater) Raise(to uint64) {
+func (h *HighWater) Raise(value uint64) {
 	for done := false; !done; {
 		old := h.Load()
-		if to <= old {
+		if value <= old {
 			return
 		}
-		done = h.CompareAndSwap(old, to)
+		done = h.CompareAndSwap(old, value)
 	}
 }

@@ -64,7 +64,7 @@ func (t *Table) NewSnapshot(to Sink, tombstones bool) *Snapshot {
 
 // Take fixes the point in time that the snapshot captures. It calls whileLocked with all shards
 // locked, so that the caller can capture other state at the same instant.
-func (m *Snapshot) Take(also func()) {
+func (m *Snapshot) Take(whileLocked func()) {
 	t := m.table
 	t.lockAll()
 	defer t.unlockAll()
@@ -73,7 +73,7 @@ func (m *Snapshot) Take(also func()) {
 		p := &snapshotPart{snapshot: m, chunks: slices.Clone(s.chunks), copied: make([]uint64, len(s.chunks)*chunkSize/64+1)}
 		m.parts, s.snapshots = append(m.parts, p), append(s.snapshots, p)
 	}
-	also()
+	whileLocked()
 }
 
 // takeUncopied marks slot as copied and returns its entry. It returns nil if the slot was already

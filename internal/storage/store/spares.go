@@ -59,10 +59,10 @@ func (b *Budget) sparesCapacity() int64 {
 
 // put adds memory to the free list. If the list would grow beyond maxBytes, put empties it, because
 // the sizes that it holds are evidently not in demand.
-func (p *spares) put(memory []byte, room int64) {
+func (p *spares) put(memory []byte, maxBytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.bytes.Load()+int64(len(memory)) > room {
+	if p.bytes.Load()+int64(len(memory)) > maxBytes {
 		p.dropLocked()
 		p.unwanted.Store(true)
 	}

@@ -163,11 +163,11 @@ func (t *Table) Clear(dropped func(rec *Record)) {
 //
 // All entries must have stamp times below cutoff. If that is not certain, Reset does nothing and
 // dropped is nil.
-func (t *Table) Reset(before uint64, also func()) (elements int, dropped iter.Seq[Record]) {
+func (t *Table) Reset(cutoff uint64, whileLocked func()) (elements int, dropped iter.Seq[Record]) {
 	t.lockAll()
 	defer t.unlockAll()
 	for i := range t.shards {
-		if t.shards[i].newest >= before {
+		if t.shards[i].newest >= cutoff {
 			return 0, nil
 		}
 	}
@@ -188,7 +188,7 @@ func (t *Table) Reset(before uint64, also func()) (elements int, dropped iter.Se
 		count.Store(0)
 	}
 	t.marked.Store(false)
-	also()
+	whileLocked()
 	return elements, func(yield func(Record) bool) {
 		for _, c := range chunks {
 			for i := range c.entries {

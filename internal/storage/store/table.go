@@ -354,15 +354,15 @@ func (t *Table) storeAt(s *shard, e *Entry, slot uint32, rec *Record, hash uint6
 // needsRerank reports whether an overwritten entry must be repositioned in the eviction heaps.
 // oldState and oldWriter describe the entry before the write. An entry can keep its rank as long as
 // the rank is a lower bound of its sort key (see evict_heap.go).
-func (t *Table) needsRerank(s *shard, e *Entry, slot uint32, was cache.State, writer cache.NodeID) bool {
+func (t *Table) needsRerank(s *shard, e *Entry, slot uint32, oldState cache.State, oldWriter cache.NodeID) bool {
 	switch {
-	case isLive(was) != isLive(e.state):
+	case isLive(oldState) != isLive(e.state):
 		return true // live entries and tombstones have separate heaps
 	case !s.ranked, t.policy == ByFrequency:
 		return false // the entry has no rank, or writes do not affect it
 	case t.policy == ByArrival:
 		return true // a put is a new arrival, and the FIFO heap is not updated lazily
-	case e.OrderStamp().Node != writer:
+	case e.OrderStamp().Node != oldWriter:
 		return true // equal ranks are ordered by writer
 	}
 	return s.order(t.policy, e) < s.heapOf(e.state).ranks[s.pos[slot]]
@@ -504,10 +504,10 @@ func (t *Table) Size() int {
 
 // WouldEvict reports whether adding one element of the given size, in bytes, would exceed the
 // table's bounds.
-func (t *Table) WouldEvict(more int64) bool {
+func (t *Table) WouldEvict(size int64) bool {
 	live, _, bytes := t.Counts()
 	if t.maxObjects >= 0 && live >= t.maxObjects {
 		return true
 	}
-	return t.maxBytes > 0 && bytes+more > t.maxBytes
+	return t.maxBytes > 0 && bytes+size > t.maxBytes
 }

@@ -148,22 +148,22 @@ func (b *Budget) Reported() <-chan struct{} { return b.reported }
 
 // TakeUses appends the buffered reports of reads to dst, for sending to the other replicas, and
 // clears the buffers.
-func (t *Table) TakeUses(to []byte) []byte {
+func (t *Table) TakeUses(dst []byte) []byte {
 	has := t.hasReports.Swap(false)
 	if !has {
-		return to
+		return dst
 	}
 	for i := range t.shards {
 		q := &t.shards[i].reports
 		q.mu.Lock()
-		to = append(to, q.encoded...)
+		dst = append(dst, q.encoded...)
 		q.encoded = q.encoded[:0]
 		if cap(q.encoded) > maxUseReports/8 {
 			q.encoded = nil
 		}
 		q.mu.Unlock()
 	}
-	return to
+	return dst
 }
 
 // MergeUse records a read that another replica has reported.

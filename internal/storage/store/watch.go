@@ -64,8 +64,8 @@ const MaxWatch = 1 << 20
 
 // Watch returns a new Watcher that receives all events with their values, and queues up to capacity
 // of them. The caller must close it.
-func (ws *Watchers) Watch(room int) *Watcher {
-	w := &Watcher{owner: ws, capacity: min(max(room, 1), MaxWatch), wake: make(chan struct{}, 1)}
+func (ws *Watchers) Watch(capacity int) *Watcher {
+	w := &Watcher{owner: ws, capacity: min(max(capacity, 1), MaxWatch), wake: make(chan struct{}, 1)}
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	var all []*Watcher
