@@ -13,7 +13,7 @@ import (
 // A Collection is one version of a hash, set, sorted set, list or stream. It is immutable, except
 // that the result of Fork may be modified until a reader sees it.
 type Collection struct {
-	loans loans // active only in the copy that View or Edit.Base lends
+	loans loans // tracks strings lent to a callback, in race builds; see lend.go
 	header
 	// members holds all members in rank order. Their stamps are newer than header.cleared.
 	members tree
@@ -25,11 +25,12 @@ type Collection struct {
 	checksum uint64                 // sum of the members' checksums
 	newest   uint64                 // upper bound on Member.changedAt of all members
 	removed  [2]tombstoneGeneration // tombstones: [0] is the young generation, [1] the old
-	purged   uint64                 // see Purged
+	purged   uint64                 // stamp time up to which tombstones may have been dropped
 	owner    owner                  // tree nodes with this owner belong to this collection alone
 
-	plain        bool // members have no versions; see plain.go
-	stateWritten bool // the last change to this plain stream wrote its StreamState
+	plain bool // members have no versions; see plain.go
+	// the last change wrote the StreamState; only for a stream without member versions
+	stateWritten bool
 }
 
 // A tombstoneGeneration is a group of tombstones that are purged together.
@@ -67,8 +68,8 @@ func (c *Collection) Has(name string) bool { return c.lookup(name, new(leafRecor
 func (c *Collection) SameMembers(other *Collection) bool { return c.members == other.members }
 
 // At returns the member with the given rank, from 0 to Len()-1. Sorted sets are ranked by score,
-// lists and streams by position, and small plain hashes by insertion order (insertion_order.go). Other
-// hashes and sets are ranked by the hash of the name.
+// lists and streams by position, and a database's small hashes by insertion order. Other hashes and
+// sets are ranked by the hash of the name.
 func (c *Collection) At(rank int) Member { return c.lend(c.members.at(rank)) }
 
 // All yields the members by rank.
@@ -131,7 +132,8 @@ func (c *Collection) Weight() int {
 }
 
 // Checksum returns a checksum over the versions of all members. It excludes tombstones, which
-// replicas purge at different times. For a plain collection it returns PlainChecksum.
+// replicas purge at different times. If the members have no versions, as in a database, it returns
+// PlainChecksum.
 func (c *Collection) Checksum() uint64 {
 	if c.plain {
 		return c.PlainChecksum()
@@ -139,8 +141,8 @@ func (c *Collection) Checksum() uint64 {
 	return c.checksum
 }
 
-// PlainChecksum returns the total size of the members, which is enough to reveal that a field has
-// expired. The result is the same whether or not the members have versions.
+// PlainChecksum returns the total size of the members, as a checksum that does not depend on member
+// versions. It is enough to reveal that a field has expired on one replica but not on another.
 func (c *Collection) PlainChecksum() uint64 { return uint64(c.bytes) }
 
 // Encode returns the encoding of the whole collection.

@@ -17,8 +17,8 @@ func (c *Collection) Leaf(position int) (memory []byte, next int) {
 	return leaf.data[:cap(leaf.data)], position - index + leaf.size
 }
 
-// MoveLeaf makes the leaf at position use to, a copy of the memory that Leaf returned. It modifies
-// c, but does not change its members or its weight.
+// MoveLeaf replaces the memory of the leaf at position with moved, a copy of what Leaf returned. It
+// modifies c, but does not change its members or its weight.
 func (c *Collection) MoveLeaf(position int, to []byte) {
 	t, rank := c.treeAt(position)
 	link := &t.root
@@ -27,8 +27,9 @@ func (c *Collection) MoveLeaf(position int, to []byte) {
 		i, inner := (*link).childAt(rank)
 		link, rank = &(*link).children[i].node, inner
 	}
-	// Copy a leaf that c does not own. The copy keeps the old owner, because it still shares the
-	// original's slice of long strings.
+	// Another version of the collection may share this leaf, so change a shallow copy. The copy
+	// still shares the slice of long strings with the original. It keeps the old owner, so that the
+	// next write clones that slice.
 	if (*link).owner != c.owner {
 		*link = new(**link)
 	}

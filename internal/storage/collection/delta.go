@@ -18,9 +18,9 @@ import (
 // A header holds the metadata about the key as a whole. Both collections and deltas have one.
 type header struct {
 	kind       Kind
-	cleared    cache.Stamp // range tombstone over all members; see Cleared
-	born       cache.Stamp // see Born
-	lifeCutoff uint64      // see LifeCutoff
+	cleared    cache.Stamp // stamp of the last removal or replacement of the whole key
+	born       cache.Stamp // stamp of the write that created the collection
+	lifeCutoff uint64      // TTLs set on the key up to this stamp time no longer apply
 }
 
 const headerSize = 1 + 16 + 16 + binary.MaxVarintLen64
@@ -42,10 +42,11 @@ func (h *header) LifeCutoff() uint64 { return max(h.lifeCutoff, h.cleared.Time) 
 type Delta struct {
 	header
 	written, removed []Member
-	isExpiry         bool       // only removes expired fields, so a plain collection stays plain
-	plan             *mergePlan // set by Plan; may be nil
-	encoded          string     // encoding cached by Edit.Plan; otherwise empty
-	whole            bool       // see IsWhole
+	// only removes expired fields, so it can be applied to members without versions
+	isExpiry bool
+	plan     *mergePlan // set by Plan; may be nil
+	encoded  string     // encoding cached by Edit.Plan; otherwise empty
+	whole    bool       // describes the entire collection; see IsWhole
 }
 
 func (d *Delta) begin(h header) {

@@ -11,40 +11,42 @@ import (
 	"lateral/internal/base/borrow"
 )
 
-// MaxBytes is the maximum size of a collection that is not plain, which has to fit into one record
-// on disk. Each member counts as its name and value plus 25 bytes.
+// MaxBytes is the maximum size of a collection in a cache region, where it has to fit into one
+// record on disk. Each member counts as its name and value plus 25 bytes.
 const MaxBytes = cache.MaxValue - headerSize
 
 // An Edit records the changes that one command makes to a base collection. It is passed as the
 // Value of a Put. An Edit is used only once, unless it is reset with End and Begin. It copies the
 // names and values that it is given.
 type Edit struct {
-	loans          loans          // active during Run
-	base           *Collection    // an empty hash if flat is set
-	flat           *fields.Hash   // the real base, if that is a flat hash
-	arena          arena          // holds the names and values of the changes
-	plain          bool           // see SetPlain
-	spans          []rangeRemoval // sorted by descending rank; applied before changes
-	result         *Collection    // see PlanPlain
-	folded         *Collection    // see Fold; its members come before changes
-	replaces       bool           // the edit replaces the key, and base is empty
-	clientsWaiting bool           // see Hurry
-	deferred       bool           // see Defer
-	inPlace        bool           // see Begin
-	declined       bool           // the edit cannot be made in place, and needs a snapshot; see Run
-	timed          bool           // some change sets or removes a TTL
+	loans loans        // tracks strings lent to the callback of Run, in race builds
+	base  *Collection  // the collection being changed; an empty hash if flat is set
+	flat  *fields.Hash // the hash being changed, if it is stored as a single string (flat.go)
+	arena arena        // holds the names and values of the changes
+	plain bool         // the result will have no member versions, as in a database
+	// removals of whole ranges, sorted by descending rank; applied before changes
+	spans          []rangeRemoval
+	result         *Collection // the result that PlanPlain computed in advance, or nil
+	folded         *Collection // members that Fold has moved out of changes; they precede changes
+	replaces       bool        // the edit replaces the key, and base is empty
+	clientsWaiting bool        // large changes should be deferred; see SetClientsWaiting
+	deferred       bool        // a large change was skipped; see Defer
+	inPlace        bool        // the edit will modify base itself; see Begin
+	declined       bool        // the edit cannot be made in place, and needs a snapshot; see Run
+	timed          bool        // some change sets or removes a TTL
 	// This field and the next two make up the Dependency. They are separate fields so that they
 	// fill the struct's padding.
 	depends         cache.Dependency
 	incrementedID   uint32
 	incrementedFrom cache.Stamp
-	planned         cache.Stamp    // see Plan
+	planned         cache.Stamp    // the stamp that was passed to Plan, or zero
 	changes         []memberChange // at most one per name
 	// index maps names to positions in changes, and covers the first len(index) changes. It is nil
 	// while there are few changes.
 	index map[string]int
 	len   int // number of members once the changes are applied
-	bytes int // size of those members; members removed by spans are still included
+	// size of the resulting members; those removed by spans are still counted
+	bytes int
 	// ends holds the last list position assigned at each End, or zero before the first Push there.
 	ends  [2]uint64
 	delta Delta           // the result of Commit
@@ -86,11 +88,12 @@ func (e *Edit) End() {
 	*e = Edit{arena: e.arena, changes: kept}
 }
 
-// SetPlain declares that the result will be a plain collection, so the edit can skip the work that
-// only merging needs.
+// SetPlain declares that the result will have no member versions or tombstones, as in a database.
+// The edit can then skip the work that only merging needs.
 func (e *Edit) SetPlain() { e.plain = true }
 
-// IsPlain reports whether SetPlain was called.
+// IsPlain reports whether the result will have no member versions, because SetPlain was called or
+// Begin was given such a collection.
 func (e *Edit) IsPlain() bool { return e.plain }
 
 // Replace returns an Edit that builds a new collection of kind k, which will replace whatever the
@@ -283,9 +286,9 @@ func (e *Edit) record(ch memberChange) {
 	}
 }
 
-// Commit gives the changes the stamp s, and returns them as a delta for merging into onto. TTLs of
-// the key that were set up to lifeCutoff no longer apply afterwards. The delta is stored inside the
-// edit.
+// Commit gives the changes the stamp s, and returns them as a delta for merging into the collection
+// onto. If the key's TTL was set at or before the stamp time lifeCutoff, merging the delta cancels
+// that TTL. The delta is stored inside the edit.
 func (e *Edit) Commit(onto *Collection, s cache.Stamp, lifeCutoff uint64) *Delta {
 	d := &e.delta
 	// Reuse the delta that Plan prepared, unless its header would be different.

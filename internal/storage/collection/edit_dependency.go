@@ -67,8 +67,8 @@ func (e *Edit) PopMember(m Member) Member {
 	return m.stableCopy()
 }
 
-// Written yields the name and stamp of each member written by v, which is a delta or a flat hash. s
-// is the stamp of the element that holds v.
+// Written yields the name and stamp of each member written by v, which is a delta or a hash of form
+// cache.FormHash. s is the stamp of the element that holds v.
 func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 	return func(yield func(string, cache.Stamp) bool) {
 		if v.Form == cache.FormHash {
@@ -82,8 +82,9 @@ func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 	}
 }
 
-// MissedPush looks for list items or stream entries that d adds and that c has never had, with a
-// stamp time in (after, before]. It returns the newest such stamp, or zero if there is none.
+// MissedPush detects a concurrent push. It looks for list items or stream entries that d adds and
+// that c has never had, with a stamp time in (minTime, maxTime]. It returns the newest such stamp,
+// or zero if there is none.
 func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.Stamp) {
 	for _, m := range d.written {
 		inRange := max(after, missed.Time) < m.stamp.Time && m.stamp.Time <= before
@@ -94,9 +95,9 @@ func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.St
 	return missed
 }
 
-// MissedPop looks for members that were removed twice: first by another node, in d and later than
-// after, and then by node. It returns the stamp of the newest such removal in d, or zero if there
-// is none.
+// MissedPop detects that two nodes have popped the same member. It looks for members that another
+// node removed in d, later than the stamp time minTime, and that the given node then removed again.
+// It returns the stamp of the newest such removal in d, or zero if there is none.
 func (c *Collection) MissedPop(d *Delta, after uint64, node cache.NodeID) (missed cache.Stamp) {
 	for _, m := range d.removed {
 		if m.stamp.Node == node || m.stamp.Time <= max(after, missed.Time) {

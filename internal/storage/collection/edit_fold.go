@@ -5,11 +5,12 @@ package collection
 // foldEvery is how many changes accumulate before Fold moves them.
 const foldEvery = 1024
 
-// Fold saves memory while a large replacement is being built, and may be called after each Add or
-// Push. It periodically moves the pending changes into the plain collection that will be the
-// result, because a change takes several times the memory of a short member. Only Size,
-// AppendOperations and Result take the moved members into account; call Unfold before using the
-// edit in any other way.
+// Fold saves memory while an edit builds a large new collection for a database. It may be called
+// after each Add or Push. A pending change takes several times the memory of a short member, so
+// Fold periodically moves the changes into the collection that will be the result.
+//
+// Only Size, AppendOperations and Result take the moved members into account. Call Unfold before
+// using the edit in any other way.
 func (e *Edit) Fold() {
 	if len(e.changes) < foldEvery {
 		return

@@ -86,9 +86,10 @@ const (
 	memberRetimed
 )
 
-// Append encodes the changes for another node and appends them to b. The edit must not have been
-// plain. The encoding is the kind and the number of changes, then for each change its type
-// (memberSet and so on), name, value and deadline.
+// Append encodes the changes for another node and appends them to b. Range removals are not
+// encoded, so the changes must not come from an edit for which IsPlain is true. The encoding is the
+// kind and the number of changes, then for each change its type (memberSet and so on), name, value
+// and deadline.
 func (c *Changes) Append(b []byte) []byte {
 	b = binary.AppendUvarint(append(b, byte(c.kind)), uint64(len(c.list)))
 	for _, ch := range c.list {
@@ -132,7 +133,7 @@ func ReadChanges(r *valuecodec.Reader) Changes {
 }
 
 // Portable converts the value of a put into a form that can be sent to another node and put there.
-// If v is an Edit that replaces the collection, the edit is consumed.
+// If v holds an Edit, the edit is consumed.
 func Portable(v cache.Value) cache.Value {
 	e, isEdit := v.Held.(*Edit)
 	if !isEdit {

@@ -22,7 +22,8 @@ import (
 // isGroupState reports whether a name in a stream belongs to a consumer group.
 func isGroupState(name string) bool { return strings.HasPrefix(name, zeroID) }
 
-// extensionFlags returns the flags that mark a member as an extension, or 0.
+// extensionFlags returns the encoding flag for a member that releases before mesh protocol 8 cannot
+// read: a field with a TTL, or consumer group state. It returns 0 for any other member.
 func (k Kind) extensionFlags(m Member) byte {
 	switch {
 	case m.timed():
@@ -33,13 +34,14 @@ func (k Kind) extensionFlags(m Member) byte {
 	return 0
 }
 
-// Extended reports whether any member is an extension. Tombstones do not count.
+// Extended reports whether the collection has field TTLs or consumer groups, which releases before
+// mesh protocol 8 cannot read. Tombstones do not count.
 func (c *Collection) Extended() bool {
 	return c.HasTTLs() || c.HasGroups()
 }
 
-// HasExtensions reports whether an encoded collection or delta contains an extension, including
-// among its tombstones.
+// HasExtensions reports whether an encoded collection or delta has field TTLs or consumer group
+// state, including among its tombstones. Releases before mesh protocol 8 cannot read either.
 func HasExtensions(encoded string) bool {
 	if encoded == "" || (Kind(encoded[0]) != Hash && Kind(encoded[0]) != Stream) {
 		return false
@@ -67,8 +69,9 @@ func encodedMembers(encoded string) iter.Seq[encodedMember] {
 	}
 }
 
-// WithoutExtensions converts an encoded collection or delta for a release that does not understand
-// extensions. If that release sends the result back, nothing in it overrides an extension.
+// WithoutExtensions strips field TTLs and consumer groups from an encoded collection or delta, for
+// a release before mesh protocol 8. If that release sends the result back, nothing in it overrides
+// what was stripped.
 //
 // A field with a TTL is left out, because it would never expire on the old release. In its place
 // goes a tombstone stamped just before the field's version, which removes older versions of the

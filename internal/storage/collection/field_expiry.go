@@ -116,10 +116,10 @@ func (c *Collection) Postponed(ms int64) *Collection {
 	return d.Collect()
 }
 
-// KeepingTTLs returns the value to store when v overwrites c. A flat hash cannot express field
-// TTLs, so a client that reads a hash, changes it and puts it back would lose them. If v is a flat
-// hash, the fields that are unchanged from c therefore keep their deadlines, and the result may be
-// an Edit.
+// KeepingTTLs returns the value to store when v overwrites c. Go programs and old nodes see a hash
+// as cache.FormHash, which cannot express field TTLs, so reading a hash and putting it back would
+// lose them. If v has that form, the fields that are unchanged from c therefore keep their
+// deadlines. The result may be an Edit.
 func (c *Collection) KeepingTTLs(v cache.Value) cache.Value {
 	if v.Form != cache.FormHash || c.NextDeadline() == 0 {
 		return v

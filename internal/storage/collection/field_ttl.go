@@ -12,13 +12,14 @@ import (
 )
 
 // The versions of a hash field are ordered by the stamp of the value, and then by the time at which
-// the TTL was set. Changing only the TTL keeps the stamp. Such a change carries the value along for
-// replicas that do not have it, but never overrides a concurrent write or undoes a concurrent
-// removal.
+// the TTL was set. Changing only the TTL keeps the stamp, so it never overrides a concurrent write
+// or undoes a concurrent removal. The change still carries the value, for replicas that do not have
+// it yet.
 //
-// Each replica removes an expired field according to its own clock (field_expiry.go). The tombstone has
-// the field's version, and sorts directly after it. It therefore rejects that version and older
-// ones, but loses to a TTL that another replica extended before the field expired there.
+// Each replica removes an expired field according to its own clock (field_expiry.go), and leaves a
+// tombstone that sorts directly after the expired version. The tombstone rejects that version and
+// older ones. If another replica extended the TTL in time, its version is newer and restores the
+// field.
 
 // A ttl says when a field expires.
 type ttl struct {
@@ -55,8 +56,8 @@ func (m *Member) changedAt() uint64 {
 	return m.stamp.Time
 }
 
-// supersedes reports whether m is a later version than old. ends must be true if m is a tombstone
-// and old is not; m then wins if both have the same stamp and TTL.
+// supersedes reports whether m is a later version than old. isRemoval must be true if m is a
+// tombstone and old is not. Such a tombstone wins if both have the same stamp and TTL.
 func (m *Member) supersedes(old *Member, ends bool) bool {
 	if m.stamp != old.stamp {
 		return old.stamp.Before(m.stamp)

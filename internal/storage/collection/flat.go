@@ -35,8 +35,8 @@ func KindOf(v *cache.Value) Kind {
 	return None
 }
 
-// DeltaOf returns the members of v as a Delta. v is a collection or a flat hash, encoded or not,
-// and s is the stamp of the element that holds v.
+// DeltaOf returns the members of v as a Delta. v is a collection, encoded or not, or a hash of form
+// cache.FormHash. s is the stamp of the element that holds v.
 func DeltaOf(v cache.Value, s cache.Stamp) (*Delta, error) {
 	if v.Form == cache.FormHash {
 		h, err := fields.Decode(v.Bytes, s)
@@ -54,8 +54,9 @@ func DeltaOf(v cache.Value, s cache.Stamp) (*Delta, error) {
 	return Decode(v.Bytes)
 }
 
-// Of returns v, a collection or a flat hash, as a Collection. s is the stamp of the element that
-// holds v. If v already holds a *Collection, Of returns it without copying.
+// Of returns v, which has the form cache.FormCollection or cache.FormHash, as a Collection. s is
+// the stamp of the element that holds v. If v already holds a *Collection, Of returns it without
+// copying.
 func Of(v cache.Value, s cache.Stamp) (*Collection, error) {
 	if c, ok := v.Held.(*Collection); ok {
 		return c, nil
@@ -70,7 +71,8 @@ func Of(v cache.Value, s cache.Stamp) (*Collection, error) {
 // Collect returns the collection that results from merging d into an empty collection.
 func (d *Delta) Collect() *Collection { return Empty(d.kind).Merge(d, 1) }
 
-// EditOf returns a new Edit whose base is v, a collection or a flat hash.
+// EditOf returns a new Edit for changing v, which has the form cache.FormCollection or
+// cache.FormHash. s is the stamp of the element that holds v.
 func EditOf(v cache.Value, s cache.Stamp) (*Edit, error) {
 	if v.Form != cache.FormHash {
 		c, err := Of(v, s)
@@ -105,10 +107,12 @@ func (e *Edit) baseCollection() *Collection {
 	return e.base
 }
 
-// Flat returns the result of the edit in flat form. It succeeds only if the result is a small,
-// non-empty hash without field TTLs, and the base is a flat hash or empty. If always is set, any
-// hash that the flat form can hold counts as small. replaced is the key's current stamp, and traced
-// says whether removed fields leave tombstones.
+// Flat returns the result of the edit as a flat hash, a single string of form cache.FormHash. The
+// result must be a small, non-empty hash without field TTLs, and the edit must have started from a
+// flat hash or from nothing. Otherwise ok is false.
+//
+// replaced is the key's current stamp. anySize lifts the size limit to whatever the flat form can
+// hold. keepTombstones says whether removed fields leave tombstones.
 func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, ok bool) {
 	small := e.small() || (always && e.len <= fields.MaxFields)
 	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
@@ -157,15 +161,15 @@ func fromFlat(h *fields.Hash) *Delta {
 	return d
 }
 
-// Flat converts a hash to flat form, dropping its field TTLs. ok is false if c is not a hash, or is
-// too large for that form.
+// Flat converts a hash to a single string of form cache.FormHash, dropping its field TTLs. ok is
+// false if c is not a hash, or is too large for that form.
 func (c *Collection) Flat() (v cache.Value, ok bool) {
 	if c.kind != Hash || c.Len() > fields.MaxFields {
 		return v, false
 	}
 	versions := make([]fields.Version, 0, c.Len())
 	for m, removed := range c.Whole().members {
-		if len(versions) < fields.MaxFields { // tombstones come last
+		if len(versions) < fields.MaxFields { // if not everything fits, drop tombstones, which come last
 			versions = append(versions, fields.Version{Name: m.Name, Value: m.Value, Stamp: m.stamp, Removed: removed})
 		}
 	}
@@ -174,10 +178,10 @@ func (c *Collection) Flat() (v cache.Value, ok bool) {
 	return v, len(v.Bytes) <= cache.MaxValue
 }
 
-// Flatten converts the element of a hash to a flat version that nodes before mesh protocol 7 can
-// merge. Those nodes assume that equal stamps mean equal contents, so the result gets a stamp
-// derived from its contents, as with fields.Merge. ok is false if the hash cannot be converted, for
-// example because a field has a TTL.
+// Flatten converts the element of a hash to the form cache.FormHash, which nodes before mesh
+// protocol 7 can merge. Those nodes assume that equal stamps mean equal contents, so the result
+// gets a stamp derived from its contents, as with fields.Merge. ok is false if the hash cannot be
+// converted, for example because a field has a TTL.
 func Flatten(e cache.Element) (flat cache.Element, ok bool) {
 	c, ok := e.Value.Held.(*Collection)
 	if !ok || c.Len() == 0 || c.NextDeadline() != 0 {
@@ -188,9 +192,8 @@ func Flatten(e cache.Element) (flat cache.Element, ok bool) {
 	return e, ok
 }
 
-// Export converts v to the form in which callers outside the node see it: encoded as bytes, and
-// flat if it is a hash that fits that form. An oversized collection (see IsOversized) is returned
-// unencoded.
+// Export encodes v as bytes for callers outside the node. A hash gets the form cache.FormHash if it
+// fits. A collection that exceeds cache.MaxValue is returned unencoded.
 func Export(v cache.Value) cache.Value {
 	if v.Form != cache.FormCollection || IsOversized(&v) {
 		return v

@@ -46,9 +46,10 @@ func (n *treeNode) sortByHash() {
 	n.findLast()
 }
 
-// CollectInOrder returns the collection that d describes, with a small hash keeping the order of
-// the fields in d. It is for readers that list the members. The result must not be used as a
-// replica that merges, because such replicas are equal only if they are sorted.
+// CollectInOrder builds the collection that d describes. A small hash keeps its fields in the order
+// in which d lists them. The result is for readers that list the members. It must not be used as a
+// replica that merges deltas, because replicas receive deltas in different orders and would list
+// their fields differently.
 func (d *Delta) CollectInOrder() *Collection {
 	c := Empty(d.kind).Fork()
 	hasMembers := c.applyHeader(d)
@@ -69,9 +70,10 @@ func InOrder(encoded cache.Value) cache.Value {
 	return d.CollectInOrder().Value()
 }
 
-// removeIfExpired is called before a write to a field is replayed. Expiry is not logged, so a
-// replica may still hold a field that the primary had already expired and has then appended anew.
-// Removing the field first gives it the same position here.
+// removeIfExpired removes a field that has expired, before a write to it is replayed. Expiry is not
+// logged. If the primary expired the field and then wrote it again, the field is last in the
+// primary's insertion order. A replica that overwrote its old copy would leave the field in its old
+// position.
 func (c *Collection) removeIfExpired(name string) {
 	if !c.members.isUnsorted() || !c.Due(c.born.UnixMilli()) {
 		return
@@ -98,9 +100,9 @@ func (e *Edit) maySort(added int) bool {
 	return e.base.Len()+added > maxLeafMembers || bytes > maxLeafBytes
 }
 
-// appendMoves appends the last operations of the inverse of an edit to an unsorted leaf. The
-// earlier operations append the removed fields again at the end. These operations move them back to
-// their original ranks, lowest rank first.
+// appendMoves appends the operations that restore a small hash's insertion order during a rollback.
+// The rollback first adds the removed fields again, which puts them at the end. These operations
+// move them back to their original ranks, lowest rank first.
 func (e *Edit) appendMoves(b []byte) []byte {
 	if !slices.ContainsFunc(e.changes, func(ch memberChange) bool { return ch.removed }) {
 		return b

@@ -63,7 +63,8 @@ func (e *Edit) Insert(rank int, value string) {
 	}
 }
 
-// addItem adds an item whose position starts with place.
+// addItem adds a list item. Its name, which is its position in the list, starts with the bytes in
+// place.
 func (e *Edit) addItem(place []byte, value string) {
 	e.addKeptItem(place, e.arena.member("", value).Value)
 }
@@ -81,7 +82,8 @@ func (e *Edit) addKeptItem(place []byte, value string) {
 	e.depends = cache.Appends
 }
 
-// between returns bytes that sort after a and before b, no matter what is appended to the result.
+// between returns a list position that sorts after a and before b, and still does if more bytes are
+// appended to it.
 func between(a, b string) (place []byte) {
 	for i := 0; ; i++ {
 		low, high := 0, 256

@@ -4,8 +4,8 @@ package collection
 
 import "strings"
 
-// This file has the low-level operations that add and remove members, for both plain and versioned
-// collections. They keep the index, size and checksum up to date.
+// This file has the low-level operations that add and remove members, with or without versions.
+// They keep the index, size and checksum up to date.
 
 // minIndexed is the size below which a sorted set in one leaf drops its index of names.
 const minIndexed = maxLeafMembers / 4
@@ -105,7 +105,8 @@ func (c *Collection) putScored(m *Member) {
 	c.reconcileIndex()
 }
 
-// seek moves the zero cursor at to the named member. at.found reports whether the member exists.
+// seek positions a zero cursor on the named member. The cursor's found field reports whether the
+// member exists.
 func (c *Collection) seek(at *treeCursor, name string) {
 	like, possible := Member{Name: name}, c.Len() > 0
 	if c.kind == SortedSet {

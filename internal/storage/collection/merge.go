@@ -5,8 +5,9 @@ package collection
 import "lateral/cache"
 
 // Merge returns the result of merging d, which must be of the same kind, into c. c is not modified.
-// now is the node's current time, as a cache.Stamp.Time; new tombstones are kept until that time is
-// stable. If now is 0, no tombstones are kept, which suits regions without replicas.
+// now is the node's current time, as a cache.Stamp.Time. New tombstones are kept until all nodes
+// have every change up to that time (see Purge). If now is 0, no tombstones are kept, which suits
+// regions without replicas.
 func (c *Collection) Merge(d *Delta, now uint64) *Collection {
 	next := c.Fork()
 	next.Apply(d, now)
@@ -21,8 +22,8 @@ func (c *Collection) Fork() *Collection {
 	return &next
 }
 
-// Apply merges d into c in place. c must be a result of Fork that no reader has seen. now has the
-// same meaning as in Merge.
+// Apply merges d into c in place. c must be a result of Fork that no reader has seen. now is the
+// current stamp time, or 0 to keep no tombstones.
 func (c *Collection) Apply(d *Delta, now uint64) {
 	if c.plain && d.isExpiry {
 		for _, m := range d.removed {
@@ -42,9 +43,9 @@ func (c *Collection) Apply(d *Delta, now uint64) {
 	c.applyMembers(d, now)
 }
 
-// applyHeader merges d's header into c, first converting a plain c to the versioned form. It
-// reports whether d's members should be merged too, which is not the case if d belongs to a hash
-// that has since been removed.
+// applyHeader merges d's header into c, first giving c's members versions if they have none. It
+// reports whether d's members should be merged too. They should not if d belongs to a hash that has
+// since been removed.
 func (c *Collection) applyHeader(d *Delta) (hasMembers bool) {
 	if c.plain {
 		*c = *c.Versioned()
@@ -147,9 +148,10 @@ func (c *Collection) Cut(removal cache.Stamp) *Collection {
 	return next
 }
 
-// Purge drops, in place, the tombstones that all nodes have received, that is, those that arrived
-// up to the time stable. Of the remaining tombstones it keeps at least the newest keep bytes, and
-// at most about twice as much. It takes constant time.
+// Purge drops tombstones in place, in constant time. stable is the stamp time up to which all nodes
+// have every change, so tombstones that arrived by then are not needed. To bound memory, later
+// tombstones may be dropped too: Purge retains at least the newest keepBytes of them, and at most
+// about twice as much.
 func (c *Collection) Purge(stable uint64, keep int) {
 	young, old := c.removed[0], c.removed[1]
 	if old.until > stable && young.bytes <= keep {

@@ -6,10 +6,13 @@ import (
 	"lateral/cache"
 )
 
-// Deny finds the members of d that replica once had but has since removed, and replaces each in d
-// with the oldest tombstone that overrides it. had reports whether the replica has received the
-// write with a given stamp. A member whose TTL was changed after the time known does not count as
-// received, because the replica may have expired it under the old TTL.
+// Deny keeps the delta d from bringing back members that replica has removed. It replaces each such
+// member in d with the oldest tombstone that overrides it.
+//
+// A member counts as removed if the replica has received its write but does not hold it. received
+// reports whether the replica has received the write with a given stamp. A member whose TTL was
+// changed after the stamp time knownUpTo does not count as received, because the replica may have
+// expired it under the old TTL.
 //
 // Deny returns the new tombstones, or nil if there are none. lasting reports whether any of them is
 // for a member without a TTL.
@@ -19,8 +22,8 @@ func (d *Delta) Deny(replica *Collection, had func(cache.Stamp) bool, known uint
 	for _, m := range d.written {
 		stamp, held := m.stamp, replica.Has(m.Name)
 		forgotten := had(stamp) && m.changedAt() <= max(known, stamp.Time)
-		// Deny a member even if the replica has a tombstone for it, because merging this delta may
-		// purge that tombstone first.
+		// Keep the member unless the replica has removed it. If the replica already has a tombstone
+		// for it, still add one to d, because merging d may purge the replica's tombstone first.
 		if held || (!forgotten && !replica.hasSameOrNewer(&m, false)) {
 			kept = append(kept, m)
 			continue

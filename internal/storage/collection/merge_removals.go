@@ -11,8 +11,9 @@ func (c *Collection) LastRemoval() uint64 {
 }
 
 // LosesLaterChanges reports whether removing the key at the given stamp also discards changes to v,
-// a hash or a delta, that were made after the removal. The outcome depends on Born, on which
-// replicas can disagree if only some of them have seen the hash empty.
+// a hash or a delta, that were made after the removal. That happens if the hash was created before
+// the removal. Replicas can disagree on when a hash was created (Born), if only some of them saw it
+// become empty.
 func LosesLaterChanges(v *cache.Value, removal cache.Stamp) bool {
 	switch held := v.Held.(type) {
 	case *Delta:

@@ -11,10 +11,12 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// A small plain collection is stored as a byte string, like a string value, without any Go objects.
-// This packed form consists of one byte for the kind, one byte for the number of members, a uvarint
-// for Collection.bytes, for a list a varint with treeNode.base relative to middle, and then the
-// data of the only leaf.
+// A small collection without member versions is stored as a byte string, like a string value,
+// without any Go objects. This packed form consists of:
+//   - one byte for the kind, and one for the number of members;
+//   - a uvarint for Collection.bytes;
+//   - for a list, a varint with treeNode.base minus the constant middle;
+//   - the data of the only leaf.
 
 // MaxPacked is the maximum length of a packed collection.
 const MaxPacked = maxPackedData + 2 + 2*binary.MaxVarintLen64
@@ -23,7 +25,7 @@ const MaxPacked = maxPackedData + 2 + 2*binary.MaxVarintLen64
 // write copies the data twice.
 const maxPackedData = 4 << 10
 
-// Packable reports whether the collection has a packed form.
+// Packable reports whether the collection can be stored as a single byte string (see AppendPacked).
 func (c *Collection) Packable() bool {
 	leaf := c.members.root
 	if !c.plain || c.kind == Stream || leaf == nil || c.index.root != nil {
@@ -93,8 +95,8 @@ func (u *Unpacker) Open(packed string, s cache.Stamp) *Collection {
 	return c
 }
 
-// Create returns an empty plain collection that may be modified in place. Perform or Replay must
-// add a member before the collection is read.
+// Create returns an empty collection without member versions, which may be modified in place.
+// Perform or Replay must add a member before the collection is read.
 func (u *Unpacker) Create(kind Kind) *Collection {
 	c := &u.collection
 	*c = empty[kind]

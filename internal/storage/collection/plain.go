@@ -32,14 +32,16 @@ const (
 // IsPlain reports whether the collection is plain, that is, has no member versions or tombstones.
 func (c *Collection) IsPlain() bool { return c.plain }
 
-// makePlain marks an empty collection as plain.
+// makePlain marks an empty collection as having no member versions. A hash then keeps its insertion
+// order.
 func (c *Collection) makePlain() { c.plain, c.members.keepsOrder = true, c.kind == Hash }
 
-// Restamp records s as the stamp of a plain collection's last change. It modifies c in place.
+// Restamp records s as the stamp of the last change to a collection without member versions. It
+// modifies c in place.
 func (c *Collection) Restamp(s cache.Stamp) { c.born, c.newest = s, s.Time }
 
-// versionOf returns m with the stamp that a merge should use. In a plain collection that is the
-// stamp of the last change.
+// versionOf returns m with the stamp that a merge should use. If the collection has no member
+// versions, that is the stamp of its last change.
 func (c *Collection) versionOf(m Member) Member {
 	if c.plain {
 		m.setStamp(c.born)
@@ -52,8 +54,8 @@ func (c *Collection) versions(yield func(Member) bool) {
 	c.members.all(func(m Member) bool { return yield(c.versionOf(m)) })
 }
 
-// ForkPlain returns a modifiable plain copy of c, for use with Replay or Perform. If c is not plain
-// yet, the conversion visits every member.
+// ForkPlain returns a modifiable copy of c without member versions or tombstones, for use with
+// Replay or Perform. If c has versions, the conversion visits every member.
 func (c *Collection) ForkPlain() *Collection {
 	if c.plain {
 		return c.Fork()
@@ -179,7 +181,8 @@ func (c *Collection) replay(operations string, whole bool, pause func()) error {
 			if whole {
 				c.removeSpan(readSpan(op, &r, c.Len()))
 			} else {
-				// When salvaging, only skip the arguments.
+				// Ranks are unreliable in a collection that has lost members (see Salvage). Read
+				// the arguments, but remove nothing.
 				readSpan(op, &r, math.MaxInt32)
 			}
 		default:
@@ -236,8 +239,9 @@ func (c *Collection) Perform(e *Edit) {
 	}
 }
 
-// expect preallocates about bytes for the first leaf of an empty collection, so that the leaf is
-// not copied for each added member. Any excess is dropped when the collection is packed.
+// expect preallocates about the given number of bytes for the first leaf of an empty collection, so
+// that the leaf is not copied for each added member. Any excess is dropped when the collection is
+// packed.
 func (c *Collection) expect(bytes int) {
 	if c.Len() == 0 && c.kind != Stream {
 		c.members.expected = uint16(min(bytes, maxPackedData))
@@ -248,8 +252,8 @@ func (c *Collection) expect(bytes int) {
 // taking a lock. Result uses it if the collection has not changed meanwhile.
 func (e *Edit) PlanPlain() { e.result = e.Result(e.baseCollection()) }
 
-// Result returns the plain collection that results from applying the edit to onto. onto is not
-// modified.
+// Result applies the edit to a copy of the collection onto, and returns that copy. The result has
+// no member versions.
 func (e *Edit) Result(onto *Collection) *Collection {
 	if e.folded != nil {
 		e.folded.Perform(e)
@@ -265,9 +269,9 @@ func (e *Edit) Result(onto *Collection) *Collection {
 	return result
 }
 
-// AppendInverse appends the operations that roll the edit back. complete is false, and the
-// operations must not be used, if the edit overwrites or removes more than about limit bytes, or if
-// a hash might lose its insertion order.
+// AppendInverse appends the operations that roll the edit back. They may be used only if complete
+// is true. It is false if the edit overwrites or removes more than about limit bytes, or if a hash
+// might lose its insertion order.
 func (e *Edit) AppendInverse(b []byte, limit int) (_ []byte, complete bool) {
 	b = append(b, byte(e.Kind()))
 	restore := func(m Member) bool {

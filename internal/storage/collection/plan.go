@@ -10,7 +10,8 @@ import "lateral/cache"
 // planned result in constant time. If there were only a few changes, the plan is brought up to date
 // (plan_catch_up.go). Otherwise Apply merges the delta as usual.
 
-// ManyChanges is the number of changed members above which a delta is worth planning.
+// ManyChanges is the number of changed members above which it pays to compute a merge before taking
+// the shard's lock (see Delta.Plan).
 const ManyChanges = 4096
 
 // A mergePlan is the precomputed result of merging a delta's members into a snapshot.
@@ -20,12 +21,13 @@ type mergePlan struct {
 	oldest cache.Stamp // the oldest stamp among the delta's members
 }
 
-// Large reports whether the delta has enough members to be worth planning.
+// Large reports whether the delta has so many members that it should be merged in advance with
+// Plan.
 func (d *Delta) Large() bool { return len(d.written)+len(d.removed) > ManyChanges }
 
 // Plan merges d into snapshot in advance, and stores the result in d for the next Apply. snapshot
-// must be of the same kind, and is not modified. now has the same meaning as in Merge. d must not
-// be used concurrently.
+// must be of the same kind, and is not modified. now is the current stamp time, or 0 to keep no
+// tombstones. d must not be used concurrently.
 func (d *Delta) Plan(snapshot *Collection, now uint64) {
 	p := &mergePlan{after: snapshot.Fork(), oldest: d.Newest()}
 	hasMembers := p.after.applyHeader(d)
@@ -38,7 +40,8 @@ func (d *Delta) Plan(snapshot *Collection, now uint64) {
 		}
 	}
 	p.before = *p.after
-	p.after.owner = newOwner() // applyHeader may have created nodes, which p.before shares
+	// a new owner, so that nodes shared with p.before are copied rather than modified
+	p.after.owner = newOwner()
 	p.after.applyMembers(d, now)
 	d.plan = p
 }
@@ -79,14 +82,18 @@ func (c *Collection) adoptPlan(p *mergePlan, now uint64) {
 	}
 }
 
-// Large reports whether the edit changes enough members to be worth planning.
+// Large reports whether the edit changes so many members that its result should be computed in
+// advance with Plan.
 func (e *Edit) Large() bool {
 	return max(len(e.changes), e.base.Len()-e.len) > ManyChanges && e.flat == nil
 }
 
-// Plan commits the edit with the stamp s in advance, and plans the resulting delta. If replicated
-// is set, removals leave tombstones and the delta is also encoded; Plan returns the length of that
-// encoding. A later Commit keeps the stamp s unless the plan has been discarded.
+// Plan does the work of a large edit before the key is locked. It commits the edit with the stamp
+// s, and merges the resulting delta into a copy of the base. A later Commit keeps the stamp s
+// unless the plan has been discarded.
+//
+// If replicated is set, removals leave tombstones, and Plan also encodes the delta and returns the
+// length of the encoding.
 func (e *Edit) Plan(s cache.Stamp, replicated bool) (encoded int) {
 	d := e.Commit(e.base, s, 0)
 	var now uint64
@@ -109,7 +116,8 @@ func (e *Edit) Unplan() {
 	e.delta.plan, e.delta.encoded = nil, ""
 }
 
-// keepsPlan reports whether Commit would give the delta the header that it was planned with.
+// keepsPlan reports whether the delta that Plan prepared is still valid, because a Commit with
+// these arguments would give it the same header.
 func (e *Edit) keepsPlan(onto *Collection, lifeCutoff uint64) bool {
 	return lifeCutoff <= e.delta.LifeCutoff() && (e.replaces || onto.header == e.base.header)
 }
@@ -133,8 +141,8 @@ func (d *Delta) IsWhole() bool { return d.whole }
 func (e *Edit) SetClientsWaiting() { e.clientsWaiting = true }
 
 // Defer reports whether the caller should skip a change to the given number of members, because the
-// change is large and Hurry was called. Once it has returned true, it always does. The caller of
-// Hurry then discards the edit, and repeats the command where it does not block other clients.
+// change is large and SetClientsWaiting was called. Once Defer has returned true, it always does.
+// The edit's owner then discards it, and repeats the command where it does not block other clients.
 func (e *Edit) Defer(members int) bool {
 	if e.clientsWaiting && members > ManyChanges {
 		e.deferred = true

@@ -11,7 +11,7 @@ package collection
 const maxCompared = maxLeafMembers * ManyChanges
 
 // catchUp merges the changes that c has received since the plan's snapshot into the planned result,
-// and reports whether it succeeded. now has the same meaning as in Merge.
+// and reports whether it succeeded. now is the current stamp time, or 0 if no tombstones are kept.
 func (p *mergePlan) catchUp(c *Collection, now uint64) bool {
 	if now == 0 || c.cleared != p.before.cleared {
 		return false
@@ -39,7 +39,8 @@ func (p *mergePlan) catchUp(c *Collection, now uint64) bool {
 // members it may still inspect; if that becomes negative, the result is incomplete.
 type treeDiff struct{ remaining int }
 
-// appendNew appends to found the members of t whose version is in neither old nor older.
+// appendNew appends to found each member of t whose version is in neither of the trees old and
+// older.
 func (c *treeDiff) appendNew(found []Member, t, old, older tree) []Member {
 	if t.root == nil || c.remaining < 0 || old.sharesSubtree(t) || older.sharesSubtree(t) {
 		return found

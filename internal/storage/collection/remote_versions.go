@@ -23,15 +23,15 @@ const (
 	SharedRemovedBytes = 32 << 10
 )
 
-// SharedSince returns the stamp time up to which a version written at the stamp time version may
-// omit tombstones.
+// SharedSince takes the stamp time of a version written to a remote tier, and returns the time
+// SharedRemovalTime earlier. The version may omit tombstones up to that time.
 func SharedSince(version uint64) uint64 {
 	since := cache.Stamp{Time: version}.UnixMilli() - SharedRemovalTime.Milliseconds()
 	return cache.StampAt(max(since, 0), 0).Time
 }
 
-// Shared returns all members of the collection, together with the tombstones that a version with
-// the given stamp should carry.
+// Shared returns what is written to a remote tier: all members of the collection, and the
+// tombstones that are recent relative to the given stamp.
 func (c *Collection) Shared(version cache.Stamp) *Delta {
 	d := c.Whole()
 	since := SharedSince(version.Time)
@@ -51,7 +51,7 @@ func (c *Collection) Shared(version cache.Stamp) *Delta {
 	return d
 }
 
-// A Version is a whole collection or flat hash, as written by one node.
+// A Version is a whole collection, as one node wrote it to a remote tier.
 type Version struct {
 	whole   *Collection
 	horizon uint64 // removals up to this time may have left no tombstone
@@ -85,8 +85,8 @@ func (v Version) Join(other Version) *Collection {
 	return joined
 }
 
-// without returns v as a delta, minus the members that other has removed without keeping a
-// tombstone.
+// without returns v as a delta, minus the members that the other version has removed so long ago
+// that it has no tombstone for them.
 func (v Version) without(other Version) *Delta {
 	d := v.whole.Whole()
 	d.written = slices.DeleteFunc(d.written, func(m Member) bool {

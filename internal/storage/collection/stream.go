@@ -174,8 +174,8 @@ func (c *Collection) StreamState() StreamState {
 	return s
 }
 
-// StreamStateWrittenAt reports whether the write with the stamp s set the stream's state. For a
-// plain stream it reports whether the last change did.
+// StreamStateWrittenAt reports whether the write with the stamp s set the stream's state. If the
+// stream has no member versions, it reports whether the last change did.
 func (c *Collection) StreamStateWrittenAt(s cache.Stamp) bool {
 	if c.plain {
 		return c.stateWritten

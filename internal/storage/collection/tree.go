@@ -11,8 +11,9 @@ type tree struct {
 	order   sortOrder
 	isIndex bool // long strings are shared with the main tree, so they add no weight here
 
-	keepsOrder bool   // see insertion_order.go
-	expected   uint16 // see Collection.expect
+	// a root leaf lists its members in insertion order; see insertion_order.go
+	keepsOrder bool
+	expected   uint16 // bytes to preallocate for the first leaf
 }
 
 // A treeNode is either an inner node, which has children, or a leaf.
@@ -25,8 +26,8 @@ type treeNode struct {
 	data       []byte   // a leaf's records; see tree_record.go
 	long       []string // long names and values that data refers to; "" is a free slot
 	longWeight int
-	fields     string // see sharesFields
-	base       uint64 // numbered names are stored relative to this value
+	fields     string // the field names that the leaf's stream entries have in common
+	base       uint64 // list positions and stream ID times are stored relative to this value
 	last       int32  // the offset of the last record, or unknownOffset
 	reused     bool   // data is the buffer of an Unpacker
 }
@@ -87,7 +88,7 @@ func sizeOf(children []childRef) (size int) {
 	return size
 }
 
-// lookup finds the member with the same sort key and name as like, parses its record into r, and
+// lookup finds the member with the same sort key and name as target, parses its record into r, and
 // returns its leaf. It returns nil if there is no such member.
 func (t tree) lookup(like *Member, r *leafRecord) *treeNode {
 	n := t.root
@@ -115,7 +116,7 @@ func (t tree) lookup(like *Member, r *leafRecord) *treeNode {
 	return n
 }
 
-// find returns the member with the same sort key and name as like.
+// find returns the member with the same sort key and name as target.
 func (t tree) find(like *Member) (m Member, found bool) {
 	var r leafRecord
 	leaf := t.lookup(like, &r)

@@ -18,7 +18,7 @@ const (
 	// minSpare and maxSpare are the smallest and largest buffer sizes that are pooled. The leaves
 	// of a large hash or set grow within this range.
 	minSpare, maxSpare = 512, 4864
-	// classStep divides all of the runtime's size classes in that range.
+	// classStep is a common divisor of the runtime's size classes between minSpare and maxSpare.
 	classStep = 64
 	// sparesPerClass limits the whole pool to about a megabyte.
 	sparesPerClass = 24

@@ -66,7 +66,7 @@ func (c *treeCursor) descend(t *tree, o owner, choose func(*treeNode) int) {
 	c.owner, c.leaf = o, n
 }
 
-// seek moves the cursor to the position of the member with the same sort key and name as like. If
+// seek moves the cursor to the position of the member with the same sort key and name as target. If
 // the tree is empty, seek creates an empty root, so put must be called next.
 func (c *treeCursor) seek(t *tree, o owner, like *Member) {
 	key := t.order.key(like)
@@ -160,7 +160,8 @@ func (c *treeCursor) atEdge() bool {
 func (c *treeCursor) splitAtEdge(t *tree, m *Member) (right *treeNode) {
 	const manyLeaves = 8 * maxLeafBytes
 	full := c.leaf
-	// Size classes are up to a sixth apart, so with less unused space a copy might gain nothing.
+	// Release the full leaf's unused capacity if it exceeds a sixth. Heap size classes are up to a
+	// sixth apart, so a copy might otherwise be just as large.
 	full.shrinkBuffer(cap(full.data) / 6)
 	right = &treeNode{owner: c.owner}
 	if t.root.weight > manyLeaves { // allocate at full size, since growing in steps creates garbage
@@ -311,7 +312,7 @@ func (t *tree) put(o owner, m *Member) {
 	c.put(t, m)
 }
 
-// remove removes the member with the same sort key and name as like, if there is one.
+// remove removes the member with the same sort key and name as target, if there is one.
 func (t *tree) remove(o owner, like *Member) {
 	if t.root == nil {
 		return

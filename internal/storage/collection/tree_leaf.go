@@ -114,8 +114,8 @@ func prefixAt(data string, from, to int) uint64 {
 }
 
 // scan finds name by reading the leaf from the start, and parses its record into r. It does not
-// rely on the sort order, and does not work for numbered names. If name is missing, scan returns
-// the end of the leaf.
+// rely on the sort order, and does not work for lists and streams, whose names are stored as
+// numbers. If name is missing, scan returns the end of the leaf.
 func (n *treeNode) scan(name string, r *leafRecord) (at recordPos, found bool) {
 	for data := view(n.data); at.offset < len(data); at.index++ {
 		size, body := uvarint(data, at.offset)
@@ -193,8 +193,8 @@ func (n *treeNode) resize(from, to, size int) {
 	}
 }
 
-// shrinkBuffer moves the leaf's data to a smaller buffer if more than unused bytes of its capacity
-// are free.
+// shrinkBuffer moves the leaf's data to a smaller buffer if more than maxUnused bytes of its
+// capacity are free.
 func (n *treeNode) shrinkBuffer(unused int) {
 	const negligible = 64
 	if cap(n.data)-len(n.data) > max(unused, negligible) && !n.reused {

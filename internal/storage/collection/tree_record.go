@@ -48,7 +48,7 @@ const (
 type leafRecord struct {
 	name, value string
 	version     string // the encoded stamp and TTL
-	high, low   uint64 // the two numbers that start a numbered name
+	high, low   uint64 // the two 8-byte numbers that start a list position or stream ID
 	nameLen     int
 	slots       [2]int // indexes in treeNode.long of a long name and a long value
 	flags       byte
@@ -166,7 +166,7 @@ func compareTexts(a, b string) int {
 }
 
 // member converts r to a Member. A name or value that the leaf does not store in one piece is
-// assembled in room.
+// assembled in the given arena.
 func (n *treeNode) member(o sortOrder, r *leafRecord, room *arena) Member {
 	m := Member{Name: r.name, Value: n.valueOf(r, room), expiry: r.ttl()}
 	if r.flags&hasStamp != 0 {
