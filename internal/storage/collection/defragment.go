@@ -19,7 +19,7 @@ func (c *Collection) Leaf(position int) (memory []byte, next int) {
 
 // MoveLeaf replaces the memory of the leaf at position with moved, a copy of what Leaf returned. It
 // modifies c, but does not change its members or its weight.
-func (c *Collection) MoveLeaf(position int, to []byte) {
+func (c *Collection) MoveLeaf(position int, moved []byte) {
 	t, rank := c.treeAt(position)
 	link := &t.root
 	for (*link).children != nil {
@@ -34,7 +34,7 @@ func (c *Collection) MoveLeaf(position int, to []byte) {
 		*link = new(**link)
 	}
 	leaf := *link
-	leaf.data = to[:len(leaf.data):cap(leaf.data)]
+	leaf.data = moved[:len(leaf.data):cap(leaf.data)]
 }
 
 func (c *Collection) treeAt(position int) (t *tree, rank int) {

@@ -85,9 +85,9 @@ func Written(v *cache.Value, s cache.Stamp) iter.Seq2[string, cache.Stamp] {
 // MissedPush detects a concurrent push. It looks for list items or stream entries that d adds and
 // that c has never had, with a stamp time in (minTime, maxTime]. It returns the newest such stamp,
 // or zero if there is none.
-func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.Stamp) {
+func (c *Collection) MissedPush(d *Delta, minTime, maxTime uint64) (missed cache.Stamp) {
 	for _, m := range d.written {
-		inRange := max(after, missed.Time) < m.stamp.Time && m.stamp.Time <= before
+		inRange := max(minTime, missed.Time) < m.stamp.Time && m.stamp.Time <= maxTime
 		if inRange && m.Name != "" && !c.hasSameOrNewer(&m, false) {
 			missed = m.stamp
 		}
@@ -98,9 +98,9 @@ func (c *Collection) MissedPush(d *Delta, after, before uint64) (missed cache.St
 // MissedPop detects that two nodes have popped the same member. It looks for members that another
 // node removed in d, later than the stamp time minTime, and that the given node then removed again.
 // It returns the stamp of the newest such removal in d, or zero if there is none.
-func (c *Collection) MissedPop(d *Delta, after uint64, node cache.NodeID) (missed cache.Stamp) {
+func (c *Collection) MissedPop(d *Delta, minTime uint64, node cache.NodeID) (missed cache.Stamp) {
 	for _, m := range d.removed {
-		if m.stamp.Node == node || m.stamp.Time <= max(after, missed.Time) {
+		if m.stamp.Node == node || m.stamp.Time <= max(minTime, missed.Time) {
 			continue
 		}
 		for _, g := range c.removed {

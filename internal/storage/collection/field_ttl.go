@@ -58,7 +58,7 @@ func (m *Member) changedAt() uint64 {
 
 // supersedes reports whether m is a later version than old. isRemoval must be true if m is a
 // tombstone and old is not. Such a tombstone wins if both have the same stamp and TTL.
-func (m *Member) supersedes(old *Member, ends bool) bool {
+func (m *Member) supersedes(old *Member, isRemoval bool) bool {
 	if m.stamp != old.stamp {
 		return old.stamp.Before(m.stamp)
 	}
@@ -67,7 +67,7 @@ func (m *Member) supersedes(old *Member, ends bool) bool {
 	}
 	ours, theirs := m.expiry, old.expiry
 	order := cmp.Or(cmp.Compare(ours.set, theirs.set), cmp.Compare(ours.deadline, theirs.deadline))
-	return order > 0 || (order == 0 && ends)
+	return order > 0 || (order == 0 && isRemoval)
 }
 
 // append appends the TTL's encoding to b. s is the member's stamp.

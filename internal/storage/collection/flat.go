@@ -113,8 +113,8 @@ func (e *Edit) baseCollection() *Collection {
 //
 // replaced is the key's current stamp. anySize lifts the size limit to whatever the flat form can
 // hold. keepTombstones says whether removed fields leave tombstones.
-func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, ok bool) {
-	small := e.small() || (always && e.len <= fields.MaxFields)
+func (e *Edit) Flat(replaced cache.Stamp, anySize, keepTombstones bool) (v cache.Value, ok bool) {
+	small := e.small() || (anySize && e.len <= fields.MaxFields)
 	if e.Kind() != Hash || e.base.Len() > 0 || !small || e.len == 0 {
 		return v, false
 	}
@@ -127,7 +127,7 @@ func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, o
 	} else if e.replaces {
 		h = fields.FromVersions(replaced, nil)
 	}
-	fits := e.applyFlat(&h, traced)
+	fits := e.applyFlat(&h, keepTombstones)
 	if !fits {
 		return v, false
 	}
@@ -135,10 +135,10 @@ func (e *Edit) Flat(replaced cache.Stamp, always, traced bool) (v cache.Value, o
 	return v, len(v.Bytes) <= cache.MaxValue
 }
 
-func (e *Edit) applyFlat(h *fields.Hash, traced bool) (fits bool) {
+func (e *Edit) applyFlat(h *fields.Hash, keepTombstones bool) (fits bool) {
 	for _, ch := range e.changes {
 		if ch.removed {
-			h.Remove(ch.Name, traced)
+			h.Remove(ch.Name, keepTombstones)
 			continue
 		}
 		_, err := h.Set(ch.Name, ch.Value)

@@ -152,9 +152,9 @@ func (c *Collection) Cut(removal cache.Stamp) *Collection {
 // have every change, so tombstones that arrived by then are not needed. To bound memory, later
 // tombstones may be dropped too: Purge retains at least the newest keepBytes of them, and at most
 // about twice as much.
-func (c *Collection) Purge(stable uint64, keep int) {
+func (c *Collection) Purge(stable uint64, keepBytes int) {
 	young, old := c.removed[0], c.removed[1]
-	if old.until > stable && young.bytes <= keep {
+	if old.until > stable && young.bytes <= keepBytes {
 		return
 	}
 	c.removed, c.purged = [2]tombstoneGeneration{1: young}, max(c.purged, old.until)

@@ -16,12 +16,12 @@ import (
 //
 // Deny returns the new tombstones, or nil if there are none. lasting reports whether any of them is
 // for a member without a TTL.
-func (d *Delta) Deny(replica *Collection, had func(cache.Stamp) bool, known uint64) (removals *Delta, lasting bool) {
+func (d *Delta) Deny(replica *Collection, received func(cache.Stamp) bool, knownUpTo uint64) (removals *Delta, lasting bool) {
 	removals = &Delta{header: d.header}
 	var kept []Member
 	for _, m := range d.written {
 		stamp, held := m.stamp, replica.Has(m.Name)
-		forgotten := had(stamp) && m.changedAt() <= max(known, stamp.Time)
+		forgotten := received(stamp) && m.changedAt() <= max(knownUpTo, stamp.Time)
 		// Keep the member unless the replica has removed it. If the replica already has a tombstone
 		// for it, still add one to d, because merging d may purge the replica's tombstone first.
 		if held || (!forgotten && !replica.hasSameOrNewer(&m, false)) {

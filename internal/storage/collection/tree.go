@@ -90,22 +90,22 @@ func sizeOf(children []childRef) (size int) {
 
 // lookup finds the member with the same sort key and name as target, parses its record into r, and
 // returns its leaf. It returns nil if there is no such member.
-func (t tree) lookup(like *Member, r *leafRecord) *treeNode {
+func (t tree) lookup(target *Member, r *leafRecord) *treeNode {
 	n := t.root
 	if n == nil {
 		return nil
 	}
-	key := t.order.key(like)
+	key := t.order.key(target)
 	for n.children != nil {
-		n = n.children[n.childFor(key, like.Name)].node
+		n = n.children[n.childFor(key, target.Name)].node
 	}
 	var found bool
-	if t.isUnsorted() || (t.order == byHash && len(like.Name) <= maxShortName) {
+	if t.isUnsorted() || (t.order == byHash && len(target.Name) <= maxShortName) {
 		n.prefetch()
-		_, found = n.scan(like.Name, r)
+		_, found = n.scan(target.Name, r)
 	} else {
 		var at recordPos
-		at, found = n.seek(t.order, key, like.Name)
+		at, found = n.seek(t.order, key, target.Name)
 		if found {
 			n.parse(t.order, at.offset, r)
 		}
@@ -117,9 +117,9 @@ func (t tree) lookup(like *Member, r *leafRecord) *treeNode {
 }
 
 // find returns the member with the same sort key and name as target.
-func (t tree) find(like *Member) (m Member, found bool) {
+func (t tree) find(target *Member) (m Member, found bool) {
 	var r leafRecord
-	leaf := t.lookup(like, &r)
+	leaf := t.lookup(target, &r)
 	if leaf == nil {
 		return m, false
 	}

@@ -68,16 +68,16 @@ func (c *treeCursor) descend(t *tree, o owner, choose func(*treeNode) int) {
 
 // seek moves the cursor to the position of the member with the same sort key and name as target. If
 // the tree is empty, seek creates an empty root, so put must be called next.
-func (c *treeCursor) seek(t *tree, o owner, like *Member) {
-	key := t.order.key(like)
-	c.descend(t, o, func(n *treeNode) int { return n.childFor(key, like.Name) })
+func (c *treeCursor) seek(t *tree, o owner, target *Member) {
+	key := t.order.key(target)
+	c.descend(t, o, func(n *treeNode) int { return n.childFor(key, target.Name) })
 	if !t.order.numbered() {
 		c.leaf.prefetch()
 	}
 	if t.isUnsorted() {
-		c.at, c.found = c.leaf.scan(like.Name, new(leafRecord))
+		c.at, c.found = c.leaf.scan(target.Name, new(leafRecord))
 	} else {
-		c.at, c.found = c.leaf.seek(t.order, key, like.Name)
+		c.at, c.found = c.leaf.seek(t.order, key, target.Name)
 	}
 }
 
@@ -313,12 +313,12 @@ func (t *tree) put(o owner, m *Member) {
 }
 
 // remove removes the member with the same sort key and name as target, if there is one.
-func (t *tree) remove(o owner, like *Member) {
+func (t *tree) remove(o owner, target *Member) {
 	if t.root == nil {
 		return
 	}
 	var c treeCursor
-	c.seek(t, o, like)
+	c.seek(t, o, target)
 	if c.found {
 		c.cut(t, 1)
 	}

@@ -195,9 +195,9 @@ func (n *treeNode) resize(from, to, size int) {
 
 // shrinkBuffer moves the leaf's data to a smaller buffer if more than maxUnused bytes of its
 // capacity are free.
-func (n *treeNode) shrinkBuffer(unused int) {
+func (n *treeNode) shrinkBuffer(maxUnused int) {
 	const negligible = 64
-	if cap(n.data)-len(n.data) > max(unused, negligible) && !n.reused {
+	if cap(n.data)-len(n.data) > max(maxUnused, negligible) && !n.reused {
 		n.data = append(allocate(len(n.data)), n.data...)
 	}
 }
