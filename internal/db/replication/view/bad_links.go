@@ -24,8 +24,8 @@ func (m *Machine) restartedWithBadLinks() bool {
 	return m.isRestarted() && m.isUnsteady(steadyLeases*m.config.Lease)
 }
 
-// timeBadLinks updates peer.badLinksSince for every peer. The timer runs only while this host has
-// good links to a majority, because the fault could otherwise be its own.
+// timeBadLinks records for every peer since when its links have been late or lossy. The timer runs
+// only while this host has good links to a majority, because the fault could otherwise be its own.
 func (m *Machine) timeBadLinks() {
 	canJudge := m.View.countHosts(func(h Host) bool { return h.Votes }) > 2 && m.hasSteadyMajority(m.config.Lease)
 	for i := range m.peers {
@@ -50,9 +50,9 @@ func (m *Machine) skipsForBadLinks(id HostID) bool {
 	return !m.Behind && slices.ContainsFunc(m.peers, waitedFor)
 }
 
-// defersToSteadyPeer reports whether this host has bad links, and leaves the election to an in-sync
-// host with good links. The wait is limited, because a peer that runs an earlier release would keep
-// waiting for this host.
+// defersToSteadyPeer reports whether this host has restarted with bad links, and lets an in-sync
+// host with good links run for primary instead. It waits only for a limited time, because a peer
+// that runs an earlier release does not know this rule, and both would wait for each other.
 func (m *Machine) defersToSteadyPeer() bool {
 	canLead := func(p peer) bool {
 		h := m.View.Host(p.ID)

@@ -35,16 +35,19 @@ func (m *Machine) firstView() *View {
 	return v.withEpoch(m.Host, Epoch{EpochID: EpochID{First: 1, Process: m.self.Process}, Start: m.in.Position})
 }
 
-// join adopts a peer's view as this host's first view. If this host has keys from its own files,
-// they are saved and discarded as in a split brain, unless the cluster began with the same data. A
-// cluster that began empty must not replace those keys, so this host then creates a separate
-// cluster, if it may.
+// join adopts a peer's view as this host's first view. What happens to keys that this host has
+// loaded from its own files depends on how the peer's cluster began:
+//
+//   - If it began with the same data, the host simply joins.
+//   - If it began empty, it must not replace those keys. The host creates a separate cluster, if it
+//     may.
+//   - Otherwise the keys are saved to files and discarded, as after a split brain.
 func (m *Machine) join(p *peer) {
 	own, first := m.in.Position, p.View.Epochs[0]
 	// A view keeps only its latest epochs, so the first one may be gone.
 	known := first.First == 1
-	// Keys expire over time, so a host with the same files may have fewer keys than the founder
-	// had.
+	// Check whether the cluster began with the same files. Writes is the key count here, and may be
+	// lower on this host because keys have expired since.
 	same := known && first.Start.Time == own.Time && first.Start.Writes >= own.Writes
 	beganEmpty := known && first.Start == Position{}
 	switch {

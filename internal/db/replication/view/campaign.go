@@ -8,25 +8,25 @@ import (
 )
 
 // Concurrent campaigns split the vote, and a campaign with an outdated Raft log always fails. So
-// heartbeats carry each voter's Raft log position and candidacy, and only the voter with the best
-// candidacy campaigns. That voter's links may lose the ballot messages, so after one lease period
-// the other voters start to campaign too, one after another.
+// each voter announces its Raft log position and whether it wants to campaign, and only the
+// best-placed voter does. That voter's links may lose the ballot messages, so after one lease
+// period the other voters start to campaign too, one after another.
 
 // A candidacy is the reason why a voter that could win the ballot would campaign.
 type candidacy int
 
 const (
 	noCandidacy candidacy = iota
-	// toComplete means that the voter has nothing to propose, but has taken part in the ballot. If
-	// it wins, it either decides the value that is already in its Raft log, or replicates that log
-	// so that a candidate can win.
+	// toComplete means that the voter has no view of its own to propose, but has already voted in
+	// this ballot. If it wins, it either decides the proposal that is already in its Raft log, or
+	// replicates that log so that another voter can win.
 	toComplete
 	// toPropose means that the voter is a candidate, and can propose the next view.
 	toPropose
 )
 
-// reconcileCandidacy updates this host's candidacy. quorum is true if a majority that includes this
-// host is free to elect a new primary.
+// reconcileCandidacy decides whether this host wants to campaign, and why. quorum is true if a
+// majority that includes this host is ready to elect a new primary.
 func (m *Machine) reconcileCandidacy(quorum bool) {
 	votesFor := func(h Host) bool {
 		return m.isFree(h) && (h.ID == m.Host || m.runningPeer(h.ID).Ballot.CompareLogs(m.in.Ballot) <= 0)
@@ -44,9 +44,9 @@ func (m *Machine) reconcileCandidacy(quorum bool) {
 	}
 }
 
-// hasLogToShare reports whether winning without a proposal would achieve anything: this host's Raft
-// log has a value, or another voter's log is behind it. Otherwise its campaign would only disturb a
-// candidate's.
+// hasLogToShare reports whether a campaign without a proposal of its own would achieve anything. It
+// would if this host's Raft log contains an earlier proposal, or if another voter's log is behind.
+// Otherwise it would only disturb another host's campaign.
 func (m *Machine) hasLogToShare() bool {
 	lags := func(h Host) bool {
 		return h.Votes && h.ID != m.Host && m.isFree(h) && m.runningPeer(h.ID).Ballot.CompareLogs(m.in.Ballot) < 0
@@ -54,8 +54,8 @@ func (m *Machine) hasLogToShare() bool {
 	return m.in.Ballot.HasValue || slices.ContainsFunc(m.View.Hosts, lags)
 }
 
-// hasBestCandidacy reports whether this host should campaign now. It waits briefly for candidacies
-// that have not been announced yet.
+// hasBestCandidacy reports whether this host should campaign now. It first waits briefly, in case a
+// better candidate has not announced itself yet.
 func (m *Machine) hasBestCandidacy() bool {
 	waited := m.now - m.candidacySince
 	patient := waited < m.config.Lease/8
@@ -81,9 +81,9 @@ func (m *Machine) hasBestCandidacy() bool {
 	return m.candidacy != noCandidacy && (before == 0 || waited >= turn)
 }
 
-// Vote reports whether a received ballot message may be passed to the ballot, and records that this
-// host has voted. of is the view that the ballot belongs to. request is true if the sender is
-// campaigning, and false for a response.
+// Vote reports whether a received Raft message may be passed to the ballot, and records that this
+// host has voted. ballotView is the view whose successor is being decided. request is true if the
+// sender is campaigning, and false for a response.
 func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed bool) {
 	m.advance(now)
 	p := m.peer(from)
@@ -117,7 +117,8 @@ func (m *Machine) awaitDisks() {
 		if h.ID == m.Host {
 			return !m.Abstains()
 		}
-		// A ballot that keeps the primary does not require the voters to be free.
+		// If the primary itself is campaigning, any voter can take part. Only the election of a new
+		// primary requires voters that no longer support the old one.
 		takesPart := m.isFree(h) || (!m.free && m.canVote(h))
 		return takesPart && !m.runningPeer(h.ID).Storing
 	}
@@ -128,12 +129,12 @@ func (m *Machine) awaitDisks() {
 	}
 }
 
-// campaign requests a campaign in out if one is due. Retries back off, at a different rate on each
-// host, so that one campaign eventually gets through. The intervals of two hosts come to differ by
-// at least a heartbeat interval, because steps may be that far apart and would round a smaller
-// difference away.
+// campaign sets out.Campaign if a campaign is due. Retries back off at a different rate on each
+// host, so that one campaign eventually runs undisturbed. The rates differ by at least a heartbeat
+// interval, because Step may be called that rarely, and a smaller difference would have no effect.
 func (m *Machine) campaign(out *Output, proposal *View) {
-	// The previous attempt is still waiting for the disk, and has not been sent.
+	// The previous attempt has not been sent yet, because its vote is not on disk. Give it more
+	// time.
 	if m.Abstains() && m.retryAt != 0 {
 		m.retryAt = max(m.retryAt, m.now+m.config.Lease/4)
 	}

@@ -26,7 +26,7 @@ type compatRecord struct {
 	Lagging [3]Process `json:"lagging,omitzero"`
 }
 
-// mayLackSharedVotes detects a record that releases up to 86bf055d stored just before a sole voter
-// gave votes to other hosts. The record does not say which hosts got the votes, and those hosts may
-// have continued without this one.
+// mayLackSharedVotes detects an ambiguous record from releases up to 86bf055d. They stored it just
+// before the only voter gave votes to other hosts, without saying which hosts. Those hosts may have
+// elected a primary and continued without this one.
 func (r *Record) mayLackSharedVotes() bool { return r.Voted && len(r.View.Voters()) == 1 }

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// detectEpochEnd ends the epoch on this host, which gives up its lease, once this host or a listed
-// peer knows that the primary has exited or resigned.
+// detectEpochEnd checks whether this host or a listed peer knows that the primary has exited or
+// resigned. If so, it marks the epoch as ended, and this host gives up its lease.
 func (m *Machine) detectEpochEnd() {
 	knows := func(p peer) bool {
 		return p.Over && p.View.Epoch() == m.View.Epoch() && m.View.Host(p.ID).Process == p.Process
@@ -24,8 +24,8 @@ func (m *Machine) detectEpochEnd() {
 
 // endEpoch records that the primary has exited or resigned.
 func (m *Machine) endEpoch() {
-	// With at most two voters, the primary needed no promises, so it may have granted leases until
-	// the very end.
+	// With at most two voters, the primary grants leases without asking the other voter. It may
+	// have done so until just now, so wait a whole lease period.
 	if !m.epochEnded && len(m.View.Voters()) <= 2 {
 		m.promisedUntil = m.now + withClockMargin(m.config.Lease)
 	}
@@ -37,9 +37,11 @@ func (m *Machine) endEpoch() {
 	m.epochEnded = true
 }
 
-// promisesHaveEnded reports whether no host can still hold a lease that relies on this host. That
-// is the case when this host's promises and grants have expired, or when the epoch has ended and
-// every in-sync replica has given up its lease.
+// promisesHaveEnded reports whether this host can elect a new primary without invalidating another
+// host's lease. That is the case in two situations:
+//
+//   - Its promise to the current primary, and any leases that it has granted itself, have expired.
+//   - The primary has exited or resigned, and every in-sync replica has given up its lease.
 func (m *Machine) promisesHaveEnded() bool {
 	if m.leads() {
 		return false
@@ -63,8 +65,8 @@ func (m *Machine) grantedUntil() (end Time) {
 // stepElection is the part of a step that works toward a new primary, either by a takeover or by a
 // campaign.
 func (m *Machine) stepElection(out *Output) {
-	// A host may take part in an election only if its log cannot change and it is bound by no
-	// promise.
+	// A host may take part in an election only if its log can no longer change, and its promise to
+	// support the current primary has expired.
 	m.free = m.in.Idle && m.promisesHaveEnded()
 	quorum := m.free && !m.cannotVote() && m.holdsVote(m.self, m.in.Moved) && m.View.hasMajority(m.isFree)
 	if !quorum {
@@ -116,9 +118,9 @@ func (m *Machine) isCandidate() bool {
 	return m.nominee() != nil || (m.isEligible() && !m.awaitsPeerWithMoreWrites() && !m.defersToSteadyPeer())
 }
 
-// nominee returns an in-sync host that cannot campaign for itself, because it has no vote or cannot
-// store one, so that this host can propose it. It returns nil if this host or another suitable host
-// can campaign for itself.
+// nominee returns an in-sync host that this host should propose as the primary, because that host
+// has no vote or cannot store one, and so cannot campaign. It returns nil if this host or another
+// suitable host can campaign for itself.
 func (m *Machine) nominee() (found *peer) {
 	if (m.hasData() && !m.isLeaving()) || slices.ContainsFunc(m.View.Hosts, m.hasFinalLog) {
 		return nil
@@ -179,8 +181,8 @@ func (m *Machine) compareData(p *peer) int {
 	return cmp.Or(prefer(v.IsInSync(p.Process), v.IsInSync(m.self.Process)), v.comparePositions(p.Position, m.position()))
 }
 
-// outranks reports whether a peer would be a better primary than this host. Data comes first,
-// because under the host with the longest log no replica needs a full sync.
+// outranks reports whether a peer would be a better primary than this host. Data is compared first,
+// because a replica with a longer log than the new primary would need a full sync.
 func (m *Machine) outranks(p *peer) bool {
 	v := m.View
 	return cmp.Or(
@@ -212,8 +214,8 @@ func (m *Machine) electionView(forced bool) *View {
 	if next.Host(m.Host).ID == 0 {
 		next.Hosts = append(next.Hosts, Host{Identity: m.self})
 	}
-	// List the running process of each host, and keep only the replicas that can continue from this
-	// host's log as in sync.
+	// Update each host's entry to its running process. A replica stays in sync only if it can
+	// continue from this host's log.
 	for i := range next.Hosts {
 		h := &next.Hosts[i]
 		switch p := m.runningPeer(h.ID); {

@@ -12,8 +12,8 @@ import (
 // deciding a necessary view change. Resigning is always safe, so the rules in this file only affect
 // how long clients wait.
 
-// A Failover asks the primary of the epoch From to hand over to the host To. The epoch prevents a
-// delayed request from moving the role a second time. The zero value requests nothing.
+// A Failover asks the primary to hand over to another host. It names the primary's epoch, so that a
+// delayed request cannot move the role a second time. The zero value requests nothing.
 type Failover struct {
 	From EpochID `json:"from"`
 	To   HostID  `json:"to"`
@@ -52,8 +52,9 @@ func (m *Machine) handsOver() bool {
 		if p == nil {
 			return false
 		}
-		// A primary that cannot store a view cannot list a replica that has caught up. The voters
-		// accept that replica anyway; see hasFinalLog.
+		// A primary whose disk fails cannot store a view that lists a replica as in sync. It may
+		// still hand over to a replica that has caught up, because the voters accept one with its
+		// entire log; see hasFinalLog.
 		caughtUp := m.diskFails() && h.Votes && slices.Contains(m.in.InSync, p.Process)
 		better := m.canVote(h) && cmp.Or(prefer(p.Preferred, m.in.Preferred), count(m.diskFails() || interim)) > 0
 		return (m.isElectable(h) || caughtUp) && (better || m.isLeaving() || h.ID == m.successor)
@@ -67,9 +68,9 @@ func (m *Machine) isElectable(h Host) bool {
 	return h.Votes && m.sharesView(p) && !p.Stopping && m.keepsInSync(h)
 }
 
-// mayDropHealthyReplica reports whether the view next might drop a replica because of the primary's
-// own bad links. That is suspected if the primary's links are unsteady while another voter has a
-// good link to the replica.
+// mayDropHealthyReplica reports whether the proposed view might drop a replica only because the
+// primary's own links are bad. That is suspected if the primary's heartbeats with most voters are
+// late, while another voter has a good link to the replica.
 //
 // Without this check, a failing network card could leave the primary with the only copy of the data
 // just before it is disconnected. So if the view would drop the last voting replica, a late
@@ -90,9 +91,9 @@ func (m *Machine) mayDropHealthyReplica(next *View) bool {
 // another host should try to lead.
 func (m *Machine) hasBadLinks() bool { return m.blockedFor >= m.config.Lease/2 }
 
-// isUnsteady reports whether this host reaches a majority only by counting voters whose heartbeats
-// were late within the given time. It is false with two voters, because neither can tell which end
-// of the link is at fault.
+// isUnsteady reports whether this host's links are bad: it reaches a majority only by counting
+// voters whose heartbeats were late within the given time. It is false with two voters, because
+// neither can tell which end of the link is at fault.
 func (m *Machine) isUnsteady(within time.Duration) bool {
 	v := m.View
 	return !m.hasSteadyMajority(within) && v.hasMajority(m.isPresent) && v.Host(m.Host).Votes && len(v.Voters()) > 2

@@ -12,7 +12,7 @@ import (
 type EpochID struct {
 	First   uint64  `json:"first"` // the number of the epoch's first view
 	Process Process `json:"process"`
-	Forced  bool    `json:"forced,omitempty"` // that view came from a takeover, not from a ballot
+	Forced  bool    `json:"forced,omitempty"` // the epoch began with a takeover, without a vote
 }
 
 func (a EpochID) compare(b EpochID) int {
@@ -24,7 +24,8 @@ type Epoch struct {
 	EpochID
 	Start Position `json:"start"`           // the primary's log position when the epoch began
 	Lossy bool     `json:"lossy,omitempty"` // the primary may have lacked acknowledged writes
-	Moved bool     `json:"moved,omitempty"` // the epoch was forced by a process that may be a clone
+	// the epoch began with a takeover by a process with a new name or address, which may be a clone
+	Moved bool `json:"moved,omitempty"`
 }
 
 // maxEpochs limits the epochs that a view remembers. A host that has missed more epochs gets a full
@@ -39,7 +40,7 @@ type Position struct {
 	// Writes is the number of records up to Index that change data, plus the keys that the first
 	// view began with.
 	Writes uint64 `json:"writes,omitempty"`
-	Time   uint64 `json:"time,omitempty"` // the time of the newest version
+	Time   uint64 `json:"time,omitempty"` // the timestamp of the newest write
 	// Inexact means that the data is only close to this position, so no log can be resumed from it.
 	Inexact bool `json:"inexact,omitempty"`
 	// Lacking means that the position is inexact because a restart did not restore all keys.
@@ -82,9 +83,12 @@ func (v *View) Contains(p Position) bool {
 	return false
 }
 
-// End returns the index up to which the current primary's log includes the log of the epoch of. If
-// exact is false, later records of that epoch may have had an effect too: a host may have restarted
-// from files that had them, or their deletions may have been repeated after a split brain.
+// End returns the index up to which the current primary's log includes the log of the given earlier
+// epoch.
+//
+// If exact is false, later records of that epoch may have had an effect too. A host may have
+// restarted from files that had them, or their deletions may have been repeated after a split
+// brain.
 func (v *View) End(of EpochID) (index uint64, exact bool) {
 	index, exact = math.MaxUint64, true
 	for i := v.find(v.Epoch()); i >= 0; i = v.parent(i) {
@@ -132,39 +136,43 @@ func (v *View) IsRelated(other *View) bool {
 	return shortened && (slices.ContainsFunc(v.Hosts, common) || slices.ContainsFunc(other.Hosts, func(h Host) bool { return v.HasRemoved(h.ID) }))
 }
 
-// canReplace reports whether data at position fuller can replace data at position own without
-// losing any write. That is the case if fuller has acknowledged writes that a later primary started
-// without, and own has no write from that primary or its successors. restarted means that own comes
-// from files, which may lack part of what the earlier process began with.
+// canReplace reports whether this host's data, at ownPos, can be replaced by a peer's data, at
+// peerPos, without losing any write. That is the case if the peer has acknowledged writes that a
+// later primary started without, and this host has no write from that primary or its successors.
+//
+// restarted means that this host's data comes from files, which may lack part of what its previous
+// process began with.
 func (v *View) canReplace(fuller, own Position, restarted bool) bool {
 	if fuller.Writes <= own.Writes || v.find(fuller.Epoch) < 0 {
 		return false
 	}
-	// Find the first epoch that began without some of fuller's writes.
+	// Find the first epoch that began without some of the peer's writes.
 	without := slices.IndexFunc(v.Epochs, func(e Epoch) bool {
 		return e.First > fuller.Epoch.First && v.comparePositions(fuller, e.Start) > 0
 	})
 	if without < 0 {
 		return false
 	}
-	// Walk back from own to that epoch, and fail if any epoch on the way has added a write.
+	// Walk back from this host's position to that epoch, and fail if any epoch on the way has added
+	// a write.
 	for i := v.find(own.Epoch); i >= without; i = min(v.find(own.Epoch), i-1) {
 		if v.Epochs[i].Start.Writes != own.Writes {
 			return false
 		}
 		own = v.Epochs[i].Start
 	}
-	// The missing writes can have been acknowledged only if that epoch is lossy, or if a restart
-	// has lost them.
+	// The writes that only the peer has matter only if they were acknowledged. That is possible if
+	// the epoch's primary may have lacked acknowledged writes (Epoch.Lossy), or if a restart has
+	// lost them since.
 	first := v.Epochs[without]
 	fromFiles := restarted || slices.ContainsFunc(v.Epochs[without:], func(e Epoch) bool { return e.Lossy })
 	lostItsStart := fromFiles && v.comparePositions(own, first.Start) < 0
 	return (first.Lossy || lostItsStart) && v.comparePositions(fuller, own) > 0
 }
 
-// descendsFrom reports whether v comes after the view earlier on the same branch. contested means
-// that the step directly after earlier was a takeover, which may have left acknowledged writes
-// behind.
+// descendsFrom reports whether v is a successor of the given view, rather than a view from the
+// other side of a split brain. contested means that the very next view came from a takeover, which
+// may have left acknowledged writes behind.
 func (v *View) descendsFrom(earlier *View) (descends, contested bool) {
 	i := v.find(earlier.Epoch())
 	switch i {
@@ -184,9 +192,9 @@ func (v *View) withEpoch(primary HostID, e Epoch) *View {
 	return v
 }
 
-// YieldsTo reports whether a view descends from the stored view, and its primary has every
-// acknowledged write that this host's files could contain. The host can then adopt the view before
-// it has loaded its files.
+// YieldsTo reports whether the host can adopt a later view before it has loaded its files. The view
+// must descend from the stored one, and its primary must have every acknowledged write that those
+// files could contain.
 func (r *Record) YieldsTo(later *View) bool {
 	descends, _ := later.descendsFrom(r.View)
 	if !descends {

@@ -38,16 +38,17 @@ func (m *Machine) HasEnded(process Process) bool {
 	return p != nil && p.ended
 }
 
-// Precedes reports whether the view later comes after v on the same branch, without a takeover that
-// may have lost writes in between.
+// Precedes reports whether the given view is a successor of v that did not directly replace v by a
+// takeover that may have lost writes.
 func (v *View) Precedes(later *View) bool {
 	descends, contested := later.descendsFrom(v)
 	return descends && !contested
 }
 
-// outlastsLeases reports whether the view next was decided after the current primary's lease had
-// expired, and therefore after every lease of a light host. That is certain if a majority has
-// waited for its promises to expire and makes no new ones, or after the takeover timeout of a pair.
+// outlastsLeases reports whether the given view was decided after the current primary's lease had
+// expired. The leases of light hosts have then expired too, because none outlasts the primary's.
+// That is certain if a majority has waited out its promises to the primary and stopped renewing
+// them, or, with two hosts, after the takeover timeout.
 func (m *Machine) outlastsLeases(next *View) bool {
 	waited := func(h Host) bool {
 		p := m.runningPeer(h.ID)

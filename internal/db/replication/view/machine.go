@@ -21,8 +21,8 @@ const Never Time = math.MaxInt64 / 8
 // Config holds the settings of a host.
 type Config struct {
 	Lease time.Duration
-	// TakeoverAfter is how long one host of a pair waits for the other. It is at least two leases,
-	// and may be Never.
+	// TakeoverAfter is how long a host in a two-host cluster waits for the other before it
+	// continues alone. It is at least two leases, and may be Never.
 	TakeoverAfter  time.Duration
 	MaxRestartWait time.Duration // how long a restarted host waits for missing hosts
 	Discovery      time.Duration // how long the other hosts may need to find a host that has started
@@ -40,7 +40,7 @@ type Record struct {
 	Host       HostID      `json:"host"`
 	View       *View       `json:"view,omitempty"`
 	Voted      bool        `json:"voted,omitempty"` // the host has taken part in the ballot for the next view
-	SplitBrain *SplitBrain `json:"fork,omitempty"`  // the host's data belongs to a branch that has lost a split brain
+	SplitBrain *SplitBrain `json:"fork,omitempty"`  // set if the host's data is from the losing side of a split brain
 	// Behind means that the view lists the host as in sync, but its files lack some writes.
 	Behind bool `json:"behind,omitempty"`
 	compatRecord
@@ -48,29 +48,31 @@ type Record struct {
 
 // An Input describes the state of the host outside its Machine, for one step.
 type Input struct {
-	Position  Position
-	Idle      bool // the position cannot change until an Output allows it
-	Partial   bool // a full sync is in progress
-	Moved     bool // the files were written under another name or address
-	Damaged   bool // the files were found damaged at startup
-	Behind    bool // the files have stopped keeping up with the writes
-	Unsaved   bool // the Record of the last step is not on disk yet
-	Stopping  bool
-	Preferred bool // the host can run requests that some other hosts cannot
+	Position Position
+	// the log cannot grow until an Output lets the host write or follow again
+	Idle     bool
+	Partial  bool // a full sync is in progress
+	Moved    bool // the files were written under another name or address
+	Damaged  bool // the files were found damaged at startup
+	Behind   bool // the files have stopped keeping up with the writes
+	Unsaved  bool // the Record of the last step is not on disk yet
+	Stopping bool
+	// the host should be favored as primary, for example because it serves Redis clients
+	Preferred bool
 
 	Ballot  ballot.Progress // the host's progress in the ballot of the current view
-	Vacated []HostID        // hosts whose addresses the platform has taken back
+	Vacated []HostID        // hosts whose addresses have disappeared from the cluster's DNS name
 	Lossy   []Process       // the links to these peers lose many packets, which counts like a late heartbeat
 
 	// The next fields are set only on a primary.
 	InSync  []Process // replicas that writes wait for, and that have all earlier writes
 	Late    []Process // replicas that delay writes
-	Drained bool      // no write is in progress
+	Drained bool      // no write is in progress, and all writes are committed
 
 	LinkedLights []Process // light hosts that want a lease
 	LeasedLights []Process // light hosts that may hold a lease
-	// KnowsLeases is false just after an election. Every light host in the view may then hold a
-	// lease.
+	// KnowsLeases is true if LeasedLights is valid. It is false just after an election, when every
+	// light host in the view may hold a lease.
 	KnowsLeases bool
 
 	// The next fields are set only before the first view.
@@ -98,8 +100,8 @@ type Output struct {
 	// elected.
 	LeasesEnded bool
 
-	// SoleCopy means that the host is, or may become, the primary of several hosts without a
-	// standby (standby.go).
+	// SoleCopy means that the host is, or may become, the primary of several hosts, with no in-sync
+	// replica that could replace it (standby.go).
 	SoleCopy bool
 
 	Spared      bool // the host is stopping, and the others no longer need it
@@ -112,8 +114,8 @@ type Output struct {
 	// to decide.
 	AwaitsTakeover bool
 
-	// Campaign asks the caller to start or repeat a campaign in the ballot. Without a Proposal, the
-	// campaign completes another host's proposal.
+	// Campaign asks the caller to start or repeat a Raft election in the ballot for the next view.
+	// Without a Proposal, winning it completes another host's proposal.
 	Campaign bool
 	After    uint64 // the highest Raft term of another voter
 	Proposal *View
@@ -129,11 +131,12 @@ type Machine struct {
 	now        Time
 	in         Input // the input of the last step
 	awakeSince Time  // since when the process has run without a pause
-	// Leases and promises that were requested before voidBefore are invalid; see Suspended.
+	// voidBefore is when this process last resumed from a suspension. Leases and promises that it
+	// requested earlier are invalid.
 	voidBefore   Time
 	savedAt      Time   // when the Record was last known to be on disk
 	refusedAt    Time   // when a listed host last refused a link
-	apart        bool   // see compareUnrelatedView
+	apart        bool   // this host has met a larger, unrelated cluster, and must not serve
 	founderSince Time   // since when Input.Founder has been true; see bootstrap
 	storedView   uint64 // the number of the view that was on disk when the process started, or 0
 	// abandoned is the last epoch that this process led and then left. A peer may bring a view of
@@ -149,29 +152,31 @@ type epochState struct {
 	// epochEnded means that the primary has exited or resigned. This host then neither takes nor
 	// grants leases.
 	epochEnded bool
-	// mayTakeOver means that the epoch has ended, and that the primary cannot have decided a view
-	// alone that this host has missed.
+	// mayTakeOver means that the primary has exited or resigned, and cannot have dropped this host
+	// from the view without this host knowing.
 	mayTakeOver bool
 	// lease is the time at which this host's lease expires.
 	lease Time
 
-	leasesEnded bool   // see Output
+	leasesEnded bool   // all earlier leases had expired when this primary was elected
 	successor   HostID // the host that the primary was asked to hand over to, or 0
 
 }
 
 // viewState is the part of a Machine that is reset with each new view.
 type viewState struct {
-	installedAt   Time
-	unblockedAt   Time          // when the primary's links last did not block a view change
+	installedAt Time
+	// the last time at which the primary was not holding back a view change because of its bad
+	// links
+	unblockedAt   Time
 	blockedFor    time.Duration // the time since unblockedAt, as of the last step as the primary
-	quorumSince   Time          // since when a majority has been free to elect
+	quorumSince   Time          // since when a majority has been ready to elect a new primary
 	promisedUntil Time          // until when this host must not elect another primary
 	// sealed means that this host has voted for a new primary, and accepts no more log from the old
 	// one.
 	sealed         bool
 	free           bool      // as of the last step, this host may vote for a new primary
-	candidacy      candidacy // as of the last step
+	candidacy      candidacy // whether and why this host wants to campaign, as of the last step
 	candidacySince Time
 	// proposal is the view that this process has proposed. It may be decided at any later time.
 	proposal *View
@@ -227,8 +232,8 @@ func (m *Machine) advance(now Time) {
 	m.now = now
 }
 
-// Suspended must be called when the clock may have stopped, as during a suspension of the machine.
-// It cancels all leases and promises that this host has received.
+// Suspended must be called when the clock may have stopped, as when the computer was suspended. It
+// cancels this host's lease, and the voters' promises on which a primary's lease rests.
 func (m *Machine) Suspended(now Time) {
 	m.now, m.awakeSince, m.voidBefore, m.lease = now, now, now, 0
 }
@@ -252,8 +257,8 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	if m.View == nil || m.View.HasRemoved(m.Host) {
 		return out
 	}
-	// Work toward the next view. Either part may install a view, so Record.Behind is updated before
-	// and after.
+	// Work toward the next view. Both stepPrimary and stepElection may install a view, so
+	// Record.Behind is updated before and after them.
 	m.detectEpochEnd()
 	m.updateBehind()
 	if m.leads() {
@@ -264,7 +269,8 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 	// Derive the output from the resulting state.
 	out.Leads, out.Apart, out.SoleCopy = m.leads(), m.isApart(), m.isSoleCopy()
 	out.Spared, out.CannotVote, out.LacksWrites = in.Stopping && m.isSpared(), m.cannotVote(), m.lacksWrites()
-	// A single late link does not show which end is at fault.
+	// Count the peers with late heartbeats. This host is blamed only if there are several, because
+	// a single late link does not show which end is at fault.
 	lateLinks := 0
 	for i := range m.peers {
 		lateLinks += count(!m.wasPrompt(&m.peers[i], m.config.Lease))
@@ -289,8 +295,8 @@ func (m *Machine) Step(now Time, in Input) (out Output) {
 // leads reports whether this process is the primary, and has not resigned.
 func (m *Machine) leads() bool { return m.View.Epoch().Process == m.self.Process && !m.epochEnded }
 
-// supportsPrimary reports whether this host accepts another host as the primary, and so renews its
-// promise with each heartbeat.
+// supportsPrimary reports whether this host accepts another host as the primary. With each
+// heartbeat it then promises again not to elect a different one for a lease period.
 func (m *Machine) supportsPrimary() bool {
 	return m.View != nil && !m.leads() && !m.epochEnded && !m.sealed
 }
@@ -310,8 +316,8 @@ func (m *Machine) Decided(now Time, v *View) {
 	m.install(v)
 }
 
-// install makes v the current view. Installing a view counts as a promise to its primary, because
-// the primary may still hold a lease from the voters of the previous view.
+// install makes v the current view. The host then elects no other primary for a lease period,
+// because v's primary may still hold a lease from the voters of the previous view.
 func (m *Machine) install(v *View) {
 	if v.Epoch() != m.View.Epoch() {
 		m.epochState = epochState{epochEnded: v.Epoch() == m.abandoned, leasesEnded: m.outlastsLeases(v)}
@@ -328,8 +334,8 @@ func (m *Machine) install(v *View) {
 }
 
 // newPrimaryIsSilent reports whether the view has a new primary that has not been heard from for a
-// lease period, as after a crash during its election. Such a primary has no lease from earlier
-// voters, and with more than two voters it cannot get one without a promise.
+// lease period, as after a crash during its election. Such a primary cannot hold a lease: it had
+// none in the previous view, and with more than two voters it needs their heartbeats to get one.
 func (m *Machine) newPrimaryIsSilent() bool {
 	v := m.View
 	if v.Epoch().First != v.Number || len(v.Voters()) <= 2 || v.Primary == m.Host {

@@ -24,8 +24,9 @@ type Heartbeat struct {
 	// from its heartbeats.
 	Sent Time `json:"sent"`
 	Ack  Time `json:"ack,omitempty"` // the Sent of the last heartbeat from the receiver
-	// Echo is the Sent of the last heartbeat from the receiver that carried a new Ack. Leases count
-	// from Echo, so no lease is renewed over a link that works in only one direction.
+	// Echo is the Sent time of the receiver's last heartbeat that acknowledged a new heartbeat from
+	// the sender. It thus marks the last time at which the link worked in both directions. Leases
+	// count from Echo, so none is renewed over a one-way link.
 	Echo Time `json:"echo,omitempty"`
 	// Lease is the lease that a primary grants, counted from Echo. If it is 0, the receiver gives
 	// up the lease that it has.
@@ -44,10 +45,11 @@ type Status struct {
 	// Over means that the sender knows that the primary has exited or resigned.
 	Over bool `json:"over,omitempty"`
 	// Sealed means that the sender has voted for a new primary, and accepts no more log.
-	Sealed    bool `json:"sealed,omitempty"`
-	Free      bool `json:"free,omitempty"`      // the sender may elect a new primary, and its position is final
+	Sealed bool `json:"sealed,omitempty"`
+	// the sender is ready to elect a new primary, and its log can no longer change
+	Free      bool `json:"free,omitempty"`
 	Able      bool `json:"able,omitempty"`      // it is a candidate, and could win the ballot
-	Completes bool `json:"completes,omitempty"` // it could win the ballot, but is not a candidate
+	Completes bool `json:"completes,omitempty"` // it could win the ballot, but has no view of its own to propose
 	Founder   bool `json:"founder,omitempty"`
 	Moved     bool `json:"moved,omitempty"`
 	Stopping  bool `json:"stopping,omitempty"`
@@ -55,19 +57,21 @@ type Status struct {
 	Clone     bool `json:"clone,omitempty"` // the receiver has the same HostID as another running process
 
 	Spared     bool `json:"spared,omitempty"`  // from the primary to a stopping receiver: it may exit
-	Storing    bool `json:"storing,omitempty"` // see Machine.Abstains
+	Storing    bool `json:"storing,omitempty"` // the sender's vote is not on disk yet
 	CannotVote bool `json:"cannot_vote,omitempty"`
-	Behind     bool `json:"behind,omitempty"`    // see Record
-	Apart      bool `json:"apart,omitempty"`     // see Output
-	BadLinks   bool `json:"bad_links,omitempty"` // see Machine.restartedWithBadLinks
+	Behind     bool `json:"behind,omitempty"` // the sender is listed as in sync, but its files lack some writes
+	Apart      bool `json:"apart,omitempty"`  // the sender has met a larger, unrelated cluster, and serves nothing
+	// the sender has restarted, and its links to most voters are late or lossy
+	BadLinks bool `json:"bad_links,omitempty"`
 
-	// Predecessor is sent to a receiver that has moved. It is the receiver's listed process, if the
-	// sender has proof that this process has exited. Without that proof, the receiver would
-	// withhold a vote that the sender counts on.
+	// Predecessor is sent to a host that has restarted under a new name or address. It identifies
+	// that host's previous process, if the sender has proof that the process has exited. Without
+	// that proof, the receiver must assume that it is a clone, and would withhold a vote that the
+	// sender counts on.
 	Predecessor Process `json:"predecessor,omitempty"`
 
 	Failover  Failover `json:"failover,omitzero"`
-	Successor HostID   `json:"successor,omitempty"` // see epochState
+	Successor HostID   `json:"successor,omitempty"` // the host that the primary was asked to hand over to, or 0
 
 	Ballot ballot.Progress `json:"ballot,omitzero"` // set only while Free is true
 }
@@ -90,7 +94,7 @@ type peer struct {
 	stoppingSince Time
 
 	// The next two fields are used while this host is the primary.
-	grantedAt   Time // the Sent of the last heartbeat that granted a lease
+	grantedAt   Time // when this host last granted the peer a lease
 	leasedUntil Time
 }
 
@@ -135,8 +139,9 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	if h.Sent <= p.Sent {
 		return false
 	}
-	// Renewing a lease takes two round trips. If a host gets CPU time only now and then, both must
-	// fit into one of its time slices.
+	// Decide whether to answer at once instead of at the next heartbeat. Renewing a lease takes two
+	// round trips, and a host that gets CPU time only now and then must complete both within one
+	// time slice.
 	gap := min(m.config.Prompt, m.config.Lease/2)
 	stale := p.heardAt == 0 || now-p.heardAt > gap
 	renews := h.Ack > p.Ack || p.heardAt == 0
@@ -153,7 +158,8 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	if renews {
 		p.heardAt, p.echo = now, h.Sent
 	}
-	// Adopt a newer view of the same branch at once. All other cases wait for comparePeerViews.
+	// If the peer's view is a regular successor of this host's, adopt it at once. All other cases
+	// wait for comparePeerViews.
 	descends, contested := h.View.descendsFrom(m.View)
 	if descends && !contested {
 		m.install(h.View)
@@ -164,8 +170,8 @@ func (m *Machine) Receive(now Time, h Heartbeat, addrs []string) (answer bool) {
 	return answer
 }
 
-// receivePrimary handles a heartbeat from the current primary. It renews this host's promise, and
-// updates its lease.
+// receivePrimary handles a heartbeat from the current primary. It extends this host's promise not
+// to elect another primary, and updates its lease.
 func (m *Machine) receivePrimary(p *peer) {
 	if m.supportsPrimary() {
 		m.promisedUntil = max(m.promisedUntil, p.heardAt+withClockMargin(m.config.Lease))
@@ -186,7 +192,8 @@ func (m *Machine) Ended(now Time, process Process) {
 	m.advance(now)
 	m.ensurePeer(process).ended = true
 	if process == m.View.Epoch().Process {
-		// While this host's lease was valid, the primary cannot have dropped it from the view.
+		// A primary drops a replica only after the replica's lease has expired. If this host's
+		// lease is still valid, it is therefore still in sync, and may take over.
 		m.mayTakeOver = m.mayTakeOver || now < m.lease
 		m.endEpoch()
 	}
@@ -291,8 +298,8 @@ func (m *Machine) silence(id HostID) time.Duration {
 	return m.now - last
 }
 
-// absence returns how long a host has shown no sign of life. Unlike silence, it restarts whenever a
-// listed host refuses a link, because a refusal shows that a process is running.
+// absence returns how long a host has shown no sign of life. A heartbeat from the host resets it.
+// So does any listed host's refusal of a link, which shows that a process is running.
 func (m *Machine) absence(id HostID) time.Duration { return min(m.silence(id), m.now-m.refusedAt) }
 
 // hasEnded reports whether the process that the view lists for a host has exited. A new process of
@@ -321,8 +328,9 @@ func (m *Machine) holdsVote(who Identity, moved bool) bool {
 	if !moved || m.hasEnded(h) {
 		return true
 	}
-	// The process may be a clone, with the original running behind a network partition. The
-	// original has no majority there if all other voters are on this side.
+	// The process may be a clone, with the original running behind a network partition. Its vote is
+	// safe to count only if all other voters are on this side, so that the original cannot form a
+	// majority.
 	absent := slices.ContainsFunc(m.View.Hosts, func(h Host) bool { return h.Votes && !m.isPresent(h) })
 	original := m.peer(h.Process)
 	mayDecideAlone := original != nil && len(m.View.Voters()) == 2 && m.now-original.heardAt < m.config.MaxRestartWait

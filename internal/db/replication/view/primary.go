@@ -11,25 +11,26 @@ import (
 // stepPrimary is the part of a step that only the primary runs. It computes the view that it wants,
 // and then either resigns, decides that view alone, or campaigns for it.
 func (m *Machine) stepPrimary(out *Output) {
-	// A sealed voter follows no primary until the next view is decided, so it makes a view change
-	// necessary.
+	// A voter that has voted for a new primary (Sealed) accepts no log until the next view is
+	// decided. So a view change is necessary even if the hosts stay the same.
 	sealed := slices.ContainsFunc(m.peers, func(p peer) bool { return p.Sealed && m.sharesView(&p) })
 	m.successor = m.requestedSuccessor()
 	next := m.nextView()
 	due := sealed || m.proposal != nil || m.pending != nil || !sameMembers(next, m.View)
-	// Hold the change back while this host's own links may be the reason for it. After a while,
-	// that makes it resign.
+	// Hold the view change back if it would drop a replica that may only look slow because of this
+	// host's own links. If that lasts, this host resigns; see hasBadLinks.
 	unfit := m.mayDropHealthyReplica(next)
 	if !unfit {
 		m.unblockedAt = m.now
 	}
 	m.blockedFor = m.now - m.unblockedAt
-	// Without a lease, a campaign of this host would only interrupt the election that the others have begun.
+	// Other voters may have begun an election. Resign if this host is unlikely to win a campaign of
+	// its own, which would then only interrupt theirs.
 	hopeless := m.cannotVote() || m.isOutvoted() || m.lease <= m.now
 	blocked := sealed && (hopeless || m.attempts > 2)
-	// A primary that cannot vote cannot drop a replica, but an election can. An election keeps a
-	// replica that is only late, though. So for a late replica, the primary resigns only after its
-	// disk has failed for a whole lease period.
+	// A primary that cannot store its vote cannot drop a replica, so it resigns and lets an
+	// election do that. But an election would keep a replica that is merely late. For such a
+	// replica, the primary resigns only after its disk has failed for a whole lease period.
 	dropped := func(p Process) bool { return !next.IsInSync(p) && (m.diskFails() || !slices.Contains(m.in.Late, p)) }
 	needsOthers := m.cannotVote() && slices.ContainsFunc(m.awaited(), dropped) && m.View.hasMajority(m.canVote)
 	switch {
@@ -57,11 +58,13 @@ func (m *Machine) decideAlone(next *View) {
 // view is stored before it is announced. Otherwise this host could restart with the old view and
 // serve alone, while the others elect a primary.
 func (m *Machine) shareVotes(next *View) {
-	// Writes do not wait for the replicas of a pending view, so it must not add any.
+	// Writes do not wait for the replicas of a view that is still being stored, so that view must
+	// not add an in-sync replica.
 	addsReplica := slices.ContainsFunc(next.Hosts, func(h Host) bool { return h.Current && !m.View.IsInSync(h.Process) })
 	switch {
 	case addsReplica || m.in.Unsaved:
-		// Make all other changes at once, so that they do not wait for a stalled disk. The votes follow in a later step.
+		// First install all changes except the votes, so that they need not wait for a stalled
+		// disk. The votes follow in a later step.
 		for i := range next.Hosts {
 			next.Hosts[i].Votes = next.Hosts[i].ID == m.Host
 		}
@@ -93,10 +96,10 @@ func (m *Machine) otherVoter() (h Host, found bool) {
 	return m.View.Host(voters[1-own]), true
 }
 
-// decidesAlone reports whether the primary's own vote is enough to decide the view next. That is
-// the case for a sole voter. With two voters, the primary may drop the other voter, either while
-// its own lease rules out a takeover, or after the other voter has been absent for
-// View.TakeoverAfter.
+// decidesAlone reports whether the primary's own vote is enough to decide the given view. That is
+// the case if it is the only voter. With two voters, the primary may also drop the other voter on
+// its own: either while its lease rules out a takeover, or after the other voter has been absent
+// for View.TakeoverAfter.
 func (m *Machine) decidesAlone(next *View) bool {
 	if other, found := m.otherVoter(); found {
 		return !next.IsInSync(other.Process) && (m.now < m.primaryLease() || m.absence(other.ID) >= m.View.TakeoverAfter)
@@ -116,15 +119,15 @@ func (m *Machine) primaryLease() Time {
 	case m.awaitsFirstAnswers():
 		return 0
 	}
-	// With one or two voters no promise is needed. The lease is still finite, so that a pause of
-	// this process ends it.
+	// With one or two voters the primary needs no other voter's consent for its lease. The lease is
+	// still finite, so that a pause of this process ends it.
 	until := m.now + m.config.Lease
 	other, found := m.otherVoter()
 	if !found || !m.View.IsPair() || m.View.TakeoverAfter == Never {
 		return until
 	}
-	// The other host of a pair takes over after TakeoverAfter of silence, so the lease must end by
-	// then.
+	// In a two-host cluster the other host takes over after TakeoverAfter of silence, so the lease
+	// must end by then.
 	var echoed Time
 	for i := range m.peers {
 		if p := &m.peers[i]; p.ID == other.ID && p.Echo >= m.voidBefore {
@@ -183,8 +186,8 @@ func (m *Machine) isDeparting(h Host) bool {
 // keepsInSync reports whether another host is in sync, and the primary has no reason to drop it.
 func (m *Machine) keepsInSync(h Host) bool {
 	p := m.peer(h.Process)
-	// A host that cannot record that its files are behind would mistake them for complete after a
-	// restart.
+	// Drop a host whose files lack writes and whose disk cannot record that fact. After a restart
+	// it would take its files for complete.
 	forgets := p != nil && p.Behind && p.CannotVote && m.View.hasMajority(m.canVote)
 	return h.Current && !m.isDeparting(h) && !forgets && !m.hasFailed(h) && !slices.Contains(m.in.Late, h.Process)
 }
@@ -245,8 +248,8 @@ func (m *Machine) staysInSync(h Host) bool {
 	return m.keepsInSync(h) || (h.Current && (m.mayRead(h) || stoppedTogether))
 }
 
-// ownAddrs returns the addresses at which the other hosts reach this host. It returns known unless
-// a peer has reported a new address.
+// ownAddrs returns the addresses at which the other hosts reach this host. It keeps the given
+// addresses unless a peer has reported a new one.
 func (m *Machine) ownAddrs(known []string) []string {
 	var reported []string
 	for i := range m.peers {
@@ -306,8 +309,8 @@ func (m *Machine) admit(next *View) {
 	}
 }
 
-// replaces reports whether the new host h is really the missing host old, which has lost its files
-// and therefore its ID.
+// replaces reports whether a new host is really a listed, missing host that has lost its files, and
+// therefore its ID.
 func (m *Machine) replaces(h, old Host) bool {
 	if h.Name != old.Name || old.Current || m.isPresent(old) {
 		return false

@@ -16,8 +16,9 @@ func (m *Machine) isRestarted() bool {
 	return own.Current && own.Process != m.self.Process
 }
 
-// updateBehind updates Record.Behind. If an earlier process has set it, it stays set until the view
-// lists this process or drops the host from the in-sync hosts.
+// updateBehind updates Record.Behind, which says that this host's files lack acknowledged writes.
+// If an earlier process has set it, it stays set until the view lists this process, or no longer
+// lists the host as in sync.
 func (m *Machine) updateBehind() {
 	if m.isRestarted() {
 		m.Behind = m.Behind || m.in.Damaged || m.hasOldDisk()
@@ -26,9 +27,10 @@ func (m *Machine) updateBehind() {
 	}
 }
 
-// hasOldDisk reports whether this host was the primary of views that its files know nothing about,
-// as after restoring a backup. A gap of one view proves nothing, since the other voters may
-// complete the ballot of a primary that has exited.
+// hasOldDisk reports whether this host's files are outdated, as after restoring a backup: the
+// current view has this host as its primary, but is at least two views ahead of the files. One view
+// ahead proves nothing, since the other voters may complete the ballot of a primary that has
+// exited.
 func (m *Machine) hasOldDisk() bool {
 	return m.View.Primary == m.Host && m.storedView != 0 && m.View.Number > m.storedView+1
 }

@@ -8,19 +8,19 @@ import (
 	"slices"
 )
 
-// A SplitBrain describes a branch whose writes were discarded in favor of another branch.
+// A SplitBrain describes the losing side of a split brain, whose writes are discarded.
 type SplitBrain struct {
-	With string `json:"with"` // the name of the winning branch's primary
-	// Time is the time of the last version that both branches share, or 0 if they are unrelated.
+	With string `json:"with"` // the name of the winning side's primary
+	// Time is the timestamp of the last write that both sides share, or 0 if they are unrelated.
 	Time uint64 `json:"time,omitempty"`
-	// Revoke means that the losing branch's deletions came from the cluster's own clients, and not
-	// from those of a possible clone.
+	// Revoke means that the losing side's deletions should be repeated on the winner. It is false
+	// if they may have come from the clients of a clone, rather than from the cluster's own.
 	Revoke bool `json:"revoke,omitempty"`
 }
 
 // comparePeerViews compares this host's view with the view of each peer, and adopts a peer's view
-// where it should. It reports whether this host is a primary that has met the primary of another
-// branch, in which case it must pause writes.
+// where it should. It reports whether this host is a primary that has met another primary in a
+// split brain, in which case it must pause writes.
 func (m *Machine) comparePeerViews() (rival bool) {
 	m.apart = false
 	for i := range m.peers {
@@ -52,8 +52,8 @@ func (m *Machine) compareRelatedView(p *peer) (rival bool) {
 	if behind && !contested {
 		return false
 	}
-	// contested means that the newer view came from a takeover, and so may lack writes that the
-	// older branch has acknowledged.
+	// contested means that the newer view came from a takeover, and so may lack writes that were
+	// acknowledged under the older view.
 	ahead, contested := p.View.descendsFrom(m.View)
 	primary := m.peer(m.View.Epoch().Process)
 	hasMore := m.leads() || m.SplitBrain != nil || (m.hasData() && !p.View.Contains(m.position()))
@@ -110,28 +110,30 @@ func (m *Machine) isApart() bool {
 	return m.apart || (m.followsLivePrimary() && m.peer(m.View.Epoch().Process).Apart)
 }
 
-// losesTo reports whether this host's branch loses against the branch of a peer, which is the case
-// if the peer has announced more writes. Ties go to the later epoch. Write counts only grow, so at
-// most one side concludes that it has lost.
+// losesTo reports whether this host's side of a split brain loses against a peer's side, which is
+// the case if the peer has announced more writes. Ties go to the later epoch. A peer's real count
+// is at least what it has announced, so the two sides cannot both conclude that they have lost.
 func (m *Machine) losesTo(p *peer) bool {
 	if !p.View.Host(p.ID).Current || p.Position.Epoch == (EpochID{}) {
 		return false
 	}
-	// The peer's data would vanish before it could send this host a full sync.
+	// Do not yield to an ephemeral peer that is stopping: its data would vanish before it could
+	// send this host a full sync.
 	if p.Ephemeral && p.Stopping {
 		return false
 	}
 	own := m.in.Position.Writes
-	// The primary of this branch has at least the writes that its epoch began with, even if it has
-	// not learned of its role yet.
+	// This host is not in sync, so its own count may be too low for its side. That side's primary
+	// has at least the writes that its epoch began with, even if it has not learned of its role
+	// yet.
 	if !m.View.Host(m.Host).Current {
 		own = max(own, m.View.start().Writes)
 	}
 	return cmp.Or(cmp.Compare(p.Position.Writes, own), p.View.Epoch().compare(m.View.Epoch())) > 0
 }
 
-// yieldTo adopts the view of a peer from the winning branch, and records the split brain if this
-// host may have writes to lose.
+// yieldTo adopts the view of a peer from the winning side of a split brain, and records the split
+// brain if this host may have writes to lose.
 func (m *Machine) yieldTo(p *peer) {
 	if m.position().Writes > 0 || m.leads() {
 		m.SplitBrain = splitBrainOf(m.View, p.View)
@@ -139,8 +141,8 @@ func (m *Machine) yieldTo(p *peer) {
 	m.install(p.View)
 }
 
-// splitBrainOf describes the split between two branches. It finds their last common epoch, and
-// takes the earliest start time of the epochs after it.
+// splitBrainOf describes a split brain, given the views of its two sides. The split is dated to the
+// earliest start of any epoch after their last common one.
 func splitBrainOf(loser, winner *View) *SplitBrain {
 	f := &SplitBrain{With: winner.Host(winner.Primary).Name}
 	for i, common := range slices.Backward(winner.Epochs) {

@@ -13,8 +13,9 @@ func (v *View) HasStandby() bool {
 	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.ID != v.Primary && h.Current && h.Votes })
 }
 
-// isSoleCopy reports whether this process is the primary of several hosts and has no standby. A proposal counts like
-// the current view, because the other voters may decide it at any time.
+// isSoleCopy reports whether this process is the primary of several hosts, and has no in-sync
+// replica with a vote. A proposed view counts like the current one, because the other voters may
+// decide it at any time.
 func (m *Machine) isSoleCopy() bool {
 	leadsAlone := func(v *View) bool { return v.Epoch().Process == m.self.Process && !v.HasStandby() }
 	return (leadsAlone(m.View) || leadsAlone(m.proposal)) && m.hasOtherHosts()

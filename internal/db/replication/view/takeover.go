@@ -27,17 +27,17 @@ func (m *Machine) takesOver() bool {
 	case !m.hasData():
 		return false
 	case m.mayTakeOver && !m.Voted && m.View.IsInSync(m.self.Process):
-		// The primary of a pair has exited or resigned, and this host is certain to have all its
-		// writes.
+		// The primary of a two-host cluster has exited or resigned, and this host is certain to
+		// have all its writes.
 		return true
 	}
 	return !m.in.Moved && m.takeoverIsDue(other)
 }
 
-// takeoverIsDue reports whether this host of a pair has waited long enough to continue without the
-// other, unresponsive host. A process that has just started does not take over unless
-// Config.TakeoverAtStart is set. It has not seen the other host stop responding, and cannot know
-// for how long that host has been serving alone.
+// takeoverIsDue reports whether this host, in a two-host cluster, has waited long enough to
+// continue without the unresponsive other host. A process that has just started does not take over
+// unless Config.TakeoverAtStart is set. It has not seen the other host stop responding, and cannot
+// know for how long that host has been serving alone.
 func (m *Machine) takeoverIsDue(other Host) bool {
 	informed := m.View.IsInSync(m.self.Process) || m.config.TakeoverAtStart
 	return informed && m.View.IsPair() && min(m.absence(other.ID), m.now-m.installedAt) >= m.takeoverAfter()
@@ -47,9 +47,9 @@ func (m *Machine) takeoverAfter() Time {
 	return withClockMargin(max(m.View.TakeoverAfter, m.config.TakeoverAfter))
 }
 
-// isStranded reports whether this host should take over because a ballot would need hosts that will
-// not return. It is false if a reachable peer would be a better primary, or is not yet free to
-// elect.
+// isStranded reports whether this host should take over because an election would need hosts that
+// will not return. It is false if a reachable peer would be a better primary, or still supports the
+// current one.
 func (m *Machine) isStranded() bool {
 	better := func(p peer) bool { return m.sharesView(&p) && (!p.Free || (!p.Witness && m.outranks(&p))) }
 	return m.needsLostHosts() && !slices.ContainsFunc(m.peers, better)
@@ -73,8 +73,9 @@ func (m *Machine) isLost(h Host) bool {
 	own := m.View.Host(m.Host)
 	restarted := own.ID != 0 && own.Process != m.self.Process && !m.in.Moved
 	met := slices.ContainsFunc(m.peers, func(p peer) bool { return p.ID == h.ID && p.heardAt != 0 })
-	// With two permanent hosts, an ephemeral host is needed only if it has writes that they lack,
-	// and in that case it may still be serving.
+	// After a restart, this host may give up on an ephemeral host that it has not heard from. It
+	// does not do so if there are two permanent hosts. They need an ephemeral host only if it has
+	// writes that they lack, and in that case it may still be serving.
 	expendable := m.View.permanentHosts() < 2 || m.config.TakeoverAtStart
 	switch {
 	case !h.Ephemeral:

@@ -45,11 +45,12 @@ type View struct {
 	Removed []HostID  `json:"removed,omitempty"`
 	Lights  []Process `json:"lights,omitempty"` // light hosts that may hold a lease; see light_hosts.go
 	Epochs  []Epoch   `json:"epochs"`           // the latest epochs, oldest first; the last one is the epoch of Primary
-	// TakeoverAfter is the primary's setting. No host takes over sooner.
+	// TakeoverAfter is the primary's Config.TakeoverAfter. No replica takes over from an
+	// unresponsive primary sooner, whatever its own setting.
 	TakeoverAfter time.Duration `json:"takeover_after"`
 }
 
-// An ID identifies a view uniquely, even across the branches of a split brain.
+// An ID identifies a view uniquely, even across the two sides of a split brain.
 type ID struct {
 	Epoch  EpochID `json:"epoch"`
 	Number uint64  `json:"number"`
@@ -163,7 +164,7 @@ func (v *View) MayLead(host Identity) bool {
 	return !host.Ephemeral || v.countHosts(func(h Host) bool { return !h.Ephemeral && !h.Witness }) < 2
 }
 
-// HasSuccessor reports whether some host other than of is in sync, and may be elected.
+// HasSuccessor reports whether a host other than the given one is in sync, and may be elected.
 func (v *View) HasSuccessor(of HostID) bool {
 	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.ID != of && v.MayLead(h.Identity) })
 }

@@ -14,9 +14,9 @@ const maxVoters = 7
 // possible, provided that the hosts that keep running have a majority. For example, if three of
 // five hosts shut down, three hosts vote: the two that keep running, and one other.
 //
-// Deciding the view needs a majority in the first place, so unresponsive hosts keep their votes.
-// Only hosts that are shutting down can take part in the decision and still leave too few voters
-// behind.
+// Crashed hosts normally keep their votes: this view can only be decided by a majority, so enough
+// voters are running. Hosts that are shutting down are different, because they can help to decide
+// the view and then leave too few voters behind.
 func (m *Machine) assignVotes(next *View) {
 	type candidate struct {
 		*Host
@@ -27,8 +27,8 @@ func (m *Machine) assignVotes(next *View) {
 	staying := 0
 	for i := range next.Hosts {
 		h := &next.Hosts[i]
-		// Ephemeral hosts get no vote here, because they often exit together, or share a machine
-		// with another host.
+		// With two or more permanent hosts, ephemeral hosts get no vote, because they often exit
+		// together, or share a machine with another host.
 		if h.Ephemeral && lasting > 1 && h.ID != next.Primary {
 			h.Votes = false
 			continue
@@ -51,9 +51,10 @@ func (m *Machine) assignVotes(next *View) {
 	if lasting == 1 {
 		seats = min(seats, 3)
 	}
-	// With an even number of voters, the last vote does not let the cluster survive another
-	// failure, so an absent host does not keep it. Of two hosts, one that is not in sync gets no
-	// vote: it could not take over, and a restart of the other would have to wait for it.
+	// An even number of voters survives no more failures than one voter fewer, so take the last
+	// vote away if its host is absent. With two voters, also take it from a host that is not in
+	// sync: that host could not take over, and the primary would have to wait for it after a
+	// restart.
 	last := candidates[seats-1]
 	if seats%2 == 0 && (!last.stays || (seats == 2 && !last.Current)) {
 		seats--
@@ -91,12 +92,12 @@ func (m *Machine) isSpared() bool {
 // decide a different view. With two voters there is no second majority, so they never abstain.
 func (m *Machine) Abstains() bool { return m.in.Unsaved && len(m.View.Voters()) > 2 }
 
-// cannotVote reports whether this host has abstained for longer than a merely slow disk would
-// explain.
+// cannotVote reports whether this host has been unable to store its vote for longer than a merely
+// slow disk would explain.
 func (m *Machine) cannotVote() bool { return m.Abstains() && m.now-m.savedAt >= m.config.Lease/4 }
 
-// diskFails reports whether this host has abstained for so long that another host should be the
-// primary.
+// diskFails reports whether this host has been unable to store its vote for so long that another
+// host should be the primary.
 func (m *Machine) diskFails() bool { return m.Abstains() && m.now-m.savedAt >= m.config.Lease }
 
 // canVote reports whether a host could take part in the ballot now.
