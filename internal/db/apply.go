@@ -75,8 +75,8 @@ func (w *Write) conflicts(c *cache.Command) bool {
 }
 
 // put stores the command's value and returns the new stamp. Where possible, it logs something
-// shorter than the value: the operations of an edit, a reference to the source of a copy, or a
-// patch.
+// shorter than the value: the operations on a collection, a reference to the source of a copied
+// key, or the changed bytes of a string.
 func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return w.putEdit(edit, c.Attr)
@@ -94,8 +94,8 @@ func (w *Write) put(c *cache.Command) (stamp cache.Stamp) {
 	return stamp
 }
 
-// mayContinue reports whether a value written with this dependency may be similar to the previous
-// value, or mostly zeros, so that logging a patch is worth trying.
+// mayContinue reports whether a write of this kind may produce a value that resembles the previous
+// one, or is mostly zeros. It is then worth trying to log only the changed bytes.
 func mayContinue(d cache.Dependency) bool { return d != cache.Independent && d != cache.Locks }
 
 // storeAny stores a value of any type. attr are the attributes as given in a command, and may be
@@ -173,8 +173,9 @@ func (w *Write) storeFetched(c *cache.Command) (stored bool) {
 		if c.SeenGeneration == 0 {
 			return false
 		}
-		// The key has not been written since the command read it. The newer entry must be a
-		// tombstone that tombstoneExpired left for a reader with a later time, so override it.
+		// Memory has a newer entry, although the key has not been written since the command read
+		// it. That entry must be a tombstone from a reader that found the key expired at a later
+		// time (see tombstoneExpired). Override it with a new stamp.
 		rec.Stamp = w.db.keys.Clock.Next(w.by.Now)
 	}
 	rec.Shared = w.db.keys.Shared
@@ -193,8 +194,9 @@ func wholeValue(e *store.Entry) cache.Value {
 }
 
 // persistCopiedValue writes the whole value of a copied key to the files if the source key has been
-// written meanwhile. That write may precede the copy in the journal, which could then not replay
-// the copy. This can happen only in a local database, through an API other than Redis.
+// overwritten since the copy. The files store a copy as a reference to its source, and could not
+// replay it if the overwrite were recorded first. This can happen only in a local database, through
+// an API other than Redis.
 func (d *DB) persistCopiedValue(s *journal.Source, key string) {
 	if d.config.Files == nil || d.config.Log != nil {
 		return
@@ -262,7 +264,8 @@ func (d *DB) removeMany(by *Writer, origin cache.Origin, c *change) cache.Reply 
 	if dropped == nil {
 		count, dropped = d.sweep(op, name, stamp, by.InTx)
 	}
-	// Publish the removal. A transaction holds it back, and keeps the dropped entries for its undo.
+	// Publish the removal. A transaction publishes it only at the commit, and keeps the removed
+	// entries for a rollback.
 	c.Region, c.found, c.caller, c.origin = d.keys.Name, count > 0, by.Caller, origin
 	d.config.Reader.Changed(by.Now, cache.Removed, origin, &c.Change, nil)
 	if by.InTx {

@@ -17,20 +17,21 @@ import (
 // A change describes a completed write, for the log, the files and the watchers.
 type change struct {
 	cache.Change
-	head   string // the encoded head of the log record, if the change arrived with one
+	head   string // the encoded header of the log record, if the change arrived with one
 	origin cache.Origin
 	caller uint64
 	note   string
 
 	found bool // the key had a value before the change
 	local bool // the value exists only on this host, so the change is not recorded
-	// standalone is true if the files need the whole value, because they could not replay the
-	// effect.
+	// standalone is true if the files need the whole value, because they lack the earlier value
+	// that the change builds on.
 	standalone bool
 	quiet      bool // do not notify watchers
 
-	written     cache.Value    // the value to put in the watchers' event
-	maxInterest store.Interest // the highest watcher interest that written satisfies
+	written cache.Value // the value to put in the watchers' event
+	// how much watchers can learn from written: only the key and type, or the whole value
+	maxInterest store.Interest
 }
 
 // finishChange completes w.change after the entry has been modified, and publishes it. In a
@@ -42,8 +43,8 @@ func (w *Write) finishChange(kind cache.EventKind) {
 		w.makeValueImmutable()
 	}
 	w.callReader(kind)
-	// Attach only as much of the value as is needed: all of it, or an empty collection that shows
-	// its type.
+	// Attach to the watchers' event only as much of the value as they need: all of it, or an empty
+	// collection that shows its type.
 	c.maxInterest = store.Keys
 	switch {
 	case kind != cache.Written:
@@ -71,7 +72,8 @@ func (w *Write) makeValueImmutable() {
 	}
 }
 
-// callReader reports w.change to the Reader. It must be called after every change of the entry.
+// callReader reports w.change to the Reader, which maintains the tiers and other derived state. It
+// must be called after every change of the entry.
 func (w *Write) callReader(kind cache.EventKind) {
 	if w.notifyReader {
 		w.noteVersion()
@@ -79,8 +81,8 @@ func (w *Write) callReader(kind cache.EventKind) {
 	}
 }
 
-// noteVersion reports the entry's new version to the dataset's history, if the Reader follows
-// changes.
+// noteVersion reports the entry's old and new version to the dataset's history. It does nothing
+// unless Reader.NeedsChanges was true when the key was locked.
 func (w *Write) noteVersion() {
 	if w.notifyReader {
 		before := w.version
@@ -142,8 +144,8 @@ func (d *DB) record(c *change) {
 	if v := &c.Element.Value; kind == journal.Effect || len(v.Bytes) > changelog.PartSize {
 		d.table.Budget().Allocated(journal.Garbage(v))
 	}
-	// If the files could not replay the effect, write the whole value there. Kind 0 leaves the
-	// files out below.
+	// If the files lack the value that the change builds on, write the whole value to them. Setting
+	// kind to 0 keeps the change itself out of the files below.
 	if c.standalone && d.config.Files != nil {
 		e := c.Element
 		e.Value, kind = c.written, 0
@@ -166,7 +168,8 @@ func (d *DB) record(c *change) {
 // escape to the heap.
 func (d *DB) recordParts(c cache.Change, kind byte, toLog bool) {
 	if c.Element.Value.Form < changelog.FormOperations {
-		// A value in parts is recorded as an effect, but does not build on an earlier version.
+		// The parts of a long value use the same record kind as a partial update. Clear Replaced to
+		// show that they do not build on an earlier version.
 		c.Replaced = cache.Stamp{}
 	}
 	if kind != 0 {

@@ -22,8 +22,8 @@ func (l *chunkedList[T]) add(item T) {
 
 func (l *chunkedList[T]) at(i int) *T { return &l.chunks[i/listChunk][i%listChunk] }
 
-// reset empties the list. It keeps the memory for reuse if the list has at most small items, which
-// must not exceed listChunk.
+// reset empties the list. It keeps the memory for reuse if the list has at most maxKept items.
+// maxKept must not exceed listChunk.
 func (l *chunkedList[T]) reset(small int) {
 	if l.len > small {
 		l.chunks = nil

@@ -19,7 +19,7 @@ import (
 type Config struct {
 	Dataset *journal.Dataset
 	Reader  Reader
-	Log     Log   // nil for a local database
+	Log     Log   // nil for a local (unreplicated) database
 	Files   Files // nil unless the database is persisted
 	Tx      *Tx   // shared by all databases with the same command lock; nil without a Log
 	Tiered  bool  // a key that is not in memory may be in a tier
@@ -31,9 +31,10 @@ type Config struct {
 // A Log receives the changes made on the primary. Its methods may be called under the lock of a
 // shard. They must not retain their arguments, except values that changelog.SharesValue allows.
 type Log interface {
-	// Append appends a change. head is the already encoded head of the change's record.
+	// Append appends a change. head is the already encoded header of the change's record.
 	Append(c *cache.Change, head string)
-	// Note is called before Append if the change's Writer has a Note.
+	// Note logs which client made the next change of the key. It is called before Append if
+	// Writer.Note is set.
 	Note(key, note string)
 	// Announce is called after each change of a key that clients can see, including expiry and
 	// eviction, so that light hosts can be told.
@@ -50,8 +51,8 @@ type Files interface {
 	AppendEncoded(kind byte, c *cache.Change, head string)
 }
 
-// A Reader maintains the state, other than the log, that depends on the keys: tiers, loads in
-// progress, and a digest.
+// A Reader is told of every change, and maintains the state other than the log that depends on the
+// keys: tiers, loads in progress, and the digest used to compare keys with peers.
 type Reader interface {
 	// NeedsChanges reports whether Changed and journal.History.Replaced currently have to be called.
 	NeedsChanges() bool
@@ -62,7 +63,7 @@ type Reader interface {
 	// emptied, under the table's locks.
 	Removing(now int64, op cache.Op, name string, stamp cache.Stamp)
 	Cleared()
-	// Generation returns the key's current generation, to compare with
+	// Generation returns a counter that changes when the key is written, to compare with
 	// cache.Command.SeenGeneration.
 	Generation(key string) uint64
 }
@@ -78,15 +79,16 @@ type DB struct {
 	// writes holds one reusable Write per shard, guarded by the shard's lock. An entry is nil
 	// before its first use.
 	writes [store.MaxShards]*Write
-	// parts keeps the parts of different large puts from interleaving. It is taken under a shard's
-	// lock.
+	// parts is held while a large value is recorded in several parts, so that the parts of
+	// different values do not interleave. It is taken under a shard's lock.
 	parts   sync.Mutex
-	sweeps  atomic.Int32 // see Sweeping
+	sweeps  atomic.Int32 // the number of multi-key removals in progress
 	partial partialState
 
-	tiered      atomic.Bool        // initially Config.Tiered; see SetTiered
-	wholeUpTo   store.HighWater    // see LogWholeUpTo
-	lostEffects func(*journal.Put) // see PassLostEffects
+	tiered atomic.Bool // the database has a tier
+	// other replicas may have evicted keys last changed up to this stamp time
+	wholeUpTo   store.HighWater
+	lostEffects func(*journal.Put) // receives partial updates of keys that this replica lacks; may be nil
 }
 
 // New returns a DB that works on the table of c.Dataset.
@@ -146,7 +148,7 @@ func (d *DB) check(c *cache.Command) error {
 	if size > limit {
 		return store.TooLarge("value", size, limit)
 	}
-	// With a tier, the general limit applies after all.
+	// A tier cannot store such large values, so with a tier the store's general limit applies.
 	if !d.tiered.Load() {
 		return nil
 	}

@@ -12,8 +12,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// maxEdits is the size in bytes at which a Write's accumulated edits are published before it takes
-// the next one. It bounds the size of a record.
+// maxEdits is the size in bytes from which the collection edits accumulated in a Write are
+// published as one log record. It bounds the size of such a record.
 const maxEdits = 16 << 10
 
 // Edit calls f to change the key's collection in place; see collection.Edit.Run for what f may
@@ -54,7 +54,9 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 	case performs:
 		w.restamp(w.change.Element.Stamp, w.collectionAttributes())
 	case changed:
-		w.editing = w.editing && !w.gathers // The removal makes the gathered edits redundant.
+		// The edit has emptied the collection. Removing the key makes a command's pending edits
+		// redundant.
+		w.editing = w.editing && !w.gathers
 		w.remove()
 	case done:
 		w.at.Touch(w.by.Now)
@@ -70,8 +72,8 @@ func (w *Write) Edit(kind collection.Kind, f func(*collection.Edit) bool) (done,
 }
 
 // Gather declares that the following edits are steps of one command, whose operations take about
-// the given number of bytes. They share one record, however long it gets. Gather saves the whole
-// value for undo, so that no later step fails because its inverse is too large.
+// the given number of bytes. They share one log record, however long it gets. In a transaction,
+// Gather saves the whole value up front, so that no later step fails for being too large to undo.
 func (w *Write) Gather(bytes int) {
 	w.endEdits()
 	w.saveWhole()
@@ -81,7 +83,9 @@ func (w *Write) Gather(bytes int) {
 // perform applies w.edit to members, and appends its operations to the pending record.
 func (w *Write) perform(members *collection.Collection) {
 	if w.editing {
-		w.at.CountPut() // endEdits counts the first edit of the record.
+		// Count this edit as a put. The record's first edit is counted when the record is
+		// published.
+		w.at.CountPut()
 	} else {
 		w.change.Element.Stamp = w.beginChange(alreadySaved)
 		w.editing, w.operations = true, w.operations[:0]
@@ -116,8 +120,9 @@ func (w *Write) create(kind collection.Kind, f func(*collection.Edit) bool) (don
 	if !done || !edit.Changed() {
 		return done, false
 	}
-	// A stream with one entry has two members. Such a collection may exceed maxEdits, because
-	// redoing the edit would copy its long value again.
+	// Refuse a large collection, which the caller then creates with Apply. Make an exception for
+	// one or two members, such as a stream with one long entry, because repeating the edit would
+	// copy the long value again.
 	const fewMembers = 2
 	tooLarge := edit.Size() > cache.MaxValue || (edit.Size() > maxEdits && edit.Len() > fewMembers)
 	if edit.Len() == 0 || tooLarge || !w.Admits(edit.ResultSize(), nil) {

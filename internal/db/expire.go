@@ -15,11 +15,11 @@ import (
 // logged, because each replica sees different reads. TTL expiry is also logged during a full sync:
 // the receiving replica may not have the key yet, but still has to notify its watchers.
 //
-// The log record for an expiry or eviction is called a notice. Its heat is the time of the evicted
-// key's last use, or idleHeat.
+// The log record for an expiry or eviction is called a notice. It carries a number called heat: the
+// time of an evicted key's last use, or idleHeat for an expiry.
 
-// idleHeat is the heat that marks a notice as an expiry, such as an idle timeout, rather than an
-// eviction.
+// idleHeat marks a logged removal as an expiry, such as an idle timeout. An eviction carries the
+// time of the key's last use instead.
 const idleHeat = 1
 
 // Expire removes the key, or up to the given number of its hash fields, if they have expired at
@@ -39,12 +39,13 @@ func (w *Write) expire(now int64, fields int) {
 	case !w.at.Live():
 		return
 	case !e.Expired(now):
-	// The key is idle but not yet in the backing tier. Keep it, because the primary may know of
-	// later reads.
+	// The key has exceeded its idle timeout on this replica, and is not in the backing tier yet.
+	// Keep it, because the primary may know of later reads.
 	case w.origin != cache.Application && w.db.table.Unwritten(e) && isIdle(e, now):
 	case !w.isOnlyIdle(now):
-		// This host may remove the key on its own. It logs the removal only for a full sync in
-		// progress.
+		// This host may remove the expired key on its own. It logs the removal only while it sends
+		// a full sync, because the receiving replica may not have the key yet, but has to notify
+		// its watchers.
 		w.noteExpiry(now)
 		logged := w.db.isSendingFullSync() && e.IsShared() && !w.db.table.Unwritten(e) && w.db.table.IfMayEvict(func() { w.evict(cache.Expired, idleHeat) })
 		if !logged {
@@ -87,8 +88,8 @@ func (w *Write) noteExpiry(at int64) {
 	w.db.keys.Clock.Reached(at)
 }
 
-// expireFields removes up to limit expired fields from the key's hash, and the key itself if no
-// field remains.
+// expireFields removes at most maxFields expired fields from the key's hash, and the key itself if
+// no field remains.
 func (w *Write) expireFields(now int64, limit int) {
 	w.noteExpiry(now)
 	e := w.at.Entry
@@ -116,8 +117,8 @@ func (w *Write) expireFields(now int64, limit int) {
 func (w *Write) dropUnlogged(kind cache.EventKind, op cache.Op) {
 	e := w.at.Entry
 	key, stamp := e.Key(), e.Stamp()
-	// The expired value was hiding a version from the log. Restore that version's stamp, because
-	// later log records build on it.
+	// The expired value existed only on this host, and was covering a replicated version of the
+	// key. Restore that version's stamp, because later log records refer to it.
 	if hidden := e.Hidden(); hidden != nil && kind == cache.Expired {
 		placeholder := cache.Element{Key: key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: hidden.State}
 		w.at.Put(&store.Record{Element: placeholder, Shared: true}, w.by.Now)
@@ -136,15 +137,16 @@ func (w *Write) dropUnlogged(kind cache.EventKind, op cache.Op) {
 	}
 }
 
-// evict removes the key and records a notice for it. It is used for removals that the primary
-// decides.
+// evict removes the key, and records the eviction or expiry in the files and, on the primary, in
+// the log. It is used for removals that the primary decides. heat is the time of the key's last
+// use, or idleHeat for an expiry.
 func (w *Write) evict(kind cache.EventKind, heat int64) {
 	w.db.recordNotice(w.at.Entry.Key(), w.at.Entry.OrderStamp(), heat, w.origin != cache.FromLateral)
 	w.dropUnlogged(kind, 0)
 }
 
-// notices pools the changes used for notices. In a full cache nearly every write evicts a key, and
-// each would otherwise allocate one.
+// notices pools the changes that record evictions and expiries. In a full cache nearly every write
+// evicts a key, and each would otherwise allocate one.
 var notices = sync.Pool{New: func() any { return new(cache.Change) }}
 
 func (d *DB) recordNotice(key string, version cache.Stamp, heat int64, toLog bool) {

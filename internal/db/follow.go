@@ -17,8 +17,9 @@ import (
 )
 
 // Follow applies a change from the primary's log on a replica. The change's value must not be a
-// collection delta. head is the encoded head of its record, or "". Follow never refuses a change
-// because of the clock or the memory limit. After an error, this replica differs from the primary.
+// collection delta (see AdmitsDelta). head is the encoded header of its record, or "". Follow never
+// refuses a change because of the clock or the memory limit. After an error, this replica differs
+// from the primary.
 func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err error) {
 	e := &c.Element
 	d.keys.Observe(e)
@@ -32,7 +33,7 @@ func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err
 	if removesMany(c.Op, e.Key) {
 		d.table.CountReceived()
 		removal := &change{Change: *c, head: head}
-		removal.Element.Key = strings.Clone(e.Key) // a tier keeps it
+		removal.Element.Key = strings.Clone(e.Key) // copied, because a tier retains the name
 		d.removeMany(&by, cache.FromLateral, removal)
 		return nil
 	}
@@ -44,19 +45,19 @@ func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err
 			return err
 		}
 	}
-	// The value was assembled from parts. The files get all parts together, under the lock of the
-	// key, so the head cannot be reused.
+	// If the value was assembled from parts, the encoded header describes only the last part and
+	// cannot be reused. The files get all parts together, under the lock of the key.
 	if p.Hash != c.Hash {
 		head = ""
 	}
 	w := d.lock(e.Key, cache.FromLateral)
 	w.by, w.quiet = by, caller == QuietCaller
-	// A removal with a heat is the notice of an eviction or expiry on the primary.
+	// A removal with a nonzero "heat" (see expire.go) is an eviction or expiry on the primary.
 	if heat := changelog.HeatOf(c.Hash); c.Op == cache.Remove && heat != 0 {
 		w.followNotice(heat, e.Stamp)
 		w.quiet = false
-		// End could wait for the garbage collector, which needs the very memory that evictions
-		// free.
+		// Unlock without calling End. End could wait for the garbage collector when memory is full,
+		// which would delay the very evictions that free memory.
 		w.unlock()
 		return nil
 	}
@@ -73,8 +74,8 @@ func (d *DB) Follow(now int64, c *cache.Change, head string, caller uint64) (err
 }
 
 // follow applies a put or removal from the log to the locked key. However late the change arrives,
-// it must find the key in the state that the primary saw: live if the change builds on the old
-// value, and otherwise possibly expired.
+// it must find the key as the primary saw it. So the key is not expired here if the change builds
+// on its old value. Otherwise it is expired by the log's time, not by this host's clock.
 func (w *Write) follow(p *journal.Put, head string) error {
 	d, base := w.db, p.Base()
 	d.table.CountReceived()
@@ -88,7 +89,8 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	// With a tier, the value that the change builds on may have been evicted to disk.
 	recalled := d.tiered.Load() && !base.IsZero() && w.at.Absent() && d.keys.Reload(&w.at, w.key, w.by.Now)
 	w.change = change{Change: p.Change, head: head, caller: w.by.Caller, found: w.at.Live()}
-	// The key may not have arrived in the full sync yet, but the primary had it.
+	// During a full sync the key may not have arrived yet. Report it to watchers as existing,
+	// because the primary had it.
 	if d.partial.inFullSync.Load() && (p.Op == cache.Remove || !p.Replaced.IsZero()) {
 		w.change.found = true
 	}
@@ -98,8 +100,8 @@ func (w *Write) follow(p *journal.Put, head string) error {
 	}
 	replacedHere := !w.at.Absent() && !w.heldByAllReplicas() && w.at.Entry.State() != cache.Tombstone
 	err := d.keys.Replay(&w.at, p, w.by.Now)
-	// ErrNoBase means that this replica does not have the value that the effect builds on. There
-	// are three legitimate reasons for that.
+	// ErrNoBase means that the change is a partial update, and this replica does not have the value
+	// that it builds on. There are three legitimate reasons for that.
 	switch {
 	case err == nil:
 		w.change.standalone = recalled || (p.Source != nil && !p.Source.From.HasJournal)
@@ -157,7 +159,8 @@ func (w *Write) followNotice(heat int64, stamp cache.Stamp) {
 // partialState keeps a replica from mistaking part of a collection for the whole, when it has
 // evicted the rest to a tier.
 type partialState struct {
-	// last identifies the most recent delta. A large delta arrives in parts with the same stamp.
+	// last identifies the most recent collection update, by its key and stamp. A large update
+	// arrives in parts with the same stamp.
 	last       atomic.Uint64
 	dropped    atomic.Bool
 	inFullSync atomic.Bool // a missing key may still arrive in the full sync
@@ -180,9 +183,10 @@ func (w *Write) dropPartial(stamp cache.Stamp) {
 // keys exist only on the primary.
 func (d *DB) DroppedPartial() bool { return d.partial.dropped.Load() }
 
-// AdmitsDelta reports whether the Reader of a replica with tiers may merge a collection delta from
-// the log. It refuses a delta that continues a collection which is neither in memory nor on disk.
-// The caller holds the lock of the key.
+// AdmitsDelta reports whether a replica with tiers may merge a delta (the changed members of a
+// collection) from the log. It refuses a delta for a collection that is neither in memory nor on
+// disk, because the delta alone would pass for the whole collection. The caller holds the lock of
+// the key.
 func (d *DB) AdmitsDelta(now int64, c *cache.Command, found bool) bool {
 	hash := d.table.Hash(c.Key)
 	id := hash ^ c.Stamp.Time

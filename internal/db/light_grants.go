@@ -16,10 +16,10 @@ import (
 // granted key is sent as full sync records, each consisting of a byte for the kind and a record of
 // package changelog. A grant for a missing key has no records.
 
-// Grant encodes a key for a light host and calls send with the result, under the lock of the key.
-// expires is the expiry time of the key or of its first field to expire, or 0. send is not called
-// if the value is larger than most bytes, cannot be cached, or changes while it is being encoded.
-// The caller must keep transactions from running.
+// Grant encodes a key for a light host to cache, and calls send with the result, under the lock of
+// the key. expires is the expiry time of the key or of its first field to expire, or 0. send is not
+// called if the value is larger than maxBytes, cannot be cached, or changes while it is being
+// encoded. The caller must keep transactions from running.
 func (d *DB) Grant(now int64, key string, most int, send func(expires int64, records []byte)) {
 	rec, found := d.table.Lookup(key)
 	found = found && rec.State == cache.Live

@@ -17,13 +17,13 @@ import (
 // SetTiered sets whether the database has a tier. It must not run concurrently with a write.
 func (d *DB) SetTiered(tiered bool) { d.tiered.Store(tiered) }
 
-// LogWholeUpTo declares that other replicas may have evicted keys whose last change has a stamp
-// time up to time. With a backing tier, the next change of such a key is logged as a whole value
-// instead of an effect, because every replica has to hold the result.
+// LogWholeUpTo declares that other replicas may have evicted the keys that were last changed at or
+// before the given stamp time. With a backing tier, the next change of such a key is logged as a
+// whole value, because a replica without the key could not apply a partial update.
 func (d *DB) LogWholeUpTo(time uint64) { d.wholeUpTo.Raise(time) }
 
-// othersMayLack reports whether some replica may have evicted the key, and so could not apply an
-// effect to it.
+// othersMayLack reports whether some replica may have evicted the key, and so could not apply a
+// partial update to it.
 func (w *Write) othersMayLack() bool {
 	return w.db.table.TierPosition() != nil && w.at.Live() && w.at.Entry.ChangedAt() <= w.db.wholeUpTo.Load()
 }
@@ -37,9 +37,9 @@ func (w *Write) tombstoneExpired() {
 	w.at.Put(&store.Record{Element: tombstone, Shared: true}, w.by.Now)
 }
 
-// PassLostEffects sets a function that receives each effect from the log whose key this replica
-// does not have. keep runs under the lock of the key, and must copy any strings that it retains. It
-// may be nil. PassLostEffects must not run concurrently with a write.
+// PassLostEffects sets a function that receives each partial update from the log whose key this
+// replica does not have. The function may be nil. It runs under the lock of the key, and must copy
+// any strings that it retains. PassLostEffects must not run concurrently with a write.
 func (d *DB) PassLostEffects(keep func(*journal.Put)) { d.lostEffects = keep }
 
 func (d *DB) passLostEffect(p *journal.Put) {
@@ -48,8 +48,8 @@ func (d *DB) passLostEffect(p *journal.Put) {
 	}
 }
 
-// QuietNote is the note of a put that changes nothing visible to clients. The code that decodes
-// notes maps it to QuietCaller, for which Follow notifies no watcher.
+// QuietNote is the Writer.Note of a put that changes nothing visible to clients. On a replica it is
+// decoded as the caller QuietCaller, for which Follow notifies no watcher.
 const (
 	QuietNote   = "quiet"
 	QuietCaller = math.MaxUint64
@@ -62,7 +62,8 @@ const (
 func (d *DB) Reload(by *Writer, key string, stored *cache.Element) (logged int, _ error) {
 	w := d.Begin(by, key)
 	defer w.End()
-	// Load the tier's element into memory. Collections are stored without member versions there.
+	// Load the tier's element into memory. The tier keeps a version for each member of a
+	// collection, but memory does not, so those are dropped.
 	if stored != nil && w.at.Absent() {
 		rec := store.Record{Element: *stored, Shared: d.keys.Shared}
 		rec.Attr = d.attrs.Of(stored.Attr)
@@ -82,7 +83,7 @@ func (d *DB) Reload(by *Writer, key string, stored *cache.Element) (logged int, 
 	if !w.heldByAllReplicas() {
 		return 0, nil
 	}
-	// Publish it as a quiet put, because nothing changes for clients.
+	// Publish the value without notifying watchers, because nothing changes for clients.
 	e := w.at.Entry
 	c := change{origin: cache.Application, note: by.Note, quiet: true}
 	c.Op, c.Region, c.More = cache.Put, d.keys.Name, by.More

@@ -38,17 +38,21 @@ type Tx struct {
 	sealed  int    // later writes must not be merged into changes before this index
 	texts   []byte // backing memory for the short strings in the fields above
 	// bytes is the estimated heap size of the transaction; see Bytes.
-	bytes   int
-	freeing int // the part of bytes for batched removals of existing values
+	bytes int
+	// the part of bytes that belongs to batched removals, whose values the commit frees
+	freeing int
 }
 
 // A heldChange is a change that waits for the commit. It may combine several writes of its key.
 type heldChange struct {
 	change
-	db     *DB
-	joined []byte // the merged effects, once there are several; for patches, only the runs
-	length int    // length of the string after the merged patches
-	// keys and bytes are the size of the database before a removal of all keys.
+	db *DB
+	// the merged partial updates, once there are several; for string patches, without the length
+	// header
+	joined []byte
+	length int // length of the string after the merged patches
+	// keys and bytes are set for a removal of all keys. They hold the size of the database before
+	// it.
 	keys  int
 	bytes int64
 
@@ -59,10 +63,10 @@ type heldChange struct {
 const (
 	keyBytes        = 160
 	undoBytes       = int(unsafe.Sizeof(undo{}))
-	replacedBytes   = int(unsafe.Sizeof(absent)) // added to the undo of a key that had a value
+	replacedBytes   = int(unsafe.Sizeof(absent)) // extra cost of saving the old record of a key that had a value
 	changeBytes     = int(unsafe.Sizeof(heldChange{}))
 	recordFraming   = 24
-	publishedCopies = 3 // see publishedBytes
+	publishedCopies = 3 // a value is held in the table, the log and the disk queue
 )
 
 // publishedBytes estimates the memory that a change needs in addition to its heldChange: the value
@@ -175,7 +179,8 @@ func (tx *Tx) add(w *Write) {
 	tx.changes.add(held)
 	tx.bytes += changeBytes + publishedBytes(t.key, held.Element.Value.Bytes)
 	t.last = tx.changes.len
-	// A copy refers to a specific version of its source, so earlier changes must stay as they are.
+	// A copy of a key refers to a specific version of its source, so later writes must not be
+	// merged into the changes before it.
 	if c.Element.Value.Form == changelog.FormCopy {
 		tx.sealed = tx.changes.len
 	}
@@ -202,8 +207,8 @@ func (tx *Tx) join(last *heldChange, w *Write) (joined bool) {
 		return false
 	}
 	follows := v.Form == was.Form && next.Replaced == last.Element.Stamp && len(was.Bytes)+len(last.joined)+len(v.Bytes) <= maxEdits
-	// A TTL change only updates the attributes below, a whole value replaces the earlier one, and
-	// consecutive effects of the same form are concatenated.
+	// A TTL change only updates the attributes below, and a whole value replaces the earlier one.
+	// Consecutive partial updates of the same kind are concatenated.
 	switch {
 	case v.Form == changelog.FormTTL:
 	case v.Form < changelog.FormOperations:
@@ -247,8 +252,8 @@ func (tx *Tx) Commit() {
 	}
 	for i := range tx.keys.all.len {
 		if at := tx.keys.all.at(i); at.db.table.BoundsBytes() {
-			// End evicts a key that exceeds the table's byte limit on its own, which it does not do
-			// during a transaction.
+			// Lock and release the key, so that End evicts it if it alone exceeds the table's byte
+			// limit. End skips that check during a transaction.
 			at.db.lock(at.key, cache.Application).End()
 		}
 	}

@@ -9,17 +9,18 @@ type dbKey struct {
 
 // A touchedKey is a Tx's bookkeeping for one key that it has written.
 type touchedKey struct {
-	dbKey         // the key is a copy that stays valid until the transaction ends
-	whole    bool // an undo holds the key's whole old value, so later writes need no undo
-	inverses int  // bytes taken by the key's inverse undos
-	last     int  // 1-based index of the key's last change in Tx.changes; 0 if none
+	dbKey // the key is a copy that stays valid until the transaction ends
+	// the key's whole old value is saved, so later writes need not save anything
+	whole    bool
+	inverses int // bytes used by the key's undo records for partial updates
+	last     int // 1-based index of the key's last change in Tx.changes; 0 if none
 }
 
 // touchedKeys is the set of keys that a Tx has written. Most scripts write only a few keys, so the
 // first fewKeys are searched linearly, which is faster than hashing.
 type touchedKeys struct {
 	all   chunkedList[touchedKey]
-	later map[dbKey]int // index in all of each key after the first fewKeys
+	later map[dbKey]int // maps each key after the first fewKeys to its index in the list above
 }
 
 const fewKeys = 8
@@ -49,7 +50,7 @@ func (k *touchedKeys) add(p dbKey) *touchedKey {
 	return k.all.at(i)
 }
 
-// reset empties the set. It keeps the memory for reuse if the set has at most small keys.
+// reset empties the set. It keeps the memory for reuse if the set has at most maxKept keys.
 func (k *touchedKeys) reset(small int) {
 	if k.all.len > small {
 		k.later = nil

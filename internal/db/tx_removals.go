@@ -60,8 +60,9 @@ func (tx *Tx) addToRemovals(w *Write) {
 	r, to := removal{before: w.removing.before, time: w.change.Element.Stamp.Time}, tx.removalsFor(w)
 	w.removing = pendingRemoval{}
 	to.all.add(r)
-	// A replica holds one record per removal until it has received the whole transaction. On this
-	// host, the commit frees the removed entry, if there is one, as it allocates the record.
+	// Account for the log record too, because a replica holds one record per removal until it has
+	// received the whole transaction. If the key existed, the commit on this host frees its entry
+	// while allocating the record, so those bytes are also counted in freeing.
 	bytes := max(removalBytes, recordFraming+len(w.key))
 	if r.wasAbsent() {
 		to.absent.add(tx.keep(w.key))

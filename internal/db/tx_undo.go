@@ -46,7 +46,7 @@ const (
 
 var absent store.Record
 
-// maxInverse is the maximum size in bytes of the inverse of an edit.
+// maxInverse is the maximum size in bytes of the operations that undo one collection edit.
 const maxInverse = 32 << 10
 
 // saveWhole saves the key's whole record for undo, before a write that replaces or removes the
@@ -71,8 +71,8 @@ func (w *Write) saveWhole() {
 }
 
 // saveIfDue is called before part of a value is changed, and reports whether the caller must record
-// an inverse. Once the key's inverses are larger than both its value and maxInverse, it saves the
-// whole value instead, and no more inverses are needed.
+// how to undo that change. Once the key's undo records are larger than both its value and
+// maxInverse, it saves the whole value instead, and no more records are needed.
 func (w *Write) saveIfDue() (needsInverse bool) {
 	if !w.by.InTx {
 		return false
@@ -94,8 +94,8 @@ func (w *Write) keepInverse(form cache.Form, inverse []byte) {
 	t.inverses += undoBytes + len(inverse)
 }
 
-// saveInverse records the inverse of an edit, before the edit is performed. It returns false if the
-// inverse would exceed maxInverse.
+// saveInverse records the operations that undo a collection edit, before the edit is performed. It
+// returns false if they would exceed maxInverse.
 func (w *Write) saveInverse(edit *collection.Edit) (ok bool) {
 	w.scratch, ok = edit.AppendInverse(w.scratch[:0], maxInverse)
 	if ok {
@@ -125,7 +125,8 @@ func (w *Write) saveText() {
 	if !w.by.InTx {
 		return
 	}
-	// Use an inverse only for the first write, or a series of increments would record one each.
+	// Copy the old bytes only for the first write. A later write saves the whole record once, so
+	// that a series of increments does not add one undo each.
 	first := w.db.config.Tx.touch(w).inverses == 0
 	if length := len(w.at.Entry.Bytes()); first && length > 0 && length < minPatched {
 		w.saveSpans(length, []store.Span{{Length: length}})
@@ -168,7 +169,7 @@ func (d *DB) putBack(key string, rec *store.Record, now int64) {
 	}
 }
 
-// invert applies an inverse effect, and restores the key's stamp and attributes. It leaves the key
+// invert undoes a partial update, and restores the key's stamp and attributes. It leaves the key
 // alone if a write that bypasses the log has replaced it meanwhile.
 func (u *undo) invert(now int64) {
 	w := u.db.lock(u.key, cache.Application)

@@ -22,7 +22,7 @@ type Writer struct {
 	Caller uint64 // identifies the writer to watchers
 	Note   string // identifies the writer and event to watchers on other hosts; may be ""
 	Named  bool   // each write needs its own event, so writes must not be merged
-	More   bool   // see cache.Command.More
+	More   bool   // more writes follow at once; see cache.Command.More
 	InTx   bool   // the writes are part of the transaction in Config.Tx
 	// SkipsAbsent allows the removal of a missing key to be skipped, with no stamp and no event, as
 	// in Redis.
@@ -39,15 +39,16 @@ type Write struct {
 	by           Writer
 	origin       cache.Origin
 	notifyReader bool              // result of Reader.NeedsChanges when the key was locked
-	version      cache.Stamp       // the entry's SharedVersion as last reported to the history
+	version      cache.Stamp       // the entry's replicated version, as last reported to Dataset.History
 	attr         *cache.Attributes // cache of the entry's attributes, or nil; see entryAttributes
 
-	change     change         // the current or most recent change
-	quiet      bool           // do not notify watchers
-	logsWhole  bool           // log the whole value instead of the effect
+	change change // the current or most recent change
+	quiet  bool   // do not notify watchers
+	// log the whole value, because some replica could not apply a partial update
+	logsWhole  bool
 	editing    bool           // change holds collection edits that are not published yet
-	gathers    bool           // see Gather
-	removing   pendingRemoval // see Tx.prepareRemoval
+	gathers    bool           // all edits until End share one log record; see Gather
+	removing   pendingRemoval // the entry being removed, if the transaction batches this removal
 	edit       collection.Edit
 	operations []byte // the encoded pending edits, or a patch
 	scratch    []byte
@@ -116,7 +117,7 @@ func (w *Write) unlock() {
 }
 
 // heldByAllReplicas reports whether the key has a live value that came through the log, rather than
-// one that only this host has. Only then may a logged effect build on the value.
+// one that only this host has. Only then may a change be logged as a partial update.
 func (w *Write) heldByAllReplicas() bool {
 	return w.at.Live() && w.at.Entry.IsShared() == w.db.keys.Shared
 }
@@ -161,9 +162,9 @@ func (w *Write) Rewrite(value string) {
 // reference to its source.
 const minPatched = 64
 
-// Patch pads the string returned by Text with zeros to length, and calls write to modify it in
-// place. It keeps the TTL. spans must cover all bytes that write may change. If spans is nil, the
-// changed bytes are found by comparison.
+// Patch pads the key's string with zeros to the given length, and calls write to modify it in
+// place. Text must have returned true. Patch keeps the TTL. spans must cover all bytes that write
+// may change. If spans is nil, the changed bytes are found by comparison.
 func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (changed bool)) (changed bool) {
 	attr := w.keptAttributes()
 	w.saveSpans(length, spans)
@@ -198,8 +199,8 @@ func (w *Write) Patch(length int, spans []store.Span, write func(b []byte) (chan
 	return true
 }
 
-// finishEffect completes a put whose effect is in w.operations. The log retains an effect that it
-// has to split into parts, so that buffer is not reused.
+// finishEffect completes a partial update (an effect) whose encoding is in w.operations. The log
+// retains an update that is long enough to be split into parts, so the buffer is then not reused.
 func (w *Write) finishEffect(form cache.Form) {
 	effect := borrow.String(w.operations)
 	if len(effect) > changelog.PartSize {
@@ -264,8 +265,8 @@ func (w *Write) entryAttributes() *cache.Attributes {
 	return w.attr
 }
 
-// finishPut completes and publishes a put. how is what gets recorded: the new value, or the effect
-// that produced it.
+// finishPut completes and publishes a put. Its argument is what goes into the log and the files:
+// the new value, or the partial update that produced it.
 func (w *Write) finishPut(how cache.Value) {
 	c, e := &w.change, w.at.Entry
 	c.Op, c.Element = cache.Put, cache.Element{Key: w.key, Value: how, Attr: w.entryAttributes(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
@@ -274,8 +275,9 @@ func (w *Write) finishPut(how cache.Value) {
 }
 
 // removesNothing reports whether a removal can be skipped because no host has the key. This matters
-// for job queues, which name several missing keys for each one that they delete. The removal is
-// still needed if there is a tier, a load in progress, or a host that may hold a value of its own.
+// for job queues, whose DEL commands list several missing keys for each existing one. The removal
+// is still needed if there is a tier, a load in progress, or a host that may hold a value that
+// bypassed the log.
 func (w *Write) removesNothing() bool {
 	log := w.db.config.Log
 	return w.by.SkipsAbsent && w.at.Absent() && !w.notifyReader && w.db.HasAllKeys() && log != nil && log.ReplicasAreEqual()
@@ -310,8 +312,9 @@ func (w *Write) finishRemoval() {
 	w.finishChange(cache.Removed)
 }
 
-// attributes returns the attributes to store for a write with the given stamp. If the stamp is
-// ahead of Writer.Began, it shortens the TTL by the difference.
+// attributes returns the attributes to store for a write with the given stamp. A stored TTL counts
+// from the stamp. If the stamp is ahead of Writer.Began, the TTL is therefore shortened by the
+// difference, so that the key expires on time.
 func (w *Write) attributes(attr *cache.Attributes, stamp cache.Stamp) *cache.Attributes {
 	if ahead := stamp.UnixMilli() - w.by.Began; ahead > 0 && w.by.Began != 0 {
 		attr = store.Shortened(attr, ahead)
