@@ -24,8 +24,8 @@ func (l *chunkedList[T]) at(i int) *T { return &l.chunks[i/listChunk][i%listChun
 
 // reset empties the list. It keeps the memory for reuse if the list has at most maxKept items.
 // maxKept must not exceed listChunk.
-func (l *chunkedList[T]) reset(small int) {
-	if l.len > small {
+func (l *chunkedList[T]) reset(maxKept int) {
+	if l.len > maxKept {
 		l.chunks = nil
 	}
 	if len(l.chunks) > 0 {

@@ -24,16 +24,16 @@ const idleHeat = 1
 
 // Expire removes the key, or up to the given number of its hash fields, if they have expired at
 // time now. It implements store.Hooks.Expire, so the caller holds the shard's lock.
-func (d *DB) Expire(now int64, key string, hash uint64, fields int) {
+func (d *DB) Expire(now int64, key string, hash uint64, maxFields int) {
 	w := d.open(key, hash, cache.LocalOnly)
 	defer w.close()
 	w.by.Now = now
-	w.expire(now, fields)
+	w.expire(now, maxFields)
 }
 
 // expire removes the locked key, or up to the given number of its hash fields, if they have expired
 // at time now.
-func (w *Write) expire(now int64, fields int) {
+func (w *Write) expire(now int64, maxFields int) {
 	e := w.at.Entry
 	switch {
 	case !w.at.Live():
@@ -61,7 +61,7 @@ func (w *Write) expire(now int64, fields int) {
 		}
 	}
 	if e.FieldsDue(now) {
-		w.expireFields(now, fields)
+		w.expireFields(now, maxFields)
 	}
 }
 
@@ -90,10 +90,10 @@ func (w *Write) noteExpiry(at int64) {
 
 // expireFields removes at most maxFields expired fields from the key's hash, and the key itself if
 // no field remains.
-func (w *Write) expireFields(now int64, limit int) {
+func (w *Write) expireFields(now int64, maxFields int) {
 	w.noteExpiry(now)
 	e := w.at.Entry
-	expiry := w.at.Collection().Expiry(now, limit)
+	expiry := w.at.Collection().Expiry(now, maxFields)
 	w.db.table.CountExpiredFields(expiry.Len())
 	if expiry.Len() == w.at.Collection().Len() {
 		w.dropUnlogged(cache.Expired, cache.Expire)

@@ -20,7 +20,7 @@ import (
 // the key. expires is the expiry time of the key or of its first field to expire, or 0. send is not
 // called if the value is larger than maxBytes, cannot be cached, or changes while it is being
 // encoded. The caller must keep transactions from running.
-func (d *DB) Grant(now int64, key string, most int, send func(expires int64, records []byte)) {
+func (d *DB) Grant(now int64, key string, maxBytes int, send func(expires int64, records []byte)) {
 	rec, found := d.table.Lookup(key)
 	found = found && rec.State == cache.Live
 	var records grantRecords
@@ -31,7 +31,7 @@ func (d *DB) Grant(now int64, key string, most int, send func(expires int64, rec
 	case !found:
 	// A key with an idle timeout is not granted, because reads on the light host would not reset
 	// that timeout.
-	case !rec.Shared, !rec.Live(now), rec.Attr.MaxIdle > 0, rec.Value.Size() > most:
+	case !rec.Shared, !rec.Live(now), rec.Attr.MaxIdle > 0, rec.Value.Size() > maxBytes:
 		return
 	default:
 		expires = expiryOf(&rec)

@@ -51,10 +51,10 @@ func (k *touchedKeys) add(p dbKey) *touchedKey {
 }
 
 // reset empties the set. It keeps the memory for reuse if the set has at most maxKept keys.
-func (k *touchedKeys) reset(small int) {
-	if k.all.len > small {
+func (k *touchedKeys) reset(maxKept int) {
+	if k.all.len > maxKept {
 		k.later = nil
 	}
 	clear(k.later)
-	k.all.reset(small)
+	k.all.reset(maxKept)
 }

@@ -267,9 +267,9 @@ func (w *Write) entryAttributes() *cache.Attributes {
 
 // finishPut completes and publishes a put. Its argument is what goes into the log and the files:
 // the new value, or the partial update that produced it.
-func (w *Write) finishPut(how cache.Value) {
+func (w *Write) finishPut(recorded cache.Value) {
 	c, e := &w.change, w.at.Entry
-	c.Op, c.Element = cache.Put, cache.Element{Key: w.key, Value: how, Attr: w.entryAttributes(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
+	c.Op, c.Element = cache.Put, cache.Element{Key: w.key, Value: recorded, Attr: w.entryAttributes(), Stamp: e.Stamp(), Accessed: e.LastAccess()}
 	w.at.CountPut()
 	w.finishChange(cache.Written)
 }

@@ -102,13 +102,13 @@ func (c *core) Changed() <-chan struct{} {
 
 // awaitView waits until the given condition is true, or until limit has passed. It checks the
 // condition under core.mu, immediately and after each reconcile pass.
-func (c *core) awaitView(ctx context.Context, limit time.Duration, holds func() bool) error {
+func (c *core) awaitView(ctx context.Context, limit time.Duration, condition func() bool) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
 		changed := c.Changed()
 		c.mu.Lock()
-		done := holds()
+		done := condition()
 		c.mu.Unlock()
 		if done {
 			return nil

@@ -73,13 +73,13 @@ func (c *pendingCommit) settledResult() error {
 	return ErrDeposed
 }
 
-func (l *Lead) settle(doubts uint64, barrierErr error) {
+func (l *Lead) settle(dataDiscards uint64, barrierErr error) {
 	var then callbacks
 	l.core.mu.Lock()
 	defer l.core.unlock(&then)
 	l.settling = false
 	if wasAnswered(barrierErr) {
-		l.settlement.Store(&settlement{l.core.View(), doubts})
+		l.settlement.Store(&settlement{l.core.View(), dataDiscards})
 		l.advanceLocked(&then)
 	}
 }
@@ -99,6 +99,6 @@ func (o *Replicator) reconcileSettlement(now time.Time) {
 		return
 	}
 	o.Lead.settling = true
-	doubts := o.dataDiscards.Load()
-	o.Calls.addBarrier(nil, now, func(_ []byte, err error) { o.Lead.settle(doubts, err) })
+	dataDiscards := o.dataDiscards.Load()
+	o.Calls.addBarrier(nil, now, func(_ []byte, err error) { o.Lead.settle(dataDiscards, err) })
 }

@@ -17,14 +17,14 @@ func (l *Lead) flushLog() { l.flushLogBy(Files.WriteOut) }
 // the watchdog continues the loop in another goroutine by calling resume; see
 // Replicator.WorkInLoop. If a disk or a command is still blocking an earlier goroutine, flushInLoop
 // calls fallback instead of flushing.
-func (l *Lead) flushInLoop(resume, otherwise func()) (relieved bool) {
+func (l *Lead) flushInLoop(resume, fallback func()) (relieved bool) {
 	if !l.core.leading.Load() || l.core.host.Files == nil {
 		l.flushLog()
 		return false
 	}
 	s := l.core.watchdog.Begin(resume)
 	if s == nil {
-		otherwise()
+		fallback()
 		return false
 	}
 	l.flushLogBy(Files.WriteOutHere)

@@ -84,10 +84,10 @@ func (m *Machine) hasBestCandidacy() bool {
 // Vote reports whether a received Raft message may be passed to the ballot, and records that this
 // host has voted. ballotView is the view whose successor is being decided. request is true if the
 // sender is campaigning, and false for a response.
-func (m *Machine) Vote(now Time, from Process, of ID, request bool) (allowed bool) {
+func (m *Machine) Vote(now Time, from Process, ballotView ID, request bool) (allowed bool) {
 	m.advance(now)
 	p := m.peer(from)
-	if p == nil || of != m.View.ID() || !m.holdsVote(p.Identity, p.Moved) || !m.holdsVote(m.self, m.in.Moved) {
+	if p == nil || ballotView != m.View.ID() || !m.holdsVote(p.Identity, p.Moved) || !m.holdsVote(m.self, m.in.Moved) {
 		return false
 	}
 	switch {

@@ -89,14 +89,14 @@ func (v *View) Contains(p Position) bool {
 // If exact is false, later records of that epoch may have had an effect too. A host may have
 // restarted from files that had them, or their deletions may have been repeated after a split
 // brain.
-func (v *View) End(of EpochID) (index uint64, exact bool) {
+func (v *View) End(earlier EpochID) (index uint64, exact bool) {
 	index, exact = math.MaxUint64, true
 	for i := v.find(v.Epoch()); i >= 0; i = v.parent(i) {
 		e := &v.Epochs[i]
-		if e.EpochID == of {
+		if e.EpochID == earlier {
 			return index, exact
 		}
-		if e.First < of.First {
+		if e.First < earlier.First {
 			return 0, exact
 		}
 		index = min(index, e.Start.Index)
@@ -142,32 +142,32 @@ func (v *View) IsRelated(other *View) bool {
 //
 // restarted means that this host's data comes from files, which may lack part of what its previous
 // process began with.
-func (v *View) canReplace(fuller, own Position, restarted bool) bool {
-	if fuller.Writes <= own.Writes || v.find(fuller.Epoch) < 0 {
+func (v *View) canReplace(peerPos, ownPos Position, restarted bool) bool {
+	if peerPos.Writes <= ownPos.Writes || v.find(peerPos.Epoch) < 0 {
 		return false
 	}
 	// Find the first epoch that began without some of the peer's writes.
 	without := slices.IndexFunc(v.Epochs, func(e Epoch) bool {
-		return e.First > fuller.Epoch.First && v.comparePositions(fuller, e.Start) > 0
+		return e.First > peerPos.Epoch.First && v.comparePositions(peerPos, e.Start) > 0
 	})
 	if without < 0 {
 		return false
 	}
 	// Walk back from this host's position to that epoch, and fail if any epoch on the way has added
 	// a write.
-	for i := v.find(own.Epoch); i >= without; i = min(v.find(own.Epoch), i-1) {
-		if v.Epochs[i].Start.Writes != own.Writes {
+	for i := v.find(ownPos.Epoch); i >= without; i = min(v.find(ownPos.Epoch), i-1) {
+		if v.Epochs[i].Start.Writes != ownPos.Writes {
 			return false
 		}
-		own = v.Epochs[i].Start
+		ownPos = v.Epochs[i].Start
 	}
 	// The writes that only the peer has matter only if they were acknowledged. That is possible if
 	// the epoch's primary may have lacked acknowledged writes (Epoch.Lossy), or if a restart has
 	// lost them since.
 	first := v.Epochs[without]
 	fromFiles := restarted || slices.ContainsFunc(v.Epochs[without:], func(e Epoch) bool { return e.Lossy })
-	lostItsStart := fromFiles && v.comparePositions(own, first.Start) < 0
-	return (first.Lossy || lostItsStart) && v.comparePositions(fuller, own) > 0
+	lostItsStart := fromFiles && v.comparePositions(ownPos, first.Start) < 0
+	return (first.Lossy || lostItsStart) && v.comparePositions(peerPos, ownPos) > 0
 }
 
 // descendsFrom reports whether v is a successor of the given view, rather than a view from the

@@ -165,8 +165,8 @@ func (v *View) MayLead(host Identity) bool {
 }
 
 // HasSuccessor reports whether a host other than the given one is in sync, and may be elected.
-func (v *View) HasSuccessor(of HostID) bool {
-	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.ID != of && v.MayLead(h.Identity) })
+func (v *View) HasSuccessor(id HostID) bool {
+	return slices.ContainsFunc(v.hosts(), func(h Host) bool { return h.Current && h.ID != id && v.MayLead(h.Identity) })
 }
 
 // IsPair reports whether only two hosts can have a vote, so that TakeoverAfter applies.
