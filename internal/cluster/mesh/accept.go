@@ -68,7 +68,9 @@ func (m *Mesh) authenticate(ctx context.Context, conn net.Conn, head [len(Magic)
 	proven()
 	// The first bytes inside TLS select the protocol.
 	_, err = io.ReadFull(safe, head[:])
-	if errors.Is(err, io.EOF) { // lateral join connects and closes in order to test the secret.
+	// The "lateral join" command tests the secret by completing the handshake and closing the
+	// connection.
+	if errors.Is(err, io.EOF) {
 		err = errPortCheck
 	}
 	if err == nil && string(head[:]) == netconn.KeysQuestion && m.c.Keys != nil {
@@ -320,8 +322,9 @@ func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error)
 	return l, nil
 }
 
-// answerProbe replies with Magic if the connection starts with Config.Question, and reports in is
-// whether it did. Otherwise, opening holds all bytes read from the connection, starting with head.
+// answerProbe replies with Magic if the connection starts with Config.Question, and then returns
+// answered = true. Otherwise opening holds all bytes read from the connection so far, starting with
+// head.
 func (m *Mesh) answerProbe(conn net.Conn, head [len(Magic)]byte) (opening []byte, is bool, err error) {
 	q := m.c.Question
 	if !strings.HasPrefix(q, string(head[:])) {
@@ -338,8 +341,9 @@ func (m *Mesh) answerProbe(conn net.Conn, head [len(Magic)]byte) (opening []byte
 	return nil, true, err
 }
 
-// handOffConn passes a connection to Config.Other, and returns when that has finished with it. The
-// other protocol limits its own connections.
+// handOffConn passes a connection of another protocol to Config.Other, and blocks until
+// Config.Other returns. The connection stops counting as half-open, because the other protocol
+// enforces its own connection limits.
 func (m *Mesh) handOffConn(ctx context.Context, conn net.Conn, head []byte) error {
 	conn.SetDeadline(time.Time{})
 	m.halfOpen.Remove(conn)

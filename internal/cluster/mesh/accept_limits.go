@@ -68,9 +68,11 @@ type handshakeSource struct {
 	proven bool      // a member has authenticated from this address
 }
 
-// begin admits a handshake from address a, or returns an error if a limit is exceeded. After a
-// successful authentication the caller calls proven, which refunds the handshake to the limits.
-// Loopback clients are not limited, since they can use up this host's CPU without handshakes.
+// begin admits a handshake from address a, or returns an error if a rate limit is exceeded. If the
+// client then authenticates, the caller calls the returned function, which refunds the handshake to
+// the limits.
+//
+// Loopback clients are not limited, since a local process can use up this host's CPU anyway.
 func (h *handshakeLimiter) begin(a netip.Addr, now time.Time) (proven func(), err error) {
 	if a.IsLoopback() {
 		return func() {}, nil
@@ -107,8 +109,8 @@ func (h *handshakeLimiter) begin(a netip.Addr, now time.Time) (proven func(), er
 
 // sourceLocked returns the record of an address, creating it if needed. If the table is full, it
 // evicts the least recently used record, preferring addresses that have never authenticated. An
-// evicted address gets a fresh limit, but the shared limit on unknown addresses bounds what it
-// gains.
+// evicted address starts again with a full allowance, but remains subject to the limit that all
+// unauthenticated addresses share.
 func (h *handshakeLimiter) sourceLocked(a netip.Addr) *handshakeSource {
 	if d := h.sources[a]; d != nil {
 		return d

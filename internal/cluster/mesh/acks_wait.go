@@ -20,8 +20,9 @@ type Write struct {
 	Region string
 	Change uint64
 	Want   cache.Acks
-	// Began is a lower bound for the time of the caller's first change, in ms of Config.Now. Large
-	// values logged before that time belong to other callers, and are not waited for.
+	// Began is a time no later than the caller's first change, in ms of Config.Now. It separates
+	// the caller's own large values, which the wait must include, from large values that other
+	// callers logged earlier.
 	Began int64
 	// Timeout is how long a peer may take to acknowledge; with 0, only the context limits the wait.
 	// With cache.LinkedAcks, a peer that takes longer is excluded.
@@ -78,8 +79,8 @@ func (s *Supervisor) WaitWrite(ctx context.Context, write Write) error {
 type ackWaiter struct {
 	Write
 	s *Supervisor
-	// largeChange is the number of a change by the caller that may be too large for a priority
-	// frame; 0 if none.
+	// largeChange is the number of a change by the caller that may be too large to be sent ahead in
+	// a priority frame, and so must be acknowledged in log order; 0 if none.
 	largeChange uint64
 	timeouts    int
 	fragments   uint64 // fragments sent to the late peers as of the last timeout
@@ -128,15 +129,17 @@ func (w *ackWaiter) isEligibleLocked(p *Member) bool {
 	switch w.Want {
 	case cache.LinkedAcks:
 		return p.hasCopyLocked(w.Region) && !p.isSkippedLocked()
-	// A peer that joined after the write receives the write in its initial sync.
+	// Do not wait for a peer that is still loading the region and whose log stream skipped this
+	// write. That peer gets the write from its initial sync.
 	case cache.AllAcks:
 		return p.hasCopyLocked(w.Region) || w.Change >= p.lost.to
 	}
 	return true
 }
 
-// hasAckedLocked reports whether the peer has acknowledged the write, either in log order or, for a
-// session region, through the priority lane. The caller holds p.mu.
+// hasAckedLocked reports whether the peer has acknowledged the write. In a region with an Acks
+// setting, the acknowledgement of a priority frame also counts (lane_priority.go). The caller holds
+// p.mu.
 func (w *ackWaiter) hasAckedLocked(p *Member) bool {
 	if p.hasAppliedLocked(w.Change) {
 		return true
@@ -160,12 +163,13 @@ func (w *ackWaiter) handleTimeout() {
 		w.expired = true
 		return
 	}
-	// If peers on several hosts are all late, the fault is probably here. In that case block this
-	// node's clients instead of excluding the peers.
+	// If no peer has acknowledged and the late peers are on several hosts, this node is probably at
+	// fault. It then blocks its own clients instead of excluding the peers.
 	wasIsolated := w.isolated
 	w.isolated = t.have == 0 && unpausedHosts(t.late).several()
 	if wasIsolated && !w.isolated {
-		// The first peer has only just acknowledged, so give the other peers one more timeout.
+		// Until the last timeout no peer responded, so the fault was probably on this node. Give
+		// the remaining peers one more timeout before excluding them.
 		return
 	}
 	if w.isolated {

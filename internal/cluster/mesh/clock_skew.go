@@ -19,17 +19,19 @@ import (
 // (package node). Links between them are exempt, and the difference between their machines' clocks
 // is only reported.
 
-// A SharedClock is the source of Config.Now on a node that runs a replicator.
+// A SharedClock is the cluster-wide clock of nodes that replicate databases. It follows the
+// primary's time rather than the machine's, and is the source of Config.Now on those nodes.
 type SharedClock interface {
 	// Offset returns how far the shared clock is ahead of the machine's clock.
 	Offset() time.Duration
-	// Synced reports whether the clock shows the time of a primary.
+	// Synced reports whether the clock has been set by a primary, which may be this node.
 	Synced() bool
-	// Meet receives a peer's shared clock before the link is used. The reading, ms, may be up to
-	// age old.
+	// Meet adjusts the clock to the time in a peer's hello, before the link is used. ms is the
+	// peer's time in Unix ms, age is how old that reading may be, and synced is the peer's Synced.
 	Meet(ms int64, age time.Duration, synced bool)
-	// Yield receives the clock of a node on another host that does not use a shared clock, even if
-	// that node is then refused.
+	// Yield adjusts the clock to the time (Unix ms) of a peer on another host that has no shared
+	// clock, so that the two can stay within MaxSkew. It is called even if the peer is then
+	// refused.
 	Yield(ms int64)
 }
 

@@ -52,9 +52,10 @@ func downgrade(c *cache.Change) {
 	e.Attr = e.PlainAttr()
 }
 
-// removedAt returns the stamp of a removal that the collection e already implies, so that no data
-// is lost if the peer sends the removal back. The stamp is never zero, because peers refuse a zero
-// stamp.
+// removedAt returns the stamp for the removal that an old peer is sent in place of the collection
+// e. The peer may send that removal back, so the stamp must not delete anything that the collection
+// still holds: it is the time at which the collection was last emptied, or else the oldest possible
+// stamp. It is never zero, because peers refuse a zero stamp.
 func removedAt(e *cache.Element) cache.Stamp {
 	c, ok := e.Value.Held.(*collection.Collection)
 	switch {
@@ -66,9 +67,9 @@ func removedAt(e *cache.Element) cache.Stamp {
 	return cache.Stamp{Time: 1}
 }
 
-// downgradeLog converts log records, one for one, for a peer older than collectionVersion. A change
-// to a collection becomes a record without effect, so a frame with the key's current state is
-// appended to frames.
+// downgradeLog converts log records, one for one, for a peer that is too old to merge collections.
+// A change to a collection has no effect after the conversion, so the key's whole current state is
+// appended to frames instead.
 func (l *Link) downgradeLog(frames, records []byte) (_, converted []byte) {
 	type element struct {
 		region uint64
@@ -98,14 +99,15 @@ func (l *Link) appendState(frames []byte, region, key string) []byte {
 		c.Op = cache.Remove
 	}
 	if !shared || collection.KindOf(&e.Value) == collection.None {
-		return frames // the value that replaced the collection has its own log record
+		// The key no longer holds a collection, and its new value has a log record of its own.
+		return frames
 	}
 	return AppendFrame(frames, FrameElements, l.AppendRecord(valuecodec.AppendText(nil, region), &c))
 }
 
 // AgelessVersion is the first protocol version that never drops an element because of its age, and
-// always sends its coverage. Releases up to c582e3b need old elements to be rewritten periodically
-// (package region).
+// always sends its version vector (converge.Coverage). Releases up to c582e3b drop old elements
+// unless they are rewritten periodically (package region).
 const AgelessVersion = 9
 
 // DropsByAge reports whether any linked peer is older than AgelessVersion.
@@ -113,10 +115,12 @@ func (r *MemberList) DropsByAge() bool {
 	return slices.ContainsFunc(r.Links(), func(l *Link) bool { return l.peerHello.Version < AgelessVersion })
 }
 
-// RewritesFor reports whether this node is responsible for rewriting a writer's elements for peers older
-// than AgelessVersion. The writer itself is responsible if it is this node or a linked peer of at
-// least AgelessVersion. Otherwise the task falls to the smallest node ID among this node and those
-// peers.
+// RewritesFor reports whether this node must periodically rewrite the elements of the given writer,
+// so that peers older than AgelessVersion do not drop them.
+//
+// A writer rewrites its own elements if it is this node, or a linked peer of at least
+// AgelessVersion. For any other writer, the node with the smallest ID among this node and those
+// peers does it.
 func (r *MemberList) RewritesFor(writer cache.NodeID) bool {
 	if writer == r.c.Node {
 		return true

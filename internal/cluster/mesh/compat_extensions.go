@@ -9,23 +9,25 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Extensions are hash field TTLs and consumer groups (package collection). Commands create no
-// extensions while Outdated reports a peer that cannot store them. If such a peer joins later, it
-// is sent collections with the extensions removed. Its digest then differs from the other members'
-// digests, so every sync round sends those keys again.
+// "Extensions" are two features of collections that old releases cannot store: TTLs on hash fields,
+// and consumer groups of streams (package collection). Commands create neither while OutdatedPeer
+// reports such a peer. If an old peer joins later, it is sent collections with the extensions
+// removed. Its digest then differs from the other members' digests, so every sync round sends those
+// keys again.
 
-// extensionVersion is the first version that can hold extensions.
+// extensionVersion is the first protocol version that supports hash field TTLs and consumer groups.
 const extensionVersion = 8
 
-// outdatedLinks lets Outdated return immediately when no peer runs an old release.
+// outdatedLinks lets OutdatedPeer return without scanning the members while no old peer has linked
+// since the last scan.
 type outdatedLinks struct {
 	begun atomic.Uint64 // number of links ever adopted with peers older than extensionVersion
-	gone  atomic.Uint64 // the value of begun when Outdated last found no such peer
+	gone  atomic.Uint64 // the value of begun when OutdatedPeer last found no old peer
 }
 
-// OutdatedPeer returns the name of a peer that receives changes but cannot store extensions, or "" if
-// there is none. It also considers peers that lost their link without a goodbye and may still be
-// running.
+// OutdatedPeer returns the name of a peer that receives changes but is too old to store hash field
+// TTLs and consumer groups, or "" if there is none. It also considers peers that lost their link
+// without a goodbye and may still be running.
 func (m *Mesh) OutdatedPeer() string {
 	begun := m.outdated.begun.Load()
 	if begun == m.outdated.gone.Load() {
@@ -53,7 +55,8 @@ func (p *Member) outdated() (name string, linked bool) {
 	return p.lastHello.Host + "/" + p.lastHello.Service, p.active != nil
 }
 
-// withholdExtensions removes the extensions from an encoded collection value.
+// withholdExtensions removes hash field TTLs and consumer groups from an encoded collection, for a
+// peer that is too old to store them.
 func (l *Link) withholdExtensions(v *cache.Value) {
 	if v.Form != cache.FormCollection || !collection.HasExtensions(v.Bytes) {
 		return
@@ -66,7 +69,8 @@ func (l *Link) withholdExtensions(v *cache.Value) {
 	l.warnWithheld()
 }
 
-// warnWithheld logs, once per link, that extensions are being withheld from the peer.
+// warnWithheld logs, once per link, that the peer is too old to be sent hash field TTLs and
+// consumer groups.
 func (l *Link) warnWithheld() {
 	first := l.withheld.CompareAndSwap(false, true)
 	if first {
@@ -75,10 +79,12 @@ func (l *Link) warnWithheld() {
 	}
 }
 
-// HidesFromGet reports whether the peer's get of value v must be answered as a miss. This is the
-// case for a database that is withheld from the peer. It is also the case for a value with
-// extensions in a non-replicated region, where an old peer would cache the stripped value as if it
-// were complete.
+// HidesFromGet reports whether the peer's request for value v must be answered as a miss. There are
+// two cases:
+//
+//   - r is a database that the peer may not access.
+//   - r is not replicated, and v has hash field TTLs or consumer groups that the peer is too old to
+//     store. The peer would cache the value without them as if it were complete.
 func (l *Link) HidesFromGet(r Region, v *cache.Value) bool {
 	return l.withholds(r) || (l.peerHello.Version < extensionVersion && !r.Mode().Replicated() && isExtended(v))
 }

@@ -34,9 +34,10 @@ func (h *hello) tooOld() string {
 	return health.TooOld
 }
 
-// isRefusedLocked reports whether the peer is linked, is too old for databases, and replicates a
-// region that is a database here. A peer of release 7ef80dee is refused even without a common
-// region, because all databases of a cluster share one host list.
+// isRefusedLocked reports whether the peer is linked, but is kept out of this node's databases
+// because its release is too old. Normally that applies only if the peer replicates a region that
+// is a database here. Release 7ef80dee is refused even without a common region, because all
+// databases of a cluster share one host list.
 func (p *Member) isRefusedLocked() bool {
 	if p.active == nil || !p.lastHello.isTooOldForDatabases() {
 		return false
@@ -69,10 +70,12 @@ func (r *MemberList) Refusal() string {
 // reconcileRefusalLocked handles a peer that is too old for databases. It logs the refusal once per
 // peer process, and may add an exclusion to r, the health report for that peer.
 //
-// Once this node has a view, the peer's replica is outdated. The peer is then sent an exclusion
-// that it cannot overrule, which makes it block its clients. Before the first view, the peer holds
-// the live data and keeps serving. On release 7ef80dee an exclusion would stop only cache regions,
-// so package replication blocks that release's databases instead.
+// Until this node has a view, the old peer holds the live data and keeps serving. From then on the
+// peer's replica is outdated, so the peer is sent an exclusion that it cannot overrule, which makes
+// it block its clients.
+//
+// Release 7ef80dee is not sent the exclusion, which would stop only its cache regions. Package
+// replication blocks its databases instead.
 func (p *Member) reconcileRefusalLocked(r *healthReport) {
 	if !p.isRefusedLocked() {
 		return

@@ -23,8 +23,9 @@ type Layer interface {
 	// BeforeRead is called by a link's read loop after it has handled all complete frames in its
 	// buffer. more is true if part of another frame has arrived.
 	//
-	// The layer may work for any length of time, provided that it soon calls resume in a new
-	// goroutine and later returns true. That new goroutine takes over the read loop.
+	// The layer may do work on the read loop's goroutine. If that work takes long, the layer must
+	// call resume in a new goroutine, which takes over the read loop. BeforeRead must then return
+	// true, so that the old goroutine stops reading.
 	BeforeRead(l *Link, more bool, resume func()) (relieved bool)
 	// Reconciled tells the layer whether the databases are loaded. It is called under the
 	// supervisor's lock in each reconcile pass.

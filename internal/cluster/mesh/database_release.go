@@ -25,11 +25,12 @@ func (m *Mesh) ReleaseOrdered() {
 	m.supervisor.wake()
 }
 
-// Released reports whether r is a database and ReleaseOrdered has been called.
+// Released reports whether r is a database that serves clients without waiting for the mesh, which
+// is the case after ReleaseOrdered.
 func (m *Mesh) Released(r Region) bool { return m.supervisor.released.Load() && isOrderedRegion(r) }
 
-// IsReleased reports whether the named region is a database and Mesh.ReleaseOrdered has been
-// called.
+// IsReleased reports whether the named region is a database that serves clients without waiting for
+// the mesh, which is the case after Mesh.ReleaseOrdered.
 func (s *Supervisor) IsReleased(region string) bool {
 	return s.released.Load() && s.IsOrdered(region)
 }
@@ -69,9 +70,10 @@ func (p *Member) mergesOrderedLocked(region string) bool {
 	if mode := p.shares[region]; mode != "" {
 		return mode != coherence.Ordered
 	}
-	// The member does not have the region yet. A member without a replicator creates a region when
-	// a change refers to it, but creates a Redis database only if it serves Redis clients. A member
-	// that has just created the region on its own requests a sync.
+	// The member does not have the region yet, so predict whether a change would create it there. A
+	// member without a replicator creates regions on demand, except that it creates a Redis
+	// database only if it serves Redis clients. If the member has just created the region by other
+	// means, it requests a sync and so misses nothing.
 	lacksDatabases := p.lastHello.Settings != nil && len(p.lastHello.Settings.Databases) == 0
 	return p.lastHello.Layer == nil && !(lacksDatabases && textfmt.IsDatabase(region))
 }
@@ -92,8 +94,9 @@ func (p *Member) replicatesLocked(region string) bool {
 	return mode.Replicated()
 }
 
-// IsLeftToReplicator reports whether a region is a released database that no linked peer replicates
-// through the mesh.
+// IsLeftToReplicator reports whether the mesh has no work to do for a region: the region is a
+// database, Mesh.ReleaseOrdered has been called, and no linked peer replicates the region through
+// the mesh.
 func (s *Supervisor) IsLeftToReplicator(region string) bool {
 	return s.IsReleased(region) && !slices.ContainsFunc(s.memberList.Linked(), func(p *Member) bool { return p.Replicates(region) })
 }

@@ -58,12 +58,14 @@ func (e wrongMemberError) Error() string {
 }
 
 // dial connects to addr, exchanges hellos and adopts the link. The caller must then serve the link.
-// After adoption, neither the open timeout nor the cancellation of ctx closes the link; ctx may be
-// cancelled precisely because of what this dial discovered.
+// Once adopted, the link outlives ctx, because learning the peer's ID from this very dial may
+// cancel ctx.
 //
-// id is the wanted member, 0 if its ID is unknown, or anyMember. The dial gets number 0 if id is
-// anyMember, or if a different member answered at this address last time. A dial with number 0 does
-// not replace an existing link with the member that answers.
+// id is the wanted member, 0 if its ID is unknown, or anyMember.
+//
+// Dials are numbered, and a link with a higher number replaces an earlier one. The number 0 marks a
+// dial that only finds out which member answers, and must not replace a link. It is used for
+// anyMember, and if a different member answered at addr last time.
 func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPermit) (*Link, error) {
 	m.counters.dialled.Add(1)
 	dctx, cancel := context.WithTimeout(ctx, m.c.OpenTimeout)
@@ -87,8 +89,8 @@ func (m *Mesh) dial(ctx context.Context, addr string, id cache.NodeID, t *dialPe
 		number = m.dials.Add(1)
 	}
 	l, err := m.exchangeHellos(conn, number)
-	// If the context expired during the exchange, its callback has spoiled the connection's
-	// deadline.
+	// If the context expired during the exchange, the AfterFunc above has set a deadline in the
+	// past, so the connection is unusable.
 	if !stop() && err == nil {
 		err = dctx.Err()
 	}

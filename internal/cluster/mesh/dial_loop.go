@@ -125,9 +125,9 @@ func (d *Dialer) DisplayName(k string) string {
 // runDialLoop keeps one peer linked. Whenever there is no link, it dials with a jittered backoff,
 // so that the nodes of a restarted cluster do not dial in lockstep.
 //
-// ctx stops this loop, and all stops every loop. A dial in progress is cancelled only by all. A
-// loop may be stopped just because the peer's ID has become known and a new loop was started under
-// that ID, and the dial is then still useful.
+// ctx stops this loop, but a dial in progress is cancelled only by dialerCtx, which stops all
+// loops. The reason is that a loop for a bare address is stopped as soon as the peer's ID becomes
+// known, and its dial is then still useful.
 func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID) {
 	backoff := minBackoff
 	d.delayFirstDial(ctx, id)
@@ -175,7 +175,8 @@ func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID
 			d.setFailure(k, "")
 		default:
 			d.noteFailure(k, err)
-			// The failed dial may complete the proof that a successor has replaced the member.
+			// A refused dial may be the last evidence needed that the member has exited and a new
+			// process has replaced it.
 			if p, ok := d.c.Directory.Peer(id); ok {
 				d.m.dropReplaced([]Peer{p})
 			}
@@ -198,8 +199,8 @@ func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID
 	}
 }
 
-// waitLinked waits up to wait for the member to become linked, which gives it time to dial this
-// node.
+// waitLinked waits until the member is linked or the given time has passed. This gives the member a
+// chance to dial first.
 func (d *Dialer) waitLinked(ctx context.Context, id cache.NodeID, wait time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()

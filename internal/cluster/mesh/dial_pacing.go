@@ -12,8 +12,8 @@ import (
 // to answer, at 1 to 2 ms of CPU each. If all dials began at once on machines that are busy
 // starting, none would be answered in time, and all would be repeated.
 const (
-	// dialSpread is how much each peer beyond handful lengthens the window over which a node
-	// spreads its first dials.
+	// dialSpread is added, for each peer beyond the first eight (handful), to the period over which
+	// a node spreads its first dials.
 	dialSpread    = 2 * time.Millisecond
 	maxDialSpread = time.Second
 	handful       = 8
@@ -62,8 +62,8 @@ func (d *Dialer) acquirePermit(ctx context.Context) *dialPermit {
 	return &dialPermit{time.AfterFunc(dialPermitTimeout, end), end}
 }
 
-// connected extends the permit by atMost, to give the peer time to answer. It does nothing if the
-// permit has already expired.
+// connected resets the permit to expire after atMost, to give the peer time to answer. It does
+// nothing if the permit has already expired.
 func (t *dialPermit) connected(atMost time.Duration) {
 	if t.expiry.Stop() {
 		t.expiry.Reset(atMost)

@@ -85,9 +85,9 @@ func (d *Dialer) RefusesDials(p Peer) bool {
 	return len(p.Addrs) > 0 && d.dialledSinceLink(p) && d.isGoneFromAddrs(&memberTrace{identity: identity{ID: id(p.ID)}, addrs: p.Addrs}, "")
 }
 
-// dialledSinceLink reports whether the dial results for all of a member's addresses are newer than
-// its last link. If the member dialled that link, older results may predate the start of its
-// process.
+// dialledSinceLink reports whether all of a member's addresses have been dialled since its last
+// link closed. Older results prove nothing: a dial may have been refused before the member's
+// process started, after which the member dialled this node.
 func (d *Dialer) dialledSinceLink(member Peer) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

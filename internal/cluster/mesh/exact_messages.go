@@ -32,7 +32,8 @@ const (
 	maxExact  = 1<<31 - 1 - maxMessage // fits a snapshot of the largest region
 )
 
-// An ExactLink is the link to a peer that holds an exact region.
+// An ExactLink is the link to a peer that holds an exact region, which is a region replicated with
+// Raft.
 type ExactLink struct {
 	Node   cache.NodeID
 	l      *Link
@@ -42,7 +43,7 @@ type ExactLink struct {
 // LocalAddr returns the address of this node's end of the link.
 func (x ExactLink) LocalAddr() net.Addr { return x.l.conn.LocalAddr() }
 
-// ExactLinks returns the links to the peers of an exact region.
+// ExactLinks returns the links to the peers that replicate the region with Raft (Mode=exact).
 func (r *MemberList) ExactLinks(region string) (links []ExactLink) {
 	for _, l := range r.Links() {
 		if slices.Contains(l.peerHello.Exact, region) {

@@ -14,8 +14,8 @@ import (
 // for the region is in force, meaning that it serves the region as exact. It does so in its hello,
 // or later in a shares frame with the mode "exact".
 
-// modesVersion is the first protocol version that announces which exact regions are in force. Older
-// releases serve their exact regions immediately.
+// modesVersion is the first protocol version in which a node announces when it starts serving a
+// region through Raft (Mode=exact). Older releases do so from their start.
 const modesVersion = 8
 
 // Holders summarizes the modes in which other members have a region. It includes members that lost
@@ -28,8 +28,8 @@ type Holders struct {
 	Exact   bool // has the region as an exact region
 	Copy    bool // has it as an exact region, and is not a witness
 	Replica bool // has it as a replicated region, and receives changes
-	// Carrying means that a member has the region as an exact region, but still holds its contents
-	// from another mode.
+	// Carrying is true if a member has the region as an exact region, but still holds the contents
+	// that it had in the previous mode.
 	Carrying bool
 }
 
@@ -90,8 +90,9 @@ func (m *Mesh) inForce() []string {
 	return m.c.InForce()
 }
 
-// newlyInForce returns the shares frame entries for exact regions that were put in force since the
-// peer was last told. Each entry also makes the peer forget the non-exact region of the same name.
+// newlyInForce returns a shares frame entry for each region that this node has begun to serve
+// through Raft (Mode=exact) since the peer was last told. Such an entry also tells the peer that
+// the region's previous mode no longer applies.
 func (w *Writer) newlyInForce() (list []regionInfo) {
 	l := w.l
 	if l.peerHello.Version < modesVersion {

@@ -146,7 +146,7 @@ func (m *Mesh) acceptLifeline(ctx context.Context, raw, conn net.Conn, in *connR
 	return nil
 }
 
-// linkOfLifeline returns the accepted link that the lifeline belongs to, or nil.
+// linkOfLifeline returns the incoming link that a lifeline's opening frame refers to, or nil.
 func (m *Mesh) linkOfLifeline(o lifelineOpening) *Link {
 	p := m.memberList.Find(cache.NodeID(o.From))
 	if p == nil {

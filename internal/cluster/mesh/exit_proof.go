@@ -31,9 +31,10 @@ func (p *Member) processEnded(proof string) {
 	}
 }
 
-// endPredecessors emits ProcessEnded for earlier processes that had the same listener ID as the
-// peer of the new link l. The address must match too, because machines restored from one memory
-// image have equal listener IDs.
+// endPredecessors emits ProcessEnded for earlier processes that listened on the same socket address
+// as the peer of the new link l, according to their listener IDs. Two processes cannot share a
+// listener, so the earlier one has exited. The dial address must match too, because machines
+// restored from one memory image have equal listener IDs.
 func (m *Mesh) endPredecessors(l *Link) {
 	h, at := &l.peerHello, l.dialable()
 	if h.ListenerID == "" || !isLayer(m.layer) {

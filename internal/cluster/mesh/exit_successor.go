@@ -146,8 +146,8 @@ func (m *Mesh) silentPeers() (out []Peer) {
 	return out
 }
 
-// dropReplaced removes the members in known whose process has exited without a goodbye, as proven
-// by a successor.
+// dropReplaced removes those of the given members that have exited without a goodbye. The proof is
+// that a new process has taken the member's place; see findSuccessor.
 func (m *Mesh) dropReplaced(known []Peer) {
 	var byListenerID map[string]successor
 	var byName map[string][]successor
@@ -160,12 +160,14 @@ func (m *Mesh) dropReplaced(known []Peer) {
 			byListenerID, byName = m.successors()
 		}
 		t := m.traceOf(p)
-		// A different member with the same listener ID proves the exit.
+		// Two processes cannot hold the same listening socket, so a different member with this
+		// listener ID proves the exit.
 		by, seated := byListenerID[t.ListenerID]
 		seated = seated && t.ListenerID != "" && by.ID != t.ID
 		if m.frontier.Ended(p.ID) { // The exit is already known, here or from a peer's member set.
-			// Notify the directory only once, unless the listener ID proves the exit, so that a
-			// member that keeps announcing itself is shown as missing.
+			// Normally, tell the directory only once. If the member is in fact alive and keeps
+			// announcing itself, it then reappears and is shown as missing. With a listener ID as
+			// proof, it is dropped every time.
 			if m.memberList.ensure(p.ID).ended.CompareAndSwap(false, true) || seated {
 				m.c.Directory.Ended(p.ID)
 			}
@@ -191,14 +193,16 @@ func (m *Mesh) dropReplaced(known []Peer) {
 	}
 }
 
-// findSuccessor looks in named for a successor that proves that the process of member t has exited.
+// findSuccessor returns the candidate that proves that the process of member t has exited, if there
+// is one.
 //
 // There are two proofs. The first is an equal listener ID, since two processes cannot listen on the
 // same port in one network namespace; dropReplaced checks that. The second, checked here, is for
 // members without a listener ID, or with a new one after a reboot. All of the following must hold:
 //
 //   - The successor has the same host, service and endpoint name.
-//   - It started after t went silent, so the two are not machines cloned from one image.
+//   - If its start time is known, it started after t was last heard, give or take detectionDelay.
+//     This rules out machines cloned from one image.
 //   - Every address of t refuses connections or leads to another endpoint.
 //   - No linked peer still has a link with t.
 func (m *Mesh) findSuccessor(t *memberTrace, named []successor) (by successor, ok bool) {
@@ -214,8 +218,8 @@ func (m *Mesh) findSuccessor(t *memberTrace, named []successor) (by successor, o
 }
 
 // isGoneFromAddrs reports whether the last dial to each of a member's addresses was refused or
-// reached another endpoint. The address taken, which belongs to the member's successor, is not
-// checked.
+// reached another endpoint. successorAddr is skipped, because a new process is known to listen
+// there.
 func (d *Dialer) isGoneFromAddrs(t *memberTrace, taken string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

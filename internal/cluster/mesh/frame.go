@@ -43,23 +43,25 @@ const (
 type FrameType byte
 
 const (
-	frameHello       FrameType = 1  // identity of the sender (JSON)
-	frameResume      FrameType = 2  // how far the sender has read the receiver's log
-	frameNames       FrameType = 3  // numbers of regions in the sender's log
-	frameChanges     FrameType = 4  // records of the sender's log
-	frameAck         FrameType = 5  // how far the receiver's log is applied
-	frameBeat        FrameType = 6  // heartbeat with the sender's clock
-	frameRow         FrameType = 7  // the sender's links (JSON)
-	frameGap         FrameType = 8  // changes that the receiver has not read are lost
-	frameGoaway      FrameType = 20 // the sender closes this link, with the reason
-	frameShares      FrameType = 21 // regions created since the hello (JSON)
-	frameMessage     FrameType = 36 // for clients that subscribe to a channel
-	frameReckon      FrameType = 37 // the member set that the sender waits for before it purges a tombstone
-	frameFront       FrameType = 38 // the sender's frontier, and how far all members have replicated
-	frameReplay      FrameType = 39 // the whole log follows, for its removals; values arrive by a sync
+	frameHello   FrameType = 1  // identity of the sender (JSON)
+	frameResume  FrameType = 2  // how far the sender has read the receiver's log
+	frameNames   FrameType = 3  // numbers of regions in the sender's log
+	frameChanges FrameType = 4  // records of the sender's log
+	frameAck     FrameType = 5  // how far the receiver's log is applied
+	frameBeat    FrameType = 6  // heartbeat with the sender's clock
+	frameRow     FrameType = 7  // the sender's links (JSON)
+	frameGap     FrameType = 8  // the sender's log has dropped changes that the receiver has not read
+	frameGoaway  FrameType = 20 // the sender closes this link, with the reason
+	frameShares  FrameType = 21 // regions created since the hello (JSON)
+	frameMessage FrameType = 36 // for clients that subscribe to a channel
+	// the members that must have a removal before the sender purges its tombstone
+	frameReckon FrameType = 37
+	frameFront  FrameType = 38 // up to which times the sender, and all members, have every write
+	// the sender's whole log follows, but only its removals are to be applied
+	frameReplay      FrameType = 39
 	frameExact       FrameType = 42 // a message of an exact region, or a part of one
 	frameFragment    FrameType = 43 // bytes of the ordered lane
-	framePriority    FrameType = 44 // changes of session regions, ahead of their place in the log
+	framePriority    FrameType = 44 // changes that a writer waits for, sent ahead of their place in the log
 	framePriorityAck FrameType = 45 // how far the priority frames are applied
 	frameLoaded      FrameType = 46 // regions of which the sender has a full copy (JSON)
 	frameHealth      FrameType = 47 // a healthReport (JSON)
@@ -121,9 +123,9 @@ func AppendHeader(b []byte, t FrameType, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, byte(t)), uint32(n))
 }
 
-// read reads one frame into buf and returns its type and payload. It enforces the limit of the
-// frame's type. Beyond firstPiece, the buffer never grows to more than twice the bytes that have
-// arrived.
+// read reads one frame into buf and returns its type and payload. It enforces the size limit of the
+// frame's type. The buffer grows as the payload arrives, so a header that merely declares a large
+// size allocates no more than firstPiece.
 func (ft *frameTable) read(r io.Reader, buf []byte) (FrameType, []byte, error) {
 	var head [HeaderSize]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {

@@ -19,8 +19,9 @@ type Clock interface {
 	Observe(nowMs int64, s cache.Stamp) bool
 }
 
-// ClockGuard is how far the clocks of members may differ. Mesh.Stable lags by this much, so that it
-// does not pass writes that a joining node made just before it became a member.
+// ClockGuard is how far the clocks of members may differ. Mesh.Stable is reduced by this much,
+// because a joining node with a slow clock may bring writes whose stamps are that much older than
+// they should be.
 const ClockGuard = 500 * time.Millisecond
 
 // errDead refuses a member whose process has been reported as exited.
@@ -30,18 +31,20 @@ var errDead = errors.New(deadReason + ", and removals are no longer kept for it:
 // in every release.
 const deadReason = "that incarnation was said to have ended"
 
-// frontierSendState records what a write loop has sent its peer about the frontier, and what is
-// waiting to be sent.
+// frontierSendState records the replication progress that a write loop has reported to its peer,
+// and the report that is waiting to be sent.
 type frontierSendState struct {
-	version        uint64 // version of the member set last sent
-	f              uint64
-	everywhere     uint64
-	pending        frontierSnapshot // sent once the peer has been sent all changes before number at
-	at             uint64           // 0 before the first snapshot
-	requestedRound uint64           // the frontier's round number when this link last requested a sync
+	version    uint64 // version of the member set last sent
+	f          uint64
+	everywhere uint64
+	// the next report; held back until the log has been sent up to position at
+	pending        frontierSnapshot
+	at             uint64 // the end of the log when pending was taken; 0 before the first snapshot
+	requestedRound uint64 // the result of Frontier.Round when this link last requested a sync
 }
 
-// A frontierSnapshot captures this node's frontier at one moment.
+// A frontierSnapshot captures, at one moment, how far replication has progressed according to this
+// node.
 type frontierSnapshot struct {
 	settled uint64 // everything this node wrote up to this version time is in its log
 	// This node has the writes of all members up to time f, and all members have them up to time
@@ -56,13 +59,15 @@ func (m *Mesh) Stable() uint64 {
 	return MinusClockGuard(m.frontier.Stable())
 }
 
-// Direct returns the part of the stable time that all members have reported to this node directly;
-// see converge.Frontier.Direct.
+// Direct returns the version time up to which all members have every change, counting only what
+// each member has reported to this node itself; see converge.Frontier.Direct.
 func (m *Mesh) Direct() uint64 { return m.frontier.Direct() }
 
-// HasReceived reports whether the change with stamp s has already reached this node. If so, and its element
-// is missing, the element was removed or evicted. For writers that this node was never linked with,
-// this is known only up to the frontier.
+// HasReceived reports whether the change with stamp s has already reached this node. If it has, and
+// the element is missing, the element was removed or evicted.
+//
+// For a writer that this node was never linked with, the result is true only if s is older than the
+// frontier, the time up to which this node has the writes of all members.
 func (m *Mesh) HasReceived(s cache.Stamp) bool {
 	f, _ := m.frontier.F()
 	if s.Node == m.c.Node || s.Time <= MinusClockGuard(f) {
@@ -99,8 +104,9 @@ func MinusClockGuard(t uint64) uint64 {
 	return 0
 }
 
-// addToFrontier adds the link's peer to the frontier's member set. It must be called before
-// anything is sent on the link. It returns errDead if the peer's process is known to have exited.
+// addToFrontier adds the link's peer to the members whose replication progress is tracked, so that
+// tombstones are kept until the peer has them. It must be called before anything is sent on the
+// link. It returns errDead if the peer's process is known to have exited.
 func (m *Mesh) addToFrontier(l *Link) error {
 	if l.isCounted() && !m.frontier.Linked(cache.NodeID(l.peerHello.ID), l.peerHello.Receive) {
 		return errDead
@@ -109,9 +115,11 @@ func (m *Mesh) addToFrontier(l *Link) error {
 }
 
 // appendFrontier appends a front frame if one is due, preceded by the member set if that has
-// changed. nextRead is the first change that the peer has not been sent. The frame follows the
-// changes and all other data read from memory earlier, so a peer that receives F has received all
-// data older than F.
+// changed. The frame reports the frontier F, the time up to which this node has the writes of all
+// members. nextRead is the first change that the peer has not been sent.
+//
+// The frame follows the changes and all other data read from memory earlier, so a peer that
+// receives F has received all data older than F.
 func (w *Writer) appendFrontier(buf []byte, nextRead uint64) []byte {
 	l := w.l
 	if !l.frontDue.Swap(false) {
@@ -122,11 +130,12 @@ func (w *Writer) appendFrontier(buf []byte, nextRead uint64) []byte {
 	due := w.dueFrontier(frontierSnapshot{f: frontier, everywhere: everywhere, version: version}, nextRead)
 	switch {
 	case due.version != version:
-		// No snapshot for the current member set is due yet, so report no frontier.
+		// The only progress that may be sent yet was computed for an older member set, so report
+		// none.
 		frontier, everywhere = 0, 0
 	case l.Out.hasUnsentData():
-		// Data read from memory is still queued. Repeat the previous values, so that F does not
-		// overtake that data.
+		// Elements that were read for this peer are still queued. Repeat the previous values,
+		// because the peer assumes that it has everything older than the reported times.
 		frontier, everywhere = t.f, t.everywhere
 	default:
 		frontier, everywhere = due.f, due.everywhere
@@ -142,9 +151,9 @@ func (w *Writer) appendFrontier(buf []byte, nextRead uint64) []byte {
 	return binary.BigEndian.AppendUint64(buf, everywhere)
 }
 
-// dueFrontier returns the latest snapshot for which the peer has been sent all earlier changes, or
-// a zero snapshot if there is nothing new. F must not overtake those changes, because one of them
-// may extend the TTL of a value that F implies was removed.
+// dueFrontier returns the latest progress snapshot that may be sent, or a zero snapshot if there is
+// nothing new. A snapshot may be sent once all changes logged before it have been sent. If it
+// overtook a change that extends a TTL, the peer could conclude that the value had been removed.
 func (w *Writer) dueFrontier(present frontierSnapshot, nextRead uint64) (due frontierSnapshot) {
 	l, s := w.l, &w.frontierState
 	if l.m.c.Clock == nil || !l.peerHello.Receive {
@@ -174,7 +183,8 @@ func appendMemberSet(buf []byte, set []converge.Member) []byte {
 	return AppendFrame(buf, frameReckon, p)
 }
 
-// handleFrontier handles a front frame, which carries the peer's frontier.
+// handleFrontier handles a front frame, in which the peer reports up to which times it has sent its
+// own writes, has received all members' writes, and knows that all members have them.
 func (l *Link) handleFrontier(s *Payload) error {
 	t, f, everywhere := s.Uint64(), s.Uint64(), s.Uint64()
 	if err := s.Err(); err != nil {
@@ -182,8 +192,8 @@ func (l *Link) handleFrontier(s *Payload) error {
 	}
 	now := l.m.c.Now().UnixMilli()
 	if l.m.beyondSkew(cache.Stamp{Time: max(t, f, everywhere)}.UnixMilli() - now) {
-		// Ignore times in the future, which would purge new tombstones. handleHeartbeat deals with
-		// the skew itself.
+		// Ignore times in the future. Tombstones older than a reported time are purged, so these
+		// would purge fresh tombstones too. handleHeartbeat deals with the clock skew itself.
 		return nil
 	}
 	l.m.frontier.RecordReport(l.peer.id, f, everywhere)
@@ -191,8 +201,8 @@ func (l *Link) handleFrontier(s *Payload) error {
 		l.m.c.Clock.Observe(now, cache.Stamp{Time: t})
 		l.m.frontier.Heard(l.peer.id, t)
 	}
-	// The first nonzero time on a link follows all changes that the peer had logged for this node,
-	// so an outage is over.
+	// The peer reports a nonzero t only after it has sent all changes that were waiting for this
+	// node. So this node has caught up after any outage of the link.
 	if s, ok := l.m.c.Directory.(*OutageTracker); ok && t != 0 {
 		s.caughtUp(l.peer.id)
 	}
@@ -226,9 +236,12 @@ func (m *Mesh) firstUnmetPeer() *Peer {
 	return nil
 }
 
-// awaitUnmet keeps the stable time from advancing while an expected peer has never been linked, or
-// a member may still return with its files. Every link calls it with each heartbeat, so it limits
-// itself to two runs per heartbeat interval.
+// awaitUnmet suspends the purging of tombstones while some node may hold removed elements without
+// being a member yet. That is an expected peer that has never been linked, or a former member that
+// may return with its files.
+//
+// Every link calls awaitUnmet with each heartbeat, so it limits itself to two runs per heartbeat
+// interval.
 func (m *Mesh) awaitUnmet() {
 	last, now := m.unmetCheckedAt.Load(), int64(m.Age())
 	if last != 0 && now-last < int64(m.c.Heartbeat/2) || !m.unmetCheckedAt.CompareAndSwap(last, max(now, 1)) {
@@ -238,8 +251,8 @@ func (m *Mesh) awaitUnmet() {
 	m.apart.Store(m.hasNeverLinkedMember())
 }
 
-// requestRoundIfNeeded requests a sync round with the peer if the frontier cannot advance without
-// one.
+// requestRoundIfNeeded requests a sync round with the peer if tombstones cannot be purged without
+// one. That happens after changes were skipped, and after a member has exited.
 func (w *Writer) requestRoundIfNeeded() {
 	l := w.l
 	l.m.awaitUnmet()

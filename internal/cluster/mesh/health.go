@@ -9,16 +9,17 @@ import (
 	"lateral/cache"
 )
 
-// HealthVersion is the first protocol version with loaded and health frames. An older peer counts
-// as loaded. It is never excluded, because it would not block its clients.
+// HealthVersion is the first protocol version with loaded and health frames. An older peer is
+// assumed to have a full copy of its regions. Writes always wait for it, because it cannot be told
+// to stop serving stale data.
 const HealthVersion = 8
 
 // A healthReport is the payload of a health frame. Each report replaces the previous one.
 type healthReport struct {
 	// Excluded says why the sender's writes do not wait for the receiver; "" if they do.
 	Excluded string `json:"excluded,omitempty"`
-	// Overruled rejects the receiver's exclusion of the sender, and means that the receiver is the
-	// unhealthy node.
+	// Overruled is set if the receiver has excluded the sender, but the sender has found that the
+	// receiver is the unhealthy node. The receiver must then block its own clients.
 	Overruled bool `json:"overruled,omitempty"`
 	// Others is the number of the sender's other peers that keep up. It is set only while either
 	// side excludes the other.
@@ -55,30 +56,32 @@ type peerHealth struct {
 	in, out  healthReport
 	reported time.Time // when in arrived
 	unsent   bool      // out was changed outside a reconcile pass, and has yet to be sent
-	// loaded maps each region of which the peer has a full copy to the first of this node's sync
-	// rounds that compares against that full copy.
+	// loaded has an entry for each region of which the peer has a full copy. The value is the
+	// number of this node's first sync round that can see that full copy.
 	loaded    map[string]uint64
 	exclusion exclusion
 	verdict   exclusionVerdict // this node's response to in.Excluded
 	// refused is set if the peer was logged as too old for databases; see reconcileRefusalLocked.
-	refused      bool
-	pending      uint64 // the end of our log at pendingAt, when the peer had last caught up
+	refused bool
+	// the end of our log at pendingAt; the next position that the peer must acknowledge
+	pending      uint64
 	pendingAt    time.Time
 	confirmation confirmationWait
 	evidence     linkEvidence
-	asked        uint64    // the highest Ask received from the peer
-	askedAt      uint64    // the end of our log when that Ask arrived
-	frames       uint64    // Link.framesIn at the last reconcile pass
-	heard        time.Time // when frames last changed
-	deaf         time.Time // when a heartbeat was last overdue
+	// the number of the peer's latest confirmation request (healthReport.Ask)
+	asked   uint64
+	askedAt uint64    // the end of our log when that request arrived
+	frames  uint64    // Link.framesIn at the last reconcile pass
+	heard   time.Time // when a new frame from the peer was last noticed
+	deaf    time.Time // when a heartbeat was last overdue
 	// failed counts the consecutive links that broke without having proven to work; see
 	// Link.isProven.
 	failed int
 }
 
 // appendHealth appends a loaded frame for newly loaded regions, followed by the health frame. The
-// regions come first, so that the peer's writes already wait for this node when the peer confirms
-// an Ask.
+// order matters: the health frame may ask the peer to confirm that its writes wait for this node,
+// and they wait only for regions announced as loaded.
 func (w *Writer) appendHealth(buf []byte) []byte {
 	l := w.l
 	if l.peerHello.Version < HealthVersion {
@@ -90,8 +93,8 @@ func (w *Writer) appendHealth(buf []byte) []byte {
 	return appendJSON(w.appendLoaded(buf), frameHealth, r)
 }
 
-// appendLoaded appends loaded frames for the filled regions that the peer has not been told about.
-// The first call on a link sends a frame even if there are none.
+// appendLoaded announces the regions of which this node has a full copy, unless the peer has
+// already been told. The first call on a link sends a frame even if there are no such regions.
 func (w *Writer) appendLoaded(buf []byte) []byte {
 	l := w.l
 	first := w.loaded == nil
@@ -140,13 +143,14 @@ func (l *Link) handleLoaded(s *Payload) error {
 	return nil
 }
 
-// learnLoaded adds list to the peer's loaded regions. repeated is true if this link has delivered a
-// loaded frame before. The result is true if a sync round may already have run against the peer's
-// incomplete copy, so that another round is needed.
+// learnLoaded records that the peer has a full copy of the listed regions. repeated is true if this
+// link has delivered a loaded frame before. The result is true if a sync round may already have run
+// while the peer's copy was incomplete, so that another round is needed.
 func (p *Member) learnLoaded(list []loadedRegion, repeated bool) (late bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	late = repeated || p.rounds.done > 0 // a resumed link does not start a round automatically
+	// If a round has ever completed, a new link starts no further round by default.
+	late = repeated || p.rounds.done > 0
 	h := &p.health
 	if h.loaded == nil {
 		h.loaded = map[string]uint64{}
@@ -197,9 +201,9 @@ func (l *Link) handleHealth(s *Payload) error {
 	return nil
 }
 
-// noteSilenceLocked runs in each reconcile pass, and records whether a heartbeat from the peer is
-// overdue. watched is false if this process was just paused, in which case the silence is not
-// counted.
+// noteSilenceLocked records whether a heartbeat from the peer is overdue. The supervisor calls it
+// periodically. running is false if this process was just paused, in which case the silence is not
+// held against the peer.
 func (p *Member) noteSilenceLocked(now time.Time, watched bool) {
 	h, l := &p.health, p.active
 	if l == nil {
@@ -224,9 +228,9 @@ func (p *Member) overdueLocked(now time.Time, logged uint64) bool {
 	return now.Sub(h.pendingAt) > maxPause
 }
 
-// caughtUpLocked reports whether the peer is linked and has acknowledged the log up to change,
-// either in order or through the priority lane. Any gap that was sent to the peer must also have
-// been repaired.
+// caughtUpLocked reports whether the peer is linked and has acknowledged the log up to the given
+// change, either in order or through priority frames. If changes were skipped for the peer, a sync
+// round must also have delivered them.
 func (p *Member) caughtUpLocked(change uint64) bool {
 	l := p.active
 	if l == nil || p.m.c.Receive && p.healed < p.lost.to {

@@ -4,20 +4,21 @@ package mesh
 
 import "time"
 
-// When a node excludes a peer, the two dispute which of them is unhealthy. The side with more other
-// peers that keep up is considered healthy (evaluateExclusionLocked). But an idle peer keeps up
-// however bad its link is. So during an exclusion, both sides ping their other peers, which must
-// answer in time just like the excluded peer.
+// When a node excludes a peer for being slow, either of the two may be the unhealthy one. The side
+// that has more other peers keeping up with it is considered healthy (evaluateExclusionLocked). But
+// without traffic, a peer appears to keep up however bad its link is. So during an exclusion, both
+// sides ping their other peers, and count only those that answer in time.
 
-// linkEvidence records how well the link with a peer has been working, for use in disputes with
-// other peers.
+// linkEvidence records how well the link with a peer has been working. When this node and another
+// peer blame each other for lag, a working link is evidence that this node is healthy.
 type linkEvidence struct {
 	pinged  time.Time
-	waiting bool      // the ping sent at pinged is still unanswered
+	waiting bool      // the last ping is still unanswered
 	failed  time.Time // when an answer was last late
 	broken  time.Time // when a link last ended without a goodbye
-	sent    uint64    // the end of our log at sentAt, when the peer had last caught up
-	sentAt  time.Time
+	// the end of our log at sentAt; the next position that the peer must acknowledge
+	sent   uint64
+	sentAt time.Time
 }
 
 // disputed reports whether this node excludes a linked peer, or is excluded by it.
@@ -27,8 +28,9 @@ func (p *Member) disputed() bool {
 	return p.active != nil && (p.health.exclusion.cause != "" || p.health.in.Excluded != "")
 }
 
-// pingIfDisputedLocked pings a peer that is not excluded while this node is in a dispute, and
-// records late answers.
+// pingIfDisputedLocked pings this peer, and records late answers, while an exclusion is in effect
+// between this node and any peer. A peer that is itself excluded is probed by
+// reconcileExclusionLocked instead.
 func (p *Member) pingIfDisputedLocked(now time.Time, disputed bool) {
 	w, x := &p.health.evidence, &p.health.exclusion
 	if !disputed || p.active == nil || x.cause != "" || p.lastHello.Version < HealthVersion {
@@ -54,12 +56,12 @@ func (p *Member) isSoundLinkLocked(now time.Time) bool {
 }
 
 // excludeInReturnLocked excludes a peer that has excluded this node, if both have equally many
-// healthy peers and the peer lags too. Normally a write would detect the lag, but a node that
-// blocks its clients makes no writes. vouching is this node's number of healthy peers.
+// healthy peers and the peer lags too. Normally a write that times out would detect the lag, but an
+// excluded node blocks its clients and so makes no writes. healthyPeers is this node's count.
 func (p *Member) excludeInReturnLocked(now time.Time, vouching int, logged uint64) {
 	h, w := &p.health, &p.health.evidence
-	// Do not use caughtUpLocked here, because priority frames overtake the data that congests the
-	// link.
+	// Use only the acknowledgements in log order. caughtUpLocked also accepts those of priority
+	// frames, which overtake the backlog and would hide a congested link.
 	if p.acked.Load() >= w.sent {
 		w.sent, w.sentAt = logged, now
 	}

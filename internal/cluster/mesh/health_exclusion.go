@@ -33,7 +33,8 @@ const (
 	// Otherwise a host that runs for a moment each second would delay a write each second.
 	probation    = 2 * time.Second
 	repeatWindow = 10 * time.Second
-	// defaultAckTimeout is the timeout for probes until a write has supplied its own timeout.
+	// defaultAckTimeout is how long an excluded peer may take to answer a probe, unless a write has
+	// supplied its own timeout.
 	defaultAckTimeout = 250 * time.Millisecond
 )
 
@@ -76,8 +77,8 @@ func (p *Member) exclude(cause string, timeout time.Duration) {
 	p.mu.Lock()
 	fresh := p.excludeLocked(cause, timeout)
 	p.mu.Unlock()
-	// A node that blocks its clients is itself the unhealthy one, and must not blame others in its
-	// log.
+	// If this node is blocking its own clients, it is the unhealthy one, so do not log a warning
+	// that blames the peer.
 	if fresh && !p.m.supervisor.isBlockingClients() {
 		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.Name(), "because", cause)
 	}
@@ -139,7 +140,8 @@ func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitte
 		}
 		return false
 	}
-	// A late answer sends the peer back to the first step.
+	// After a late answer, readmission starts over: writes stop waiting for the peer, and its
+	// probation begins again.
 	late := now.Sub(x.probedAt) > x.timeout
 	if late {
 		x.awaited, x.inTime = false, time.Time{}
@@ -157,8 +159,9 @@ func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitte
 		return true
 	}
 	x.inTime = cmp.Or(x.inTime, x.probedAt)
-	// Cut the probation short if the peer has overruled the exclusion, because this node then
-	// blocks its clients for as long as the exclusion lasts.
+	// Once the probation is over, let writes wait for the peer again. Skip the probation if the
+	// peer has overruled the exclusion, because this node then blocks its own clients until the
+	// exclusion ends.
 	if now.Sub(x.inTime) >= x.probation || p.health.in.Overruled {
 		x.awaited = true
 		// Read the log position again after setting awaited, so that every write is either covered
@@ -169,8 +172,8 @@ func (p *Member) reconcileExclusionLocked(now time.Time, logged uint64) (admitte
 }
 
 // unresponsiveLinkLocked returns the link to an excluded peer that has not answered a ping for
-// LinkTimeout, or nil. That peer may not know that it is excluded. Closing the link bounds how long
-// it serves stale data, because a new link delivers the exclusion first.
+// LinkTimeout, or nil. Such a peer may not have received its exclusion, and may be serving stale
+// data. The caller closes the link, because a new link delivers the exclusion in its first frames.
 func (p *Member) unresponsiveLinkLocked(now time.Time) *Link {
 	x, l := &p.health.exclusion, p.active
 	if l == nil || x.cause == "" || x.answered || p.health.in.Pong >= x.ping {
@@ -210,7 +213,8 @@ func (p *Member) evaluateExclusionLocked(own *healthReport) exclusionVerdict {
 	theirs := &p.health.in
 	mutual := own.Excluded != ""
 	ownFault, theirFault := own.blame() > theirs.blame(), theirs.blame() > own.blame()
-	// The node with more other peers that keep up wins. On a tie, the node with more blame loses.
+	// The node with more other peers that keep up is the healthy one. On a tie, the node that was
+	// recently paused or missed heartbeats is the unhealthy one.
 	switch {
 	case theirs.Excluded == "", own.Others < theirs.Others:
 		return obey
@@ -242,8 +246,9 @@ func (r *healthReport) blame() int {
 	return 0
 }
 
-// winsTieLocked reports whether this node wins a tie against the peer. It compares host names
-// first, so that all nodes on one host keep serving together.
+// winsTieLocked reports whether this node keeps serving when it and the peer exclude each other and
+// look equally healthy. It compares host names before IDs, so that all nodes on one host get the
+// same result.
 func (p *Member) winsTieLocked() bool {
 	return cmp.Or(cmp.Compare(p.m.c.Host, p.lastHello.Host), cmp.Compare(p.m.ID(), p.id)) < 0
 }

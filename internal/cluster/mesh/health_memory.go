@@ -61,7 +61,8 @@ func (p *Member) holdsCopiesLocked() bool {
 	return len(p.lastHello.Exact) > 0
 }
 
-// TakesNotices reports whether every known peer can distinguish an eviction notice from a removal.
+// TakesNotices reports whether every known peer understands eviction notices, which report that an
+// element was evicted rather than removed.
 func (s *Supervisor) TakesNotices() bool { return s.takesNotices.Load() }
 
 // noteVersions caches the result of TakesNotices in each reconcile pass, so that TakesNotices needs

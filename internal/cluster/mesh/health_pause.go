@@ -15,7 +15,8 @@ import (
 // pass. After a longer pause, the node asks its peers to confirm that it has caught up. A node that
 // has just loaded a region asks for the same confirmation.
 
-// maxPause is the longest interval between two reconcile passes that does not count as a pause.
+// maxPause is the longest interval between two periodic checks of the supervisor that counts as
+// normal. A longer interval means that the process was paused.
 const maxPause = 250 * time.Millisecond
 
 // A pauseDetector detects pauses of this process from the intervals between reconcile passes. Its
@@ -56,9 +57,10 @@ func (s *Supervisor) timeSincePause() time.Duration {
 // pausedWithin reports whether this process was paused at any time in the last d.
 func (s *Supervisor) pausedWithin(d time.Duration) bool { return s.timeSincePause() <= d }
 
-// A confirmationWait tracks the wait for one peer to confirm this node's last healthReport.Ask.
+// A confirmationWait tracks the wait for one peer to confirm that this node has caught up with the
+// peer's log; see healthReport.Ask.
 type confirmationWait struct {
-	began  time.Time // zero if no confirmation is awaited
+	began  time.Time // when the wait began; zero if no confirmation is awaited
 	heard  time.Time // when a frame from the peer was last noticed
 	frames uint64    // Link.framesIn at that time
 }
@@ -93,9 +95,9 @@ func (s *Supervisor) unconfirmed(now time.Time) (name string) {
 	return name
 }
 
-// awaitsConfirmationLocked reports whether this node should keep waiting for the peer to confirm
-// Ask number asked. A silent peer is itself paused or partitioned, and must not keep this node's
-// clients blocked.
+// awaitsConfirmationLocked reports whether this node should keep waiting for the peer to answer the
+// confirmation request with the given number (healthReport.Ask). It gives up on a silent peer,
+// which is itself paused or partitioned, and must not keep this node's clients blocked.
 func (p *Member) awaitsConfirmationLocked(now time.Time, asked uint64) bool {
 	q, l := &p.health.confirmation, p.active
 	switch {

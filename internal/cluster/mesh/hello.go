@@ -121,7 +121,7 @@ type identity struct {
 	// Local is the member's own IP address on the connection that carries this hello. Behind a load
 	// balancer or a floating address, it differs from the address that was dialled.
 	Local     string `json:"local,omitempty"`
-	LightPeer bool   `json:"spoke,omitempty"` // see member_light_peer.go
+	LightPeer bool   `json:"spoke,omitempty"` // a light host with only databases; see member_light_peer.go
 }
 
 // A hello is the first frame that each side sends. It identifies the sender, and lists its
@@ -139,12 +139,14 @@ type hello struct {
 	// only identifies the member.
 	Dial    uint64       `json:"dial"`
 	Now     int64        `json:"now"`              // the sender's wall clock, in Unix ms
-	Synced  bool         `json:"synced,omitempty"` // the clock shows a primary's time; see SharedClock
+	Synced  bool         `json:"synced,omitempty"` // Now is the primary's time; see SharedClock
 	Age     int64        `json:"age,omitempty"`    // ms since the sender's process started; 0 if unknown
 	Regions []regionInfo `json:"regions"`
-	// Exact lists the exact regions; also listed in Regions only while their mode is being changed.
-	Exact   []string `json:"exact,omitempty"`
-	InForce []string `json:"in_force,omitempty"` // exact regions whose Raft groups are in force (exact_mode_switch.go)
+	// Exact lists the regions that are replicated with Raft. Such a region appears in Regions too
+	// only while its mode is being changed.
+	Exact []string `json:"exact,omitempty"`
+	// the regions in Exact that are already served through Raft (exact_mode_switch.go)
+	InForce []string `json:"in_force,omitempty"`
 	// Siblings lists the other endpoints of the sender's process that use discovery.
 	Siblings []cache.Sibling `json:"siblings,omitempty"`
 	Settings *Settings       `json:"settings,omitempty"` // nil before version 8
@@ -164,13 +166,14 @@ type regionInfo struct {
 	// Ordered marks a database. Mode is then "replicate", because older releases do not know the
 	// ordered mode.
 	Ordered bool `json:"ordered,omitempty"`
-	// Forgot is the version time of the newest removal or overwritten value that the sender may no
-	// longer have any record of, or 0. A node that has restored elements from an earlier process
-	// compares their versions with Forgot.
+	// Forgot is the version time of the newest removal or overwrite that the sender may no longer
+	// have any record of, or 0. A node that has restored older elements from an earlier process
+	// cannot rely on the sender to tell it that they are obsolete.
 	Forgot uint64 `json:"forgot,omitempty"`
-	// Unseen is the version time of the newest removal or overwritten value that the sender
-	// dropped, for lack of space, before every member had received it. A node that has more on disk
-	// than in memory compares the disk's elements with Unseen.
+	// Unseen is the version time of the newest removal or overwrite whose record the sender
+	// dropped, for lack of space, before every member had received it. A receiver with a disk tier
+	// compares the versions on its disk with Unseen, because older elements may have missed that
+	// change.
 	Unseen uint64 `json:"unseen,omitempty"`
 }
 
@@ -201,7 +204,8 @@ type Forgotten struct {
 	Unseen  uint64 // newest such change that was purged before every member had received it
 }
 
-// forgot returns what the peer has purged, by region.
+// forgot returns, for each region, how recent the removals are that the peer no longer has a record
+// of.
 func (h *hello) forgot() map[string]Forgotten {
 	out := map[string]Forgotten{}
 	for _, r := range h.Regions {
@@ -256,8 +260,8 @@ func (i *identity) isForeignAddr(dialled netip.Addr) bool {
 	return err == nil && dialled.IsValid() && own.Unmap().WithZone("") != dialled && !dialled.IsLoopback()
 }
 
-// dialable returns the addresses at which other members may reach this member: at, where it was
-// reached, and its own local address on that connection.
+// dialable returns the addresses at which other members may reach this member. These are
+// observedAddr, at which it was reached, and the member's own local address on that connection.
 func (i *identity) dialable(at string) (addrs []string) {
 	if at != "" {
 		addrs = append(addrs, at)
@@ -280,7 +284,7 @@ func (i *identity) check() error {
 	return nil
 }
 
-// Clean makes text from a peer safe to display. It truncates s to most bytes, and replaces
+// Clean makes text from a peer safe to display. It truncates s to maxBytes, and replaces
 // unprintable characters.
 func Clean(s string, most int) string {
 	s = strings.Map(func(r rune) rune {
@@ -326,13 +330,15 @@ func decodeJSON(frame string, p []byte, v any) error {
 	return nil
 }
 
-// A rowFrame carries the changes to a node's row since the previous row frame on the same link.
+// A rowFrame reports which of the sender's links have come up or gone down since the previous row
+// frame on the same link.
 type rowFrame struct {
 	Whole bool         `json:"whole,omitempty"` // replaces everything received before; set in the first frame on a link
 	Up    []memberInfo `json:"up,omitempty"`    // details of linked members, including where to dial them
 	// IDs holds the IDs of linked members, 8 bytes each; the receiver asks about unknown IDs.
-	IDs  []byte            `json:"ids,omitempty"`
-	Who  []byte            `json:"who,omitempty"`  // IDs that the sender does not know; requests their details in Up
+	IDs []byte `json:"ids,omitempty"`
+	// IDs that the sender does not know; the receiver replies with their details in Up
+	Who  []byte            `json:"who,omitempty"`
 	Gone []id              `json:"gone,omitempty"` // links that have ended
 	Down map[string]string `json:"down,omitempty"` // ID or address → reason why there is no link; "" clears the entry
 }

@@ -23,7 +23,8 @@ type Settings struct {
 	// Databases maps each Redis database or key prefix to its region. It is empty if the node
 	// serves no Redis clients.
 	Databases map[string]cache.Setting `json:"databases,omitempty"`
-	// Kind is equal on nodes that declare the same regions.
+	// Kind is a fingerprint of the configuration. It is equal on nodes that declare the same
+	// regions.
 	Kind string `json:"kind,omitempty"`
 	// Light is true for a light host, which caches only the database keys that it reads.
 	Light bool `json:"light,omitempty"`
@@ -133,9 +134,10 @@ func sortedKeys[A, B any](a map[string]A, b map[string]B) []string {
 }
 
 // compareDatabases compares the database-to-region maps of two nodes that serve Redis clients.
-// Services with different names may serve different applications, each with its own map. For them,
-// a difference is harmful only if they declare the same regions and one of them has no entry, which
-// was then probably forgotten.
+//
+// Services with different names may serve different applications, so their maps may differ on
+// purpose. Such a difference is harmful only if both declare the same regions and one side has no
+// entry at all, which suggests that the entry was forgotten.
 func compareDatabases(here, there *endpointSettings) (list []cache.SettingDifference) {
 	if len(here.Databases) == 0 || len(there.Databases) == 0 {
 		return nil
@@ -181,7 +183,8 @@ func compareRegion(name string, here, there *endpointSettings) (list []cache.Set
 	case mode == "" || b.mode() == "":
 		return nil
 	case mode == coherence.Ordered && b.mode().Replicated() && there.tooOld:
-		// No setting would help; LinkStatus.Trouble tells the operator to upgrade.
+		// The peer's release is too old for databases, which no setting can fix. LinkStatus.Trouble
+		// tells the operator to upgrade.
 		return nil
 	case mode != b.mode():
 		return []cache.SettingDifference{{Region: name, Key: health.ModeKey, Here: a.Mode, There: b.Mode, Effect: modeEffect(mode, b.mode(), here, there)}}

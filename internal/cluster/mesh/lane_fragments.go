@@ -19,8 +19,9 @@ const laneVersion = 8
 // fragmentSize is the largest payload of a fragment. Sending it takes 10 ms at 100 Mbit/s.
 const fragmentSize = 128 << 10
 
-// needsOrderedLane reports whether a queued frame must use the ordered lane. Large frames must. So
-// must all published messages, because a small message must not overtake a large one.
+// needsOrderedLane reports whether a queued frame must be sent in order with the log instead of as
+// an urgent frame. That applies to large frames, which need fragmenting. It also applies to all
+// published messages, so that a small message cannot overtake a large one.
 func needsOrderedLane(frame []byte) bool {
 	return len(frame) > fragmentSize || FrameType(frame[0]) == frameMessage
 }
@@ -32,7 +33,8 @@ func sizeOf(buffers net.Buffers) (n int) {
 	return n
 }
 
-// cutFront moves up to n bytes from the front of from to the end of to, without copying them.
+// cutFront moves up to n bytes from the start of src to the end of dst, without copying them, and
+// returns the new dst and src.
 func cutFront(to, from net.Buffers, n int) (front, rest net.Buffers) {
 	for len(from) > 0 && len(from[0]) <= n {
 		n -= len(from[0])

@@ -13,17 +13,18 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// Writers to a session region wait for acknowledgements, so its changes must not queue behind a
-// large value or a burst in another region. While the ordered lane is busy with fragments, a second
-// cursor reads ahead in the log and sends these changes in priority frames.
+// In a session region (a replicated region with an Acks setting), writers wait for
+// acknowledgements. Its changes must therefore not queue behind a large value or a burst in another
+// region. While the ordered lane is busy with fragments, a second cursor reads ahead in the log and
+// sends these changes in priority frames.
 //
-// When the ordered lane later reaches such a change, it sends a placeholder instead. Change
-// numbers, resumption and the frontier are therefore unaffected. Applying a change early is
-// harmless, because a replicated region resolves conflicts by version, not by arrival order.
+// When the ordered lane later reaches such a change, it sends a placeholder instead, so the
+// numbering of changes is unaffected. Applying a change early is harmless, because a replicated
+// region resolves conflicts by version, not by arrival order.
 
 // A SessionRegion is a replicated Region whose writes may wait for acknowledgements.
 type SessionRegion interface {
-	// SessionAcks returns the region's setting, or cache.NoAcks.
+	// SessionAcks returns how many acknowledgements the region's writes wait for, or cache.NoAcks.
 	SessionAcks() cache.Acks
 	// AckTimeout returns how long its writes wait for a peer.
 	AckTimeout() time.Duration
@@ -40,27 +41,27 @@ func sessionAcks(r Region) cache.Acks {
 // in a priority frame.
 const placeholder = 0
 
-// A priorityLane reads ahead in the log for changes of session regions. Only the write loop uses
-// it.
+// A priorityLane reads ahead in the log for changes whose writers wait for acknowledgements, and
+// sends them before the changes in between. Only the write loop uses it.
 type priorityLane struct {
 	l *Link
-	// The small session changes in [from, next) were sent in priority frames. next is 0 until the
-	// ordered lane has a position in the log.
+	// The eligible changes in [from, next) have been sent in priority frames. next is 0 until the
+	// link has started sending the log.
 	from, next uint64
 	cur        *changelog.Cursor // positioned at next; nil while the lane is not in use
 	sessions   []bool            // by region number: whether the lane carries the region's changes
 	names      []string          // region names, by region number
 }
 
-// start positions the lane at change number at. The lane's acknowledgements then cover no earlier
-// change.
+// start makes the lane read on from the given change number. Earlier changes are not sent in
+// priority frames, so an acknowledgement of a priority frame says nothing about them.
 func (q *priorityLane) start(at uint64) {
 	q.from, q.next, q.cur = at, at, nil
 	q.l.priorityFrom.Store(at)
 }
 
-// passed records that the ordered lane has written the changes in [first, end), and moves the
-// priority lane forward if it was overtaken.
+// passed records that the changes in [first, end) have been sent in log order. If the priority
+// lane's position is among them, the lane skips to end.
 func (q *priorityLane) passed(first, end uint64) {
 	if first <= q.next && q.next <= end {
 		q.from, q.next, q.cur = end, end, nil
@@ -68,7 +69,7 @@ func (q *priorityLane) passed(first, end uint64) {
 }
 
 // carries reports whether a record is eligible for a priority frame, meaning that it is small and
-// belongs to a session region. It also returns the region's name.
+// belongs to a region with an Acks setting. It also returns the region's name.
 func (q *priorityLane) carries(record []byte) (region string, ok bool) {
 	number := changelog.RegionOf(record)
 	if number >= uint64(len(q.names)) {
@@ -110,9 +111,9 @@ func (q *priorityLane) read() (records []byte, first uint64, err error) {
 	return records, first, err
 }
 
-// appendRecords appends priority frames with the eligible records. The last frame is sent even if
-// it is empty, because a writer waits for the end of the log to be acknowledged, not just its own
-// change.
+// appendRecords appends priority frames with the eligible records. Each frame also reports how far
+// the log has been scanned. The last frame is sent even without records, because a writer waits
+// until that position is acknowledged up to the end of the log.
 func (q *priorityLane) appendRecords(buf, records []byte, first uint64) []byte {
 	var payload []byte
 	q.next = first
@@ -202,8 +203,9 @@ func (l *Link) handlePriorityAck(s *Payload) error {
 	return nil
 }
 
-// hasAhead reports whether the peer has acknowledged the priority lane up to change. If so, it has
-// applied the small session changes up to that number.
+// hasAhead reports whether the peer has acknowledged priority frames that cover the given change
+// number. If so, it has applied the changes up to that number that are eligible for priority
+// frames.
 func (l *Link) hasAhead(change uint64) bool {
 	return l.priorityAcked.Load() >= change && change >= l.priorityFrom.Load()
 }

@@ -109,8 +109,9 @@ type Link struct {
 	batch   changeBatch   // the changes being applied
 	// lastAttr holds the attributes of the most recently changed region, which most records repeat.
 	lastAttr *cache.Attributes
-	resumed  bool   // the peer's resume has arrived
-	replayed uint64 // end of the replay announced on this link; 0 if there was none
+	resumed  bool // the peer's resume has arrived
+	// the first change after the log replay on this link; 0 if there was no replay
+	replayed uint64
 
 	heardLoaded bool   // owned by the read loop: a loaded frame has arrived
 	fragments   []byte // owned by the read loop: the incomplete frame of the ordered lane
@@ -128,14 +129,15 @@ type Link struct {
 	priorityAckDue  atomic.Bool
 	healthDue       atomic.Bool
 	trip            atomic.Int64 // round-trip time measured by the last heartbeat, in ns
-	confirmsClock   atomic.Bool  // see MemberList.ConfirmsClock
-	proven          atomic.Bool  // a sync round has completed on this link; see isProven
+	// the peer's machine clock agrees with the shared clock; see MemberList.ConfirmsClock
+	confirmsClock atomic.Bool
+	proven        atomic.Bool // a sync round has completed on this link; see isProven
 
 	// Any goroutine may set a Due flag and call Out.Wake to make the write loop send that frame.
 	ackDue    atomic.Bool
 	rowDue    atomic.Bool
 	frontDue  atomic.Bool
-	withheld  atomic.Bool // a warning about withheld extensions has been logged
+	withheld  atomic.Bool // warnWithheld has logged its warning
 	beatDue   atomic.Bool
 	sharesDue atomic.Bool // regions were created since the hello
 
@@ -264,9 +266,10 @@ const goawayTimeout = 500 * time.Millisecond
 // goaway is the payload of a goaway frame, which explains why the sender closes or refuses a link.
 type goaway struct {
 	Reason  string `json:"reason"`
-	Leaving bool   `json:"leaving,omitempty"` // the node shuts down
+	Leaving bool   `json:"leaving,omitempty"` // the sender's ID is leaving the mesh for good
 	Unread  bool   `json:"unread,omitempty"`  // the sender has changes that the receiver has not acknowledged
-	// Exits is set if the process will never serve again, whereas Leaving is also set for a rejoin.
+	// Exits is set if the process is shutting down. Leaving alone may also mean that the process is
+	// about to rejoin with a new ID.
 	Exits     bool   `json:"exits,omitempty"`
 	Duplicate bool   `json:"duplicate,omitempty"` // another link to the same peer is kept
 	ID        id     `json:"id,omitempty"`        // the sender's ID, if this frame is sent instead of a hello

@@ -68,7 +68,7 @@ func (m *Mesh) adopt(l *Link) error {
 	}
 	m.On.Adopted.emit(l)
 	p.setLink(l)
-	// Announce regions that were created or put in force since the hello was built.
+	// Announce any regions that were created, or switched to Raft, since the hello was built.
 	l.sharesDue.Store(true)
 	return nil
 }
@@ -92,7 +92,8 @@ const (
 	Reconnected                     // there was an earlier link, but none for a while
 )
 
-// meeting returns the Meeting of a new link; old is the link that it replaces, or nil.
+// meeting reports how a new link relates to earlier links with the member. old is the link that it
+// replaces, or nil.
 func (p *Member) meeting(old *Link) LinkHistory {
 	switch {
 	case old != nil:
@@ -103,10 +104,11 @@ func (p *Member) meeting(old *Link) LinkHistory {
 	return FirstLink
 }
 
-// mayReplace reports whether the new link l may replace old. It applies isPreferredLink, except
-// that a listener always refuses a dial with number 0. That dial only identifies the member, and
-// replacing the link would lose the frames in flight. The dialler needs no matching rule, because
-// it receives no hello when it is refused.
+// mayReplace reports whether the new link l may replace old. Normally isPreferredLink decides.
+//
+// An incoming dial with number 0 never replaces a link. Such a dial only finds out which member
+// answers, and replacing the link would lose the frames in flight. The dialling side needs no such
+// rule, because a refused dial never becomes a link there.
 func mayReplace(l, old *Link) bool {
 	if !l.outbound && l.dialNumber() == 0 {
 		return false

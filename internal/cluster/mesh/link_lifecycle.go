@@ -12,8 +12,8 @@ import (
 	"lateral/cache"
 )
 
-// handleLinkUp announces a new link to the directory, the subscribed protocols and, through this
-// node's row, the other members.
+// handleLinkUp announces a new link to the directory, the subscribed protocols and the other
+// members.
 func (m *Mesh) handleLinkUp(l *Link) {
 	p := m.directoryEntry(l)
 	m.c.Directory.Learn(p)
@@ -25,7 +25,8 @@ func (m *Mesh) handleLinkUp(l *Link) {
 	}
 	m.c.Logger.Log(m.work, level, "link up", "peer", l.Name(), "direction", l.direction(), "local", l.conn.LocalAddr().String())
 	m.row.linked(l.memberInfo())
-	l.rowDue.Store(true) // the first row on a link is sent at once
+	// tell the new peer about this node's links without the usual batching delay
+	l.rowDue.Store(true)
 	l.healthDue.Store(true)
 	m.On.SharesChanged.emit()
 	m.endPredecessors(l)
@@ -74,15 +75,16 @@ func (m *Mesh) awaitSwap(l *Link) {
 	l.peer.await(ctx, func() bool { return l.peer.active != l })
 }
 
-// releaseLink removes l from its member, and returns true, unless another link has already replaced
-// l. It blocks adoptions meanwhile, because the directory must be notified and the reason stored
-// before the next link comes up.
+// releaseLink detaches the closed link l from its member. It returns false, and does nothing else,
+// if another link has already replaced l. No new link is adopted meanwhile, because the directory
+// must learn of the loss, and its reason must be stored, before the next link comes up.
 func (m *Mesh) releaseLink(l *Link) bool {
 	p, broke := l.peer, l.broke()
 	p.adopting <- struct{}{}
 	defer func() { <-p.adopting }()
 	p.mu.Lock()
-	// Any loss of a light peer's link counts as a goodbye.
+	// A light peer is a member only while it is linked, so any loss of its link counts as a
+	// goodbye.
 	current, left := p.active == l, p.left || l.IsLightPeer()
 	if current {
 		p.left = left
@@ -119,8 +121,9 @@ func (m *Mesh) directoryEntry(l *Link) Peer {
 }
 
 const (
-	maxMembers = 4096 // members per row
-	maxCause   = 200  // bytes of a reason in a row
+	maxMembers = 4096 // most members that a node lists in its link report (row)
+	// most bytes in a reason that is sent to peers, such as why a link is down
+	maxCause = 200
 )
 
 // run serves an adopted link. It returns after the link and all its goroutines have ended.
@@ -160,8 +163,8 @@ func (l *Link) run(work context.Context) {
 // serveLink runs an adopted link for as long as the mesh runs.
 func (m *Mesh) serveLink(l *Link) { m.group.Go(func() error { l.run(m.work); return nil }) }
 
-// closeConn closes the connection. It closes the underlying socket after 100 ms, because TLS would
-// wait for seconds to send its last record to a peer that is not reading.
+// closeConn closes the connection. If that takes more than 100 ms, it closes the underlying socket,
+// because TLS would wait for seconds to send its last record to a peer that is not reading.
 func (l *Link) closeConn() {
 	l.Out.bypass.close()
 	defer time.AfterFunc(100*time.Millisecond, func() { rawConn(l.conn).Close() }).Stop()

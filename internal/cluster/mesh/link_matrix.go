@@ -62,9 +62,12 @@ func (m *Mesh) unknownMembers(ids []cache.NodeID) (out []cache.NodeID) {
 	return out
 }
 
-// refreshDirectory reminds the directory of members that are linked with a peer but not with this
-// node, and asks one of those peers for each member's current address. It also retracts members
-// that no row mentions any more; those were learned from a row that predates their goodbye.
+// refreshDirectory keeps the directory current about members that are linked with a peer but not
+// with this node. It reports them again so that they do not expire, and asks a peer for each
+// member's current address.
+//
+// It also retracts members that no peer mentions any more. Those were learned from a report that
+// predates their goodbye.
 func (m *Mesh) refreshDirectory() {
 	linked, rows := map[cache.NodeID]bool{m.ID(): true}, m.memberList.Linked()
 	for _, p := range rows {
@@ -102,16 +105,16 @@ func (m *Mesh) refreshDirectory() {
 	}
 }
 
-// retract removes from the directory the unlinked members that were learned from rows, and that no
-// row mentions any more, either as linked or as down.
+// retract removes from the directory the unlinked members that were known only from peers' link
+// reports (rows), and that no peer mentions any more.
 func (m *Mesh) retract() {
 	for _, n := range m.unmentioned(m.memberList.All()) {
 		m.c.Directory.Retract(n)
 	}
 }
 
-// unmentioned returns the directory's members that have no link with this node and appear in none
-// of the given peers' rows.
+// unmentioned returns the directory's members that have no link with this node, and that none of
+// the given peers lists in its link report (row).
 func (m *Mesh) unmentioned(peers []*Member) (ids []cache.NodeID) {
 	for _, known := range m.c.Directory.Peers() {
 		if known.ID == 0 || m.memberList.HasLink(known.ID) {
@@ -124,8 +127,8 @@ func (m *Mesh) unmentioned(peers []*Member) (ids []cache.NodeID) {
 	return ids
 }
 
-// rowMentions reports whether the peer's row lists member n as linked or down. It is false once the
-// peer has said goodbye.
+// rowMentions reports whether the peer's latest link report (row) lists member n, as either linked
+// or down. It returns false once the peer has said goodbye.
 func (p *Member) rowMentions(n cache.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -145,20 +148,20 @@ type row struct {
 	down map[string]string // member ID, or address if the ID is unknown → why there is no link
 }
 
-// Changes to a row are batched for rowPause, plus rowPausePerLink for each link, before they are
-// sent.
+// Changes to this node's links are batched for rowPause, plus rowPausePerLink for each link, before
+// they are reported to the peers.
 const (
 	rowPause        = 10 * time.Millisecond
 	rowPausePerLink = 2 * time.Millisecond
 )
 
-// directoryRefreshInterval is how often the directory is reminded of members that appear in a
-// peer's row but have no link here. The directory expires members that it has not heard of for a
-// while. But a member that is linked with a peer is alive, and without multicast the rows are the
-// only evidence of that.
+// directoryRefreshInterval is how often the directory is reminded of members that are linked with a
+// peer but not with this node. The directory expires members that it has not heard of for a while,
+// and without multicast the peers' reports are the only sign that these members are alive.
 const directoryRefreshInterval = 5 * time.Second
 
-// publishRows makes every link send the changes of this node's row, at a limited rate.
+// publishRows reports the changes to this node's links to all peers, at a limited rate. It also
+// refreshes the directory periodically.
 func (m *Mesh) publishRows(ctx context.Context) error {
 	again := time.NewTicker(directoryRefreshInterval)
 	defer again.Stop()
@@ -212,8 +215,8 @@ func (r *row) apply(f *rowFrame) (named []cache.NodeID) {
 	return named
 }
 
-// handleRow stores the peer's row, learns of new members from it, and queues queries about unknown
-// members.
+// handleRow stores the peer's report of its links, learns of new members from it, and queues
+// queries about unknown members.
 func (l *Link) handleRow(s *Payload) error {
 	var f rowFrame
 	if err := s.JSON(&f); err != nil {
@@ -228,7 +231,9 @@ func (l *Link) handleRow(s *Payload) error {
 		l.m.dropUnlisted()
 	}
 	l.m.learnMembers(f.Up[:min(len(f.Up), maxMembers)])
-	l.m.On.MembersReported.emit() // must happen before a lease frame that follows this row is handled
+	// Emit this synchronously, so that package lease knows these members before it handles the
+	// peer's next frame.
+	l.m.On.MembersReported.emit()
 	if l.queueQueries(l.m.unknownMembers(named), decodeIDs(f.Who)) {
 		l.rowDue.Store(true)
 		l.Out.Wake()
@@ -236,8 +241,9 @@ func (l *Link) handleRow(s *Payload) error {
 	return nil
 }
 
-// queueQueries queues two lists for the next row frame: of, the members to ask the peer about, and
-// asked, the members that the peer has asked about. It reports whether either list is non-empty.
+// queueQueries queues two lists of member IDs for the next row frame. This node asks the peer for
+// the details of toQuery, and answers with the details of toAnswer. It reports whether either list
+// is non-empty.
 func (l *Link) queueQueries(of, asked []cache.NodeID) bool {
 	if len(of)+len(asked) == 0 {
 		return false
@@ -262,7 +268,8 @@ func decodeIDs(b []byte) (out []cache.NodeID) {
 	return out
 }
 
-// UnreachablePeers returns the members in byID that p's row reports as down.
+// UnreachablePeers returns the members that p has reported having no link with. Only members in
+// byID, which is keyed by the ID as a string, are considered.
 func (p *Member) UnreachablePeers(byID map[string]*Member) (missed []*Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

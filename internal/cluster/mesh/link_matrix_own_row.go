@@ -19,9 +19,9 @@ func encodeIDs(ids []cache.NodeID) (out []byte) {
 	return out
 }
 
-// An ownRow is this node's row of the link matrix, shared by all links. Each change to an entry
-// gets a sequence number, and the entries are sorted by that number. So a link only has to remember
-// the last number that it sent.
+// An ownRow is the list of this node's links that it reports to its peers: its row of the link
+// matrix. All links share it. Each change to an entry gets a sequence number, and the entries are
+// sorted by that number, so a link only has to remember the last number that it sent.
 type ownRow struct {
 	mu   sync.Mutex // guards what follows
 	last uint64     // sequence number of the last change
@@ -119,8 +119,8 @@ func (r *ownRow) sort() {
 	r.pruneGone()
 }
 
-// update makes the row equal to up and down. Only entries that actually change get a new sequence
-// number.
+// update replaces the row's contents with the given links (up) and failure reasons (down). Only
+// entries that actually change get a new sequence number.
 func (r *ownRow) update(up map[cache.NodeID]memberInfo, down map[string]string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -188,9 +188,9 @@ func (r *ownRow) pruneGone() {
 	})
 }
 
-// nextFrame returns a row frame for link to with the changes after sequence number told, or nil if
-// there is nothing to send. now is the value to pass as told next time. more is true if the changes
-// did not all fit, and another frame must follow.
+// nextFrame returns a row frame for the given link with the changes after sequence number lastSent,
+// or nil if there is nothing to send. newLastSent is the value to pass next time. more is true if
+// the changes did not all fit, and another frame must follow.
 func (r *ownRow) nextFrame(told uint64, to *Link) (f *rowFrame, now uint64, more bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -224,7 +224,8 @@ func (r *ownRow) nextFrame(told uint64, to *Link) (f *rowFrame, now uint64, more
 	if !f.Whole && len(f.Up)+len(f.IDs)+len(f.Gone)+len(f.Down)+len(f.Who) == 0 {
 		return nil, told, more
 	}
-	return f, max(told, 1), more // 0 would start over with a whole row
+	// Never return 0, which would make the next call send the whole row again.
+	return f, max(told, 1), more
 }
 
 // takeQueries removes and returns the IDs to ask the peer about, and the IDs that the peer has

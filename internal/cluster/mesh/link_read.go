@@ -35,14 +35,14 @@ type connReader struct {
 	// reset after an error.
 	waiting atomic.Int64
 	filled  bool // a read since the last frame would have filled the small buffer
-	calm    int  // number of consecutive frames without such a read
+	calm    int  // number of consecutive frames for which filled stayed false
 }
 
 const (
 	smallInput = 4 << 10
 	largeInput = 64 << 10
-	// calmAfter is the number of frames without heavy traffic after which a link counts as
-	// calm.
+	// calmAfter is the number of consecutive frames with little traffic after which the large read
+	// buffer is released.
 	calmAfter = 64
 )
 
@@ -53,8 +53,8 @@ func newConnReader(conn net.Conn) *connReader {
 	return in
 }
 
-// resizeBuffer adapts the buffer size to the traffic, and reports whether the link is calm. It is
-// called between two frames.
+// resizeBuffer adapts the buffer size to the traffic, and reports whether traffic has been low for
+// calmAfter frames. It is called between two frames.
 func (in *connReader) resizeBuffer() (calm bool) {
 	if in.calm++; in.filled {
 		in.filled, in.calm = false, 0
@@ -155,8 +155,8 @@ func (l *Link) readFrames(resume func()) error {
 		l.m.counters.framesIn.Add(1)
 		l.framesIn.Add(1)
 		l.m.counters.bytesIn.Add(int64(HeaderSize + len(p)))
-		// The peer cannot detect a clock or memory refusal on its own, so send the reason before
-		// closing.
+		// If the frame is refused because the peer's clock is ahead or this node is out of memory,
+		// the peer cannot tell why. So send it the reason before closing.
 		if err := l.handle(t, p); errors.As(err, &clockAheadError{}) || errors.Is(err, cache.ErrMemory) {
 			l.goaway(goaway{Reason: "refused: " + err.Error()})
 			l.in.timeout.Store(0)
@@ -229,8 +229,8 @@ func (l *Link) handleGoaway(s *Payload) error {
 		l.m.frontier.Died(id)
 	}
 	if g.Leaving {
-		// Set ended first, so that dropReplaced does not report a crash before releaseLink reports
-		// the goodbye.
+		// Set the ended flag before Died. Otherwise dropReplaced could report the exit to the
+		// directory as a crash, before releaseLink has reported the goodbye.
 		l.peer.ended.Store(true)
 		l.m.frontier.Died(l.peer.id)
 		l.peer.mu.Lock()
@@ -287,9 +287,9 @@ func (l *Link) handleHeartbeat(s *Payload) error {
 	if shared {
 		return nil
 	}
-	// Do not add half the round trip here, because it may include delays on a busy host. The
-	// heartbeat was sent before it arrived, so the plain difference is a safe lower bound for how
-	// far the peer is ahead.
+	// Do not add half the round trip to the peer's time, because the round trip may include delays
+	// on a busy host. The heartbeat was sent before it arrived, so the peer's clock is ahead by at
+	// least the plain difference.
 	return l.m.checkSkew("its clock", time.Unix(0, theirs).UnixMilli(), now.UnixMilli())
 }
 

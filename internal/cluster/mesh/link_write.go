@@ -36,10 +36,10 @@ type Writer struct {
 	batch              net.Buffers // the unwritten rest of the ordered lane's current batch
 	first, end         uint64      // the batch holds the changes in [first, end)
 	batchSpace         [4][]byte
-	// blocks holds the full blocks of the urgent lane, written before urgent; see
-	// Outbox.takeUrgent.
+	// blocks holds the pooled buffers of a burst of urgent frames, which are written before the
+	// urgent buffer; see Outbox.takeUrgent.
 	blocks [][]byte
-	pieces net.Buffers // the last result of next
+	pieces net.Buffers // the buffers of the current write call
 }
 
 // write runs the link's write loop. Each pass writes the urgent frames, followed by a batch of the
@@ -52,8 +52,9 @@ func (l *Link) write(ctx context.Context) error {
 	w.lastBeat = time.Now()
 	limitUnsent(rawConn(l.conn))
 	_, out := rawsock.Raw(l.conn)
-	// Send the first frames in small packets. They include the health report, which a peer behind
-	// an MTU black hole must still receive to learn that it is behind.
+	// Send the first frames in small packets, which get through even if the network silently drops
+	// large ones (an MTU black hole). They include the health report, from which such a peer learns
+	// that it is behind.
 	first := w.appendUrgent(nil)
 	first = append(slices.Concat(w.blocks...), first...)
 	l.m.counters.bytesOut.Add(int64(len(first)))
@@ -77,7 +78,8 @@ func (l *Link) write(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		// Even with no pieces, this writes the rest of a frame that a bypass write left incomplete.
+		// Write even if there are no pieces. While the loop slept, another goroutine may have
+		// written only part of a frame, and this call sends the rest.
 		n, err := out.WriteBuffers(pieces)
 		l.m.counters.bytesOut.Add(n)
 		if err != nil {
@@ -129,8 +131,9 @@ func (w *Writer) releaseWritten() {
 	w.blocks, w.pieces = w.blocks[:0], w.pieces[:0]
 }
 
-// readsAhead reports whether the priority lane should run in this pass. It runs while the ordered
-// lane sends fragments, and to cover changes that the ordered lane skipped with a gap.
+// readsAhead reports whether this pass should send priority frames. They are needed while a large
+// batch is being sent in fragments. They are also needed if the log stream has skipped changes that
+// the priority lane has not scanned yet.
 func (w *Writer) readsAhead(fragmented bool) bool {
 	if w.cur == nil || w.l.peerHello.Version < laneVersion || !w.l.m.supervisor.hasSessions.Load() {
 		return false
@@ -187,8 +190,8 @@ func (w *Writer) appendUrgent(buf []byte) []byte {
 	acknowledges := l.ackDue.Swap(false)
 	var received uint64
 	if acknowledges {
-		// Read the position before taking the express frames, so that the ack cannot overtake an
-		// express frame that was queued earlier.
+		// Read the position to acknowledge before taking the queued frames. An ack must not
+		// overtake a frame that SendExpress queued while the acknowledged changes were applied.
 		received = l.peer.received.Load()
 	}
 	w.blocks, buf = l.Out.takeUrgent(w.blocks, buf)
@@ -214,8 +217,8 @@ func (w *Writer) appendUrgent(buf []byte) []byte {
 	return buf
 }
 
-// appendRow appends a frame with the changes to this node's row that the peer has not been sent
-// yet.
+// appendRow appends a frame with the changes to this node's links that have not been reported to
+// the peer yet.
 func (w *Writer) appendRow(buf []byte) []byte {
 	l := w.l
 	f, told, more := l.m.row.nextFrame(w.row, l)

@@ -45,11 +45,13 @@ func (w *Writer) pollResume(buf []byte) (*changelog.Cursor, []byte) {
 }
 
 // replayLimit is the largest log, in bytes, that is sent in full to a peer that has never read it.
-// A replay saves that peer from handling a gap.
+// With a longer log, the peer is told that it has missed changes, and must empty its non-replicated
+// regions.
 const replayLimit = 1 << 20
 
 // openCursor decides where the peer starts reading the log. It resumes if the log still has the
-// peer's next change, replays a short log to a new peer, and otherwise sends a gap.
+// peer's next change, and sends a short log in full to a new peer. Otherwise it skips to the end of
+// the log, and tells the peer with a gap frame.
 func (w *Writer) openCursor(r resumePoint, buf []byte) (*changelog.Cursor, []byte) {
 	l := w.l
 	log := l.m.c.Log
@@ -65,8 +67,8 @@ func (w *Writer) openCursor(r resumePoint, buf []byte) (*changelog.Cursor, []byt
 		if cur, err := log.Cursor(from); err == nil {
 			l.m.counters.resumes.Add(1)
 			l.peer.ack(r.read)
-			// An empty changes frame confirms the position. The peer then counts as having read
-			// this log, so a link that breaks before the first change does not cause a gap.
+			// Confirm the position with an empty changes frame, so that the peer records that it is
+			// reading this log even if no change follows.
 			return cur, binary.BigEndian.AppendUint64(AppendHeader(buf, frameChanges, 8), r.read+1)
 		}
 	}
@@ -135,8 +137,8 @@ func (w *Writer) nextRecords() ([]byte, error) {
 		if w.cur == nil {
 			return nil, nil
 		}
-		// Start the priority lane after any replayed changes, because the peer must not take values
-		// from a replay.
+		// Start the priority lane after any changes that are only being replayed. The peer applies
+		// everything in a priority frame, but must not take values from a replay.
 		w.priority.start(max(w.cur.Seq(), l.peer.lostTo()))
 	}
 	records, first, count, err := w.cur.Read()
@@ -316,8 +318,9 @@ func (l *Link) applyBatch(seq uint64) error {
 		if err := l.VersionAhead(&c.Element, now); err != nil {
 			return err
 		}
-		// Skip replayed changes in replicated regions. The replay position is stored per member,
-		// not per link, because the rest of a replay may arrive on another link.
+		// A replay of the log delivers only removals for non-replicated regions. Skip replayed
+		// changes in replicated regions, which a sync brings up to date. The end of the replay is
+		// stored per member, because the rest of a replay may arrive on another link.
 		counts := r == nil || seq >= p.replayed.Load() || !r.Mode().Replicated()
 		if counts && !b.ahead[i] {
 			if err := l.applyLogged(now, r, c); err != nil {
@@ -350,7 +353,8 @@ func (b *changeBatch) warm() {
 // applyLogged applies a change that arrived in log order, as opposed to in a priority frame or a
 // sync.
 func (l *Link) applyLogged(now int64, r Region, c *cache.Change) error {
-	if changelog.IsMark(c) { // Release c582e3b writes the markers of its databases to this log.
+	// Release c582e3b also writes markers for its databases to this log. They are not changes.
+	if changelog.IsMark(c) {
 		return nil
 	}
 	err := l.apply(now, r, c, cache.FromLateral)
@@ -405,8 +409,9 @@ func (l *Link) apply(now int64, r Region, c *cache.Change, o cache.Origin) error
 }
 
 // handleGap handles a gap frame, which reports that the peer's log has dropped changes that this
-// node has not read. Invalidated regions may be stale and are emptied, and a sync recovers the
-// values of replicated regions. A node that does not receive changes has missed nothing.
+// node has not read. Non-replicated regions may have missed an invalidation and are emptied, and a
+// sync recovers the values of replicated regions. A node that does not receive changes has missed
+// nothing.
 func (l *Link) handleGap(s *Payload) error {
 	next := s.Uint64()
 	if err := s.Err(); err != nil {
@@ -431,8 +436,8 @@ func (l *Link) handleGap(s *Payload) error {
 	return nil
 }
 
-// DropStale empties the invalidated regions, because they may have missed a removal. It returns the
-// number of elements dropped.
+// DropStale empties the regions that peers invalidate rather than replicate. It is called when an
+// invalidation may have been missed, and returns the number of elements dropped.
 func (m *Mesh) DropStale() (n int) {
 	for _, r := range m.c.Regions() {
 		if !r.Mode().Replicated() {

@@ -43,16 +43,16 @@ func (m *Mesh) trimOnce() (long bool) {
 			read = min(read, p.acked.Load())
 		}
 	}
-	// Changes that no peer has received are about to be dropped. Save their time for
-	// ackedTimeLocked, which can no longer read it from the log afterwards.
+	// Changes that no peer has received are about to be dropped. ackedTimeLocked needs the time of
+	// the oldest such change, so save it while it is still in the log.
 	if most := m.highestAckedLocked(); most < read && most+1 >= st.First {
 		m.trimmedUnackedTime = m.ackedTimeLocked()
 	}
 	return m.c.Log.Trim(read)
 }
 
-// followsLog reports whether the log must be kept for the peer: it has been linked, receives
-// changes and has not lapsed.
+// followsLog reports whether the log must be kept for the peer. That is the case if the peer has
+// ever been linked, receives changes, and has not been absent for longer than MaxAbsence.
 func (p *Member) followsLog() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

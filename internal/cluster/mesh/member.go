@@ -87,9 +87,9 @@ func (p *Member) knownName() string {
 // closeAll says goodbye on every link, and waits until all links have closed, which takes at most
 // twice goawayTimeout.
 //
-// While a key is locked, the goodbye does not set Leaving, because the key's source may still
-// change. Peers then treat this node as crashed, and do not serve strict regions until its
-// successor arrives.
+// While the application has a key locked for an update, the goodbye does not set Leaving, because
+// the data behind the key may still change. Peers then treat this node as crashed, and do not serve
+// strict regions until a new process replaces it.
 func (m *Mesh) closeAll() {
 	var links []*Link
 	ended := m.endedIDs()
@@ -106,8 +106,8 @@ func (m *Mesh) closeAll() {
 	}
 }
 
-// goodbye returns the goaway that tells a peer that this node is leaving, and whether there are
-// changes that the peer has not acknowledged.
+// goodbye returns the goaway frame that tells a peer that this node is leaving. The frame also says
+// whether the peer has left any changes unacknowledged.
 func (m *Mesh) goodbye(p *Member, h *hello) goaway {
 	return goaway{Reason: shutdownReason, Leaving: !m.leases.Holding(), Exits: h.hasViews() && m.isClosing(), Unread: h.Receive && p.acked.Load() < m.Logged()}
 }
@@ -128,18 +128,18 @@ type Member struct {
 	mu        sync.Mutex // guards what follows
 	active    *Link
 	lastHello hello                     // the hello of the most recent link; zero if never linked
-	row       row                       // its latest row
-	heard     time.Time                 // when the row arrived
+	row       row                       // the member's latest report of its own links
+	heard     time.Time                 // when that report arrived
 	changed   chan struct{}             // closed and replaced when active, acked or the completed rounds change
 	left      bool                      // its last link ended with a goodbye
 	exited    bool                      // the process is known to have exited; see processEnded
 	lostAt    time.Time                 // when its last link ended
 	dialAddr  string                    // where the member can be dialled, according to its last link
 	shares    map[string]coherence.Mode // the member's regions and their modes
-	// lost holds the changes of our log that the member was sent a gap for, from the first gap to
-	// the last.
+	// lost is the range of our log that was skipped for the member, or replayed without its values.
+	// If that happened more than once, the range spans all occurrences.
 	lost    changeRange
-	healed  uint64     // sync rounds have recovered the lost changes before this number
+	healed  uint64     // sync rounds have delivered the skipped changes before this number
 	rounds  syncRounds // sync rounds with the member
 	health  peerHealth
 	gap     gapRecord
@@ -151,17 +151,19 @@ type Member struct {
 	applying sync.Mutex
 	latency  latencyStats // how long changes take to reach the member
 
-	watched      atomic.Bool   // the member's acknowledgements wake the supervisor
+	// set while the supervisor wants to be woken by the member's acknowledgements
+	watched      atomic.Bool
 	ended        atomic.Bool   // the directory has been told that the process has exited
 	replaced     atomic.Bool   // the member's replacement by a successor has been logged
 	met          atomic.Bool   // this node has read the member's log before
-	received     atomic.Uint64 // last change of its log that was applied here
+	received     atomic.Uint64 // number of the last change of the member's log that was applied here
 	written      atomic.Uint64 // version time of the newest change applied in log order
 	writtenAhead atomic.Uint64 // version time of the last change applied from a priority frame
-	// Changes of the member's log before number replayed were replayed for their removals only.
+	// replayed is the first change of the member's log after its replay, or 0. Earlier changes
+	// deliver only removals; see Writer.replay.
 	replayed atomic.Uint64
-	acked    atomic.Uint64 // last change of our log that it acknowledged
-	skew     atomic.Int64  // its clock minus ours, ns, to within half a round trip
+	acked    atomic.Uint64 // number of the last change of our log that the member has acknowledged
+	skew     atomic.Int64  // the member's clock minus ours, in ns, accurate to half a round trip
 }
 
 // ID returns the id of the member's endpoint.
@@ -197,15 +199,17 @@ func (p *Member) recordSentGap(from, to uint64) {
 	p.mu.Unlock()
 }
 
-// lostTo returns the first change after the last gap, or 0.
+// lostTo returns the number of the first change after the last range that was skipped for the peer,
+// or 0 if none was skipped.
 func (p *Member) lostTo() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.lost.to
 }
 
-// hasAppliedLocked reports whether the peer has applied a change of this node's log. For a change
-// between two gaps, it conservatively returns false until a sync has followed.
+// hasAppliedLocked reports whether the peer has applied a change of this node's log. A change that
+// was skipped for the peer counts only once a sync round has delivered it. To be safe, changes
+// between two skipped ranges are treated as skipped too.
 func (p *Member) hasAppliedLocked(change uint64) bool {
 	skipped := p.lost.from <= change && change < p.lost.to
 	synced := p.m.c.Receive && change < p.healed
@@ -293,7 +297,7 @@ func (p *Member) IsWithout(region string) bool {
 	return p.shares != nil && !p.replicatesLocked(region)
 }
 
-// Reaches reports whether the member's latest row shows a link with the member other.
+// Reaches reports whether the member has reported a link with the given other member.
 func (p *Member) Reaches(other cache.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

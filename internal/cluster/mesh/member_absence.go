@@ -17,13 +17,15 @@ import (
 
 // A member that has had no link for MaxAbsence lapses: tombstones and the log are no longer kept
 // for it. If its process does come back, for example after a partition or a suspension, neither
-// side can tell which has the better data. So the two merge the way restored regions do, by
-// comparing coverages, which needs no tombstones (package repair).
+// side can tell which has the better data. So the two merge by comparing version vectors
+// (converge.Coverage), which needs no tombstones. Regions restored from files are merged in the
+// same way (package repair).
 
 // MaxAbsence is how long removals are remembered for a member without a link.
 const MaxAbsence = 90 * 24 * time.Hour
 
-// maxSilent bounds hello.Silent, and the number of lapsed members that may come back under their ids.
+// maxSilent bounds the unlinked members that a hello lists, and the number of long-absent members
+// that may come back under their old IDs.
 const maxSilent = 512
 
 // silences tracks how long each member has been without a link. Its lock is taken before Mesh.mu.
@@ -42,14 +44,14 @@ func (m *Mesh) watchSilences(ctx context.Context) error {
 	return nil
 }
 
-// reconcileSilences updates the record of unlinked members, and lapses those that have been absent
-// for longer than MaxAbsence. It returns the value for hello.Silent.
+// reconcileSilences updates the record of unlinked members, and stops keeping tombstones for those
+// that have been absent for longer than MaxAbsence. It returns the value for hello.Silent.
 func (m *Mesh) reconcileSilences() map[id]int64 {
 	s, now := &m.silences, m.c.Now().UnixMilli()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Keep the entries of lapsed members, which may come back, unless their process is known to
-	// have exited.
+	// Keep the entries of members that have exceeded MaxAbsence, because they may come back, unless
+	// their process is known to have exited.
 	maps.DeleteFunc(s.lapsed, func(member id, _ bool) bool { return m.frontier.Ended(cache.NodeID(member)) })
 	since := map[id]int64{}
 	for member := range s.lapsed {
@@ -90,12 +92,13 @@ func (m *Mesh) silentSince(member cache.NodeID, now int64) int64 {
 	return since
 }
 
-// lapseLocked stops keeping tombstones for a long-absent member, unless a region is strict. The
-// caller holds silences.mu.
+// lapseLocked stops keeping tombstones for a long-absent member. It does not do so if any region is
+// strict, meaning that it must never serve a removed value. The caller holds silences.mu.
 func (m *Mesh) lapseLocked(member cache.NodeID) {
 	m.repairs.ExpectOldData()
 	if m.leases.Strict() {
-		// The member may still be removing elements of strict regions; see Forget.
+		// The member may be alive and removing elements, which a strict region must not miss. Only
+		// an operator can drop it, with Forget.
 		return
 	}
 	m.frontier.DropUnreachable(member)
@@ -104,8 +107,8 @@ func (m *Mesh) lapseLocked(member cache.NodeID) {
 	m.c.Logger.Warn("removals are no longer kept for a peer that has been unreachable for 90 days", "member", m.memberList.NameOf(member))
 }
 
-// boundSilencesLocked returns the maxSilent most recent absences. Lapsed members with older
-// absences are declared to have exited.
+// boundSilencesLocked returns the maxSilent most recent absences. Any other member that has
+// exceeded MaxAbsence is declared to have exited.
 func (m *Mesh) boundSilencesLocked() map[id]int64 {
 	s := &m.silences
 	latest := maps.Clone(s.since)
@@ -121,7 +124,7 @@ func (m *Mesh) boundSilencesLocked() map[id]int64 {
 
 // endSilence ends a member's absence before its new link is used. If either side has missed the
 // other for longer than MaxAbsence, it discards the results of their earlier sync rounds. It
-// returns, by region, what the peer has purged.
+// returns, by region, how recent the removals are that the peer no longer has a record of.
 func (m *Mesh) endSilence(p *Member, h *hello) map[string]Forgotten {
 	s, now, forgot := &m.silences, m.c.Now().UnixMilli(), h.forgot()
 	s.mu.Lock()
@@ -137,8 +140,9 @@ func (m *Mesh) endSilence(p *Member, h *hello) map[string]Forgotten {
 	m.frontier.Gap(p.id)
 	m.repairs.StartOver(p)
 	for region, f := range forgot {
-		// The peer purged removals during the absence, and a sync does not cover elements that are
-		// only on a disk tier.
+		// The peer purged tombstones during the absence, so this node never received those
+		// removals. A sync does not cover elements that are only on a disk tier, so mark all of
+		// those as possibly stale.
 		if f.Removed > cache.StampAt(since, 0).Time {
 			forgot[region] = Forgotten{Removed: f.Removed, Unseen: math.MaxUint64}
 		}

@@ -10,25 +10,27 @@ import (
 
 // A light peer is a light host whose regions are all databases. There may be hundreds of light
 // peers, and they have nothing to exchange, so they do not link with each other. A light peer dials
-// all other members, and the rows sent to it omit the other light peers.
+// all other members, which do not tell it about the other light peers.
 //
-// A light peer neither writes nor reads changes in the mesh's log, so no member has to track its
-// progress. It is in no frontier, and has none of its own. Other members do not dial it, and losing
-// its link counts as a goodbye. It listens only so that the exit of its process can be proven
+// A light peer neither writes nor reads changes in the mesh's log, so no member tracks its
+// replication progress, and it tracks no member's. Other members do not dial it, and losing its
+// link counts as a goodbye. It listens only so that the exit of its process can be proven
 // (exit_lifeline.go).
 
-// IsLightPeer reports whether the peer is a light peer.
+// IsLightPeer reports whether the peer is a light peer: a light host whose regions are all
+// databases.
 func (l *Link) IsLightPeer() bool { return l.peerHello.LightPeer }
 
 // isDialled reports whether other members dial this member.
 func (i *identity) isDialled() bool { return i.Port != 0 && !i.LightPeer }
 
-// isCounted reports whether the two ends of a link are members of each other's frontier.
+// isCounted reports whether the two ends of a link track each other's replication progress. They do
+// unless one is a light peer, which does not use the mesh's log.
 func (l *Link) isCounted() bool { return !l.ownHello.LightPeer && !l.peerHello.LightPeer }
 
-// isCounted reports whether this node and member p belong in each other's frontier, which requires
-// that neither is a light peer. p may be nil or never linked, and is then assumed not to be a light
-// peer.
+// isCounted reports whether this node and member p track each other's replication progress. They do
+// unless one is a light peer, which does not use the mesh's log. If p is nil or was never linked,
+// it is assumed not to be a light peer.
 func (m *Mesh) isCounted(p *Member) bool {
 	if m.c.LightPeer || p == nil {
 		return !m.c.LightPeer
@@ -38,15 +40,16 @@ func (m *Mesh) isCounted(p *Member) bool {
 	return !p.lastHello.LightPeer
 }
 
-// hides reports whether a row entry must be omitted for the link's peer. Light peers are not told
-// about each other.
+// hides reports whether member s must be left out of the links that are reported to this peer.
+// Light peers (light hosts with only databases) are not told about each other.
 func (l *Link) hides(s *memberInfo) bool {
 	return s.LightPeer && l.IsLightPeer() && s.ID != l.peerHello.ID
 }
 
-// dropUnlisted makes a light peer forget the members that none of its peers' rows mention. Other
-// nodes learn of such departures from the frontier. A light peer without any link keeps all
-// members, because it has no other way to reconnect.
+// dropUnlisted makes a light peer forget the members that none of its peers mentions any more.
+// Other nodes learn of exits while tracking replication progress, in which a light peer takes no
+// part. While it has no link at all, it keeps all members, because it has no other way to
+// reconnect.
 func (m *Mesh) dropUnlisted() {
 	if !m.c.LightPeer {
 		return
@@ -61,9 +64,10 @@ func (m *Mesh) dropUnlisted() {
 }
 
 // withoutOtherLightPeers removes other light peers from the member list in a light peer's status.
-// Two light peers can be linked if an invitation, or a host of release 7ef80dee, gave one the
-// address of the other. Rows omit the other light peer, so the status would wrongly report its
-// links as missing.
+//
+// Light peers normally do not know each other, but two can be linked if an invitation, or a host of
+// release 7ef80dee, gave one the address of the other. Full hosts still do not report their links
+// with the other light peer, so the status would wrongly show those links as missing.
 func (m *Mesh) withoutOtherLightPeers(members []cache.Member) []cache.Member {
 	if !m.c.LightPeer {
 		return members
@@ -74,8 +78,8 @@ func (m *Mesh) withoutOtherLightPeers(members []cache.Member) []cache.Member {
 	return members
 }
 
-// isKnownLightPeer reports whether a member is known to be a light peer, from its own hello or from
-// a peer's row.
+// isKnownLightPeer reports whether a member is known to be a light peer (a light host with only
+// databases), from its own hello or from another peer's report.
 func (m *Mesh) isKnownLightPeer(id cache.NodeID) bool {
 	s, _ := m.memberInfos.get(id)
 	return s.LightPeer || (!m.c.LightPeer && !m.isCounted(m.memberList.Find(id)))

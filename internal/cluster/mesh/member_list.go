@@ -145,8 +145,8 @@ func (r *MemberList) WriterName(node cache.NodeID) string {
 }
 
 // ReplicaLinks returns the links to the peers that replicate a region, smallest ID first. It also
-// returns the total number of replicas, which counts this node, those peers, and the unlinked
-// members from discovery that are not known to be without the region.
+// returns the total number of replicas. The total includes this node, and any unlinked member that
+// discovery reports, unless that member is known not to replicate the region.
 func (r *MemberList) ReplicaLinks(region string) (links []*Link, of int) {
 	known := map[cache.NodeID]bool{r.self(): true}
 	r.mu.Lock()

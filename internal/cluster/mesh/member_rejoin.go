@@ -33,7 +33,9 @@ func (l *Link) handleMemberSet(s *Payload) error {
 		l.m.rejoin(textfmt.Host(l.peer.Name()))
 	}
 	l.m.frontier.SetMembersOf(l.peer.id, set)
-	l.m.On.MembersReported.emit() // must happen before a lease frame that follows this frame is handled
+	// Emit this synchronously, so that package lease knows these members before it handles the
+	// peer's next frame.
+	l.m.On.MembersReported.emit()
 	l.m.On.MembersEnded.emit()
 	return nil
 }
@@ -50,15 +52,16 @@ const rejoinPause = 2 * time.Second
 
 // An Absence describes how current a node's data was when other members declared the node dead.
 type Absence struct {
-	Heard uint64 // everything that any member wrote up to this version time is here
+	Heard uint64 // this node has every member's writes up to this version time
 	Acked uint64 // every change of this node up to this version time has reached some peer
 	// All is true if every member is rejoining. In that case no member may drop its elements in
 	// order to fetch them from the others.
 	All bool
 }
 
-// WithdrawStable resets the stable time to unknown if it is later than now, until Rejoin has taken
-// effect. The stable time can be later than now only if the clocks of all members were ahead.
+// WithdrawStable resets the stable time (up to which all members have every change) to unknown if
+// it is later than now. It stays unknown until Rejoin has taken effect. The stable time can be in
+// the future only if the clocks of all members were ahead.
 func (m *Mesh) WithdrawStable(now uint64) {
 	if m.frontier.Stable() > now {
 		m.allAhead.Store(true)
@@ -67,9 +70,9 @@ func (m *Mesh) WithdrawStable(now uint64) {
 }
 
 // Rejoin makes this node leave the mesh and rejoin with a new ID, because its clock was set back
-// and the version times that it announced are invalid. The caller has already rewritten the
-// elements stamped later than after with new versions. Peers receive these elements by a sync, not
-// from the log.
+// and the version times that it announced are invalid. The caller has already given new versions to
+// the elements stamped later than validUntil. Peers receive these elements by a sync, not from the
+// log.
 func (m *Mesh) Rejoin(after uint64) {
 	m.mu.Lock()
 	m.rejoinAckedLimit = min(after, m.ackedTimeLocked())
@@ -78,7 +81,8 @@ func (m *Mesh) Rejoin(after uint64) {
 	m.rejoinAs("its clock was ahead", "clock was set back; rejoining with a new id")
 }
 
-// rejoin makes this node rejoin with a new ID because the member named by has declared it dead.
+// rejoin makes this node rejoin with a new ID because a peer has declared it dead. peerName is for
+// the log.
 func (m *Mesh) rejoin(by string) {
 	m.rejoinAs(by, "taken for dead by a peer; rejoining with a new id")
 }
@@ -91,7 +95,8 @@ func (m *Mesh) rejoinAs(reason, msg string) {
 	}
 	m.group.Go(func() error {
 		defer func() {
-			// WithdrawStable was called during this rejoin, so another rejoin is needed.
+			// If allAhead is set again, WithdrawStable was called during this rejoin, and another
+			// rejoin is needed.
 			if m.rejoining.Store(false); m.allAhead.Load() && m.work.Err() == nil {
 				m.rejoinAs(reason, msg)
 			}
@@ -133,13 +138,15 @@ func (m *Mesh) switchID() {
 	m.memberList.id.Store(uint64(next))
 	m.mu.Lock()
 	m.ackedByDropped = m.highestAckedLocked()
-	// Clear the dial results before the members. Without its member record, an old refusal would be
-	// taken as proof that a process has exited.
+	// Clear the dial results before the members. A member's record shows whether a refused dial
+	// predates its last link. Without the record, an old refusal would be taken as proof that the
+	// process has exited.
 	m.dialer.clearResults()
 	m.memberList.clear() // the peers' logs will be read from the beginning again
 	m.switchingID, m.joined = false, time.Now()
 	m.mu.Unlock()
-	// Restart the loads again, so that sync rounds with the old member records do not count.
+	// Restart the loading of the regions a second time, so that sync rounds completed under the old
+	// ID do not count.
 	m.supervisor.restartLoads()
 	m.On.Rejoined.emit()
 	m.c.Logger.Info("rejoined", "id", next, "dropped", dropped)

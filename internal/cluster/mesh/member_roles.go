@@ -73,9 +73,12 @@ func (p *Member) withholdsOrderedLocked() bool {
 	return p.Role() < role.Full || p.lastHello.isTooOldForDatabases()
 }
 
-// withholdOrdered blanks the records of databases if the peer may not access them. The log contains
-// those records for Java nodes and for peers with another mode. Records are numbered by position
-// and cannot be omitted, so each is replaced by a removal older than any element.
+// withholdOrdered blanks the records of databases if the peer may not access them. Records are
+// numbered by position and cannot be omitted, so each is replaced by a removal that is too old to
+// have any effect.
+//
+// Databases appear in this log only for the sake of Java nodes, and of peers that have the region
+// in another mode.
 func (l *Link) withholdOrdered(records []byte) []byte {
 	log, ordered := l.m.c.Log, l.m.supervisor.OrderedRegions()
 	if !l.withholdsOrdered() || len(ordered) == 0 {

@@ -17,10 +17,12 @@ import (
 
 // Leases is the part of package lease that membership decisions depend on.
 type Leases interface {
-	// Strict reports whether any region is strict, in which case no member may lapse.
+	// Strict reports whether any region is strict, meaning that it must never serve a removed
+	// value. Unreachable members are then not dropped after MaxAbsence.
 	Strict() bool
-	Counted() map[cache.NodeID]string // the members that strict regions wait for, with their names
-	// Holding reports whether a key is locked, in which case a goodbye must not set Leaving.
+	Counted() map[cache.NodeID]string // the members from which strict regions need a lease, with their names
+	// Holding reports whether the application has a key locked for an update. Peers must then treat
+	// a shutdown like a crash; see closeAll.
 	Holding() bool
 }
 
@@ -33,9 +35,9 @@ func (noLeases) Holding() bool                    { return false }
 // SetLeases installs the lease protocol. It must be called before Run.
 func (m *Mesh) SetLeases(l Leases) { m.leases = l }
 
-// Silent returns the members that are still in the member set but have no link. Tombstones are kept
-// for these members, and strict regions are not served. Name is "" for a member that only other
-// nodes have met.
+// Silent returns the members that have no link but are not known to have exited. Tombstones are
+// kept for them. If an entry has Strict set, that member also keeps strict regions from being
+// served. Name is "" for a member that only other nodes have met.
 func (m *Mesh) Silent() []cache.SilentMember {
 	silent := m.silent()
 	out := slices.Collect(maps.Values(silent))
@@ -68,9 +70,9 @@ func (m *Mesh) silent() map[cache.NodeID]cache.SilentMember {
 // returns them. name is an ID, host/service.endpoint or host/service. The caller vouches that these
 // processes have exited for good.
 //
-// Their last removals are unknown, so invalidated regions are emptied: immediately on this node
-// and, if there are strict regions, on every member that is notified. A member that turns out to be
-// alive rejoins with a new ID.
+// Their last invalidations may have been missed, so this node empties its non-replicated regions.
+// If there are strict regions, the other members do so too once they are notified. A member that
+// turns out to be alive rejoins with a new ID.
 func (m *Mesh) Forget(name string) (gone []cache.SilentMember) {
 	for id, s := range m.silent() {
 		if !matchesName(s, name) {
@@ -97,9 +99,9 @@ func matchesName(s cache.SilentMember, name string) bool {
 	return name != "" && (name == s.ID || name == s.Name || name == service)
 }
 
-// Reported returns the members that discovery reports, that are in the member set, or that are
-// linked with a peer. A member known only from the member set has no name. nameless lists the
-// configured addresses whose member is unknown.
+// Reported returns all members that this node has heard of: from discovery, from its own member
+// set, or from the links that its peers report. A member known only from the member set has no
+// name. The second result lists the configured addresses whose member is unknown.
 func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 	by = map[cache.NodeID]Peer{}
 	set, _, _, _ := m.frontier.Set()
@@ -117,7 +119,8 @@ func (m *Mesh) Reported() (by map[cache.NodeID]Peer, nameless []string) {
 			nameless = append(nameless, p.Addrs[0])
 		}
 	}
-	// Add the members in the peers' rows. Without details, assume that a member receives changes.
+	// Add the members that peers are linked with. If a member's details are unknown, assume that it
+	// receives changes.
 	for _, p := range m.memberList.Linked() {
 		p.mu.Lock()
 		for id := range p.row.up {
@@ -152,8 +155,8 @@ func (m *Mesh) reconcileMembers(known []Peer) {
 	m.On.MembersReported.emit()
 }
 
-// pruneDroppedPeers handles unlinked members that are no longer in known, the directory's list, and
-// deletes their records once they are not needed.
+// pruneDroppedPeers handles the unlinked members that the directory has dropped, and deletes their
+// records once they are not needed. known is the directory's current list.
 func (m *Mesh) pruneDroppedPeers(known []Peer) {
 	believed := make(map[cache.NodeID]bool, len(known))
 	for _, p := range known {

@@ -43,14 +43,14 @@ func (n *memberInfoCache) get(id cache.NodeID) (memberInfo, bool) {
 	return s, ok
 }
 
-// memberInfoCache stores the member details that peers have sent. Details are stored here once, so
-// that each of the N rows needs to hold only IDs.
+// memberInfoCache stores the names and addresses of members, as reported by peers. They are stored
+// here once, so that each peer's list of links needs to hold only IDs.
 type memberInfoCache struct {
 	mu   sync.Mutex // guards what follows
 	byID map[cache.NodeID]memberInfo
 }
 
-// rowChanged schedules sending this node's row.
+// rowChanged schedules a report of this node's links to its peers.
 func (m *Mesh) rowChanged() { sleep.Wake(m.rowPoke) }
 
 // Note appends a change to the log, from which every link sends it.
@@ -114,14 +114,14 @@ type Directory interface {
 	Peers() []Peer
 	Peer(id cache.NodeID) (Peer, bool)
 	Changed() <-chan struct{}
-	Learn(p Peer)                      // reports a peer from a hello or another peer's row
+	Learn(p Peer)                      // reports a peer that is known from its hello or from another peer
 	Bind(addr string, id cache.NodeID) // dialling addr led to id
 	Linked(id cache.NodeID, up bool)   // a link came up or went down
 	Left(id cache.NodeID)              // the member said goodbye
 	Ended(id cache.NodeID)             // the member's process has exited without a goodbye
 	NextRedial() (addr string)         // returns the next configured address to dial again, or ""
-	// Retract reports that no row lists the member any more. The member is dropped if rows were its
-	// only source.
+	// Retract reports that no peer mentions the member any more. The member is dropped if it was
+	// known only through peers.
 	Retract(id cache.NodeID)
 	Unreachable(addr string, reason error) // a dial failed
 }
@@ -134,16 +134,18 @@ type Config struct {
 	PID                     int
 	Advertise               string
 	Receive                 bool
-	LightPeer               bool            // see member_light_peer.go; a light peer has Receive=false, but still has a Listener
-	Siblings                []cache.Sibling // the process's other endpoints
+	// LightPeer is set on a light host whose regions are all databases (member_light_peer.go). Such
+	// a node has Receive=false, but still has a Listener.
+	LightPeer bool
+	Siblings  []cache.Sibling // the process's other endpoints
 	// Settings is compared with the peers' settings; if nil, only region modes are compared.
 	Settings *Settings
 
 	Listener net.Listener // nil if Receive is false, except on a light peer
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)
 	Log      *changelog.Log
-	// If Clock is nil, the stable time is unknown, and tombstones are kept for the full retention
-	// period.
+	// Clock assigns the versions of changes. If it is nil, the mesh cannot tell when all members
+	// have a removal, and tombstones are kept for the full retention period.
 	Clock Clock
 
 	Directory Directory
@@ -174,14 +176,15 @@ type Config struct {
 	// HeardClock is called with the time on a peer's clock (ms since 1970), even if the peer
 	// is refused; may be nil.
 	HeardClock func(ms int64)
-	Shared     SharedClock // nil if the node runs no replicator
+	Shared     SharedClock // the cluster-wide clock; nil if the node replicates no databases
 	// Message is called with messages that peers publish to the clients of this node; it must
 	// not block. nil: messages are dropped.
 	Message func(from cache.NodeID, channel, message string)
-	// Exact lists the exact regions. ExactMessage receives their Raft messages, and must not block.
+	// Exact lists the regions that are replicated with Raft. ExactMessage receives their Raft
+	// messages, and must not block.
 	Exact []string
-	// InForce returns the exact regions whose Raft groups are in force (exact_mode_switch.go); may
-	// be nil.
+	// InForce returns the regions in Exact that are already served through Raft, rather than in
+	// their previous mode (exact_mode_switch.go). It may be nil.
 	InForce      func() []string
 	ExactMessage func(region string, from cache.NodeID, message []byte) error
 
@@ -191,9 +194,9 @@ type Config struct {
 
 	Logger *slog.Logger
 
-	// Linking is called after the handshake and before the link is used. It receives what the peer
-	// has purged in each region, and how the link relates to earlier links with the peer. It may
-	// write to disk, and may be nil.
+	// Linking is called after the handshake and before the link is used. forgot says, by region,
+	// how recent the removals are that the peer no longer has a record of. The LinkHistory says
+	// whether there were earlier links with the peer. Linking may write to disk, and may be nil.
 	Linking func(forgot map[string]Forgotten, m LinkHistory)
 	// NewID generates a new ID for this endpoint after other members have declared it dead. If
 	// NewID is nil, the endpoint does not rejoin and stays refused. Rejoined is called when all
@@ -260,20 +263,22 @@ type Mesh struct {
 	memberStates []func(*Member) any // see PerMember
 	tasks        []func(context.Context) error
 
-	mu               sync.Mutex // guards what follows; not held while waiting for a link
-	closing          bool
-	switchingID      bool   // set while a rejoin replaces the ID; no link is adopted meanwhile
-	rejoinAckedLimit uint64 // upper bound for Absence.Acked, set by Rejoin; 0 if none
+	mu          sync.Mutex // guards what follows; not held while waiting for a link
+	closing     bool
+	switchingID bool // set while a rejoin replaces the ID; no link is adopted meanwhile
+	// the highest Absence.Acked that the pending rejoin may report; 0 if there is no limit
+	rejoinAckedLimit uint64
 	// ackedByDropped is the highest change of our log acknowledged by a member whose record has
 	// been dropped.
 	ackedByDropped uint64
-	// trimmedUnackedTime is the version time up to which some peer had our changes, saved before
-	// unacknowledged changes were trimmed.
+	// trimmedUnackedTime is the result of ackedTimeLocked, saved just before the log dropped
+	// changes that no peer had acknowledged.
 	trimmedUnackedTime uint64
 	joined             time.Time // when the current ID replaced an earlier one; zero for the first ID
 
-	// clockAgreedAt is the wall clock minus Age, in ms, when a peer's clock last agreed with ours;
-	// see ClockAgreed.
+	// clockAgreedAt is the wall clock minus Mesh.Age, in ms, when a peer's clock last agreed with
+	// ours. That difference changes only if the wall clock is stepped, which is how ClockAgreed
+	// detects a step.
 	clockAgreedAt atomic.Int64
 	allAhead      atomic.Bool // the clocks of all members were ahead; see WithdrawStable
 	rejoining     atomic.Bool
@@ -283,11 +288,11 @@ type Mesh struct {
 	layer Layer
 
 	dials          atomic.Uint64
-	rowPoke        chan struct{} // signals that this node's row has changed
+	rowPoke        chan struct{} // signals that this node's links have changed, and peers must be told
 	row            ownRow
 	memberInfos    memberInfoCache
 	frontier       *converge.Frontier
-	unmetCheckedAt atomic.Int64 // Age at the last check for expected peers
+	unmetCheckedAt atomic.Int64 // Mesh.Age, in ns, when awaitUnmet last ran
 	outdated       outdatedLinks
 	legacyLinks    atomic.Int64 // number of links to peers older than collectionVersion
 	apart          atomic.Bool  // there is a member that this node was never linked with

@@ -14,18 +14,18 @@ import (
 // from its peers.
 //
 // An outage begins when a peer loses its link without a goodbye. It ends when a new link has
-// delivered all of the peer's changes (caughtUp). If discovery drops the peer, the outage ends
-// after Settle, because the mesh has emptied the invalidated regions by then.
+// delivered all of the peer's changes (caughtUp). If discovery drops the peer instead, the mesh
+// empties the regions that may be stale, and the outage ends after the delay in Settle.
 //
-// The exported fields must be set before the tracker is passed to New. Since is lock-free, except
-// for once each time an outage ends because of Settle.
+// The exported fields must be set before the tracker is passed to New. The method Since takes a
+// lock only when such a delay has just expired.
 type OutageTracker struct {
 	Directory
 	// Settle is how long the mesh may take to notice that discovery has dropped a peer.
 	Settle time.Duration
 
-	// state holds the earliest since and the earliest until of all current outages; nil if there
-	// are none.
+	// state summarizes the current outages by their earliest start and earliest known end; nil if
+	// there are none.
 	state  atomic.Pointer[outage]
 	losses atomic.Uint64
 
@@ -70,7 +70,8 @@ func (s *OutageTracker) Linked(id cache.NodeID, up bool) {
 		d.until = time.Time{}
 		s.losses.Add(1)
 		s.setOutageLocked(id, d)
-	// The peer that discovery had dropped is back, so wait for caughtUp instead of Settle.
+	// Discovery had dropped the peer, so its outage was set to end on a timer. Now that the peer is
+	// back, the outage must last until caughtUp is called.
 	case missed && !d.until.IsZero():
 		d.until = time.Time{}
 		s.setOutageLocked(id, d)

@@ -66,8 +66,8 @@ func (o *Outbox) Queue(f []byte) bool {
 	return room
 }
 
-// Offer queues an expendable frame in the urgent lane, unless that lane already holds at least many
-// frames. It reports whether the frame was queued.
+// Offer queues an expendable frame in the urgent lane, unless that lane already holds maxQueued
+// frames or more. It reports whether the frame was queued.
 func (o *Outbox) Offer(f []byte, many int) bool {
 	if o.forbids(FrameType(f[0])) {
 		return false
@@ -108,8 +108,9 @@ func (o *Outbox) QueueRefusal(f []byte) {
 
 var errForbidden = errors.New("the frame is not for the role of the peer")
 
-// SendBulk passes a large frame to the ordered lane. It blocks until the write loop has taken the
-// previous bulk frame. By then the frame before the previous one has been written.
+// SendBulk queues a large frame, to be sent in order with the log. Only one such frame can wait, so
+// SendBulk blocks until the write loop has taken the previous one. On return, the frame from two
+// calls ago has been written, and its buffer can be reused.
 func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
 	if len(frame) > 0 && o.forbids(FrameType(frame[0])) {
 		return errForbidden
@@ -124,7 +125,7 @@ func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
 }
 
 // SendExpress queues a frame, copying the payload. Small express frames stay in order, and are sent
-// before any later acknowledgement. If now is true and the write loop is idle, the calling
+// before any later acknowledgement. If writeNow is true and the write loop is idle, the calling
 // goroutine writes to the socket itself.
 func (o *Outbox) SendExpress(t FrameType, payload []byte, now bool) {
 	o.HoldExpress(t, payload)
@@ -298,9 +299,9 @@ func (o *Outbox) goawaySent() bool {
 	return o.goaway == goawaySentMark
 }
 
-// HoldFrontier must be called before elements are read from memory for the peer. It stops the
-// frontier sent to the peer from advancing until ReleaseFrontier, by which time the elements must
-// be queued.
+// HoldFrontier must be called before elements are read from memory for the peer, and
+// ReleaseFrontier after they are queued. In between, the replication progress reported to the peer
+// does not advance, because the peer takes a report to mean that all older data has arrived.
 func (o *Outbox) HoldFrontier() { o.frontierHolds.Add(1) }
 
 // ReleaseFrontier undoes HoldFrontier.

@@ -142,13 +142,16 @@ type Events struct {
 	// precedes the LinkUp of a successor.
 	ProcessEnded Event[cache.NodeID]
 
-	Urgent       Appenders // for the urgent lane
-	AfterChanges Appenders // for the ordered lane, after the changes before Writer.NextChange
+	Urgent Appenders // for the urgent lane
+	// AfterChanges appends frames that must stay in order with the log. They follow all changes
+	// before Writer.NextChange.
+	AfterChanges Appenders
 
-	LinkMissed      Signal // a peer's row says that one of its links is down
+	LinkMissed      Signal // a peer has reported that one of its links is down
 	MembersReported Signal // the result of Mesh.Reported may have changed
 	MembersEnded    Signal // an unlinked member's process may have been found to have exited
-	SharesChanged   Signal // the result of Merger may have changed; a handler must not call the Supervisor
+	// the result of Mesh.MergingMember may have changed; a handler must not call the Supervisor
+	SharesChanged Signal
 
 	Closing   Event[context.Context] // the node shuts down; a subscriber may wait until the context ends
 	Leaving   Signal                 // the goodbyes are about to be sent, at a shutdown or a rejoin
@@ -161,7 +164,8 @@ type Events struct {
 // An Unlinking describes the loss of a member's link.
 type Unlinking struct {
 	Member *Member
-	Left   bool // the member said goodbye, and all its changes have arrived
+	// the member said goodbye, or is a light peer, whose lost link counts as a goodbye
+	Left bool
 }
 
 // PerLink attaches protocol state of type T to each link, and returns a function that looks up a

@@ -7,9 +7,9 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Publish sends a pub/sub message to every linked node that is not in told yet, and adds those
-// nodes to told. By sharing told between meshes, the caller ensures that a node with several links
-// gets the message once. The message is dropped for a link whose queue is full.
+// Publish sends a pub/sub message to every linked node that is not in the sentTo map yet, and adds
+// those nodes to the map. By sharing the map between meshes, the caller ensures that a node with
+// several links gets the message once. The message is dropped for a link whose queue is full.
 func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
 	p := valuecodec.AppendText(valuecodec.AppendText(nil, channel), message)
 	if len(p) > maxMessage {

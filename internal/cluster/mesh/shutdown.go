@@ -33,10 +33,10 @@ func (m *Mesh) shutDownLinks(ctx context.Context) {
 // endedVersion is the first version in which a goodbye lists the members that have ended.
 const endedVersion = 8
 
-// endedIDs returns the encoded IDs of the members known to have exited, for the goodbye. Peers also
-// learn of them with heartbeats, but the last heartbeat may predate the proof. A peer that never
-// met such a member has no proof of its own, and would wait for it for the whole tombstone
-// retention period.
+// endedIDs returns the encoded IDs of the members known to have exited, for the goodbye. Heartbeats
+// carry this information too, but this node may have learned of an exit after its last heartbeat. A
+// peer that never met the exited member cannot find out for itself, and would keep tombstones for
+// it for the whole retention period.
 func (m *Mesh) endedIDs() []byte {
 	var ids []cache.NodeID
 	set, _, _, _ := m.frontier.Set()

@@ -16,7 +16,8 @@ import (
 // Region and Want, and Handover fills in the other fields.
 type Share struct {
 	Region string
-	Want   cache.Acks // a number above 1 asks for that many successors, or as many as exist
+	// the region's Acks setting; above 1, that many peers should hold the region, if they exist
+	Want cache.Acks
 
 	Last    bool   // no remaining member could take over the region
 	Held    int    // number of staying peers that hold all of the region
@@ -31,8 +32,9 @@ const handoverTick = 5 * time.Millisecond
 type handover struct {
 	s     *Supervisor
 	began time.Time // when the node first announced its shutdown
-	ask   uint64    // the healthReport.Ask number of that announcement
-	last  uint64    // the last change to hand over
+	// the confirmation request (healthReport.Ask) that was sent with the shutdown announcement
+	ask  uint64
+	last uint64 // the last change to hand over
 	// rounds holds the number of the sync round that was requested on each link.
 	rounds map[*Link]uint64
 
@@ -111,12 +113,12 @@ func (h *handover) wait(ctx context.Context, maxWait time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// check fills in the result fields of a share. done reports whether the share needs no further
-// handover, and hope whether waiting longer can help.
+// check fills in the result fields of a share. The first result reports whether the region needs no
+// further handover, and the second whether waiting longer can help.
 func (h *handover) check(s *Share) (done, hope bool) {
 	if h.last == 0 && h.s.c.Receive && !h.s.IsFilled(s.Region) {
-		// This node has written nothing and was still loading, so it has only part of what other
-		// members have.
+		// This node has written nothing and was still loading the region, so it has nothing that
+		// the other members lack.
 		return true, false
 	}
 	// The replicator, not the mesh, hands over a database.
@@ -201,8 +203,8 @@ func (h *handover) unlinkedCandidates(s *Share) (names []string) {
 	return names
 }
 
-// isWorthAwaiting reports whether the handover should wait for member p to link. p is not known to
-// have exited, and stale is its Peer.Stale flag.
+// isWorthAwaiting reports whether the handover should wait for the unlinked member p to connect. p
+// is not known to have exited. stale is true if discovery has not heard from p recently.
 func (h *handover) isWorthAwaiting(p *Member, s *Share, stale bool) bool {
 	heir := h.mayLackThirdPartyChanges(p)
 	p.mu.Lock()
@@ -272,8 +274,8 @@ func (s *Supervisor) SyncProgress() uint64 {
 	return progress
 }
 
-// unacked counts the changes of a region that fewer than need of the links' peers have
-// acknowledged.
+// unacked counts the changes of a region that have not been acknowledged on at least minAcks of the
+// given links.
 func (s *Supervisor) unacked(region string, links []*Link, need int) uint64 {
 	acked := make([]uint64, len(links))
 	for i, l := range links {

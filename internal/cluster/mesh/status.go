@@ -18,7 +18,8 @@ func (m *Mesh) Status() cache.EndpointStatus {
 	if m.c.Listener != nil {
 		st.Listen = m.c.Listener.Addr().String()
 	}
-	// The members are this node, the peers from discovery, and the members known only from rows.
+	// The members are this node, the peers from discovery, and the members that only other peers
+	// have reported.
 	st.Members = append(st.Members, cache.Member{ID: st.ID, Node: m.c.Node.String(), Host: m.c.Host, Service: m.c.Service,
 		Endpoint: m.c.Endpoint, Addr: st.Listen, PID: m.c.PID, Source: "self", Heard: time.Now(), Receive: m.c.Receive})
 	for _, p := range m.c.Directory.Peers() {
@@ -46,8 +47,8 @@ func (m *Mesh) Status() cache.EndpointStatus {
 	return st
 }
 
-// knownToPeers returns the members that appear in the rows of linked peers, but are missing from
-// listed because discovery has no address for them.
+// knownToPeers returns the members that linked peers report a link with, but that are not among the
+// given members because discovery has no address for them.
 func (m *Mesh) knownToPeers(listed []cache.Member) (out []cache.Member) {
 	known := make(map[string]bool, len(listed))
 	for i := range listed {
@@ -82,7 +83,7 @@ func memberStatus(p Peer) cache.Member {
 	return c
 }
 
-// matrixRow returns the peer's latest row.
+// matrixRow returns the peer's latest report of its links.
 func (p *Member) matrixRow() cache.Row {
 	p.mu.Lock()
 	defer p.mu.Unlock()

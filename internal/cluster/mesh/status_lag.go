@@ -19,8 +19,8 @@ func (m *Mesh) versionAgeMillis(t uint64) int64 {
 	return max(m.c.Now().UnixMilli()-cache.Stamp{Time: t}.UnixMilli(), 0)
 }
 
-// replicationLag returns the age of a member's frontier, and the age of the time up to which this
-// node has all of the member's writes.
+// replicationLag returns two ages in ms. Millis is how far the member is behind in receiving all
+// members' writes. Heard is how far this node is behind in receiving that member's writes.
 func (m *Mesh) replicationLag(id cache.NodeID) cache.Behind {
 	heard, told := m.frontier.Progress(id)
 	return cache.Behind{Millis: m.versionAgeMillis(told), Heard: m.versionAgeMillis(heard)}
@@ -40,9 +40,9 @@ func (m *Mesh) stableStatus() (st cache.StableStatus) {
 	return st
 }
 
-// slowestMember returns the member that keeps the stable time from advancing, and whether it is
-// linked. A member without a link is preferred, because the linked members may be waiting for it
-// too.
+// slowestMember returns the member that is furthest behind, and so delays the purging of
+// tombstones. It also reports whether that member is linked. A member without a link is preferred,
+// because the linked members may be waiting for it too.
 func (m *Mesh) slowestMember() (id cache.NodeID, linked bool) {
 	up := map[cache.NodeID]bool{m.ID(): true}
 	for _, p := range m.memberList.Linked() {

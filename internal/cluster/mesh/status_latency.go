@@ -60,7 +60,7 @@ func (s *latencySampler) maybeSample(next func() uint64) {
 	s.last.Store(x.change)
 }
 
-// forEachBetween calls each with the start time of every sample whose change number is in (after,
+// forEachBetween calls visit with the start time of every sample whose change number is in (after,
 // upTo].
 func (s *latencySampler) forEachBetween(after, upTo uint64, each func(at time.Time)) {
 	if s.last.Load() <= after {

@@ -27,7 +27,7 @@ type Vitals struct {
 type LinkVitals struct {
 	Peer     string // host/service, or an address
 	Node     cache.NodeID
-	Down     string        // why there is no link; if set, the fields below are not
+	Down     string        // why there is no link; if it is set, the fields below are zero
 	Silence  time.Duration // time since the peer's last heartbeat
 	Delay    time.Duration // the last round trip, or the age of the oldest unacknowledged change
 	Times    cache.Histogram
@@ -98,7 +98,9 @@ func (l *Link) vitals() LinkVitals {
 			v.Delay = max(v.Delay, time.Duration(l.m.c.Log.Lag(acked, l.m.c.Now().UnixMilli()).Millis)*time.Millisecond)
 		}
 	}
-	if v.Delay > time.Since(l.since) { // A peer that is catching up after an outage is not slow.
+	// A delay longer than the link's age stems from the outage before it. The peer is catching up,
+	// not slow.
+	if v.Delay > time.Since(l.since) {
 		v.Delay = 0
 	}
 	// Do not blame the peer for a pause of this process.

@@ -48,7 +48,8 @@ type Supervisor struct {
 
 	poke   chan struct{}
 	pauses pauseDetector
-	// monitored is set if Vitals has been called, so pauses are detected even without Acks=linked.
+	// monitored is set once Vitals has been called. Pauses of this process are then detected even
+	// if no region has Acks=linked.
 	monitored atomic.Bool
 	unloaded  atomic.Bool              // a region may not be loaded yet
 	filled    atomic.Pointer[[]Region] // the regions of which this node has a full copy
@@ -59,19 +60,24 @@ type Supervisor struct {
 	mu         sync.Mutex             // guards what follows
 	loads      map[string]*regionLoad // by region
 	reconciled time.Time
-	asked      uint64 // the number of the last healthReport.Ask
-	// resuming is when a pause ended, while the peers' confirmations are awaited; otherwise zero.
+	// the number of this node's latest confirmation request (healthReport.Ask)
+	asked uint64
+	// resuming is when a pause of this process ended. It is reset to zero once the peers have
+	// confirmed that this node has caught up.
 	resuming time.Time
-	// isolated is a change that no peer has acknowledged, although the peers are on several hosts;
-	// 0 if none.
+	// isolated is the number of a change that timed out on all peers, although they are on several
+	// hosts; 0 if none. While it is set, this node considers itself unhealthy and blocks its
+	// clients.
 	isolated uint64
 	// blockReason is why clients are blocked although the regions are loaded; "" if they are not.
 	blockReason string
-	until       int64     // the current ServingFlag value for loaded regions
-	stopping    time.Time // when the handover began; zero before
-	stopAsk     uint64    // the Ask number that announced the shutdown
-	memory      Memory    // this node's memory report
-	changed     chan struct{}
+	// the time (ms of Config.Now) until which loaded regions may serve; see ServingFlag
+	until    int64
+	stopping time.Time // when the handover began; zero before
+	// the confirmation request (healthReport.Ask) that was sent with the shutdown announcement
+	stopAsk uint64
+	memory  Memory // this node's memory report
+	changed chan struct{}
 
 	databasesLoaded bool // the databases have been loaded; see reconcileOrdered
 }
@@ -120,8 +126,9 @@ func (s *Supervisor) setServingFlags(until int64) {
 	}
 }
 
-// openUntil returns the ServingFlag value for a loaded region. The mesh never blocks a released
-// database. The caller holds Supervisor.mu.
+// openUntil returns the time until which a loaded region may serve clients. After
+// Mesh.ReleaseOrdered, the mesh no longer blocks databases, so their time is unlimited. The caller
+// holds Supervisor.mu.
 func (s *Supervisor) openUntil(region string) int64 {
 	if s.IsReleased(region) {
 		return Always
@@ -180,8 +187,8 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 	holding, excluding := s.reconcilePeers(peers, now)
 	s.setBlockReason(cmp.Or(holding, s.reconcileIsolation(peers)))
 	s.layer.Reconciled(s.reconcileOrdered())
-	// With Acks=linked, regions may serve only for maxPause from now, so that they stop on their
-	// own if this process is paused.
+	// With Acks=linked, let the regions serve only until maxPause from now. Each pass extends that
+	// time, so if this process is paused, the permission has expired by the time it resumes.
 	switch {
 	case s.blockReason != "" || !s.resuming.IsZero():
 		s.setServingFlags(0)
@@ -252,8 +259,8 @@ func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding str
 		excluding = excluding || p.active != nil && p.health.exclusion.cause != ""
 		holding = cmp.Or(holding, p.blockReasonLocked(now))
 		if holding != "" {
-			// Stop serving before the report is sent, because the report confirms the exclusion to
-			// the peer.
+			// Stop serving before the health report is sent, because the peer takes the report as
+			// confirmation that this node has stopped.
 			s.setServingFlags(0)
 		}
 		p.mu.Unlock()
@@ -274,8 +281,8 @@ func (p *Member) reportLocked(r healthReport, keepingUp int) {
 	h.verdict = p.evaluateExclusionLocked(&r)
 	r.Overruled = h.verdict == overrule
 	r.Confirmed = h.out.Confirmed
-	// Set watched before the check below, so that an acknowledgement in between wakes the
-	// supervisor.
+	// Set p.watched before checking the acknowledgements, so that one that arrives just after the
+	// check wakes the supervisor.
 	p.watched.Store(r.Confirmed < h.asked || r.Excluded != "")
 	if p.caughtUpLocked(h.askedAt) {
 		r.Confirmed = h.asked
@@ -308,9 +315,9 @@ func (s *Supervisor) isolate(change uint64) {
 	s.wake()
 }
 
-// reconcileIsolation returns why this node considers itself unhealthy after a call of isolate, or
-// "". The isolation ends when a healthy peer has acknowledged the change, or when the late peers
-// are on fewer than two hosts.
+// reconcileIsolation returns why this node considers itself unhealthy, or "" if it does not. That
+// state begins when all peers are late for a change (see isolate). It ends when a healthy peer has
+// acknowledged the change, or when the late peers are on fewer than two hosts.
 func (s *Supervisor) reconcileIsolation(peers []*Member) string {
 	if s.isolated == 0 {
 		return ""

@@ -43,8 +43,8 @@ const SettleTime = time.Second
 // These are the stages of a regionLoad.
 const (
 	filling = iota
-	// filled means that the region has been compared with the peers, which have yet to confirm that
-	// their writes wait for this node.
+	// In the filled stage, the region has been synced with the peers. It still waits for them to
+	// confirm that their writes wait for this node.
 	filled
 	loaded
 )
@@ -83,7 +83,7 @@ func (s *Supervisor) ServingFlag(region string) *ServingFlag {
 //
 // A region is loaded once it has been bootstrapped and compared with every linked peer that has it;
 // package repair describes which peers it does not wait for. After that, it is unready only while
-// this node does not keep up. Invalidated regions are always ready.
+// this node does not keep up. Regions that are not replicated are always ready.
 func (s *Supervisor) Unready(r Region) string {
 	if !r.Mode().Replicated() || !s.c.Receive {
 		return ""
@@ -95,8 +95,9 @@ func (s *Supervisor) Unready(r Region) string {
 		return s.advanceLoad(r, now)
 	}
 	why := cmp.Or(s.advanceLoad(r, now), s.blockReason)
-	// The confirmation after a pause normally takes one round trip, which is too short to report to
-	// a load balancer.
+	// After a pause of this process, the peers normally confirm within one round trip that it has
+	// caught up. Report only a longer wait, so that a load balancer does not remove the node
+	// needlessly.
 	if why == "" && !s.resuming.IsZero() && now.Sub(s.resuming) > maxPause {
 		return "this process stood still, and is catching up"
 	}
@@ -138,8 +139,8 @@ func (s *Supervisor) noteRegions() {
 	s.wake()
 }
 
-// restartLoads resets every region to the filling stage. Regions stop serving clients until they
-// have been compared with the peers again, except for released databases.
+// restartLoads makes every region load from the peers again. Regions stop serving clients until
+// that is done. Databases keep serving if Mesh.ReleaseOrdered has been called.
 func (s *Supervisor) restartLoads() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,18 +11,19 @@ import (
 // Repairs is the part of package repair that the mesh depends on.
 type Repairs interface {
 	// Lacks returns what a loading region is still waiting for. Once it returns "", the region
-	// counts as filled until RestartLoads. since is when the region began to load. Lacks and
-	// RestartLoads are called under the supervisor's lock.
+	// counts as having a full copy until RestartLoads is called. The parameter since is when the
+	// region began to load. Lacks and RestartLoads are called under the supervisor's lock.
 	Lacks(region string, since, now time.Time) string
 	RestartLoads(now time.Time)
 	// NoteDonor records that member p has a full copy of a region, and reports whether this node
 	// still needs that copy.
 	NoteDonor(region string, p *Member) (needed bool)
-	// Follow is called before this node's reading of a member's log is interrupted, by a gap or by
-	// the end of a link.
+	// Follow is called just before this node stops reading a member's log in sequence, because
+	// changes are skipped or the link has closed.
 	Follow(p *Member)
-	// ExpectOldData is called when a member lapses or returns from a long absence. StartOver is
-	// called when it returns.
+	// ExpectOldData is called when a member has been absent for longer than MaxAbsence, and again
+	// when it returns. StartOver is called on its return, to discard the results of earlier sync
+	// rounds.
 	ExpectOldData()
 	StartOver(p *Member)
 	// ExpectsFiles reports whether tombstones are kept for a member that may come back with its files.
@@ -68,7 +69,8 @@ func (l *Link) Process() Process { return l.peerHello.process() }
 // the two hellos. It is true on at least one end of a link.
 func (l *Link) PeerIsOlder() bool { return l.peerHello.Age >= l.ownHello.Age }
 
-// Forgot returns what the peer had purged when the link came up, by region.
+// Forgot returns, by region, how recent the removals are that the peer had no record of when the
+// link came up.
 func (l *Link) Forgot() map[string]Forgotten { return l.peerHello.forgot() }
 
 // A MemberState is a snapshot of a Member.
@@ -79,22 +81,23 @@ type MemberState struct {
 	Paused  bool      // the member reports that its process was recently paused
 
 	// These fields describe this node's reading of the member's log.
-	Written  uint64 // version time of the newest change applied in log order
-	Replayed uint64 // changes before this number were replayed for their removals only
+	Written uint64 // version time of the newest change applied in log order
+	// changes before this number were sent as a replay, which delivers only removals
+	Replayed uint64
 	Gaps     uint64 // how often changes were skipped
-	Intact   bool   // sync rounds have repaired all of these gaps
+	Intact   bool   // sync rounds have delivered everything that was skipped
 
 	// These fields describe the member's reading of this node's log.
-	Lost   uint64 // the first change after the last gap; 0 without one
-	Healed bool   // sync rounds have repaired all gaps
+	Lost   uint64 // the first change after the last skipped range; 0 if none was skipped
+	Healed bool   // sync rounds have delivered everything that was skipped
 
 	// Begun is the number of the last sync round that this node started, and Done is the number of
 	// the last round that it completed.
 	Begun, Done uint64
-	// Compared maps the regions of round Done to its number; read-only, and nil before the first
-	// round.
+	// Compared has an entry for each region that the last complete round compared, with that
+	// round's number. It is read-only, and nil before the first round.
 	Compared map[string]uint64
-	// Through is the position in the member's log covered by the last round that the member
+	// Through is where the member's log ended when the member began the last round that it
 	// completed; 0 if none.
 	Through uint64
 }

@@ -53,8 +53,8 @@ func (r *syncRounds) request() uint64 {
 }
 
 // requestAtLinkStart schedules a round for a new link if a requested round is still incomplete, or
-// if no round has ever completed. announced means that the peer will send a replay or a gap, in
-// which case that frame requests the first round.
+// if no round has ever completed. If announced is true, the first round is not scheduled here: the
+// peer is about to send a replay or gap frame, whose handler requests it.
 func (r *syncRounds) requestAtLinkStart(announced bool) {
 	if r.asked > r.done || (r.done == 0 && !announced) {
 		r.request()
@@ -82,9 +82,10 @@ func (r *MemberList) WakeSyncs() {
 	}
 }
 
-// syncSurvivors requests a sync round with every remaining peer after the peer of lost has gone
-// without handing over everything. Some survivors may have its last changes while others do not.
-// Each node does this after it has read everything from the lost link. So for any two nodes, the
+// syncSurvivors requests a sync round with every remaining peer after the given link was lost
+// without a clean goodbye. The lost peer's last changes may have reached only some members.
+//
+// Each node does this after it has read everything from its lost link. So for any two nodes, the
 // round of the node that notices later covers what both have received.
 func (m *Mesh) syncSurvivors(lost *Link) {
 	if !m.c.Receive || m.isClosing() {
@@ -98,8 +99,10 @@ func (m *Mesh) syncSurvivors(lost *Link) {
 }
 
 // ResumeRounds requests a sync round on a new link if the previous link left one incomplete, or if
-// none has run yet. For a peer that was never met, the round must begin after the peer's replay or
-// gap frame, so the handlers of those frames request it.
+// none has run yet.
+//
+// If this node has never read the peer's log, the round must not begin until the peer has said
+// where its log starts. The handlers of the replay and gap frames request it then.
 func (l *Link) ResumeRounds() {
 	p := l.peer
 	p.mu.Lock()
@@ -111,8 +114,9 @@ func (l *Link) ResumeRounds() {
 	sleep.Wake(l.syncPoke)
 }
 
-// BeginRound starts the next sync round if one has been requested, which due reports. n is the
-// round's number, and lost is the current MemberState.Lost; pass both to CompleteRound.
+// BeginRound starts the next sync round, and returns due = false if none has been requested. Pass
+// the other two results to CompleteRound: the round's number, and the end of the changes skipped
+// for the peer so far (MemberState.Lost), which the round will make up for.
 func (p *Member) BeginRound() (n, lost uint64, due bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -136,8 +140,9 @@ func (p *Member) CompleteRound(n, lost uint64, regions []Region) {
 	p.notifyLocked()
 }
 
-// CompletePeerRound records that the member has completed a round that it started. next was the end
-// of the member's log when that round began.
+// CompletePeerRound records that the member has completed a round that it started. peerLogEnd is
+// where the member's log ended when that round began. The round has made up for the changes of this
+// node before skippedEnd that the member had missed.
 func (p *Member) CompletePeerRound(next, lost uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

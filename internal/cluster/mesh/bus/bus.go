@@ -31,7 +31,8 @@ type Server interface {
 type Config struct {
 	// Deliver is called for each incoming message, in addition to Server.Deliver.
 	Deliver func(t Topic, text string)
-	// Hub returns the node ID of the primary, or 0. It is called only on a light peer (light_peers.go).
+	// Hub returns the node ID of the primary, or 0. It is called only on a light host that has no
+	// links with other light hosts, and reaches them through the primary (light_peers.go).
 	Hub func() cache.NodeID
 	// CanReceive reports whether this node has enough memory for the given number of additional
 	// bytes. It may wait for the garbage collector.
@@ -43,21 +44,24 @@ type Bus struct {
 	config Config
 	meshes []*mesh.Mesh
 
-	debts        atomic.Uint64 // number of times that markOwed has marked a peer; changed under mu
+	// counts the times that a peer without a link was left with an unacknowledged message; changed
+	// under mu
+	debts        atomic.Uint64
 	settledDebts atomic.Uint64 // the value of debts at the last successful Settle
 
 	mu      sync.Mutex // guards what follows, and the peers; no other lock is taken under it
 	server  Server
 	own     subscriberCounts
 	holding bool
-	// recorded is set if the peers record what this node misses, so a closed link is not a loss;
-	// see RecordMissed.
-	recorded     bool
-	startup      startupLog
-	peers        []*peer
-	legacyLinks  []*mesh.Link // links to peers whose release has no bus; see compat.go
-	lastSerial   uint64       // last number assigned to a record, request or stream
-	peersCreated int          // used to assign each new peer its bit
+	// recorded is set once this node is about to restart and all peers record the topics that it
+	// misses (RecordMissed). A closed link then does not mean that messages are lost.
+	recorded    bool
+	startup     startupLog
+	peers       []*peer
+	legacyLinks []*mesh.Link // links to peers whose release has no bus; see compat.go
+	// last number assigned to a record, request or stream; all three share one counter
+	lastSerial   uint64
+	peersCreated int // used to assign each new peer its bit
 	requests     map[uint64]*pendingRequest
 	watching     bool // a silence check is scheduled; see watchSilence
 	// changed is closed when a waiter should recheck its condition; nil if there is no waiter.

@@ -12,9 +12,9 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Light peers have no links with each other (package mesh). So a light peer publishes nothing
-// itself; its Server forwards messages to the primary. Its requests and loss notices reach the
-// other light peers through a full host.
+// Light peers (light hosts with only databases) have no links with each other; see package mesh. So
+// a light peer publishes nothing itself; its Server forwards messages to the primary. Its requests
+// and loss notices reach the other light peers through the primary, called the hub here.
 
 // verbOnward asks the hub to forward a request to the other light peers. It is part of the wire
 // format.
@@ -24,11 +24,12 @@ import (
 // replied, it holds the uint64 node ID, and the length-prefixed host name and reply.
 const verbOnward = "onward"
 
-// IsLightPeer reports whether this node is a light peer.
+// IsLightPeer reports whether this node is a light peer: a light host with only databases, which
+// has no links with other such hosts.
 func (b *Bus) IsLightPeer() bool { return b.Attached() && b.meshes[0].Config().LightPeer }
 
-// Hub returns the node through which this light peer reaches the other light peers. It returns 0 if
-// this node is not a light peer, or knows no primary.
+// Hub returns the primary, through which a light peer reaches the other light peers, since they do
+// not link with each other. It returns 0 if this node is not a light peer, or knows no primary.
 func (b *Bus) Hub() cache.NodeID {
 	if !b.IsLightPeer() {
 		return 0
@@ -36,15 +37,16 @@ func (b *Bus) Hub() cache.NodeID {
 	return b.config.Hub()
 }
 
-// isBeyondHub reports whether this node's requests reach the peer through the hub, even if there is
-// a direct link. Two light peers are linked only if one was given the other's address.
+// isBeyondHub reports whether requests to the peer are relayed by the primary, which is the case if
+// both nodes are light peers. That holds even if the two have a direct link, as happens when one
+// was given the other's address.
 func (b *Bus) isBeyondHub(p *peer) bool { return p.lightPeer && b.IsLightPeer() }
 
 // mayPublish reports whether messages may come from the peer.
 func (p *peer) mayPublish() bool { return p.serves && !p.lightPeer }
 
-// askOnward asks the hub to forward a request to the other light peers. It returns nil if the hub
-// is not linked.
+// askOnward asks the hub (the primary) to relay a request to the other light peers, which this node
+// has no links with. It returns nil if the hub is not linked.
 func (b *Bus) askOnward(hub *peer, verb, text string) *pendingRequest {
 	if hub == nil || !hub.linked() {
 		return nil
@@ -53,8 +55,8 @@ func (b *Bus) askOnward(hub *peer, verb, text string) *pendingRequest {
 	return b.ask(verbOnward, request, func(p *peer) bool { return p == hub })
 }
 
-// requestOnward sends a request to the other light peers through the hub, and discards the replies.
-// The receipt is pending until those peers have handled the request.
+// requestOnward has the hub (the primary) relay a request to the other light peers, and discards
+// the replies. The receipt is pending until those peers have handled the request.
 func (b *Bus) requestOnward(hub *peer, verb, text string) Receipt {
 	q := b.askOnward(hub, verb, text)
 	if q == nil {
@@ -68,8 +70,8 @@ func (b *Bus) requestOnward(hub *peer, verb, text string) Receipt {
 	return Receipt{serial, hub.bit}
 }
 
-// passOnward handles a verbOnward request on the hub. It forwards the inner request to the other
-// light peers, and sends their combined replies back.
+// passOnward relays a light peer's request to the other light peers, which the sender has no links
+// with, and sends their combined replies back.
 func (b *Bus) passOnward(from *peer, r *record) {
 	in := valuecodec.Reader{Rest: strings.Clone(r.body)}
 	verb, id := in.Text(), r.number
@@ -77,8 +79,8 @@ func (b *Bus) passOnward(from *peer, r *record) {
 	b.whenAnswered(q, func() { b.send(from, record{kind: replyRecord, number: id, body: encodeReplies(q)}) })
 }
 
-// passLossOn forwards a loss in a light peer's stream to the other light peers, which the sender
-// cannot notify itself.
+// passLossOn is called when messages from a peer may have been lost. If that peer is a light peer,
+// it has no links with the other light peers, so this node notifies them in its place.
 func (b *Bus) passLossOn(from *peer) {
 	if !from.lightPeer || b.IsLightPeer() {
 		return
@@ -103,7 +105,8 @@ func encodeReplies(q *pendingRequest) string {
 	return string(out)
 }
 
-// onwardReplies decodes the light peers' replies from the hub's reply to askOnward.
+// onwardReplies decodes the replies of the light peers from the combined reply to a request that
+// askOnward had the primary relay.
 func onwardReplies(q *pendingRequest) (replies []Reply, err error) {
 	if len(q.replies) == 0 {
 		return nil, q.err

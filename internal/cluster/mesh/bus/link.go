@@ -113,7 +113,8 @@ func (l *link) read(in *mesh.Payload, take func(*record) error) error {
 }
 
 func (l *link) handle(r *record) error {
-	// Even the topic was too large to keep, so any subscriber may have missed the message.
+	// The message was skipped for lack of memory, and even its topic was too large to keep. Any
+	// subscriber may have missed it, so treat it as a loss notice.
 	if r.skipped && r.name == "" {
 		r.name = lossTopic.encode()
 	}
@@ -125,7 +126,8 @@ func (l *link) handle(r *record) error {
 	// Update the peer's state under the lock. The Server is called below, without the lock.
 	server, news, fenced := l.updatePeer(r, topic)
 	if r.kind == messageRecord && topic.Kind == Everything {
-		r.kind = openRecord // a loss notice is handled like an open record that revealed a gap
+		// This is a loss notice. Relabel it, so that the switch below calls Server.Missed.
+		r.kind = openRecord
 	}
 	if news && r.kind == messageRecord && !r.skipped {
 		l.Link.CountMessages(1, 0, 0)
@@ -182,9 +184,9 @@ func (b *Bus) handleBusRequest(p *peer, r *record) (forServer bool) {
 	return false
 }
 
-// updatePeer applies a record to the peer's state. news reports whether the Server must be told
-// about the record. fenced reports whether the peer's messages may have been overtaken, and must be
-// reported as missed instead of being delivered.
+// updatePeer applies a record to the peer's state. The first bool result reports whether the Server
+// must be told about the record. The second is true while the peer's messages may be out of order
+// (see fenceAll), and must be reported as missed instead of being delivered.
 func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) {
 	b, p := l.bus, l.peer
 	b.mu.Lock()
@@ -235,7 +237,7 @@ func (l *link) updatePeer(r *record, topic Topic) (_ Server, news, fenced bool) 
 	case requestRecord:
 		news = b.handleBusRequest(p, r)
 	case replyRecord:
-		// The reply to a flush request lifts the fence.
+		// The peer has flushed its earlier messages, so its messages can be delivered again.
 		if r.number == p.fence {
 			p.fence = 0
 		}

@@ -9,16 +9,16 @@ import (
 	"lateral/cache"
 )
 
-// One publisher's messages can be sent by two nodes: its own node, and the primary for a script or
-// transaction. The publisher switches nodes only after all peers have acknowledged its messages,
-// but it never waits for a peer without a link. Its next message could therefore overtake an
-// earlier one that is in that peer's backlog, is stuck in an old socket, or is waiting for a
-// commit.
+// One client's messages can be sent by two nodes: its own node, or the primary if it publishes from
+// a script or transaction. Before the client switches nodes, it waits until all linked peers have
+// acknowledged its messages. It never waits for a peer without a link. At such a peer, its next
+// message could therefore overtake an earlier one that is still in a backlog, stuck in an old
+// socket, or waiting for a commit.
 //
-// So the node that stops waiting tells all nodes to send that peer a loss notice, ahead of the next
-// message. After a loss, the peer fences every node: it delivers no message from a node until that
-// node has flushed its earlier messages. This protects the subscribers that connect in the
-// meantime.
+// To prevent this, the node that stops waiting tells all nodes to send that peer a loss notice,
+// ahead of the next message. After a loss, the peer fences every node: it delivers no message from
+// a node until that node has flushed its earlier messages. Subscribers that connect in the meantime
+// thus see no message out of order.
 
 // These request verbs protect the order of messages. They are part of the wire format, and release
 // 7ef80dee replies to both with an empty text.
@@ -57,7 +57,8 @@ func (b *Bus) Settle(ctx context.Context) {
 	}
 }
 
-// markOwed records that a peer without a link has not acknowledged a message.
+// markOwed records that a peer without a link has not acknowledged a message, so that Settle can
+// keep later messages from overtaking it.
 func (b *Bus) markOwed(p *peer) {
 	if !p.owed && !p.owedDropped {
 		p.owed = true
@@ -65,9 +66,10 @@ func (b *Bus) markOwed(p *peer) {
 	}
 }
 
-// dropOwedMessages discards the backlog of each disconnected peer that is owed messages, so that
-// the peer will see a gap. It tells the other nodes to send that peer a loss notice. It returns the
-// current value of b.debts.
+// dropOwedMessages discards the backlog of each disconnected peer that has unacknowledged messages.
+// On reconnecting, the peer then detects a loss instead of receiving those messages out of order.
+// The other nodes are asked to send that peer a loss notice too. It returns the current value of
+// b.debts.
 func (b *Bus) dropOwedMessages() (owings uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -96,8 +98,8 @@ func (b *Bus) announceOvertaking(node cache.NodeID) {
 	}
 }
 
-// noteOvertaking handles a verbOvertakes request by sending a loss notice to the node whose ID is
-// in text.
+// noteOvertaking handles another node's warning that messages may reach a third node out of order.
+// It sends a loss notice to that third node, whose ID is in text.
 func (b *Bus) noteOvertaking(text string) {
 	node, _ := strconv.ParseUint(text, 10, 64) // malformed text yields 0, which matches no peer
 	if p := b.peerOf(cache.NodeID(node)); p != nil {
@@ -105,7 +107,9 @@ func (b *Bus) noteOvertaking(text string) {
 	}
 }
 
-// Drain sends a request to a node that replies once a publisher's messages have reached all nodes.
+// Drain waits until the messages that a client published through the given node have reached all
+// nodes. It sends a request with the given verb, which the node answers at that point.
+//
 // If no reply comes and the node has not said goodbye, those messages may still arrive at any time.
 // Drain then reports a loss to all peers and returns true, and the caller must notify its own
 // subscribers. It returns false if ctx is done.
@@ -134,9 +138,9 @@ func (b *Bus) hasLeft(ctx context.Context, node cache.NodeID) bool {
 	return p.left
 }
 
-// fenceAll is called after a loss, because messages that peers have already published may have been
-// overtaken. It asks each publishing peer to flush, and treats the peer's messages as missed until
-// the reply arrives.
+// fenceAll is called after messages were lost. Messages that peers have already published may then
+// arrive after newer ones from the same client. So fenceAll asks each publishing peer to flush, and
+// reports that peer's messages as missed, instead of delivering them, until the reply arrives.
 func (b *Bus) fenceAll() {
 	for _, p := range b.peers {
 		if p.mayPublish() {
@@ -147,8 +151,9 @@ func (b *Bus) fenceAll() {
 	}
 }
 
-// askToFlush sends a flush request if the peer is fenced. It is called again whenever either side
-// opens a new stream, because the request or its reply may have been dropped.
+// askToFlush sends the peer the flush request that fenceAll has scheduled, if it is still
+// unanswered. It is called again whenever either side opens a new stream, because the request or
+// its reply may have been dropped.
 func (b *Bus) askToFlush(p *peer) {
 	if p.fence != 0 {
 		b.send(p, record{kind: requestRecord, number: p.fence, name: VerbFlush})

@@ -31,7 +31,7 @@ type peer struct {
 	lightPeer bool
 	// bit is the peer's bit in a Receipt; if two peers share a bit, Await merely waits longer.
 	bit   uint64
-	links []*link // this node sends on the first
+	links []*link // the open links with the peer; this node sends on the first
 
 	// The fields in this group describe the stream to the peer. stream identifies the numbering of
 	// its messages.
@@ -39,12 +39,12 @@ type peer struct {
 	queue         []record // records that the peer has not acknowledged
 	silenceChecks int      // silence checks since the peer's last acknowledgement; see peer_timeout.go
 	encoder       encoder
-	lastMessage   uint64 // serial of the last message or overtaking notice queued
+	lastMessage   uint64 // serial of the last message, or verbOvertakes request, that was queued
 	// subscription is the serial of the unacknowledged record that reports a new subscriber, or 0.
 	subscription uint64
 	published    uint64 // number of messages for the peer, including dropped messages
-	// onward holds the serials of the requests that the peer is still forwarding to other light
-	// peers.
+	// onward holds the serials of this node's requests that the peer is still relaying to light
+	// hosts that this node has no link with.
 	onward []uint64
 
 	from        *link // the link on which the peer sends its stream
@@ -55,18 +55,19 @@ type peer struct {
 	serves      bool
 	holding     bool
 	ended       bool
-	// missedSubscription is set if the peer was not told of a new subscriber, so its next link or
-	// its exit counts as a loss.
+	// missedSubscription is set if the peer had no link when a client subscribed here, and so may
+	// have published without sending to this node. A loss is reported when the peer reconnects or
+	// exits.
 	missedSubscription bool
-	excluded           bool // see isExcluded
+	excluded           bool // the peer's role bars it from the bus; see isExcluded
 	left               bool // its last link has ended with a goodbye
-	// fence is the ID of a pending flush request, or 0; until the reply, the peer's messages count
-	// as missed.
+	// fence is the ID of a pending flush request, or 0. Until the reply arrives, the peer's
+	// messages may be out of order, and are reported as missed instead of being delivered.
 	fence uint64
 
 	// These flags are false while the peer is linked.
-	owed        bool // the peer has not acknowledged a message whose publisher no longer waits
-	owedDropped bool // the owed messages were discarded, so the peer will see a gap
+	owed        bool // a message for the peer is unacknowledged, but its publisher has stopped waiting
+	owedDropped bool // those messages were discarded, so the peer will detect a loss
 
 	absence *absence // nil while the peer is linked, and after the grace period
 	// record holds the topics missed by the restarting peer's subscribers; nil if not recording, or
@@ -78,8 +79,8 @@ type peer struct {
 type absence struct {
 	link    *link
 	backlog int
-	// silent is set if the link was silent before it closed, so the peer may have abandoned it
-	// earlier.
+	// silent is set if nothing had arrived on the link for a while before it closed. The peer may
+	// then have abandoned the link earlier, and published without waiting for this node.
 	silent   bool
 	reported bool // the mesh has reported how the link closed, so peer.left is valid
 }
@@ -229,17 +230,18 @@ func (b *Bus) unlinked(u mesh.Unlinking) {
 	defer b.mu.Unlock()
 	for _, p := range b.peers {
 		if p.absence != nil && p.absence.link.Link.Member() == u.Member {
-			// For a light peer, the mesh reports every closed link as a goodbye, so it proves
-			// nothing.
+			// The mesh reports every closed link of a light peer as a goodbye, even after a crash.
+			// So for a light peer, u.Left does not show that all messages have arrived.
 			p.left, p.absence.reported = u.Left && !p.lightPeer, true
 			b.wake()
 		}
 	}
 }
 
-// processEnded handles the exit of a peer's process. It reports a loss if the peer never learned of
-// a subscription and its grace period is over, because no gap in its stream will ever reveal the
-// loss.
+// processEnded handles the exit of a peer's process. If the peer never learned of a subscription,
+// it may have published messages without sending them here. That loss is normally reported when the
+// peer reconnects or its grace period expires. If the grace period is already over, it is reported
+// here.
 func (b *Bus) processEnded(node cache.NodeID) {
 	b.mu.Lock()
 	p, server := b.peerOf(node), b.server
@@ -263,9 +265,9 @@ func (b *Bus) endGrace(p *peer, a *absence) {
 	}
 	p.dropQueue()
 	p.absence = nil
-	// Report a loss even if the peer has published nothing so far. A gap would reveal its first
-	// message only if it reconnected.
-	awaitedAll := p.ended && !p.holding && !a.silent // no publisher on the peer received a reply for a message that was lost
+	// Report a loss even if the peer has published nothing so far. It may be publishing right now,
+	// and this node would detect the missing messages only if the peer reconnected.
+	awaitedAll := p.ended && !p.holding && !a.silent // If this holds, the process exited while its publishers were still waiting for this node, so no client was told that a lost message had been delivered.
 	harmless := !p.mayPublish() || p.left || awaitedAll
 	harmless = harmless || b.recorded || p.excluded
 	if !harmless {

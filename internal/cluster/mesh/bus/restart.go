@@ -94,7 +94,8 @@ func (b *Bus) reportRecord(collector *peer, text string) (reply string) {
 	hasNoRecord := func(other *peer) bool {
 		return other.mayPublish() && other != collector && !slices.Contains(p.record.peers, other)
 	}
-	// A publisher has joined since the recording began, and the collector may not know of it yet.
+	// A publishing node has joined since the recording began. It has recorded nothing, and the
+	// restarted node may not know of it yet, so report the topics as incomplete.
 	if slices.ContainsFunc(b.peers, hasNoRecord) {
 		return ""
 	}

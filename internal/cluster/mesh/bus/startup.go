@@ -20,8 +20,8 @@ type startupLog struct {
 	kept []record
 	size int
 
-	// subscribed is set if a client has subscribed; inherited subscribers do not count, because
-	// peers record what they miss.
+	// subscribed is set once a client has subscribed. Subscribers taken over from the previous
+	// process do not count, because the peers record the topics that those miss.
 	subscribed bool
 	restoring  bool // the subscribers of the previous process are being restored
 }

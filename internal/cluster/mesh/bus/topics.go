@@ -15,8 +15,8 @@ const (
 	Channel Kind = iota
 	Pattern
 	ShardChannel // patterns do not match it
-	// Everything is a Go program's subscription to all messages, not counted as a subscriber; a
-	// message of this kind is a loss notice.
+	// Everything subscribes a Go program to all messages, and is not counted as a subscriber. A
+	// message whose topic has this kind is a loss notice; see lossTopic.
 	Everything
 	kinds
 )
@@ -101,8 +101,11 @@ func (a audience) size(channel string, matches Matcher) int {
 }
 
 // SetSubscribers sets the number of subscribers that a topic has on this node, and sends it to the
-// peers. It retains t.Name. Before confirming a new subscription, the caller must await the
-// receipt, because a peer neither sends nor numbers a message for which it knows no subscriber.
+// peers. It retains t.Name.
+//
+// The caller must await the receipt before confirming a new subscription. Until a peer knows of the
+// subscriber, it does not send the topic's messages to this node, and nothing would reveal that
+// they were missed.
 func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -120,9 +123,11 @@ func (b *Bus) SetSubscribers(t Topic, n int) Receipt {
 }
 
 // reconcileSubscription checks whether the peer has learned of the latest new subscriber. It is
-// called after a subscription, an acknowledgement, or the end of a link. A peer that lost its link
-// first may keep publishing without numbering those messages, so no gap would reveal the loss. Such
-// a peer is marked with missedSubscription.
+// called after a subscription, an acknowledgement, or the end of a link.
+//
+// A peer that lost its link before learning of the subscriber does not send or number that topic's
+// messages, so the message numbers would not reveal the loss. Such a peer is marked with
+// missedSubscription.
 func (p *peer) reconcileSubscription() {
 	if p.subscription == 0 || p.hasUnacked(Receipt{p.subscription, p.bit}) {
 		return
