@@ -23,8 +23,8 @@ type Entry struct {
 // Settle reports whether to request an entry that the other replica has offered. The entry is
 // wanted if it is missing here or the local version is older.
 //
-// mine holds the entries that this replica plans to send. Settle deletes the key from mine if the
-// other replica's version is newer.
+// toSend holds the entries that this replica plans to send. Settle deletes the key from toSend if
+// the other replica's version is newer.
 func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
 	e, ok := r.Shared(theirs.Key)
 	// Collections and hashes are exchanged in both directions regardless of stamps, because the
@@ -34,8 +34,9 @@ func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
 		return true
 	}
 	if s, ok := mine[theirs.Key]; ok {
-		// With equal stamps, the TTLs must differ (see cache.Element.Version). Exchange both
-		// versions, and let the merge pick the later TTL.
+		// Both sides found this key to differ although the stamps are equal, so the TTLs must
+		// differ (see cache.Element.Version). Exchange both versions, and let the merge pick the
+		// later TTL.
 		if s == theirs.Stamp {
 			return true
 		}

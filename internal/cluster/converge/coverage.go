@@ -85,9 +85,12 @@ func (c *Coverage) commonBefore(other *Coverage, end uint64) (newest uint64) {
 	return newest
 }
 
-// CompleteUntil returns a stamp time up to which c covers every write that other covers. The result
-// is at most Common. Common alone is not enough, because a third replica may have delivered that
-// one write to both.
+// CompleteUntil returns a stamp time up to which c has received every write that the other replica
+// has received.
+//
+// The result is at most the time that Common returns, and may be earlier. Both replicas may have
+// received one writer's latest write from a third replica, while c still lacks older writes of
+// another writer.
 func (c *Coverage) CompleteUntil(other *Coverage) uint64 {
 	until := c.Common(other)
 	for writer, theirs := range other.Writers {
@@ -95,8 +98,8 @@ func (c *Coverage) CompleteUntil(other *Coverage) uint64 {
 		if own >= theirs {
 			continue
 		}
-		// The time of this writer's first write is not recorded, so estimate it from the other
-		// writers.
+		// c has nothing from this writer, so it is complete only up to the writer's first write.
+		// That time is not recorded, so estimate it from the other writers.
 		if !known {
 			own = c.commonBefore(other, theirs)
 		}

@@ -26,9 +26,9 @@ func (s Sum) String() string { return fmt.Sprintf("%016x%016x", s[0], s[1]) }
 
 // A Digest summarises a replica. Its methods may be called concurrently.
 //
-// Each write changes seven words in seven cache lines, so writes are queued. They are applied in a
-// batch when a queue is full or the digest is read, which overlaps the cache misses and needs no
-// atomic operations.
+// Each write changes seven 64-bit values in seven cache lines, so writes are queued. They are
+// applied in a batch when a queue is full or the digest is read, which overlaps the cache misses
+// and needs no atomic operations.
 type Digest struct {
 	seed   uint64
 	queues [8]writeQueue // sharded by key to reduce contention
@@ -57,7 +57,7 @@ type writeQueue struct {
 type digestWrite struct {
 	bucket  int
 	sum     Sum
-	out, in uint64 // sketch words to remove and to add, or 0
+	out, in uint64 // the values to subtract from and add to the sketch (see word), or 0
 }
 
 // New returns the digest of an empty replica. All members of a cluster must use the same seed.

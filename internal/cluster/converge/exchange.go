@@ -8,11 +8,12 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// FirstLevel is the level of the first sketch that two nodes exchange, 1.5 KiB.
+// FirstLevel is the level of the first sketch that two nodes exchange, which takes 1.5 KiB. The
+// size of a sketch doubles with each level.
 const FirstLevel = 6
 
-// NextLevel returns the level to try if a difference is too large to decode, or 0 after the last.
-// That sketch is 4 to 8 times as large.
+// NextLevel returns the sketch level to try if there are too many differences to decode at the
+// given level, or 0 if there is none. The next sketch is 4 to 8 times as large.
 func NextLevel(level int) int { return nextLevels[level] }
 
 var nextLevels = map[int]int{6: 8, 8: 11, 11: 14, 14: 17}
@@ -34,8 +35,8 @@ func AppendWords(b []byte, words []uint64) []byte {
 	return b
 }
 
-// ReadWords decodes the rest of a frame as a list of words. It marks sc as failed if the length is
-// not a multiple of 8 or the number of words exceeds most.
+// ReadWords decodes the rest of a frame as a list of 64-bit values. It marks sc as failed if the
+// length is not a multiple of 8, or if there are more than maxWords values.
 func ReadWords(sc *valuecodec.Reader, most int) []uint64 {
 	if len(sc.Rest)%8 != 0 || len(sc.Rest)/8 > most {
 		sc.Fail("a list of the wrong length")

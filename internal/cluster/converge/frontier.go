@@ -27,17 +27,17 @@ import (
 //     through another member are members too.
 //  2. A member's F is used only if that member's set includes all members known here. S therefore
 //     does not advance after a node joins until all members have added it to their sets.
-//  3. An unreachable member remains a member until Lapse is called, or until its process has
-//     certainly exited (it shut down cleanly, or its successor proves it). In the latter case this
-//     node must first sync all regions with every other member, once no more of the dead member's
-//     changes can arrive at either end. Any change that it delivered to one node has then reached
-//     all.
+//  3. An unreachable member remains a member until DropUnreachable is called, or until its process
+//     has certainly exited (it shut down cleanly, or its successor proves it). In the latter case
+//     this node must first sync all regions with every other member, once no more of the dead
+//     member's changes can arrive at either end. Any change that it delivered to one node has then
+//     reached all.
 //  4. If a member's change may have been missed, for example before its first link (Gap), its
 //     reports about its own changes are ignored until the regions have been synced with it.
 //
 // Nodes also share S: a write that has reached a superset of this node's members is stable here too
-// (Told). A node reports the stable time for its current members rather than the highest S it has
-// reached, because a new member may bring an older removal.
+// (RecordReport). A node reports the stable time for its current members rather than the highest S
+// it has reached, because a new member may bring an older removal.
 //
 // A node that knows no members has no S, because it may be about to connect to a cluster. Its
 // earlier removals may then be older than the cluster's S. A member that holds such a removed
@@ -53,12 +53,12 @@ type Frontier struct {
 	self    cache.NodeID
 	members map[cache.NodeID]*memberState // without self
 	gone    map[cache.NodeID]*formerMember
-	lapsed  map[cache.NodeID]bool // see Lapse
+	lapsed  map[cache.NodeID]bool // members dropped by DropUnreachable, which may come back
 	// logical clock that orders sync rounds against the events they must follow
 	tick            uint64
 	version         uint64          // incremented whenever the member set returned by Set changes
-	awaitingMembers bool            // see Await
-	withdrawn       bool            // see Withdraw
+	awaitingMembers bool            // an expected member has never connected; see Await
+	withdrawn       bool            // the stable time is held at zero; see Withdraw
 	cachedSnapshot  *memberSnapshot // may be outdated; use snapshot
 }
 
@@ -66,15 +66,18 @@ type Frontier struct {
 // Frontier.
 type memberState struct {
 	Member
-	linked           bool
-	heard            uint64
-	reportedFrontier uint64                    // the member's last accepted F
+	linked bool
+	heard  uint64
+	// the time up to which the member has reported having all members' writes
+	reportedFrontier uint64
 	set              map[cache.NodeID]Standing // the member's own member set, as last received; nil if none yet
 	// version of our member set that the member's set is known to include, or 0
 	coveredVersion uint64
-	gap            uint64 // tick of a Gap that no sync round has closed yet, or 0
-	// for a Departed member: by peer, the tick of the sync round still needed, or 0 once done; see
-	// handedOver
+	// the tick at which changes of the member were missed; 0 once a sync round has recovered them
+	gap uint64
+	// rounds is used once this member is Departed. For each other member, it holds the tick after
+	// which a sync round must start to fetch this member's last changes, or 0 once that round is
+	// done; see handedOver.
 	rounds map[cache.NodeID]uint64
 }
 
@@ -91,7 +94,8 @@ const (
 	Counting Standing = iota
 	Dead              // the process has exited, but its changes may still arrive here
 	Departed          // the process has exited, and no more of its changes can arrive
-	// this node has also fetched its changes from the other members, so it is no longer a member
+	// Gone means that this node has also fetched the exited process's changes from the other
+	// members, so it is no longer a member.
 	Gone
 )
 
@@ -99,12 +103,14 @@ const (
 type Member struct {
 	ID       cache.NodeID
 	Standing Standing
-	// the member receives other nodes' changes; if not, S does not wait for its F
+	// Receives is set if the member receives other nodes' changes. If it does not, tombstones are
+	// purged without waiting for it.
 	Receives bool
 }
 
-// MaxMembers limits the set, including former members. If there are more, S does not advance,
-// and tombstones are kept for the full retention.
+// MaxMembers limits the member set, including former members. While the set is full, this node
+// cannot know that all members have a removal, so tombstones are kept for the full retention
+// period.
 const MaxMembers = 4096
 
 // NewFrontier returns the frontier of an endpoint that knows no members.
@@ -124,7 +130,9 @@ func (f *Frontier) Linked(id cache.NodeID, receives bool) bool {
 	delete(f.lapsed, id)
 	m := f.addMember(id)
 	switch {
-	case m == nil: // The member set is full, which already keeps S from advancing.
+	// The member set is full. The link is safe anyway, because the stable time does not advance
+	// while the set is full.
+	case m == nil:
 		return true
 	case m.Standing != Counting:
 		return false
@@ -145,7 +153,9 @@ func (f *Frontier) addMember(id cache.NodeID) *memberState {
 	if m == nil && len(f.members) < MaxMembers-1 {
 		m = &memberState{Member: Member{ID: id, Receives: true}}
 		for _, o := range f.members {
-			o.reportedFrontier = 0 // The reported F did not include the new member.
+			// Discard each member's reported progress, which did not account for the new member's
+			// writes.
+			o.reportedFrontier = 0
 		}
 		f.members[id] = m
 		f.version++
@@ -153,8 +163,8 @@ func (f *Frontier) addMember(id cache.NodeID) *memberState {
 	return m
 }
 
-// Unlinked records that the link with a member has ended, and that all changes received by it
-// have been applied.
+// Unlinked records that the link with a member has closed, and that all changes that arrived on the
+// link have been applied.
 func (f *Frontier) Unlinked(id cache.NodeID) {
 	f.updateMember(id, func(m *memberState) { m.linked = false; f.depart(m) })
 }
@@ -162,8 +172,8 @@ func (f *Frontier) Unlinked(id cache.NodeID) {
 // Died records that a member's process has certainly exited.
 func (f *Frontier) Died(id cache.NodeID) { f.updateMember(id, f.died) }
 
-// Restart gives this node a new ID and clears its members. It keeps S and the record of former
-// members.
+// Restart gives this node a new ID and clears its members. It keeps the stable time and the record
+// of former members.
 func (f *Frontier) Restart(self cache.NodeID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -171,8 +181,9 @@ func (f *Frontier) Restart(self cache.NodeID) {
 	f.version++
 }
 
-// Withdraw sets S to zero until Restart is called. It is used when this node is about to write with
-// stamps older than S.
+// Withdraw resets the stable time (up to which all members have every write) to zero until Restart
+// is called. It is used when this node's clock was set back, so that new writes would be older than
+// the stable time.
 func (f *Frontier) Withdraw() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -181,8 +192,8 @@ func (f *Frontier) Withdraw() {
 	f.direct.Store(0)
 }
 
-// ConfirmExited records an operator's confirmation that the process with this ID has exited. Unlike Died,
-// it also accepts an ID that is not yet a member.
+// ConfirmExited records that the process with this ID is to be treated as exited, for example on an
+// operator's word. Unlike Died, it also accepts an ID that is not a member.
 func (f *Frontier) ConfirmExited(id cache.NodeID) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -201,8 +212,8 @@ func (f *Frontier) Heard(id cache.NodeID, t uint64) {
 	})
 }
 
-// Gap records that a change of a member may have been missed. Heard has no effect until a
-// round of syncs with the member is complete.
+// Gap records that some changes of a member may have been missed. Calls of Heard for that member
+// are ignored until a sync round with it is complete.
 func (f *Frontier) Gap(id cache.NodeID) {
 	f.updateMember(id, func(m *memberState) { f.tick++; m.gap = f.tick })
 }
@@ -212,10 +223,12 @@ func (f *Frontier) SetMembersOf(id cache.NodeID, set []Member) {
 	f.updateMember(id, func(m *memberState) { f.applyMemberSet(m, set[:min(len(set), MaxMembers)]) })
 }
 
-// RecordReport records a member's report: frontier is its F, and everywhere is its stable time for the
-// member set that it last sent. The report is ignored unless that set includes all our members. The
-// member's stable time then applies here too. Without adopting it, a node whose S is held back by
-// an unreachable member would keep different tombstones than its peers forever.
+// RecordReport records a member's progress report. The member has all members' writes up to
+// frontier. All members in the set that it last sent have them up to everywhere.
+//
+// The report is ignored unless that set includes all of this node's members. Otherwise everywhere
+// is valid here too, and raises this node's stable time. Without that, a node that cannot reach
+// some member would keep tombstones that its peers have long purged.
 func (f *Frontier) RecordReport(id cache.NodeID, frontier, everywhere uint64) {
 	f.updateMember(id, func(m *memberState) {
 		if !f.covers(m) {
@@ -264,8 +277,9 @@ func (f *Frontier) NeedsSync(id cache.NodeID, round uint64) bool {
 	return false
 }
 
-// Await stops S from advancing while unmet is true. It is used while expected members have never
-// connected, because they may hold elements that were removed.
+// Await keeps the stable time from advancing, and so tombstones from being purged, while unmet is
+// true. It is used while expected members have never connected, because they may hold elements that
+// were removed.
 func (f *Frontier) Await(unmet bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -281,7 +295,8 @@ func (f *Frontier) Alone() bool {
 	return len(f.members) == 0 && !f.awaitingMembers
 }
 
-// Counts reports whether id is this node, a current member or a former member.
+// Counts reports whether id is this node, a current member or a former member, including one
+// dropped by DropUnreachable.
 func (f *Frontier) Counts(id cache.NodeID) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -296,10 +311,12 @@ func (f *Frontier) Ended(id cache.NodeID) bool {
 	return m != nil && m.Standing != Counting || f.gone[id] != nil
 }
 
-// DropUnreachable drops a member that has been unreachable for a long time. The member is not reported as
-// exited, and becomes a member again with its next link. Otherwise each side of a partition would
-// make the other discard its data. When the member returns, the caller must use a Coverage to
-// reject elements that were removed in the meantime.
+// DropUnreachable drops a member that has been unreachable for a long time. The member becomes a
+// member again with its next link. It is not reported as exited, because each side of a partition
+// would then make the other discard its data.
+//
+// When the member returns, the caller must use a Coverage to reject elements that were removed in
+// the meantime.
 func (f *Frontier) DropUnreachable(id cache.NodeID) {
 	f.updateMember(id, func(m *memberState) {
 		switch {

@@ -36,8 +36,9 @@ const (
 	checkBits = 24
 )
 
-// A Sketch is the cell-wise sum of the words of a set of elements, or the difference of two such
-// sums.
+// A Sketch summarizes a set of elements so that two sets can be compared without listing them. Each
+// cell is the sum of the 64-bit words that represent its elements. A Sketch may also hold the
+// difference of two such summaries.
 type Sketch []uint64
 
 // CellsOf returns the number of cells of a sketch with a level.
@@ -49,8 +50,8 @@ func (k Sketch) level() int { return bits.Len(uint(len(k)/tables)) - 1 }
 // mixConstants are odd multipliers for mixing hashes.
 var mixConstants = [4]uint64{0x9e3779b97f4a7c15, 0xc2b2ae3d27d4eb4f, 0x165667b19e3779f9, 0xd6e8feb86659fd93}
 
-// word returns the value that an element adds to its cells. A different salt separates words that
-// collided by chance.
+// word returns the 64-bit value that represents an element in a sketch: 40 bits of its hash, and 24
+// check bits. If two elements collide by chance, a different salt separates them.
 func word(hash, salt uint64) uint64 {
 	if salt != 0 {
 		hi, lo := bits.Mul64(hash^salt, mixConstants[0])
@@ -189,9 +190,10 @@ func SketchOf(d *Digest, r Replica, g Range, level int, salt uint64) Sketch {
 	return k
 }
 
-// Find scans a replica once and returns the entries in range g whose word is in words and for which
-// offer returns true. If two elements share a word by chance, both are returned. Elements removed
-// since the sketch was made are not. Find sorts words in place.
+// Find maps words that were decoded from a sketch back to their keys and stamps, in one scan of the
+// replica. It returns only elements in range g for which the offer callback returns true. If two
+// elements share a word by chance, both are returned. Elements removed since the sketch was made
+// are not found. Find sorts words in place.
 func Find(d *Digest, r Replica, g Range, salt uint64, words []uint64, offer func(e *cache.Element) bool) (out []Entry) {
 	if len(words) == 0 {
 		return nil

@@ -14,10 +14,12 @@ import (
 // such time is known. S decreases only through Withdraw. The call costs one atomic load.
 func (f *Frontier) Stable() uint64 { return f.stable.Load() }
 
-// Direct returns the stable time computed only from reports that each member sent to this node
-// directly, and that therefore arrived after the member's changes. S can be ahead of it by adopting
-// another node's stable time (Told). In that interval, a member may still send a change that it
-// made before it received a removal.
+// Direct returns the time up to which all members have every write, counting only reports that each
+// member sent to this node itself. Such a report arrives after the member's earlier changes.
+//
+// Stable can be later, because it also adopts times that other nodes have computed (RecordReport).
+// For a removal between the two times, a member may still send a change that it made before it
+// received the removal.
 func (f *Frontier) Direct() uint64 { return f.direct.Load() }
 
 // F returns this node's frontier, the time up to which it has every member's writes, and the
@@ -74,7 +76,8 @@ func (f *Frontier) snapshot() *memberSnapshot {
 	return r
 }
 
-// SlowestMember returns the member that limits the stable time, and the time to which it is limited.
+// SlowestMember returns the member that is furthest behind, and so limits the time up to which all
+// members have every write. It also returns that limit.
 func (f *Frontier) SlowestMember() (id cache.NodeID, at uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -90,8 +93,8 @@ func (f *Frontier) SlowestMember() (id cache.NodeID, at uint64) {
 	return id, at
 }
 
-// Progress returns the time up to which this node has all of a member's writes, and the member's
-// last accepted F, or 0 if there is none.
+// Progress returns the time up to which this node has all of a member's writes, and the time up to
+// which that member has reported having all members' writes. Each is 0 if unknown.
 func (f *Frontier) Progress(id cache.NodeID) (heard, told uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -101,11 +104,12 @@ func (f *Frontier) Progress(id cache.NodeID) (heard, told uint64) {
 	return 0, 0
 }
 
-// waitedFor reports whether S must wait for the member's F. It need not if the member receives no
-// changes, or has exited and so holds no elements.
+// waitedFor reports whether tombstones must be kept until the member has received them. That is
+// unnecessary if the member receives no changes, or has exited and so holds no elements.
 func (m *memberState) waitedFor() bool { return m.Receives && m.Standing == Counting }
 
-// minHeard returns F.
+// minHeard returns the time up to which this node has the writes of all members, or 0 if there are
+// no members.
 func (f *Frontier) minHeard() uint64 {
 	least := uint64(math.MaxUint64)
 	for _, m := range f.snapshot().all {
@@ -117,7 +121,8 @@ func (f *Frontier) minHeard() uint64 {
 	return least
 }
 
-// recompute releases the departed members that have been handed over, and updates the stable time.
+// recompute drops the exited members whose last changes have been fetched from the other members,
+// and updates the stable time.
 func (f *Frontier) recompute() {
 	for _, m := range f.snapshot().leaving {
 		if m.Standing == Departed && f.handedOver(m) {
@@ -132,8 +137,8 @@ func (f *Frontier) recompute() {
 	f.advanceStable(s)
 }
 
-// everywhere returns the stable time for the current members. Unlike S, it decreases when a new
-// member joins.
+// everywhere returns the time up to which all current members have every write. Unlike Stable, it
+// decreases when a new member joins.
 func (f *Frontier) everywhere() uint64 {
 	s := f.minHeard()
 	for _, m := range f.snapshot().all {
@@ -144,7 +149,8 @@ func (f *Frontier) everywhere() uint64 {
 	return s
 }
 
-// advanceStable raises S to s, unless Await, Withdraw or a full member set prevents that.
+// advanceStable raises the stable time (up to which all members have every write) to s. It does
+// nothing while Await or Withdraw is in effect, or while the member set is full.
 func (f *Frontier) advanceStable(s uint64) {
 	if f.awaitingMembers || f.withdrawn || len(f.members) >= MaxMembers-1 {
 		return
@@ -152,13 +158,13 @@ func (f *Frontier) advanceStable(s uint64) {
 	f.stable.Store(max(s, f.stable.Load()))
 }
 
-// handedOver reports whether this node has every change of the departed member d that any other
-// member has. To get there, it schedules a sync round with each other member, once none of d's
-// changes can arrive at either end any more.
+// handedOver reports whether this node has fetched, from all other members, the changes that the
+// exited member d delivered only to them. That takes one sync round with each member. handedOver
+// schedules the round as soon as that member reports that no more of d's changes can reach it.
 func (f *Frontier) handedOver(d *memberState) bool {
 	all := true
 	for id, m := range f.members {
-		if m.Standing != Counting { // This member has exited too, and is handed over separately.
+		if m.Standing != Counting { // This member has exited too, so there is nothing to sync with.
 			continue
 		}
 		at, due := d.rounds[id]
@@ -221,7 +227,8 @@ func (f *Frontier) applyMemberSet(m *memberState, set []Member) {
 		case s.ID == f.self:
 		case f.lapsed[s.ID] && s.Standing == Counting:
 		case d != nil:
-			if s.Standing != Gone && !d.listed { // m still counts this former member, so list it again.
+			// The sender has not finished with this former member, so include it in Set again.
+			if s.Standing != Gone && !d.listed {
 				d.listed = true
 				f.version++
 			}
@@ -248,7 +255,8 @@ func (f *Frontier) learn(s Member) {
 	}
 }
 
-// unlist removes former members from Set when no member counts them any more.
+// unlist removes former members from the result of Set once every current member has finished with
+// them.
 func (f *Frontier) unlist() {
 	for id, d := range f.gone {
 		if !d.listed {
