@@ -25,8 +25,8 @@ func String(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b))
 func Bytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
 // Lend returns the string to pass to a callback in place of s, which its owner continues to use.
-// Pass the result to Revoke after the callback has returned. If Checked is set, the result is a
-// copy, and otherwise it is s.
+// Pass the result to Revoke after the callback has returned. In builds with the race detector the
+// result is a copy, and otherwise it is s.
 func Lend(s string) string {
 	if !Checked {
 		return s
@@ -34,16 +34,16 @@ func Lend(s string) string {
 	return String(bytes.Clone([]byte(s)))
 }
 
-// Revoke ends the loan of a string returned by Lend. If Checked is set, it overwrites the string
-// with Poison.
+// Revoke ends the loan of a string returned by Lend. In builds with the race detector it overwrites
+// the string with Poison.
 func Revoke(lent string) {
 	if Checked {
 		Release(unsafe.Slice(unsafe.StringData(lent), len(lent)))
 	}
 }
 
-// Release ends the loan of a buffer. If Checked is set, it overwrites the buffer with Poison, so
-// the owner must not need the contents again.
+// Release ends the loan of a buffer. In builds with the race detector it overwrites the buffer with
+// Poison, so the owner must not need the contents again.
 func Release(b []byte) {
 	if !Checked {
 		return

@@ -12,8 +12,8 @@ import (
 // goroutines wait for the copy to finish, including those that send heartbeats.
 const step = 1 << 20
 
-// Copy copies from into to, yielding to the scheduler between steps. to must be large enough, and
-// must not start inside from.
+// Copy copies src into dst, yielding to the scheduler after each megabyte. dst must be large
+// enough, and must not start inside src.
 func Copy(to []byte, from string) {
 	for len(from) > step {
 		copy(to, from[:step])

@@ -15,9 +15,9 @@ type Trimmer[T any] struct {
 	neededAt time.Time
 }
 
-// Reuse returns the buffer emptied for its next use. The buffer must still have the length from its
-// last use. Reuse returns nil instead if the capacity exceeds keptCap, and no use within keptFor
-// has filled more than a quarter of it.
+// Reuse returns the buffer emptied for its next use, or nil if it should be released. A buffer is
+// released if its capacity exceeds keptCap and no use in the last second has filled more than a
+// quarter of it. The buffer must still have the length from its last use.
 func (t *Trimmer[T]) Reuse(buffer []T, keptCap int) []T {
 	switch {
 	case cap(buffer) <= keptCap:

@@ -42,8 +42,9 @@ func Names() []string {
 func (m Mode) String() string { return string(m) }
 
 // Replicated reports whether every node holds a replica that follows the change log and is merged
-// by version. These regions have tombstones, a digest and acknowledgements. An exact region has
-// replicas too, but they follow a Raft log, so it is not replicated in this sense.
+// by version. Such regions keep tombstones, acknowledge changes, and compare their replicas by
+// checksum. An exact region has replicas too, but they follow a Raft log, so it is not replicated
+// in this sense.
 func (m Mode) Replicated() bool { return m == Replicate || m == Ordered }
 
 // Invalidated reports whether a node holds only what it has loaded itself, and drops it when a

@@ -129,7 +129,7 @@ type Errors []error
 const (
 	outcomeOK = iota
 	outcomeError
-	outcomeKinds // plus the index in Errors
+	outcomeKinds // an error listed in Errors is encoded as outcomeKinds plus its index
 )
 
 type remoteError struct {
@@ -146,7 +146,7 @@ func (kinds Errors) Join(reply []byte, err error) []byte {
 		return append(reply, outcomeOK)
 	}
 	kind := slices.IndexFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
-	// For an unlisted error kind is -1, which yields outcomeError.
+	// If err is not in the list, kind is -1, and the sum is outcomeError.
 	return append([]byte(err.Error()), byte(outcomeKinds+kind))
 }
 

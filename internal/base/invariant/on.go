@@ -4,5 +4,6 @@
 
 package invariant
 
-// Enabled reports whether this is a checking build.
+// Enabled reports whether invariants are checked, as they are with the race detector or the build
+// tag "invariants".
 const Enabled = true

@@ -26,13 +26,15 @@ const Kind = 'O'
 // stream describe an exponentially large tree, so a key that exceeds the limits keeps the stream
 // that Java wrote.
 const (
-	MaxBytes = 16 << 10 // still fits into a cache key, with the longest group name or in base64
-	MaxDepth = 64       // real keys have a few levels
+	// small enough for a cache key, even with the longest group name or in base64
+	MaxBytes = 16 << 10
+	MaxDepth = 64 // real keys have a few levels
 
 	maxMemory = 8 << 20 // bounds the memory of a decoded key, whose stream is at most 64 KiB
 )
 
-// Canonical returns the stream that all keys of one class with equal fields have in common.
+// Canonical serializes a Java key so that all keys of one class with equal fields yield the same
+// stream.
 func Canonical(key javaser.Value) (stream string, err error) {
 	if stream, ok := rewrite(key, false); ok {
 		return stream, nil
@@ -46,7 +48,8 @@ func decode(stream string) (javaser.Value, error) {
 }
 
 // rewrite encodes a key with its shared references expanded. It reports false if the key exceeds
-// the limits. For shareScalars, see copier.
+// the limits. If shareScalars is set, equal strings and boxed primitives are written as one
+// instance.
 func rewrite(key javaser.Value, shareScalars bool) (stream string, ok bool) {
 	c := copier{budget: MaxBytes, shareScalars: shareScalars}
 	tree := c.value(key)

@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// Prefix begins every name.
+	// Prefix begins the readable name of every Java key.
 	Prefix = "java:"
-	// MaxName is the length of the longest name, in bytes.
+	// MaxName is the maximum length of a Java key's readable name, in bytes.
 	MaxName = 1000
 )
 
-// IsName reports whether a text begins and ends like a name.
+// IsName reports whether text begins and ends like the readable name of a Java key (see Name).
 func IsName(text string) bool {
 	return strings.HasPrefix(text, Prefix) && (strings.HasSuffix(text, "}") || strings.HasSuffix(text, "]"))
 }
@@ -57,7 +57,8 @@ func abridged(name, stream string) string {
 	return strings.ToValidUTF8(name[:min(len(name), MaxName-len(end))], "") + end
 }
 
-// A namer writes a name. Every value adds to the name, so MaxName also bounds the time and the depth.
+// A namer builds the readable name of a key. Every value that it visits makes the name longer, so
+// stopping at MaxName also bounds the running time and the recursion depth.
 type namer struct {
 	out       strings.Builder
 	enclosing []javaser.Value

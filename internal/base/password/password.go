@@ -49,7 +49,7 @@ func Parse(text []byte) (string, error) {
 	case strings.ContainsRune(line, 0), !utf8.ValidString(line):
 		return "", errors.New("its first line is not UTF-8 text, which clients send; save the file as UTF-8")
 	case strings.HasPrefix(line, "# "), line[0] == '#' && strings.Join(lines[1:], "") != "":
-		// A password may begin with #, so the line can be neither skipped nor trusted.
+		// The line could be a comment or a password that begins with #. Refuse to guess.
 		return "", errors.New("its first line looks like a comment; leave only the password in the file")
 	}
 	return lines[0], nil

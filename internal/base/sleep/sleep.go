@@ -42,8 +42,7 @@ func Wake(c chan<- struct{}) {
 	}
 }
 
-// Until waits until Wake is called on the channel, until ctx ends, or for the duration most,
-// whichever comes first.
+// Until waits until Wake is called on the channel, ctx is done, or the timeout has passed.
 func Until(ctx context.Context, wake <-chan struct{}, most time.Duration) {
 	timer := time.NewTimer(most)
 	defer timer.Stop()

@@ -34,7 +34,7 @@ func Decode(data []byte) (text []byte, found string) {
 	return data, ""
 }
 
-// The values of Decode's result found, worded for use in messages.
+// The encodings that Decode can report, worded for use in messages.
 const (
 	BOM   = "a UTF-8 byte order mark"
 	UTF16 = "UTF-16 text"

@@ -15,9 +15,9 @@ import (
 	"time"
 )
 
-// Run runs a loop, and returns when it has finished on whichever goroutine runs it by then. It does
-// not wait for goroutines that were replaced. The loop must pass resume to Watchdog.Begin, and must
-// return true as soon as Watchdog.End does.
+// Run runs a loop, and returns when the loop has finished. A Watchdog may move the loop to a new
+// goroutine meanwhile, and Run does not wait for the old one. The loop must pass resume to
+// Watchdog.Begin, and must return true as soon as Watchdog.End does.
 func Run(loop func(resume func()) (relieved bool)) {
 	ended := make(chan struct{})
 	var resume func()
@@ -32,13 +32,12 @@ func Run(loop func(resume func()) (relieved bool)) {
 }
 
 // A Watchdog checks once per Period for loops that are between Begin and End, and moves each to a
-// new goroutine. It does not measure how long the work has taken. An unnecessary replacement costs
-// only one goroutine, requests need no clock or timer, and the replacement code gets exercised
-// every day.
+// new goroutine. It does not measure how long the work has taken, so requests need no clock or
+// timer. An unnecessary move costs only one goroutine, and keeps this rarely needed code exercised.
 type Watchdog struct {
 	Period time.Duration
-	// Delegate is called on the new goroutine before it resumes the loop. It arranges for others to
-	// finish the work that the blocked goroutine may be unable to finish.
+	// Delegate is called on the new goroutine before it resumes the loop. It must hand off any work
+	// that the old, blocked goroutine may be unable to finish.
 	Delegate func()
 
 	mu       sync.Mutex // guards the fields below; no other lock is taken while it is held
@@ -57,8 +56,8 @@ type Task struct{ resume func() }
 const idleTicks = 50
 
 // Begin registers the start of work that may block. It returns nil if the loop must not do the work
-// itself: after Close, and while a replaced goroutine is still blocked. A fault therefore delays a
-// loop by only one period in total.
+// itself: after Close, and while a goroutine that was replaced is still blocked. A hanging disk,
+// for example, therefore stalls the loop only once, for at most one Period.
 func (w *Watchdog) Begin(resume func()) *Task {
 	w.mu.Lock()
 	defer w.mu.Unlock()

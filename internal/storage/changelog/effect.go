@@ -18,11 +18,12 @@ import (
 // These are the value forms of effects, with the contents of the value's bytes. The numbers are
 // stored on disk, so new ones must be appended.
 const (
-	FormOperations cache.Form = 128 + iota // operations on a plain collection
-	FormPatch                              // the string's new length, then pairs of offset and text
-	FormTTL                                // no bytes; only the attributes change
-	FormCopy                               // region, key and stamp of the value to copy
-	FormPart                               // one part of a long value; see Split
+	// encoded operations on a database's collection; see collection.Collection.Replay
+	FormOperations cache.Form = 128 + iota
+	FormPatch                 // the string's new length, then pairs of offset and text
+	FormTTL                   // no bytes; only the attributes change
+	FormCopy                  // region, key and stamp of the value to copy
+	FormPart                  // one part of a long value; see Split
 )
 
 // PartSize is the length of each part of a split value except the last. MaxParted is the maximum
@@ -32,7 +33,8 @@ const (
 	MaxParted = math.MaxInt32
 )
 
-// IsEffect reports whether c is an effect or a part of a split value.
+// IsEffect reports whether c is a put that does not contain the whole new value: it describes a
+// change to the old value, such as a patch, or it is one part of a split value.
 func IsEffect(c *cache.Change) bool {
 	return c.Op == cache.Put && (c.Element.Value.Form >= FormOperations || c.Hash != 0)
 }
@@ -104,8 +106,8 @@ func (j *Joiner) Add(e *cache.Element, hash uint64) (whole string, err error) {
 	return whole, nil
 }
 
-// A gatheredBuffer is what Gather stores in Value.Held of a first part: the key, with capacity for
-// all parts.
+// A gatheredBuffer is the buffer in which Gather assembles a split value. It holds the key, and has
+// capacity for all parts. Gather attaches it to the first part, as Value.Held.
 type gatheredBuffer []byte
 
 // IsGathered reports whether v is a first part for which Gather has already allocated the memory of
@@ -150,8 +152,8 @@ func (j *Joiner) Gather(e *cache.Element, hash uint64) {
 // the element had on the sender.
 func NoticeHash(heat int64) uint64 { return uint64(max(heat, 1)) << 1 }
 
-// HeatOf returns the heat that NoticeHash encoded in hash, or 0 if the removal is not an eviction
-// notice.
+// HeatOf returns the eviction rank that NoticeHash encoded in a removal's hash, or 0 if the removal
+// is not an eviction notice.
 func HeatOf(hash uint64) int64 {
 	if hash&1 != 0 {
 		return 0
@@ -159,16 +161,18 @@ func HeatOf(hash uint64) int64 {
 	return int64(hash >> 1)
 }
 
-// MaxString is the maximum length of a string produced by effects. It is the same as Redis's limit.
+// MaxString is the maximum length of a string produced by patches, as with APPEND or SETRANGE. It
+// is the same as Redis's limit.
 const MaxString = 512 << 20
 
-// MaxCopied is the longest value that the disk queue copies. For a longer value in a change with a
-// portable head, the queue keeps a reference instead.
+// MaxCopied is the longest value that the disk queue copies. If a longer value comes with the rest
+// of its record already encoded (see CopyHead), the queue keeps a reference instead.
 const MaxCopied = 64 << 10
 
-// SharesValue reports whether a log keeps a reference to c's value instead of copying it. That is
-// the case for a full-size part with a portable head. The bytes of a part never change, so a long
-// value needs to be in memory only once while it waits to be read.
+// SharesValue reports whether a log keeps a reference to c's value instead of copying it. It does
+// so for a full-size part of a split value, provided that head holds the rest of the record,
+// already encoded. The bytes of a part never change, so a long value needs to be in memory only
+// once while it waits to be read.
 func SharesValue(c *cache.Change, head string) bool {
 	return len(c.Element.Value.Bytes) == PartSize && head != "" && IsPart(c)
 }

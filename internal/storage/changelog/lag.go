@@ -18,7 +18,8 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 	var held []chunk // copies, because Append extends the last chunk
 	for i, k := range l.chunks {
 		if i+1 == len(l.chunks) || l.chunks[i+1].first > acked+1 {
-			k.readers++ // never decremented, so the buffer is not reused
+			// never decremented, so the buffer cannot be recycled while it is scanned below
+			k.readers++
 			held = append(held, *k)
 		}
 	}
@@ -31,7 +32,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 	for _, k := range held {
 		for seq, rest := k.first, k.buf; len(rest) > 0; seq++ {
 			n, w := binary.Uvarint(rest)
-			rec := rest[w:min(w+int(n), len(rest))] // a shared value is not in the buffer
+			rec := rest[w:min(w+int(n), len(rest))] // the value may be stored outside the buffer, in chunk.value
 			rest = rest[w+len(rec):]
 			if seq > acked {
 				addLag(&lag, rec, n, names, nowMs)
@@ -44,7 +45,7 @@ func (l *Log) Lag(acked uint64, nowMs int64) cache.Lag {
 func addLag(lag *cache.Lag, rec []byte, size uint64, names []string, nowMs int64) {
 	written, region := scanRecord(rec)
 	age := max(nowMs-cache.Stamp{Time: written}.UnixMilli(), 0)
-	if isEvictionNotice(rec) || written == 0 { // a record with a zero time is a replication mark (see IsMark)
+	if isEvictionNotice(rec) || written == 0 { // a zero time identifies a control record of replication (see IsMark)
 		age = 0
 	}
 	lag.Bytes += size

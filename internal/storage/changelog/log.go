@@ -42,18 +42,19 @@ type Log struct {
 	mu     sync.Mutex // guards the fields below
 	limit  int
 	chunks []*chunk // oldest first
-	// spare holds the buffers of dropped chunks for reuse. New buffers would make up half of a
-	// write's garbage.
-	spare       [][]byte
-	newest      uint64 // see Newest
-	reserved    []byte // see Reserve; may be nil
-	next        uint64 // sequence number of the next change; the first is 1
-	bytes       int    // total size of the records
-	allocated   int    // total capacity of the chunks; the limit applies to this
-	grouping    bool   // a group is open; see Group
+	// spare holds the buffers of dropped chunks for reuse. Allocating a new buffer for every chunk
+	// would double the garbage that a write produces.
+	spare     [][]byte
+	newest    uint64 // the latest stamp time of any change appended
+	reserved  []byte // buffer that Reserve has preallocated for a large change, or nil
+	next      uint64 // sequence number of the next change; the first is 1
+	bytes     int    // total size of the records
+	allocated int    // total capacity of the chunks; the limit applies to this
+	// changes are being appended that readers must receive in full; see Group
+	grouping    bool
 	groupBytes  int    // bytes allocated by the open group
 	excess      int    // bytes by which allocated may exceed limit, because of a large group
-	retained    uint64 // first change to which retainBytes applies; see Retain
+	retained    uint64 // from this sequence number on, changes may exceed limit by retainBytes
 	retainBytes int
 	numbers     map[string]uint64
 	names       []string
@@ -63,10 +64,10 @@ type Log struct {
 	waiting     int           // number of cursors waiting on wake
 	wakePending bool          // changes were appended without waking the cursors
 
-	pinned    atomic.Uint64 // see Pin; 0 before its first call
+	pinned    atomic.Uint64 // changes from this sequence number on are kept; 0 until Pin is called
 	poked     atomic.Bool
 	poke      chan struct{}
-	needsTrim chan struct{} // capacity 1; see Long
+	needsTrim chan struct{} // signalled when Trim should be called; capacity 1
 }
 
 // A chunk holds consecutive records. It is only appended to, and its existing bytes do not change
@@ -76,8 +77,8 @@ type chunk struct {
 	count   uint64
 	buf     []byte
 	readers int // number of readers that may still use buf
-	// If value is not empty, the chunk holds a single record, with its head in buf and its value
-	// here. See SharesValue.
+	// If value is not empty, the chunk holds a single record. The record's value is in this field,
+	// and the rest is in buf. See SharesValue.
 	value       string
 	isLaterPart bool // value is a part of a split value, but not the first part
 }
@@ -103,8 +104,8 @@ func (l *Log) SetLimit(limit int) {
 	l.fitLocked()
 }
 
-// Retain allows the log to exceed its limit by up to bytes in order to keep the changes from
-// sequence number from onwards. bytes also limits how much of a finished large group is kept.
+// Retain allows the log to exceed its limit by up to extraBytes, in order to keep the changes from
+// sequence number seq onwards. It also bounds the excess that a large Group has left behind.
 func (l *Log) Retain(from uint64, bytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -115,7 +116,7 @@ func (l *Log) Retain(from uint64, bytes int) {
 	l.fitLocked()
 }
 
-// BytesFrom returns the total size of the chunks that hold the changes from sequence number from
+// BytesFrom returns the total size of the chunks that hold the changes from sequence number seq
 // onwards.
 func (l *Log) BytesFrom(from uint64) (bytes int) {
 	l.mu.Lock()
@@ -129,7 +130,8 @@ func (l *Log) BytesFrom(from uint64) (bytes int) {
 	return bytes
 }
 
-// mustDrop reports whether the oldest chunk must be dropped before bytes more can be allocated.
+// mustDrop reports whether the oldest chunk must be dropped before a chunk of the given size can be
+// allocated.
 func (l *Log) mustDrop(oldest *chunk, bytes int) bool {
 	beyond := l.excess
 	if oldest.first+oldest.count > l.retained {
@@ -167,8 +169,9 @@ func (l *Log) Owner() cache.NodeID { return l.owner }
 // running will see the change.
 func (l *Log) Append(c *cache.Change) uint64 { return l.AppendEncoded(c, "") }
 
-// AppendEncoded adds a change and returns its sequence number. head is the change's already encoded
-// portable head, or "" to encode the change here.
+// AppendEncoded adds a change and returns its sequence number. If the caller has already encoded
+// the record without its value (AppendHead with NoOwner), it passes that as head. Otherwise head is
+// "".
 func (l *Log) AppendEncoded(c *cache.Change, head string) uint64 {
 	l.mu.Lock()
 	if SharesValue(c, head) {
@@ -210,10 +213,10 @@ func (l *Log) Newest() uint64 {
 	return l.newest
 }
 
-// Reserve preallocates the buffer for one large change whose key and value total bytes. It replaces
-// any earlier reservation, and 0 cancels the reservation. Reserve exists because Append runs under
-// its caller's locks, where allocating megabytes could spend tens of milliseconds assisting the
-// garbage collector.
+// Reserve preallocates the buffer for one large change, given the total size of its key and value.
+// It replaces any earlier reservation, and 0 cancels the reservation. Reserve exists because Append
+// runs under its caller's locks, where allocating megabytes could spend tens of milliseconds
+// assisting the garbage collector.
 func (l *Log) Reserve(bytes int) {
 	var buf []byte
 	if bytes > l.chunkBytes {
@@ -306,9 +309,10 @@ func (l *Log) chunkWithSpace(n int) *chunk {
 	return k
 }
 
-// takeSpare removes and returns a spare buffer. If the spares alone put the log over its limit, it
-// also frees a second buffer. A full log gains one spare for each that it takes, so the spares left
-// by a burst would otherwise never be freed.
+// takeSpare removes and returns a spare buffer. If the log is over its limit only because of its
+// spare buffers, takeSpare also frees a second one. Otherwise the buffers left by a burst would
+// stay forever, because a full log drops one chunk, and so gains one spare, for each buffer that it
+// takes.
 func (l *Log) takeSpare() []byte {
 	kept := len(l.spare) - 1
 	taken := l.spare[kept]
@@ -347,8 +351,8 @@ func (l *Log) push(k *chunk, dropped int) {
 }
 
 // Group opens or closes a group of changes that readers must receive in full. Such changes arrive
-// faster than a link can send them, so the log may exceed its limit for the group, until the same
-// amount has been appended after it.
+// faster than a link can send them, so the log may exceed its limit by the size of the group. That
+// allowance shrinks to zero as the same amount is appended after the group.
 func (l *Log) Group(open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -358,9 +362,9 @@ func (l *Log) Group(open bool) {
 	l.grouping, l.groupBytes = open, 0
 }
 
-// Pin keeps all changes from sequence number from onwards, even beyond the limit. It is for logs in
-// which a gap is expensive to recover from. A pinned log also treats a single large change as a
-// group (see Group).
+// Pin keeps all changes from sequence number seq onwards, even beyond the limit. It is for logs
+// whose readers need an expensive sync if they miss a change. A pinned log may also exceed its
+// limit for a single large change, as it may for a Group.
 func (l *Log) Pin(from uint64) { l.pinned.Store(from) }
 
 func (l *Log) isPinned(k *chunk) bool {
@@ -368,8 +372,8 @@ func (l *Log) isPinned(k *chunk) bool {
 	return from != 0 && k.first+k.count > from
 }
 
-// adjustExcess updates l.excess before a chunk of the given size is added. The excess grows with an
-// open group, and shrinks again as later chunks are added.
+// adjustExcess updates how far the log may exceed its limit, before a chunk of the given size is
+// added. The allowance grows while a Group is open, and shrinks again as later chunks are added.
 func (l *Log) adjustExcess(size int) {
 	if l.grouping {
 		l.groupBytes += size
@@ -412,7 +416,7 @@ func (l *Log) Next() uint64 {
 	return l.next
 }
 
-// Names returns the region names in the order of their numbers, starting with number from.
+// Names returns the region names in the order of their numbers, starting with number first.
 func (l *Log) Names(from int) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -446,10 +450,10 @@ func (l *Log) keepBytes() int { return max(minKeep, l.limit/16) }
 // stays constant.
 func (l *Log) NeedsTrim() <-chan struct{} { return l.needsTrim }
 
-// Trim drops changes up to sequence number read, which all readers have read, until only keepBytes
-// remain. The later parts of a split value are dropped along with the first part, because they
-// would keep the whole value in memory. Trim reports whether the log still holds more than
-// keepBytes.
+// Trim drops changes that all readers have read, that is, up to sequence number lastRead, until
+// only keepBytes remain. The later parts of a split value are dropped along with the first part,
+// because they would keep the whole value in memory. Trim reports whether the log still holds more
+// than keepBytes.
 func (l *Log) Trim(read uint64) (long bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -479,10 +483,10 @@ type Cursor struct {
 	log      *Log
 	seq      uint64 // sequence number of the next change to read
 	at       *chunk // the chunk in which seq was last found, nil if unknown
-	off      int    // byte offset of change seq in at.buf
-	nth      uint64 // index of change seq in at
+	off      int    // byte offset of that change in the chunk's buffer
+	nth      uint64 // index of that change within the chunk
 	borrowed *chunk // the chunk that the last result of Read came from
-	joined   []byte // buffer for that result, if the chunk stores its value separately
+	joined   []byte // buffer in which Read joins a record with its separately stored value
 }
 
 // Cursor returns a cursor that starts reading at sequence number seq. It returns ErrGap if that
@@ -524,7 +528,7 @@ func (c *Cursor) ReadAtMost(limit uint64) (records []byte, first, count uint64, 
 		return nil, 0, 0, err
 	}
 	records, first, count = c.at.buf[c.off:], c.seq, c.at.count-c.nth
-	// A record with a shared value is stored in two pieces. Join them for the reader.
+	// This chunk stores the record's value separately from the rest. Join the two for the reader.
 	if c.at.value != "" && limit > 0 {
 		c.joined = append(append(c.joined[:0], c.at.buf...), c.at.value...)
 		records = c.joined
@@ -541,7 +545,7 @@ func (c *Cursor) ReadAtMost(limit uint64) (records []byte, first, count uint64, 
 	return records, first, count, nil
 }
 
-// seekLocked sets at, off and nth to the position of seq.
+// seekLocked finds the chunk that holds change c.seq, and the change's position within that chunk.
 func (c *Cursor) seekLocked() error {
 	l := c.log
 	if c.seq < l.firstLocked() {
@@ -560,8 +564,8 @@ func (c *Cursor) seekLocked() error {
 	return nil
 }
 
-// Wait blocks until there is something to read, ctx is done, or other is ready. It reports whether
-// there is something to read.
+// Wait blocks until there is something to read, ctx is done, or the interrupt channel is ready. It
+// reports whether there is something to read.
 func (c *Cursor) Wait(ctx context.Context, other <-chan struct{}) bool {
 	for {
 		c.log.mu.Lock()

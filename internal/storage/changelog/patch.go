@@ -11,20 +11,20 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// BeginPatch starts the value of a FormPatch effect. Applying the patch first pads the string with
-// zeros to length bytes.
+// BeginPatch starts a patch, the value of a put with the form FormPatch. Applying the patch first
+// pads the string with zeros to length bytes.
 func BeginPatch(b []byte, length int) []byte { return binary.AppendUvarint(b, uint64(length)) }
 
-// AppendRun appends to the patch b a run that writes text at offset.
+// AppendRun appends to the patch b a run, that is, an instruction to write text at offset.
 func AppendRun(b []byte, offset int, text string) []byte {
 	return valuecodec.AppendText(binary.AppendUvarint(b, uint64(offset)), text)
 }
 
-// AppendDifference appends to the patch b the runs in which next differs from old. old must not be
-// longer than next, and is treated as padded with zeros.
+// AppendDifference appends to the patch b the writes that turn the string old into next. old must
+// not be longer than next, and is treated as padded with zeros.
 func AppendDifference(b []byte, old, next string) []byte {
-	// Skip equal data in coarse blocks, and find runs in fine blocks. A gap shorter than fine would
-	// not be worth starting a new run.
+	// Skip equal data 512 bytes at a time, and compare the rest 8 bytes at a time. Fewer than 8
+	// equal bytes are not worth the overhead of a new offset and length.
 	const coarse, fine = 512, 8
 	equal := func(at, size int) bool {
 		part := next[at:min(at+size, len(next))]
@@ -46,7 +46,7 @@ func AppendDifference(b []byte, old, next string) []byte {
 	return b
 }
 
-// PatchedLength validates a patch for a string of present bytes, and returns the string's new
+// PatchedLength validates a patch for a string of oldLength bytes, and returns the string's new
 // length. It returns an error if the patch is malformed, would shorten the string, or would make it
 // longer than limit.
 func PatchedLength(patch string, present, limit int) (int, error) {
@@ -73,7 +73,8 @@ func ApplyPatch(b []byte, patch string) {
 	}
 }
 
-// RunsOf returns the runs of a patch, without the leading length. It returns "" for an empty patch.
+// RunsOf returns a patch's pairs of offset and text, without the leading length. It returns "" for
+// an empty patch.
 func RunsOf(patch string) string {
 	_, width := binary.Uvarint(borrow.Bytes(patch))
 	return patch[width:]

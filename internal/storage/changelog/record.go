@@ -36,10 +36,11 @@ const (
 
 // Flags in the operation byte. They announce optional fields, since zero stamps are omitted.
 const (
-	opReplaced    = 1 << 7 // the stamp of the replaced version follows the put's own stamp
-	opReplacedOwn = 1 << 6 // that stamp has the same writer as the put, so the writer is omitted
+	opReplaced = 1 << 7 // the stamp of the replaced version follows the put's own stamp
+	// the replaced version has the same writer as the put, so its writer is omitted
+	opReplacedOwn = 1 << 6
 	opTags        = 1 << 5 // the element has tags, or is a tombstone left by the removal of a tag
-	opLife        = 1 << 4 // the TTL was set after the value, or the element has Attributes.Written
+	opLife        = 1 << 4 // the record has the TTL's start time, or Attributes.Written
 	opMask        = opLife - 1
 )
 
@@ -156,9 +157,9 @@ func tagsOf(c *cache.Change) string {
 	return ""
 }
 
-// ttlStartOf returns the time field announced by opLife: the time at which the element's TTL was
+// ttlStartOf returns the optional time field of c's record: the time at which the element's TTL was
 // set, or 0 if it was set together with the value. The lifeWritten bit is added if
-// Attributes.Written follows.
+// Attributes.Written follows the field.
 func ttlStartOf(c *cache.Change) (life uint64) {
 	a := c.Element.Attr
 	if a == nil {
@@ -344,7 +345,8 @@ func (d *decoder) change(owner cache.NodeID, attr *cache.Attributes) (c cache.Ch
 	return c, region
 }
 
-// life reads the fields that opLife announces.
+// life reads the optional fields that the flag opLife announces: the TTL's start time, and
+// Attributes.Written.
 func (d *decoder) life(op byte, of cache.Op) (life uint64, written cache.Stamp) {
 	if op&opLife == 0 {
 		return 0, written
@@ -373,7 +375,7 @@ func (d *decoder) millis() time.Duration {
 	switch {
 	case ms < 0:
 		return -1
-	case ms > maxMillis/4: // the limit of time.Duration
+	case ms > maxMillis/4: // clamp to 250 years, since time.Duration overflows at 292
 		return maxMillis / 4 * time.Millisecond
 	}
 	return time.Duration(ms) * time.Millisecond
@@ -401,8 +403,8 @@ func IsPortable(record string) bool {
 	return record[width+1]&flagForeign != 0
 }
 
-// AppendOrCopy appends the record for c to b. If head is not empty, it must be c's portable head,
-// and is copied instead of encoding c again.
+// AppendOrCopy appends the record for c to b. If head is not empty, it must be the result of
+// AppendHead for c with NoOwner, and is copied instead of encoding c again.
 func AppendOrCopy(b []byte, c *cache.Change, head string, region uint64, owner cache.NodeID) []byte {
 	if head == "" {
 		return Append(b, c, region, owner)
@@ -410,7 +412,8 @@ func AppendOrCopy(b []byte, c *cache.Change, head string, region uint64, owner c
 	return append(CopyHead(b, head, region), c.Element.Value.Bytes...)
 }
 
-// CopyHead appends a portable head to b, with its region number replaced by region.
+// CopyHead appends head, a record without its value, to b, and replaces its region number with
+// region. The record must include its writer (see NoOwner).
 func CopyHead(b []byte, head string, region uint64) []byte {
 	bytes := borrow.Bytes(head)
 	length, width := binary.Uvarint(bytes)

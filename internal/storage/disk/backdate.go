@@ -32,7 +32,7 @@ func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 	}
 	now := d.c.Now().UnixMilli()
 	by, limit := latest-now, now+maxAhead.Milliseconds()
-	d.until = 0 // it was measured with the previous run's clock
+	d.until = 0 // the previous run's end time came from a clock that was ahead
 	d.c.Log.Warn("disk: elements ahead of the clock dated back", "region", d.c.Region, "file", d.file(""),
 		"by", time.Duration(by)*time.Millisecond)
 	shift := func(s *cache.Stamp) bool {
@@ -80,8 +80,9 @@ func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 			}
 			o.floors[k] = stamp
 		}
-		// Treat earlier removals as forgotten, because peers may hold versions that lie between a
-		// removal's new and old stamp.
+		// Record that removals before the current time may be missing. A tombstone that was moved
+		// into the past no longer overrides the versions between its new and its old stamp, and
+		// peers may hold such versions.
 		w.forgot = cache.StampAt(now, 0).Time
 		w.latest = w.forgot
 		return nil

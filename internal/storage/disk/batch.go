@@ -52,10 +52,11 @@ func limitsOf(c *Config) limits {
 // A writeBatch holds the changes that one transaction writes.
 type writeBatch struct {
 	notes         map[string]*queuedChange
-	floors        floors // new range tombstones; applied before notes
+	floors        floors // new range tombstones; applied before the changes in notes
 	droppedFloors floors // stored range tombstones that are to be deleted
-	forgot        uint64 // see storeStats.forgot
-	seq           uint64 // sequence number of the last change in the batch
+	// stamp time of the newest removal whose tombstone was dropped from the queue
+	forgot uint64
+	seq    uint64 // sequence number of the last change in the batch
 }
 
 func (b *writeBatch) size() int { return len(b.notes) + len(b.floors) + len(b.droppedFloors) }
@@ -80,9 +81,9 @@ type txWriter struct {
 	visible    bool // readers see the transaction, even if its final sync failed
 }
 
-// apply writes b in one transaction, and then evicts down to the limits l. all holds every range
-// tombstone in force, and is used only with byStamp. After an error, apply returns the changes that
-// are nevertheless visible in the file, which are usually none.
+// apply writes b in one transaction, and then evicts down to the limits l. If byStamp is set,
+// removals leave tombstones, and all must hold every range tombstone in force. After an error,
+// apply returns the changes that are nevertheless visible in the file, which are usually none.
 func (s *boltStore) apply(b *writeBatch, all floors, byStamp bool, l limits) (txResult, error) {
 	w := &txWriter{protection: l.protection}
 	err := s.runTx(w, func(tx *bbolt.Tx) error {
@@ -108,8 +109,8 @@ func (s *boltStore) apply(b *writeBatch, all floors, byStamp bool, l limits) (tx
 	return w.ch, err
 }
 
-// runTx runs do in a write transaction. w works on a copy of the store's statistics, which replaces
-// the original once the transaction is visible.
+// runTx calls the given function in a write transaction. w works on a copy of the store's
+// statistics, which replaces the original once the transaction is visible.
 //
 // A transaction can be visible despite an error: if only the sync of bbolt's meta page fails, that
 // page is still in the page cache, and the next transaction builds on it.
@@ -234,9 +235,10 @@ func (w *txWriter) applyChange(n *queuedChange, all floors, byStamp bool) error 
 	return w.put(e)
 }
 
-// leaveTombstone stores a tombstone with the stamp of e, which a range tombstone covers. That keeps
-// an older version from coming back, such as a version without the removed tag. The tombstone keeps
-// the element's tags, as it does in memory, because a removal by tag also applies to tombstones.
+// leaveTombstone stores a tombstone for e, which one of the range tombstones in fs has removed. The
+// range tombstone alone might let an older version come back, such as a version that did not have
+// the removed tag yet. The tombstone keeps the element's stamp. It also keeps the tags, as in
+// memory, because a removal by tag applies to tombstones too.
 func (w *txWriter) leaveTombstone(e *cache.Element, fs floors) error {
 	if fs.coveredByRemoveAll(e) {
 		return nil
@@ -334,8 +336,8 @@ func (w *txWriter) dropOldest(live bool) (cache.Stamp, error) {
 	return cache.Stamp{}, fmt.Errorf("%w: fewer records than were counted", ErrCorrupt)
 }
 
-// sweep deletes the records that the range tombstones in fs cover. With byStamp, it also stores the
-// range tombstones in the bucket kept.
+// sweep deletes the records that the range tombstones in fs cover. If byStamp is set, it also
+// stores the range tombstones in bucket.
 func (w *txWriter) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
 	tagged := false
 	for k, s := range fs {

@@ -8,10 +8,10 @@ import (
 	"path/filepath"
 )
 
-// Normally a Disk discards its file after a write error, because the file lacks later removals.
-// With a Protection, the file may hold the only copy of an element, so it stays in use. The Disk is
-// then "blocked": changes wait in memory until they can be written. If the file is deleted while
-// open, it is written to its path again.
+// Normally a Disk discards its file after a write error, because the file misses the removals that
+// follow and would bring those keys back. With a Protection, the file may hold the only copy of an
+// element, so it stays in use. The Disk is then "blocked": changes wait in memory until they can be
+// written. If the file is deleted while open, it is written to its path again.
 
 // block records that a batch could not be written. The batch stays in d.writing, where readers find
 // it. If only the final sync failed, the batch is already visible in the file. ch then holds its

@@ -32,18 +32,19 @@ type Config struct {
 	Retention time.Duration // how long tombstones are kept, with ByStamp
 
 	MaxElements int // negative means unlimited
-	// limit on keys and records; the file may be three times as large; zero or negative means
-	// unlimited
+	// MaxBytes limits the total size of keys and records. The file may be three times as large.
+	// Zero or less means unlimited.
 	MaxBytes  int64
 	MaxQueued int // capacity of the queue, in elements
-	// if positive, compact after this many removals; the file is also compacted when half of it is
-	// free
+	// CompactAtRemovals, if positive, is the number of removals after which the file is compacted.
+	// The file is also compacted whenever half of it is free.
 	CompactAtRemovals int
 	CompactOnClose    bool // compact the file on closing if a quarter of it is free
 	Clear             bool // start empty
 
 	Protection func() Protection // returns the current protection; must not take locks; may be nil
-	// called when protected elements are lost with a failed file; must not take locks; may be nil
+	// Lost, if set, is called when a failed file may have held protected elements. It must not take
+	// locks.
 	Lost func()
 
 	Now func() time.Time // nil: time.Now
@@ -59,9 +60,9 @@ type Disk struct {
 	c       Config
 	limits  limits
 	wake    chan struct{}
-	recheck chan chan struct{} // see Repair
+	recheck chan chan struct{} // requests from Repair; Run closes each channel after its check
 
-	abandoned atomic.Bool // see Abandon
+	abandoned atomic.Bool // the node is exiting without waiting for Run; see Abandon
 
 	files sync.RWMutex // held shared to read the store, exclusively to replace it
 	mu    sync.Mutex   // guards the fields below
@@ -69,15 +70,16 @@ type Disk struct {
 	store      *boltStore // nil while no file is usable; downReason says why
 	downReason string
 	fault      fault               // the most recent fault, kept after the disk has recovered
-	restarts   uint64              // see Anew
+	restarts   uint64              // times that the disk has started again empty; see RestartsAndLosses
 	known      map[uint64]struct{} // hashes of the keys in the store
-	floors     floors              // all stored range tombstones, with ByStamp
+	floors     floors              // all range tombstones in force; empty without Config.ByStamp
 	queue      *writeBatch
 	queued     int64       // bytes in the queue
 	queueLimit int         // capacity of the queue, in elements
 	writing    *writeBatch // the batch that Run is writing, or nil
 	blocked    bool        // writing has failed and will be retried; downReason says why
-	// a wipe is pending, so the contents of store and writing must be ignored
+	// wiping is true while the disk is waiting to be emptied. The contents of d.store and d.writing
+	// must then be ignored.
 	wiping bool
 	seq    uint64 // sequence number of the last queued change
 	done   uint64 // all changes up to this sequence number are synced or discarded
@@ -88,14 +90,16 @@ type Disk struct {
 	count    counters
 	seen     storeCounts // the store's counts after the last batch
 	removals int         // removals and evictions since the last compaction
-	// keys changed since the running compaction began; nil if none is running
+	// changed holds the keys changed since the running compaction began. It is nil if none is
+	// running.
 	changed map[string]bool
 	cleared int // number of times that the store was emptied
 
-	stateMu sync.Mutex // guards alone and the state file; taken before files
+	stateMu sync.Mutex // guards d.alone and the state file; taken before d.files
 	// alone is true while no peer is linked.
-	alone     bool
-	until     int64 // runState.Until of the previous run; 0 if unknown
+	alone bool
+	// Unix ms up to which the previous run knew of every removal; 0 if unknown
+	until     int64
 	last      runState
 	runID     string // random ID of this run
 	prevRunID string // ID of the previous run, until runID has been written to the file
@@ -162,8 +166,8 @@ func (d *Disk) open(wipe, aside bool) error {
 	if errors.Is(err, ErrCorrupt) {
 		d.quarantine(err)
 		s, o, err = openStore(d.file(""), d.c.unsynced)
-		// Use clear to record that earlier removals are unknown, because their tombstones were in
-		// the corrupt file.
+		// The corrupt file held the tombstones of earlier removals. Wipe the new file although it
+		// is empty, because that records the time up to which removals may be missing.
 		wipe = true
 	}
 	if err == nil {
@@ -248,8 +252,9 @@ func (d *Disk) quarantine(cause error) {
 		"file", d.file(badSuffix), "error", errors.Join(cause, err))
 }
 
-// fail closes the store after an error, and drops the queued changes. Later changes are not stored
-// either, so the next store must start empty.
+// fail closes the store after an error, and drops the queued changes. Changes are not stored until
+// a file is open again. The old contents will be outdated by then, so the next store must start
+// empty.
 func (d *Disk) fail(cause error) {
 	d.files.Lock()
 	d.mu.Lock()

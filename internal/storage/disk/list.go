@@ -24,9 +24,9 @@ type KeyTime struct {
 	Key string
 }
 
-// Since lists the stored and queued keys whose versions are from the time from (Unix milliseconds)
-// or later. It returns the n oldest, plus any others from the same millisecond as the last of them.
-// next is the time to continue from, or math.MaxInt64 at the end.
+// Since lists the stored and queued keys whose versions were written at or after minTime, in Unix
+// ms. It returns the n oldest, plus any others from the same millisecond as the last of them. next
+// is the time to continue from, or math.MaxInt64 at the end.
 //
 // The result may include removed or expired keys; use Look to check. A key that is written again
 // gets a later time, so a caller that pages through the list misses no key.
@@ -71,8 +71,8 @@ func appendSince(keys []KeyTime, b *writeBatch, from int64) []KeyTime {
 	return keys
 }
 
-// since appends the n oldest stored keys from the time from onwards, plus any others from the same
-// millisecond as the last of them. next is the time at which further keys begin.
+// since appends the n oldest stored keys that were written at or after minTime, plus any others
+// from the same millisecond as the last of them. next is the time at which further keys begin.
 func (s *boltStore) since(keys []KeyTime, from int64, n int) (_ []KeyTime, next int64, err error) {
 	next = math.MaxInt64
 	err = s.view(func(tx *bbolt.Tx) error {
@@ -133,8 +133,8 @@ func (d *Disk) Each(prefixes []string, yield func(e *cache.Element) bool) {
 	}
 }
 
-// readChunk reads the next chunk of live elements with the given prefix, starting after the key
-// after. It returns the key to continue after, or "" at the end.
+// readChunk reads the next chunk of live elements with the given prefix, starting after lastKey. It
+// returns the key to continue after, or "" at the end.
 func (d *Disk) readChunk(prefix, after string) (found []cache.Element, last string) {
 	d.files.RLock()
 	s, err := d.currentStore(), error(nil)

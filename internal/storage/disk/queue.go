@@ -20,10 +20,10 @@ type changeKind uint8
 const (
 	put    changeKind = iota // store this version
 	remove                   // the element was removed
-	// delete versions older than the stamp; the newer version is only in memory
+	// supersede deletes versions older than the stamp. The newer version is only in memory.
 	supersede
-	// delete versions up to and including the stamp; it has expired, or was dropped on this node
-	// only
+	// forget deletes versions up to and including the stamp, without a tombstone. The element has
+	// expired, or was dropped on this node only.
 	forget
 )
 
@@ -31,13 +31,13 @@ const (
 type queuedChange struct {
 	e    cache.Element
 	kind changeKind
-	// expired marks a forget that was queued because the stored record has expired. Memory may hold
-	// the same version with a longer TTL, so a put of that version overrides the forget.
+	// expired is true for a deletion that was queued because the stored record has expired. Memory
+	// may hold the same version with a longer TTL, so a put of that version overrides the deletion.
 	expired bool
 }
 
-// maxExtraQueued is how many removals the queue accepts beyond its capacity. It bounds the queue's
-// memory, since removals cannot simply be dropped.
+// maxExtraQueued is how many removals the queue accepts beyond its capacity. Unlike a put, a
+// removal cannot simply be dropped, because the old value would stay on disk.
 const maxExtraQueued = 1 << 16
 
 // maxQueued limits the bytes of keys and values in the queue.
@@ -51,7 +51,8 @@ func (d *Disk) Note(c cache.Change) {
 		if c.Op == cache.Put && c.Element.State == cache.Live {
 			d.count.lost++
 		}
-		return // the next store starts empty, so removals need not be kept
+		// no file is open, and the next one starts empty, so there is nothing to remove
+		return
 	}
 	d.seq++
 	if members, ok := c.Element.Value.Held.(*collection.Collection); ok {
@@ -86,7 +87,8 @@ func kindOf(c *cache.Change) changeKind {
 
 // noteLocked adds n to the queue, merging it with any queued change to the same key.
 func (d *Disk) noteLocked(n *queuedChange) {
-	// Such a key was never stored, so there is no older version to delete.
+	// A key that is empty or too long for bbolt was never stored, so there is no older version to
+	// delete.
 	if !storable(n.e.Key) {
 		if n.kind == put {
 			d.count.lost++
@@ -130,16 +132,18 @@ func (d *Disk) noteLocked(n *queuedChange) {
 	d.queued += weight(n)
 }
 
-// Queue limits for writing all of a node's memory to disk at shutdown; see Last.
+// Queue limits for writing all of a node's memory to disk at shutdown; see PrepareFinalFlush.
 const (
 	lastElements    = 1 << 18
 	FinalFlushBytes = maxQueued / 2 // bytes of keys and values
 )
 
-// PrepareFinalFlush prepares the queue for shutdown, when the node writes all of its memory to disk. It returns
-// how many elements may be queued between two calls of Flush, provided that they total at most
-// FinalFlushBytes. The result can exceed MaxQueued: large batches are cheaper, since every batch causes
-// writes all over the file, and there are hardly any other changes at that time.
+// PrepareFinalFlush enlarges the queue for shutdown, when the node writes all of its memory to
+// disk. It returns how many elements may be queued between two calls of Flush, provided that they
+// total at most FinalFlushBytes.
+//
+// The result can exceed MaxQueued. Large batches are cheaper, because every batch causes writes all
+// over the file, and hardly any other changes need the queue at that time.
 func (d *Disk) PrepareFinalFlush() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -193,8 +197,8 @@ func merge(old, n *queuedChange, byStamp bool) *queuedChange {
 }
 
 func (d *Disk) noteFloorLocked(k floor, e *cache.Element) {
-	// The removal applies to this node only, or its name cannot be stored as a key. It cannot
-	// become a range tombstone, so empty the disk to delete everything that it covers.
+	// A bulk removal cannot be stored as a range tombstone if it applies to this node only, or if
+	// its name is too long for a key. Empty the whole disk instead.
 	if d.c.ByStamp && (e.State == cache.Forgotten || !storable(cache.FloorKey(k.op, k.name))) {
 		d.wipeLocked()
 		return

@@ -39,8 +39,8 @@ func (f floors) raise(k floor, s cache.Stamp) {
 	}
 }
 
-// covers reports whether a range tombstone covers the element. Without byStamp every removal
-// counts as newer than the element.
+// covers reports whether one of the range tombstones removes the element. If byStamp is false,
+// stamps are ignored, and every matching range tombstone removes it.
 func (f floors) covers(e *cache.Element, byStamp bool) bool {
 	if len(f) == 0 {
 		return false

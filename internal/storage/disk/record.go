@@ -101,7 +101,7 @@ func (t *totals) encode() []byte {
 
 func isCollection(e *cache.Element) bool { return e.Value.Form == cache.FormCollection }
 
-// remerged reports whether e is the collection old with a late change merged in, which does not
-// change a collection's stamp. The region reports such changes in order, so e is the more complete
-// version.
+// remerged reports whether e is a collection with the same stamp as the version old. That happens
+// when a delayed change with an older stamp is merged into a collection. The region reports such
+// changes in order, so e is the more complete version.
 func remerged(e, old *cache.Element) bool { return isCollection(e) && e.Stamp == old.Stamp }

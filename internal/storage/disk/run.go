@@ -38,7 +38,7 @@ func (d *Disk) Run(ctx context.Context) error {
 			return nil
 		case <-d.wake:
 			sleep.For(ctx, batchDelay)
-			if !d.isBlocked() { // while blocked, only check retries the write
+			if !d.isBlocked() { // after a failed write, only the periodic d.check retries
 				d.write()
 				d.maybeCompact(ctx)
 			}
@@ -62,7 +62,8 @@ func (d *Disk) write() {
 		return
 	}
 	protects := d.protection() != ProtectNone
-	// Do not create a new file right away, because whatever deleted the file may still be running.
+	// If the file was deleted or replaced, fail, and leave reopening to a later attempt. Whatever
+	// deleted the file may still be running.
 	if err := s.checkPath(); err != nil && !protects {
 		d.fail(err)
 		return
@@ -103,8 +104,8 @@ func (d *Disk) write() {
 	}
 }
 
-// discardStore deletes a store that cannot be written. The file lacks later removals, so the next
-// start must not find it.
+// discardStore deletes a store that cannot be written. The file misses later removals, so the next
+// start must not find it and bring those keys back.
 func (d *Disk) discardStore(err error) {
 	rerr := ignoreMissing(os.Remove(d.file(""))) // remove the file while its lock is still held
 	d.fail(err)
@@ -284,8 +285,9 @@ func (d *Disk) Close() { d.shutdown() }
 // writer for long.
 const maxExpireScan = 20_000
 
-// expire scans the next part of the store, after the key from, and queues the deletion of expired
-// elements and of tombstones past their retention. It returns the key at which to continue.
+// expire scans the next part of the store, starting after lastKey, and queues the deletion of
+// expired elements and of tombstones past their retention. It returns the key after which to
+// continue.
 func (d *Disk) expire(from string) string {
 	s := d.currentStore()
 	if s == nil {
@@ -327,9 +329,9 @@ func (d *Disk) pastRetention(s cache.Stamp, now int64) bool {
 	return now-s.UnixMilli() > (d.c.Retention + d.c.Retention/50).Milliseconds()
 }
 
-// RestartsAndLosses returns how many times since Open the disk has restarted empty, and how many values it
-// failed to store. With DiskUsagePattern=UPDATE, the region then has to write its elements to disk
-// again.
+// RestartsAndLosses returns how many times since Open the disk has restarted empty, and how many
+// values it failed to store. A region that keeps every element on disk (DiskUsagePattern=UPDATE)
+// has to write its elements again when these numbers grow.
 func (d *Disk) RestartsAndLosses() (times, lost uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -22,8 +22,8 @@ import (
 type Snapshot struct {
 	state *Disk     // a partial copy of the Disk, with the queue and range tombstones
 	tx    *bbolt.Tx // open until Detach; nil if the disk had no store
-	// created by Detach; each entry is a key length and a record length (4 bytes each), then the
-	// key and the record
+	// file is the temporary file created by Detach. Each entry is a key length and a record length
+	// (4 bytes each), then the key and the record.
 	file   *os.File
 	stored map[string]bool // queued keys for which the store has a newer version
 	err    error

@@ -35,8 +35,8 @@ type runState struct {
 	Region string `json:"region"`
 	// Alone is true if no peer was linked. It is set to false on disk before a link is used.
 	Alone bool `json:"alone"`
-	// Until is the time (Unix milliseconds) up to which the run knew of every removal, provided
-	// that it was alone.
+	// Until is when the run last wrote this file, in Unix ms. If Alone is true, the run knew of
+	// every removal up to that time.
 	Until int64 `json:"until"`
 
 	// Life is the ID of the run, which is also stored in elements.db. Before is the ID of the run
@@ -50,7 +50,7 @@ type runState struct {
 	copied bool // the file was created or modified after Written, so it is a copy
 }
 
-// matchesRun reports whether an elements.db with the run ID life belongs to this state file.
+// matchesRun reports whether an elements.db that holds the given run ID belongs to this state file.
 func (s *runState) matchesRun(life string) bool {
 	return s.Life == "" || life == s.Life || life == s.Before
 }

@@ -38,8 +38,8 @@ type PreviousRun struct {
 	// Until is the time up to which the previous run knew of every removal. It is 0 if that is
 	// unknown, for example because that run's clock was ahead of the current clock.
 	Until uint64
-	// Forgot is the time of the newest removal whose tombstone is no longer on disk, or was not
-	// passed to visit.
+	// Forgot is the time of the newest removal whose tombstone Restore did not deliver, for example
+	// because it is no longer on disk.
 	Forgot uint64
 }
 
@@ -53,7 +53,8 @@ func (d *Disk) Restore(n int, visit func(e cache.Element)) (l PreviousRun) {
 	}
 	l.Forgot = s.forgot
 	if s.live+s.dead == 0 {
-		l.Forgot = max(l.Forgot, s.latest) // the file has at most range tombstones, which are not passed to visit
+		// the file has at most range tombstones, and they are not restored either
+		l.Forgot = max(l.Forgot, s.latest)
 		return l
 	}
 	l.Latest, l.Until = s.latest, cache.StampAt(d.until, 0).Time

@@ -64,11 +64,11 @@ type storeStats struct {
 	forgot uint64
 	// latest is the time of the newest stamp when the file was opened.
 	latest uint64
-	// oldestLive and oldestDead are lower bounds for the order keys of the oldest element and the
-	// oldest tombstone.
+	// oldestLive and oldestDead are keys of bucketOrder, at or before the oldest element and the
+	// oldest tombstone. Eviction starts its search from them.
 	oldestLive, oldestDead string
-	// oldestUnprotected is the order key before which the last search found only protected
-	// elements.
+	// oldestUnprotected is the key of bucketOrder from which eviction searches if there is a
+	// Protection. The last search found only protected elements before it.
 	oldestUnprotected string
 }
 
@@ -161,8 +161,8 @@ func (s *boltStore) options() *bbolt.Options {
 		}}
 }
 
-// clear empties the store. It advances s.forgot to cover the argument forgot and every element and
-// tombstone that the store held.
+// clear empties the store. It then advances s.forgot, the time up to which tombstones may be
+// missing, to the given stamp time or to that of the newest deleted record, whichever is later.
 func (s *boltStore) clear(forgot uint64) (*storeIndex, error) {
 	forgot = max(forgot, s.forgot)
 	err := s.update(func(tx *bbolt.Tx) error {
@@ -313,8 +313,8 @@ func (s *boltStore) readAll() (*storeIndex, error) {
 	return o, err
 }
 
-// count updates the statistics for a record of the given size. by is 1 for an added record, and -1
-// for a deleted record.
+// count updates the statistics for a record of the given size. sign is 1 for an added record, and
+// -1 for a deleted record.
 func (s *boltStore) count(e *cache.Element, by, bytes int) {
 	live := e.State == cache.Live
 	if oldest, at := s.oldestOf(live), string(orderKey(e)); by > 0 && at < *oldest {
@@ -353,13 +353,13 @@ func (s *boltStore) size() int64 {
 	return i.Size()
 }
 
-// partBytes limits how many bytes of records each reads in one call, since callers hold them in
-// memory. The last record may exceed the limit.
+// partBytes limits how many bytes of records one call of boltStore.each reads, since callers hold
+// them in memory. The last record may exceed the limit.
 const partBytes = 4 << 20
 
-// each calls visit for the records whose keys begin with prefix and sort after the key after. It
-// stops after n records or about partBytes, and returns the last key visited, or "" if there are no
-// more. The record bytes belong to the read transaction, and are valid only during the call.
+// each calls visit for the records whose keys begin with prefix and sort after lastKey. It stops
+// after n records or about partBytes, and returns the last key visited, or "" if there are no more.
+// The record bytes belong to the read transaction, and are valid only during the call.
 func (s *boltStore) each(prefix, after string, n int, visit func(e *cache.Element, record []byte, sum uint64) error) (last string, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		c, left := tx.Bucket(bucketElements).Cursor(), partBytes

@@ -53,11 +53,12 @@ func SourceOf(c *cache.Change) (region, key string, copies bool) {
 	return in.Text(), in.Text(), true
 }
 
-// Copies lets the datasets of a node find each other, for puts that copy a Source.
+// Copies lets the datasets of a node find each other, so that a COPY can be logged as a reference
+// to its source key.
 //
-// An export may read the destination before such a put, and the source after it has been
-// overwritten. The put could then not be replayed from the log. A Pass therefore tracks the
-// destinations, and reads them again at the end of the export.
+// That is a problem for an export, which may read the destination before the COPY, and the source
+// after it has been overwritten. Neither the export nor the log would then have the copied value. A
+// Pass therefore tracks the destinations, and reads them again at the end of the export.
 type Copies struct {
 	Dataset func(name string) *Dataset // returns nil if the node has no such dataset
 
@@ -100,8 +101,8 @@ func (cs *Copies) find(effect string) *Source {
 	return &Source{d, rec.Element}
 }
 
-// NoteCopy records key as the destination of a copy in every open Pass. Call it after the put and
-// before the source is written again, with no shard lock held.
+// NoteCopy records key as the destination of a COPY, so that any running export reads it again (see
+// Pass). Call it after the put and before the source is written again, with no shard lock held.
 func (d *Dataset) NoteCopy(key string) {
 	cs := d.Copies
 	if cs == nil {

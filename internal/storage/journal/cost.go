@@ -19,9 +19,9 @@ func AnnouncedSize(kind byte, c *cache.Change) int {
 	return size
 }
 
-// EffectCost returns the size of the string that Repeat would allocate for a patch or a copy. Such a record is short
-// however long its result is: SETRANGE at an offset of 100 MB takes a few bytes in the log. The cost of any other
-// record is 0. A short patch costs 0 too. EffectCost reads only the length at the beginning of a patch.
+// EffectCost returns the size of the string that Replay would allocate for a patch or a copy. Such
+// a record is short however long its result is: SETRANGE at an offset of 100 MB takes a few bytes
+// in the log. The cost is 0 for any other record, and for a patch whose result is short.
 func (d *Dataset) EffectCost(c *cache.Change) int {
 	if region, key, copies := SourceOf(c); copies {
 		return d.Copies.stringLength(region, key)

@@ -54,8 +54,8 @@ func (d *Dataset) Export(to Output, tombstones bool) error {
 	})
 }
 
-// ExportElements writes elements that were read during a step, and flushes. Call it after that
-// step's End.
+// ExportElements writes elements that were read between the Output's Begin and End, and flushes.
+// Call it after End.
 func (d *Dataset) ExportElements(to Output, elements ...cache.Element) error {
 	for _, e := range elements {
 		if e.State == cache.Forgotten {
@@ -107,8 +107,8 @@ func AppendElement(to Sink, e cache.Element, parts bool, flush func() error) (er
 		changelog.Split(&c, appendPart)
 		return err
 	}
-	// A plain collection is written as batches of operations. The first batch creates it, and each
-	// later one builds on the same stamp.
+	// A database's collection is written as batches of operations. The first batch creates it. Each
+	// later batch has the same stamp, and applies to the version with that stamp.
 	for operations := range members.Operations(changelog.PartSize / 2) {
 		c.Element.Value = cache.Value{Bytes: operations, Form: changelog.FormOperations}
 		changelog.Split(&c, appendPart)
@@ -120,8 +120,8 @@ func AppendElement(to Sink, e cache.Element, parts bool, flush func() error) (er
 	return err
 }
 
-// AppendVersioned appends the records that describe an element without using Effect records, so
-// that files of version 1 can hold them.
+// AppendVersioned appends the records that describe an element in a form that files of version 1
+// can hold. It uses no records of the kind Effect, and writes collections with member versions.
 func AppendVersioned(to Sink, e cache.Element, flush func() error) error {
 	if !store.IsCollection(&e.Value) {
 		to.Append(Stored, ChangeOf(e))

@@ -33,14 +33,18 @@ type Sink interface {
 const (
 	Stored = iota + 1 // the key holds this value or tombstone
 	Merged            // a delta for the live collection under the key
-	// a delta for a collection that was emptied and may have been purged, or a later part of a
-	// large collection
+	// MergedOrCreated is a delta that creates the collection if the key has none. It is used for a
+	// collection that was emptied and may have been purged, and for the later parts of a large
+	// collection.
 	MergedOrCreated
-	Range   // a removal of many keys
-	Dropped // the key is absent; if a stamp is given, so are all versions up to it
-	// a read at the time of the stamp; without a key, a marker written by package backing
+	Range // a removal of many keys
+	// the key was deleted without a tombstone; a stamp limits this to versions up to it
+	Dropped
+	// Touched records a read, at the time of the stamp. Without a key, it is a marker written by
+	// package backing.
 	Touched
-	// a change relative to another version, or one part of a long value; see changelog.IsEffect
+	// Effect is a change relative to another version, or one part of a long value. See
+	// changelog.IsEffect.
 	Effect
 )
 
@@ -55,22 +59,25 @@ type Dataset struct {
 	Clock           *cache.Clock
 	Shared          bool // the keys are replicated to other nodes
 	SplitLongValues bool // exports may split long strings into Effect records
-	HasJournal      bool // the dataset has a journal
+	HasJournal      bool // the dataset's changes are written to a journal
 	Copies          *Copies
 	History         History
 
 	joinMu sync.Mutex
 	joiner changelog.Joiner
-	// maps key to current stamp for collections that lost members because of damaged files
+	// salvaged lists the collections that lost members because of damaged files. It maps each key
+	// to its current stamp.
 	salvaged sync.Map
 }
 
 // History is implemented by the owner of a Dataset. It provides the state outside the table that
 // tiers and merging peers need.
 type History interface {
-	// Replaced is called under the shard lock after a key's SharedVersion has changed.
+	// Replaced is called under the shard lock after a key was restored. before and after are the
+	// key's old and new version, as replicas compare it (store.Entry.SharedVersion).
 	Replaced(key string, before, after cache.Stamp)
-	// MergeMembers returns a copy of onto with d applied. at is the stamp time at which d arrived.
+	// MergeMembers returns a copy of the given collection with the delta d applied. The last
+	// argument is the stamp time at which d arrived.
 	MergeMembers(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection
 	// Ranges returns the range tombstones, and RestoreRange replays one range removal.
 	Ranges() []cache.Element
@@ -86,7 +93,8 @@ func Removal(region string, op cache.Op, key string, s cache.Stamp) cache.Change
 }
 
 // PutOf returns a put with the key and metadata of a live entry and the given value. The caller
-// supplies the value so that the entry's own bytes need not be shared.
+// supplies the value, because taking it from the entry would keep later writes from modifying it in
+// place.
 func PutOf(e *store.Entry, value string) cache.Change { return putOf(e, e.Key(), value) }
 
 func putOf(e *store.Entry, key, value string) cache.Change {
@@ -110,8 +118,9 @@ func (d *Dataset) Observe(e *cache.Element) {
 
 // Garbage estimates how many bytes of garbage are produced by writing a value or effect.
 func Garbage(v *cache.Value) int {
-	const copies = 4                        // one each in the request or frame, the edit, the log and the journal
-	const manyMembers, leaves = 1 << 10, 64 // each member may cause a tree leaf to be copied
+	const copies = 4 // one each in the request or frame, the edit, the log and the journal
+	// in a large write, each member may copy a whole leaf, so garbage is 64 times the size
+	const manyMembers, leaves = 1 << 10, 64
 	if v.Form == changelog.FormOperations && len(v.Bytes) > manyMembers {
 		return leaves * min(len(v.Bytes), changelog.PartSize)
 	}

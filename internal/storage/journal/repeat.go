@@ -16,16 +16,16 @@ import (
 // The code in this file replays puts. It is shared by replicas that apply the log, by full syncs
 // and by restarts.
 
-// ErrNoBase is returned when an effect builds on a version that is missing here. A replica can
-// recover from it only through a full sync.
+// ErrNoBase is returned when a change, such as a patch, builds on a version of the key that this
+// node does not have. A replica can recover only through a full sync.
 var ErrNoBase = errors.New("the change builds on a version that this copy lacks")
 
 // A Put is a change to be replayed that stores a value or applies an effect. Dataset.Prepare
 // assembles it if it arrives in parts.
 type Put struct {
 	cache.Change
-	whole string // see cache.Command.Whole
-	// the element to copy, if the put is a copy and this node holds the source
+	whole string // the key followed by the value, if Prepare assembled them from parts
+	// Source is the element to copy, if the put is a copy and this node holds the source.
 	Source *Source
 }
 
@@ -223,8 +223,8 @@ func (p *Put) replayed(base *cache.Element, operate replayFunc) (v cache.Value, 
 func replay(members *collection.Collection, p *Put, operate replayFunc) error {
 	members.Restamp(p.Element.Stamp)
 	err := operate(members, p.Element.Value.Bytes)
-	// If the operations had emptied the writer's collection, it would have logged a removal, so the
-	// base must differ.
+	// The writer logs a removal, not operations, when a collection becomes empty. An empty result
+	// therefore means that this node's collection differed from the writer's.
 	if err == nil && members.Len() == 0 {
 		return ErrNoBase
 	}

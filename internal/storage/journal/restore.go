@@ -17,12 +17,12 @@ type Origin uint8
 
 // The sources of records.
 const (
-	// the primary's export, whose records replace whatever the log has produced so far
+	// FullSync means the primary's export, whose records replace whatever the log has produced so
+	// far.
 	FullSync Origin = iota
 	Files           // a snapshot file, followed by the journal
 	// Damaged means files from which records have been lost. A change to a collection is applied
-	// even though earlier members are missing, because the other keys of the same transaction are
-	// restored too.
+	// even if earlier members are missing. Skipping it would leave its transaction partly restored.
 	Damaged
 )
 
@@ -65,7 +65,8 @@ func (d *Dataset) Restore(now int64, kind byte, c *cache.Change, from Origin) er
 	if e.Value.Form == changelog.FormCopy {
 		defer d.NoteCopy(e.Key)
 	}
-	// The remaining kinds change one key. Report the change of its version before unlocking.
+	// The remaining kinds of record change one key. Tell the owner the key's old and new version
+	// before unlocking.
 	var at store.Cursor
 	hash := d.Table.Hash(e.Key)
 	d.Table.Lock(hash)
@@ -91,8 +92,9 @@ func (d *Dataset) EndRestore() {
 // tombstone or a dropped key.
 func (d *Dataset) restoreResult(at *store.Cursor, kind byte, e *cache.Element, now int64, from Origin) error {
 	if from != FullSync && at.Live() && !e.Stamp.IsZero() && e.Stamp.Before(at.Entry.Stamp()) {
-		// Keep the newer version from the snapshot, because the journal may be unable to reproduce
-		// it; see Copies.
+		// The snapshot has a newer version than this journal record, so keep it. Replaying the
+		// later records might not reproduce it, for example if it was copied from a key that has
+		// changed since (see Copies).
 		return nil
 	}
 	rec := store.Record{Element: *e, Shared: d.Shared}
@@ -144,8 +146,8 @@ func (d *Dataset) restoredCollection(at *store.Cursor, kind byte, e *cache.Eleme
 	return d.History.MergeMembers(onto, delta, e.Stamp.Time), nil
 }
 
-// restoreEffect replays a complete Effect record, first reloading its base from a disk tier if
-// necessary.
+// restoreEffect replays a record that describes a change to an earlier version, such as a patch. If
+// the key is not in memory, it first reloads that version from a disk tier.
 func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin) (err error) {
 	e, base := &p.Element, p.Base()
 	if at.Absent() && !base.IsZero() {
@@ -170,12 +172,13 @@ func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin
 		return err
 	case from != FullSync && held == e.Stamp: // The snapshot already includes this effect.
 		return nil
-	// The records between the stored version and the base are missing.
+	// The key has an older version than the one that this record builds on, so the records in
+	// between are missing.
 	case from == Files && lacks && !held.IsZero() && held.Before(base):
 		return err
 	}
-	// Drop the key, since its value cannot be reproduced. When restoring from files this is no
-	// error, because the key is removed later anyway.
+	// Drop the key, since its value cannot be reproduced. When restoring from files this is not an
+	// error: the snapshot lacks the base version because the key was removed later anyway.
 	at.Drop()
 	if from == FullSync {
 		return err
@@ -184,8 +187,8 @@ func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin
 }
 
 // salvage replays a put from damaged files. If earlier changes to a collection were lost, it
-// applies the operations to whatever members remain. lacks is true if the put's base version is
-// missing, and held is the key's current stamp.
+// applies the operations to whatever members remain. baseMissing is true if the version that the
+// put builds on is missing, and held is the key's current stamp.
 func (d *Dataset) salvage(at *store.Cursor, p *Put, now int64, lacks bool, held cache.Stamp) error {
 	e := &p.Element
 	version, _ := d.salvaged.Load(e.Key)

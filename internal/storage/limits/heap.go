@@ -50,7 +50,8 @@ func (l *Limiter) DataLimit(limit int64) int64 {
 	return part
 }
 
-// MibFor returns the smallest memory limit, in MiB, that can hold data bytes of keys and values.
+// MibFor returns the smallest memory limit, in MiB, that can hold keys and values of the given
+// total size in bytes.
 func (l *Limiter) MibFor(data int64) int {
 	return sort.Search(int(data>>19)+1, func(mib int) bool { return l.DataLimit(int64(mib)<<20) >= data })
 }

@@ -18,7 +18,8 @@ import (
 )
 
 // The shares of the memory limit, in percent. The rest is left for the runtime, for syncs in
-// progress, and for garbage between collections. With a Heap, data gets a larger share.
+// progress, and for garbage between collections. Data gets a larger share in a process that runs
+// nothing but the node (see Heap).
 const (
 	dataShare   = 57
 	logShare    = 4
@@ -42,12 +43,13 @@ type Limiter struct {
 	Light  bool          // this is a light host
 	Poke   chan struct{} // capacity 1; signals that a memory report has changed
 
-	Limit      atomic.Int64                    // the memory limit in bytes; 0 means unlimited
-	FullPeer   atomic.Pointer[string]          // the full peer because of which writes are refused, or nil
-	Smallest   atomic.Pointer[SmallestReplica] // never nil
-	Peers      atomic.Uint32                   // the highest store.Pressure of a peer
-	Shortfall  atomic.Pointer[Shortfall]       // nil unless the limit may be too low for this replica's data
-	Overhead   atomic.Int64                    // see node.Node.SetMemoryOverhead; included in the budget's total
+	Limit     atomic.Int64                    // the memory limit in bytes; 0 means unlimited
+	FullPeer  atomic.Pointer[string]          // name of a peer whose full memory makes this node refuse writes, or nil
+	Smallest  atomic.Pointer[SmallestReplica] // the other in-sync replica with the least capacity; never nil
+	Peers     atomic.Uint32                   // the highest store.Pressure of a peer
+	Shortfall atomic.Pointer[Shortfall]       // nil unless the limit may be too low for this replica's data
+	// bytes that hold no keys but count against the budget; see node.Node.SetMemoryOverhead
+	Overhead   atomic.Int64
 	Refusals   atomic.Uint64
 	Reconciled atomic.Uint64 // the value of Refusals when reports were last exchanged
 	RefusedAt  atomic.Int64  // when this node or a peer last had nothing to evict, in Unix ms
@@ -94,8 +96,8 @@ func (l *Limiter) Check(shared bool) error {
 	return cache.ErrMemory
 }
 
-// RoomForCopy evicts to fit bytes of an incoming copy of an exact region, and returns an error if
-// they do not fit. It is used as exact.Config.Room.
+// RoomForCopy evicts to make space for the given number of bytes of an exact region's incoming
+// snapshot. It returns an error if they do not fit.
 func (l *Limiter) RoomForCopy(bytes int64) error {
 	fits := l.Budget.MakeRoom(bytes)
 	if fits {

@@ -12,8 +12,8 @@ import (
 )
 
 // A Shortfall is the state of a replica whose memory limit has been lowered below what its data
-// needs. The primary keeps using the replica's former capacity, because it would otherwise evict
-// keys on all hosts.
+// needs. The primary evicts on all hosts to fit the smallest replica. So that lowering one host's
+// limit does not delete keys everywhere, the primary keeps using this replica's former capacity.
 type Shortfall struct {
 	FormerRoom int64
 	// Since is when the shortfall was confirmed. It is zero while the new limit is being applied

@@ -23,14 +23,16 @@ import (
 type Spool struct {
 	dir    string
 	budget *store.Budget
-	// Longest is the size in bytes of the largest collection that is copied. Strings need no
-	// encoding, so they may be stringFactor times as large. Larger values are kept in large.
+	// Longest is the size in bytes of the largest collection that is copied to the file. Strings
+	// need no encoding, so they may be stringFactor times as large. Larger values are only
+	// referenced, in s.large.
 	Longest int
 
 	records []byte // changelog records that have not been moved to blocks yet
 	blocks  []spooledBlock
-	// large holds big values, which are shared with the region. Reading a copy back from the file
-	// would use just as much memory.
+	// large holds references to values that are too large to copy. They share their memory with the
+	// region. Writing them to the file would save nothing, because reading one back takes just as
+	// much memory.
 	large []cache.Element
 
 	file    *os.File // nil until the first block
@@ -103,8 +105,9 @@ func (s *Spool) Flush() error {
 		s.blocks = append(s.blocks, spooledBlock{length: len(records)})
 		return nil
 	}
-	// A backup is needed most when the disk is failing, so fall back to memory. The spool may use
-	// half of the memory that is still free for data.
+	// A backup is needed most when the disk is failing, so fall back to memory. The spool's blocks
+	// count as used memory, so this check stops it at half of the memory that would otherwise be
+	// free.
 	if s.budget.Limited() && s.inMemory >= s.budget.Unused() {
 		return fmt.Errorf("neither memory nor a temporary file has room for a copy of the keys: %w", s.failure)
 	}

@@ -31,7 +31,7 @@ type FS interface {
 	// OpenFile takes the flags of os.OpenFile, except os.O_APPEND.
 	OpenFile(path string, flag int) (File, error)
 	Rename(from, to string) error
-	// Link creates to as a hard link to from. to must not exist.
+	// Link creates a hard link, like os.Link. The new path must not exist.
 	Link(from, to string) error
 	// Free returns the bytes that can still be written in a directory.
 	Free(dir string) (int64, error)
