@@ -14,13 +14,13 @@ const step = 1 << 20
 
 // Copy copies src into dst, yielding to the scheduler after each megabyte. dst must be large
 // enough, and must not start inside src.
-func Copy(to []byte, from string) {
-	for len(from) > step {
-		copy(to, from[:step])
-		to, from = to[step:], from[step:]
+func Copy(dst []byte, src string) {
+	for len(src) > step {
+		copy(dst, src[:step])
+		dst, src = dst[step:], src[step:]
 		runtime.Gosched()
 	}
-	copy(to, from)
+	copy(dst, src)
 }
 
 // Append appends s to b like the builtin, but copies a large string in steps.

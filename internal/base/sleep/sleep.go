@@ -43,8 +43,8 @@ func Wake(c chan<- struct{}) {
 }
 
 // Until waits until Wake is called on the channel, ctx is done, or the timeout has passed.
-func Until(ctx context.Context, wake <-chan struct{}, most time.Duration) {
-	timer := time.NewTimer(most)
+func Until(ctx context.Context, wake <-chan struct{}, timeout time.Duration) {
+	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():

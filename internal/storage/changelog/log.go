@@ -106,23 +106,23 @@ func (l *Log) SetLimit(limit int) {
 
 // Retain allows the log to exceed its limit by up to extraBytes, in order to keep the changes from
 // sequence number seq onwards. It also bounds the excess that a large Group has left behind.
-func (l *Log) Retain(from uint64, bytes int) {
+func (l *Log) Retain(seq uint64, extraBytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.retained, l.retainBytes = from, bytes
+	l.retained, l.retainBytes = seq, extraBytes
 	if !l.grouping {
-		l.excess = min(l.excess, l.limit+bytes)
+		l.excess = min(l.excess, l.limit+extraBytes)
 	}
 	l.fitLocked()
 }
 
 // BytesFrom returns the total size of the chunks that hold the changes from sequence number seq
 // onwards.
-func (l *Log) BytesFrom(from uint64) (bytes int) {
+func (l *Log) BytesFrom(seq uint64) (bytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, k := range slices.Backward(l.chunks) {
-		if k.first+k.count <= from {
+		if k.first+k.count <= seq {
 			break
 		}
 		bytes += k.size()
@@ -365,7 +365,7 @@ func (l *Log) Group(open bool) {
 // Pin keeps all changes from sequence number seq onwards, even beyond the limit. It is for logs
 // whose readers need an expensive sync if they miss a change. A pinned log may also exceed its
 // limit for a single large change, as it may for a Group.
-func (l *Log) Pin(from uint64) { l.pinned.Store(from) }
+func (l *Log) Pin(seq uint64) { l.pinned.Store(seq) }
 
 func (l *Log) isPinned(k *chunk) bool {
 	from := l.pinned.Load()
@@ -417,10 +417,10 @@ func (l *Log) Next() uint64 {
 }
 
 // Names returns the region names in the order of their numbers, starting with number first.
-func (l *Log) Names(from int) []string {
+func (l *Log) Names(first int) []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.names[min(from, len(l.names)):len(l.names):len(l.names)]
+	return l.names[min(first, len(l.names)):len(l.names):len(l.names)]
 }
 
 // Status returns what the log holds.
@@ -454,11 +454,11 @@ func (l *Log) NeedsTrim() <-chan struct{} { return l.needsTrim }
 // only keepBytes remain. The later parts of a split value are dropped along with the first part,
 // because they would keep the whole value in memory. Trim reports whether the log still holds more
 // than keepBytes.
-func (l *Log) Trim(read uint64) (long bool) {
+func (l *Log) Trim(lastRead uint64) (long bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	drop := 0
-	for drop < len(l.chunks)-1 && (l.allocated > l.keepBytes() || l.chunks[drop].isLaterPart) && l.chunks[drop+1].first <= read+1 {
+	for drop < len(l.chunks)-1 && (l.allocated > l.keepBytes() || l.chunks[drop].isLaterPart) && l.chunks[drop+1].first <= lastRead+1 {
 		l.release(l.chunks[drop])
 		drop++
 	}
@@ -566,7 +566,7 @@ func (c *Cursor) seekLocked() error {
 
 // Wait blocks until there is something to read, ctx is done, or the interrupt channel is ready. It
 // reports whether there is something to read.
-func (c *Cursor) Wait(ctx context.Context, other <-chan struct{}) bool {
+func (c *Cursor) Wait(ctx context.Context, interrupt <-chan struct{}) bool {
 	for {
 		c.log.mu.Lock()
 		if c.seq != c.log.next {
@@ -579,7 +579,7 @@ func (c *Cursor) Wait(ctx context.Context, other <-chan struct{}) bool {
 		select {
 		case <-wake:
 			continue
-		case <-other:
+		case <-interrupt:
 		case <-ctx.Done():
 		}
 		c.log.mu.Lock()

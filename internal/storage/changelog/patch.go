@@ -49,10 +49,10 @@ func AppendDifference(b []byte, old, next string) []byte {
 // PatchedLength validates a patch for a string of oldLength bytes, and returns the string's new
 // length. It returns an error if the patch is malformed, would shorten the string, or would make it
 // longer than limit.
-func PatchedLength(patch string, present, limit int) (int, error) {
+func PatchedLength(patch string, oldLength, limit int) (int, error) {
 	r := valuecodec.Reader{Rest: patch}
 	length := r.Uvarint()
-	valid := uint64(present) <= length && length <= uint64(limit)
+	valid := uint64(oldLength) <= length && length <= uint64(limit)
 	for r.Rest != "" && valid {
 		valid = r.Uvarint()+uint64(len(r.Text())) <= length
 	}

@@ -338,11 +338,11 @@ func (w *txWriter) dropOldest(live bool) (cache.Stamp, error) {
 
 // sweep deletes the records that the range tombstones in fs cover. If byStamp is set, it also
 // stores the range tombstones in bucket.
-func (w *txWriter) sweep(kept *bbolt.Bucket, fs floors, byStamp bool) error {
+func (w *txWriter) sweep(bucket *bbolt.Bucket, fs floors, byStamp bool) error {
 	tagged := false
 	for k, s := range fs {
 		if byStamp {
-			if err := w.keepFloor(kept, k, s); err != nil {
+			if err := w.keepFloor(bucket, k, s); err != nil {
 				return err
 			}
 		}

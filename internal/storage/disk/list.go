@@ -30,11 +30,11 @@ type KeyTime struct {
 //
 // The result may include removed or expired keys; use Look to check. A key that is written again
 // gets a later time, so a caller that pages through the list misses no key.
-func (d *Disk) Since(from int64, n int) (keys []KeyTime, next int64) {
+func (d *Disk) Since(minTime int64, n int) (keys []KeyTime, next int64) {
 	d.mu.Lock()
-	keys = appendSince(keys, d.queue, from)
+	keys = appendSince(keys, d.queue, minTime)
 	if d.writing != nil {
-		keys = appendSince(keys, d.writing, from)
+		keys = appendSince(keys, d.writing, minTime)
 	}
 	// The queue is read before the store, so that a key that moves from the queue to the store is
 	// not missed.
@@ -43,7 +43,7 @@ func (d *Disk) Since(from int64, n int) (keys []KeyTime, next int64) {
 	s, err := d.currentStore(), error(nil)
 	next = math.MaxInt64
 	if s != nil {
-		keys, next, err = s.since(keys, from, n)
+		keys, next, err = s.since(keys, minTime, n)
 	}
 	d.files.RUnlock()
 	if err != nil {
@@ -73,11 +73,11 @@ func appendSince(keys []KeyTime, b *writeBatch, from int64) []KeyTime {
 
 // since appends the n oldest stored keys that were written at or after minTime, plus any others
 // from the same millisecond as the last of them. next is the time at which further keys begin.
-func (s *boltStore) since(keys []KeyTime, from int64, n int) (_ []KeyTime, next int64, err error) {
+func (s *boltStore) since(keys []KeyTime, minTime int64, n int) (_ []KeyTime, next int64, err error) {
 	next = math.MaxInt64
 	err = s.view(func(tx *bbolt.Tx) error {
 		c := tx.Bucket(bucketOrder).Cursor()
-		seek := binary.BigEndian.AppendUint64(nil, cache.StampAt(from, 0).Time)
+		seek := binary.BigEndian.AppendUint64(nil, cache.StampAt(minTime, 0).Time)
 		for at, key := c.Seek(seek); at != nil; at, key = c.Next() {
 			if len(at) < 8 {
 				return ErrCorrupt
@@ -135,11 +135,11 @@ func (d *Disk) Each(prefixes []string, yield func(e *cache.Element) bool) {
 
 // readChunk reads the next chunk of live elements with the given prefix, starting after lastKey. It
 // returns the key to continue after, or "" at the end.
-func (d *Disk) readChunk(prefix, after string) (found []cache.Element, last string) {
+func (d *Disk) readChunk(prefix, lastKey string) (found []cache.Element, last string) {
 	d.files.RLock()
 	s, err := d.currentStore(), error(nil)
 	if s != nil {
-		last, err = s.each(prefix, after, listChunk, func(e *cache.Element, _ []byte, _ uint64) error {
+		last, err = s.each(prefix, lastKey, listChunk, func(e *cache.Element, _ []byte, _ uint64) error {
 			found = append(found, *e)
 			return nil
 		})

@@ -288,14 +288,14 @@ const maxExpireScan = 20_000
 // expire scans the next part of the store, starting after lastKey, and queues the deletion of
 // expired elements and of tombstones past their retention. It returns the key after which to
 // continue.
-func (d *Disk) expire(from string) string {
+func (d *Disk) expire(lastKey string) string {
 	s := d.currentStore()
 	if s == nil {
 		return ""
 	}
 	now := d.c.Now().UnixMilli()
 	var gone []cache.Element
-	next, err := s.each("", from, maxExpireScan, func(e *cache.Element, _ []byte, _ uint64) error { d.collect(&gone, e, now); return nil })
+	next, err := s.each("", lastKey, maxExpireScan, func(e *cache.Element, _ []byte, _ uint64) error { d.collect(&gone, e, now); return nil })
 	if err != nil {
 		d.dropCorruptStore(s, err)
 		return ""

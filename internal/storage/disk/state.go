@@ -51,8 +51,8 @@ type runState struct {
 }
 
 // matchesRun reports whether an elements.db that holds the given run ID belongs to this state file.
-func (s *runState) matchesRun(life string) bool {
-	return s.Life == "" || life == s.Life || life == s.Before
+func (s *runState) matchesRun(runID string) bool {
+	return s.Life == "" || runID == s.Life || runID == s.Before
 }
 
 const (

@@ -315,19 +315,19 @@ func (s *boltStore) readAll() (*storeIndex, error) {
 
 // count updates the statistics for a record of the given size. sign is 1 for an added record, and
 // -1 for a deleted record.
-func (s *boltStore) count(e *cache.Element, by, bytes int) {
+func (s *boltStore) count(e *cache.Element, sign, bytes int) {
 	live := e.State == cache.Live
-	if oldest, at := s.oldestOf(live), string(orderKey(e)); by > 0 && at < *oldest {
+	if oldest, at := s.oldestOf(live), string(orderKey(e)); sign > 0 && at < *oldest {
 		*oldest = at
 	}
 	if !live {
-		s.dead += by
+		s.dead += sign
 		return
 	}
-	s.live += by
-	s.liveBytes += int64(by * bytes)
+	s.live += sign
+	s.liveBytes += int64(sign * bytes)
 	if e.Attr != nil && e.Attr.Tags != "" {
-		s.tags += by
+		s.tags += sign
 	}
 }
 
@@ -360,11 +360,11 @@ const partBytes = 4 << 20
 // each calls visit for the records whose keys begin with prefix and sort after lastKey. It stops
 // after n records or about partBytes, and returns the last key visited, or "" if there are no more.
 // The record bytes belong to the read transaction, and are valid only during the call.
-func (s *boltStore) each(prefix, after string, n int, visit func(e *cache.Element, record []byte, sum uint64) error) (last string, err error) {
+func (s *boltStore) each(prefix, lastKey string, n int, visit func(e *cache.Element, record []byte, sum uint64) error) (last string, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		c, left := tx.Bucket(bucketElements).Cursor(), partBytes
-		k, v := c.Seek([]byte(max(prefix, after)))
-		if after != "" && string(k) == after {
+		k, v := c.Seek([]byte(max(prefix, lastKey)))
+		if lastKey != "" && string(k) == lastKey {
 			k, v = c.Next()
 		}
 		for ; k != nil && n > 0 && left > 0; k, v = c.Next() {

@@ -189,14 +189,14 @@ func (d *Dataset) restoreEffect(at *store.Cursor, p *Put, now int64, from Origin
 // salvage replays a put from damaged files. If earlier changes to a collection were lost, it
 // applies the operations to whatever members remain. baseMissing is true if the version that the
 // put builds on is missing, and held is the key's current stamp.
-func (d *Dataset) salvage(at *store.Cursor, p *Put, now int64, lacks bool, held cache.Stamp) error {
+func (d *Dataset) salvage(at *store.Cursor, p *Put, now int64, baseMissing bool, held cache.Stamp) error {
 	e := &p.Element
 	version, _ := d.salvaged.Load(e.Key)
-	if !lacks && version != p.Replaced {
+	if !baseMissing && version != p.Replaced {
 		return d.Replay(at, p, now)
 	}
-	if e.Value.Form != changelog.FormOperations || (lacks && held == e.Stamp) {
-		if !lacks {
+	if e.Value.Form != changelog.FormOperations || (baseMissing && held == e.Stamp) {
+		if !baseMissing {
 			d.salvaged.Store(strings.Clone(e.Key), e.Stamp)
 		}
 		return d.Replay(at, p, now)
