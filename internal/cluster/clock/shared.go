@@ -175,18 +175,18 @@ func (c *Shared) Yield(ms int64) {
 
 // SetPrimary is called while the node is the primary. company reports that its view contains other
 // hosts, which detaches the clock.
-func (c *Shared) SetPrimary(company bool) {
+func (c *Shared) SetPrimary(hasOtherHosts bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.synced, c.aheadSince = true, time.Time{}
-	if company && !c.IsDetached() {
+	if hasOtherHosts && !c.IsDetached() {
 		c.shiftLocked(0)
 	}
 }
 
 // Follow adjusts the clock to primary, the time in a heartbeat from the primary. The heartbeat may
 // have been in transit for up to trip, the round-trip time.
-func (c *Shared) Follow(primary time.Time, trip time.Duration) {
+func (c *Shared) Follow(primaryTime time.Time, trip time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.synced = true
@@ -194,7 +194,7 @@ func (c *Shared) Follow(primary time.Time, trip time.Duration) {
 		c.shiftLocked(0)
 	}
 	now, offset := c.read()
-	lead := now.Sub(primary)
+	lead := now.Sub(primaryTime)
 	fits := func(lead time.Duration) bool { return -clockTolerance < lead && lead < trip+clockTolerance }
 	switch {
 	case lead <= -clockTolerance:

@@ -25,7 +25,7 @@ type Entry struct {
 //
 // toSend holds the entries that this replica plans to send. Settle deletes the key from toSend if
 // the other replica's version is newer.
-func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
+func Settle(r Replica, toSend map[string]cache.Stamp, theirs Entry) (want bool) {
 	e, ok := r.Shared(theirs.Key)
 	// Collections and hashes are exchanged in both directions regardless of stamps, because the
 	// older version may have members that the newer one lacks.
@@ -33,7 +33,7 @@ func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
 	if merges {
 		return true
 	}
-	if s, ok := mine[theirs.Key]; ok {
+	if s, ok := toSend[theirs.Key]; ok {
 		// Both sides found this key to differ although the stamps are equal, so the TTLs must
 		// differ (see cache.Element.Version). Exchange both versions, and let the merge pick the
 		// later TTL.
@@ -41,7 +41,7 @@ func Settle(r Replica, mine map[string]cache.Stamp, theirs Entry) (want bool) {
 			return true
 		}
 		if s.Before(theirs.Stamp) {
-			delete(mine, theirs.Key)
+			delete(toSend, theirs.Key)
 		}
 	}
 	return !ok || e.Stamp.Before(theirs.Stamp)

@@ -37,8 +37,8 @@ func AppendWords(b []byte, words []uint64) []byte {
 
 // ReadWords decodes the rest of a frame as a list of 64-bit values. It marks sc as failed if the
 // length is not a multiple of 8, or if there are more than maxWords values.
-func ReadWords(sc *valuecodec.Reader, most int) []uint64 {
-	if len(sc.Rest)%8 != 0 || len(sc.Rest)/8 > most {
+func ReadWords(sc *valuecodec.Reader, maxWords int) []uint64 {
+	if len(sc.Rest)%8 != 0 || len(sc.Rest)/8 > maxWords {
 		sc.Fail("a list of the wrong length")
 		return nil
 	}

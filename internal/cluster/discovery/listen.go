@@ -43,13 +43,13 @@ const listenSolicits = 4
 // Listen asks all members, including this endpoint, to announce themselves several times during the
 // period long. It returns the endpoints that it heard, and on which interfaces. Packets that fail
 // authentication or come from another cluster are not counted. Calls may run concurrently.
-func (d *Discoverer) Listen(ctx context.Context, long time.Duration) []Heard {
+func (d *Discoverer) Listen(ctx context.Context, period time.Duration) []Heard {
 	l := &listenSession{heard: map[Heard]int{}}
 	d.mu.Lock()
 	d.listening = append(d.listening, l)
 	d.mu.Unlock()
 	for i := range listenSolicits + 1 {
-		sleep.For(ctx, long/(listenSolicits+1))
+		sleep.For(ctx, period/(listenSolicits+1))
 		if i < listenSolicits {
 			d.Solicit()
 		}

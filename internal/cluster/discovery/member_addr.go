@@ -62,11 +62,11 @@ func expireAddrs(list []memberAddr, timeout time.Duration) (_ []memberAddr, chan
 // sortedAddrs returns the addresses in the order in which to dial them. Loopback addresses come
 // last, or first if loopback is set because this host has no other interfaces. Within each class,
 // the most recently heard address comes first.
-func sortedAddrs(list []memberAddr, loopback bool) []string {
+func sortedAddrs(list []memberAddr, preferLoopback bool) []string {
 	list = slices.Clone(list)
 	slices.SortFunc(list, func(a, b memberAddr) int {
 		if a.loopback != b.loopback {
-			if a.loopback == loopback {
+			if a.loopback == preferLoopback {
 				return -1
 			}
 			return 1

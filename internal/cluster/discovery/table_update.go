@@ -154,9 +154,9 @@ func (t *memberTable) learn(now time.Time, m Member) (changed bool) {
 
 // learnFromPeer processes another member's report about m, which was valid at the time at. A report
 // only adds to what this node knows directly.
-func (t *memberTable) learnFromPeer(now, at time.Time, m Member) (changed bool) {
+func (t *memberTable) learnFromPeer(now, reportedAt time.Time, m Member) (changed bool) {
 	// Ignore reports about members that have left, and reports that are too old.
-	if _, ok := t.gone[m.ID]; ok || now.Sub(at) >= t.timeout {
+	if _, ok := t.gone[m.ID]; ok || now.Sub(reportedAt) >= t.timeout {
 		return false
 	}
 	var addrs []string
@@ -168,12 +168,12 @@ func (t *memberTable) learnFromPeer(now, at time.Time, m Member) (changed bool) 
 	if t.members[m.ID] == nil && len(addrs) == 0 && len(m.Addrs) > 0 {
 		return false
 	}
-	e, fresh := t.findOrAdd(at, m.ID, Peer)
+	e, fresh := t.findOrAdd(reportedAt, m.ID, Peer)
 	if e == nil {
 		return false
 	}
-	e.seen = later(e.seen, at)
-	e.m.Heard = later(e.m.Heard, at)
+	e.seen = later(e.seen, reportedAt)
+	e.m.Heard = later(e.m.Heard, reportedAt)
 	changed = fresh
 	// Take the names from the report only if there is no better source.
 	if sourceRank(e.m.Source) <= sourceRank(Peer) || e.m.Host == "" {
@@ -182,7 +182,7 @@ func (t *memberTable) learnFromPeer(now, at time.Time, m Member) (changed bool) 
 	t.logFound(e, addrs, "")
 	for _, a := range addrs {
 		var added bool
-		if e.addrs, added = putAddr(e.addrs, a, at); added {
+		if e.addrs, added = putAddr(e.addrs, a, reportedAt); added {
 			changed = true
 		}
 		if _, moved := t.leadsHere(now, a); moved {

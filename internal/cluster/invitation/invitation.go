@@ -150,7 +150,7 @@ var hostName = regexp.MustCompile(`^\w([\w.-]{0,251}\w)?\.?$`)
 
 // Addresses validates list and normalizes each entry to host:port. An entry without a port gets
 // port, or is an error if port is 0.
-func Addresses(list []string, port int) ([]string, error) {
+func Addresses(list []string, defaultPort int) ([]string, error) {
 	if len(list) > MaxAddresses {
 		return nil, fmt.Errorf("there are more than %d addresses", MaxAddresses)
 	}
@@ -159,7 +159,7 @@ func Addresses(list []string, port int) ([]string, error) {
 		entry = strings.TrimSpace(entry)
 		host, portText, err := net.SplitHostPort(entry)
 		if err != nil {
-			host, portText = strings.Trim(entry, "[]"), strconv.Itoa(port)
+			host, portText = strings.Trim(entry, "[]"), strconv.Itoa(defaultPort)
 		}
 		number, err := strconv.ParseUint(portText, 10, 16)
 		if err != nil || number == 0 || !isHost(host) {

@@ -325,7 +325,7 @@ func (m *Mesh) acceptLink(ctx context.Context, conn net.Conn) (_ *Link, e error)
 // answerProbe replies with Magic if the connection starts with Config.Question, and then returns
 // answered = true. Otherwise opening holds all bytes read from the connection so far, starting with
 // head.
-func (m *Mesh) answerProbe(conn net.Conn, head [len(Magic)]byte) (opening []byte, is bool, err error) {
+func (m *Mesh) answerProbe(conn net.Conn, head [len(Magic)]byte) (opening []byte, answered bool, err error) {
 	q := m.c.Question
 	if !strings.HasPrefix(q, string(head[:])) {
 		return head[:], false, nil

@@ -128,7 +128,7 @@ func (d *Dialer) DisplayName(k string) string {
 // ctx stops this loop, but a dial in progress is cancelled only by dialerCtx, which stops all
 // loops. The reason is that a loop for a bare address is stopped as soon as the peer's ID becomes
 // known, and its dial is then still useful.
-func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID) {
+func (d *Dialer) runDialLoop(dialerCtx, ctx context.Context, k string, id cache.NodeID) {
 	backoff := minBackoff
 	d.delayFirstDial(ctx, id)
 	for ctx.Err() == nil {
@@ -157,7 +157,7 @@ func (d *Dialer) runDialLoop(all, ctx context.Context, k string, id cache.NodeID
 			t.release()
 			continue
 		}
-		l, err := d.dialAny(all, addrs, id, t)
+		l, err := d.dialAny(dialerCtx, addrs, id, t)
 		t.release()
 		switch {
 		case err != nil && ctx.Err() != nil:

@@ -205,11 +205,11 @@ func (m *Mesh) dropReplaced(known []Peer) {
 //     This rules out machines cloned from one image.
 //   - Every address of t refuses connections or leads to another endpoint.
 //   - No linked peer still has a link with t.
-func (m *Mesh) findSuccessor(t *memberTrace, named []successor) (by successor, ok bool) {
+func (m *Mesh) findSuccessor(t *memberTrace, candidates []successor) (by successor, ok bool) {
 	if t.Host == "" || len(t.addrs) == 0 && !t.self || m.memberList.upElsewhere(cache.NodeID(t.ID)) {
 		return by, false
 	}
-	for _, s := range named {
+	for _, s := range candidates {
 		if s.ID != t.ID && (s.began.IsZero() || s.began.After(t.heard.Add(-m.detectionDelay()))) && m.dialer.isGoneFromAddrs(t, s.at) {
 			return s, true
 		}
@@ -220,11 +220,11 @@ func (m *Mesh) findSuccessor(t *memberTrace, named []successor) (by successor, o
 // isGoneFromAddrs reports whether the last dial to each of a member's addresses was refused or
 // reached another endpoint. successorAddr is skipped, because a new process is known to listen
 // there.
-func (d *Dialer) isGoneFromAddrs(t *memberTrace, taken string) bool {
+func (d *Dialer) isGoneFromAddrs(t *memberTrace, successorAddr string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, a := range t.addrs {
-		if x := d.results[a]; a != taken && !x.refused && (x.id == 0 || x.id == cache.NodeID(t.ID)) {
+		if x := d.results[a]; a != successorAddr && !x.refused && (x.id == 0 || x.id == cache.NodeID(t.ID)) {
 			return false
 		}
 	}

@@ -204,13 +204,13 @@ func (l *Link) handleHealth(s *Payload) error {
 // noteSilenceLocked records whether a heartbeat from the peer is overdue. The supervisor calls it
 // periodically. running is false if this process was just paused, in which case the silence is not
 // held against the peer.
-func (p *Member) noteSilenceLocked(now time.Time, watched bool) {
+func (p *Member) noteSilenceLocked(now time.Time, running bool) {
 	h, l := &p.health, p.active
 	if l == nil {
 		return
 	}
 	frames := l.framesIn.Load()
-	if frames != h.frames || h.heard.Before(l.since) || !watched {
+	if frames != h.frames || h.heard.Before(l.since) || !running {
 		h.frames, h.heard = frames, now
 	}
 	if now.Sub(h.heard) > p.m.c.Heartbeat+maxPause {

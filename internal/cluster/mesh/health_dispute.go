@@ -58,14 +58,14 @@ func (p *Member) isSoundLinkLocked(now time.Time) bool {
 // excludeInReturnLocked excludes a peer that has excluded this node, if both have equally many
 // healthy peers and the peer lags too. Normally a write that times out would detect the lag, but an
 // excluded node blocks its clients and so makes no writes. healthyPeers is this node's count.
-func (p *Member) excludeInReturnLocked(now time.Time, vouching int, logged uint64) {
+func (p *Member) excludeInReturnLocked(now time.Time, healthyPeers int, logged uint64) {
 	h, w := &p.health, &p.health.evidence
 	// Use only the acknowledgements in log order. caughtUpLocked also accepts those of priority
 	// frames, which overtake the backlog and would hide a congested link.
 	if p.acked.Load() >= w.sent {
 		w.sent, w.sentAt = logged, now
 	}
-	tied := p.active != nil && h.in.Excluded != "" && vouching > 0 && vouching == h.in.Others
+	tied := p.active != nil && h.in.Excluded != "" && healthyPeers > 0 && healthyPeers == h.in.Others
 	if tied && h.exclusion.cause == "" && now.Sub(w.sentAt) > SettleTime {
 		p.excludeLocked("changes take long in both directions", 0)
 	}

@@ -262,11 +262,11 @@ func (i *identity) isForeignAddr(dialled netip.Addr) bool {
 
 // dialable returns the addresses at which other members may reach this member. These are
 // observedAddr, at which it was reached, and the member's own local address on that connection.
-func (i *identity) dialable(at string) (addrs []string) {
-	if at != "" {
-		addrs = append(addrs, at)
+func (i *identity) dialable(observedAddr string) (addrs []string) {
+	if observedAddr != "" {
+		addrs = append(addrs, observedAddr)
 	}
-	if own := net.JoinHostPort(i.Local, strconv.Itoa(i.Port)); i.Local != "" && i.Port != 0 && own != at {
+	if own := net.JoinHostPort(i.Local, strconv.Itoa(i.Port)); i.Local != "" && i.Port != 0 && own != observedAddr {
 		addrs = append(addrs, own)
 	}
 	return addrs
@@ -286,14 +286,14 @@ func (i *identity) check() error {
 
 // Clean makes text from a peer safe to display. It truncates s to maxBytes, and replaces
 // unprintable characters.
-func Clean(s string, most int) string {
+func Clean(s string, maxBytes int) string {
 	s = strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return '?'
 		}
 		return r
-	}, s[:min(len(s), most)])
-	return s[:min(len(s), most)]
+	}, s[:min(len(s), maxBytes)])
+	return s[:min(len(s), maxBytes)]
 }
 
 // checkHello returns an error if this node must not link with the sender of the hello.

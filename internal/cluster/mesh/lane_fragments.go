@@ -35,18 +35,18 @@ func sizeOf(buffers net.Buffers) (n int) {
 
 // cutFront moves up to n bytes from the start of src to the end of dst, without copying them, and
 // returns the new dst and src.
-func cutFront(to, from net.Buffers, n int) (front, rest net.Buffers) {
-	for len(from) > 0 && len(from[0]) <= n {
-		n -= len(from[0])
-		to = append(to, from[0])
-		from[0] = nil
-		from = from[1:]
+func cutFront(dst, src net.Buffers, n int) (front, rest net.Buffers) {
+	for len(src) > 0 && len(src[0]) <= n {
+		n -= len(src[0])
+		dst = append(dst, src[0])
+		src[0] = nil
+		src = src[1:]
 	}
-	if len(from) > 0 && n > 0 {
-		to = append(to, from[0][:n])
-		from[0] = from[0][n:]
+	if len(src) > 0 && n > 0 {
+		dst = append(dst, src[0][:n])
+		src[0] = src[0][n:]
 	}
-	return to, from
+	return dst, src
 }
 
 // handleFragment appends the payload of a fragment to the ordered lane's buffer, and handles every

@@ -244,17 +244,17 @@ func (l *Link) handleRow(s *Payload) error {
 // queueQueries queues two lists of member IDs for the next row frame. This node asks the peer for
 // the details of toQuery, and answers with the details of toAnswer. It reports whether either list
 // is non-empty.
-func (l *Link) queueQueries(of, asked []cache.NodeID) bool {
-	if len(of)+len(asked) == 0 {
+func (l *Link) queueQueries(toQuery, toAnswer []cache.NodeID) bool {
+	if len(toQuery)+len(toAnswer) == 0 {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.idsToQuery)+len(of) <= maxMembers {
-		l.idsToQuery = append(l.idsToQuery, of...)
+	if len(l.idsToQuery)+len(toQuery) <= maxMembers {
+		l.idsToQuery = append(l.idsToQuery, toQuery...)
 	}
-	if len(l.idsQueried)+len(asked) <= maxMembers {
-		l.idsQueried = append(l.idsQueried, asked...)
+	if len(l.idsQueried)+len(toAnswer) <= maxMembers {
+		l.idsQueried = append(l.idsQueried, toAnswer...)
 	}
 	return true
 }

@@ -191,12 +191,12 @@ func (r *ownRow) pruneGone() {
 // nextFrame returns a row frame for the given link with the changes after sequence number lastSent,
 // or nil if there is nothing to send. newLastSent is the value to pass next time. more is true if
 // the changes did not all fit, and another frame must follow.
-func (r *ownRow) nextFrame(told uint64, to *Link) (f *rowFrame, now uint64, more bool) {
+func (r *ownRow) nextFrame(lastSent uint64, to *Link) (f *rowFrame, newLastSent uint64, more bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f = &rowFrame{Down: map[string]string{}}
-	if f.Whole = told == 0 || told < r.floor; f.Whole {
-		told = 0
+	if f.Whole = lastSent == 0 || lastSent < r.floor; f.Whole {
+		lastSent = 0
 	}
 	t := rowFrameBuilder{f: f, remote: !isLoopback(to.conn.RemoteAddr().String()), freeBytes: maxRow - 1024}
 	// Start with our queries to the peer, and the replies to its queries.
@@ -209,23 +209,23 @@ func (r *ownRow) nextFrame(told uint64, to *Link) (f *rowFrame, now uint64, more
 		}
 	}
 	// Then add the entries that changed since the last frame.
-	first, _ := slices.BinarySearchFunc(r.order, told+1, func(e *rowEntry, n uint64) int { return cmp.Compare(e.seq, n) })
+	first, _ := slices.BinarySearchFunc(r.order, lastSent+1, func(e *rowEntry, n uint64) int { return cmp.Compare(e.seq, n) })
 	for _, e := range r.order[first:] {
 		if !to.hides(&e.member) && !t.addEntry(e) {
 			more = true
 			break
 		}
-		told = e.seq
+		lastSent = e.seq
 	}
 	if !more {
-		told = r.last
+		lastSent = r.last
 	}
 	f.IDs = encodeIDs(t.named)
 	if !f.Whole && len(f.Up)+len(f.IDs)+len(f.Gone)+len(f.Down)+len(f.Who) == 0 {
-		return nil, told, more
+		return nil, lastSent, more
 	}
 	// Never return 0, which would make the next call send the whole row again.
-	return f, max(told, 1), more
+	return f, max(lastSent, 1), more
 }
 
 // takeQueries removes and returns the IDs to ask the peer about, and the IDs that the peer has

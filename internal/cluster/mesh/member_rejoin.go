@@ -73,9 +73,9 @@ func (m *Mesh) WithdrawStable(now uint64) {
 // and the version times that it announced are invalid. The caller has already given new versions to
 // the elements stamped later than validUntil. Peers receive these elements by a sync, not from the
 // log.
-func (m *Mesh) Rejoin(after uint64) {
+func (m *Mesh) Rejoin(validUntil uint64) {
 	m.mu.Lock()
-	m.rejoinAckedLimit = min(after, m.ackedTimeLocked())
+	m.rejoinAckedLimit = min(validUntil, m.ackedTimeLocked())
 	m.mu.Unlock()
 	m.c.Log.Drop()
 	m.rejoinAs("its clock was ahead", "clock was set back; rejoining with a new id")
@@ -83,8 +83,8 @@ func (m *Mesh) Rejoin(after uint64) {
 
 // rejoin makes this node rejoin with a new ID because a peer has declared it dead. peerName is for
 // the log.
-func (m *Mesh) rejoin(by string) {
-	m.rejoinAs(by, "taken for dead by a peer; rejoining with a new id")
+func (m *Mesh) rejoin(peerName string) {
+	m.rejoinAs(peerName, "taken for dead by a peer; rejoining with a new id")
 }
 
 // rejoinAs starts a rejoin in the background, unless one is already in progress, the mesh is

@@ -68,12 +68,12 @@ func (o *Outbox) Queue(f []byte) bool {
 
 // Offer queues an expendable frame in the urgent lane, unless that lane already holds maxQueued
 // frames or more. It reports whether the frame was queued.
-func (o *Outbox) Offer(f []byte, many int) bool {
+func (o *Outbox) Offer(f []byte, maxQueued int) bool {
 	if o.forbids(FrameType(f[0])) {
 		return false
 	}
 	o.mu.Lock()
-	few := len(o.queue.frames) < many && o.queue.push(f)
+	few := len(o.queue.frames) < maxQueued && o.queue.push(f)
 	o.mu.Unlock()
 	if few {
 		o.Wake()
@@ -127,9 +127,9 @@ func (o *Outbox) SendBulk(ctx context.Context, frame []byte) error {
 // SendExpress queues a frame, copying the payload. Small express frames stay in order, and are sent
 // before any later acknowledgement. If writeNow is true and the write loop is idle, the calling
 // goroutine writes to the socket itself.
-func (o *Outbox) SendExpress(t FrameType, payload []byte, now bool) {
+func (o *Outbox) SendExpress(t FrameType, payload []byte, writeNow bool) {
 	o.HoldExpress(t, payload)
-	written := now && o.tryExpress(nil)
+	written := writeNow && o.tryExpress(nil)
 	if !written {
 		o.Wake()
 	}

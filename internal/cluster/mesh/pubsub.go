@@ -10,7 +10,7 @@ import (
 // Publish sends a pub/sub message to every linked node that is not in the sentTo map yet, and adds
 // those nodes to the map. By sharing the map between meshes, the caller ensures that a node with
 // several links gets the message once. The message is dropped for a link whose queue is full.
-func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
+func (m *Mesh) Publish(channel, message string, sentTo map[cache.NodeID]*Link) {
 	p := valuecodec.AppendText(valuecodec.AppendText(nil, channel), message)
 	if len(p) > maxMessage {
 		return
@@ -18,7 +18,7 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
 	f := AppendFrame(nil, frameMessage, p)
 	for _, l := range m.memberList.Links() {
 		node := cache.NodeID(l.peerHello.Node)
-		_, isTold := told[node]
+		_, isTold := sentTo[node]
 		if isTold || node == m.c.Node {
 			continue
 		}
@@ -26,7 +26,7 @@ func (m *Mesh) Publish(channel, message string, told map[cache.NodeID]*Link) {
 			continue
 		}
 		if l.Out.Queue(f) {
-			told[node] = l
+			sentTo[node] = l
 			m.counters.messagesOut.Add(1)
 		} else {
 			m.counters.messagesDropped.Add(1)

@@ -276,15 +276,15 @@ func (s *Supervisor) SyncProgress() uint64 {
 
 // unacked counts the changes of a region that have not been acknowledged on at least minAcks of the
 // given links.
-func (s *Supervisor) unacked(region string, links []*Link, need int) uint64 {
+func (s *Supervisor) unacked(region string, links []*Link, minAcks int) uint64 {
 	acked := make([]uint64, len(links))
 	for i, l := range links {
 		acked[i] = l.peer.acked.Load()
 	}
 	slices.Sort(acked)
 	from := uint64(0)
-	if need <= len(acked) {
-		from = acked[len(acked)-need]
+	if minAcks <= len(acked) {
+		from = acked[len(acked)-minAcks]
 	}
 	return s.c.Log.Lag(from, s.c.Now().UnixMilli()).Regions[region].Changes
 }

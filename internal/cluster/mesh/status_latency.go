@@ -62,7 +62,7 @@ func (s *latencySampler) maybeSample(next func() uint64) {
 
 // forEachBetween calls visit with the start time of every sample whose change number is in (after,
 // upTo].
-func (s *latencySampler) forEachBetween(after, upTo uint64, each func(at time.Time)) {
+func (s *latencySampler) forEachBetween(after, upTo uint64, visit func(at time.Time)) {
 	if s.last.Load() <= after {
 		return
 	}
@@ -70,7 +70,7 @@ func (s *latencySampler) forEachBetween(after, upTo uint64, each func(at time.Ti
 	defer s.mu.Unlock()
 	for _, x := range s.ring {
 		if x.change > after && x.change <= upTo {
-			each(x.at)
+			visit(x.at)
 		}
 	}
 }

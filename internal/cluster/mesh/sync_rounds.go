@@ -143,11 +143,11 @@ func (p *Member) CompleteRound(n, lost uint64, regions []Region) {
 // CompletePeerRound records that the member has completed a round that it started. peerLogEnd is
 // where the member's log ended when that round began. The round has made up for the changes of this
 // node before skippedEnd that the member had missed.
-func (p *Member) CompletePeerRound(next, lost uint64) {
+func (p *Member) CompletePeerRound(peerLogEnd, skippedEnd uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.rounds.through = next
-	p.healed = max(p.healed, lost)
+	p.rounds.through = peerLogEnd
+	p.healed = max(p.healed, skippedEnd)
 	p.notifyLocked()
 }
 

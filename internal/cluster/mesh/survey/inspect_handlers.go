@@ -169,9 +169,9 @@ func refuse(l *mesh.Link, number uint64) {
 
 // answerSurvey returns the survey result of member of. If of is 0 or this endpoint, it runs the
 // probe here; otherwise it forwards the request to that linked member.
-func (in *Inspector) answerSurvey(ctx context.Context, of cache.NodeID) (*cache.Surveyed, error) {
-	if of != 0 && of != in.mesh.ID() {
-		p := in.memberList.Find(of)
+func (in *Inspector) answerSurvey(ctx context.Context, target cache.NodeID) (*cache.Surveyed, error) {
+	if target != 0 && target != in.mesh.ID() {
+		p := in.memberList.Find(target)
 		if p == nil {
 			return nil, errGone
 		}
@@ -228,8 +228,8 @@ func sanitizeSurvey(s *cache.Surveyed) *cache.Surveyed {
 
 // requestSurvey asks the peer of l for its survey result or, if of is not 0, for the result of that
 // member.
-func (in *Inspector) requestSurvey(ctx context.Context, l *mesh.Link, of cache.NodeID) (*cache.Surveyed, error) {
-	a, err := in.inspect(ctx, l, request{Kind: kindSurvey, Of: word(of)})
+func (in *Inspector) requestSurvey(ctx context.Context, l *mesh.Link, target cache.NodeID) (*cache.Surveyed, error) {
+	a, err := in.inspect(ctx, l, request{Kind: kindSurvey, Of: word(target)})
 	switch {
 	case err != nil:
 		return nil, err

@@ -74,12 +74,12 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 }
 
 // relayTo returns a link to a peer that is linked with the given member, or nil.
-func (in *Inspector) relayTo(of cache.NodeID) *mesh.Link {
-	if of == 0 {
+func (in *Inspector) relayTo(target cache.NodeID) *mesh.Link {
+	if target == 0 {
 		return nil
 	}
 	for _, p := range in.memberList.Linked() {
-		if l := p.Link(); l != nil && p.Reaches(of) {
+		if l := p.Link(); l != nil && p.Reaches(target) {
 			return l
 		}
 	}

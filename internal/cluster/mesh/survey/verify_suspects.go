@@ -145,15 +145,15 @@ func contentsDiffer(a, b cache.Known) bool {
 
 // supersedes reports whether h is a value or removal, at least as new as top, that the member with
 // state lacks should have too.
-func supersedes(h, lacks *cache.Known, top cache.Stamp) bool {
+func supersedes(h, behind *cache.Known, top cache.Stamp) bool {
 	switch {
 	case h.Newest().Before(top), h.State == cache.KnownForgotten, h.State == cache.KnownExpired:
 		return false
-	case h.State == cache.KnownTombstone && hasEnded(lacks):
+	case h.State == cache.KnownTombstone && hasEnded(behind):
 		return false
 	case h.Removed():
-		holds := lacks.State == cache.KnownLive
-		return holds || h.Newest().Time > lacks.Stable // older tombstones may be purged already
+		holds := behind.State == cache.KnownLive
+		return holds || h.Newest().Time > behind.Stable // older tombstones may be purged already
 	}
 	return h.State == cache.KnownLive
 }
