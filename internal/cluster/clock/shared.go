@@ -16,20 +16,23 @@ import (
 // in a machine's clock nor a failover makes a key expire early.
 type Shared struct {
 	Steady steadyClock
-	// returns the total time that the machine was suspended, which the monotonic clock omits
+	// Suspended returns the total time that the machine was suspended, which the monotonic clock
+	// omits.
 	Suspended func() time.Duration
-	origin    atomic.Pointer[origin] // nil until the clock is detached
+	origin    atomic.Pointer[origin] // nil while the clock simply follows the machine's wall clock
 
-	mu      sync.Mutex    // guards the fields below, and is held while shifting the clock
-	synced  bool          // this node is or was the primary, or has followed a primary's clock
-	floor   time.Time     // time of the newest write restored from disk; zero if there is none
-	yielded time.Time     // when Yield last adjusted the clock
-	lead    time.Duration // the smallest lead over the primary's heartbeats since aheadSince
+	mu      sync.Mutex // guards the fields below, and is held while shifting the clock
+	synced  bool       // this node is or was the primary, or has followed a primary's clock
+	floor   time.Time  // time of the newest write restored from disk; zero if there is none
+	yielded time.Time  // when Yield last adjusted the clock
+	// the least by which this clock was ahead of the primary's heartbeats since aheadSince
+	lead time.Duration
 	// since when the clock has been ahead of the primary's heartbeats; zero if it is not
 	aheadSince time.Time
 }
 
-// An origin is the reference point from which a detached clock counts.
+// An origin is the reference point from which the clock counts elapsed time once it no longer
+// follows the machine's wall clock.
 type origin struct {
 	mono      time.Time     // the monotonic clock at that point
 	now       time.Time     // this clock's time at that point, without a monotonic reading
@@ -92,7 +95,8 @@ func (c *Shared) Millis() int64 {
 	return c.Now().UnixMilli()
 }
 
-// shiftLocked moves the clock by the given amount, and detaches it.
+// shiftLocked moves the clock by the given amount. From then on, the clock no longer follows jumps
+// of the machine's wall clock.
 func (c *Shared) shiftLocked(by time.Duration) {
 	offset := c.Offset()
 	passed, wall := c.Steady.machine()
@@ -115,7 +119,7 @@ func (c *Shared) Synced() bool {
 	return c.synced
 }
 
-// Resume detaches the clock with the offset that it had before a restart.
+// Resume restores the offset from the machine's wall clock that this clock had before a restart.
 func (c *Shared) Resume(offset time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,12 +137,12 @@ func (c *Shared) NotBefore(floor time.Time) {
 	}
 }
 
-// Meet adjusts the clock to the time in a peer's hello: ms, in Unix milliseconds, which may be up
-// to age old. It has no effect once this clock is synced.
+// Meet adjusts the clock to the time in a peer's hello. ms is that time in Unix milliseconds, age
+// is how old the reading may be, and synced reports whether the peer has a primary's time. Meet has
+// no effect once this clock has a primary's time itself.
 //
-// A starting node adopts the time of a running cluster, which a synced peer has. If all hosts were
-// stopped, none knows for how long. They then choose the earliest plausible time, which makes no
-// key expire early.
+// A starting node thus adopts the time of a running cluster. If all hosts were stopped, none knows
+// for how long. They then choose the earliest plausible time, so that no key expires early.
 func (c *Shared) Meet(ms int64, age time.Duration, synced bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,10 +161,11 @@ func (c *Shared) Meet(ms int64, age time.Duration, synced bool) {
 	}
 }
 
-// Yield takes the time of a peer that does not use a shared clock, and that cannot link if the
-// clocks differ by more than MaxClockSkew. If the peer agrees with this machine's wall clock, the
-// shared clock converges on that time as a steadyClock would: it jumps forward immediately, or
-// falls back by 1% of the elapsed time.
+// Yield moves the clock towards the time (Unix ms) of a peer that does not use a shared clock. Such
+// a peer cannot link if the clocks differ by more than MaxClockSkew.
+//
+// Yield acts only if the peer agrees with this machine's wall clock. If this clock is behind, it
+// jumps forward. If it is ahead, it falls back by 1% of the elapsed time.
 func (c *Shared) Yield(ms int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -173,8 +178,8 @@ func (c *Shared) Yield(ms int64) {
 	c.yielded = time.Now()
 }
 
-// SetPrimary is called while the node is the primary. company reports that its view contains other
-// hosts, which detaches the clock.
+// SetPrimary is called while the node is the primary. If hasOtherHosts is true, the clock stops
+// following jumps of the machine's wall clock, because the other hosts follow this clock.
 func (c *Shared) SetPrimary(hasOtherHosts bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -184,8 +189,8 @@ func (c *Shared) SetPrimary(hasOtherHosts bool) {
 	}
 }
 
-// Follow adjusts the clock to primary, the time in a heartbeat from the primary. The heartbeat may
-// have been in transit for up to trip, the round-trip time.
+// Follow adjusts the clock to primaryTime, the time in a heartbeat from the primary. The heartbeat
+// may have been in transit for up to the round-trip time, trip.
 func (c *Shared) Follow(primaryTime time.Time, trip time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -200,7 +205,7 @@ func (c *Shared) Follow(primaryTime time.Time, trip time.Duration) {
 	case lead <= -clockTolerance:
 		// This clock is behind, which a delay cannot explain, so catch up immediately.
 		c.shiftLocked(-lead)
-	// the machine's clock is just as accurate, so use it
+	// The machine's wall clock matches the primary too, so drop the offset and use it.
 	case fits(lead) && offset != 0 && fits(lead-offset) && trip < helloTolerance:
 		c.shiftLocked(-offset)
 	case fits(lead):
@@ -215,8 +220,8 @@ func (c *Shared) Follow(primaryTime time.Time, trip time.Duration) {
 	}
 }
 
-// DropLead sets the clock back to the primary's time without waiting for leadTimeout. It is called
-// when the node discards its own history.
+// DropLead sets the clock back to the primary's time if it is well ahead, without waiting for
+// leadTimeout. It is called when the node discards its own history.
 func (c *Shared) DropLead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

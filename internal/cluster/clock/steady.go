@@ -50,7 +50,8 @@ func (c *steadyClock) read() (now time.Time, ahead time.Duration) {
 	since := passed.Sub(a.mono)
 	counted := a.now.Add(since - since/100)
 	ahead = counted.Sub(wall.Round(0))
-	if ahead < MaxDifference { // follow a small backward step, which may prolong a TTL by that much
+	// Follow a backward step of less than a second. That may prolong a TTL by as much.
+	if ahead < MaxDifference {
 		ahead = 0
 	}
 	now = wall.Add(ahead)
@@ -78,8 +79,9 @@ func (c *steadyClock) millis() int64 {
 	return c.now().UnixMilli()
 }
 
-// Heard takes a peer's time, in Unix milliseconds, whether or not the peer is linked. If this clock
-// is ahead and the peer agrees with the wall clock, this clock is reset to the wall clock.
+// Heard takes a peer's time, in Unix milliseconds, whether or not the peer is linked. After the
+// wall clock was set back, this clock runs ahead of it. If the peer agrees with the wall clock, the
+// step was a correction, and this clock is reset to the wall clock.
 func (c *steadyClock) Heard(peer int64) {
 	now, ahead := c.read()
 	wall := now.Add(-ahead)

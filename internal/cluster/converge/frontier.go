@@ -223,12 +223,12 @@ func (f *Frontier) SetMembersOf(id cache.NodeID, set []Member) {
 	f.updateMember(id, func(m *memberState) { f.applyMemberSet(m, set[:min(len(set), MaxMembers)]) })
 }
 
-// RecordReport records a member's progress report. The member has all members' writes up to
-// frontier. All members in the set that it last sent have them up to everywhere.
+// RecordReport records a member's progress report. The member has all members' writes up to the
+// time frontier. All members in the set that it last sent have them up to the time everywhere.
 //
-// The report is ignored unless that set includes all of this node's members. Otherwise everywhere
-// is valid here too, and raises this node's stable time. Without that, a node that cannot reach
-// some member would keep tombstones that its peers have long purged.
+// The report is ignored unless that set includes all of this node's members. An accepted report
+// also raises this node's stable time to everywhere. Without that, a node that cannot reach some
+// member would keep tombstones that its peers have long purged.
 func (f *Frontier) RecordReport(id cache.NodeID, frontier, everywhere uint64) {
 	f.updateMember(id, func(m *memberState) {
 		if !f.covers(m) {

@@ -16,7 +16,7 @@ const (
 	version = 1
 	magic   = "LatD" // ends every datagram that has a Lateral section
 
-	footerSize = 8  // length of the section, magic
+	footerSize = 8  // size of the footer: the section's length and the magic, 4 bytes each
 	fixedSize  = 29 // size of a section's fixed fields, before its strings
 	// even with the footer, well below the 1232 bytes that every IPv6 path carries unfragmented
 	maxSection = 1024
@@ -31,7 +31,7 @@ const (
 // The flags of a section.
 const (
 	flagReceive = 1 << 0         // listens and wants changes
-	flagTwin    = 1 << 1         // the packet is sent both sealed and plain
+	flagTwin    = 1 << 1         // the packet is sent twice, encrypted and unencrypted
 	flagsKind   = 3 << kindShift // in the outer flags of a sealed section: the Kind
 	kindShift   = 2
 	flagSealed  = 1 << 7 // the rest is sealed with the cluster's secret

@@ -83,8 +83,8 @@ type Config struct {
 	// Resolver looks them up; nil means net.DefaultResolver.
 	Resolver Resolver
 
-	// Ring seals outgoing packets and opens incoming packets. If it is nil, packets are sent
-	// unencrypted, and sealed packets are ignored.
+	// Ring holds the cluster's secrets, with which packets are encrypted and authenticated
+	// ("sealed"). If it is nil, packets are sent unencrypted, and sealed packets are ignored.
 	Ring *secret.Ring
 	// Refuse is called with the sender and the reason when a packet fails authentication; may
 	// be nil.
@@ -92,21 +92,21 @@ type Config struct {
 	// Rejected is called when a packet fails authentication and its sender claims to be a receiving
 	// member of this cluster. why is nil if that packet is a withdrawal. Rejected may be nil.
 	Rejected func(addr netip.Addr, why error)
-	// AllowPlain makes an endpoint with a Ring also send each packet unsealed, and accept unsealed
-	// packets.
+	// AllowPlain makes an endpoint with a secret also send an unencrypted copy of each packet, and
+	// accept unencrypted packets.
 	AllowPlain bool
 	// Hint is called instead of Refuse when a packet is authentic but its timestamp is out of
 	// range. addr is where the sender listens, so that the caller can dial it: only a link can
 	// distinguish a wrong clock from a replayed packet. Hint must not block, and may be nil.
 	Hint func(addr string)
 
-	// JCSMessages returns the JCS messages that correspond to a packet of kind k. Each message in front is
-	// sent in its own datagram, followed by a Lateral section. The messages in alone are sent
-	// without a section.
+	// JCSMessages returns the messages for Java nodes that correspond to a packet of kind k. Each
+	// message of the first result starts a datagram that also carries Lateral's own section. Each
+	// message of the second result is sent by itself.
 	JCSMessages func(k Kind) (front, alone [][]byte)
-	// Observe makes this endpoint behave like a Java node. It sends only the messages from Also,
-	// without a Lateral section, passes every received datagram to Alien, and finds no members by
-	// multicast.
+	// Observe makes this endpoint behave like a Java node. It sends only the messages from
+	// JCSMessages, without a Lateral section, passes every received datagram to Alien, and finds no
+	// members by multicast.
 	Observe bool
 	// Alien, if not nil, is called with each datagram that has no Lateral section, such as a JCS
 	// announcement. b is valid only during the call.

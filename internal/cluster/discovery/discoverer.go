@@ -117,9 +117,10 @@ func (d *Discoverer) Learn(m Member) {
 	d.updateTable(func(now time.Time) bool { return d.table.learn(now, m) })
 }
 
-// Bind records that dialing addr, as returned by Members or Again, reached the endpoint id. If id
-// is this endpoint itself, the address is not offered again for MemberTimeout, unless another
-// member announces it. A configured address that leads to this endpoint is offered only by Again.
+// Bind records that dialing addr, as returned by Members or NextRedial, reached the endpoint id.
+//
+// If id is this endpoint itself, Members omits the address for MemberTimeout, unless another member
+// announces it. If that address is a configured one, only NextRedial returns it from then on.
 func (d *Discoverer) Bind(addr string, id cache.NodeID) {
 	d.updateTable(func(now time.Time) bool { return d.table.bind(now, addr, id) })
 }
@@ -150,10 +151,12 @@ func (d *Discoverer) Configured() (addrs []string, unresolved map[string]error) 
 	return addrs, maps.Clone(d.unresolved)
 }
 
-// DNSCoverage examines the addresses of name, which is one of Config.DNS. own reports that one of them
-// leads to this endpoint. complete reports that there is at least one address, and that each leads
-// to this endpoint or to a linked member. It is enough if that holds for IPv4 or for IPv6, since a
-// network may carry only one of them.
+// DNSCoverage examines the addresses to which a name in Config.DNS resolves. The first result
+// reports whether one of them leads to this endpoint.
+//
+// The second reports whether there are addresses, and each leads to this endpoint or to a linked
+// member. It is enough if that holds for either IPv4 or IPv6, since a network may carry only one of
+// them.
 func (d *Discoverer) DNSCoverage(name string) (own, complete bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

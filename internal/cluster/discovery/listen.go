@@ -41,7 +41,7 @@ func (l *listenSession) note(id cache.NodeID, from beacon.Source) {
 const listenSolicits = 4
 
 // Listen asks all members, including this endpoint, to announce themselves several times during the
-// period long. It returns the endpoints that it heard, and on which interfaces. Packets that fail
+// given period. It returns the endpoints that it heard, and on which interfaces. Packets that fail
 // authentication or come from another cluster are not counted. Calls may run concurrently.
 func (d *Discoverer) Listen(ctx context.Context, period time.Duration) []Heard {
 	l := &listenSession{heard: map[Heard]int{}}

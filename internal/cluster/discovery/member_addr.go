@@ -60,7 +60,7 @@ func expireAddrs(list []memberAddr, timeout time.Duration) (_ []memberAddr, chan
 }
 
 // sortedAddrs returns the addresses in the order in which to dial them. Loopback addresses come
-// last, or first if loopback is set because this host has no other interfaces. Within each class,
+// last, unless preferLoopback is set because this host has no other interfaces. Within each class,
 // the most recently heard address comes first.
 func sortedAddrs(list []memberAddr, preferLoopback bool) []string {
 	list = slices.Clone(list)

@@ -176,10 +176,12 @@ func (d *Discoverer) checkInterfaces() (ready []string) {
 	return ready
 }
 
-// sendIfDue sends a packet if one is due. The packet is a solicitation while no member has been
-// heard, and once after the interfaces change. Otherwise it is an announcement. An observer does
-// not repeat its solicitation while it is alone, which matches JCS. An endpoint that does not
-// receive sends only solicitations.
+// sendIfDue sends a packet if one is due. The packet asks the other members to announce themselves
+// (a solicitation) while none has been heard, and once after the interfaces change. Otherwise it is
+// a plain announcement.
+//
+// With Config.Observe, the solicitation is not repeated, which matches JCS. An endpoint that does
+// not receive changes sends only solicitations.
 func (d *Discoverer) sendIfDue() {
 	d.mu.Lock()
 	now := time.Now()
@@ -209,7 +211,7 @@ func (d *Discoverer) send(k Kind) {
 	if len(front) == 0 && !d.cfg.Observe {
 		front = [][]byte{nil}
 	}
-	// Each JCS message in front gets its own datagram and Lateral section.
+	// Send one datagram for each of these JCS messages, with a Lateral section appended.
 	var errs []error
 	for _, jcs := range front {
 		d.mu.Lock()

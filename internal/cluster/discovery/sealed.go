@@ -24,7 +24,8 @@ type authError struct {
 	ours    bool // the packet claims this cluster's name, or gives no name
 	kind    Kind // 0 if the packet does not reveal its kind
 	receive bool
-	hint    string // see Config.Hint
+	// the sender's listening address, to pass to Config.Hint; "" if there is none
+	hint string
 }
 
 func (u authError) Unwrap() error { return u.error }
@@ -32,8 +33,8 @@ func (u authError) Unwrap() error { return u.error }
 // errPlain rejects an unsealed packet when this node has a secret.
 var errPlain = errors.New("it announces itself without the cluster's secret: give it ClusterSecretFile")
 
-// errTwin marks a packet that was sent both sealed and plain, and that arrived in the form that
-// this node does not use. Such a packet is ignored.
+// errTwin marks a packet that its sender sent both encrypted and unencrypted, and that arrived in
+// the form that this node does not use. Such a packet is ignored.
 var errTwin = errors.New("it is sent both sealed and plain")
 
 const (
@@ -103,8 +104,8 @@ func (d *Discoverer) decode(from beacon.Source, b []byte) (p Packet, err error) 
 		return p, d.unsealError(front, flags, fmt.Errorf("it has a cluster secret, fingerprint %s, and this host has none: set ClusterSecretFile",
 			hex.EncodeToString(section[sealedHead:sealedHead+4])))
 	}
-	// The packet is sealed and this node has a secret. A wrong time or another secret may come from
-	// a real member.
+	// The packet is encrypted and this node has a secret. A wrong timestamp or a different secret
+	// may come from a misconfigured member, so those errors keep what the sender claims.
 	plain, err := d.cfg.Ring.Open(section[sealedHead:], from.Interface)
 	switch {
 	case errors.Is(err, secret.ErrAge):
@@ -147,9 +148,9 @@ func (d *Discoverer) unsealError(front []byte, flags byte, why error) authError 
 // refuse reports a packet that failed authentication.
 func (d *Discoverer) refuse(from beacon.Source, u authError) {
 	addr := from.Addr.Addr()
-	// Named clusters may share a network permanently, so another cluster's packets are not
-	// reported. A node without a cluster name does report them, because it may have missed its
-	// invitation to that cluster.
+	// Clusters with different names may share a network on purpose, so another cluster's packets
+	// are not reported. A node without a cluster name does report them, because it may have been
+	// meant to join that cluster.
 	neighbouring := u.kind != 0 && !u.ours && d.cfg.Self.Cluster != unnamedCluster
 	if u.hint != "" {
 		d.cfg.Hint(u.hint)

@@ -33,10 +33,11 @@ type memberTable struct {
 	members map[cache.NodeID]*memberEntry
 	links   map[cache.NodeID]bool // the members that have a live link
 	// members that have left, and that late packets and reports must not bring back
-	gone    map[cache.NodeID]departure
-	own     map[string]time.Time // addresses that led to this endpoint, and when
-	seeds   []*seed              // in the order of the configuration
-	answers map[string][]string  // the addresses of each DNS name; several names may share a seed
+	gone  map[cache.NodeID]departure
+	own   map[string]time.Time // addresses that led to this endpoint, and when
+	seeds []*seed              // in the order of the configuration
+	// the addresses of each DNS name; an address may appear under several names
+	answers map[string][]string
 
 	counts Counts
 	notes  []logLine // log lines to write after the lock is released
@@ -50,7 +51,8 @@ type memberEntry struct {
 	packet  time.Time // last packet; zero if none was received by multicast
 	seq     uint32    // highest packet sequence number received
 	leaving bool      // it withdrew, but its link is still up
-	// "peer found" has been logged; a dial adds a member before its name is known
+	// logged is set once "peer found" has been logged. That is delayed for a member that a dial has
+	// added before its name is known.
 	logged bool
 }
 
@@ -115,9 +117,9 @@ func sourceRank(source string) int {
 	return slices.Index([]string{Peer, Link, DNS, Static, Multicast}, source)
 }
 
-// recordAddr records that the member e was reached or reported at addr. Other members keep the same
-// address, because it may lead to several members in turn (a floating address, a load balancer,
-// containers behind NAT), or be reassigned. A configured address belongs to the member that it last
+// recordAddr records that the member e was reached or reported at addr. The address is not removed
+// from other members, because it may lead to several members in turn (a floating address, a load
+// balancer, containers behind NAT). A configured address is attributed to the member that it last
 // led to.
 func (t *memberTable) recordAddr(now time.Time, e *memberEntry, addr string) (changed bool) {
 	e.addrs, changed = putAddr(e.addrs, addr, now)
@@ -134,9 +136,9 @@ func (t *memberTable) recordAddr(now time.Time, e *memberEntry, addr string) (ch
 	return changed
 }
 
-// leadsHere is called when a member is reported at addr, and reports whether addr is known to lead
-// to this endpoint. If that knowledge is at least one announce interval old, it is dropped and
-// moved is true, because the address may have been reassigned.
+// leadsHere reports whether addr is known to lead to this endpoint. It is called when another
+// member is reported at addr, which suggests that the address was reassigned. So knowledge that is
+// at least one announce interval old is dropped, and the second result is then true.
 func (t *memberTable) leadsHere(now time.Time, addr string) (own, moved bool) {
 	at, own := t.own[addr]
 	if own && now.Sub(at) >= t.interval {

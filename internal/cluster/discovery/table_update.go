@@ -111,7 +111,8 @@ func dialAddr(from beacon.Source, p Packet) (addr, odd string) {
 	return addr, ""
 }
 
-// rename copies the descriptive fields of said into m, and reports whether any changed.
+// rename copies the names and other descriptive fields of a reported member into m, and reports
+// whether any changed.
 func (m *Member) rename(said Member) bool {
 	old := *m
 	m.Node, m.Cluster, m.Host, m.Service, m.Endpoint = said.Node, said.Cluster, said.Host, said.Service, said.Endpoint
@@ -152,8 +153,8 @@ func (t *memberTable) learn(now time.Time, m Member) (changed bool) {
 	return changed
 }
 
-// learnFromPeer processes another member's report about m, which was valid at the time at. A report
-// only adds to what this node knows directly.
+// learnFromPeer processes another member's report about m. The report was valid at the time
+// reportedAt. It only adds to what this node knows directly.
 func (t *memberTable) learnFromPeer(now, reportedAt time.Time, m Member) (changed bool) {
 	// Ignore reports about members that have left, and reports that are too old.
 	if _, ok := t.gone[m.ID]; ok || now.Sub(reportedAt) >= t.timeout {

@@ -33,8 +33,9 @@ import (
 // the operator's own certificates, both, or neither. With both, the secret seals announcements and
 // the certificates authenticate links.
 type authenticator struct {
-	e         *Endpoint
-	Ring      *secret.Ring    // nil if announcements are not sealed
+	e *Endpoint
+	// the cluster secrets, which encrypt announcements; nil if there are none
+	Ring      *secret.Ring
 	Record    rotation.Record // the state of secret rotation that was loaded at startup
 	Guard     linkGuard       // nil if links are not authenticated
 	strangers secret.Strangers
@@ -98,7 +99,8 @@ func (s *authenticator) LogStart() {
 	st := s.status()
 	log := s.e.Process.Log.With("endpoint", s.e.Name)
 	switch {
-	case st.Optional: // there are no links yet
+	// Log a fixed text, because st.Open describes the linked peers and there are none yet.
+	case st.Optional:
 		log.Warn("AllowUnauthenticatedPeers=true: anyone can still join without the cluster secret; remove the line when all hosts run with the secret",
 			"at", s.e.Config.Where["AllowUnauthenticatedPeers"].String(), "fingerprints", st.Secrets)
 	case st.Open != "":
@@ -226,8 +228,8 @@ func (s *authenticator) remind(ctx context.Context, log *slog.Logger) {
 }
 
 // mention records and logs an authentication failure that this node found by dialing, or that the
-// other side reported. It usually keeps a reason that was recorded recently for addr, such as the
-// more informative reason from an incoming attempt; see secret.Strangers.Mention.
+// other side reported. If a reason was recorded for addr recently, that reason is usually kept,
+// because an incoming attempt reveals more; see secret.Strangers.Mention.
 func (s *authenticator) mention(addr netip.Addr, why error) {
 	s.log(addr, why, s.strangers.Mention(addr, why.Error(), errors.Is(why, secret.ErrTheyRefuse), time.Now()))
 }

@@ -23,9 +23,9 @@ const (
 	// different credentials. Any host can pose as such a member, so this must not keep the node
 	// from serving forever.
 	rejectedHold = 30 * time.Second
-	// Members answer a starting node immediately. A rejection keeps the node unready if it happens
-	// within answerTime of the start, or within lateAnswerTime if the node has not been reported
-	// ready yet.
+	// A starting node stays unready if it fails to authenticate with a member within answerTime of
+	// its start, since members answer immediately. The window extends to lateAnswerTime if the node
+	// has not been reported ready yet.
 	answerTime     = time.Second
 	lateAnswerTime = 3 * time.Second
 	// maxRejected limits the addresses that are remembered, since any host can add one.
@@ -46,8 +46,8 @@ type rejection struct {
 	advice string
 }
 
-// Reject records an authentication failure with the member at addr, in either direction. A nil why
-// means that the member has left.
+// Reject records an authentication failure with the member at addr, in either direction. A nil
+// error means that the member has left, and clears the record.
 func (e *Endpoint) Reject(addr netip.Addr, why error) {
 	r := &e.Rejections
 	r.mu.Lock()
@@ -76,8 +76,8 @@ func (r *rejections) Linked() {
 }
 
 // rejected explains how authentication failures separate this endpoint from its cluster, or returns
-// "" if there was no recent failure. served reports that the node may serve clients anyway, which
-// it may except shortly after its start.
+// "" if there was no recent failure. The second result reports whether the node may serve clients
+// anyway. It may not if the failure happened at startup, until rejectedHold has passed.
 func (e *Endpoint) rejected() (why string, served bool) {
 	r := &e.Rejections
 	r.mu.Lock()
@@ -125,9 +125,9 @@ const addingAdvice = "to add a secret to a running cluster without losing its da
 // serving.
 const UnresolvedPeersWait = 30 * time.Second
 
-// IsolationReason explains why this endpoint may be separated from other members, even though no member that
-// it knows is missing. It returns "" if nothing suggests that. served reports that the node may be
-// given work anyway.
+// IsolationReason explains why this endpoint may be separated from other members, even though no
+// member that it knows is missing. It returns "" if nothing suggests that. The second result
+// reports whether the node may serve clients despite the reason.
 func (e *Endpoint) IsolationReason() (why string, served bool) {
 	if e.Config.ListenOnly {
 		return "", false

@@ -25,8 +25,8 @@ func HasComment(file []byte, comment string) bool {
 	return bytes.Contains(text, []byte(comment))
 }
 
-// GrantFile returns the path of a marker file in the directory of the cache.ccf at config. lateral
-// invite and lateral join create the file to allow the next start to found a cluster. They cannot
-// know which state directory that start will use, so the server moves the permission there, and
-// then removes or empties the file.
+// GrantFile returns the path of a marker file next to the given cache.ccf. The commands "lateral
+// invite" and "lateral join" create the file to allow the next start to found a cluster. They
+// cannot know which state directory that start will use. So the server moves the permission into
+// its state directory, and then removes or empties the file.
 func GrantFile(config string) string { return filepath.Join(filepath.Dir(config), ".founder") }

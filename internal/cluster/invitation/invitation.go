@@ -149,7 +149,7 @@ func CheckName(name string) error {
 var hostName = regexp.MustCompile(`^\w([\w.-]{0,251}\w)?\.?$`)
 
 // Addresses validates list and normalizes each entry to host:port. An entry without a port gets
-// port, or is an error if port is 0.
+// defaultPort, or is an error if defaultPort is 0.
 func Addresses(list []string, defaultPort int) ([]string, error) {
 	if len(list) > MaxAddresses {
 		return nil, fmt.Errorf("there are more than %d addresses", MaxAddresses)

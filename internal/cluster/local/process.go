@@ -39,7 +39,7 @@ type Process struct {
 	FS            vfs.FS
 	DataLock      io.Closer // nil unless a region has Persist
 	Startup       startup
-	Stopping      atomic.Bool // sessions are being handed over
+	Stopping      atomic.Bool // set while the node shuts down and hands its data over to its peers
 	Closed        atomic.Bool
 	Life          context.Context // the context of everything that the node runs; set when the node starts
 	Done          chan struct{}   // closed when every goroutine of the node has exited
@@ -47,17 +47,18 @@ type Process struct {
 	Disks, Remotes Tasks         // these tasks outlive Life, so that they can write what is queued
 	Linkings       atomic.Uint64 // counts the links, on all endpoints, that have started to come up
 
-	// Awake is when housekeeping last ran, in Unix milliseconds. It is not updated by the first run
-	// after a long gap, because a process that was paused, or a machine that was suspended, has not
-	// yet noticed which links it lost in the meantime.
+	// Awake is when the periodic housekeeping last ran, in Unix milliseconds. The first run after a
+	// long pause of the process or machine does not update it, because the node has not yet noticed
+	// which links it lost in the meantime.
 	Awake atomic.Int64
 }
 
 // Now returns the time on the node's clock, in Unix milliseconds.
 func (n *Process) Now() int64 { return n.Time.Millis() }
 
-// Ahead returns how many milliseconds Now is ahead of the machine's clock, which local clients use
-// for absolute times. It returns 0 for a difference below mesh.ClockGuard.
+// Ahead returns how many milliseconds Now is ahead of the machine's clock. Local clients use the
+// machine's clock for absolute times, so those need this correction. Ahead returns 0 for a
+// difference below mesh.ClockGuard.
 func (n *Process) Ahead() int64 {
 	offset := n.Time.Offset()
 	if offset.Abs() < mesh.ClockGuard {

@@ -230,8 +230,8 @@
 //
 // Each side sends its whole row when the link comes up. After that it sends differences, batched
 // for 10 ms plus 2 ms per link. A node with the rows of all members has the whole matrix (package
-// verdict). Members also learn of each other from rows. Loopback addresses are sent only to peers
-// on the same host.
+// health). Members also learn of each other from rows. Loopback addresses are sent only to peers on
+// the same host.
 //
 // From version 5 on, rows list members by ID only. If discovery has not reported where to dial a
 // member, a node asks the peer whose row listed it, and asks again every 5 s until it has a link

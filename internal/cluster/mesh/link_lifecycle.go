@@ -75,9 +75,9 @@ func (m *Mesh) awaitSwap(l *Link) {
 	l.peer.await(ctx, func() bool { return l.peer.active != l })
 }
 
-// releaseLink detaches the closed link l from its member. It returns false, and does nothing else,
-// if another link has already replaced l. No new link is adopted meanwhile, because the directory
-// must learn of the loss, and its reason must be stored, before the next link comes up.
+// releaseLink detaches the closed link l from its member. It returns false if another link has
+// already replaced l. No new link is adopted meanwhile, because the directory must learn of the
+// loss, and its reason must be stored, before the next link comes up.
 func (m *Mesh) releaseLink(l *Link) bool {
 	p, broke := l.peer, l.broke()
 	p.adopting <- struct{}{}

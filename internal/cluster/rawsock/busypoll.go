@@ -30,8 +30,9 @@ var (
 	processPoller = poller{now: func() time.Duration { return time.Since(started) }, readable: anyReadable}
 )
 
-// MaxBusyPoll is the largest argument of EnableBusyPoll. A poll that takes longer has lost the processor to another
-// process, and counts as failed: a sleeping thread would have been woken sooner.
+// MaxBusyPoll is the longest duration that may be passed to EnableBusyPoll. A poll that takes
+// longer than this was preempted by another process. It counts as failed, because a sleeping thread
+// would have been woken sooner.
 const MaxBusyPoll = time.Millisecond
 
 // EnableBusyPoll sets how long one poll may last; 0 turns polling off. Polling also stays off with

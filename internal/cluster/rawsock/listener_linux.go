@@ -27,8 +27,8 @@ type listener struct {
 	closed atomic.Bool
 
 	inheritable bool // accepted connections inherit the listener's TCP options
-	// drained is set if the backlog has been empty once, so no waiting connection predates those
-	// options.
+	// drained is set once the backlog has been empty. All later connections arrived after the
+	// listener's TCP options were set, and so can inherit them.
 	drained bool
 }
 

@@ -123,7 +123,9 @@ func (v *vectoredIO) transfer(await func(func(uintptr) bool) error, offset int, 
 		vector := unix.Iovec{Base: &b[0]}
 		vector.SetLen(min(len(b), maxRaw))
 		v.vectors = append(v.vectors, vector)
-		if len(b) > maxRaw || len(v.vectors) == maxVectors { // the next buffer must not overtake the rest of this one
+		// Stop after a truncated buffer, so that the next buffer is not transferred before the rest
+		// of this one.
+		if len(b) > maxRaw || len(v.vectors) == maxVectors {
 			break
 		}
 	}

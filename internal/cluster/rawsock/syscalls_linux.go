@@ -25,7 +25,8 @@ var (
 	// recvfrom and sendto bypass the kernel's file layer, so they are cheaper than read and write.
 	receive = transferCall{unix.SYS_RECVFROM, 0, "read"}
 	send    = transferCall{unix.SYS_SENDTO, unix.MSG_NOSIGNAL, "write"}
-	// After MSG_EOR the kernel adds no later bytes to a segment, not even for a retransmission.
+	// sendSegment keeps packets small: after MSG_EOR the kernel adds no later bytes to a segment,
+	// not even for a retransmission.
 	sendSegment = transferCall{unix.SYS_SENDTO, unix.MSG_NOSIGNAL | unix.MSG_EOR, "write"}
 )
 

@@ -27,8 +27,8 @@ type corkableConn struct {
 	// mu guards the fields below, because reading from TLS can also write, for example alerts.
 	mu  sync.Mutex
 	out *vectoredIO
-	// opened is set if the handshake and the first frames, which are sent in small packets, are
-	// done.
+	// opened is set once the handshake and the first frames have been sent. Until then, writes are
+	// split into small packets; see WriteSmall.
 	opened bool
 	// While corked is set, Write appends to records instead of writing to the socket.
 	corked  bool

@@ -33,8 +33,8 @@ type Config struct {
 	Ring   *secret.Ring // must already have Record.Resolve as its override
 	Record Record
 	Save   func(file []byte) error // stores the encoded Record; nil if the node has no state directory
-	// Others returns the other hosts in the cluster's host list. leads reports that this host is
-	// the primary, whose list is the most recent.
+	// Others returns the other hosts in the cluster's host list. The second result is true if this
+	// host is the primary, whose list is the most recent.
 	Others func() (hosts []Host, leads bool)
 }
 
@@ -52,7 +52,7 @@ type Rotator struct {
 	wake    chan struct{}
 	begins  chan chan error // carries requests from Begin to run
 
-	own atomic.Pointer[localState] // only run replaces it
+	own atomic.Pointer[localState] // this host's rotation state; only the run goroutine replaces it
 
 	// reached maps each peer's name to the new secret that it has reported. It is kept apart from
 	// the links, because the end of a rotation closes them.
@@ -152,9 +152,9 @@ func (r *Rotator) run(ctx context.Context) error {
 	}
 }
 
-// catchUp adopts the highest state that any peer has reported, if it is higher than this host's. It
-// ignores a state that has no secret in common with this host, which is left over from before a
-// lateral keygen.
+// catchUp adopts the most advanced rotation state that any peer has reported, if it is ahead of
+// this host's. It ignores a state that has no secret in common with this host. Such a state is left
+// over from before the operator replaced the secret with "lateral keygen".
 func (r *Rotator) catchUp() {
 	own, inForce := r.record(), r.config.Ring.Secrets()
 	latest := own.state
@@ -288,8 +288,8 @@ func (r *Rotator) ForInvitations() []secret.Secret {
 
 func (r *Rotator) ownName() string { return r.mesh.Config().Host + "/" + r.mesh.Config().Service }
 
-// holdersOf returns the names of this node and of the peers that have reported fresh as their new
-// secret.
+// holdersOf returns the names of this node and of the peers that have reported the given secret as
+// their new secret.
 func (r *Rotator) holdersOf(fresh secret.Secret) []string {
 	names := []string{r.ownName()}
 	for name, reported := range r.reached.Range {

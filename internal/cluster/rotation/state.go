@@ -59,7 +59,10 @@ func (s state) next() state {
 // apply unchanged.
 type Record struct {
 	state
-	covered []string // fingerprints of the secrets whose validity state decides, newest last
+	// covered holds the fingerprints of the secrets that rotations have introduced or replaced,
+	// newest last. Such a secret is valid only if the rotation state says so, even if it is still
+	// configured.
+	covered []string
 }
 
 // maxCovered limits the fingerprints in a Record. It is enough to recognize the secret of a stored
@@ -68,8 +71,8 @@ const maxCovered = 256
 
 func (r *Record) covers(s secret.Secret) bool { return slices.Contains(r.covered, s.Fingerprint()) }
 
-// appliesTo reports whether the Record covers any of the configured secrets. It covers none once
-// the operator has replaced them all.
+// appliesTo reports whether any of the configured secrets has been involved in a recorded rotation.
+// If none has, the operator has replaced them all by hand, and the Record is obsolete.
 func (r *Record) appliesTo(configured []secret.Secret) bool {
 	return slices.ContainsFunc(configured, r.covers)
 }
@@ -96,8 +99,8 @@ func (r Record) ForInvitations(configured []secret.Secret) []secret.Secret {
 	return r.Resolve(configured)
 }
 
-// with returns the Record that results from adopting s. If s is pending, it supersedes all
-// configured secrets.
+// with returns the Record that results from adopting the state s. If the rotation s is still
+// pending, all configured secrets are marked as being replaced by it.
 func (r Record) with(s state, configured []secret.Secret) Record {
 	replaced := slices.DeleteFunc(slices.Clone(configured), func(c secret.Secret) bool { return !s.isPending() && !r.covers(c) })
 	covered := slices.Clone(r.covered)

@@ -35,10 +35,11 @@ type Config struct {
 	// History answers a peer's Inspector.History call. asker is the peer's role. The request and
 	// the response are JSON.
 	History func(ctx context.Context, asker role.Role, request []byte) ([]byte, error)
-	// Hosts returns the agreed list of hosts of a region, or nil if it has none. It may be nil.
+	// Hosts returns the cluster's host list if the region is a database that has one, and otherwise
+	// nil. The field may be nil.
 	Hosts func(region string) []Host
-	// Committed waits until the changes that bypass the mesh's log have reached all replicas. It
-	// may be nil.
+	// Committed waits until the changes of databases, which bypass the mesh's log, have reached all
+	// replicas. It may be nil.
 	Committed func(ctx context.Context) error
 }
 
@@ -89,18 +90,20 @@ const (
 	maxRequestBytes = 2 << 20
 	// settleTimeout bounds how long a settle request waits for replication.
 	settleTimeout = 5 * time.Second
-	// maxRequestLevel is the level of the largest sketch that a request may ask for: 384 KiB.
+	// maxRequestLevel is the largest sketch size that a request may ask for, as a converge level.
+	// Such a sketch takes 384 KiB.
 	maxRequestLevel = 14
 )
 
 // Kinds of inspection requests.
 const (
-	kindSum    = "sum"    // sum of a digest, and a sketch if it differs
-	kindFind   = "find"   // the keys for words decoded from a sketch
-	kindKeys   = "keys"   // what is known of keys
+	// returns the hash of a range of keys, and a sketch of them if it differs from the requester's
+	kindSum    = "sum"
+	kindFind   = "find"   // returns the keys for hashes that were decoded from a sketch
+	kindKeys   = "keys"   // returns what the peer knows about the given keys
 	kindSettle = "settle" // answered once everything written on the peer is replicated
-	// kindSurvey asks which members the peer hears and can dial; Of forwards the request to another
-	// member.
+	// kindSurvey asks which members the peer hears and can dial. If request.Of is set, the peer
+	// forwards the request to that member.
 	kindSurvey  = "survey"
 	kindHistory = "history" // answered by Config.History
 )

@@ -33,7 +33,8 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 		s, err := in.answerSurvey(ctx, cache.NodeID(q.Of))
 		return &response{Survey: s}, err
 	}
-	// The remaining kinds refer to a region. Held is used because a request must not create one.
+	// The remaining kinds refer to a region. Look it up with ExistingRegion, because a request must
+	// not create one.
 	r := in.mesh.ExistingRegion(q.Region)
 	k, knows := r.(KeyInspector)
 	switch {
@@ -167,8 +168,8 @@ func refuse(l *mesh.Link, number uint64) {
 	l.Out.QueueRefusal(numberedJSONFrame(frameSaw, number, response{Error: fmt.Sprintf("it does not answer that to %v", l.Role())}))
 }
 
-// answerSurvey returns the survey result of member of. If of is 0 or this endpoint, it runs the
-// probe here; otherwise it forwards the request to that linked member.
+// answerSurvey returns a member's survey result. If target is 0 or this endpoint, it runs the probe
+// here. Otherwise it forwards the request to that member, which must be linked.
 func (in *Inspector) answerSurvey(ctx context.Context, target cache.NodeID) (*cache.Surveyed, error) {
 	if target != 0 && target != in.mesh.ID() {
 		p := in.memberList.Find(target)
@@ -226,8 +227,8 @@ func sanitizeSurvey(s *cache.Surveyed) *cache.Surveyed {
 	return s
 }
 
-// requestSurvey asks the peer of l for its survey result or, if of is not 0, for the result of that
-// member.
+// requestSurvey asks the peer of l for its own survey result. If target is not 0, the peer fetches
+// the result of that member instead.
 func (in *Inspector) requestSurvey(ctx context.Context, l *mesh.Link, target cache.NodeID) (*cache.Surveyed, error) {
 	a, err := in.inspect(ctx, l, request{Kind: kindSurvey, Of: word(target)})
 	switch {

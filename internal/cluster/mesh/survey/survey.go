@@ -35,7 +35,8 @@ func (in *Inspector) Survey(ctx context.Context) cache.Survey {
 		out.Members = append(out.Members, cache.Surveyed{Party: l.Party(), ID: p.ID().String(), Receive: l.Receives(), Asked: "link"})
 		ask = append(ask, func() (*cache.Surveyed, error) { return in.requestSurvey(ctx, l, 0) })
 	}
-	// Members known only from discovery are asked through a relay, if there is one.
+	// Members without a link to this node are asked through a peer that has one, if there is such a
+	// peer.
 	for _, p := range in.c.Directory.Peers() {
 		if known[p.ID] && p.ID != 0 {
 			continue

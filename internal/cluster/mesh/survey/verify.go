@@ -33,11 +33,11 @@ import (
 // on others, which is not a difference.
 
 const (
-	// maxSuspects bounds the keys that all members are asked about; beyond it the result says
-	// that there may be more differences.
+	// maxSuspects bounds the keys that appear to differ and that all members are then asked about.
+	// Beyond it, the result says that there may be more differences.
 	maxSuspects = 4096
-	// maxVerifies is how many times the comparison is attempted while there are more than
-	// maxSuspects suspects and no real difference has been found.
+	// maxVerifies is how many times the comparison is attempted if more than maxSuspects keys
+	// appear to differ, but none is confirmed.
 	maxVerifies = 3
 	// maxPieces is the number of parts into which a region is split when it differs too much
 	// for one sketch.
@@ -65,8 +65,8 @@ type verification struct {
 	hosts    []Host
 	links    []*mesh.Link
 	suspects map[string]bool
-	// again is set if there were too many suspects to reach a verdict, so that another attempt is
-	// worthwhile.
+	// again is set if too many keys appeared to differ to reach a verdict, so that another attempt
+	// is worthwhile.
 	again bool
 }
 
@@ -128,8 +128,8 @@ func (v *verification) collectMembers() {
 		known[l.Member().ID()] = true
 		v.Members = append(v.Members, cache.VerifyMember{Name: l.Member().Name(), ID: l.Member().ID().String()})
 	}
-	// An agreed host list is authoritative. Without one, use discovery and the frontier to find
-	// unlinked members.
+	// The cluster's host list is authoritative. Without one, find the unlinked members through
+	// discovery and the mesh's member set.
 	if v.hosts != nil {
 		v.addUnlinkedHosts()
 		return
@@ -181,8 +181,8 @@ func (v *verification) isWitness(process cache.NodeID) bool {
 	return slices.ContainsFunc(v.hosts, func(h Host) bool { return h.Witness && h.Process == process })
 }
 
-// addUnlinkedHosts adds the replicas in the agreed host list that have no link. No process outside
-// that list can return with elements.
+// addUnlinkedHosts adds the replicas in the cluster's host list that have no link. Processes
+// outside that list need not be considered, because they cannot come back with data.
 func (v *verification) addUnlinkedHosts() {
 	for _, h := range v.hosts {
 		linked := slices.ContainsFunc(v.in.memberList.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
@@ -216,7 +216,8 @@ func (v *verification) compareRange(ctx context.Context, l *mesh.Link, g converg
 	for level := converge.FirstLevel; level != 0 && level <= maxRequestLevel; level = converge.NextLevel(level) {
 		salt := uint64(0)
 		if level > converge.KeptLevel || g != converge.All {
-			salt = uint64(level) // a different salt per level keeps the same words from colliding again
+			// Vary the salt, so that two hashes that collided at one level do not collide again.
+			salt = uint64(level)
 		}
 		ours := d.Sum(g)
 		a, err := v.in.inspect(ctx, l, request{Kind: kindSum, Region: v.Region, From: g.From, To: g.To, Sum: [2]word{word(ours[0]), word(ours[1])}, Level: level, Salt: word(salt)})
@@ -233,16 +234,19 @@ func (v *verification) compareRange(ctx context.Context, l *mesh.Link, g converg
 		if len(cells) != converge.CellsOf(level) {
 			return false, fmt.Errorf("%w: a sketch of %d bytes", mesh.ErrProtocol, len(a.Sketch))
 		}
-		// Subtracting the local sketch leaves the words that only one side has.
+		// Subtracting the local sketch leaves the hashes of the elements that only one side has.
 		cells.Minus(converge.SketchFor(d, v.r, g, level, salt))
 		theirs, mine, ok := cells.Decode()
 		if !ok {
 			continue
 		}
 		if len(theirs)+len(mine) == 0 && salt == 0 {
-			continue // a change was being applied, or two words collide
+			// The sums differ but the sketches do not. Either a change was being applied, or two
+			// hashes collide.
+			continue
 		}
-		// Resolve the local words to keys here, and ask the peer to resolve its words.
+		// Look up the keys for the hashes that only this node has, and ask the peer for the keys of
+		// the others.
 		for _, e := range converge.Find(d, v.r, g, salt, mine, isLiveOrRemoved(v.in.c.Now())) {
 			c.keys = append(c.keys, e.Key)
 		}

@@ -23,15 +23,15 @@ func (v *verification) addReason(format string, args ...any) {
 	v.Why = append(v.Why, fmt.Sprintf(format, args...))
 }
 
-// memberKnowledge holds what one member knows about the suspect keys, or why the member could not
-// be asked.
+// memberKnowledge holds what one member knows about the keys that appear to differ, or why the
+// member could not be asked.
 type memberKnowledge struct {
 	byKey map[string]cache.Known
 	err   error
 }
 
-// checkSuspects finds out which suspect keys really differ. It queries all members, waits for the
-// writes in flight to be replicated, and queries again.
+// checkSuspects finds out which of the keys that appear to differ really do. It queries all
+// members, waits for the writes in flight to be replicated, and queries again.
 func (v *verification) checkSuspects(ctx context.Context) {
 	keys := slices.Sorted(maps.Keys(v.suspects))
 	first := v.queryMembers(ctx, keys)
@@ -104,9 +104,9 @@ func (v *verification) awaitReplication(ctx context.Context) (why []string) {
 	return why
 }
 
-// membersLacking returns the indexes of the members that are missing the newest element of a key,
-// which another member holds. now holds the members' current answers. If before holds their earlier
-// answers, only members whose state has not changed in between are returned.
+// membersLacking returns the indexes of the members that are missing the newest version of a key,
+// which another member holds. It compares the members' current answers. If earlier answers are
+// given too, it returns only members whose state has not changed in between.
 func membersLacking(key string, now, before []memberKnowledge) (without []int) {
 	top := cache.Stamp{}
 	past := before
@@ -143,8 +143,9 @@ func contentsDiffer(a, b cache.Known) bool {
 	return a.Stamp == b.Stamp && a.Checksum != b.Checksum && a.Checksum != 0 && b.Checksum != 0
 }
 
-// supersedes reports whether h is a value or removal, at least as new as top, that the member with
-// state lacks should have too.
+// supersedes reports whether one member's state of a key, h, shows that another member with the
+// state behind is missing something. That requires h to be a value or a removal that is at least as
+// new as the stamp top.
 func supersedes(h, behind *cache.Known, top cache.Stamp) bool {
 	switch {
 	case h.Newest().Before(top), h.State == cache.KnownForgotten, h.State == cache.KnownExpired:
@@ -153,7 +154,9 @@ func supersedes(h, behind *cache.Known, top cache.Stamp) bool {
 		return false
 	case h.Removed():
 		holds := behind.State == cache.KnownLive
-		return holds || h.Newest().Time > behind.Stable // older tombstones may be purged already
+		// A missing tombstone matters only if the member still has the value, or if the tombstone
+		// is too new to have been purged.
+		return holds || h.Newest().Time > behind.Stable
 	}
 	return h.State == cache.KnownLive
 }
