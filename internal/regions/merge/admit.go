@@ -15,7 +15,8 @@ func (l *Layer) Admit(c *cache.Command, w *store.Write) store.Verdict {
 	peer := FromPeer(c.Origin)
 	current := w.Prev.Stamp
 	if peer {
-		// Compare with the shared version only: a local value never blocks a replicated one.
+		// Compare with the replicated version only: a value that exists only on this node never
+		// blocks a peer's write.
 		current = w.Prev.SharedStamp()
 	}
 	followed := Observe(l.clock, w.Now, c)
@@ -38,7 +39,8 @@ func (l *Layer) compare(c *cache.Command, current cache.Stamp) store.Verdict {
 	}
 	fate := l.ranges.verdictOn(c.Key, store.TagsOf(c), c.Stamp)
 	if fate == store.Tombstone && !peer {
-		// A tier's copy does not show what peers hold, so it leaves no tombstone.
+		// A tier's copy does not show that any peer holds this version, so drop it without leaving
+		// a tombstone.
 		return store.Drop
 	}
 	return fate
@@ -57,8 +59,8 @@ func Observe(clock *cache.Clock, now int64, c *cache.Command) (followed bool) {
 // FromPeer reports whether a change came from a peer, through its log or through a sync.
 func FromPeer(o cache.Origin) bool { return o == cache.FromLateral || o == cache.FromSync }
 
-// LastAccessOf returns when the element in a foreign command was last accessed on any replica (Unix
-// ms, at most now). The write itself counts as an access.
+// LastAccessOf returns when the element in a command from a peer or tier was last accessed on any
+// replica (Unix ms, at most now). The write itself counts as an access.
 func LastAccessOf(now int64, c *cache.Command) int64 {
 	return min(now, max(c.Accessed, c.Stamp.UnixMilli()))
 }

@@ -17,8 +17,8 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 	if c.Op == cache.Remove {
 		incoming.State = cache.Tombstone
 	}
-	// Ignore the tombstone of an expiry if the collection's TTL was extended here. See
-	// collections_expiry.go.
+	// If the collection expired on the peer but its TTL was extended here, ignore the peer's
+	// tombstone. See collections_expiry.go.
 	if outlivesExpiry(&w.Prev.Element, &incoming) && w.LiveShared() {
 		l.refusals.stale.Add(1)
 		l.resyncDue.Store(true) // The peer has dropped the members and needs them again.
@@ -30,7 +30,8 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 		d.set(Ignore, w.Prev.Stamp)
 		return true
 	}
-	// In some cases a value that is not a collection needs no merge by member.
+	// A value that is not a collection needs no merge by member if it simply replaces the
+	// collection, or if the stored hash has to be converted for an older peer.
 	if !store.IsCollection(&c.Value) {
 		if replacesCollection(&incoming, &w.Prev) || l.followsEmptied(&incoming, &w.Prev) {
 			return false
@@ -74,7 +75,8 @@ func (l *Layer) mergeCollection(c *cache.Command, w *store.Write, d *Decision) (
 	rec.Attr = l.attrs.ValidLife(rec.Attr, next)
 	switch {
 	case current.Attr == nil && next.Len() == 0 && l.isLate(c):
-		// This is a late duplicate of a removal and deletes nothing, so it leaves no tombstone.
+		// Every node should already have this removal, and it deletes nothing here. It is a
+		// duplicate, so it leaves no tombstone.
 		l.Forget(c.Stamp.Time)
 		d.set(RemoveFromDisks, rec.Stamp)
 	case sameCollection(&w.Prev, &rec):
@@ -113,14 +115,16 @@ func (l *Layer) mergeNeedsSync(c *cache.Command, current *cache.Element) bool {
 		// The sync may have been one-way, in which case the peer lacks the result of this merge.
 		return true
 	}
-	// A flat hash is converted to a collection here, but its writer may never receive the change
-	// that causes the same conversion there.
+	// Here the peer's flat hash (a single encoded string) meets an emptied collection, and becomes
+	// a collection. The peer may never receive that emptied collection, and would then keep the
+	// flat form.
 	return c.Value.Form == cache.FormHash && current.State == cache.Tombstone
 }
 
-// removalNeedsSync reports whether replicas may differ because a removal of the key has deleted
-// taken, one of two merged versions. Another replica may have kept the later changes of taken, or
-// may still store other as a flat hash.
+// removalNeedsSync reports whether replicas may differ after a merge of two versions, because a
+// removal of the key has deleted one of them (deleted). Another replica may have kept the changes
+// to that version that are newer than the removal. Or it may still store the surviving version as a
+// flat hash (a single encoded string), which this node has converted to a collection.
 func (l *Layer) removalNeedsSync(taken, other *cache.Element, removal cache.Stamp) bool {
 	if collection.LosesLaterChanges(&taken.Value, removal) {
 		return true
@@ -146,20 +150,22 @@ func replacesCollection(incoming *cache.Element, prev *store.Record) bool {
 }
 
 // followsEmptied reports whether incoming was written after prev, an emptied collection that all
-// nodes have received. The writer may already have purged that tombstone, and then stores a new
-// hash in flat form.
+// nodes have received. The writer may already have purged that tombstone, and then encodes a new
+// hash as a single string.
 func (l *Layer) followsEmptied(incoming *cache.Element, prev *store.Record) bool {
 	return prev.State == cache.Tombstone && prev.Stamp.Before(incoming.Written()) && l.IsStable(prev.Stamp)
 }
 
-// bothHashes reports whether incoming is a flat hash and the collection in prev is also a hash.
+// bothHashes reports whether incoming is a hash encoded as a single string, and the collection in
+// prev is also a hash.
 func bothHashes(incoming *cache.Element, prev *store.Record) bool {
 	return incoming.Value.Form == cache.FormHash && prev.Collection().Kind() == collection.Hash
 }
 
 // admitCollection reports whether a peer's change should be merged. Unlike Admit, it can accept a
 // change that is older than the stored version. cut is the stamp of the newest range tombstone over
-// the key. gone is the value for cache.Reply.Gone.
+// the key. If the change would bring back a removed element, gone is the stamp of the tombstone to
+// send to the peer.
 func (l *Layer) admitCollection(c *cache.Command, w *store.Write, current *cache.Element, cut cache.Stamp) (gone cache.Stamp, ok bool) {
 	followed := Observe(l.clock, w.Now, c)
 	switch {
@@ -194,8 +200,8 @@ func (l *Layer) joinCollections(now int64, current, incoming *cache.Element) (re
 		rec.Stamp = current.Stamp
 	}
 	kind := winningKind(current, incoming)
-	// Decode each version that has the winning type. A flat hash that cannot be decoded also acts
-	// as a removal.
+	// Decode each version that has the winning type. A hash that cannot be decoded acts as a
+	// removal, like a version of the losing type.
 	var delta *collection.Delta
 	if collection.KindOf(&incoming.Value) == kind {
 		delta, _ = collection.DeltaOf(incoming.Value, incoming.Stamp)
@@ -216,7 +222,8 @@ func (l *Layer) joinCollections(now int64, current, incoming *cache.Element) (re
 	case expiredBefore(incoming, next.Born()):
 		rec.Attr = l.attrs.ForCollection(current, false)
 		return rec, next, nil
-	case current.State != cache.Live && current.Stamp.Before(delta.Born()): // The old TTL ended when the collection was emptied.
+	// The collection was emptied and then created again, so its old TTL no longer applies.
+	case current.State != cache.Live && current.Stamp.Before(delta.Born()):
 		rec.Attr, merged = l.attrs.ForCollection(incoming, false), delta
 	default:
 		rec.Attr, merged = l.laterTTL(*current, *incoming), delta
@@ -255,9 +262,9 @@ func (l *Layer) laterTTL(current, incoming cache.Element) *cache.Attributes {
 	return current.Attr
 }
 
-// survivingString returns the string among two versions if it replaced the collection and no member
-// is left in merged. If necessary, the string gets a new stamp that wins against the collection on
-// every node.
+// survivingString checks whether the merge of a string and a collection results in the string. It
+// does if the string replaced the collection, and the merged collection has no members left. If
+// necessary, the returned string gets a new stamp that wins against the collection on every node.
 func survivingString(current, incoming *cache.Element, merged *collection.Collection) (text cache.Element, ok bool) {
 	text, other := *current, incoming
 	if store.IsCollection(&current.Value) {

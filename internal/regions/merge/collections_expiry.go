@@ -27,9 +27,10 @@ func (l *Layer) ExpiryTombstone(rec *store.Record) (stamp, written cache.Stamp) 
 	return store.Successor(cache.Stamp{Time: max(end.Time, rec.LifeTime()), Node: end.Node}), end
 }
 
-// mayBeProlonged reports whether an expired element is a collection that a peer could revive by
-// having extended its TTL. It returns false while a peer may lack the removal of a member, because
-// the expiry would erase all record of that removal.
+// mayBeProlonged reports whether an expired element is a collection whose TTL a peer may have
+// extended, so that the peer's copy may replace the tombstone. It returns false while a peer may
+// lack the removal of a member. The expiry erases the record of that removal, so the peer's copy
+// would bring the member back.
 func (l *Layer) mayBeProlonged(rec *store.Record) bool {
 	members := rec.Collection()
 	if members == nil || rec.Attr.LifeFrom <= cache.OwnLife || l.peers.HasLegacy() {
@@ -55,8 +56,8 @@ type History interface {
 	LifeCutoff() uint64
 }
 
-// expiredAs returns the History of e if e is a live version of the collection whose expiry left
-// tombstone. Otherwise it returns nil.
+// expiredAs returns the History of e if e is a live version of the collection that the given
+// tombstone marks as expired. Otherwise it returns nil.
 func expiredAs(e, tombstone *cache.Element) History {
 	if e.State != cache.Live || !isExpiry(tombstone) || collection.KindOf(&e.Value) == collection.None {
 		return nil
@@ -68,16 +69,16 @@ func expiredAs(e, tombstone *cache.Element) History {
 	return h
 }
 
-// outlivesExpiry reports whether the TTL of collection e was set after the TTL whose expiry left
-// tombstone.
+// outlivesExpiry reports whether the collection e survives an expiry elsewhere: its TTL was set
+// later than the TTL that expired and left the given tombstone.
 func outlivesExpiry(e, tombstone *cache.Element) bool {
 	h := expiredAs(e, tombstone)
 	return h != nil && max(e.Attr.LifeFrom, h.LifeCutoff()) > tombstone.Stamp.Time
 }
 
 // sharesExpiry reports whether e, a peer's change to a collection that has expired here, has
-// expired as well. Such a change must be ignored: merging it would make the tombstone final,
-// although the peer's next change may extend the TTL.
+// expired as well. Such a change must be ignored. Merging it would turn the expiry into an ordinary
+// removal, which a later extension of the TTL by the peer could no longer undo.
 func sharesExpiry(e, tombstone *cache.Element, now int64) bool {
 	if expiredAs(e, tombstone) == nil || outlivesExpiry(e, tombstone) {
 		return false

@@ -22,10 +22,10 @@ import (
 // write, so the peer may run any release. A later write that is not dependent is no collision,
 // because it would have replaced the value on a single server too.
 
-// A dependentWrite summarizes a series of this node's writes to one string, member or end of a
-// queue.
+// A dependentWrite summarizes a series of this node's read-modify-write operations (such as INCR)
+// on one string, one member or one end of a queue.
 type dependentWrite struct {
-	id    uint64 // see dependentID; 0 in a free slot
+	id    uint64 // identifies the key, member and kind of write; 0 in a free slot
 	known uint64 // peers' writes up to this stamp time have been read or already counted
 	last  uint64 // stamp time of the latest write in the series
 }
@@ -68,8 +68,8 @@ func (t *dependentWrites) find(hash uint64, member uint32, kind cache.Dependency
 	return nil
 }
 
-// NoteDependent records a write by this node if it is dependent. read is the key's stamp before the
-// write. The shard must be locked.
+// NoteDependent records a write by this node if it depends on the value that it read, as INCR does.
+// read is the key's stamp before the write. The shard must be locked.
 func (cs *Collisions) NoteDependent(hash uint64, d collection.Dependency, read, written cache.Stamp) {
 	if cs == nil || d.Kind == cache.Independent {
 		return
@@ -86,12 +86,12 @@ func (cs *Collisions) NoteDependent(hash uint64, d collection.Dependency, read, 
 	if w.id != id {
 		*w = dependentWrite{id: id}
 		if d.Kind == cache.Increments || d.Kind == cache.Locks {
-			// The value that was read supersedes all earlier ones. That is not true of the last
-			// change to a queue.
+			// An increment or a lock reads the whole value, which supersedes all earlier writes. A
+			// queue operation does not show that it has seen the earlier changes.
 			w.known = read.Time
 		}
 	}
-	// Reading a version that this node wrote does not show which of the peers' writes it has seen.
+	// Only a version written by a peer shows how far this node has seen the peers' writes.
 	if read.Node != cs.node {
 		w.known = max(w.known, read.Time)
 	}
@@ -115,8 +115,8 @@ func DependencyOf(c *cache.Command) collection.Dependency {
 	return collection.Dependency{Kind: c.Depends}
 }
 
-// find counts a collision if a dependent write by this node did not see the peer's put c. It must
-// be called before the put is merged.
+// find counts a collision if this node has made a read-modify-write (such as INCR) without seeing
+// the peer's earlier put c. It must be called before the put is merged.
 func (cs *Collisions) find(c *cache.Command, w *store.Write) {
 	if cs == nil {
 		return
@@ -136,14 +136,14 @@ func (cs *Collisions) find(c *cache.Command, w *store.Write) {
 	}
 }
 
-// missed reports whether the writes in w did not see an earlier version written by a peer. If so,
-// it updates w so that the version is counted only once.
+// missed reports whether this node's writes in w were made without seeing the given version, which
+// a peer wrote earlier. If so, it updates w so that the version is counted only once.
 func (cs *Collisions) missed(w *dependentWrite, version cache.Stamp) bool {
 	if w == nil || version.Node == cs.node || version.Time <= w.known {
 		return false
 	}
 	if !version.Before(cache.Stamp{Time: w.last, Node: cs.node}) {
-		// The peer wrote later, so it detects the collision if its own write was dependent.
+		// The peer wrote later, so it is up to the peer to detect a collision.
 		return false
 	}
 	w.known = version.Time
@@ -197,7 +197,8 @@ func (cs *Collisions) memberCollision(own *dependentWrites, c *cache.Command, w 
 type Collisions struct {
 	table *store.Table
 	node  cache.NodeID
-	// guarded by the shard locks; nil until the shard's first dependent write
+	// dependent holds each shard's recent read-modify-write operations. An entry is guarded by the
+	// shard's lock, and is nil until its first use.
 	dependent [store.MaxShards]*dependentWrites
 
 	mu     sync.Mutex
@@ -234,7 +235,8 @@ func (cs *Collisions) add(now int64, kind cache.Dependency, key string) {
 	cs.recent = append(cs.recent, c)
 }
 
-// Recent returns the latest collisions, the most recent first, and the number of all since the start.
+// Recent returns the latest collisions, most recent first, and the total number of collisions so
+// far.
 func (cs *Collisions) Recent() (recent []cache.Collision, total uint64) {
 	if cs == nil {
 		return nil, 0

@@ -26,8 +26,9 @@ func (l *Layer) renewsInPass() func(writer cache.NodeID) bool {
 	}
 }
 
-// NeedsRenewal reports whether an older release would drop rec before it expires, and the stable
-// time, which becomes the new stamp, is recent enough to prevent that.
+// NeedsRenewal reports whether rec needs a newer stamp, because an older release would drop it
+// before it expires. The new stamp is the time up to which every node has every change (Stable), so
+// the result is false unless that time is recent enough to help.
 func (l *Layer) NeedsRenewal(now int64, rec *store.Record) bool {
 	written, retention := rec.Stamp.UnixMilli(), l.retention.Milliseconds()
 	if !rec.Shared || rec.State != cache.Live || now-written <= retention/2 {
@@ -37,9 +38,10 @@ func (l *Layer) NeedsRenewal(now int64, rec *store.Record) bool {
 	return mayOutlive && cache.Stamp{Time: l.Stable()}.UnixMilli()-written > retention/4
 }
 
-// flattenForLegacyPeer converts the stored hash to flat form when a flat hash arrives while a node
-// of release 282077b is linked. That release supports only flat hashes, and all nodes must join the
-// same two versions. It reports whether it converted the hash.
+// flattenForLegacyPeer converts the stored hash from a collection to a single encoded string (a
+// flat hash), and reports whether it did. It does so when a flat hash arrives while a node of
+// release 282077b is linked. That release supports only flat hashes, and all nodes must merge the
+// same two versions.
 func (l *Layer) flattenForLegacyPeer(incoming *cache.Element, w *store.Write) bool {
 	if !bothHashes(incoming, &w.Prev) || !l.peers.HasLegacy() {
 		return false

@@ -31,13 +31,14 @@ func (l *Layer) SetMerger(m Merger) {
 	l.merger.Store(&m)
 }
 
-// overwritesConcurrent reports whether a peer made a put without knowing the value that is held.
-// A sync does not say what a version replaced, so only changes from the log count.
+// overwritesConcurrent reports whether a peer made the put c without knowing the value that this
+// node holds. Only changes from the peer's log count, because a sync does not say what a version
+// replaced.
 func overwritesConcurrent(c *cache.Command, w *store.Write) bool {
 	return c.Origin == cache.FromLateral && w.LiveShared() && c.Replaced.Before(w.Prev.Stamp)
 }
 
-// staleReply builds the reply to a foreign put that was refused. If the put lost against a
+// staleReply builds the reply to a peer's put that was refused. If the put lost against a
 // concurrent write by this node, the reply carries the winning element for MergeConcurrent.
 func (l *Layer) staleReply(c *cache.Command, w *store.Write) cache.Reply {
 	rep := cache.Reply{Stamp: w.Prev.Stamp}
@@ -50,8 +51,8 @@ func (l *Layer) staleReply(c *cache.Command, w *store.Write) cache.Reply {
 
 // MergeConcurrent handles a peer's put that lost against a concurrent write by this node. It
 // removes the winning element from rep, counts the overwrite, and calls the Merger. It returns a
-// put of the merged value, or nil if there is nothing to store. The put is conditional because no
-// lock is held.
+// put of the merged value, or nil if there is nothing to store. No lock is held, so that put
+// succeeds only if the key has not changed again.
 func (l *Layer) MergeConcurrent(c *cache.Command, rep *cache.Reply) *cache.Command {
 	ours := rep.Element
 	rep.Element = cache.Element{}

@@ -10,7 +10,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// An Action tells a region how to apply a foreign change.
+// An Action tells a region how to apply a change from a peer or tier.
 type Action uint8
 
 // The actions. They refer to the command after the decision, which may have modified it.
@@ -26,7 +26,8 @@ const (
 	// leave memory unchanged, and drop this and older versions from the disks
 	DropFromDisks
 	RemoveFromDisks // leave memory unchanged, and send the removal to the disks
-	PutJoined       // a join turned the removal into a put, which must be decided next
+	// merging with a stored hash turned the removal into a put, which must be decided next
+	PutJoined
 )
 
 // A Decision is the result of a merge. It is passed as an out parameter because it is too large to
@@ -36,7 +37,7 @@ type Decision struct {
 	Record    store.Record
 	Reply     cache.Reply
 	Counts    bool // the change counts as a received put
-	Flattened bool // Write.Prev was stored again as a flat hash; see compat.go
+	Flattened bool // the stored hash was re-encoded as a single string for an older peer
 }
 
 func (d *Decision) set(action Action, stamp cache.Stamp) {
@@ -107,8 +108,9 @@ func (l *Layer) decideAdmitted(c *cache.Command, w *store.Write, d *Decision) {
 	onlyIdle := w.LogTime <= store.LifeEnd(&incoming)
 	switch {
 	case !w.Found && (c.Replaced.IsZero() || onlyIdle):
-		// This node may already have expired the element. If stored, it would come back with every
-		// sync until it also expires by the peer's clock.
+		// The put has expired, and this node may already have dropped the element. If it were
+		// stored, it would expire here and come back with every sync, until it also expires by the
+		// peer's clock.
 		l.refusals.stale.Add(1)
 		d.Action = DropFromDisks
 	case onlyIdle:
@@ -117,8 +119,8 @@ func (l *Layer) decideAdmitted(c *cache.Command, w *store.Write, d *Decision) {
 		// Leave a tombstone even if the key is absent. The version that the put replaced may have a
 		// longer TTL, and may still arrive through another peer's log.
 		d.set(RemoveHere, c.Stamp)
-		// The writer may have expired the element without a tombstone, and then fetched the older
-		// version from this node.
+		// Request a sync if this node still served the older version. The writer may have expired
+		// the element without a tombstone, and then fetched that older version from this node.
 		if w.LiveShared() {
 			l.resyncDue.Store(true)
 		}
@@ -140,12 +142,13 @@ func (l *Layer) DecideRemoval(c *cache.Command, w *store.Write, d *Decision) {
 		return
 	}
 	if !w.Found && l.table.EvictedNewer(c.Key, w.Hash, c.Stamp) {
-		// Keep the eviction marker: replacing it with this older tombstone would admit versions
-		// between the two.
+		// A newer version was evicted, and a marker remembers its stamp. Keep the marker. With this
+		// older tombstone in its place, a version between the two stamps would be accepted.
 		l.refusals.stale.Add(1)
 		return
 	}
-	// A removal below the stable time is a duplicate unless it deletes something; see isLate.
+	// If every node should already have this removal, it is a duplicate unless it deletes
+	// something; see isLate.
 	if l.isLate(c) {
 		deletes := prev.State == cache.Live && prev.Shared && prev.Stamp.Before(c.Stamp)
 		if !deletes {
@@ -168,7 +171,7 @@ func (l *Layer) DecideRemoval(c *cache.Command, w *store.Write, d *Decision) {
 	d.set(StoreRemoval, c.Stamp)
 }
 
-// elementOf converts a foreign put into the element that its sender holds.
+// elementOf converts a peer's put into the element that the peer holds.
 func (l *Layer) elementOf(c *cache.Command) cache.Element {
 	return cache.Element{Key: c.Key, Value: c.Value, Attr: l.attrs.Of(c.Attr), Stamp: c.Stamp, Accessed: c.Accessed}
 }

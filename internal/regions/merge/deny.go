@@ -24,7 +24,8 @@ func (l *Layer) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, kn
 		return denial, false
 	}
 	held, found := l.table.Lookup(e.Key)
-	// The TTL was set together with a version that this node has had.
+	// If the TTL was set together with a version that this node has received, this node knew that
+	// TTL too.
 	if e.LifeTime() == e.Stamp.Time && had(e.Stamp) && e.Attr.MaxIdle <= 0 {
 		known = max(known, e.LifeBegan())
 	}
@@ -49,7 +50,8 @@ func (l *Layer) Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, kn
 	switch {
 	case removals == nil:
 		return denial, false
-	// Deny the whole key, because removing a hash also removes its later fields.
+	// For a hash, remove the whole key, because the removal of a hash also deletes fields that were
+	// written to it later.
 	case kind == collection.Hash && !found && lasting:
 		return l.denyKey(e), true
 	}
@@ -69,8 +71,9 @@ func (l *Layer) denyKey(e *cache.Element) cache.Change {
 	return denial
 }
 
-// mayHaveExpired reports whether e may have expired here because the peer extended its TTL, or
-// accessed it, after the time known.
+// mayHaveExpired reports whether the peer's element e may have expired here although it is live
+// there. That is possible if the peer set its TTL, or accessed it, after knownUpTo (Unix ms),
+// because this node may have missed that.
 func mayHaveExpired(e *cache.Element, known int64) bool {
 	a := e.Attr
 	if a.Eternal {
@@ -79,9 +82,9 @@ func mayHaveExpired(e *cache.Element, known int64) bool {
 	return e.LifeBegan() > known || (a.MaxIdle > 0 && e.Accessed > known)
 }
 
-// comparedMembers returns the stored collection to compare a peer's members with, which is empty if
-// the key is absent. ok is false if the key holds anything but an unexpired, shared collection of
-// this kind; the stamps then decide.
+// comparedMembers returns the stored collection against which a peer's members are compared. It is
+// empty if the key is absent. ok is false if the key holds anything but an unexpired, replicated
+// collection of this kind; the stamps then decide.
 func comparedMembers(now int64, held *store.Record, kind collection.Kind) (members *collection.Collection, ok bool) {
 	if held.Attr == nil {
 		return collection.Empty(kind), true

@@ -76,8 +76,8 @@ func (l *Layer) DigestAsTombstone(rec *store.Record) {
 // l may be nil.
 func (l *Layer) MaintainsDigest() bool { return l != nil && !l.idle.Load() }
 
-// EnsureDigest makes sure that the digest covers all elements. If the layer is on demand and idle, this
-// scans the whole table.
+// EnsureDigest makes sure that the digest covers all elements. If the digest is maintained only on
+// demand (Config.OnDemand) and is currently off, it scans the whole table.
 func (l *Layer) EnsureDigest(now int64) {
 	if !l.onDemand {
 		return
@@ -98,12 +98,12 @@ func (l *Layer) EnsureDigest(now int64) {
 	})
 }
 
-// digestKeepMillis is how long an on-demand digest is maintained after a call of Count. It is
-// longer than a verification takes.
+// digestKeepMillis is how long an on-demand digest is maintained after a call of EnsureDigest. It
+// is longer than a comparison of replicas takes.
 const digestKeepMillis = 30_000
 
-// DropIdleDigest stops maintaining an on-demand digest if Count has not been called for digestKeepMillis. l
-// may be nil.
+// DropIdleDigest stops maintaining an on-demand digest if EnsureDigest has not been called for
+// digestKeepMillis. l may be nil.
 func (l *Layer) DropIdleDigest(now int64) {
 	if l == nil || !l.onDemand {
 		return

@@ -8,14 +8,15 @@
 // Decision, which the region applies to the table, the journal, the tiers and the watchers. Methods
 // that take a store.Write or a record require the key's shard to be locked.
 //
-// Collections are merged member by member, flat hashes field by field (join.go), and TTLs
-// independently of values (ttl.go). In all other cases the larger stamp wins. Removing a key
-// leaves a tombstone, and removing many keys leaves a range tombstone. A tombstone can be purged
-// once it is older than the stable time, up to which every node has received every change.
+// Collections are merged member by member, and TTLs independently of values (ttl.go). A flat hash,
+// which is a small hash encoded as a single string, is merged field by field (join.go). In all
+// other cases the larger stamp wins. Removing a key leaves a tombstone, and removing many keys
+// leaves a range tombstone. A tombstone can be purged once it is older than the stable time, up to
+// which every node has received every change.
 //
-// The digest (digest.go) is updated on each write. The region adapter of a database needs it only
-// while being compared with a peer that merges, so there Count computes it by scanning the table,
-// and Rest discards it again.
+// The digest (digest.go) is updated on each write. A database needs the digest only while it is
+// being compared with a peer that merges. So for a database, EnsureDigest computes it by scanning
+// the table, and DropIdleDigest discards it again.
 //
 // Read the files in this order:
 //

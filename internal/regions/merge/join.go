@@ -9,7 +9,8 @@ import (
 )
 
 // A Join merges two versions of a key when letting the larger stamp win would lose data. That
-// applies to flat hashes (cache.FormHash), whose fields have individual stamps.
+// applies to flat hashes (cache.FormHash): small hashes that are encoded as a single string, with a
+// stamp for each field. Its arguments are the older and the newer version.
 //
 // If older is a live hash, it contributes its fields. Any other older version, including a
 // tombstone, removes the fields that were written before it. If newer was written into a hash that
@@ -25,9 +26,9 @@ import (
 // With respect to the contents of the values, Join must be idempotent, commutative and associative.
 type Join func(older, newer cache.Element) (joined cache.Element, same bool)
 
-// joins reports whether the newer of two versions must be joined with the older: it is a flat hash,
-// or it has won a join against one. Any other newer version simply replaces the older one,
-// including all fields.
+// joins reports whether the newer of two versions must be merged field by field with the older one
+// (see Join). That is so if it is a flat hash, or the result of an earlier merge with one. Any
+// other newer version simply replaces the older one, including all fields.
 func (l *Layer) joins(newer *cache.Element) bool {
 	if l.join == nil {
 		return false
@@ -46,8 +47,9 @@ func forJoin(rec *store.Record, live bool) cache.Element {
 	return e
 }
 
-// joinPut joins a peer's put with the stored version. If the result differs from the newer of the
-// two, it rewrites c to store the result, which may turn c into a removal.
+// joinPut merges a peer's put with the stored version field by field, if a flat hash is involved
+// (see Join). If the result differs from the newer of the two, it rewrites c to store the result,
+// which may turn c into a removal.
 func (l *Layer) joinPut(c *cache.Command, w *store.Write) {
 	if !w.Found {
 		return
@@ -62,8 +64,8 @@ func (l *Layer) joinPut(c *cache.Command, w *store.Write) {
 	l.joinInto(c, w, &incoming)
 }
 
-// joinRemoval joins a peer's removal with the stored version. If the stored hash is newer than the
-// removal, only its older fields are removed. joined is false if comparing stamps is enough.
+// joinRemoval merges a peer's removal with a stored flat hash (see Join). If the hash is newer than
+// the removal, only its older fields are removed. joined is false if comparing stamps is enough.
 func (l *Layer) joinRemoval(c *cache.Command, w *store.Write, d *Decision) (joined bool) {
 	if !w.Found {
 		return false
@@ -82,8 +84,8 @@ func (l *Layer) joinRemoval(c *cache.Command, w *store.Write, d *Decision) (join
 	return true
 }
 
-// joinInto rewrites c to store the join of the stored version and incoming. If comparing stamps
-// gives the same result, it leaves c unchanged and returns false.
+// joinInto merges the stored version and incoming with Join, and rewrites c to store the result. If
+// comparing stamps gives the same result, it leaves c unchanged and returns false.
 func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Element) bool {
 	prev := &w.Prev
 	if !FromPeer(c.Origin) || prev.Hidden != nil || !prev.Shared {
@@ -120,8 +122,9 @@ func (l *Layer) joinInto(c *cache.Command, w *store.Write, incoming *cache.Eleme
 	return true
 }
 
-// JoinOwn adjusts a flat hash that this node creates over an earlier entry. It records the stamp
-// that all fields must be newer than, so that peers drop the fields of the earlier hash.
+// JoinOwn adjusts a flat hash (see Join) that this node creates over an earlier entry of the key.
+// It records in the hash the stamp that all fields must be newer than, so that peers drop the
+// fields of the earlier hash.
 func (l *Layer) JoinOwn(rec *store.Record, w *store.Write) {
 	if l == nil || !w.Found || !l.joins(&rec.Element) {
 		return
@@ -154,7 +157,8 @@ func (l *Layer) CrossesRemoval(c *cache.Command, w *store.Write) bool {
 	return w.Now-arrived < l.peers.Unanswered(remover).Milliseconds()
 }
 
-// decideJoinedRemoval fills in d for a command that a join has turned into a removal.
+// decideJoinedRemoval fills in d for a command that a merge of hashes (see Join) has turned into a
+// removal.
 func (l *Layer) decideJoinedRemoval(c *cache.Command, w *store.Write, d *Decision) {
 	l.clock.Observe(w.Now, c.Stamp)
 	l.NoteRemoval(c.Origin, w.LiveShared())

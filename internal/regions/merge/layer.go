@@ -24,9 +24,10 @@ type Config struct {
 
 	Retention  time.Duration // how long to keep a tombstone that some node may not have received
 	Spills     bool          // evicted elements are written to a disk
-	TierMerges bool          // see Members
+	TierMerges bool          // a tier merges collections, so removed members need tombstones
 
-	// OnDemand makes the layer maintain the digest only between Count and Rest.
+	// OnDemand makes the layer maintain the digest only from a call of EnsureDigest until
+	// DropIdleDigest discards it.
 	OnDemand bool
 }
 
@@ -47,8 +48,8 @@ type Layer struct {
 	retention  time.Duration
 	spills     bool
 
-	// digest counts the SharedVersion of every entry, and every range tombstone. It is updated
-	// under the lock of the entry or range tombstone.
+	// digest counts the replicated version (SharedVersion) of every entry, and every range
+	// tombstone. It is updated under the lock of the entry or range tombstone.
 	digest Digest
 	// per-shard checksum of the digest's contents; used only if invariant.Enabled
 	sums [store.MaxShards]uint64
@@ -57,7 +58,7 @@ type Layer struct {
 	uncounted   [store.MaxShards]bool // the digest omits the shard; guarded by the shard lock
 	idle        atomic.Bool           // the digest omits all shards
 	countMu     sync.Mutex            // guards lastCountAt, and is held to change uncounted and idle
-	lastCountAt int64                 // when Count was last called, in ms; 0 while the layer is idle
+	lastCountAt int64                 // when EnsureDigest was last called, in ms; 0 while the digest is off
 	onDemand    bool
 
 	ranges  rangeTombstones
@@ -65,14 +66,15 @@ type Layer struct {
 
 	// These are stamp times, or 0 if unset. Only Rewind and RecordStable lower them.
 	evictedRemoval store.HighWater  // the newest tombstone that was evicted before all nodes had it; see resurrects
-	evicted        store.HighWater  // see Evicted
-	forgot         *store.HighWater // see Forgot
+	evicted        store.HighWater  // the newest version that has left memory although peers may hold it
+	forgot         *store.HighWater // the newest removal whose tombstone may have been purged
 	memberRemoved  store.HighWater  // when a member was last removed from a collection
-	unseen         store.HighWater  // see Unseen
+	unseen         store.HighWater  // the newest version that was evicted or expired before all nodes had it
 
-	overwrites    atomic.Uint64 // see concurrent.go
-	evictedShared atomic.Bool   // an element that peers may keep was evicted; Lacks clears it
-	resyncDue     atomic.Bool   // replicas may differ; ResyncDue clears it
+	overwrites atomic.Uint64 // number of concurrent writes that overwrote each other
+	// an element that peers may keep was evicted; HasSpaceAfterEviction clears it
+	evictedShared atomic.Bool
+	resyncDue     atomic.Bool // replicas may differ; ResyncDue clears it
 
 	merger atomic.Pointer[Merger] // nil if there is none
 }

@@ -11,16 +11,16 @@ type Members struct {
 	TierMerges bool
 }
 
-// These limit the bytes of member tombstones that a collection keeps while some node may lack them.
-// keepRemoved is enough for about 80,000. keepRemovedAlone applies to a node without known peers,
-// which needs tombstones only for a peer that is about to connect.
+// These constants limit the bytes of member tombstones that a collection keeps while some node may
+// lack them. keepRemoved is enough for about 80,000 tombstones. keepRemovedAlone applies to a node
+// without known peers, which needs tombstones only for a peer that is about to connect.
 const (
 	keepRemoved      = 4 << 20
 	keepRemovedAlone = 4 << 10
 )
 
-// Merge returns a copy of onto with a delta applied and old member tombstones purged. at is the
-// clock's stamp time when the delta arrived.
+// Merge returns a copy of a collection with the delta d applied and old member tombstones purged.
+// The last argument is the clock's stamp time when the delta arrived.
 func (m *Members) Merge(onto *collection.Collection, d *collection.Delta, at uint64) *collection.Collection {
 	next := onto.Fork()
 	m.Apply(next, d, at)

@@ -16,8 +16,9 @@ type Peers struct {
 	// the region's default.
 	MaxAbsence time.Duration
 
-	// Renews reports whether this node is responsible for renewing the old elements of a writer
-	// (compat.go). A nil function counts as false.
+	// Renews reports whether this node is responsible for giving newer stamps to the old elements
+	// of a writer, so that older releases do not drop them (compat.go). A nil function counts as
+	// false.
 	Renews func(writer cache.NodeID) bool
 
 	// Stable returns the time (cache.Stamp.Time) up to which every node that holds the region has
@@ -25,9 +26,9 @@ type Peers struct {
 	// nil function counts as 0.
 	Stable func() uint64
 
-	// Direct returns the stable time computed only from reports that came directly from each node,
-	// and so arrived after that node's changes. If Direct is nil, the whole stable time counts as
-	// direct.
+	// Direct returns a stricter form of Stable, computed only from reports that came directly from
+	// each node. Such a report arrives after the changes that the node logged before it. If Direct
+	// is nil, all reports count as direct.
 	Direct func() uint64
 
 	// HasReceived reports whether this node has ever received the write with stamp s. It is called for an
@@ -35,18 +36,18 @@ type Peers struct {
 	// (see Layer.resurrects). A nil function counts as true.
 	HasReceived func(s cache.Stamp) bool
 
-	// Unanswered returns for how long after a peer's removal arrives here a local caller cannot
-	// know of it, because the peer has not yet acknowledged it to its own caller. If writes wait
-	// for all peers, this is one round trip. A nil function counts as 0.
+	// Unanswered returns how long a peer may take to acknowledge its removal to its own caller,
+	// after the removal has arrived here. During that time, no caller on this node can know of the
+	// removal. If writes wait for all peers, this is one round trip. A nil function counts as 0.
 	Unanswered func(writer cache.NodeID) time.Duration
 
 	// Alone reports whether no other node holds the region or is expected to, in which case no
 	// change can have been missed. A nil function counts as false.
 	Alone func() bool
 
-	// HasLegacyPeer reports whether the region is shared with a legacy node, which cannot version a TTL
-	// separately from the value. Expire then rewrites the element like a put. A nil function counts
-	// as false.
+	// HasLegacyPeer reports whether the region is shared with a node of an older release that
+	// cannot version a TTL separately from the value. Expire then rewrites the element like a put.
+	// A nil function counts as false.
 	HasLegacyPeer func() bool
 }
 

@@ -7,7 +7,7 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// DecideRange decides how to apply a foreign range removal, and returns StoreRemoval,
+// DecideRange decides how to apply a range removal from a peer or tier, and returns StoreRemoval,
 // RemoveFromDisks or Ignore. It advances the clock.
 func (l *Layer) DecideRange(now int64, c *cache.Command, op cache.Op, name string) Action {
 	if l.isLate(c) {
@@ -19,7 +19,8 @@ func (l *Layer) DecideRange(now int64, c *cache.Command, op cache.Op, name strin
 		l.resyncDue.Store(true)
 	}
 	followed := l.clock.Observe(now, c.Stamp)
-	// A range tombstone from the future would hide all writes until that time.
+	// Refuse a stamp that is too far in the future. Its range tombstone would hide all writes until
+	// that time.
 	if !followed {
 		l.refusals.stale.Add(1)
 		l.refusals.skewed.Add(1)

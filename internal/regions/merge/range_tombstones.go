@@ -23,14 +23,17 @@ import (
 //
 // The digest counts each range tombstone under its cache.FloorKey.
 type rangeTombstones struct {
-	mu       sync.RWMutex           // guards the fields down to lengths; taken after a shard's lock
-	all      cache.Stamp            // removal of the whole region; zero if there is none
-	groups   map[string]cache.Stamp // every stamp in groups, prefixes and tags is newer than t.all
+	mu  sync.RWMutex // guards the fields down to lengths; taken after a shard's lock
+	all cache.Stamp  // removal of the whole region; zero if there is none
+	// by group name; every stamp in groups, prefixes and tags is newer than t.all
+	groups   map[string]cache.Stamp
 	prefixes map[string]cache.Stamp
 	tags     map[string]cache.Stamp
-	lengths  map[int]int // how many prefixes have each length; no count is 0
+	// how many prefixes have each length; lengths without a prefix are absent
+	lengths map[int]int
 
-	// none is purged until the stable time reaches this stamp time; see Layer.isLate
+	// purgeAfter is the stamp time at which the last late range removal arrived (see Layer.isLate).
+	// Until every node has all changes up to that time, only the retention purges range tombstones.
 	purgeAfter atomic.Uint64
 	// total number of range tombstones; lets readers skip the lock if it is 0
 	count atomic.Int64
@@ -149,7 +152,8 @@ func (t *rangeTombstones) coversKey(key string, s cache.Stamp) bool {
 		return s.Compare(t.groups[group]) <= 0
 	}
 	for i := range len(key) {
-		// Looking up only lengths that occur keeps a key full of separators cheap.
+		// Look up only the prefix lengths that have a tombstone, so that a key with many separators
+		// stays cheap.
 		if key[i] == cache.Separator[0] && t.lengths[i+1] > 0 && s.Compare(t.prefixes[key[:i+1]]) <= 0 {
 			return true
 		}
@@ -251,7 +255,7 @@ func (t *rangeTombstones) median() (cache.Stamp, bool) {
 	return els[len(els)/2].Stamp, true
 }
 
-// takeAfter drops and returns the range tombstones whose stamp time is after time.
+// takeAfter drops and returns the range tombstones whose stamp time is later than cutoff.
 func (t *rangeTombstones) takeAfter(time uint64, d Digest) (taken []cache.Element) {
 	for _, e := range t.elements() {
 		if e.Stamp.Time > time {

@@ -15,9 +15,9 @@ import (
 // could be used to log in.
 
 const (
-	maxPrefix    = 48 // bytes
-	maxShownKey  = 96 // bytes
-	shownIDChars = 4  // characters
+	maxPrefix    = 48 // longest key prefix that is reported, in bytes
+	maxShownKey  = 96 // longest redacted key, in bytes
+	shownIDChars = 4  // characters of an ID that are shown
 )
 
 func inWord(c rune) bool { return unicode.IsLetter(c) || unicode.IsDigit(c) }

@@ -62,8 +62,8 @@ const (
 	reasonResurrects     = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
 )
 
-// Add counts a rejected change from a peer and records the reason. has is the key's stored version,
-// and followed is the result of Observe.
+// Add counts a rejected change from a peer and records the reason. stored is the stamp of the key's
+// stored version. followed is false if the change's stamp was too far in the future (see Observe).
 func (f *Refusals) Add(c *cache.Command, w *store.Write, has cache.Stamp, followed bool) {
 	f.stale.Add(1)
 	why := reasonRangeTombstone

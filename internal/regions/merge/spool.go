@@ -16,8 +16,8 @@ func (l *Layer) MayBeOutdated(rec *store.Record) bool {
 		// This is the usual case: no newer version has left memory before all nodes had it.
 		return false
 	}
-	// Only expired versions matter here. A newer version that was evicted is on disk, and the disk
-	// keeps the larger stamp.
+	// Only expired versions matter here. If a newer version was evicted instead, it is on the disk,
+	// which keeps the larger stamp.
 	return rec.Stamp.Time < l.expired.get(l.table.Hash(rec.Key))
 }
 

@@ -10,10 +10,10 @@ import (
 // IsStable reports whether every node that holds the region has received the write with stamp s.
 func (l *Layer) IsStable(s cache.Stamp) bool { return s.Time <= l.Stable() }
 
-// isLate reports whether a peer's removal is at or below the stable time, so that all known nodes
-// should already have it. If it deletes nothing here, it is a duplicate and leaves no tombstone.
-// Otherwise its writer was not yet a member when the stable time was computed, and its tombstone is
-// kept until the stable time passes its arrival.
+// isLate reports whether a peer's removal is so old that all known nodes should already have it
+// (see Stable). If it deletes nothing here, it is a duplicate and leaves no tombstone. Otherwise
+// its writer joined after that time was computed, and other nodes may lack the removal. Its
+// tombstone is then kept until every node has all changes up to the time of its arrival.
 func (l *Layer) isLate(c *cache.Command) bool {
 	return FromPeer(c.Origin) && c.Stamp.Time <= l.Stable()
 }
@@ -72,9 +72,9 @@ func (l *Layer) expireRanges(upTo int64) {
 	}
 }
 
-// NoteEvicted records the eviction of an element or tombstone in the times reported by Evicted,
-// Forgot and Unseen. It returns true, as the result for store.Hooks.Evicted, if the table should
-// keep an eviction marker because some node may lack the version.
+// NoteEvicted records the eviction of an element or tombstone, by raising the times that Evicted,
+// Forgot and Unseen report. It returns true if some node may lack the version. The table then keeps
+// a marker with its stamp, so that an older version is not accepted in its place.
 func (l *Layer) NoteEvicted(rec *store.Record) (leavesMarker bool) {
 	s := rec.SharedStamp()
 	if s.IsZero() {
@@ -84,8 +84,8 @@ func (l *Layer) NoteEvicted(rec *store.Record) (leavesMarker bool) {
 		l.NoteMissing(s)
 		l.NoteUnequalEviction()
 	}
-	// This applies to values too, because the version they replaced may still be on another node's
-	// disk.
+	// Treat an evicted value like a purged tombstone, because the version that it replaced may
+	// still be on another node's disk.
 	l.Forget(s.Time)
 	if l.IsStable(s) {
 		return false
@@ -97,7 +97,8 @@ func (l *Layer) NoteEvicted(rec *store.Record) (leavesMarker bool) {
 	return rec.Shared
 }
 
-// NoteUnequalEviction records that one replica may have evicted what another keeps; see Lacks.
+// NoteUnequalEviction records that one replica may have evicted what another keeps; see
+// HasSpaceAfterEviction.
 func (l *Layer) NoteUnequalEviction() {
 	if !l.evictedShared.Load() { // Loading first avoids a write to a contended cache line.
 		l.evictedShared.Store(true)
@@ -108,8 +109,8 @@ func (l *Layer) NoteUnequalEviction() {
 func (l *Layer) RequestResync() { l.resyncDue.Store(true) }
 
 // resurrects reports whether a peer is sending an element that was removed here, and whose
-// tombstone was evicted while a node was unreachable. It concludes this if this node once had the
-// element and now has no entry for it. The peer is then sent a tombstone with the next larger
+// tombstone was evicted while a node was unreachable. The evidence is that this node once received
+// the element and now has no entry for it. The peer is then sent a tombstone with the next larger
 // stamp, which deletes only that version.
 func (l *Layer) resurrects(c *cache.Command, found bool) bool {
 	at := l.evictedRemoval.Load()
@@ -122,9 +123,10 @@ func (l *Layer) resurrects(c *cache.Command, found bool) bool {
 	return l.peers.HasReceived == nil || l.peers.HasReceived(c.Stamp)
 }
 
-// HasSpaceAfterEviction reports whether a bounded region has evicted shared elements and now has free capacity
-// again. It returns true only once per such event. The caller should then compare the replicas,
-// because a peer that received a removal earlier may not have had to evict.
+// HasSpaceAfterEviction reports whether a bounded region has evicted replicated elements and now
+// has free capacity again. It returns true only once per such event. The caller should then compare
+// the replicas: a peer that received a removal earlier may not have had to evict, and still holds
+// those elements.
 func (l *Layer) HasSpaceAfterEviction() bool {
 	return l != nil && l.evictedShared.Load() && !l.table.WouldEvict(0) && l.evictedShared.Swap(false)
 }

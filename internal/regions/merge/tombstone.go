@@ -19,14 +19,15 @@ func ShortensLife(rec, prev *store.Record) bool {
 		return false
 	}
 	old := prev.SharedElement()
-	if prev.ShortensLife || old.State == cache.Tombstone { // A version before prev may expire later.
+	if prev.ShortensLife || old.State == cache.Tombstone { // A version before prev may expire later than rec.
 		return true
 	}
 	return old.Attr != rec.Attr && store.LifeEnd(&old) > store.LifeEnd(&rec.Element)
 }
 
-// ExpiryLeavesTombstone reports whether an expired element must leave a tombstone. If not, it
-// updates Forgot or Unseen where needed, so that older versions on disks are not trusted.
+// ExpiryLeavesTombstone reports whether an expired element must leave a tombstone. If not, it may
+// raise the times that Forgot and Unseen report, so that older versions on the disks of other nodes
+// are not trusted.
 func (l *Layer) ExpiryLeavesTombstone(now int64, rec *store.Record) bool {
 	if !rec.Shared {
 		return false
@@ -71,7 +72,8 @@ func (l *Layer) Tombstone(w *store.Write, key string, origin cache.Origin, stamp
 	if prev.State == cache.Tombstone && prev.Written() == rec.Written() {
 		rec.Accessed = prev.Accessed // Keep the time at which this removal first arrived; see CrossesRemoval.
 	}
-	// Keep the tombstone of a late removal until its arrival is stable; see isLate.
+	// A tombstone this old would be purged at once, although other nodes may lack it (see isLate).
+	// Keep it until every node has all changes up to now.
 	if stamp.Time <= l.Stable() {
 		rec.PurgeAfter = l.clock.Reached(w.Now)
 	}
@@ -86,7 +88,8 @@ func (l *Layer) Tombstone(w *store.Write, key string, origin cache.Origin, stamp
 	rec.Stamp = hidden.Stamp
 	rec.State = hidden.State
 	if rec.State == cache.Forgotten {
-		l.NoteMissing(rec.Stamp) // The placeholder does not survive a restart.
+		// The placeholder is not persisted, so after a restart this version is simply missing.
+		l.NoteMissing(rec.Stamp)
 	}
 	return rec, true
 }
@@ -106,12 +109,13 @@ func (l *Layer) BeginPass(now int64) Pass {
 		return Pass{}
 	}
 	retention := l.peers.RetentionOf(l.retention).Milliseconds()
-	oldest := now - retention - retention/50 // a margin for clocks that differ
+	oldest := now - retention - retention/50 // Add 2% as a margin for clocks that differ.
 	horizon := max(oldest, cache.Stamp{Time: l.Stable()}.UnixMilli())
 	return Pass{layer: l, now: now, oldest: oldest, horizon: horizon, renews: l.renewsInPass()}
 }
 
-// DropHidden removes the version hidden by rec, if that version can be purged.
+// DropHidden removes the replicated version that the local value rec hides, if that version can be
+// purged.
 func (p *Pass) DropHidden(rec *store.Record) {
 	if hidden := rec.Hidden; hidden != nil && isPurgeable(hidden.State, hidden.Attr, hidden.Stamp, p.now, p.horizon) {
 		p.layer.RemoveFromDigest(rec)
@@ -119,16 +123,16 @@ func (p *Pass) DropHidden(rec *store.Record) {
 	}
 }
 
-// TombstoneVerdict returns whether to keep or drop a tombstone or Forgotten placeholder. For a drop,
-// it updates the digest.
+// TombstoneVerdict returns whether to keep or drop a tombstone, or the placeholder of an element
+// that was removed only on this node. For a drop, it updates the digest.
 func (p *Pass) TombstoneVerdict(rec *store.Record) store.Verdict {
 	if !isPurgeable(rec.State, rec.Attr, rec.Stamp, p.now, p.horizon) {
 		return store.Keep
 	}
 	if rec.State == cache.Tombstone {
 		if rec.Accessed >= p.horizon && rec.Stamp.UnixMilli() < p.oldest {
-			// The tombstone was created recently, by the expiry or denial of an old element whose
-			// stamp it carries.
+			// The tombstone has an old stamp but was created recently, for example when an old
+			// element expired. Other nodes may not have it yet.
 			return store.Keep
 		}
 		p.layer.Forget(rec.Stamp.Time)
@@ -150,8 +154,9 @@ func (p *Pass) End() {
 }
 
 // isPurgeable reports whether a tombstone or placeholder can be dropped. A tombstone can be dropped
-// once it is older than horizon. A Forgotten placeholder must stay until the peers' copies have
-// expired, because a sync would otherwise bring the element back.
+// once it is older than horizon. The placeholder of an element that was removed only on this node
+// (Forgotten) must stay until the peers' copies have expired, because a sync would otherwise bring
+// the element back.
 func isPurgeable(state cache.State, a *cache.Attributes, s cache.Stamp, now, horizon int64) bool {
 	if state == cache.Forgotten {
 		return a.Expired(s.UnixMilli(), now, now)

@@ -44,8 +44,8 @@ func (l *Layer) Forget(time uint64) {
 	l.forgot.Raise(time)
 }
 
-// RecordStable saves the state that is derived from the stable time. It must be called before the
-// stable time is reset.
+// RecordStable saves the state that is derived from the result of Stable. It must be called before
+// that result is reset.
 func (l *Layer) RecordStable() {
 	if l == nil {
 		return
@@ -74,12 +74,12 @@ func (l *Layer) Evicted() uint64 {
 	return l.evicted.Load()
 }
 
-// NoteMissing records that version s is missing from memory or from the files, by raising Evicted
-// to its time.
+// NoteMissing records that version s is missing from memory or from the files although it was never
+// removed. It raises the time that Evicted reports.
 func (l *Layer) NoteMissing(s cache.Stamp) { l.evicted.Raise(s.Time) }
 
-// Rewind drops the range tombstones after the given stamp time and returns them. It also lowers
-// Forgot, Evicted and Unseen to that time.
+// Rewind drops the range tombstones after the given stamp time and returns them. It also lowers the
+// times that Forgot, Evicted and Unseen report to that time.
 func (l *Layer) Rewind(time uint64) []cache.Element {
 	if l == nil {
 		return nil

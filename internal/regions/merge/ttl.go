@@ -65,8 +65,8 @@ func (l *Layer) mayOutliveRemoval(c *cache.Command, w *store.Write) bool {
 	return max(c.Stamp.Time, l.peers.Direct()) < min(l.forgot.Load(), l.Stable())
 }
 
-// mergesTTLs reports whether both the put and the stored element have a replicated TTL to merge.
-// The TTLs of collections are merged in joinCollections instead.
+// mergesTTLs reports whether the put's TTL must be merged with the TTL of the stored element, which
+// must be live and replicated. The TTLs of collections are merged in joinCollections instead.
 func (l *Layer) mergesTTLs(c *cache.Command, w *store.Write) bool {
 	if c.Attr == nil {
 		return false

@@ -11,11 +11,12 @@ import (
 
 // A RegionAdapter wraps a region whose table is also written by a database engine. The region
 // handles only the writes that the engine does not support. The engine reports its own changes
-// through these methods, which keep the tiers, the tickets and the digest up to date.
+// through these methods, which update the tiers and the digest, and invalidate loads in progress
+// (see Ticket).
 type RegionAdapter struct{ Region *Region }
 
-// NeedsChanges reports whether a tier, the digest or a ticket currently needs to learn of the engine's
-// changes.
+// NeedsChanges reports whether the engine must report its changes: the region has a tier, maintains
+// its digest, or tracks invalidations for loads in progress.
 func (r RegionAdapter) NeedsChanges() bool {
 	return r.Region.tiered.Load() || r.Region.MergeIfBuilt().MaintainsDigest() || r.Region.invalidations.used()
 }
@@ -36,8 +37,8 @@ func (r RegionAdapter) Removing(now int64, op cache.Op, name string, stamp cache
 	}
 }
 
-// Changed invalidates tickets and updates the tiers after the engine has made a change. For a
-// single key, the caller holds the shard lock. e is the entry that a put wrote.
+// Changed invalidates loads in progress and updates the tiers after the engine has made a change.
+// For a single key, the caller holds the shard lock. e is the entry that a put wrote.
 func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Origin, ch *cache.Change, e *store.Entry) {
 	key, stamp := ch.Element.Key, ch.Element.Stamp
 	if kind == cache.Removed {
@@ -66,8 +67,8 @@ func (r RegionAdapter) Changed(now int64, kind cache.EventKind, origin cache.Ori
 	}
 }
 
-// canSkipMergeLayer reports whether the region is a replicated adapter that has not needed its
-// merge layer: the layer is not built, and there are no tiers or tombstones.
+// canSkipMergeLayer reports whether the region is a replicated RegionAdapter that has not needed
+// its merge layer so far: the layer is not built, and there are no tiers or tombstones.
 func (r *Region) canSkipMergeLayer() bool {
 	if r.buildLayer == nil || r.MergeIfBuilt() != nil || r.tiered.Load() {
 		return false
@@ -95,8 +96,8 @@ func (r RegionAdapter) Rewind() {
 	r.Region.MergeIfBuilt().Rewind(0)
 }
 
-// ExpireDue removes expired fields and keys through the table's hooks. It is the housekeeping pass
-// for a region adapter that has no merging peers.
+// ExpireDue removes expired hash fields and keys through the table's hooks. It is the housekeeping
+// pass for a database (see RegionAdapter) that has no peers whose writes need merging.
 func (r *Region) ExpireDue(now int64) {
 	r.mem.ExpireFields(now, -1)
 	r.count.shrunk.Add(uint64(r.mem.ExpireDue(now)))

@@ -11,9 +11,9 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Apply executes a command at time now (Unix ms). It works on memory only; after a miss, the caller
-// asks the auxiliaries. If Apply returns an error, nothing was changed or sent. Use errors.Is to
-// check for cache.ErrKey and cache.ErrTooLarge.
+// Apply executes a command at time now (Unix ms). A get looks in memory only; after a miss, the
+// caller asks the auxiliaries. If Apply returns an error, nothing was changed or sent. Use
+// errors.Is to check for cache.ErrKey and cache.ErrTooLarge.
 //
 // The region and its auxiliaries may retain the strings and attributes of a write, so the caller
 // must never modify them afterwards.
@@ -26,7 +26,8 @@ func (r *Region) ApplyOwned(now int64, c *cache.Command) (cache.Reply, error) {
 	if err != nil {
 		return cache.Reply{}, r.commandError(c, err)
 	}
-	// Get and Touch resolve the variant of a Java object key in Region.Get.
+	// A serialized Java object can be stored under several encodings of its key (see
+	// compat_javakey.go). Get and Touch pick the stored one in Region.Get.
 	if r.mayHaveVariants(c.Key) && c.Op != cache.Get && c.Op != cache.Touch {
 		return r.applyToObject(now, c)
 	}

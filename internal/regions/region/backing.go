@@ -27,8 +27,8 @@ type fetchOnlyBacking struct{ Backing }
 
 func (fetchOnlyBacking) Note(cache.Change) {}
 
-// SetBacking attaches a named backing tier to a region adapter, or detaches it if tier is nil. No
-// write may run concurrently. If evicts is true, any key may be evicted from memory, because the
+// SetBacking attaches a named backing tier to a database's region, or detaches it if tier is nil.
+// No write may run concurrently. If evicts is true, any key may be evicted from memory, because the
 // tier stores them all.
 func (r *Region) SetBacking(now int64, name string, tier Backing, evicts bool) {
 	var more []Binding
@@ -40,7 +40,7 @@ func (r *Region) SetBacking(now int64, name string, tier Backing, evicts bool) {
 	r.invalidateAll(now)
 }
 
-// bind sets the region's auxiliaries to the configured ones plus more.
+// bind sets the region's auxiliaries to the configured ones, followed by the given bindings.
 func (r *Region) bind(more ...Binding) {
 	var all, tiers []*Binding
 	for _, b := range slices.Concat(r.settings.Auxiliaries, more) {
@@ -64,7 +64,7 @@ func (x *auxiliaries) backing() *Binding {
 	return nil
 }
 
-// notifyEvicting passes a live, shared record to the backing tier, if any, before the record is
+// notifyEvicting passes a live, replicated record to the backing tier, if any, before the record is
 // evicted.
 func (x *auxiliaries) notifyEvicting(rec *store.Record) {
 	if b := x.backing(); b != nil && rec.State == cache.Live && rec.Shared {

@@ -16,9 +16,9 @@ import (
 // as its value. Unlike a removal of the key, this does not delete members that another node adds
 // concurrently.
 
-// editCollection applies a collection edit made on this node. If the result is a hash small enough
-// for the flat encoding, it only stores that hash in c.Value and returns done=false; the caller
-// then puts it like any other value.
+// editCollection applies a collection edit made on this node. A small hash is stored flat, that is,
+// encoded in a single string. In that case editCollection only puts the encoded hash into c.Value
+// and returns done=false, and the caller stores it like any other value.
 func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.Stamp, done bool) {
 	edit := c.Value.Held.(*collection.Edit)
 	continues := continuesCollection(w, edit.Kind())
@@ -45,12 +45,13 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 
 	var lifeCutoff uint64
 	if continues && rec.Attr.LifeFrom == cache.OwnLife && w.Prev.Attr.LifeFrom > cache.OwnLife {
-		// Void the previous TTL, which would otherwise win against OwnLife on peers.
+		// This write falls back to the default TTL (OwnLife), which loses a merge against any TTL
+		// that was set explicitly. Void the previous TTL, or peers would keep it.
 		lifeCutoff = w.Prev.Attr.LifeFrom
 	}
 	if edit.Replaces() && rec.Attr.LifeFrom > cache.OwnLife {
-		// Replacing a collection voids all earlier TTLs, so set the same expiry time again with the
-		// new stamp.
+		// Replacing a collection voids all TTLs that were set earlier, including the one that this
+		// write keeps. So set the same expiry time again under the new stamp.
 		rec.Attr = rec.PlainAttr()
 		rec.Attr = rec.Attr.WithLife(&rec.Element)
 	}
@@ -67,9 +68,9 @@ func (r *Region) editCollection(c *cache.Command, w *store.Write) (stamp cache.S
 	return rec.Stamp, true
 }
 
-// replacedUpTo returns the stamp up to which a new flat hash supersedes earlier contents of its
-// key. For an edit that replaces the key this is a fresh stamp, so that it also voids a TTL that
-// was set after the last write.
+// replacedUpTo returns the stamp up to which a new flat hash (one encoded in a single string)
+// supersedes the earlier contents of its key. For an edit that replaces the key this is a fresh
+// stamp, so that it also voids a TTL that was set after the last write.
 func (r *Region) replacedUpTo(edit *collection.Edit, w *store.Write) cache.Stamp {
 	if !edit.Replaces() {
 		return w.Prev.Stamp
@@ -88,9 +89,9 @@ func continuesCollection(w *store.Write, kind collection.Kind) bool {
 }
 
 // newCollection returns the collection to merge an edit into when the key has no collection to
-// extend. This is the edit's base, which has members if the key holds a flat hash or the edit
-// started from a value outside memory. An empty base is marked as removing the key's previous
-// contents, so that peers drop the old members.
+// extend. That is the collection from which the edit started. It has members if the key holds a
+// hash encoded as a single string, or if the value came from outside memory. If it is empty, it is
+// marked as removing the key's previous contents, so that peers drop the old members.
 func newCollection(w *store.Write, edit *collection.Edit) *collection.Collection {
 	base := edit.Base()
 	if !w.Found || base.Len() > 0 {
@@ -102,8 +103,8 @@ func newCollection(w *store.Write, edit *collection.Edit) *collection.Collection
 	return base.Cut(w.Prev.Written())
 }
 
-// storeCollection stores next as the value of rec, and notifies auxiliaries and watchers. Peers
-// are sent the delta, or without one the whole collection.
+// storeCollection stores the collection next as the value of rec, and notifies auxiliaries and
+// watchers. Peers are sent delta, or the whole collection if delta is nil.
 func (r *Region) storeCollection(c *cache.Command, w *store.Write, rec *store.Record, next *collection.Collection, delta *collection.Delta) {
 	rec.Value, rec.State = next.Value(), cache.Live
 	if next.Len() == 0 {
@@ -142,10 +143,13 @@ func (r *Region) cutCollection(now int64, key string, removal cache.Stamp) {
 		return
 	}
 	if collection.LosesLaterChanges(&w.Prev.Value, removal) {
-		r.Merge().RequestResync() // Another replica may have kept those changes.
+		// The removal also deletes changes that are newer than itself, and another replica may have
+		// kept them.
+		r.Merge().RequestResync()
 	}
 	next := w.Prev.Collection().Cut(removal)
-	// A plain collection has lost nothing here, and does not record removals.
+	// A plain collection (one without versions for its members) is unchanged by the cut, so there
+	// is nothing to store.
 	if next.IsPlain() {
 		return
 	}

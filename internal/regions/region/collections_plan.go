@@ -14,8 +14,8 @@ import (
 
 // Plan prepares the put of a large edit without holding a lock. The edit's members are stamped now,
 // and the element gets a later stamp from the put. The caller must call end after the put. Until
-// then the clock reports no later time as settled, so tombstones newer than these members are not
-// purged.
+// then this node does not tell its peers that it has logged all writes up to that stamp, so they
+// keep the tombstones that are newer than these members.
 func (r *Region) Plan(now int64, key string, edit *collection.Edit) (end func()) {
 	turn := r.clock.Begin()
 	encoded := edit.Plan(r.clock.Next(now), r.mode.Replicated())
@@ -37,8 +37,9 @@ func (x *auxiliaries) reserveInLog(bytes int) {
 	}
 }
 
-// dropOutdatedPlan discards an edit's plan if the key's value, TTL or range removal is at least as
-// new as the planned stamp. The members then get a new stamp.
+// dropOutdatedPlan discards the merge that Plan has precomputed for an edit, if the key has changed
+// since: its value, its TTL or a range removal is at least as new as the planned stamp. The members
+// then get a new stamp.
 func (r *Region) dropOutdatedPlan(c *cache.Command, w *store.Write) {
 	edit := c.Value.Held.(*collection.Edit)
 	planned := edit.Planned()
@@ -54,7 +55,8 @@ func (r *Region) dropOutdatedPlan(c *cache.Command, w *store.Write) {
 	}
 }
 
-// planForeign plans the merge of a large delta from a peer, a disk or a remote tier.
+// planForeign precomputes the merge of a large delta from a peer, a disk or a remote tier, before
+// the shard is locked.
 func (r *Region) planForeign(now int64, c *cache.Command) {
 	delta, ok := c.Value.Held.(*collection.Delta)
 	if !ok || !delta.Large() {

@@ -16,8 +16,9 @@ func (r *Region) renew(now int64, keys []string) {
 	for _, key := range keys {
 		hash := r.mem.Hash(key)
 		r.mem.Lock(hash)
-		// Use the stable time as the new stamp. It is older than any change that this node has yet
-		// to receive, so a concurrent write or removal wins.
+		// As the new stamp, use the time up to which every node has received every change. Any
+		// change that is still on its way here is newer than that, so a concurrent write or removal
+		// wins.
 		stamp := cache.Stamp{Time: r.Merge().Stable(), Node: r.clock.Node}
 		old, found := r.mem.Peek(key, hash)
 		if found && old.Stamp.Before(stamp) && r.Merge().NeedsRenewal(now, &old) {

@@ -30,14 +30,14 @@ func isJavaObjectKey(key string) bool {
 	return kind == javakey.Kind
 }
 
-// mayHaveVariants reports whether a key may have variants in this region. It is cheap enough to
-// call for every command.
+// mayHaveVariants reports whether key is a serialized Java object, which this region may hold under
+// a different encoding (a variant). It is cheap enough to call for every command.
 func (r *Region) mayHaveVariants(key string) bool {
 	return key != "" && key[0] == 0 && r.settings.RegionAdapter == nil && isJavaObjectKey(key)
 }
 
-// variants returns the canonical and the interned form of a Java object key, excluding the key
-// itself.
+// variants returns the other encodings of a Java object key: its canonical and its interned form,
+// excluding the key itself.
 func variants(key string) (others []string) {
 	group, name, grouped := cache.SplitGroup(key)
 	if !grouped {
@@ -57,7 +57,8 @@ func variants(key string) (others []string) {
 	return others
 }
 
-// StoredKey returns the variant of a key that has the newest value in memory or on disk, or else the key itself.
+// StoredKey returns the encoding of a Java object key that has the newest value in memory or on
+// disk. If none has a value, or key is not a Java object, it returns key.
 func (r *Region) StoredKey(key string) string {
 	if !r.mayHaveVariants(key) {
 		return key
@@ -93,9 +94,9 @@ func (r *Region) heldVariants(keys []string) (held []cache.Element) {
 	return held
 }
 
-// applyToObject executes a validated command whose key may have variants. A local command is
-// redirected to the stored variant. A foreign change keeps its key, because the digests of the
-// other replicas count that key.
+// applyToObject executes a validated command whose key is a Java object with several possible
+// encodings (variants). A local command is redirected to the variant that is stored. A change from
+// a peer or tier keeps its key, because the digests of the other replicas count that key.
 func (r *Region) applyToObject(now int64, c *cache.Command) (cache.Reply, error) {
 	others := variants(c.Key)
 	if len(others) == 0 || c.Origin == cache.FromDisk || (c.Op == cache.Remove && isEvictionNotice(c)) {
@@ -108,15 +109,16 @@ func (r *Region) applyToObject(now int64, c *cache.Command) (cache.Reply, error)
 	}
 	asked := own // Keep a copy, because apply may modify the command.
 	others = slices.DeleteFunc(slices.Clone(all), func(key string) bool { return key == asked.Key })
-	// Keep the clock from settling until the end, because the change's stamp is reused for the
-	// other variants.
+	// The removals of the other variants reuse this change's stamp. Register a write with the clock
+	// for the whole function, so that peers are not told too early that everything up to that stamp
+	// is logged.
 	turn := r.clock.Begin()
 	defer r.clock.End(turn)
 	rep, err := r.apply(now, &own)
 	if err != nil || rep.Conflict || (asked.Op == cache.PutIfAbsent && rep.Found) {
 		return rep, err
 	}
-	// The command took effect, so bring the other variants in line with it.
+	// The command took effect, so apply it to the other encodings of the key too.
 	switch asked.Op {
 	case cache.Remove:
 		r.removeVariants(now, &asked, rep.Stamp, others)
@@ -129,9 +131,9 @@ func (r *Region) applyToObject(now int64, c *cache.Command) (cache.Reply, error)
 	return rep, nil
 }
 
-// removeVariants repeats a removal for the other variants. It uses the same stamp, so the same
-// later writes survive. A removal by this node's application is sent for every variant, because
-// older releases remove only the exact key they receive.
+// removeVariants repeats a removal for the other encodings of a Java object key. It uses the same
+// stamp, so the same later writes survive. A removal by this node's application is sent for every
+// encoding, because older releases remove only the exact key they receive.
 func (r *Region) removeVariants(now int64, c *cache.Command, stamp cache.Stamp, others []string) {
 	if store.IsCollection(&c.Value) { // The command removes members, not the key.
 		return
@@ -150,11 +152,11 @@ func (r *Region) removeVariants(now int64, c *cache.Command, stamp cache.Stamp, 
 	}
 }
 
-// invalidateVariants sends removals of the other variants to those peers that receive a put as an
-// invalidation.
+// invalidateVariants sends removals for the other encodings of a Java object key to the peers that
+// receive a put as an invalidation.
 func (r *Region) invalidateVariants(c *cache.Command, stamp cache.Stamp, others []string) {
 	if !r.mode.Invalidated() {
-		return // replicas hold the same variant as this node
+		return // Replicas hold the key in the same encoding as this node.
 	}
 	for _, b := range r.aux.bindings() {
 		if b.Kind != cache.Lateral || Fanout(c.Origin, b.Kind, c.Op, r.attrs.Of(c.Attr), b.Filters) != SendRemoval {
@@ -169,11 +171,12 @@ func (r *Region) invalidateVariants(c *cache.Command, stamp cache.Stamp, others 
 	}
 }
 
-// dropOlderVariants removes all variants but the newest, since their outdated values would reappear
-// once the newest is gone. The tombstones are older than the newest variant, so they cannot remove
-// it on any node. They are not sent, because every peer creates the same ones. An older collection
-// is kept if the newest variant is also a collection, because that write did not replace its
-// members.
+// dropOlderVariants removes all encodings of a Java object key but the one with the newest value.
+// The outdated values would otherwise reappear once the newest is gone.
+//
+// The tombstones are older than the newest value, so they cannot remove it on any node. They are
+// not sent, because every peer creates the same ones. An older collection is kept if the newest
+// value is also a collection, because that write did not replace its members.
 func (r *Region) dropOlderVariants(now int64, keys []string) {
 	held := r.heldVariants(keys)
 	if len(held) < 2 {

@@ -9,12 +9,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// DropIf drops the live, shared elements for whose stamp gone returns true, and returns their
+// DropIf drops each live, replicated element whose stamp satisfies the predicate, and returns their
 // number. It sends nothing to peers.
 func (r *Region) DropIf(gone func(cache.Stamp) bool) (n int) { return r.dropIf(gone, false) }
 
-// DropChanges drops the shared elements and tombstones for whose stamp gone returns true, and
-// returns their number. It sends nothing to peers, which can then restore the versions that the
+// DropChanges drops each replicated element and tombstone whose stamp satisfies the predicate, and
+// returns their number. It sends nothing to peers, so a sync can then restore the versions that the
 // dropped changes replaced.
 func (r *Region) DropChanges(gone func(cache.Stamp) bool) (n int) { return r.dropIf(gone, true) }
 
@@ -35,20 +35,20 @@ func (r *Region) dropIf(gone func(cache.Stamp) bool, tombstones bool) (n int) {
 	})
 }
 
-// DropOlder drops the shared elements whose stamp time is at most time, and returns their number.
-// It sends nothing to peers. It is used when those elements may have been removed elsewhere and the
-// tombstones already purged.
+// DropOlder drops the replicated elements whose stamp time is at most upTo, and returns their
+// number. It sends nothing to peers. It is used when those elements may have been removed elsewhere
+// and the tombstones already purged.
 func (r *Region) DropOlder(time uint64) (n int) {
 	return r.DropIf(func(s cache.Stamp) bool { return s.Time <= time })
 }
 
-// TakeAfter removes all changes whose stamp time is after time, and returns them sorted by stamp.
-// It sends nothing to peers. It is used on a node whose clock was ahead, because such changes would
-// win against all writes until the real time catches up.
+// TakeAfter removes all changes whose stamp time is later than cutoff, and returns them sorted by
+// stamp. It sends nothing to peers. It is used on a node whose clock was ahead, because such
+// changes would win against all writes until the real time catches up.
 func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 	r.mem.Sweep(func(rec *store.Record) store.Verdict {
-		// Drop the local value and return a tombstone for the hidden version, since the version on
-		// peers is older and obsolete.
+		// A local value hides a replicated version that is past the cutoff. Drop both, and return a
+		// tombstone for the replicated version, because the value that peers hold is obsolete.
 		if hidden := rec.Hidden; hidden != nil && hidden.Stamp.Time > time {
 			r.Merge().RemoveFromDigest(rec)
 			els = append(els, cache.Element{Key: rec.Key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: cache.Tombstone})
@@ -90,10 +90,13 @@ func (r *Region) DropAll(now int64) int {
 	return n
 }
 
-// MarkDisksStaleIfMissed reports whether this node may have missed versions that a sync can no longer deliver;
-// unseen is the peer's merge.Layer.Unseen. Those versions may have replaced elements that are in
-// memory here, so if the result is true, the elements currently in memory are not written to disk
-// when they are evicted. The caller must clear the disks.
+// MarkDisksStaleIfMissed reports whether this node may have missed a write that a sync can no
+// longer deliver, because a peer has evicted or expired it. unseen is the stamp time of the peer's
+// newest such write (merge.Layer.Unseen).
+//
+// The missed write may have replaced an element that is in memory here. So if the result is true,
+// the elements currently in memory are not written to disk when they are evicted, and the caller
+// must clear the disks.
 func (r *Region) MarkDisksStaleIfMissed(unseen uint64) bool {
 	if !r.mode.Replicated() || unseen <= r.Merge().Stable() {
 		return false
@@ -110,10 +113,10 @@ func (r *Region) MarkDisksStaleIfMissed(unseen uint64) bool {
 	return true
 }
 
-// NoteWipedDisks records that the disks were cleared, so that Doubted returns true. It uses a time
-// below every real stamp, so evicted elements are still written to disk.
+// NoteWipedDisks records that the disks were cleared, so that DisksMayBeIncomplete returns true. It
+// uses a time below every real stamp, so evicted elements are still written to disk.
 func (r *Region) NoteWipedDisks() { r.aux.doubtedUpTo.Raise(1) }
 
-// DisksMayBeIncomplete reports whether the disks may lack elements that are in memory, because Doubts or
-// NoteWipedDisks recorded that they were cleared.
+// DisksMayBeIncomplete reports whether the disks may lack elements that are in memory, because they
+// have been cleared (see NoteWipedDisks).
 func (r *Region) DisksMayBeIncomplete() bool { return r.aux.doubtedUpTo.Load() > 0 }

@@ -12,15 +12,18 @@ import (
 func (r *Region) noteExpiry(at int64) {
 	r.mem.NoteExpiry(at)
 	if r.settings.RegionAdapter != nil {
-		r.clock.Reached(at) // Make later stamps exceed the expiry time; beginCommand relies on that.
+		// Make later stamps exceed the expiry time, so that peers see the key as expired when they
+		// apply a later write (see beginCommand).
+		r.clock.Reached(at)
 	}
 }
 
 // Expire drops the element under key if it has expired.
 func (r *Region) Expire(now int64, key string) { r.mem.Expire(now, key) }
 
-// onExpiry implements store.Hooks.Expire. It removes an expired element, or up to fields expired
-// fields of a hash. Peers and remote tiers are not notified, because they know the same TTLs.
+// onExpiry implements store.Hooks.Expire. It removes an expired element, or at most maxFields
+// expired fields of a hash. Peers and remote tiers are not notified, because they know the same
+// TTLs.
 func (r *Region) onExpiry(now int64, key string, hash uint64, fields int) {
 	r.sendDeferred(key, hash)
 	u := inPlaceWrite{region: r, hash: hash, now: now}

@@ -37,8 +37,8 @@ func (u *inPlaceWrite) removeFields(expiry *collection.Delta) {
 	}
 }
 
-// removeLastFields handles the expiry of all remaining fields of a hash. A replica that merges
-// keeps the hash as a tombstone, like any other emptied collection.
+// removeLastFields handles the expiry of all remaining fields of a hash. If the hash is merged with
+// peers field by field, it is kept as a tombstone, like any other emptied collection.
 func (r *Region) removeLastFields(w *store.Write, expiry *collection.Delta) {
 	prev := &w.Prev
 	switch {
@@ -58,8 +58,8 @@ func (r *Region) removeLastFields(w *store.Write, expiry *collection.Delta) {
 	r.watchers.Send(&cache.Event{Kind: cache.Expired, Op: cache.Expire, Element: cache.Element{Key: prev.Key, Stamp: prev.Stamp}})
 }
 
-// keepFieldTTLs preserves field TTLs when a flat hash is put over a hash that has them, by
-// converting the put into an edit.
+// keepFieldTTLs preserves the TTLs of hash fields when a put overwrites the hash with one that is
+// encoded as a single string (a flat hash). It does so by converting the put into an edit.
 func keepFieldTTLs(c *cache.Command, w *store.Write) {
 	if held := w.Prev.Collection(); held != nil && w.Live {
 		c.Value = held.KeepingTTLs(c.Value)

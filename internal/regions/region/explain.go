@@ -96,8 +96,8 @@ func Describe(k *cache.Known, now int64, e *cache.Element) {
 	}
 }
 
-// lastOf returns when a key, or another key in the same stripe, was last invalidated (Unix ms). It
-// returns 0 if no invalidation was recorded.
+// lastOf returns when a key, or another key that shares its invalidation counter, was last
+// invalidated (Unix ms). It returns 0 if no invalidation was recorded.
 func (v *invalidations) lastOf(hash uint64) int64 {
 	last := v.epochAt.Load()
 	if p := v.perStripe.Load(); p != nil {

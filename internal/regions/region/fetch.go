@@ -105,7 +105,8 @@ func (r *Region) SpoolAll(before func(bytes int) bool) (kept int) {
 		}
 		return true
 	})
-	// In key order, the tree on disk writes each of its pages once instead of once per batch.
+	// Sort the keys, so that the B-tree on disk writes each of its pages once instead of once per
+	// batch.
 	slices.Sort(keys)
 	for _, key := range keys {
 		hash := r.mem.Hash(key)
@@ -142,10 +143,10 @@ func (r *Region) IsOnlyOnDisk(e *cache.Element) bool {
 	return !known && r.isCurrent(e)
 }
 
-// IncludedInScan reports whether a scan should return the key of an element read from disk. That is the case
-// if the key is live in memory, or if it has no entry there and the element is still valid. A key
-// that is live in memory must be included because a get may have loaded it after the scan of memory
-// (store.Table.Since) passed its stamp.
+// IncludedInScan reports whether a scan should return the key of an element read from disk. It
+// should if the key is live in memory, or if memory has no entry for the key and the element is
+// still valid. A key that is live in memory must be included because a get may have loaded it after
+// the scan of memory (store.Table.Since) passed its stamp.
 func (r *Region) IncludedInScan(now int64, e *cache.Element) bool {
 	rec, _, known := r.lookup(e.Key)
 	if known {

@@ -12,9 +12,9 @@ import (
 
 // Fill caches a value that was loaded after ticket t was taken, and reports whether it was stored.
 // The value is rejected if the key has been invalidated since then, if the key is held (see Hold),
-// or if version is not 0 and a newer source version is known (see VersionValue). A fill is not a
-// write: it is not sent to peers, it invalidates no tickets, and in a replicated region any write
-// by a peer replaces it, regardless of stamps.
+// if the memory budget admits no more, or if version is not 0 and a newer source version is known
+// (see VersionValue). A fill is not a write: it is not sent to peers, it invalidates no tickets,
+// and in a replicated region any write by a peer replaces it, regardless of stamps.
 //
 // c holds Key, Value and Attr. A value fetched from an auxiliary also has a Stamp and one of these
 // origins:
@@ -44,8 +44,8 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 		}
 		backed := c.Origin == cache.FromRemote && r.aux.backing() != nil // A backing tier receives every removal.
 		if !backed && c.Stamp.Time <= r.Merge().Stable() {
-			// The key may have been removed, and its tombstone purged, while the fetch was in
-			// flight.
+			// Tombstones as old as this version may already be purged. So the key may have been
+			// removed without a trace while the fetch was in flight.
 			return false, nil
 		}
 		if c.Origin == cache.FromRemote {
@@ -73,8 +73,8 @@ func (r *Region) Fill(now int64, c cache.Command, version uint64, t Ticket) (sto
 }
 
 // fillReplica merges a value from a remote tier into a replicated region. This does not count as a
-// change, so the key's generation stays the same. The value is rejected if the key changed after t
-// was taken, because it may then be older than a version that has since been evicted.
+// change of the key (see Generation). The value is rejected if the key changed after ticket t was
+// taken, because the value may then be older than a version that has since been evicted.
 func (r *Region) fillReplica(now int64, c *cache.Command, t Ticket) (stored bool) {
 	hash := r.mem.Hash(c.Key)
 	r.mem.Lock(hash)

@@ -33,8 +33,8 @@ func (r *Region) putForeign(c *cache.Command, w *store.Write) (rep cache.Reply, 
 	return cache.Reply{Stamp: c.Stamp}, true
 }
 
-// admitWhole reports whether a foreign value should replace the key's current version. It advances
-// the clock past the value's stamp.
+// admitWhole reports whether a value from a peer or tier should replace the key's current version.
+// It advances the clock past the value's stamp.
 func (r *Region) admitWhole(c *cache.Command, w *store.Write) bool {
 	if r.Merge() != nil {
 		return r.Merge().Admit(c, w) == store.Keep
@@ -47,7 +47,7 @@ func (r *Region) admitWhole(c *cache.Command, w *store.Write) bool {
 	return admitted
 }
 
-// storeForeign stores a foreign value that is not a collection.
+// storeForeign stores a value from a peer or tier that is not a collection.
 func (r *Region) storeForeign(c *cache.Command, w *store.Write) {
 	var rec store.Record
 	r.fillRecord(&rec, w.Now, c)
@@ -59,11 +59,12 @@ func (r *Region) storeForeign(c *cache.Command, w *store.Write) {
 	r.storePut(c, w, &rec)
 }
 
-// loadCollection stores a foreign collection, replacing the key's current value.
+// loadCollection stores a collection from a peer or tier, replacing the key's current value.
 func (r *Region) loadCollection(c *cache.Command, w *store.Write, delta *collection.Delta) {
 	next := collection.Empty(delta.Kind())
-	// If Replaced is set, this is a partial change from a peer that replicates the region. next
-	// then stays empty, which invalidates the key.
+	// If Replaced is set, the delta is only a partial change, from a peer that replicates the
+	// region. It cannot be stored as the whole collection, so store an empty one, which invalidates
+	// the key.
 	if c.Replaced.IsZero() {
 		next = r.members().Merge(next, delta, c.Stamp.Time)
 		next = next.Cut(r.Merge().RemovedUpTo(c.Key, store.TagsOf(c)))
@@ -76,10 +77,11 @@ func (r *Region) loadCollection(c *cache.Command, w *store.Write, delta *collect
 	r.storeCollection(c, w, &rec, next, nil)
 }
 
-// removeForeign applies a foreign removal. A region without a merge layer applies it regardless of
-// its stamp.
+// removeForeign applies a removal from a peer or tier. A region that is not replicated applies it
+// regardless of its stamp.
 func (r *Region) removeForeign(c *cache.Command, w *store.Write) cache.Reply {
-	removal := *c // Work on a copy, because a join overwrites the command.
+	// Work on a copy, because merging with a stored hash may overwrite the command.
+	removal := *c
 	d := merge.Decision{Action: merge.StoreRemoval}
 	if r.Merge() != nil {
 		d.Action = merge.Ignore

@@ -62,8 +62,8 @@ func (r *Region) Held(key string) bool {
 // used while the data source is being updated. Holds are counted, so each needs its own Release.
 // Puts are not affected.
 func (r *Region) Hold(now int64, key string) {
-	// Register the hold first. A fill that missed it completes before the code below gets the shard
-	// lock, and is dropped there.
+	// Register the hold first. A fill that has not seen the hold finishes before the code below
+	// gets the shard lock, so that code drops its value.
 	r.holds.add(key, 1)
 	if cache.IsPrefix(key) {
 		r.invalidateAll(now)
@@ -82,8 +82,8 @@ func (r *Region) Hold(now int64, key string) {
 	r.aux.dropFromDisks(cache.Remove, key, r.clock.Next(now))
 }
 
-// Release undoes one Hold. It also invalidates outstanding tickets, so a value whose load began
-// during the hold is not cached.
+// Release undoes one Hold. It also invalidates the key's loads in progress, so a value whose load
+// began during the hold is not cached.
 func (r *Region) Release(now int64, key string) {
 	if cache.IsPrefix(key) {
 		r.invalidateAll(now)

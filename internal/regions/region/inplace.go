@@ -23,9 +23,9 @@ type inPlaceWrite struct {
 	store.Cursor
 	region      *Region
 	hash        uint64 // of the key
-	clockTicket uint64 // result of Clock.Begin, held from nextStamp until send
+	clockTicket uint64 // result of Clock.Begin; send passes it to Clock.End
 	now         int64
-	more        bool // see cache.Command.More
+	more        bool // more changes follow at once; see cache.Command.More
 }
 
 // A changeLog is an auxiliary that copies what it needs during Append, and retains neither the
@@ -86,7 +86,8 @@ func (r *Region) putInPlace(now int64, c *cache.Command, hash uint64) (stamp cac
 		return stamp, false // A LocalOnly write hides the replicated version and is not sent.
 	}
 	if c.Value.Form != cache.FormBytes {
-		// Hashes must be joined and collections edited, and inPlaceWrite.put stores only bytes.
+		// This path stores only plain bytes. Hashes and collections must be merged with the stored
+		// value.
 		return stamp, false
 	}
 	if !u.canPut(c.Key, len(c.Key)+len(c.Value.Bytes), c.Attr) {
@@ -126,8 +127,8 @@ func (u *inPlaceWrite) begin(r *Region, now int64, key string, more bool) (locke
 	return true
 }
 
-// end finishes a write. If a value was stored, it invalidates tickets and notifies the key's
-// watchers. It then unlocks the shard and evicts.
+// end finishes a write. If a value was stored, it invalidates the key's loads in progress and
+// notifies its watchers. It then unlocks the shard and evicts.
 func (u *inPlaceWrite) end(stored bool) {
 	if stored {
 		u.region.invalidations.add(u.hash, u.now)
@@ -192,8 +193,9 @@ func (u *inPlaceWrite) setStamp(stamp cache.Stamp, accessed int64) {
 	u.region.Merge().ReplaceInDigest(u.Entry.Key(), before, u.Entry.SharedVersion())
 }
 
-// nextStamp returns the stamp for a write by this node. The caller must then call send. Until it
-// does, the clock reports no later time as settled, so no newer tombstone is purged.
+// nextStamp returns the stamp for a write by this node. The caller must then call send. Until then,
+// peers are not told that this node has logged everything up to that stamp, so they purge no
+// tombstone that is newer than the write.
 func (u *inPlaceWrite) nextStamp() cache.Stamp {
 	u.clockTicket = u.region.clock.Begin()
 	return u.region.clock.Next(u.now)

@@ -17,20 +17,21 @@ import (
 // writes are being watched, because the in-place path creates no events.
 func (r *Region) InPlace() bool { return r.log != nil && !r.watchers.Want(store.Keys) }
 
-// holdsOrdinary reports whether the entry is a live, shared string for which a write only has to
-// change the bytes and the stamp.
+// holdsOrdinary reports whether the entry is a live, replicated string for which a write only has
+// to change the bytes and the stamp.
 func (u *inPlaceWrite) holdsOrdinary() bool {
 	r, e := u.region, u.Entry
 	if e == nil || !e.HasValue() {
-		// Overwriting a tombstone moves the entry to another heap and other counters, and may
-		// require a join with a hash.
+		// Overwriting a tombstone moves the entry to another eviction heap and changes the table's
+		// counters. It may also require a merge with a removed hash.
 		return false
 	}
 	if e.Form() != cache.FormBytes {
 		return false // The in-place path never changes the form of a value.
 	}
 	if e.Hidden() != nil {
-		return false // The hidden version would have to be removed from the digest.
+		// A local value hides a replicated version, which would have to be removed from the digest.
+		return false
 	}
 	if !e.IsShared() {
 		return false // a local value is not in the digest, and a write would not be sent
@@ -41,15 +42,16 @@ func (u *inPlaceWrite) holdsOrdinary() bool {
 		return false
 	}
 	if !a.Written.IsZero() {
-		// The element is the result of a join, and a new write must not inherit its older Written
-		// stamp.
+		// The element got its stamp from a merge of hashes, and Written holds its original stamp. A
+		// new write must not inherit that.
 		return false
 	}
 	if a.LifeFrom != 0 && r.settings.HasLegacy() {
-		return false // A legacy peer needs the TTL counted from the new stamp.
+		// A peer of an older release ignores LifeFrom, so the TTL must count from the new stamp.
+		return false
 	}
-	// For an expired element, the expiry must be reported, and the write must neither build on the
-	// value nor list it as replaced.
+	// Leave an expired element to the general path. Its expiry must be reported, and the write must
+	// neither build on its value nor tell peers that it replaces that version.
 	return a.Eternal || !e.Expired(u.now)
 }
 
@@ -77,7 +79,8 @@ func (u *inPlaceWrite) hasKeptTTLAttr() bool {
 		return true
 	}
 	if a.LifeFrom <= cache.OwnLife {
-		// The TTL counts from the stamp, so the write must store a different LifeFrom.
+		// The TTL counts from the element's stamp. The write changes the stamp, so it must store a
+		// different LifeFrom.
 		return false
 	}
 	if a.Eternal || store.SameTTL(a, own) {
@@ -117,7 +120,8 @@ func (u *inPlaceWrite) canAdd(key string, attr *cache.Attributes) bool {
 	if attr.Lateral != r.attrs.Default.Lateral {
 		return false // in a replicated region the value would have to stay local
 	}
-	// putOwn may have to rewrite LifeFrom and clears Written, and the digest would count LifeFrom.
+	// Leave these to the general path (putOwn), which may rewrite LifeFrom, includes it in the
+	// digest, and clears Written.
 	return attr.LifeFrom == 0 && attr.Written.IsZero()
 }
 
@@ -127,16 +131,16 @@ func (u *inPlaceWrite) canRewrite() bool {
 	if u.hasKeptTTLAttr() {
 		return true
 	}
-	// The patch replaces the default attributes with Attributes.Kept, whose LifeFrom a legacy peer
-	// does not understand.
+	// The patch replaces the default attributes with Attributes.Kept, which sets LifeFrom. A peer
+	// of an older release does not understand that field.
 	return u.Entry.Attr() == u.region.attrs.Default && !u.region.settings.HasLegacy()
 }
 
 // canReceive reports whether a peer's put directly replaces the entry's version and has not
 // expired.
 //
-// Range tombstones need no check. One that covers the put also covers the older entry, so its sweep
-// has either removed the entry or will find the new version.
+// Range tombstones need no check. If one covers the put, it also covers the older entry. Its sweep
+// of the table has then either removed that entry already, or will still find the new version.
 func (u *inPlaceWrite) canReceive(c *cache.Command, accessed int64) bool {
 	if c.Origin != cache.FromLateral {
 		return false // Only a change from a peer's log says which version it replaced.
@@ -146,8 +150,8 @@ func (u *inPlaceWrite) canReceive(c *cache.Command, accessed int64) bool {
 	}
 	e := u.Entry
 	if c.Replaced != e.Stamp() {
-		// Either the write is concurrent and must be counted and merged, or a change in between is
-		// missing.
+		// The peer replaced a different version. Either its write is concurrent, and must be
+		// counted and merged, or a change in between is missing here.
 		return false
 	}
 	if !e.Stamp().Before(c.Stamp) {

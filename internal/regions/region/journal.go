@@ -16,8 +16,8 @@ type journalWriter struct {
 	to     journal.Sink
 	region string
 	node   cache.NodeID
-	// returns nil if the region has no merge layer, and thus no distinction between local and
-	// shared versions
+	// merge returns the region's merge layer. The result is nil unless the region is replicated,
+	// and only then do local and replicated versions differ.
 	merge func() *merge.Layer
 }
 
@@ -41,7 +41,8 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 	}
 	followsJournal := w.Prev.Shared || j.merge() == nil
 	if len(rec.Value.Bytes) > cache.MaxValue {
-		// Only a clock rewind stores such a long value again, and a snapshot follows the rewind.
+		// Skip a value that exceeds the limit for one record. It is stored again only when the
+		// node's clock is rewound, and the snapshot that follows the rewind saves it.
 		return
 	}
 	if members == nil || delta == nil || !followsJournal {
@@ -57,9 +58,9 @@ func (j *journalWriter) written(w *store.Write, rec *store.Record) {
 	j.to.Append(kind, journal.ChangeOf(e))
 }
 
-// local records a change that stays on this node. Its value must not reach peers after a restart,
-// so only the tombstone that it may have sent to them is journaled. Without one, the key is
-// journaled as dropped.
+// local records a change that stays on this node. Its value is not journaled, because it would
+// reach peers after a restart. If the change was sent to peers as a removal, that tombstone is
+// journaled. Otherwise the key is journaled as dropped.
 func (j *journalWriter) local(rec *store.Record) {
 	if hidden := rec.Hidden; hidden != nil && hidden.State == cache.Tombstone {
 		journal.AppendVersioned(j.to, rec.SharedElement(), journal.NoFlush)

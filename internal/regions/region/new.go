@@ -62,8 +62,8 @@ func New(s Settings, clock *cache.Clock, digest merge.Digest) (*Region, error) {
 	r.bind()
 	r.versions.seed, r.versions.retention = rand.Uint64(), s.Retention
 	if r.mode.Invalidated() && r.Asks() {
-		// Allocate the counters now, so that removals before the first ticket count for
-		// Settings.Quiet.
+		// Allocate the invalidation counters now instead of at the first load. Settings.Quiet needs
+		// the time of every removal, including those before that load.
 		r.invalidations.counters()
 	}
 	r.open(r.tableConfig(), digest)
@@ -107,7 +107,8 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	if r.mode.Replicated() {
 		r.buildLayer = sync.OnceValue(func() *merge.Layer { return r.newLayer(digest) })
 	}
-	// A region adapter builds its merge layer on first use instead.
+	// Build the merge layer now, except for a database (RegionAdapter), which builds it on first
+	// use.
 	if r.mode.Replicated() && s.RegionAdapter == nil {
 		r.collisions = merge.NewCollisions(r.mem, r.clock.Node)
 		r.buildLayer()
@@ -123,8 +124,8 @@ func (r *Region) open(c store.Config, digest merge.Digest) {
 	r.timeless = s.Attr.Eternal && ignoresAccessTime
 }
 
-// newLayer builds the merge layer. It may run under a shard lock. It does not scan the table, even
-// if a region adapter already holds keys, because an adapter's digest is computed on demand.
+// newLayer builds the merge layer. It may run under a shard lock. It does not scan the table. A
+// database (RegionAdapter) may already hold keys, but its digest is computed on demand.
 func (r *Region) newLayer(digest merge.Digest) *merge.Layer {
 	s := &r.settings
 	bounded := s.MaxObjects >= 0 || s.MaxBytes > 0 || r.mem.Budget().Limited()

@@ -47,7 +47,7 @@ const (
 // its bytes with the table entry. Only a patch modifies those bytes, and the patch also updates the
 // deferredChange.
 type deferredChange struct {
-	change      cache.Change // Replaced is the last version that was logged
+	change      cache.Change // the change to log; its Replaced is the last version that was logged
 	clockTicket uint64       // result of Clock.Begin for the first patch of the series
 }
 
@@ -103,9 +103,9 @@ func (u *inPlaceWrite) patch(p Patch) PatchResult {
 	return PatchStored
 }
 
-// deferSend records the entry as the key's deferred change instead of logging it. A series of
-// patches keeps the clock ticket of its first patch, so no later time counts as settled until the
-// series is logged.
+// deferSend records the entry as the key's deferred change instead of logging it. The first patch
+// of a series stays registered with the clock (Clock.Begin) until the series is logged. Peers are
+// thus not told that this node has logged everything up to a later time.
 func (u *inPlaceWrite) deferSend(replaced cache.Stamp) PatchResult {
 	r, e := u.region, u.Entry
 	s := r.shard(u.hash)
@@ -136,7 +136,8 @@ func (r *Region) sendDeferred(key string, hash uint64) {
 	}
 	var at store.Cursor
 	at.Seek(r.mem, key, hash)
-	// If the entry has changed since, the journal already has a later record.
+	// Journal the entry, unless it has changed since. In that case the journal already has a later
+	// record.
 	if e := at.Entry; e != nil && e.HasValue() && e.Stamp() == held.change.Element.Stamp {
 		r.journal.changedInPlace(e)
 	}

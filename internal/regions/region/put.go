@@ -21,7 +21,8 @@ func (r *Region) put(now int64, c *cache.Command) (rep cache.Reply) {
 	switch {
 	case stored:
 		r.watchers.NotifyKey(c.Key)
-	case isForeign(c) || r.mode == coherence.Local: // This put is not logged, so it needs no clock ticket.
+	// This put is not logged for peers, so it need not be registered with the clock.
+	case isForeign(c) || r.mode == coherence.Local:
 		rep, stored = r.putLocked(now, c, hash)
 	default:
 		turn := r.clock.Begin()
@@ -105,8 +106,8 @@ func (r *Region) putOwn(c *cache.Command, w *store.Write) (stamp cache.Stamp, st
 	return r.storePut(c, w, &rec), true
 }
 
-// needsPlainTTL reports whether the TTL of a write by this node must count from the write's stamp,
-// instead of being versioned separately in LifeFrom.
+// needsPlainTTL reports whether the TTL of a write by this node must count from the write's own
+// stamp. Otherwise the TTL keeps a separate start time and version in Attributes.LifeFrom.
 func (r *Region) needsPlainTTL(a *cache.Attributes, w *store.Write) bool {
 	if a.LifeFrom == 0 {
 		return false // The TTL already counts from the stamp.
@@ -114,8 +115,8 @@ func (r *Region) needsPlainTTL(a *cache.Attributes, w *store.Write) bool {
 	if r.settings.HasLegacy() {
 		return true
 	}
-	// OwnLife loses against any other TTL, including the TTL of the expired element, which a peer
-	// may still hold.
+	// The write creates the key over an expired element, which a peer may still hold. A TTL marked
+	// OwnLife would lose the merge against that element's TTL.
 	return a.LifeFrom == cache.OwnLife && w.FoundDead()
 }
 

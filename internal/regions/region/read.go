@@ -26,8 +26,9 @@ func (r *Region) Get(now int64, key string) (e cache.Element, found bool) {
 	return e, found
 }
 
-// Stored returns the element that memory or a disk holds under exactly this key, ignoring variants.
-// The element may have expired. The call does not count as an access.
+// Stored returns the element that memory or a disk holds under exactly this key, ignoring other
+// encodings of a Java object key. The element may have expired. The call does not count as an
+// access.
 func (r *Region) Stored(key string) (cache.Element, bool) {
 	rec, known := r.mem.Lookup(key)
 	if known && rec.State == cache.Live {
@@ -108,7 +109,7 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 	rep.Elements = slices.DeleteFunc(rep.Elements, func(e cache.Element) bool { return unwanted(e.Key) })
 	slices.Sort(rep.Keys)
 	slices.SortFunc(rep.Elements, func(a, b cache.Element) int { return cmp.Compare(a.Key, b.Key) })
-	rep.Keys = slices.Compact(rep.Keys) // a pass may yield a key twice
+	rep.Keys = slices.Compact(rep.Keys) // A pass over the table may yield a key twice.
 	rep.Elements = slices.CompactFunc(rep.Elements, func(a, b cache.Element) bool { return a.Key == b.Key })
 	rep.Count = len(rep.Keys) + len(rep.Elements)
 	return rep, nil
@@ -117,8 +118,8 @@ func (r *Region) matching(now int64, op cache.Op, pattern string) (cache.Reply, 
 // NoteAuxHit counts an element that a miss found in an auxiliary.
 func (r *Region) NoteAuxHit() { r.count.auxHits.Add(1) }
 
-// NewSnapshot returns a snapshot of memory that has not been taken yet. If the region has tiers,
-// the snapshot also includes the keys that hide a tier's copy.
+// NewSnapshot prepares a snapshot of memory, which the caller must then take. If the region has
+// tiers, the snapshot also includes the keys that hide a tier's copy.
 func (r *Region) NewSnapshot(to store.Sink) *store.Snapshot {
 	return r.mem.NewSnapshot(to, r.tiered.Load())
 }

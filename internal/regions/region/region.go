@@ -16,13 +16,16 @@ import (
 // Settings configures a Region.
 type Settings struct {
 	Name       string
-	MaxObjects int    // elements in memory; 0 keeps none, < 0 is unbounded
-	MaxBytes   int64  // bytes of keys and values; ≤ 0 is unbounded
-	Policy     string // "" (W-TinyLFU; lru with MaxBytes), lru, lhmlru, fifo, mru, soft; a replicated region evicts by stamp
-	Attr       cache.Attributes
+	MaxObjects int   // elements in memory; 0 keeps none, < 0 is unbounded
+	MaxBytes   int64 // bytes of keys and values; ≤ 0 is unbounded
+	// Policy is the eviction policy: lru, lhmlru, fifo, mru or soft. The default, "", is W-TinyLFU,
+	// or lru if MaxBytes is set. A replicated region ignores it, and evicts the oldest write first.
+	Policy string
+	Attr   cache.Attributes
 
-	UseShrinker bool // drop elements idle for MaxMemoryIdle, too
-	// idle time after which the shrinker evicts; < 0 is unlimited; ignored in replicated regions
+	UseShrinker bool // also drop elements that have been idle for MaxMemoryIdle
+	// MaxMemoryIdle is the idle time after which the shrinker evicts an element; < 0 is unlimited.
+	// Replicated regions ignore it.
 	MaxMemoryIdle time.Duration
 	MaxPerShrink  int // idle elements that one shrinker pass may evict; < 0 is unlimited
 
@@ -33,13 +36,15 @@ type Settings struct {
 
 	merge.Peers
 
-	// Quiet is how long after a key's last invalidation an invalidated region refuses to cache a
-	// value fetched from a peer. It should be the longest time for which a peer can keep serving
-	// without having received a removal. 0 means DefaultQuiet.
+	// Quiet applies to a region in invalidate mode. For this long after a key's last invalidation,
+	// the region does not cache a value fetched from a peer, since that peer may not have received
+	// the removal yet. It should be the longest time for which a peer can serve in that state. 0
+	// means DefaultQuiet.
 	Quiet time.Duration
 
-	Budget  *store.Budget // shared by the regions of a node; may be nil
-	Session bool          // the Budget evicts from other regions first
+	Budget *store.Budget // shared by the regions of a node; may be nil
+	// the region holds sessions, so the Budget evicts from other regions first
+	Session bool
 
 	// TakesNotices reports whether every member can distinguish an eviction notice from a removal
 	// (eviction.go). A nil function counts as false.
@@ -53,7 +58,7 @@ type Settings struct {
 	Admits func(c *cache.Command, found bool) bool
 	Copies *journal.Copies // shared by the regions of a node; may be nil
 
-	// Pinned is passed to the table as store.Hooks.Pinned.
+	// Pinned reports whether an element is protected from eviction; see store.Hooks.Pinned.
 	Pinned func(key string, attr *cache.Attributes) bool
 
 	Auxiliaries []Binding    // in lookup order
@@ -63,8 +68,8 @@ type Settings struct {
 	// zero if there is none.
 	Flushing func(keys int, bytes int64) (end func(recorded cache.Stamp))
 
-	// Join merges two versions of a key when at least one has the form cache.FormHash. If Join is
-	// nil, the larger stamp wins.
+	// Join merges two versions of a key when at least one is a hash encoded as a single string
+	// (cache.FormHash). If Join is nil, the larger stamp wins.
 	Join merge.Join
 }
 
@@ -114,17 +119,19 @@ type Region struct {
 	attrs *store.Attributes // the attribute pool of mem
 	// builds the merge layer on its first call; nil unless the region is replicated
 	buildLayer func() *merge.Layer
-	tierMerges bool              // see merge.Members
-	collisions *merge.Collisions // nil unless the region is replicated and not an adapter
+	tierMerges bool              // a tier merges collections, so removed members need tombstones
+	collisions *merge.Collisions // nil unless the region is replicated and not a RegionAdapter
 	journal    *journalWriter    // nil unless the region is persisted
 
 	dataset journal.Dataset
-	// the peers' log if it is the only auxiliary and in-place writes are possible, else nil
+	// log is the change log that peers read. It is nil unless in-place writes are possible, which
+	// requires it to be the only auxiliary.
 	log      changeLog
 	timeless bool // a read of an eternal element needs no clock
 
-	layer   atomic.Pointer[merge.Layer] // nil until it is built
-	flushed atomic.Pointer[cache.Stamp] // stamp of the last RemoveAll restored before the layer was built
+	layer atomic.Pointer[merge.Layer] // nil until it is built
+	// stamp of the last RemoveAll that was restored from files before the merge layer was built
+	flushed atomic.Pointer[cache.Stamp]
 
 	shards        [store.MaxShards]shardState
 	aux           auxiliaries
@@ -192,7 +199,8 @@ func (r *Region) members() *merge.Members {
 	return &merge.Members{Layer: r.Merge(), TierMerges: r.tierMerges}
 }
 
-// Collisions returns the latest collisions, the most recent first, and the number of all since the start.
+// Collisions returns the latest collisions, most recent first, and the total number of collisions
+// so far.
 func (r *Region) Collisions() (recent []cache.Collision, total uint64) { return r.collisions.Recent() }
 
 // Watchers returns the receivers of the region's events.

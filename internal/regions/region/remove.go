@@ -25,7 +25,8 @@ func (r *Region) remove(now int64, c *cache.Command) cache.Reply {
 	rep := r.removeLocked(now, c, hash)
 	r.mem.Unlock(hash)
 	if r.mode.Replicated() {
-		r.mem.Evict() // The number of tombstones is limited too.
+		// The number of tombstones is limited too, and the removal may have added one.
+		r.mem.Evict()
 	}
 	return rep
 }

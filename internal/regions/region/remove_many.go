@@ -11,8 +11,8 @@ import (
 )
 
 // removeMany removes all keys, or the keys of a group, prefix or tag. In a replicated region it
-// leaves a range tombstone. Removing all keys takes constant time, unless the region already holds
-// a newer write. Otherwise the removal locks one shard at a time, so readers can see it partly
+// leaves a range tombstone. Removing all keys takes constant time if the region holds no write
+// newer than the removal. Any other removal locks one shard at a time, so readers can see it partly
 // done.
 func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name string) cache.Reply {
 	stamp := c.Stamp
@@ -53,8 +53,8 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	if isForeign(c) {
 		r.mem.CountReceived()
 	}
-	// A local removal in a replicated region is not journaled as a range, since a restart would
-	// turn it into a range tombstone.
+	// Do not journal a LocalOnly removal in a replicated region. A restart would turn the record
+	// into a range tombstone, which would reach the peers.
 	if c.Origin != cache.LocalOnly || !r.mode.Replicated() {
 		r.journal.rangeRemoved(op, name, stamp)
 		recorded = stamp
@@ -64,8 +64,8 @@ func (r *Region) removeMany(now int64, c *cache.Command, op cache.Op, name strin
 	return cache.Reply{Count: n, Found: n > 0, Stamp: stamp}
 }
 
-// admitRange reports whether a foreign range removal should be applied. It advances the clock past
-// the removal's stamp.
+// admitRange reports whether a range removal from a peer or tier should be applied. It advances the
+// clock past the removal's stamp.
 func (r *Region) admitRange(now int64, c *cache.Command, op cache.Op, name string) bool {
 	if r.Merge() == nil {
 		r.clock.Observe(now, c.Stamp)

@@ -45,8 +45,8 @@ func (r journalHistory) RestoreRange(now int64, op cache.Op, name string, stamp 
 		if last := r.Region.flushed.Load(); last == nil || last.Before(stamp) {
 			r.Region.flushed.Store(&stamp)
 		}
-		// If Reset declined because of later writes, continue below, where the merge layer spares
-		// them.
+		// Reset does nothing if the table holds writes newer than the removal. In that case
+		// continue below, where the merge layer removes only the older ones.
 		if dropped != nil && r.Region.MergeIfBuilt() == nil {
 			return
 		}
@@ -67,8 +67,9 @@ func (r journalHistory) RestoreRange(now int64, op cache.Op, name string, stamp 
 }
 
 // LimitRestore limits memory use during a restore, and is called between records. It purges the
-// tombstones up to the stable time. It evicts only when memory is far above the limit, because the
-// records themselves include the evictions that happened at the limit.
+// tombstones up to the given stamp time, which every node has received. It evicts only when memory
+// is far above the limit, because the records themselves include the evictions that happened at the
+// limit.
 func (r *Region) LimitRestore(stable uint64) {
 	if !r.canSkipMergeLayer() {
 		r.Merge().SettleUpTo(stable)

@@ -21,8 +21,10 @@ type auxiliaries struct {
 	mode         coherence.Mode
 	defaults     *cache.Attributes
 	bound        atomic.Pointer[[]*Binding] // the list is replaced, never modified
-	takesNotices func() bool                // Settings.TakesNotices
-	// evicted elements up to this stamp time are not spooled; see Region.MarkDisksStaleIfMissed
+	takesNotices func() bool                // reports whether all members understand eviction notices; may be nil
+	// doubtedUpTo is the stamp time up to which evicted elements may be outdated, and so are not
+	// written to disk. It is 0 unless the disks have been cleared; see
+	// Region.MarkDisksStaleIfMissed.
 	doubtedUpTo store.HighWater
 }
 
@@ -40,7 +42,9 @@ func (x *auxiliaries) sendPut(c *cache.Command, rec *store.Record, replaced cach
 		}
 		op := c.Op
 		if rec.State == cache.Tombstone && (b.Kind != cache.Lateral || !x.mode.Replicated()) {
-			op = cache.Remove // The collection was emptied. Only replicas receive that as a value.
+			// The collection was emptied. Only replicas receive the empty collection; the rest get
+			// a removal.
+			op = cache.Remove
 		}
 		if b.Backing != nil && c.Origin != cache.FromRemote {
 			b.Backing.Observe(cache.Put, rec.Element, c.Origin)
@@ -74,8 +78,8 @@ func (x *auxiliaries) sendValue(b *Binding, c *cache.Command, rec *store.Record,
 		ch.Element.Accessed = max(rec.Accessed, rec.LifeBegan())
 	}
 	if b.Kind == cache.Lateral && store.IsCollection(&rec.Value) {
-		// With a backing tier, a replica may have evicted the key but must hold the result, so send
-		// the whole collection first.
+		// With a backing tier, a replica may have evicted the key and so lack the collection that
+		// the delta applies to. Send the whole collection first.
 		if delta != nil && !delta.IsWhole() && x.backing() != nil {
 			sendCollection(b.Aux, ch, nil)
 		}
@@ -88,7 +92,8 @@ func (x *auxiliaries) sendValue(b *Binding, c *cache.Command, rec *store.Record,
 func (x *auxiliaries) sendPutAsRemoval(b *Binding, c *cache.Command, rec *store.Record) {
 	ch := x.removal(cache.Remove, rec.Key, rec.Stamp)
 	ch.More = c.More
-	// Without a hash, as after an Update, peers drop even an identical value.
+	// A peer keeps its value if the hash matches. An Update sends no hash, so that peers drop even
+	// an identical value.
 	if c.Op != cache.Update {
 		ch.Hash = valueHash(&rec.Value)
 	}
@@ -136,7 +141,7 @@ func (x *auxiliaries) sendRemoval(c *cache.Command, op cache.Op, key string, s c
 				ch.Element.State = cache.Forgotten
 			}
 			ch.Hash, ch.More = c.Hash, c.More
-			ch.Element.Value = c.Value // may carry a source version; see VersionValue
+			ch.Element.Value = c.Value // may hold the key's version in the data source; see VersionValue
 			b.Aux.Note(ch)
 		case b.Kind == cache.RemoteTier && merge.FromPeer(c.Origin):
 			// The peer sends the removal to the tier, but may not have done so yet. Mark the tier's
@@ -199,7 +204,8 @@ func (x *auxiliaries) spool(rec *store.Record) {
 		if Spools(b.Kind, rec.Attr, b.Filters) {
 			return true
 		}
-		// After a wipe, even a disk that receives every put may lack the element.
+		// A disk that receives every put normally has the element already, but not once it has been
+		// cleared.
 		return b.Kind == cache.Disk && rec.Attr.Spool && x.doubtedUpTo.Load() > 0
 	})
 }
@@ -239,9 +245,9 @@ func valueHash(v *cache.Value) uint64 {
 	return ValueHash(v.Bytes)
 }
 
-// hasCopies reports whether evicting an element loses no data, because a tier stores it or because
-// the region is invalidated and thus only caches a data source. A backing tier is not considered
-// here; see SetBacking.
+// hasCopies reports whether evicting an element loses no data. That is so if a tier stores the
+// element, or if the region is in invalidate mode and thus only caches a data source. A backing
+// tier is not considered here; see SetBacking.
 func (x *auxiliaries) hasCopies() bool {
 	for _, b := range x.bindings() {
 		if b.Kind == cache.Disk && b.UseDisk && x.defaults.Spool {

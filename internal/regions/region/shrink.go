@@ -33,9 +33,12 @@ func (r *Region) Shrink(now int64) int {
 			return pass.TombstoneVerdict(rec)
 		case !rec.Live(expiry):
 			if rec.Hidden != nil {
-				return store.Keep // The hidden version must stay in the digest for now.
+				// This local value hides a replicated version, which must stay in the digest for
+				// now.
+				return store.Keep
 			}
-			// The tombstone may need a different stamp, which the sweep cannot set.
+			// If the TTL was set after the value, the tombstone needs a new stamp, which the sweep
+			// cannot set.
 			ownStamp := rec.Attr.LifeFrom > cache.OwnLife && r.mode.Replicated()
 			// Leave the key to Table.Expire below. In a database, only the primary removes an idle
 			// key.
@@ -74,7 +77,7 @@ func (r *Region) Shrink(now int64) int {
 		r.purgeCollection(now, key)
 	}
 	pass.End()
-	r.mem.Evict() // of tombstones
+	r.mem.Evict() // The sweep may have exceeded the limit on tombstones.
 	r.renew(now, again)
 	r.versions.expire(now)
 	r.mem.DropIdleTimeIndex(now)

@@ -19,8 +19,7 @@ const maxVersions = 1 << 17
 
 // sourceVersions remembers, per key, the newest version that the application's data source is known
 // to have, as reported by removals and fills. It rejects values loaded from a lagging replica of
-// the source. A ticket cannot detect those, because they are read after the invalidation and are
-// still outdated.
+// the source. A Ticket cannot detect such a value, because its load began after the invalidation.
 //
 // Keys are stored as 128-bit hashes, in two generations. When the young generation holds half of
 // maxVersions or is older than the retention, the old generation is discarded. Recording a version
@@ -31,7 +30,7 @@ type sourceVersions struct {
 	used      atomic.Bool // lets expire skip the lock in a region that never uses versions
 
 	mu         sync.Mutex              // guards the fields below
-	young, old map[xxh3.Uint128]uint64 // a key in both has the newer version in young
+	young, old map[xxh3.Uint128]uint64 // the two generations of versions, by key hash; young takes precedence
 	youngSince int64                   // when the young generation was started (Unix ms)
 	forgotten  uint64                  // number of keys discarded because of maxVersions
 }

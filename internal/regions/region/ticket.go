@@ -24,7 +24,8 @@ type invalidations struct {
 	// perStripe counts invalidations by key hash. It takes 96 KiB, so it is allocated lazily,
 	// normally for the first ticket. Until then no ticket exists that could become stale.
 	perStripe atomic.Pointer[[numStripes]stripeCount]
-	// observed is set once a generation has been read. The next change then allocates perStripe.
+	// observed is set once Region.Generation has been called. The next change then allocates
+	// perStripe.
 	observed atomic.Bool
 }
 
@@ -34,7 +35,8 @@ type stripeCount struct {
 	removals atomic.Uint64 // how many of the n invalidations were removals
 }
 
-// stripeOf maps a key's hash to its stripe, using different bits of the hash than the table does.
+// stripeOf maps a key's hash to the index of its invalidation counter. It uses different bits of
+// the hash than the table does.
 func stripeOf(hash uint64) int { return int(hash>>48) & (numStripes - 1) }
 
 func (v *invalidations) counters() *[numStripes]stripeCount {
@@ -114,5 +116,6 @@ func (r *Region) invalidateAll(now int64) {
 // Ticket returns a ticket for key. Call it before loading the value.
 func (r *Region) Ticket(key string) Ticket { return r.invalidations.ticket(r.mem.Hash(key)) }
 
-// used reports whether a ticket has been taken or a generation read.
+// used reports whether invalidations need counting, because a ticket has been taken or a counter
+// has been read.
 func (v *invalidations) used() bool { return v.perStripe.Load() != nil || v.observed.Load() }

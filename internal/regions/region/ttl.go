@@ -48,7 +48,8 @@ func (r *Region) setTTLLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	own := cache.Command{Origin: c.Origin, Key: c.Key, Caller: c.Caller, More: c.More}
 	replicated := r.mode.Replicated() && rec.Shared
 	if replicated && r.settings.HasLegacy() && rec.Collection() == nil {
-		// A legacy peer accepts a new TTL only together with a newer value, so rewrite the element.
+		// A peer of an older release accepts a new TTL only together with a newer value, so rewrite
+		// the element.
 		attr := *rec.Attr
 		attr.LifeFrom = 0
 		own.Op = cache.Put
@@ -59,16 +60,17 @@ func (r *Region) setTTLLocked(now int64, c *cache.Command, hash uint64) cache.Re
 	}
 	// Watchers should see an existing key, even if the element was not in memory.
 	w.Live = true
-	if members := rec.Collection(); members != nil { // Use the versioned form, because other replicas merge the change.
+	// Use the form with a version per member, because other replicas merge the change.
+	if members := rec.Collection(); members != nil {
 		rec.Value = members.Versioned().Value()
 	}
 	r.storeTTL(&own, &w, &rec)
 	return cache.Reply{Found: true, Stamp: rec.Stamp}
 }
 
-// fetchedRecord builds a record from the element that an Expire command carries: one that was found
-// on a disk or another node but not kept in memory. It returns a zero record if the command carries
-// none, or a range tombstone covers it.
+// fetchedRecord builds a record from the element that an Expire command carries. A command carries
+// an element if the caller found it on a disk or another node, and it was not kept in memory. The
+// record is zero if there is no such element, or a range tombstone covers it.
 func (r *Region) fetchedRecord(c *cache.Command) store.Record {
 	if c.SeenAttr == nil || r.Merge().Covers(c.Key, c.SeenAttr.Tags, c.Stamp) {
 		return store.Record{}
@@ -79,9 +81,9 @@ func (r *Region) fetchedRecord(c *cache.Command) store.Record {
 	}
 }
 
-// storeTTL stores an element whose TTL has changed, and sends it to the auxiliaries. If the element
-// was in memory and is not shared with peers, the change counts as LocalOnly, except in a
-// non-replicated region with a remote tier.
+// storeTTL stores an element whose TTL has changed, and sends it to the auxiliaries. The change
+// stays on this node if the element was in memory and is not shared with peers. The exception is a
+// region that is not replicated and has a remote tier, which must learn of the new TTL.
 func (r *Region) storeTTL(c *cache.Command, w *store.Write, rec *store.Record) {
 	prev := &w.Prev
 	put := cache.Command{Op: cache.Put, Origin: c.Origin, Key: rec.Key, Caller: c.Caller, More: c.More}
@@ -94,7 +96,8 @@ func (r *Region) storeTTL(c *cache.Command, w *store.Write, rec *store.Record) {
 	rec.ShortensLife = prev.ShortensLife || shorter
 	delta := rec.EmptyDelta()
 	if !w.Found {
-		delta = nil // Peers have evicted the collection too, so send all of it.
+		// The collection is not in memory, so peers may have evicted it too. Send all of it.
+		delta = nil
 	}
 	r.aux.sendPut(&put, rec, rec.SharedStamp(), delta)
 	if r.mode.Replicated() {

@@ -27,9 +27,12 @@ func (r *Region) beginWrite(w *store.Write, now int64, key string, hash uint64) 
 	}
 }
 
-// beginCommand fills in w for a put or removal. In a region adapter, a foreign change must see the
-// key as its writer saw it, however late the change arrives. Expiry is therefore evaluated at the
-// table's log time, or at the time of the write if the change recreates the key.
+// beginCommand looks up the key of a put or removal, and fills in w.
+//
+// In a database (RegionAdapter), a change from a peer must see the key as its writer saw it,
+// however late the change arrives. So expiry is evaluated at the time that the replicated log has
+// reached, not at the local time. If the change recreates the key, it is evaluated at the time of
+// that write.
 func (r *Region) beginCommand(w *store.Write, now int64, c *cache.Command, hash uint64) {
 	if r.settings.RegionAdapter == nil || !isForeign(c) {
 		r.beginWrite(w, now, c.Key, hash)
@@ -79,8 +82,9 @@ func (r *Region) commit(c *cache.Command, w *store.Write, rec *store.Record) {
 	r.notifyWritten(c, rec, w.Hash, w.Live)
 }
 
-// setPeerState sets rec.Shared or rec.Hidden to reflect what peers hold under the key, given what
-// they were sent.
+// setPeerState records in rec what peers hold under the key, given what they were sent. Either they
+// hold this version (rec.Shared), or they hold another one, which this local value hides
+// (rec.Hidden).
 func (r *Region) setPeerState(c *cache.Command, rec, prev *store.Record, sent Sending) {
 	rec.ShortensLife = merge.ShortensLife(rec, prev)
 	switch {
