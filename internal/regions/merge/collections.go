@@ -125,12 +125,12 @@ func (l *Layer) mergeNeedsSync(c *cache.Command, current *cache.Element) bool {
 // removal of the key has deleted one of them (deleted). Another replica may have kept the changes
 // to that version that are newer than the removal. Or it may still store the surviving version as a
 // flat hash (a single encoded string), which this node has converted to a collection.
-func (l *Layer) removalNeedsSync(taken, other *cache.Element, removal cache.Stamp) bool {
-	if collection.LosesLaterChanges(&taken.Value, removal) {
+func (l *Layer) removalNeedsSync(deleted, surviving *cache.Element, removal cache.Stamp) bool {
+	if collection.LosesLaterChanges(&deleted.Value, removal) {
 		return true
 	}
-	h, ok := taken.Value.Held.(History)
-	return ok && other.Value.Form == cache.FormHash && !removal.Before(h.Born()) && !l.peers.HasLegacy()
+	h, ok := deleted.Value.Held.(History)
+	return ok && surviving.Value.Form == cache.FormHash && !removal.Before(h.Born()) && !l.peers.HasLegacy()
 }
 
 // replacesCollection reports whether incoming, which is not a collection, completely replaces the

@@ -74,12 +74,12 @@ func (l *Layer) denyKey(e *cache.Element) cache.Change {
 // mayHaveExpired reports whether the peer's element e may have expired here although it is live
 // there. That is possible if the peer set its TTL, or accessed it, after knownUpTo (Unix ms),
 // because this node may have missed that.
-func mayHaveExpired(e *cache.Element, known int64) bool {
+func mayHaveExpired(e *cache.Element, knownUpTo int64) bool {
 	a := e.Attr
 	if a.Eternal {
-		return a.LifeFrom > cache.OwnLife && e.LifeBegan() > known
+		return a.LifeFrom > cache.OwnLife && e.LifeBegan() > knownUpTo
 	}
-	return e.LifeBegan() > known || (a.MaxIdle > 0 && e.Accessed > known)
+	return e.LifeBegan() > knownUpTo || (a.MaxIdle > 0 && e.Accessed > knownUpTo)
 }
 
 // comparedMembers returns the stored collection against which a peer's members are compared. It is

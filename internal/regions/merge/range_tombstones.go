@@ -256,9 +256,9 @@ func (t *rangeTombstones) median() (cache.Stamp, bool) {
 }
 
 // takeAfter drops and returns the range tombstones whose stamp time is later than cutoff.
-func (t *rangeTombstones) takeAfter(time uint64, d Digest) (taken []cache.Element) {
+func (t *rangeTombstones) takeAfter(cutoff uint64, d Digest) (taken []cache.Element) {
 	for _, e := range t.elements() {
-		if e.Stamp.Time > time {
+		if e.Stamp.Time > cutoff {
 			taken = append(taken, e)
 		}
 	}
@@ -267,7 +267,7 @@ func (t *rangeTombstones) takeAfter(time uint64, d Digest) (taken []cache.Elemen
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	late := func(s cache.Stamp) bool { return s.Time > time }
+	late := func(s cache.Stamp) bool { return s.Time > cutoff }
 	t.prune(late, d)
 	if late(t.all) {
 		d.Remove(cache.FloorKey(cache.RemoveAll, ""), t.all)

@@ -64,16 +64,16 @@ const (
 
 // Add counts a rejected change from a peer and records the reason. stored is the stamp of the key's
 // stored version. followed is false if the change's stamp was too far in the future (see Observe).
-func (f *Refusals) Add(c *cache.Command, w *store.Write, has cache.Stamp, followed bool) {
+func (f *Refusals) Add(c *cache.Command, w *store.Write, stored cache.Stamp, followed bool) {
 	f.stale.Add(1)
 	why := reasonRangeTombstone
 	switch {
 	case !followed:
 		f.skewed.Add(1)
 		why = reasonSkewed
-	case c.Stamp == has:
+	case c.Stamp == stored:
 		return // A duplicate is not worth recording.
-	case c.Stamp.Compare(has) < 0:
+	case c.Stamp.Compare(stored) < 0:
 		why = reasonOlder
 	}
 	f.note(w.Now, w.Hash, c.Stamp, why)
@@ -85,11 +85,11 @@ func (f *Refusals) Counts() (stale, skewed uint64) { return f.stale.Load(), f.sk
 
 // refuse records a rejected change in l.refusals. It also recognizes a key whose tombstone was
 // evicted, which Refusals.Add cannot.
-func (l *Layer) refuse(c *cache.Command, w *store.Write, has cache.Stamp, followed bool) {
-	if followed && has.IsZero() && c.Stamp.Time <= l.evictedRemoval.Load() {
+func (l *Layer) refuse(c *cache.Command, w *store.Write, stored cache.Stamp, followed bool) {
+	if followed && stored.IsZero() && c.Stamp.Time <= l.evictedRemoval.Load() {
 		l.refusals.stale.Add(1)
 		l.refusals.note(w.Now, w.Hash, c.Stamp, reasonResurrects)
 		return
 	}
-	l.refusals.Add(c, w, has, followed)
+	l.refusals.Add(c, w, stored, followed)
 }

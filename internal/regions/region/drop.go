@@ -38,23 +38,23 @@ func (r *Region) dropIf(gone func(cache.Stamp) bool, tombstones bool) (n int) {
 // DropOlder drops the replicated elements whose stamp time is at most upTo, and returns their
 // number. It sends nothing to peers. It is used when those elements may have been removed elsewhere
 // and the tombstones already purged.
-func (r *Region) DropOlder(time uint64) (n int) {
-	return r.DropIf(func(s cache.Stamp) bool { return s.Time <= time })
+func (r *Region) DropOlder(upTo uint64) (n int) {
+	return r.DropIf(func(s cache.Stamp) bool { return s.Time <= upTo })
 }
 
 // TakeAfter removes all changes whose stamp time is later than cutoff, and returns them sorted by
 // stamp. It sends nothing to peers. It is used on a node whose clock was ahead, because such
 // changes would win against all writes until the real time catches up.
-func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
+func (r *Region) TakeAfter(cutoff uint64) (els []cache.Element) {
 	r.mem.Sweep(func(rec *store.Record) store.Verdict {
 		// A local value hides a replicated version that is past the cutoff. Drop both, and return a
 		// tombstone for the replicated version, because the value that peers hold is obsolete.
-		if hidden := rec.Hidden; hidden != nil && hidden.Stamp.Time > time {
+		if hidden := rec.Hidden; hidden != nil && hidden.Stamp.Time > cutoff {
 			r.Merge().RemoveFromDigest(rec)
 			els = append(els, cache.Element{Key: rec.Key, Attr: hidden.Attr, Stamp: hidden.Stamp, State: cache.Tombstone})
 			return store.Drop
 		}
-		if rec.Stamp.Time <= time && rec.LifeTime() <= time {
+		if rec.Stamp.Time <= cutoff && rec.LifeTime() <= cutoff {
 			return store.Keep
 		}
 		if r.mode.Replicated() && !rec.Shared {
@@ -65,7 +65,7 @@ func (r *Region) TakeAfter(time uint64) (els []cache.Element) {
 		els = append(els, rec.Element)
 		return store.Drop
 	})
-	els = append(els, r.Merge().Rewind(time)...)
+	els = append(els, r.Merge().Rewind(cutoff)...)
 	slices.SortFunc(els, func(a, b cache.Element) int { return a.Stamp.Compare(b.Stamp) })
 	return els
 }

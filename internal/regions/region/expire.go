@@ -24,7 +24,7 @@ func (r *Region) Expire(now int64, key string) { r.mem.Expire(now, key) }
 // onExpiry implements store.Hooks.Expire. It removes an expired element, or at most maxFields
 // expired fields of a hash. Peers and remote tiers are not notified, because they know the same
 // TTLs.
-func (r *Region) onExpiry(now int64, key string, hash uint64, fields int) {
+func (r *Region) onExpiry(now int64, key string, hash uint64, maxFields int) {
 	r.sendDeferred(key, hash)
 	u := inPlaceWrite{region: r, hash: hash, now: now}
 	u.Seek(r.mem, key, hash)
@@ -33,7 +33,7 @@ func (r *Region) onExpiry(now int64, key string, hash uint64, fields int) {
 	case u.Entry.Expired(now):
 		r.expireLocked(&store.Write{Now: now, Hash: hash, Prev: u.Entry.Record(), Found: true})
 	case u.Entry.FieldsDue(now):
-		u.expireFields(fields)
+		u.expireFields(maxFields)
 	}
 }
 
