@@ -147,7 +147,8 @@ type Host struct {
 	WorkRoom func() int64
 	// reports whether this replica has too little memory for its data; may be nil
 	LacksRoom func() bool
-	// returns how many ms the cluster's clock is ahead of the time that clients see; may be nil
+	// CommonAhead returns how many ms the cluster's shared clock is ahead of real time. It may be
+	// nil.
 	CommonAhead func() int64
 	// PrimaryClock receives the time on the primary's clock, in ms since 1970. unread is how long
 	// the heartbeat with that time may have waited here for a CPU. That delay must not be mistaken

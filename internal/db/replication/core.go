@@ -195,8 +195,8 @@ func (c *core) Transferred() uint64 { return c.transferred.Load() }
 // data.
 func (c *core) LacksMemory() bool { return c.host.LacksRoom != nil && c.host.LacksRoom() }
 
-// CommonAhead returns how many milliseconds the cluster's shared clock is ahead of the clock behind
-// client-visible times, such as stream IDs. All hosts use the same such clock.
+// CommonAhead returns how many milliseconds the cluster's shared clock is ahead of real time. It is
+// used to convert times that clients on different hosts compare, such as stream IDs.
 func (c *core) CommonAhead() int64 {
 	if c.host.CommonAhead == nil {
 		return 0

@@ -141,9 +141,9 @@ func must(err error) {
 	}
 }
 
-// Campaign starts an election in a term that is higher than both this voter's term and after.
-// Calling it again is also how lost messages are made up for. If this voter wins, it proposes
-// value, unless the log already has a value. value may be nil.
+// Campaign starts an election in a term higher than both this voter's term and seenTerm. Call it
+// again to recover from lost messages. If this voter wins, it proposes the given value, unless the
+// log already has one. The value may be nil.
 func (b *Ballot) Campaign(after uint64, value []byte) {
 	if after > b.state.Term {
 		b.state = &State{Term: after, Entries: b.state.Entries}

@@ -16,9 +16,9 @@ import (
 	"lateral/internal/transfer/bulk"
 )
 
-// A Batch is a list of writes from an import, which the primary applies as one group. It is sent
-// with the service replication.Batches. Unlike an ordinary command, a batch does not wait for the
-// import's hold or marker.
+// A Batch is a list of writes from an import, which the primary applies atomically. It is sent with
+// the service replication.Batches. An import blocks ordinary commands, but not its own batches (see
+// holds and markers in package bulk).
 //
 // A request encodes each write as: the region (text), the expiry time (varint), the command (text),
 // and a part. A part is its payload (text) and, unless that is empty, its three numbers (varints)
@@ -35,7 +35,8 @@ type BatchWrite struct {
 
 // A Receipt is the outcome of a Batch.
 type Receipt struct {
-	Time uint64 // a version time after the batch's writes, and before all later writes
+	// a stamp time later than the batch's writes, and earlier than all later writes
+	Time uint64
 	Err  error
 }
 
@@ -52,7 +53,8 @@ func (b Batch) Start(o *replication.Replicator, write BatchWriter, done func(Rec
 	} else {
 		o.CommandLock().Lock()
 		o.Executor.Begin()
-		// Ignore pace, because a local caller throttles itself by its own tiers.
+		// Ignore the function that waits for the tiers, because a caller on this host already
+		// throttles itself by them.
 		receipt, _ := write(b)
 		o.Executor.End()
 		o.CommandLock().Unlock()

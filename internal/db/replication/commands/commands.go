@@ -31,7 +31,7 @@ type Region interface {
 	// Delay is called before a forwarded write. It returns a function that waits for the backing
 	// tier before the reply is sent, or nil.
 	Delay() func()
-	// Generation returns the value for cache.Command.SeenGeneration.
+	// Generation returns the key's change counter, for cache.Command.SeenGeneration.
 	Generation(key string) uint64
 	// Prepare is called before a forwarded write. It postpones a write that would otherwise wait
 	// for a tier while holding the command lock.
@@ -69,8 +69,8 @@ func Write(ctx context.Context, o *replication.Replicator, r Region, c *cache.Co
 
 func runUnderCommandLock(ctx context.Context, o *replication.Replicator, r Region, c cache.Command) (cache.Reply, error) {
 	commandLock := o.CommandLock()
-	// A take is a read and a removal, and a large collection is logged as several changes, so both
-	// need a group.
+	// Take (a read followed by a removal) and a large collection (logged as several changes) must
+	// appear atomic, so both need the exclusive lock and a group.
 	single := c.Op != cache.Take && c.Value.Form != cache.FormCollection
 	if single {
 		commandLock.RLock()
@@ -114,7 +114,7 @@ func doWithTiers(ctx context.Context, r Region, c cache.Command) (cache.Reply, e
 		return r.DoHere(ctx, c)
 	}
 	// Read the key, check the condition, and write on the condition that the key is unchanged.
-	// Retry if the key's generation has changed in between.
+	// Retry if the key's change counter (generation) has moved in between.
 	for ctx.Err() == nil {
 		write := c
 		write.SeenGeneration = r.Generation(c.Key)
@@ -190,7 +190,7 @@ func Serve(ctx context.Context, o *replication.Replicator, request *replication.
 }
 
 // serveRead answers a forwarded read. If the read failed and this host has stopped being the
-// primary, final is false, so that the origin retries on the next primary.
+// primary, it returns final == false, so that the sender retries on the next primary.
 func serveRead(ctx context.Context, o *replication.Replicator, r Region, c cache.Command) (reply []byte, final bool) {
 	rep, err := r.Read(ctx, c)
 	ended := ctx.Err() != nil || !o.IsActivePrimary()

@@ -16,13 +16,14 @@ import (
 // A Directory is the primary's record of the keys that light hosts cache. Its methods may be called
 // concurrently. The zero value is ready for Begin.
 type Directory struct {
-	active  atomic.Bool   // some session may have a lease, or tracks changes
-	blocked atomic.Uint64 // Barrier plus one, so that the zero value means no barrier
+	active atomic.Bool // some session may have a lease, or tracks changes
+	// the result of Barrier plus one, so that the zero value means that no commit is blocked
+	blocked atomic.Uint64
 
 	mu            sync.Mutex // guards the fields below; Link.Send and Wait.Done are called under it
 	clock         func() Time
 	terms         Terms
-	tracking      []*directorySession // the sessions that track changes; see Holder.Track
+	tracking      []*directorySession // the sessions that are told of every changed key; see Holder.Track
 	sessions      map[cache.NodeID]*directorySession
 	bySlot        map[slot]*directorySession
 	table         holderTable
@@ -31,9 +32,10 @@ type Directory struct {
 	buffer        []byte
 }
 
-// An invalidation is in progress until no session holds its key.
+// An invalidation is a request to the light hosts to drop a key. It is in progress until none of
+// them holds the key.
 type invalidation struct {
-	barrier *commitBarrier // nil until the key is changed
+	barrier *commitBarrier // blocks the commit of the key's change; nil until the key is changed
 	waits   []*Wait
 }
 
@@ -130,8 +132,8 @@ func (d *Directory) Grant(to cache.NodeID, region, key string, expires int64, va
 	return true
 }
 
-// evictIfNearlyFull invalidates some key shortly before the directory is full, so that its release
-// arrives in time.
+// evictIfNearlyFull asks the light hosts to drop an arbitrary key when the directory is nearly
+// full. It starts early because the entry is freed only when they have answered.
 func (d *Directory) evictIfNearlyFull() {
 	limit := d.terms.Entries
 	if d.table.entries-len(d.invalidations) < limit-limit/16 {
@@ -182,8 +184,8 @@ func (d *Directory) Invalidate(region, key string, w *Wait) {
 	}
 }
 
-// Changing must be called before a change to a key is logged. It invalidates the key, and blocks
-// commits after end, the current end of the log, until the key has been released.
+// Changing must be called before a change to a key is logged. It invalidates the key. Log records
+// after the index logEnd cannot be committed until all light hosts have dropped the key.
 func (d *Directory) Changing(region, key string, end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -193,8 +195,8 @@ func (d *Directory) Changing(region, key string, end uint64) {
 }
 
 // ChangingMany must be called before a change to unknown keys is logged. It revokes every session
-// that has a lease or tracks changes. It blocks commits after end, the current end of the log,
-// until the sessions with a lease have ended.
+// that has a lease or tracks changes, so that the light hosts empty their caches. Log records after
+// the index logEnd cannot be committed until the sessions with a lease have ended.
 func (d *Directory) ChangingMany(end uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -264,8 +266,8 @@ func (d *Directory) publishBarrier() {
 	d.blocked.Store(index + 1)
 }
 
-// finishInvalidation completes the invalidation of a key if no session holds the key any more. It
-// lifts the barrier, and notifies the waiting writers.
+// finishInvalidation completes the invalidation of a key if no light host holds the key any more.
+// It unblocks the commit, and notifies the waiting writers.
 func (d *Directory) finishInvalidation(f fingerprint) {
 	r := d.invalidations[f]
 	if r == nil || d.table.isHeld(f) {

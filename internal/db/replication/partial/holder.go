@@ -27,7 +27,8 @@ type Store interface {
 	MaxAbsent() int
 }
 
-// A Holder manages the grants of a light host. Its methods may be called concurrently.
+// A Holder manages a light host's grants: its permissions to answer reads of individual keys. Its
+// methods may be called concurrently.
 type Holder struct {
 	store Store
 
@@ -52,7 +53,7 @@ type holderSession struct {
 	id      uint64
 	send    Send
 	ended   atomic.Bool
-	asked   Time  // the time of the last request that got a lease
+	asked   Time  // when the last granted lease was requested
 	weight  int64 // the memory charged for the session's grants, in bytes
 	present map[fingerprint]*Grant
 	absent  map[fingerprint]*Grant
@@ -92,15 +93,17 @@ func (h *Holder) begin(now Time, send Send) {
 	h.renew(now)
 }
 
-// A Changed is called with a key that has changed, and the note of its writer. An empty region
-// means that any key may have changed. It must not block, or retain the strings.
+// A Changed is called with a key that has changed, and a note that identifies the client that
+// changed it. An empty region means that any key may have changed. It must not block, or retain the
+// strings.
 type Changed func(region, key, note string)
 
 // Track asks the primary to announce every change from now on, for client-side caching. Only the
 // first call has an effect.
 //
-// Invalidations of grants cannot serve that purpose. Keys that a script reads and large values get
-// no grant, and a write that changes nothing ends a grant too.
+// The invalidations of cached keys are no substitute. They miss the keys that this host does not
+// cache, such as large values and keys read by scripts. They are also sent for writes that change
+// nothing.
 func (h *Holder) Track(now Time, changed Changed) {
 	h.storeMu.Lock()
 	defer h.storeMu.Unlock()
@@ -197,10 +200,11 @@ func (s *holderSession) find(f fingerprint) *Grant {
 const ExpiryMargin = 50
 
 // Allows reports whether a grant has been valid from Find until now, and its key has not expired by
-// either the primary's clock or this host's clock. It releases an expired key, so that the next
-// read gets a grant for the key's absence. clock is this host's time in ms.
+// either the primary's clock or this host's clock. It drops an expired key, so that the next read
+// can cache the key as absent. clock is this host's time in ms.
 func (h *Holder) Allows(g *Grant, now Time, clock int64) bool {
-	// Check the lease first, because it may already belong to a later session.
+	// Check the lease before the session. In the other order, the session could end in between, and
+	// the lease of the next session would be taken for its own.
 	if !h.Leased(now) || g.session.ended.Load() || !g.valid.Load() {
 		return false
 	}

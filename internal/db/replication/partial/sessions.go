@@ -16,7 +16,8 @@ import (
 type Terms struct {
 	Lease time.Duration
 	Until Time // when the primary's own lease expires
-	// Listed holds the light hosts that every later primary will know of. Only these get a lease.
+	// Listed holds the light hosts that the view lists, so that every later primary will know to
+	// wait for their leases. Only these get a lease.
 	Listed  []cache.NodeID
 	Entries int // the maximum size of the directory
 }
@@ -34,7 +35,7 @@ type directorySession struct {
 	link    Link
 	slot    slot
 	until   Time // when the lease expires; 0 if there is none
-	asked   Time // the holder's time in the request for that lease
+	asked   Time // the light host's clock when it requested that lease
 	revoked bool // the session gets no more leases or keys
 	barrier *commitBarrier
 	// queued counts the bytes of grants and change notifications since the link was last idle.
@@ -71,9 +72,9 @@ func (d *Directory) End() {
 	d.publishBarrier()
 }
 
-// Reconcile sets the terms, and closes the sessions whose lease has expired or whose process has
-// exited. It forgets the hosts that have neither a lease nor a link. It returns the processes that
-// may still hold a lease, sorted.
+// Reconcile sets the limits for new leases, and closes the sessions whose lease has expired or
+// whose process has exited. It forgets the hosts that have neither a lease nor a link. It returns
+// the processes that may still hold a lease, sorted.
 func (d *Directory) Reconcile(now Time, t Terms, linked, ended func(cache.NodeID) bool) (leased []cache.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -105,7 +106,7 @@ func (d *Directory) TakeWait(process cache.NodeID) (waited time.Duration, measur
 	return waited, waited > 0
 }
 
-// closeSession releases all keys of a session. It may be called only when the holder provably
+// closeSession releases all keys of a session. It may be called only when the light host provably
 // answers no more reads in that session.
 func (d *Directory) closeSession(s *directorySession) {
 	s.until, s.revoked = 0, true
@@ -123,8 +124,8 @@ func (d *Directory) closeSession(s *directorySession) {
 	}
 }
 
-// revoke tells a holder to start a new session. The old session keeps its keys until the holder
-// does so, or its lease expires.
+// revoke tells a light host to start a new session, with an empty cache. The old session's keys
+// count as cached until the host does so, or its lease expires.
 func (d *Directory) revoke(s *directorySession) {
 	s.revoked = true
 	d.buffer = appendHead(d.buffer[:0], revokeMessage, s.id)
@@ -183,8 +184,8 @@ func (d *Directory) sessionOf(process cache.NodeID, id uint64, link Link, tracks
 	return d.sessions[process]
 }
 
-// renew grants a lease in response to a request. echo must match the last request that got a lease,
-// which proves that the holder receives this host's messages.
+// renew grants a lease in response to a request. The request must echo the time of the last request
+// that got a lease, which proves that the light host receives this host's messages.
 func (d *Directory) renew(now Time, clock int64, process cache.NodeID, s *directorySession, asked, echo Time) {
 	lease := min(d.terms.Lease, d.terms.Until-now)
 	switch {

@@ -7,7 +7,7 @@ import (
 	"math/bits"
 )
 
-// A slot is the number of a session in the holderTable.
+// A slot is the number under which a light host's session appears in the holderTable.
 type slot int
 
 const noSlot slot = -1
@@ -19,8 +19,9 @@ const (
 
 func (s slot) bit() uint64 { return 1 << (s % groupSlots) }
 
-// A holderTable maps each fingerprint to the slots that hold it. An entry is a bit mask: it takes
-// 16 bytes for up to 64 slots, and contains no pointers.
+// A holderTable records which light hosts cache each key. It maps the key's hash to a bit mask,
+// with one bit (slot) per session. An entry takes 16 bytes for up to 64 slots, and contains no
+// pointers.
 //
 // Vacating a slot takes effect at once, but its bits are cleared incrementally by sweep. The slot
 // is reused only after that.
@@ -36,7 +37,7 @@ type slotGroup struct {
 	holders [shards]map[fingerprint]uint64
 
 	taken    uint64
-	vacated  uint64 // slots that wait for the next sweep
+	vacated  uint64 // slots of ended sessions, whose bits the next sweep clears
 	sweeping uint64
 	swept    int // the number of shards that the current sweep has finished
 }
@@ -114,7 +115,8 @@ func (t *holderTable) slotsOf(f fingerprint) iter.Seq[slot] {
 // sweepStep is roughly how many entries one call of sweep visits. Writes wait during that time.
 const sweepStep = 16 << 10
 
-// sweep clears the bits of vacated slots from the next few shards.
+// sweep clears the bits of ended sessions from the next few shards, so that their slots can be
+// reused.
 func (t *holderTable) sweep() {
 	visited := 0
 	for _, g := range t.groups {
@@ -139,8 +141,8 @@ func (t *holderTable) sweep() {
 	}
 }
 
-// victim returns an arbitrary fingerprint that is held and for which suits returns true. It samples
-// only a few entries per shard.
+// victim returns the hash of an arbitrary cached key that passes the given filter. It samples only
+// a few entries per shard.
 func (t *holderTable) victim(suits func(fingerprint) bool) (f fingerprint, found bool) {
 	const triesPerShard = 4
 	for range shards * len(t.groups) {

@@ -21,8 +21,8 @@ import (
 //	position at the end of the records; owner; number of regions, and their names; records; XXH3 of all that (8 bytes)
 
 // positionKey encodes a position for the backlog. It leaves out the epoch, because the same
-// position can be expressed in several epochs. The version time is included to tell different
-// histories apart.
+// position can be expressed in several epochs. It includes the timestamp of the newest write, to
+// tell apart different histories of the same length.
 func positionKey(p view.Position) (b []byte) {
 	for _, n := range []uint64{p.Index, p.Writes, p.Time} {
 		b = binary.BigEndian.AppendUint64(b, n)

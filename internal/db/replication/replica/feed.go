@@ -47,7 +47,7 @@ type Feed struct {
 	sent      atomic.Uint64 // the index of the last record emitted
 	committed uint64        // the commit index last sent
 	names     int
-	awaited   []cache.NodeID // the list of awaited replicas last sent
+	awaited   []cache.NodeID // the list last sent by Await: the other replicas that writes wait for
 	head      []byte
 	valueRefs valueRefs
 }
@@ -72,9 +72,9 @@ func (f *Feed) begin(kind byte) []byte {
 	return f.head
 }
 
-// Next emits the next records, up to the index upTo at most, and reports whether more remain.
-// committed is the index up to which the other hosts have the log. If only committed has advanced,
-// Next emits a frame without records.
+// Next emits the next records, not beyond the index upTo, and reports whether more remain. The
+// argument committed is the commit index to report to the replica. If only the commit index has
+// advanced, Next emits a frame without records.
 func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 	f.emitStart(emit)
 	if f.Sent() >= upTo && committed > f.committed {
@@ -102,11 +102,12 @@ func (f *Feed) Next(upTo, committed uint64, emit Emit) (more bool, err error) {
 	return f.Sent() < upTo, nil
 }
 
-// Await tells the replica which other replicas the records up to upTo must reach, if that list has
-// changed. It must be called before each Next.
+// Await tells the replica which other replicas must have a record before it is committed, if that
+// list has changed. The list covers the records through the index upTo. Await must be called before
+// each Next.
 func (f *Feed) Await(upTo uint64, copies []cache.NodeID, emit Emit) {
-	// A full sync also sends records that are not in the files yet, so the feed may be ahead of
-	// upTo.
+	// Send nothing if the list is unchanged, or if the feed is already beyond upTo. That can happen
+	// after a full sync, which also sends records that are not in the primary's files yet.
 	if slices.Equal(copies, f.awaited) || f.Sent() > upTo {
 		return
 	}

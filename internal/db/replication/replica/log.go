@@ -27,7 +27,7 @@ const (
 // also tracks which keys have uncommitted changes. Its methods may be called concurrently.
 type Log struct {
 	records *changelog.Log
-	offset  atomic.Uint64 // added to a log index, gives the number of its record in records
+	offset  atomic.Uint64 // a record's number in changelog.Log minus its log index
 
 	mu            sync.Mutex // guards the fields below, and appending to records
 	end           view.Position
@@ -35,12 +35,14 @@ type Log struct {
 	open          bool
 	partial       bool // a full sync is in progress
 
-	earliest   view.EpochID // see Rename
+	// the epoch that Position reports while the log is at earliestAt; see UseEarliestEpoch
+	earliest   view.EpochID
 	earliestAt view.Position
 
-	// partsBegin is the beginning of the latest value that has arrived in parts. Only its last part shows whether it is
-	// a patch, which begins with the length of its result. That part may come with a later subscription, so the field
-	// is kept here. It belongs to the goroutine of the subscription, and mu does not guard it.
+	// partsBegin holds the first bytes of the latest value that has arrived in parts. A patch
+	// begins with the length of its result, but only the last part shows whether a value is a
+	// patch. That part may come with a later subscription, so the field is kept here. Only the
+	// subscription's goroutine uses it, and mu does not guard it.
 	partsBegin string
 
 	// The following fields are tickets. A ticket is a log index in its low indexBits bits, and the
@@ -48,7 +50,7 @@ type Log struct {
 	// is replaced.
 	last      atomic.Uint64
 	committed atomic.Uint64 // all other hosts have the log up to here
-	lastWhole atomic.Uint64 // see NoteGroupBoundary
+	lastWhole atomic.Uint64 // the last record at the latest call of NoteGroupBoundary
 	anyKey    atomic.Uint64 // the last change that may affect any key
 	byKey     keyTickets    // the last change of each key
 }
@@ -56,7 +58,8 @@ type Log struct {
 const (
 	indexBits = 48
 	indexMask = 1<<indexBits - 1
-	// voidTicket is the ticket of a read during a full sync. It is never committed.
+	// voidTicket is given to a read during a full sync. It is never committed, so the read's result
+	// is not returned.
 	voidTicket = math.MaxUint64
 )
 
@@ -64,8 +67,9 @@ const (
 // else.
 func NewLog(records *changelog.Log) *Log { return &Log{records: records} }
 
-// Reset drops all records, sets the position to p, and invalidates all tickets. partial is true if
-// the data is incomplete, as at the start of a full sync.
+// Reset drops all records and sets the position to p. Reads that are waiting for a commit then
+// fail, because their tickets become invalid. partial is true if the data is incomplete, as at the
+// start of a full sync.
 func (l *Log) Reset(p view.Position, partial bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -75,8 +79,8 @@ func (l *Log) Reset(p view.Position, partial bool) {
 	l.records.Drop()
 	l.offset.Store(l.records.Next() - 1 - p.Index)
 	l.end, l.groupBoundary, l.open, l.partial = p, p, false, partial
-	// Start a new range of tickets. Every key counts as uncommitted until the commit index reaches
-	// p.
+	// Increment the tickets' high bits, which invalidates all earlier tickets. Every key counts as
+	// uncommitted until the commit index reaches p.
 	base := l.last.Load() | indexMask + 1
 	l.anyKey.Store(voidTicket)
 	l.last.Store(base + p.Index)
@@ -115,7 +119,7 @@ func (l *Log) Position() (p view.Position, partial bool) {
 		return p, true
 	}
 	p = l.groupBoundary
-	// Use the epoch from Rename, unless a writer of the old epoch has appended a record since.
+	// Use the epoch chosen by UseEarliestEpoch, unless a record has been appended since.
 	if p == l.earliestAt {
 		p.Epoch = l.earliest
 	}
@@ -125,16 +129,16 @@ func (l *Log) Position() (p view.Position, partial bool) {
 // Index returns the index of the last record.
 func (l *Log) Index() uint64 { return l.last.Load() & indexMask }
 
-// Append adds a change or a mark to the log, and returns its index. It must be called before a
-// reader can see the effect of the change. head is the already encoded, portable head of the
-// record, or "".
+// Append adds a change or a control record (a mark) to the log, and returns its index. It must be
+// called before a reader can see the effect of the change. head is the record's already encoded
+// header, or "". It must include the writer's ID; see changelog.IsPortable.
 func (l *Log) Append(c *cache.Change, head string) (index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.records.AppendEncoded(c, head)
 	l.end.Index++
 	ticket := l.last.Add(1)
-	// Record the ticket for the affected keys, so that reads of them wait for the commit.
+	// Record this log position for the affected keys, so that reads of them wait for the commit.
 	e := &c.Element
 	switch {
 	case changelog.IsMark(c):
@@ -211,7 +215,8 @@ func (l *Log) Commit(index uint64) {
 // Committed returns the commit index.
 func (l *Log) Committed() uint64 { return l.committed.Load() & indexMask }
 
-// Uncommitted returns a ticket if a key may have a change that another host lacks, and otherwise 0.
+// Uncommitted returns 0 if all changes of a key are committed. Otherwise it returns a ticket, which
+// identifies the log position that a read of the key has to wait for.
 func (l *Log) Uncommitted(key string) (ticket uint64) {
 	if l.UncommittedAny() == 0 {
 		return 0
@@ -219,7 +224,8 @@ func (l *Log) Uncommitted(key string) (ticket uint64) {
 	return l.ifUncommitted(l.byKey.load(key))
 }
 
-// UncommittedAny returns a ticket if any record may be uncommitted, and otherwise 0.
+// UncommittedAny returns 0 if the whole log is committed. Otherwise it returns a ticket, which
+// identifies the log position that a read has to wait for.
 func (l *Log) UncommittedAny() (ticket uint64) { return l.ifUncommitted(l.last.Load()) }
 
 func (l *Log) ifUncommitted(ticket uint64) uint64 {
@@ -234,10 +240,12 @@ func (l *Log) ifUncommitted(ticket uint64) uint64 {
 // the middle of a group.
 func (l *Log) NoteGroupBoundary() { l.lastWhole.Store(l.last.Load()) }
 
-// LastGroupBoundary returns the ticket of the last record at the most recent call of NoteGroupBoundary.
+// LastGroupBoundary returns the last log position at which no atomic group was partly applied, as a
+// ticket for UnchangedSince.
 func (l *Log) LastGroupBoundary() uint64 { return l.lastWhole.Load() }
 
-// UnchangedSince reports whether it is certain that no record after a ticket affects a key.
+// UnchangedSince reports whether it is certain that no record after the ticket's log position
+// affects a key.
 func (l *Log) UnchangedSince(ticket uint64, key string) bool {
 	return max(l.byKey.load(key), l.anyKey.Load()) <= ticket
 }
@@ -248,9 +256,9 @@ func (l *Log) IndexOf(ticket uint64) (index uint64, valid bool) {
 	return ticket & indexMask, ticket != voidTicket && ticket>>indexBits == l.last.Load()>>indexBits
 }
 
-// UseEarliestEpoch makes Position report the earliest epoch of v in which the current position can be
-// expressed. After a split brain, the other branch may know that epoch even if it does not know the
-// later ones.
+// UseEarliestEpoch makes Position report the epoch that wrote the log's last record, rather than a
+// later epoch that has added nothing. After a split brain, the other side may know that epoch even
+// if it does not know the later ones.
 func (l *Log) UseEarliestEpoch(v *view.View) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -28,7 +28,7 @@ const (
 	// reserve that a host leaves below the system's memory limit, and is not worth the loss of an
 	// in-sync replica.
 	MinRefusedSize = 4 << 20
-	// checkStep is by how much a group may grow between two checks.
+	// checkStep is how many bytes an atomic group may grow between two memory checks.
 	checkStep = 1 << 20
 )
 
@@ -36,7 +36,7 @@ const (
 // received.
 type memoryForecast struct {
 	bytes    int
-	admitted int // the value of bytes up to which no further check is needed
+	admitted int // no further check is needed until the estimate exceeds this value
 	// rebuilt holds the largest Target.EffectCost for each key. Each of many APPENDs to one key
 	// reports the size of the whole string, but that string exists only once.
 	rebuilt map[string]int

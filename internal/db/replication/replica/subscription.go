@@ -15,13 +15,13 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A Change is a change from the log, together with the caller that the watchers of its region will
-// see.
+// A Change is a change from the log, together with the ID of the client that made it, as reported
+// to watchers.
 type Change struct {
 	cache.Change
 	Caller uint64
-	// Head is the encoded head of the record. It is "" if the head is not portable, as when an
-	// older primary leaves its own name out.
+	// Head is the encoded header of the record. It is "" if the header cannot be reused in another
+	// log or file, as when an older primary leaves out the writer's ID.
 	Head string
 
 	outlivesFrame bool // the value does not point into a frame
@@ -52,7 +52,8 @@ type Target interface {
 	Restore(kind byte, c *cache.Change) error
 	// Compare is called with a CompareMark, after all changes before the mark have been applied.
 	Compare(mark string)
-	// ReadNote decodes a mark if it is a note, which identifies the caller of a key's next change.
+	// ReadNote decodes a control record if it is a note, which identifies the client behind a key's
+	// next change.
 	ReadNote(mark string) (key string, caller uint64, isNote bool)
 }
 
@@ -76,7 +77,7 @@ type Subscription struct {
 	copies       []byte            // backing storage for the strings of those entries, as far as they fit
 	undecoded    undecodedRecords  // the records that follow staged in a long group
 	more         func() []Change   // stageUndecoded, bound once to avoid allocations
-	callers      map[string]uint64 // callers from notes, by the key of a change that has not arrived yet
+	callers      map[string]uint64 // by key, the client behind a change that has not arrived yet
 	forecast     memoryForecast    // the memory needed to apply the staged and undecoded records
 
 	// joiners reassemble long values. There is one per region, since the parts of two regions may
@@ -177,10 +178,11 @@ func (s *Subscription) receive(frame string) (err error) {
 }
 
 const (
-	// maxNames is the maximum number of regions of a node, plus one for the empty name that marks
-	// use.
-	maxNames   = 4096 + 1
-	maxCallers = 256 // limits the notes left over from writes that changed nothing
+	// maxNames limits the region names of a subscription. It is the maximum number of regions of a
+	// node, plus one for the empty name of control records.
+	maxNames = 4096 + 1
+	// limits Subscription.callers, where writes that changed nothing leave unused entries
+	maxCallers = 256
 	// batchSize is how many changes outside a group are applied under one acquisition of the
 	// command lock.
 	batchSize = 16
@@ -246,8 +248,8 @@ func (s *Subscription) receiveChanges(records string) error {
 	if !s.open {
 		return s.applyStaged("")
 	}
-	// A long group fills the heap without any write that would wait for the garbage collector, so
-	// wait here.
+	// Applying a write normally waits for the garbage collector if memory is short. A long group
+	// applies nothing until it ends, while its buffer fills the heap, so wait here.
 	if !s.undecoded.isEmpty() {
 		s.target.Prepare(checkStep)
 	}
@@ -261,8 +263,8 @@ func markOf(c *cache.Change) string {
 	return ""
 }
 
-// handleChange stages a change, and applies the staged changes once their batch or group is
-// complete. lasts is true if the change's value stays valid after the frame.
+// handleChange buffers a change, and applies the buffered changes once their batch or group is
+// complete. outlivesFrame is true if the change's value stays valid after the frame.
 func (s *Subscription) handleChange(c *cache.Change, region uint64, head string, lasts bool) (err error) {
 	if region >= uint64(len(s.names)) {
 		return ErrFrame
@@ -322,8 +324,8 @@ func (s *Subscription) stage(c *cache.Change, region uint64, head string, lasts 
 	s.staged = append(s.staged, Change{*c, s.callerOf(c, markOf(c)), head, lasts})
 }
 
-// callerOf returns the caller that the preceding note has recorded for a change, or 0. If the
-// record is itself a note, it stores the caller and returns 0.
+// callerOf returns the client that made a change, as identified by the preceding note in the log,
+// or 0. If the record is itself such a note, it stores the client and returns 0.
 func (s *Subscription) callerOf(c *cache.Change, mark string) uint64 {
 	if mark == "" && len(s.callers) == 0 {
 		return 0

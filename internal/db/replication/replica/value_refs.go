@@ -18,8 +18,8 @@ import (
 // refers to the value's offset in the request, which the replica keeps until it has applied the
 // log.
 
-// A ValueRef says that the value of the record at Index can be found in a request from the feed's
-// replica, at Offset.
+// A ValueRef lets the log refer to a value instead of sending it back to the replica that it came
+// from. The value of the record at Index is in the replica's request with the given ID, at Offset.
 type ValueRef struct {
 	Index, Request uint64
 	Offset, Length int
@@ -44,8 +44,7 @@ func (f *Feed) ValueRef(e ValueRef) {
 	f.valueRefs.pending = append(f.valueRefs.pending, e)
 }
 
-// take removes the references up to the index last, and returns those whose index is at least
-// first.
+// take removes the references with Index <= last, and returns those of them with Index >= first.
 func (q *valueRefs) take(first, last uint64) []ValueRef {
 	q.mu.Lock()
 	defer q.mu.Unlock()

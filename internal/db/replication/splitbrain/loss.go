@@ -14,8 +14,9 @@ import (
 // A Region is a snapshot of the unexpired elements of one region.
 type Region struct {
 	Name     string
-	Database int  // the number under which Redis clients see it, or NoDatabase
-	Partial  bool // it may lack keys that were never deleted
+	Database int // the number under which Redis clients see it, or NoDatabase
+	// the snapshot may lack keys that were never deleted, because a tier holds them
+	Partial bool
 	// Each calls yield for each element until yield returns false. An element is valid only during
 	// that call. Each may be called more than once.
 	Each func(yield func(*cache.Element) bool) error
@@ -27,8 +28,8 @@ const NoDatabase = -1
 // A Loss records which keys the losing side held, and which of them it had changed. It takes 8
 // bytes per key.
 type Loss struct {
-	Since   uint64 // the version time of the last change that both sides share
-	Newest  uint64 // the version time of the newest change among the loser's keys
+	Since   uint64 // the stamp time of the last change that both sides share
+	Newest  uint64 // the stamp time of the newest change among the loser's keys
 	Changed int    // the number of keys that the loser changed after Since
 
 	at      int64 // the time of the measurement, in ms
@@ -42,11 +43,11 @@ type keySet struct {
 	partial            bool
 }
 
-// lastChange returns the version time at which the value or the TTL of an element was last set.
+// lastChange returns the stamp time at which the value or the TTL of an element was last set.
 func lastChange(e *cache.Element) uint64 { return max(e.Stamp.Time, e.LifeTime()) }
 
-// Measure records the keys of the loser's regions. since is the version time of the last shared
-// change, and now is the time of the snapshot, in ms.
+// Measure records the keys on the losing side of a split brain. splitTime is the stamp time of the
+// last change that both sides share, and now is the time of the snapshot, in ms.
 func Measure(regions []Region, since uint64, now int64) (*Loss, error) {
 	l := &Loss{Since: since, at: now, seed: maphash.MakeSeed(), regions: map[string]*keySet{}}
 	for _, r := range regions {
@@ -87,8 +88,8 @@ func (l *Loss) Compare(winner Region, collided func(key string)) (deleted []stri
 		case changed && lastChange(e) > l.Since:
 			collided(e.Key)
 		case changed, unchanged, keys.partial:
-		// The key had expired by the loser's clock, which may be wrong, so its absence does not
-		// show a deletion.
+		// The loser lacks the key, but may have expired it by its own clock, which may be wrong. So
+		// the absence does not show a deletion.
 		case store.LifeEnd(e) < l.at:
 		case revocable(e, l.Since):
 			deleted = append(deleted, strings.Clone(e.Key))

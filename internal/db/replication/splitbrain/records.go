@@ -145,8 +145,8 @@ func (rs *Records) Acknowledge() (ended []cache.Partition, err error) {
 	return ended, rs.Add(changed...)
 }
 
-// A message carries one record to a peer, over the channel that is also used for history requests.
-// A node that does not know this message ignores it.
+// A message carries one record to a peer. It shares a request channel with the metrics history, and
+// a node that does not know this message ignores it.
 type message struct {
 	SplitBrain Record `json:"fork"`
 }

@@ -39,8 +39,8 @@ func (l *Loss) Revoke(region string, keys []string, ask func(request []byte) ([]
 	return deleted, nil
 }
 
-// Serve handles a revocation request on the primary. No other write may run meanwhile. do runs a
-// command on the primary's data.
+// Serve repeats, on the primary, the deletions that the losing side of a split brain has sent. No
+// other write may run meanwhile. The given function runs a command on the primary's data.
 func Serve(request []byte, do func(cache.Command) (cache.Reply, error)) (reply []byte) {
 	in := valuecodec.Reader{Rest: string(request)}
 	region, since, deleted := in.TextUpTo(cache.MaxRegion), in.Uint64(), 0

@@ -17,10 +17,10 @@ import (
 	"lateral/internal/transfer/rdb/export"
 )
 
-// Save writes the keys that the loser changed since the split to stem.rdb, and returns the names of
-// the files. regions must be the regions that were passed to Measure. A region without a database
-// number gets its own file, as database 0. ahead is by how many ms the regions' clock is ahead of
-// the host's clock.
+// Save writes the keys that the loser changed since the split to the file stem+".rdb", and returns
+// the names of all files written. A region without a database number gets a separate file, as
+// database 0. The regions must be those that were passed to Measure. The last argument is how many
+// ms the regions' clock is ahead of the host's clock.
 func (l *Loss) Save(fsys vfs.FS, stem string, regions []Region, ahead int64) (files []string, err error) {
 	byFile := map[string][]Region{}
 	for _, r := range regions {

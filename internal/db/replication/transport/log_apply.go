@@ -14,9 +14,9 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A logApplier applies log frames in its own goroutine during a burst, instead of in the link's
-// read loop. Applying a write of hundreds of megabytes can take longer than a lease, and the
-// heartbeats that renew the lease arrive on the same link.
+// A logApplier applies large log frames, and those that follow them, in its own goroutine instead
+// of in the link's read loop. Applying a write of hundreds of megabytes can take longer than a
+// lease, and the heartbeats that renew the lease arrive on the same link.
 type logApplier struct {
 	frames    chan []byte
 	bytes     atomic.Int64  // the size of the frames that are queued or being applied
@@ -26,9 +26,9 @@ type logApplier struct {
 }
 
 const (
-	// A frame of at least longFrame bytes starts a burst, which ends burstFrames frames later. Most
-	// of a group's work is caused by the short frame that ends it, so the burst has to last beyond
-	// the long frames.
+	// A frame of at least longFrame bytes starts a burst, during which frames are queued for the
+	// logApplier. The burst ends burstFrames frames after the last long one. It has to last that
+	// long because an atomic group is applied only when its final, short frame arrives.
 	longFrame, burstFrames = 128 << 10, 8
 	// The read loop waits while this many frames or bytes are queued.
 	maxQueuedFrames, maxQueuedBytes = 512, 2 << 20
@@ -38,8 +38,8 @@ func newApplier() logApplier {
 	return logApplier{frames: make(chan []byte, maxQueuedFrames), applied: make(chan struct{}, 1), ended: make(chan struct{}), sinceLong: burstFrames}
 }
 
-// offer queues a copy of a frame, and returns true. It returns false if there is no burst and the
-// queue is empty; the read loop then applies the frame itself.
+// offer queues a copy of a frame, and returns true. It returns false if no recent frame was long
+// and the queue is empty; the read loop then applies the frame itself.
 func (a *logApplier) offer(frame string) (taken bool) {
 	a.sinceLong = min(a.sinceLong+1, burstFrames)
 	if len(frame) >= longFrame {

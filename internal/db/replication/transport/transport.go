@@ -82,8 +82,8 @@ func (t *layer) CheckHello(text json.RawMessage) (tooOld bool, err error) {
 	return state != nil && state.IsTooOld(), err
 }
 
-// decodeHello decodes the replication part of a hello. It returns nil for a peer that does not take
-// part in replication.
+// decodeHello decodes the replication part of a link's handshake. It returns nil for a peer that
+// does not take part in replication.
 func decodeHello(text json.RawMessage) (state *replication.State, err error) {
 	if text != nil {
 		err = json.Unmarshal(text, &state)
@@ -100,8 +100,8 @@ func (t *layer) linkUp(l *mesh.Link) {
 	l.AddLoop(func(ctx context.Context) { own.sender.run(ctx, &l.Out) })
 	l.AddLoop(func(ctx context.Context) { t.applyQueued(ctx, own) })
 	t.replicator.Linked(l.Member(), own, state)
-	// The peer has a view. Hand the databases over to replication before the mesh's own sync merges
-	// anything into them.
+	// The peer has a view, so its primary's log decides the content of the databases. Hand them
+	// over to replication before the mesh's own sync merges any keys into them.
 	if state != nil && state.InView {
 		t.mesh.ReleaseOrdered()
 	}
