@@ -32,7 +32,8 @@ type Hold struct {
 	done, busy chan struct{}
 }
 
-// Prolong converts the caller's exclusive lock into a Hold, which lasts until Shorten is called.
+// Prolong converts the caller's exclusive lock into a Hold, so that waiting callers can give up or
+// kill the holder. The caller keeps exclusive access, and ends the Hold with Shorten.
 func (g *Lock) Prolong(kill func() bool) *Hold {
 	h := &Hold{ID: rand.Uint64() | 1, Kill: kill, done: make(chan struct{}), busy: make(chan struct{})}
 	g.hold.Store(h)

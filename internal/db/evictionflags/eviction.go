@@ -65,8 +65,9 @@ func (p *Eviction) Settings() map[string]cache.Setting {
 		all[name] = f.Setting
 	}
 	reconciled, passive := p.reconciled.Load(), p.passive.Load()
-	// This host's own flag applies until it has reconciled its flags. After that, it applies only
-	// if it equals the published value, or if none is published and this host may publish.
+	// This host's own flag applies until the host has had the chance to publish it. After that, it
+	// applies only if it equals the published value, or if none is published and this host may
+	// publish.
 	for name, own := range p.Process.CCF.Directives {
 		published, exists := all[name]
 		if !reconciled || published.Value == own.Value || (!exists && !passive) {

@@ -15,7 +15,7 @@ import (
 // stage.
 type backedRegion struct {
 	*backing.Database
-	Name  string // name of the tier's auxiliary
+	Name  string // the name under which the tier is configured
 	Stage backing.Stage
 	stop  context.CancelFunc
 }
@@ -58,8 +58,9 @@ func (m *Database) SetBacking(name string, tier *backing.Tier, stage backing.Sta
 
 func (m *Database) openBacking(tier *backing.Tier, stage backing.Stage) *backedRegion {
 	var stored uint64
-	// While keys are being copied, the eviction policy may keep evicting the older keys. The stage
-	// lasts until Valkey has the rest.
+	// While the existing keys are being copied to the tier, treat them as already stored, so that
+	// the eviction policy can still evict them. Only keys that change from now on must stay in
+	// memory until Valkey has them.
 	if stage == backing.Copying {
 		stored = cache.StampAt(m.Set.Newest.Load(), 0).Time
 	}
@@ -67,8 +68,8 @@ func (m *Database) openBacking(tier *backing.Tier, stage backing.Stage) *backedR
 	return &backedRegion{Database: database, stop: m.Set.Process.Remotes.Start(database.Run)}
 }
 
-// Export writes the database to a snapshot or a full sync: first the position of its backing tier,
-// if any, and then its keys.
+// Export writes the database to a snapshot or a full sync. It first writes how much of the data the
+// backing tier has stored, if there is a tier, and then the keys.
 func (m *Database) Export(to journal.Output, tombstones bool) error {
 	if b := m.Backing(); b != nil {
 		if err := b.Export(to); err != nil {
@@ -87,8 +88,8 @@ func (m *Database) RestoreBacking(kind byte, c *cache.Change) error {
 	return nil
 }
 
-// FollowPosition passes a mark from the primary's log, which holds the backing tier's position, to
-// the tier.
+// FollowPosition tells the backing tier how much of the data it has stored, according to a control
+// record from the primary's log.
 func (m *Database) FollowPosition(mark string) error {
 	if b := m.Backing(); b != nil {
 		return b.Follow(mark[1:])
@@ -118,7 +119,8 @@ func (v BackingView) State() (backed, whole bool) {
 // NeedsPrimary reports whether only the primary can answer for a key that is not in memory.
 func (v BackingView) NeedsPrimary() bool { return v.Of.RegionAdapter.NeedsPrimary() }
 
-// A Pin is the same type as keyspace.Pin.
+// A Pin keeps the current value of a key available, even if memory evicts the key. It is the same
+// type as keyspace.Pin.
 type Pin = interface {
 	Fill(e cache.Element, found bool)
 	Release()
@@ -134,7 +136,8 @@ func (v BackingView) Pin(key string) Pin {
 	return b.Pins().Pin(key)
 }
 
-// Pinned returns the state of a pinned key. known is false if no pin has that state.
+// Pinned returns the current value of a pinned key, if it has one. The last result is false if the
+// key is not pinned, or its pin does not know the value.
 func (v BackingView) Pinned(key string) (e cache.Element, found, known bool) {
 	if b := v.Of.Backing(); b != nil {
 		return b.Pins().Pinned(key)

@@ -36,10 +36,12 @@ func (m *Database) fillPin(ctx context.Context, pin *backing.Pin, key string) (e
 	return err
 }
 
-// CheckPinned returns commands.ErrUnfetched if the database has a backing tier and key is neither
-// pinned nor in memory. A dependent write calls it under the command lock before reading the key.
-// The pin may be missing because this host became primary or got the tier meanwhile, or because the
-// pin could not track a change.
+// CheckPinned returns commands.ErrUnfetched if the database has a backing tier, and the key is
+// neither in memory nor pinned (fetched from the tier in advance). A write that depends on the
+// key's value calls it under the command lock.
+//
+// The pin may be missing because this host has only just become the primary or got the tier, or
+// because the pin could not track a change.
 func (m *Database) CheckPinned(key string) error {
 	b := m.Backing()
 	if b == nil {
@@ -53,8 +55,8 @@ func (m *Database) CheckPinned(key string) error {
 	return commands.ErrUnfetched
 }
 
-// Write runs commands.Write, pinning the key first if necessary. It retries if the pin turns out to
-// be missing.
+// Write runs a command on the primary. If the command depends on the key's value, it first fetches
+// and pins that value from the backing tier. It retries if the pin turns out to be missing.
 func (m *Database) Write(ctx context.Context, here commands.Region, c *cache.Command) (cache.Reply, error) {
 	for {
 		rep, err := m.writeOnce(ctx, here, c)
@@ -77,14 +79,15 @@ func (m *Database) writeOnce(ctx context.Context, here commands.Region, c *cache
 	return commands.Write(ctx, m.Replicator, here, c)
 }
 
-// A resumedWrite is a forwarded request that is running again after waiting for its pin, with the
-// error of that wait. It is guarded by the command lock.
+// A resumedWrite is a forwarded request that is running again after its key has been fetched from
+// the backing tier, with the error of that fetch. It is guarded by the command lock.
 type resumedWrite struct {
 	request *replication.Request
 	err     error
 }
 
-// Prepare postpones a forwarded write until its key is pinned.
+// Prepare postpones a forwarded write that depends on its key's value, until that value has been
+// fetched from the backing tier and pinned.
 func (m *Database) Prepare(request *replication.Request, c *cache.Command) (postponed bool, err error) {
 	if m.resumed.request == request {
 		return false, m.resumed.err

@@ -20,9 +20,9 @@ func (c *Set) Regions() (names []string) {
 	return names
 }
 
-// Snapshot freezes the content of a database for comparison with other replicas, and calls also at
-// that moment. The returned function computes the checksum, and must be called once. It is nil if
-// this replica may legitimately differ from the others.
+// Snapshot freezes the content of a database for comparison with other replicas, and calls
+// atSnapshot at that moment. The returned function computes the checksum, and must be called once.
+// It is nil if this replica may legitimately differ from the others.
 func (c *Set) Snapshot(region string, now int64, also func()) (sum func() replication.Sum) {
 	m := c.Owner.Database(region)
 	if m == nil || !m.RegionAdapter.HoldsOnlyTheLog() {
@@ -44,8 +44,8 @@ type sumSink struct {
 }
 
 func (s *sumSink) Add(e *cache.Element) {
-	// A value that only this host has may hide the version from the log, so the checksum is
-	// meaningless.
+	// A value that only this host has may cover a replicated value of the same key, so the checksum
+	// is meaningless.
 	if !e.Attr.Lateral {
 		s.sum.Known = false
 	}
@@ -63,8 +63,8 @@ func (s *sumSink) Add(e *cache.Element) {
 
 func (*sumSink) Flush() error { return nil }
 
-// CompareContent compares the content of a database across hosts, after its versions were found
-// equal, and updates the verdict v.
+// CompareContent compares checksums of a database across hosts, and updates the verdict v. It is
+// called after the keys' versions were found to be equal.
 func (c *Set) CompareContent(ctx context.Context, v *cache.RegionVerdict) {
 	result, err := c.Replicator.Comparisons.Compare(ctx, v.Region)
 	switch {

@@ -12,10 +12,11 @@ import (
 )
 
 // orderedCoverage records, for each writer, the newest write that the databases have received
-// through their log. Databases keep no tombstones. When a host with Mode=replicate returns with old
-// files, this record is what shows that its keys have been removed since.
+// through their log. It stands in for tombstones, which databases do not keep. Suppose that a host
+// with Mode=replicate returns with old files. If a database lacks one of its keys although this
+// record covers the key's write, the key has been removed since.
 type orderedCoverage struct {
-	last atomic.Pointer[writerMark] // the most recently used mark; lets most writes skip the mutex
+	last atomic.Pointer[writerMark] // the most recently used writer; lets most writes skip the mutex
 
 	mu      sync.Mutex
 	writers map[cache.NodeID]*writerMark
@@ -37,7 +38,8 @@ func (c *orderedCoverage) Raise(s cache.Stamp) {
 }
 
 func (c *orderedCoverage) markOf(writer cache.NodeID) *writerMark {
-	// A bound is needed because the stamps derived by merges have their own writer IDs.
+	// Limit the map during a full sync. Values that were merged from several writes have a derived
+	// writer ID of their own, so the number of IDs is unbounded.
 	const maxWriters = 1024
 	c.mu.Lock()
 	defer c.mu.Unlock()

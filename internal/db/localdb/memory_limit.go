@@ -58,12 +58,12 @@ func (c *Set) neededCapacity() (sum int64) {
 	return sum - sum/64
 }
 
-// shortfallTimeout is how long a replica may have too little capacity before it is dropped. It
-// gives the operator time to lower the primary's limit too.
+// shortfallTimeout is how long a replica's memory limit may be too low for the data before the
+// replica is dropped. It gives the operator time to lower the primary's limit too.
 const shortfallTimeout = 10 * time.Second
 
-// SetDataLimit sets the memory limit for data. On a replica it records a shortfall if the data no
-// longer fits; see limits.Shortfall. The caller must hold Limiter.Setting.
+// SetDataLimit sets the memory limit for data. If the data no longer fits on a replica, it records
+// that as a limits.Shortfall. The caller must hold Limiter.Setting.
 func (c *Set) SetDataLimit(limit int64) {
 	l := &c.Process.Limiter
 	if c.Replicator != nil && c.Replicator.Follows() && !l.Light {
@@ -73,8 +73,9 @@ func (c *Set) SetDataLimit(limit int64) {
 	l.Budget.SetLimit(limit)
 }
 
-// reconcileShortfall clears the recorded shortfall if the data fits or this host is the primary,
-// and otherwise starts its timeout. The caller must hold Limiter.Setting.
+// reconcileShortfall handles a recorded shortfall, a memory limit that was lowered below the size
+// of the data. It clears the record if the data fits or this host is the primary, and otherwise
+// starts its timeout. The caller must hold Limiter.Setting.
 func (c *Set) reconcileShortfall() {
 	recorded := &c.Process.Limiter.Shortfall
 	switch s := recorded.Load(); {
@@ -86,11 +87,13 @@ func (c *Set) reconcileShortfall() {
 	}
 }
 
-// Room returns this host's capacity for the databases; see replication.Host.Room. During a
-// shortfall it reports the former capacity, so that the primary does not evict on all hosts.
+// Room returns this host's memory capacity for the databases. If the limit has been lowered below
+// the size of the data, it reports the former capacity. The primary would otherwise evict keys on
+// all hosts to fit this one.
 func (c *Set) Room() replication.Room {
 	l := &c.Process.Limiter
-	// Read the capacity first, because a shortfall is recorded before the limit is lowered.
+	// Read the capacity before the shortfall. SetDataLimit writes them in the opposite order, so a
+	// lowered capacity is never seen without its shortfall.
 	room := l.Budget.ReplicatedCapacity()
 	s := l.Shortfall.Load()
 	if s == nil {

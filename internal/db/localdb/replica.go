@@ -67,8 +67,8 @@ func (c *Set) Export(to *replica.FullSync) error {
 			return err
 		}
 	}
-	// Send again the destinations of keys copied during the export, because the replica might be
-	// unable to replay those copies from the log; see journal.Copies.
+	// Send the keys that were created by a copy during the export once more. The log describes such
+	// a key by its source, which the replica may not have had yet; see journal.Copies.
 	to.Begin("")
 	again := pass.Close()
 	to.End()
@@ -96,7 +96,8 @@ func (c *Set) Clear() {
 			t.Reset()
 		}
 	}
-	c.Newest.Store(0) // The stamps of the removed keys may have been ahead of the clock.
+	// The removed keys may have had stamps from the future, which no longer count.
+	c.Newest.Store(0)
 	c.Process.Time.DropLead()
 	c.Owner.Cleared()
 }
@@ -113,8 +114,8 @@ func (c *Set) Filled(ctx context.Context) {
 	for _, m := range c.Owner.Databases() {
 		m.DB.EndImport()
 	}
-	// Do this first, because after a restart the split brain can be detected again only from the
-	// old files.
+	// Finish any split brain before the new files replace the old ones. After a crash, only the old
+	// files would let the host detect the split brain again.
 	c.settleSplitBrain(ctx)
 	if store := c.Files; store != nil {
 		// The store reports its own errors, and the host keeps serving from memory.

@@ -42,7 +42,7 @@ type Set struct {
 	Creating   *sync.Mutex             // held while a region is created; taken under the command lock
 
 	Newest       atomic.Int64 // time in ms of the newest stamp in any database
-	RestoresCopy atomic.Bool  // the files have a log position, and the view has not been read yet
+	RestoresCopy atomic.Bool  // true while files that have a replication log position are being loaded
 	Copies       journal.Copies
 	Coverage     orderedCoverage
 	SplitBrains  splitBrains
@@ -57,8 +57,8 @@ type Owner interface {
 	// Database returns the database for a region named in the log, creating it if necessary. It
 	// returns nil if the region has another mode on this node.
 	Database(name string) *Database
-	// CheckShared is called for a region in the log that has another mode on this node. It returns
-	// an error unless that region receives its keys in some other way.
+	// CheckShared is called for a region in the log that is not a database on this node, because it
+	// has another mode. It returns an error unless that region receives its keys in some other way.
 	CheckShared(name string) error
 	// Cleared is called when the databases have been emptied for a full sync, and FullSyncDone
 	// after the sync.
@@ -76,12 +76,13 @@ type Database struct {
 	Keys                 *journal.Dataset
 	Replicator           *replication.Replicator
 	DB                   *db.DB
-	HasDisks, HasRemotes bool                         // has disk or remote tiers of the kind that cache regions use
-	OwnBacking           string                       // name of a backing tier in this host's ccf that is not the cluster's
-	Files                journal.Sink                 // nil unless the region persists
-	Backed               atomic.Pointer[backedRegion] // nil without a backing tier
-	resumed              resumedWrite
-	tierWatchers         []func() // guarded by Set.Creating
+	HasDisks, HasRemotes bool // has disk or remote tiers of the kind that cache regions use
+	// name of a backing tier in this host's configuration file that is not the cluster's tier
+	OwnBacking   string
+	Files        journal.Sink                 // nil unless the region persists
+	Backed       atomic.Pointer[backedRegion] // nil without a backing tier
+	resumed      resumedWrite
+	tierWatchers []func() // guarded by Set.Creating
 }
 
 // A RegionAdapter connects a database to the features of cache regions: disks, remote caches, and
@@ -94,12 +95,13 @@ type RegionAdapter interface {
 	Search(ctx context.Context, key string, peers bool) (cache.Element, bool, error)
 	// ApplyLogged applies changes from the primary's log.
 	ApplyLogged(now int64, changes []replica.Change) error
-	// HoldsOnlyTheLog reports whether the content of memory is determined by the log alone.
+	// HoldsOnlyTheLog reports whether the keys in memory are determined by the replication log
+	// alone, so that all replicas should hold the same ones.
 	HoldsOnlyTheLog() bool
 	// NeedsPrimary reports whether only the primary can answer for a key that is not in memory.
 	NeedsPrimary() bool
-	// IsOnlyAck reports whether writes need no acknowledgement from a merging peer or a remote
-	// cache.
+	// IsOnlyAck reports whether writes need not wait for a remote cache, or for a peer that runs
+	// the region in another mode.
 	IsOnlyAck() bool
 	// BindBacking routes misses and changes to a backing tier. A nil tier removes the binding.
 	BindBacking(name string, tier *backing.Database, evicts bool)

@@ -26,8 +26,9 @@ import (
 // splitBrains holds this host's state for recovering from a split brain; see package splitbrain.
 type splitBrains struct {
 	Records    splitbrain.Records
-	Incomplete atomic.Bool                      // the replica lost keys at startup, and has had no full sync since
-	pending    atomic.Pointer[discardedHistory] // set by SetAside; cleared when settleSplitBrain has finished
+	Incomplete atomic.Bool // the replica lost keys at startup, and has had no full sync since
+	// the losing side's writes, from SetAside until settleSplitBrain has finished
+	pending atomic.Pointer[discardedHistory]
 }
 
 // A discardedHistory describes the writes that this host made during a split brain and that are
@@ -83,7 +84,7 @@ func (c *Set) DatabaseOf(region string) int {
 		if index, err := strconv.Atoi(d.Name); err == nil {
 			return index
 		}
-		database = 0 // a prefix, which applies in every database
+		database = 0 // The region is mapped to a key prefix, which applies in every database.
 	}
 	return database
 }
@@ -110,8 +111,8 @@ func (c *Set) SetAside(f replication.SplitBrain) error {
 	if f.Time != 0 {
 		p.Began = time.UnixMilli(min(cache.Stamp{Time: f.Time}.UnixMilli(), now)).UTC()
 	}
-	// Derive the ID from the history, so that it stays the same if a restart interrupts the full
-	// sync.
+	// Derive the ID from the discarded writes, so that it stays the same if a restart interrupts
+	// the full sync.
 	id := fmt.Sprintf("%016x", xxh3.HashString(fmt.Sprint(p.Loser, loss.Since, loss.Newest)))
 	p.Files, err = c.saveLoss(loss, id, regions)
 	if err != nil {
@@ -136,9 +137,9 @@ func (c *Set) recordSplitBrain(r splitbrain.Record) {
 	}
 }
 
-// settleSplitBrain runs after a full sync. If that sync discarded a history, it compares the
-// discarded history with the new data and repeats that history's deletions. For example, a login
-// session deleted during the split brain must not come back.
+// settleSplitBrain runs after a full sync. If that sync discarded this host's side of a split
+// brain, it compares the old keys with the new ones, and repeats this side's deletions. For
+// example, a login session deleted during the split brain must not come back.
 func (c *Set) settleSplitBrain(ctx context.Context) {
 	c.SplitBrains.Incomplete.Store(false)
 	lost := c.SplitBrains.pending.Load()
@@ -152,7 +153,7 @@ func (c *Set) settleSplitBrain(ctx context.Context) {
 		err = c.compareSplitBrain(ctx, lost)
 	}
 	if ctx.Err() != nil {
-		return // Leave the history pending for the next full sync.
+		return // Leave the split brain pending for the next full sync.
 	}
 	if err != nil {
 		c.Process.Log.Error("keys that this host has deleted during the partition may be back", "error", err)
@@ -160,8 +161,9 @@ func (c *Set) settleSplitBrain(ctx context.Context) {
 	c.SplitBrains.pending.CompareAndSwap(lost, nil)
 }
 
-// compareSplitBrain makes one attempt at the work of settleSplitBrain, and updates the record with
-// the conflicting and the revoked keys.
+// compareSplitBrain compares the discarded keys with the new data once, and repeats the discarded
+// deletions if required. It updates the incident's record with the conflicting and the deleted
+// keys.
 func (c *Set) compareSplitBrain(ctx context.Context, lost *discardedHistory) error {
 	regions, release, err := c.splitBrainSnapshots(c.Process.Now())
 	defer release()

@@ -38,10 +38,14 @@ type Origin int
 
 // The origins.
 const (
-	Unmanaged Origin = iota // written by an operator or a program; the node needs no right to found
-	Entered                 // written by lateral invite or lateral join, before an earlier start
-	Granted                 // written by lateral invite or lateral join since the last start
-	Left                    // written by lateral leave
+	// written by an operator or a program; the node needs no permission to found a cluster
+	Unmanaged Origin = iota
+	// written by lateral invite or lateral join, and already used by an earlier start
+	Entered
+	// written by lateral invite or lateral join since the last start; this start gets the right to
+	// found a cluster
+	Granted
+	Left // written by lateral leave
 )
 
 type originKey struct{}
@@ -52,17 +56,20 @@ func WithOrigin(ctx context.Context, o Origin) context.Context {
 	return context.WithValue(ctx, originKey{}, o)
 }
 
-// foundingState holds what decides the right to found a cluster, in addition to the membership
-// record.
+// foundingState holds the state, other than cluster.json, that decides whether this host may found
+// a new cluster.
 type foundingState struct {
-	origin    Origin
-	dialledBy atomic.Pointer[string] // copy of membership.DialledBy, whose mutex is held during disk writes
-	Settled   atomic.Bool            // the settings that this host proposed have been adopted or withdrawn
+	origin Origin
+	// copy of membership.DialledBy that can be read without waiting for a disk write
+	dialledBy atomic.Pointer[string]
+	// the settings that this host brought along have been adopted by its cluster, or dropped
+	Settled atomic.Bool
 }
 
 func (f *foundingState) Open(ctx context.Context) { f.origin, _ = ctx.Value(originKey{}).(Origin) }
 
-// acceptGrant records the right to found in m, if this start was granted that right.
+// acceptGrant records in m that this host may found a cluster, if lateral invite or lateral join
+// has run since the last start.
 func (f *foundingState) acceptGrant(m *membership) {
 	if f.origin == Granted {
 		m.Founder, m.DialledBy = true, ""
@@ -71,8 +78,9 @@ func (f *foundingState) acceptGrant(m *membership) {
 }
 
 // dropOwnView deletes the view file of a host that has been running alone. The host keeps its keys,
-// but must meet the usual conditions for founding its new cluster. A reinstalled host runs
-// standalone before lateral invite, and the view from that time would let it serve at once.
+// but must meet the usual conditions for founding its new cluster. That matters for a reinstalled
+// host, which runs standalone until lateral invite. With the view from that time, it would serve at
+// once instead of looking for its cluster.
 func (reg *Registry) dropOwnView() error {
 	err := reg.Process.FS.Remove(filepath.Join(reg.Process.DataDir(), ViewFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -81,9 +89,9 @@ func (reg *Registry) dropOwnView() error {
 	return nil
 }
 
-// NoteForeignDial revokes the right to found when a node with a different secret dials this host.
-// Such a dial suggests that an existing cluster is missing a host at this address. Anyone can make
-// such a connection, so it has no effect once this host has a view.
+// NoteForeignDial revokes this host's right to found a cluster when a node with a different secret
+// dials it. Such a dial suggests that an existing cluster is missing a host at this address. Anyone
+// can make such a connection, so it has no effect once this host has a view.
 func (hl *List) NoteForeignDial(from netip.Addr, why error) {
 	_, foreign := errors.AsType[*secret.Other](why)
 	if !foreign || hl.Replicator == nil || hl.Replicator.HasView() || !hl.needsFoundingRight() || hl.foreignDialer() != "" {
@@ -101,9 +109,9 @@ func (hl *List) foreignDialer() string {
 	return ""
 }
 
-// isMissedElsewhere reports whether a host of another cluster has dialled this host. A dial does
-// not count if that host has connected successfully since, because hosts receive a corrected
-// invitation one after another.
+// isMissedElsewhere reports whether a host with a different cluster secret has dialled this host,
+// which suggests that another cluster expects a host here. The dial does not count if that host is
+// connected now: while a new invitation is being rolled out, hosts briefly have different secrets.
 func (hl *List) isMissedElsewhere() bool {
 	address := hl.foreignDialer()
 	return address != "" && !slices.ContainsFunc(hl.Net.Mesh.MemberList().Links(), func(l *mesh.Link) bool {
@@ -112,8 +120,9 @@ func (hl *List) isMissedElsewhere() bool {
 	})
 }
 
-// needsFoundingRight reports whether this host may found a cluster only with a granted right. A
-// host that does not persist its view is exempt, because every start is like its first.
+// needsFoundingRight reports whether this host may found a cluster only if lateral invite or
+// lateral join has given it that right. A host that does not persist its view is exempt, because
+// every start is like its first.
 func (hl *List) needsFoundingRight() bool {
 	return hl.Registry.Founding.origin != Unmanaged && hl.Persists
 }
@@ -203,9 +212,9 @@ func (hl *List) FoundsViews() bool {
 	return len(hl.Net.Mesh.Supervisor().OrderedRegions()) > 0 && hl.mayFound()
 }
 
-// HasMergedFiles reports whether the files date from a time when the regions had another mode; see
-// replication.Host.Merged. Under a release with views, that is the only way for a cluster member to
-// have files but no view.
+// HasMergedFiles reports whether the files date from a time when the regions had another mode, such
+// as Mode=replicate. It is meaningful only for a host without a view: a change of mode is the only
+// way for a cluster member on a release with views to have files but no view.
 func (hl *List) HasMergedFiles() bool {
 	was := hl.StartMembership()
 	return was.Met && was.Views

@@ -41,8 +41,8 @@ type List struct {
 // An Owner knows the mesh members that share cache regions with this node. The list of hosts does
 // not cover them.
 type Owner interface {
-	// ListsAllMembers reports whether the list of hosts is all that matters, because the endpoint
-	// persists no cache region.
+	// ListsAllMembers reports whether every member that this node has to find again is in the list
+	// of hosts. That is the case if the endpoint persists no cache region.
 	ListsAllMembers() bool
 	// StoredNames returns the members that persist shared cache regions. ForgetStored removes one
 	// of them.
@@ -77,8 +77,8 @@ func (hl *List) IsUnadmitted() bool {
 	return !hl.Replicator.HasView() && !hl.mayFound()
 }
 
-// departureRetention is how long a host that has left the list keeps being forgotten, because its
-// link may outlast its removal.
+// departureRetention is how long the mesh is told again and again to forget a host that has left
+// the list. Once is not enough, because the host's link may outlast its removal.
 const departureRetention = time.Minute
 
 // ForgetDeparted runs until ctx is done, and makes the mesh stop waiting for hosts and processes
@@ -94,8 +94,8 @@ func (hl *List) ForgetDeparted(ctx context.Context) {
 			hl.Owner.ForgetStored(name)
 			hl.forgetUnlisted(name)
 		}
-		// Forget processes that have been restarted. The mesh detects a restart itself only at the
-		// same address, which a container does not keep.
+		// Forget the old processes of restarted hosts. The mesh detects a restart on its own only
+		// if the address stays the same, and a container's address changes.
 		for _, id := range hl.Replicator.Views.ReplacedMembers() {
 			hl.forgetUnlisted(id.String())
 		}
@@ -177,7 +177,7 @@ func (hl *List) findHost(name string) (none replication.HostState, err error) {
 }
 
 // Failover makes the primary hand its role over to the named host, or to any suitable host if name
-// is empty. See package lateral.
+// is empty.
 func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatus, err error) {
 	if hl == nil {
 		return none, errNoReplicator
@@ -204,7 +204,7 @@ func (hl *List) Failover(ctx context.Context, name string) (none cache.HostStatu
 	return primary.Status(), nil
 }
 
-// RemoveHost removes the named host from the list of hosts. See package lateral.
+// RemoveHost removes the named host from the list of hosts.
 func (hl *List) RemoveHost(ctx context.Context, name string) (cache.HostStatus, error) {
 	if hl == nil {
 		return cache.HostStatus{}, errNoReplicator
@@ -239,7 +239,8 @@ func (hl *List) RemoveListed(ctx context.Context, h replication.HostState) error
 	return hostsUnchangedError("%w", err)
 }
 
-// Leave removes this host from the list of hosts. See package lateral.
+// Leave removes this host from the list of hosts. If it is the primary, it first waits for a
+// replica that is catching up.
 func (hl *List) Leave(ctx context.Context) error {
 	if hl == nil {
 		return errNoReplicator
@@ -260,7 +261,7 @@ func (hl *List) Leave(ctx context.Context) error {
 }
 
 // Takeover forces this host to become the primary, and returns a description of what may be lost.
-// Without confirm it only returns the description. See package lateral.
+// If confirm is false, it only returns the description.
 func (hl *List) Takeover(ctx context.Context, confirm bool) (risk string, err error) {
 	if hl == nil {
 		return "", errNoReplicator
@@ -328,8 +329,8 @@ func (hl *List) MissingHosts() []replication.HostState {
 	return slices.DeleteFunc(hl.All(), func(h replication.HostState) bool { return h.Linked || h.Loading })
 }
 
-// WithHost marks h as a listed host in a list of unresponsive members, adding an entry if it has
-// none.
+// WithHost returns the given list of unresponsive members with h marked as a host of the view. It
+// adds an entry for h if there is none.
 func (hl *List) WithHost(list []cache.SilentMember, h replication.HostState) []cache.SilentMember {
 	name := h.Name + "." + hl.Net.Name
 	i := slices.IndexFunc(list, func(s cache.SilentMember) bool { return s.Name == name && !s.Listed })
@@ -340,6 +341,7 @@ func (hl *List) WithHost(list []cache.SilentMember, h replication.HostState) []c
 	return list
 }
 
-// lightTimeout is how long the mesh keeps waiting for a disconnected light host that is not a light
-// peer. It is long enough for a reconnect.
+// lightTimeout is how long the mesh keeps waiting for a disconnected light host. It is long enough
+// for a reconnect. It does not apply to a light host whose regions are all databases, which the
+// mesh does not wait for.
 const lightTimeout = 3 * time.Second

@@ -42,10 +42,12 @@ type membership struct {
 
 	Removed bool `json:"removed,omitempty"` // the host has been removed from the list of hosts
 	Reset   bool `json:"reset,omitempty"`   // the next start moves the directory to a backup name
-	Rejoins bool `json:"rejoins,omitempty"` // the host has been in the cluster under another identity
+	// after a reset, the host joins the same cluster again under a new identity
+	Rejoins bool `json:"rejoins,omitempty"`
 
-	Founder   bool   `json:"founder,omitempty"`    // the directory has the right to found; see founding.go
-	DialledBy string `json:"dialled_by,omitempty"` // address of a node with another secret whose dial revoked that right
+	Founder bool `json:"founder,omitempty"` // this host may found a new cluster; see founding.go
+	// address of a node with another secret whose dial keeps this host from founding a cluster
+	DialledBy string `json:"dialled_by,omitempty"`
 }
 
 // A Registry records which cluster the data directory belongs to, and whether it has the right to
@@ -134,7 +136,8 @@ func (reg *Registry) ClaimDataDir() error {
 	was, err := readMembership(reg.Process.FS, path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		// The directory is new. An interrupted start may have left this host's settings next to it.
+		// The directory is new. A start that was interrupted while replacing the directory may have
+		// left this host's settings next to it.
 		if err := reg.takeProposals(); err != nil {
 			return err
 		}
@@ -225,8 +228,8 @@ func (reg *Registry) updateMembership(change func(*membership)) error {
 
 // Reset makes this host start as a new host the next time it starts. See package lateral.
 func (reg *Registry) Reset(hl *List, rejoin bool) error {
-	// Remember the peers' addresses. Hosts with an unrelated history are not in this host's list,
-	// and may not dial it again.
+	// Remember the addresses of all known members. Hosts of an unrelated cluster are not in this
+	// host's view, and may not dial it again, so it has to find them itself.
 	peers := map[string][]string{}
 	if hl != nil && rejoin {
 		peers = hl.Owner.MemberAddresses()
@@ -242,8 +245,8 @@ func (reg *Registry) Reset(hl *List, rejoin bool) error {
 	return err
 }
 
-// isOwnAddress returns a function that reports whether an address is the endpoint's own. The first
-// node of a cluster may be given its own invitation.
+// isOwnAddress returns a function that reports whether an address is the endpoint's own. That is
+// needed because the first node of a cluster may be given the invitation that it has issued itself.
 func isOwnAddress(c *ccf.Lateral) func(string) bool {
 	own, _ := net.InterfaceAddrs()
 	return func(address string) bool {
@@ -336,7 +339,8 @@ func (hl *List) refreshRecord(m *membership) {
 // crashes midway does not lose a password.
 func (reg *Registry) proposalsFile() string { return reg.Process.DataDir() + ".proposals" }
 
-// stageProposals writes proposalsFile, unless the host has no settings.
+// stageProposals saves the host's settings and users outside its data directory, before that
+// directory is replaced. It does nothing if there are none.
 func (reg *Registry) stageProposals() error {
 	entries, err := ReadShared(reg.Process.FS, reg.Process.DataDir())
 	if err != nil {
@@ -382,8 +386,8 @@ func ReadShared(files vfs.FS, dataDir string) ([]shared.Entry, error) {
 	return shared.DecodeFile(file)
 }
 
-// DropFlushes deletes the data that dataDir retains from earlier flushes. It is for a directory in
-// which that data would otherwise never expire.
+// DropFlushes deletes the copies of flushed databases that dataDir retains. It is meant for a
+// directory that is being moved to a backup name, where they would never expire.
 func (reg *Registry) DropFlushes(dataDir string) {
 	if err := vfs.RemoveAll(reg.Process.FS, filepath.Join(dataDir, flushed.DirName)); err != nil {
 		reg.Process.Log.Warn("flushed data cannot be deleted", "error", err)

@@ -77,7 +77,9 @@ func (hl *List) probe(ctx context.Context, address string, answers chan<- string
 func (hl *List) addressesToProbe() (list []string) {
 	hosts, missing := hl.All(), hl.MissingHosts()
 	for _, h := range missing {
-		list = append(list, h.Addrs...) // A founder has no addresses until it has admitted a second host.
+		// A host that founded the cluster has no addresses in the view until a second host has
+		// joined.
+		list = append(list, h.Addrs...)
 	}
 	// A host that is alone because the others were removed does not look for them. They may have
 	// founded other clusters.

@@ -13,9 +13,10 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// WriteRecord durably stores the view record; see replication.Host.Save. text consists of two
-// identical lines. Each line is padded to leave space for a ballot and for later views. If the file
-// cannot be replaced, it is overwritten in place, so that a host with a full disk can still vote.
+// WriteRecord durably stores the file with the host's identity, view and vote. text consists of two
+// identical lines. If the file cannot be replaced, it is overwritten in place, so that a host with
+// a full disk can still vote. Each line is padded for that purpose, to leave space for a vote and
+// for later views.
 func WriteRecord(fsys vfs.FS, path string, text []byte) error {
 	const block, spare = 4 << 10, 4
 	line := text[:len(text)/2]

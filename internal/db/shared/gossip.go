@@ -43,9 +43,10 @@ type Gossip struct {
 	requests *mesh.Requests[string]
 	stateOf  func(*mesh.Link) *linkState
 
-	awaiting sync.Map // a set of cache.NodeID; see WaitedWith
+	// the set of processes that were waiting for their cluster at the same time as this one
+	awaiting sync.Map
 
-	reporting sync.Mutex // guards own, and the fields up and reported of each linkState
+	reporting sync.Mutex // guards Gossip.own, linkState.up and linkState.reported
 	// own holds the settings in force on this host, as last passed to Report.
 	own map[string]cache.Setting
 }
@@ -92,7 +93,8 @@ func (g *Gossip) linkUp(l *mesh.Link) {
 	}
 	g.beginReports(l)
 	l.AddLoop(func(ctx context.Context) { g.answerConfirms(ctx, l) })
-	// Watch first delivers all entries, and then each change. Proposals are never sent.
+	// Watch first delivers all entries, and then each change. Proposals, which apply only on this
+	// host, are never sent.
 	g.stateOf(l).unwatch = g.store.Watch(func(c Change) {
 		kind := []byte{entriesAreNew}
 		if c.Missed {
@@ -125,15 +127,15 @@ func (g *Gossip) receiveSettings(l *mesh.Link, p *mesh.Payload) error {
 	if err != nil {
 		return mesh.ProtocolErrorf("%v", err)
 	}
-	// Ignore proposals. A host rolled back to release 173fc03f sends its whole file, and its own
-	// password must not become the cluster's.
+	// Ignore proposals, which are meant to apply only on their own host. A host rolled back to
+	// release 173fc03f sends its whole file, and its own password must not become the cluster's.
 	entries = slices.DeleteFunc(entries, Entry.isProposed)
 	g.store.Merge(Change{Entries: entries, Missed: kind == entriesWereMissed})
 	return nil
 }
 
-// maxPending bounds a peer's unanswered confirm requests. It exceeds the number of clients that a
-// peer can have.
+// maxPending bounds a peer's unanswered confirm requests. Each of the peer's clients waits for at
+// most one, and no peer has this many clients.
 const maxPending = 1 << 20
 
 func (s *linkState) receiveConfirm(p *mesh.Payload) error {
@@ -177,8 +179,9 @@ func (g *Gossip) answerConfirms(ctx context.Context, l *mesh.Link) {
 	}
 }
 
-// confirmForLightPeer asks the other light peers to confirm, on behalf of a light peer, which has
-// no links to them. It returns a description of the failure, or "".
+// confirmForLightPeer confirms a change on behalf of a light peer (a light host whose regions are
+// all databases). Light peers have no links to each other, so this host asks the other ones. It
+// returns a description of the failure, or "".
 func (g *Gossip) confirmForLightPeer(ctx context.Context, from *mesh.Link) (problem string) {
 	if g.mesh.Config().LightPeer {
 		return ""

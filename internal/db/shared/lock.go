@@ -25,8 +25,8 @@ const (
 	lockTime = 5 * time.Second
 	// lockPoll bounds the random pause before asking again for a lock that another host holds.
 	lockPoll = 10 * time.Millisecond
-	// versionsPerLock is more versions than one lock holder can use, because MaxBytes bounds its
-	// entries.
+	// versionsPerLock is how many versions are skipped when an expired lock is granted again. It is
+	// more than the old holder can use, because MaxBytes bounds its entries.
 	versionsPerLock = 1 << 20
 )
 
@@ -42,7 +42,7 @@ type Lock struct {
 	ticket   uint64
 	version  uint64 // version for the next entry; 0 if no primary granted the lock
 	used     bool
-	proposes bool // see Config.Proposes
+	proposes bool // the cluster is not founded yet, so changes apply only on this host
 }
 
 // Change calls edit under the Lock, stores the entries that it returns, and waits until the other
@@ -113,8 +113,8 @@ func (l *Lock) acquire(ctx context.Context) error {
 	}
 }
 
-// ask sends a lock or unlock request to the primary and returns its answer. ordered is false if
-// there is no primary that grants locks.
+// ask sends a lock or unlock request to the primary and returns its answer. The second result is
+// false if there is no primary that grants locks.
 func (l *Lock) ask(ctx context.Context, request byte) (answer uint64, ordered bool, err error) {
 	if l.store.config.Ask == nil || l.proposes {
 		return 0, false, nil
@@ -182,8 +182,8 @@ func (s *Store) Serve(request []byte) (reply []byte) {
 	case request[0] != requestLock:
 	case g.ticket == 0, g.ticket == ticket:
 		answer = s.grantLocked(ticket, 0)
-	// The lock has expired. Its holder may still put entries, so skip enough versions that those
-	// entries lose.
+	// The lock has expired. Its holder may still write entries, so skip enough versions that the
+	// new holder's entries win over those.
 	case time.Now().After(g.ends):
 		answer = s.grantLocked(ticket, g.version+versionsPerLock)
 	}

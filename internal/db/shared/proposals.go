@@ -39,8 +39,9 @@ func Labels(entries []Entry) (labels []string) {
 }
 
 // ProposalFile returns the settings file with which a host joins another cluster, or nil if there
-// is nothing to keep. It turns the settings and users among entries into proposals. Other entries,
-// such as the tier, are dropped, because they describe the data that the host leaves behind.
+// is nothing to keep. It keeps the settings and users as proposals, which apply only on this host
+// until the cluster has a value. Other entries, such as the tier, are dropped, because they
+// describe the data that the host leaves behind.
 func ProposalFile(entries []Entry) []byte {
 	var kept []Entry
 	for _, e := range entries {
@@ -60,8 +61,9 @@ func (s *Store) IsProposed(name string) bool {
 	return known && e.isProposed() && !e.Unset
 }
 
-// AdoptProposals turns this host's proposals into cluster settings, after the host has founded the
-// cluster, alone or with others. If the founders' values differ, all hosts pick the same one.
+// AdoptProposals turns the settings that this host has brought along into cluster settings, after
+// the host has founded the cluster, alone or with others. If the founders' values differ, all hosts
+// pick the same one.
 func (s *Store) AdoptProposals() {
 	var adopted []Entry
 	for _, e := range s.Entries() {
@@ -72,9 +74,9 @@ func (s *Store) AdoptProposals() {
 	s.Merge(Change{Entries: adopted, Missed: true})
 }
 
-// WithdrawProposals drops this host's proposals after it has joined an existing cluster, whose
-// clients must not notice any change. A proposed password stays in force on this host until the
-// cluster sets or unsets one, so joining never removes a password.
+// WithdrawProposals drops the settings that this host has brought along, after it has joined an
+// existing cluster, whose clients must not notice any change. A password stays in force on this
+// host until the cluster sets or unsets one, so joining never removes a password.
 func (s *Store) WithdrawProposals() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,8 +94,8 @@ func (s *Store) WithdrawProposals() {
 	}
 }
 
-// noteProposals records the proposals among entries, for Brought. The caller holds mu, or the store
-// is not in use yet.
+// noteProposals remembers which of the entries are proposals, for ProposedSettings. The caller
+// holds mu, or the store is not in use yet.
 func (s *Store) noteProposals(entries []Entry) {
 	for _, e := range entries {
 		switch {

@@ -47,8 +47,8 @@ var ErrFull = errors.New("the shared settings would exceed 4 MiB")
 type Config struct {
 	Entries []Entry // the entries read from the file
 	Save    func(file []byte) error
-	// Proposes reports whether this host is waiting for its cluster to be founded, in which case a
-	// change is only a proposal.
+	// Proposes reports whether this host is waiting for its cluster to be founded. A change is then
+	// only a proposal, which applies on this host alone.
 	Proposes func() bool
 	// AwaitsCluster reports whether this host has an invitation but has not joined its cluster yet.
 	AwaitsCluster func() bool
@@ -82,8 +82,8 @@ type Store struct {
 // A Change holds entries that were applied together.
 type Change struct {
 	Entries []Entry
-	// Missed is true if the entries are not fresh: other hosts may have had them for an unknown
-	// time.
+	// Missed is true if this host is catching up on the entries, as when a link comes up, rather
+	// than learning of them as they are made. Other hosts may have had them for an unknown time.
 	Missed bool
 }
 
