@@ -144,9 +144,9 @@ func must(err error) {
 // Campaign starts an election in a term higher than both this voter's term and seenTerm. Call it
 // again to recover from lost messages. If this voter wins, it proposes the given value, unless the
 // log already has one. The value may be nil.
-func (b *Ballot) Campaign(after uint64, value []byte) {
-	if after > b.state.Term {
-		b.state = &State{Term: after, Entries: b.state.Entries}
+func (b *Ballot) Campaign(seenTerm uint64, value []byte) {
+	if seenTerm > b.state.Term {
+		b.state = &State{Term: seenTerm, Entries: b.state.Entries}
 	}
 	b.restart()
 	b.proposal = value

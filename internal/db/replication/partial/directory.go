@@ -186,23 +186,23 @@ func (d *Directory) Invalidate(region, key string, w *Wait) {
 
 // Changing must be called before a change to a key is logged. It invalidates the key. Log records
 // after the index logEnd cannot be committed until all light hosts have dropped the key.
-func (d *Directory) Changing(region, key string, end uint64) {
+func (d *Directory) Changing(region, key string, logEnd uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if r := d.invalidate(fingerprintOf(region, key)); r != nil && r.barrier == nil {
-		r.barrier = d.raiseBarrier(end)
+		r.barrier = d.raiseBarrier(logEnd)
 	}
 }
 
 // ChangingMany must be called before a change to unknown keys is logged. It revokes every session
 // that has a lease or tracks changes, so that the light hosts empty their caches. Log records after
 // the index logEnd cannot be committed until the sessions with a lease have ended.
-func (d *Directory) ChangingMany(end uint64) {
+func (d *Directory) ChangingMany(logEnd uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range d.bySlot {
 		if s.barrier == nil {
-			s.barrier = d.raiseBarrier(end)
+			s.barrier = d.raiseBarrier(logEnd)
 			d.revoke(s)
 		}
 	}

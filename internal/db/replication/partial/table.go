@@ -143,13 +143,13 @@ func (t *holderTable) sweep() {
 
 // victim returns the hash of an arbitrary cached key that passes the given filter. It samples only
 // a few entries per shard.
-func (t *holderTable) victim(suits func(fingerprint) bool) (f fingerprint, found bool) {
+func (t *holderTable) victim(filter func(fingerprint) bool) (f fingerprint, found bool) {
 	const triesPerShard = 4
 	for range shards * len(t.groups) {
 		t.victimCursor++
 		g, tries := t.groups[t.victimCursor/shards%len(t.groups)], 0
 		for f, slots := range g.holders[t.victimCursor%shards] {
-			if slots&g.taken != 0 && suits(f) {
+			if slots&g.taken != 0 && filter(f) {
 				return f, true
 			}
 			tries++

@@ -265,7 +265,7 @@ func markOf(c *cache.Change) string {
 
 // handleChange buffers a change, and applies the buffered changes once their batch or group is
 // complete. outlivesFrame is true if the change's value stays valid after the frame.
-func (s *Subscription) handleChange(c *cache.Change, region uint64, head string, lasts bool) (err error) {
+func (s *Subscription) handleChange(c *cache.Change, region uint64, head string, outlivesFrame bool) (err error) {
 	if region >= uint64(len(s.names)) {
 		return ErrFrame
 	}
@@ -294,7 +294,7 @@ func (s *Subscription) handleChange(c *cache.Change, region uint64, head string,
 		s.gather(c, region)
 		s.stage(c, region, head, true)
 	case len(s.staged) < maxStaged:
-		s.stage(c, region, head, lasts)
+		s.stage(c, region, head, outlivesFrame)
 	default:
 		s.undecoded.add(head, c.Element.Value.Bytes)
 	}
@@ -316,12 +316,12 @@ func (s *Subscription) gather(c *cache.Change, region uint64) {
 	s.joiners[region].Gather(&c.Element, c.Hash)
 }
 
-func (s *Subscription) stage(c *cache.Change, region uint64, head string, lasts bool) {
+func (s *Subscription) stage(c *cache.Change, region uint64, head string, outlivesFrame bool) {
 	if !changelog.IsPortable(head) {
 		head = ""
 	}
 	c.Region = s.names[region]
-	s.staged = append(s.staged, Change{*c, s.callerOf(c, markOf(c)), head, lasts})
+	s.staged = append(s.staged, Change{*c, s.callerOf(c, markOf(c)), head, outlivesFrame})
 }
 
 // callerOf returns the client that made a change, as identified by the preceding note in the log,

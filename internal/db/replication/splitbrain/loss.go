@@ -48,14 +48,14 @@ func lastChange(e *cache.Element) uint64 { return max(e.Stamp.Time, e.LifeTime()
 
 // Measure records the keys on the losing side of a split brain. splitTime is the stamp time of the
 // last change that both sides share, and now is the time of the snapshot, in ms.
-func Measure(regions []Region, since uint64, now int64) (*Loss, error) {
-	l := &Loss{Since: since, at: now, seed: maphash.MakeSeed(), regions: map[string]*keySet{}}
+func Measure(regions []Region, splitTime uint64, now int64) (*Loss, error) {
+	l := &Loss{Since: splitTime, at: now, seed: maphash.MakeSeed(), regions: map[string]*keySet{}}
 	for _, r := range regions {
 		keys := &keySet{partial: r.Partial}
 		err := r.Each(func(e *cache.Element) bool {
 			hash := maphash.String(l.seed, e.Key)
 			l.Newest = max(l.Newest, lastChange(e))
-			if lastChange(e) > since {
+			if lastChange(e) > splitTime {
 				keys.changed = append(keys.changed, hash)
 			} else {
 				keys.unchanged = append(keys.unchanged, hash)
