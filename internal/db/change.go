@@ -30,7 +30,7 @@ type change struct {
 	quiet      bool // do not notify watchers
 
 	written cache.Value // the value to put in the watchers' event
-	// how much watchers can learn from written: only the key and type, or the whole value
+	// maxInterest says how much the event's value shows: only the key's type, or the whole value.
 	maxInterest store.Interest
 }
 

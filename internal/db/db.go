@@ -86,7 +86,8 @@ type DB struct {
 	partial partialState
 
 	tiered atomic.Bool // the database has a tier
-	// other replicas may have evicted keys last changed up to this stamp time
+	// wholeUpTo is a stamp time. Other replicas may have evicted the keys last changed at or before
+	// it, so their next change is logged as a whole value.
 	wholeUpTo   store.HighWater
 	lostEffects func(*journal.Put) // receives partial updates of keys that this replica lacks; may be nil
 }

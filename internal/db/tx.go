@@ -39,7 +39,8 @@ type Tx struct {
 	texts   []byte // backing memory for the short strings in the fields above
 	// bytes is the estimated heap size of the transaction; see Bytes.
 	bytes int
-	// the part of bytes that belongs to batched removals, whose values the commit frees
+	// freeing is the part of the estimate that belongs to batched removals, whose values the commit
+	// frees.
 	freeing int
 }
 
@@ -47,8 +48,8 @@ type Tx struct {
 type heldChange struct {
 	change
 	db *DB
-	// the merged partial updates, once there are several; for string patches, without the length
-	// header
+	// joined holds the merged partial updates, once there are several. For string patches it leaves
+	// out the length header.
 	joined []byte
 	length int // length of the string after the merged patches
 	// keys and bytes are set for a removal of all keys. They hold the size of the database before

@@ -10,7 +10,7 @@ type dbKey struct {
 // A touchedKey is a Tx's bookkeeping for one key that it has written.
 type touchedKey struct {
 	dbKey // the key is a copy that stays valid until the transaction ends
-	// the key's whole old value is saved, so later writes need not save anything
+	// whole is true if the key's whole old value is saved, so later writes need not save anything.
 	whole    bool
 	inverses int // bytes used by the key's undo records for partial updates
 	last     int // 1-based index of the key's last change in Tx.changes; 0 if none

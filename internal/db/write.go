@@ -44,7 +44,8 @@ type Write struct {
 
 	change change // the current or most recent change
 	quiet  bool   // do not notify watchers
-	// log the whole value, because some replica could not apply a partial update
+	// logsWhole makes the change log the whole value, because some replica could not apply a
+	// partial update.
 	logsWhole  bool
 	editing    bool           // change holds collection edits that are not published yet
 	gathers    bool           // all edits until End share one log record; see Gather

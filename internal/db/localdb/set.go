@@ -77,7 +77,7 @@ type Database struct {
 	Replicator           *replication.Replicator
 	DB                   *db.DB
 	HasDisks, HasRemotes bool // has disk or remote tiers of the kind that cache regions use
-	// name of a backing tier in this host's configuration file that is not the cluster's tier
+	// OwnBacking names a backing tier in this host's configuration file that is not the cluster's.
 	OwnBacking   string
 	Files        journal.Sink                 // nil unless the region persists
 	Backed       atomic.Pointer[backedRegion] // nil without a backing tier

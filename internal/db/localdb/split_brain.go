@@ -27,7 +27,8 @@ import (
 type splitBrains struct {
 	Records    splitbrain.Records
 	Incomplete atomic.Bool // the replica lost keys at startup, and has had no full sync since
-	// the losing side's writes, from SetAside until settleSplitBrain has finished
+	// pending describes this host's discarded writes, from SetAside until settleSplitBrain has
+	// finished.
 	pending atomic.Pointer[discardedHistory]
 }
 

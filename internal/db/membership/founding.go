@@ -38,12 +38,14 @@ type Origin int
 
 // The origins.
 const (
-	// written by an operator or a program; the node needs no permission to found a cluster
+	// Unmanaged means that an operator or a program wrote the configuration. The node needs no
+	// permission to found a cluster.
 	Unmanaged Origin = iota
-	// written by lateral invite or lateral join, and already used by an earlier start
+	// Entered means that lateral invite or lateral join wrote it, and the node has started with it
+	// before.
 	Entered
-	// written by lateral invite or lateral join since the last start; this start gets the right to
-	// found a cluster
+	// Granted means that lateral invite or lateral join wrote it since the last start. This start
+	// gets the right to found a cluster.
 	Granted
 	Left // written by lateral leave
 )
@@ -60,9 +62,11 @@ func WithOrigin(ctx context.Context, o Origin) context.Context {
 // a new cluster.
 type foundingState struct {
 	origin Origin
-	// copy of membership.DialledBy that can be read without waiting for a disk write
+	// dialledBy is a copy of membership.DialledBy that can be read without waiting for a disk
+	// write.
 	dialledBy atomic.Pointer[string]
-	// the settings that this host brought along have been adopted by its cluster, or dropped
+	// Settled is true once the settings that this host brought along have been adopted by its
+	// cluster, or dropped.
 	Settled atomic.Bool
 }
 

@@ -42,11 +42,12 @@ type membership struct {
 
 	Removed bool `json:"removed,omitempty"` // the host has been removed from the list of hosts
 	Reset   bool `json:"reset,omitempty"`   // the next start moves the directory to a backup name
-	// after a reset, the host joins the same cluster again under a new identity
+	// Rejoins means that the host, after a reset, joins the same cluster under a new identity.
 	Rejoins bool `json:"rejoins,omitempty"`
 
 	Founder bool `json:"founder,omitempty"` // this host may found a new cluster; see founding.go
-	// address of a node with another secret whose dial keeps this host from founding a cluster
+	// DialledBy is the address of a node with another secret that has dialled this host, which
+	// keeps this host from founding a cluster.
 	DialledBy string `json:"dialled_by,omitempty"`
 }
 

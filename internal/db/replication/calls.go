@@ -40,15 +40,15 @@ type callAttempt struct {
 	to          *member // the primary; nil if that is this host
 	link        Link    // nil if the link has closed, or if to is nil
 	epochNumber uint64
-	// followState.gaps at send time; a later change means that this host may have missed the
-	// outcome in the log
+	// gaps is followState.gaps at send time. If that counter has changed since, this host may have
+	// missed the request's outcome in the log.
 	gaps uint64
 	at   time.Time
 	// notBefore is an index in the log of the epoch epochNumber. If the request has run at all, it
 	// ran after this index.
 	notBefore uint64
 
-	// this host is the primary, and has left the request waiting, as for BLPOP
+	// parked is true if this host is the primary, and has left the request waiting, as for BLPOP.
 	parked   bool
 	ran      bool // this host has applied the log record that says the request has run
 	answered bool // the request is committed, and waits in Calls.answered
@@ -75,7 +75,8 @@ type Calls struct {
 	// answered holds the calls in sent that have a reply, and wait for the log to reach their
 	// position.
 	answered []*Call
-	// calls whose reply has arrived in the log but not yet in a reply message, in log order
+	// logged holds the calls whose reply has arrived in the log but not yet in a reply message, in
+	// log order.
 	logged []loggedCall
 	// orphans holds the calls in flight whose link has closed, until this host asks the primary
 	// whether they have run.

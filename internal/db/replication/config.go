@@ -121,7 +121,8 @@ type Host struct {
 	// first view.
 	Merged bool
 
-	// the host's stored identity, view and vote, as last passed to Save; nil at the first start
+	// Record holds the host's stored identity, view and vote, as last passed to Save. It is nil at
+	// the first start.
 	Record []byte
 	Save   func(record []byte) error // stores Record on disk; nil without a state directory
 
@@ -145,7 +146,7 @@ type Host struct {
 	// WorkRoom returns the memory that one command may use on this host, or 0 for no limit. It may
 	// be nil.
 	WorkRoom func() int64
-	// reports whether this replica has too little memory for its data; may be nil
+	// LacksRoom reports whether this replica has too little memory for its data. It may be nil.
 	LacksRoom func() bool
 	// CommonAhead returns how many ms the cluster's shared clock is ahead of real time. It may be
 	// nil.
@@ -193,8 +194,8 @@ type Copy interface {
 
 	// Regions returns the names of all regions. It must not block.
 	Regions() []string
-	// Snapshot captures the content of a region, and calls atSnapshot at the same moment. It is
-	// called under the command lock. The caller must then call sum exactly once; the checksum
+	// Snapshot captures the content of a region, and calls the given function at the same moment.
+	// It is called under the command lock. The caller must then call sum exactly once; the checksum
 	// leaves out the keys that have expired at the given time. sum is nil if this host's data may
 	// legitimately differ from that of other hosts.
 	Snapshot(region string, now int64, also func()) (sum func() Sum)

@@ -47,7 +47,8 @@ const (
 	barrier  Service = iota // changes nothing, but is committed like a write
 	Commands                // the payload is one cache.Command
 	RESP                    // commands of a Redis client
-	// deletions made on the losing side of a split brain; see package splitbrain
+	// Revocations repeats the deletions made on the losing side of a split brain; see package
+	// splitbrain.
 	Revocations
 	Batches     // writes of an import
 	emptyWrites // a group without changes; see Calls.Barrier
@@ -277,7 +278,7 @@ type executorJob struct {
 	// abandon is a link whose parked requests must be canceled, because it has closed or its host
 	// was removed.
 	abandon Link
-	// return all waiting requests to their hosts, which resend them to the next primary
+	// endOfTerm returns all waiting requests to their hosts, which resend them to the next primary.
 	endOfTerm bool
 	tick      bool // record the primary's time for key expiry; see Ticks.renew
 }
@@ -289,7 +290,7 @@ type jobQueue struct {
 	handlers [services]atomic.Pointer[Handler]
 	decoders [services]atomic.Pointer[Decoder]
 	wakeup   chan struct{}
-	// requests that are left waiting, as for BLPOP; guarded by the command lock
+	// parked holds the requests that are left waiting, as for BLPOP. The command lock guards it.
 	parked        map[requestKey]*Request
 	executorAwake atomic.Bool    // the executor goroutine is running jobs
 	loops         sync.WaitGroup // counts the read loops that are running jobs inline

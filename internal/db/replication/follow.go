@@ -48,7 +48,8 @@ type Following struct {
 	epoch view.EpochID // the epoch of the subscription
 
 	cleared bool // the data has been discarded for a full sync
-	// cancels the work that completes a full sync (Copy.Filled); nil if none is running
+	// cancelFilled cancels the work that completes a full sync (Copy.Filled). It is nil if none is
+	// running.
 	cancelFilled context.CancelFunc
 	retryAt      time.Time // the earliest time to subscribe again after this host has refused data
 
@@ -72,7 +73,8 @@ type followState struct {
 	// fullSyncPending is true from when the data is discarded until Copy.Filled has finished. This
 	// host cannot be in sync during that time.
 	fullSyncPending bool
-	// incremented whenever this host may have missed request outcomes in the log, as in a full sync
+	// gaps is incremented whenever this host may have missed request outcomes in the log, as in a
+	// full sync.
 	gaps uint64
 }
 

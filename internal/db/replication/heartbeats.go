@@ -74,7 +74,8 @@ type heartbeat struct {
 	LeavesOut []cache.NodeID `json:"leaves_out,omitempty"` // from the primary: the processes that it excludes for being slow
 	Lossy     bool           `json:"lossy,omitempty"`      // many of the sender's packets on this link are lost
 
-	// bytes that one command may use on the sender; changes too often to be part of State
+	// WorkRoom is how many bytes one command may use on the sender. It changes too often to be part
+	// of State.
 	WorkRoom int64 `json:"work_room,omitempty"`
 
 	// Rules is the heartbeat of the view state machine. Its View is omitted if the same view has

@@ -28,7 +28,7 @@ type Ticks struct {
 	takenAt time.Time
 	queued  bool // an executor job to record the next Tick is queued
 
-	// the primary's time, in ms, up to which this host may remove expired keys
+	// reached is the primary's time, in ms, up to which this host may remove expired keys.
 	reached atomic.Int64
 }
 

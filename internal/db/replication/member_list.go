@@ -47,7 +47,8 @@ type member struct {
 	clock   int64
 	clockAt time.Time
 	acked   peerAck // its last acknowledgement to this replica
-	// how far the member has reported syncing its disk, and how far this host has reported to it
+	// synced is the log position up to which the member has reported syncing its disk, and
+	// syncAnswered the position that this host has reported to the member.
 	synced, syncAnswered syncPoint
 	confirmed            uint64 // Calls.ended when the member was last told which calls have finished
 	probing              probeState

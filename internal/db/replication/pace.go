@@ -6,7 +6,7 @@ import "time"
 
 // A pace describes how quickly a host responds.
 type pace struct {
-	// the host has been slow for seconds, or has not been fast for long enough since
+	// slow is true if the host has been slow for seconds, or has recovered only recently.
 	slow  bool
 	delay time.Duration // the average delay that it has recently added to a write
 }

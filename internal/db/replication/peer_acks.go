@@ -108,7 +108,8 @@ func (cs *Calls) answerLogged() {
 	if len(cs.logged) == 0 {
 		return
 	}
-	// a reply from the log counts only if this host is itself an in-sync replica
+	// A reply from the log counts only if this host is itself an in-sync replica; see
+	// Request.recordsReply.
 	isReplica := cs.core.View().IsInSync(cs.core.config.Node)
 	cs.logged = slices.DeleteFunc(cs.logged, func(l loggedCall) bool {
 		c := cs.sent[l.id]

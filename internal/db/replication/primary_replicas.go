@@ -41,7 +41,8 @@ type Lead struct {
 	// drained is set once all writes of the last term are committed, so that this event requests
 	// only one reconcile pass.
 	drained bool
-	// this deposed primary is asking the new one which of its writes have survived
+	// settling is true while this deposed primary asks the new one which of its writes have
+	// survived.
 	settling   bool
 	settlement atomic.Pointer[settlement] // which writes survived after this host was last deposed, or nil
 }
@@ -66,7 +67,8 @@ type replicaState struct {
 	expected  uint64 // the end of the log when probes were last armed for the replica
 
 	listed bool // the view or a proposed view lists the replica as in sync
-	// the view does not list the replica as in sync yet, but writes already wait for it
+	// joined means that writes already wait for the replica, although the view does not list it as
+	// in sync yet.
 	joined bool
 	// joinAt is the end of the log when joined was set. The replica can be listed as in sync once
 	// it has acknowledged this index.

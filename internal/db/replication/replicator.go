@@ -41,7 +41,7 @@ type Replicator struct {
 	Grants     Grants       // the primary's side of the light hosts
 	Syncs      Syncs        // how much of the log is synced to disk
 	Lead       Lead         // the primary's side: replicas, full syncs and commits
-	// sends this host's requests to the primary, and finds out their outcomes
+	// requests to the primary, and their outcomes
 	Calls       Calls
 	Scripts     Scripts     // long scripts, and SCRIPT KILL
 	Light       Light       // a light host's view and lease
@@ -49,7 +49,8 @@ type Replicator struct {
 	Following   Following   // the replica's side: the subscription and the acknowledgements
 	Comparisons Comparisons // checksum comparisons of the hosts' data
 
-	// whether this host holds values that bypassed the log, and whether no other host does
+	// hasOwnValues is true if this host may hold values that bypassed the log. peersAreEqual is
+	// true if all other data hosts are linked, and none of them does.
 	hasOwnValues, peersAreEqual atomic.Bool
 }
 

@@ -24,7 +24,8 @@ type Scripts struct {
 	heartbeats *Heartbeats
 	calls      *Calls
 
-	// the primary is another host, and runs a script that has exceeded busy-reply-threshold
+	// busy is true if the primary is another host, and runs a script that has exceeded
+	// busy-reply-threshold.
 	busy  atomic.Bool
 	kills []*killRequest // requests that have no result yet
 }

@@ -32,7 +32,7 @@ type Views struct {
 	brief    struct{ of, view *view.View } // the current view, and a cached copy of it without the light hosts
 	out      view.Output                   // the output of the last applied step
 
-	// the mesh has finished looking for other members, and has loaded their data
+	// loaded is true if the mesh has finished looking for other members, and has loaded their data.
 	loaded   atomic.Bool
 	restored bool        // the host started with keys from its files
 	damaged  bool        // the files were found damaged at startup

@@ -43,7 +43,8 @@ type Gossip struct {
 	requests *mesh.Requests[string]
 	stateOf  func(*mesh.Link) *linkState
 
-	// the set of processes that were waiting for their cluster at the same time as this one
+	// awaiting is the set of processes that were waiting for their cluster at the same time as this
+	// one.
 	awaiting sync.Map
 
 	reporting sync.Mutex // guards Gossip.own, linkState.up and linkState.reported

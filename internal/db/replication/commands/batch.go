@@ -35,7 +35,7 @@ type BatchWrite struct {
 
 // A Receipt is the outcome of a Batch.
 type Receipt struct {
-	// a stamp time later than the batch's writes, and earlier than all later writes
+	// Time is a stamp time after the batch's writes, and before all later writes.
 	Time uint64
 	Err  error
 }

@@ -17,7 +17,7 @@ import (
 // concurrently. The zero value is ready for Begin.
 type Directory struct {
 	active atomic.Bool // some session may have a lease, or tracks changes
-	// the result of Barrier plus one, so that the zero value means that no commit is blocked
+	// blocked is the result of Barrier plus one, so that the zero value blocks no commit.
 	blocked atomic.Uint64
 
 	mu            sync.Mutex // guards the fields below; Link.Send and Wait.Done are called under it

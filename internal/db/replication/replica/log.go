@@ -35,7 +35,8 @@ type Log struct {
 	open          bool
 	partial       bool // a full sync is in progress
 
-	// the epoch that Position reports while the log is at earliestAt; see UseEarliestEpoch
+	// earliest is the epoch that Position reports while the log is at earliestAt; see
+	// UseEarliestEpoch.
 	earliest   view.EpochID
 	earliestAt view.Position
 

@@ -181,7 +181,8 @@ const (
 	// maxNames limits the region names of a subscription. It is the maximum number of regions of a
 	// node, plus one for the empty name of control records.
 	maxNames = 4096 + 1
-	// limits Subscription.callers, where writes that changed nothing leave unused entries
+	// maxCallers limits Subscription.callers, where writes that changed nothing leave unused
+	// entries.
 	maxCallers = 256
 	// batchSize is how many changes outside a group are applied under one acquisition of the
 	// command lock.

@@ -15,7 +15,8 @@ import (
 type Region struct {
 	Name     string
 	Database int // the number under which Redis clients see it, or NoDatabase
-	// the snapshot may lack keys that were never deleted, because a tier holds them
+	// Partial means that the snapshot may lack keys that were never deleted, because only a tier
+	// holds them.
 	Partial bool
 	// Each calls yield for each element until yield returns false. An element is valid only during
 	// that call. Each may be called more than once.

@@ -24,7 +24,8 @@ type Epoch struct {
 	EpochID
 	Start Position `json:"start"`           // the primary's log position when the epoch began
 	Lossy bool     `json:"lossy,omitempty"` // the primary may have lacked acknowledged writes
-	// the epoch began with a takeover by a process with a new name or address, which may be a clone
+	// Moved means that the epoch began with a takeover by a process with a new name or address,
+	// which may be a clone.
 	Moved bool `json:"moved,omitempty"`
 }
 

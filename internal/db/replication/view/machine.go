@@ -49,7 +49,7 @@ type Record struct {
 // An Input describes the state of the host outside its Machine, for one step.
 type Input struct {
 	Position Position
-	// the log cannot grow until an Output lets the host write or follow again
+	// Idle means that the log cannot grow until an Output lets the host write or follow again.
 	Idle     bool
 	Partial  bool // a full sync is in progress
 	Moved    bool // the files were written under another name or address
@@ -57,7 +57,7 @@ type Input struct {
 	Behind   bool // the files have stopped keeping up with the writes
 	Unsaved  bool // the Record of the last step is not on disk yet
 	Stopping bool
-	// the host should be favored as primary, for example because it serves Redis clients
+	// Preferred favors the host as the primary, for example because it serves Redis clients.
 	Preferred bool
 
 	Ballot  ballot.Progress // the host's progress in the ballot of the current view
@@ -166,8 +166,8 @@ type epochState struct {
 // viewState is the part of a Machine that is reset with each new view.
 type viewState struct {
 	installedAt Time
-	// the last time at which the primary was not holding back a view change because of its bad
-	// links
+	// unblockedAt is the last time at which the primary was not holding back a view change because
+	// of its own bad links.
 	unblockedAt   Time
 	blockedFor    time.Duration // the time since unblockedAt, as of the last step as the primary
 	quorumSince   Time          // since when a majority has been ready to elect a new primary

@@ -46,7 +46,7 @@ type Status struct {
 	Over bool `json:"over,omitempty"`
 	// Sealed means that the sender has voted for a new primary, and accepts no more log.
 	Sealed bool `json:"sealed,omitempty"`
-	// the sender is ready to elect a new primary, and its log can no longer change
+	// Free means that the sender is ready to elect a new primary, and its log can no longer change.
 	Free      bool `json:"free,omitempty"`
 	Able      bool `json:"able,omitempty"`      // it is a candidate, and could win the ballot
 	Completes bool `json:"completes,omitempty"` // it could win the ballot, but has no view of its own to propose
@@ -61,7 +61,7 @@ type Status struct {
 	CannotVote bool `json:"cannot_vote,omitempty"`
 	Behind     bool `json:"behind,omitempty"` // the sender is listed as in sync, but its files lack some writes
 	Apart      bool `json:"apart,omitempty"`  // the sender has met a larger, unrelated cluster, and serves nothing
-	// the sender has restarted, and its links to most voters are late or lossy
+	// BadLinks means that the sender has restarted, and its links to most voters are late or lossy.
 	BadLinks bool `json:"bad_links,omitempty"`
 
 	// Predecessor is sent to a host that has restarted under a new name or address. It identifies
