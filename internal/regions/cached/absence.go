@@ -17,8 +17,9 @@ type Absence struct {
 	Ended time.Time
 }
 
-// absenceCheckWindow is how long after an absence each new peer is checked for purged tombstones.
-// By then this node has rejoined all members, and has synced with some of them.
+// absenceCheckWindow is how long after an absence each new peer is checked for tombstones that it
+// purged meanwhile. After that time, this node has rejoined all members and synced with some of
+// them, so no check is needed.
 const absenceCheckWindow = 30 * time.Second
 
 // dropForgotten drops the elements that may have been removed during this node's last absence, if a
@@ -47,8 +48,8 @@ func (m *Region) dropForgotten(forgot uint64) {
 }
 
 // Linking must be called before a new link is used. It drops data that may be stale, given the
-// tombstones that the peer has purged (f). If released is true, the region follows a primary's log
-// and must not modify its replica, so nothing is dropped.
+// tombstones that the peer reports having purged (f). If released is true, the region is a replica
+// that only its primary's log may modify, so nothing is dropped.
 func (m *Region) Linking(f mesh.Forgotten, meeting mesh.LinkHistory, released bool) {
 	if released {
 		for _, d := range m.Disks {
@@ -66,7 +67,8 @@ func (m *Region) Linking(f mesh.Forgotten, meeting mesh.LinkHistory, released bo
 			m.dropRestoredIfStale(d, f.Removed)
 		}
 	}
-	// On a first link this is unnecessary, because the peer holds only data that it was sent or has
+	// After a reconnect, this node may have missed writes that the peer has since evicted. On a
+	// first link the check is unnecessary, because the peer holds only data that it was sent or has
 	// restored.
 	if meeting == mesh.Reconnected {
 		m.wipeDisksIfStale(f.Unseen)

@@ -20,7 +20,7 @@ const (
 // A collisionLog rate-limits the log lines about a region's collisions.
 type collisionLog struct {
 	since    time.Time
-	logged   map[cache.Collision]bool // by Kind and Prefix
+	logged   map[cache.Collision]bool // the kinds and key prefixes that have been logged in the current period
 	lastPass time.Time                // when LogCollisions last ran
 	total    uint64                   // the region's collision count at lastPass
 }

@@ -27,12 +27,13 @@ type Disk struct {
 	c                  *ccf.Disk
 	swap               bool // DiskUsagePattern=SWAP: memory is written to the disk at shutdown
 	restored, unproven atomic.Uint64
-	// describes the run that wrote the restored data; nil if nothing was restored, or it has been
-	// dropped
+	// restoredRun describes the earlier process that wrote the restored data. It is nil if nothing
+	// was restored, or the data has been dropped.
 	restoredRun atomic.Pointer[disk.PreviousRun]
 
 	repopulating atomic.Bool
-	// results of RestartsAndLosses when the last successful Region.RepopulateDisks started
+	// repopulatedResets and repopulatedLosses are the disk's counts of restarts and lost values
+	// when the last successful Region.RepopulateDisks started.
 	repopulatedResets, repopulatedLosses atomic.Uint64
 }
 
@@ -94,7 +95,8 @@ func (m *Region) Restore() error {
 	return nil
 }
 
-// UpdateDisksAlone records on each disk whether this node has any peers.
+// UpdateDisksAlone records on each disk whether this node has any peers. After a restart, that
+// decides whether the disk's data can be trusted.
 func (m *Region) UpdateDisksAlone() {
 	if len(m.Disks) == 0 {
 		return
@@ -103,8 +105,8 @@ func (m *Region) UpdateDisksAlone() {
 	alone := !m.hasPeers()
 	for _, d := range m.Disks {
 		d.SetAlone(alone)
-		// A link came up meanwhile, and we may just have overwritten the false that Linking
-		// recorded.
+		// If a link came up meanwhile, Linking has called SetAlone(false), and the call above may
+		// have overwritten that.
 		if alone && m.Process.Linkings.Load() != before {
 			d.SetAlone(false)
 		}
@@ -150,8 +152,9 @@ func (m *Region) dropRestoredIfStale(d *Disk, forgot uint64) {
 		"region", m.Region.Name(), "auxiliary", d.name, "dropped", m.Region.DropOlder(max(life.Until, life.Latest)))
 }
 
-// wipeDisksIfStale wipes the disks if this node may have missed versions that a peer no longer has
-// in memory (see merge.Layer.Unseen). Memory is left alone, because a sync repairs it.
+// wipeDisksIfStale wipes the disks if this node may have missed writes that a peer no longer has in
+// memory (see merge.Layer.Unseen). The disks could otherwise serve the values that those writes
+// replaced. Memory is left alone, because a sync repairs it.
 func (m *Region) wipeDisksIfStale(unseen uint64) {
 	if len(m.Disks) == 0 || !m.Region.MarkDisksStaleIfMissed(unseen) {
 		return
@@ -240,7 +243,7 @@ func (m *Region) StalledDisk() string {
 	return ""
 }
 
-// spool performs the final write to a disk, for at most ShutdownSpoolTimeLimit. It sets m.Kept if
+// spool writes memory to a disk at shutdown, for at most ShutdownSpoolTimeLimit. It sets m.Kept if
 // the next start will find all of memory on the disk.
 func (m *Region) spool(d *Disk) {
 	ctx, cancel := context.WithTimeout(m.Process.Disks.Life, max(d.c.ShutdownSpoolTimeLimit, time.Millisecond))
@@ -266,8 +269,8 @@ func (m *Region) spool(d *Disk) {
 	}
 }
 
-// copyMemoryToDisks queues all elements in memory for the region's disks. It flushes d after every
-// room elements or bytes bytes, so that the queue does not overflow. It returns the number of
+// copyMemoryToDisks queues all elements in memory for the region's disks. So that the queue does
+// not overflow, it flushes d whenever maxElements or maxBytes is reached. It returns the number of
 // elements queued; ok is false if a flush failed.
 func (m *Region) copyMemoryToDisks(ctx context.Context, d *Disk, room int, bytes int64) (handed int, ok bool) {
 	n, size := 0, int64(0)
@@ -285,15 +288,16 @@ func (m *Region) copyMemoryToDisks(ctx context.Context, d *Disk, room int, bytes
 }
 
 // mayLackElements reports whether a disk that receives every put may still lack elements, because
-// it has restarted empty or has lost values since the last Refill.
+// it has restarted empty or has lost values since the last RepopulateDisks.
 func (d *Disk) mayLackElements() bool {
 	times, lost := d.RestartsAndLosses()
 	return times != d.repopulatedResets.Load() || lost != d.repopulatedLosses.Load()
 }
 
-// RepopulateDisks starts copying memory to each disk that has restarted empty while the node was running,
-// unless the disk uses the SWAP pattern. It does nothing if the region is Doubted, because memory
-// may then be outdated; those disks are written at shutdown.
+// RepopulateDisks starts copying memory to each disk that has restarted empty while the node was
+// running, unless the disk uses the SWAP pattern. It does nothing if the region has cleared its
+// disks (DisksMayBeIncomplete), because memory may then be outdated too. Those disks are written at
+// shutdown.
 func (m *Region) RepopulateDisks() {
 	for _, d := range m.Disks {
 		times, lost := d.RestartsAndLosses()

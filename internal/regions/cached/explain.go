@@ -168,8 +168,8 @@ func (m *Region) DiskReasons(key string) (why []string) {
 	return why
 }
 
-// LookTiers queries the region's remote tiers, and those in more, for a key in parallel. The
-// results arrive on the returned channel.
+// LookTiers queries the region's remote tiers, and any additional tiers given, for a key in
+// parallel. The results arrive on the returned channel.
 func (m *Region) LookTiers(ctx context.Context, key string, more ...QueryableTier) <-chan []cache.TierHolding {
 	out := make(chan []cache.TierHolding, 1)
 	go func() {

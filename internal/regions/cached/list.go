@@ -46,8 +46,9 @@ func decodeCursor(from uint64, now int64) (at, began int64) {
 		return 0, minute
 	}
 	began = int64(from >> cursorZeroBits & (1<<beganBits - 1))
-	// Take the latest minute with these low bits. For a scan that has run for more than 8 minutes,
-	// this is later than the true start.
+	// The cursor holds only the low bits of the start minute, so take the latest minute that has
+	// these bits. For a scan that has run for more than 8 minutes, this is later than the true
+	// start.
 	began = minute - (minute-began)&(1<<beganBits-1)
 	return int64(from >> (cursorZeroBits + beganBits)), began
 }

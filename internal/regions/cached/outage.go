@@ -25,10 +25,12 @@ type outageSource interface {
 type outage struct {
 	policy   string // WhenLinkDown: "serve", "bypass" or "drop"
 	staleMax time.Duration
-	// upper bound on the staleness of values served from memory: staleMax plus the link timeout
+	// maxStaleMillis bounds how stale a value served from memory can be: staleMax plus the link
+	// timeout.
 	maxStaleMillis int64
-	sources        []outageSource  // the region's receiving endpoints and remote tiers
-	seen           []atomic.Uint64 // for "drop": each source's Losses when the region was last emptied
+	sources        []outageSource // the region's receiving endpoints and remote tiers
+	// for the policy "drop": how often each source had been lost when the region was last emptied
+	seen []atomic.Uint64
 
 	Bypassed atomic.Uint64
 }
@@ -79,8 +81,9 @@ func (m *Region) DropLost() {
 	}
 }
 
-// Stale returns two bounds on how stale a value served from an invalidated region's memory can be:
-// most holds under any link failure, and now holds given the current state of the links.
+// Stale returns two bounds on how stale a value served from memory can be, for a region in
+// invalidate mode. The first holds under any link failure, and the second given the current state
+// of the links.
 func (m *Region) Stale() (most, now time.Duration) {
 	if m.bypass() {
 		return 0, 0

@@ -35,10 +35,10 @@ type Peers struct {
 // peers and fetches from them.
 //
 // session is true for a replicated region with Acks. Such a region holds sessions: a value that was
-// put must be found on whichever node gets the next request (docs/jcs/modes.md, "Sessions"). A
-// large value may take up to 30 s instead of AckTimeout, as long as the transfer makes progress.
-// Local and invalidated regions cannot acknowledge writes, so a write that asks for
-// acknowledgements there is applied but returns an error.
+// put must be found on whichever node gets the next request (docs/jcs/modes.md, "Sessions"). The
+// acknowledgement of a large value may take up to 30 s instead of AckTimeout, as long as the
+// transfer makes progress. Local and invalidated regions cannot acknowledge writes, so a write that
+// asks for acknowledgements there is applied but returns an error.
 func (e *Peers) Auxiliary(session bool) cache.Auxiliary {
 	switch {
 	case e.Net.Config.ListenOnly:
@@ -184,8 +184,9 @@ func (m *Region) SetPeerCallbacks(s *region.Settings, acks cache.Acks) {
 	for _, e := range m.Endpoints {
 		meshes = append(meshes, e.Net.Mesh)
 	}
-	// The stable time is known only per endpoint. A region that is shared over two endpoints has
-	// none, because their members would have to wait for each other.
+	// The stable time (up to which every member has all changes) is known only per endpoint. A
+	// region that is shared over two endpoints has none, because their members would have to wait
+	// for each other.
 	if len(meshes) == 1 {
 		s.Stable, s.Direct = meshes[0].Stable, meshes[0].Direct
 	}

@@ -51,8 +51,8 @@ func (m *Region) BypassAt(now int64) bool {
 	return false
 }
 
-// FindOnce fetches a missed key from the auxiliaries, including the peers if peers is true. In that
-// case, concurrent callers share one fetch.
+// FindOnce fetches a missed key from the disks and remote tiers. If the argument peers is true, it
+// also asks the peers, and concurrent callers share one fetch.
 func (m *Region) FindOnce(ctx context.Context, key string, peers bool) (cache.Element, bool, error) {
 	if !peers {
 		return m.askWith(ctx, key, m.Region.Ticket(key), false)
@@ -63,7 +63,7 @@ func (m *Region) FindOnce(ctx context.Context, key string, peers bool) (cache.El
 	})
 }
 
-// Peeker returns a function that looks for key in memory, in case a flight that just finished has
+// Peeker returns a function that looks for key in memory, in case a concurrent fetch has just
 // cached it.
 func (m *Region) Peeker(key string) func() (cache.Element, bool) {
 	return func() (cache.Element, bool) {
@@ -133,8 +133,8 @@ func (m *Region) fill(c cache.Command, version uint64, t region.Ticket) (kept bo
 		return false, nil
 	}
 	if c.Origin == cache.FromRemote && !c.Stamp.IsZero() && !m.Owner.MayKeepFetched() {
-		// The tier may lag behind the log, whose next change would then be applied to an outdated
-		// value.
+		// In a database, the tier may lag behind the replication log. If its value were cached, the
+		// next change from the log would be applied to an outdated value.
 		return false, nil
 	}
 	return m.Region.Fill(m.Process.Now(), c, version, t)
@@ -186,8 +186,8 @@ func WithToken(ctx context.Context, token string) context.Context {
 // HasToken reports whether ctx carries a token from WithToken.
 func HasToken(ctx context.Context) bool { return ctx.Value(tokenKey{}) != nil }
 
-// TokenOf returns the token that a read must satisfy: own if it is set, otherwise the token in ctx,
-// otherwise the zero token.
+// TokenOf returns the read-your-writes token that a read must satisfy. That is the command's own
+// token if it is set, otherwise the token in ctx, and otherwise the zero token.
 func TokenOf(ctx context.Context, own cache.Token) (cache.Token, error) {
 	if !own.IsZero() {
 		return own, nil
@@ -198,8 +198,9 @@ func TokenOf(ctx context.Context, own cache.Token) (cache.Token, error) {
 	return cache.Token{}, nil
 }
 
-// Current reads a key subject to the token in ctx. asked is false if no token applies, in which
-// case the caller should do an ordinary get.
+// Current reads a key so that the result includes the write that the token in ctx identifies (see
+// WithToken). asked is false if no token applies, in which case the caller should do an ordinary
+// get.
 func (m *Region) Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error) {
 	if m.Digest == nil { // Tokens are meaningless unless the nodes share versions.
 		return e, false, false, nil
@@ -239,7 +240,8 @@ func (m *Region) CurrentAt(ctx context.Context, key string, t cache.Token) (cach
 		exists := collection.DropExpired(&newest, m.Process.Now())
 		return newest, exists, nil
 	case newest.Stamp.Compare(t.Stamp) >= 0, !known && silent == 0 && (t.Removed || m.tokenExpired(t)),
-		// Every node received the write, so it has since been removed and its tombstone purged.
+		// Every node received the write. If none has it now, it has been removed and its tombstone
+		// purged.
 		!known && m.Region.Merge().IsStable(t.Stamp):
 		return cache.Element{}, false, nil
 	}

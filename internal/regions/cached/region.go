@@ -28,11 +28,13 @@ type Region struct {
 	Disks     []*Disk
 	Tiers     []*regionTier // remote tiers, excluding the backing tier
 	UseRemote bool          // puts may go to the remote tiers
-	// name of the ListenOnly endpoint through which the region is observed, or ""
-	Observed   string
-	Acks       cache.Acks // never RegionAcks
+	// Observed is the name of the endpoint through which the region only listens to a cluster
+	// (ListenOnly), or "".
+	Observed string
+	// the acknowledgements that a write waits for by default; never RegionAcks
+	Acks       cache.Acks
 	AckTimeout time.Duration
-	Session    bool         // the region is replicated and Acks is not NoAcks
+	Session    bool         // the region holds sessions: it is replicated and Acks is not NoAcks
 	Strict     *strictState // nil unless Strict=true
 	Outage     *outage      // nil in a strict region, and if a lost link does not affect reads
 
@@ -41,13 +43,13 @@ type Region struct {
 	Absence  atomic.Pointer[Absence] // the last absence, until it no longer needs checking
 	Leftover atomic.Bool             // the region holds sessions that no peer took over at shutdown
 	Kept     atomic.Bool             // all of memory was written to disk for the next start
-	Fronted  atomic.Bool             // a listener serves the region, and logs its evictions itself
+	Fronted  atomic.Bool             // a Redis listener serves the region, and logs its evictions itself
 
 	// Only housekeeping uses these fields.
-	warned       bool      // watchers have been told that memory is bypassed; see Warn
+	warned       bool      // watchers have been told that memory is bypassed; see NotifyIfBypassed
 	loggedFull   bool      // the first eviction has been logged
 	compared     time.Time // when free capacity last triggered a sync
-	compareAgain bool      // a second sync is due; see Compare
+	compareAgain bool      // the second of the two syncs after free capacity is due; see Compare
 	collisionLog collisionLog
 }
 
@@ -97,9 +99,9 @@ func (m *Region) WarnFull() {
 	}
 }
 
-// NotifyIfBypassed notifies the region's watchers when memory starts being bypassed, because anything they have
-// cached may be stale too. Removals that arrive after the link recovers are reported individually.
-// Only the housekeeping goroutine may call Warn.
+// NotifyIfBypassed notifies the region's watchers when reads start to bypass memory, because
+// anything that the watchers have cached may be stale too. Removals that arrive after the link
+// recovers are reported individually. Only the housekeeping goroutine may call it.
 func (m *Region) NotifyIfBypassed() {
 	now := m.bypass()
 	if now && !m.warned {

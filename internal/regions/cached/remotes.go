@@ -204,7 +204,8 @@ func (h tierView) Merge(e cache.Element) {
 }
 
 func (h tierView) Replace(old, e cache.Element) bool {
-	// detects a concurrent change if the element is only on disk, or was emptied
+	// Read the key's change counter first. It detects a concurrent change even if the element is
+	// only on disk, or was emptied.
 	generation := h.m.Region.Generation(e.Key)
 	if now, _ := h.Look(e.Key); now.Stamp != old.Stamp {
 		return false

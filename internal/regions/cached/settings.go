@@ -44,7 +44,8 @@ func (e *Peers) Settings() *mesh.Settings {
 	slices.Sort(declared)
 	s.Kind = strconv.FormatUint(xxh3.HashString(strings.Join(declared, "\x00")), 16)
 	if witnesses > 0 && witnesses >= len(declared) {
-		return s // A pure witness has no clients, so its databases are irrelevant.
+		// A node that is only a witness has no clients, so its databases are irrelevant.
+		return s
 	}
 	for _, d := range c.Databases {
 		if d.Where != "" || !isExtraDatabase(d.Region) {

@@ -12,12 +12,12 @@ import (
 )
 
 // Flights deduplicates concurrent misses in one region, like singleflight: callers that miss the
-// same key share one fetch.
+// same key share one fetch, called a flight.
 //
-// The ticket is part of a flight's key, because a caller that arrives after an invalidation must
-// not receive the result of a fetch that started before it.
+// A flight's key includes the region.Ticket, which changes with each invalidation. A caller that
+// arrives after an invalidation thus never receives the result of a fetch that started before it.
 type Flights struct {
-	Failed func(value any, stack []byte) error // see Config.LoaderFailed
+	Failed func(value any, stack []byte) error // converts a loader's panic into the error that callers receive
 
 	mu    sync.Mutex // guards byKey and flight.waiting; acquired before a shard lock
 	byKey map[flightKey]*flight
@@ -46,10 +46,10 @@ type flight struct {
 
 type loadFunc func(ctx context.Context) (cache.Element, bool, error)
 
-// join waits for the flight with key k and returns its result. If there is no such flight, it first
-// calls peek, in case a flight has just cached the value, and otherwise starts one that runs do.
-// The flight continues as long as any caller waits for it. Closing closed makes join return
-// cache.ErrClosed.
+// join waits for the shared fetch (flight) with key k and returns its result. If there is none, it
+// first calls peek, in case a flight has just cached the value. If that finds nothing, it starts a
+// flight that runs the load function. A flight continues as long as any caller waits for it. join
+// returns cache.ErrClosed once the channel closed is closed.
 func (f *Flights) join(ctx context.Context, closed <-chan struct{}, k flightKey, peek func() (cache.Element, bool), do loadFunc) (cache.Element, bool, error) {
 	if err := ctx.Err(); err != nil {
 		return cache.Element{}, false, err
@@ -93,7 +93,8 @@ func (f *Flights) startLocked(ctx context.Context, k flightKey, do loadFunc) *fl
 	return l
 }
 
-// run calls do and then completes the flight, even if do panics or exits its goroutine.
+// run calls the load function and then completes the flight, even if that function panics or exits
+// its goroutine.
 func (f *Flights) run(ctx context.Context, k flightKey, l *flight, do loadFunc) {
 	returned := false
 	defer func() {

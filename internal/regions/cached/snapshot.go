@@ -14,8 +14,8 @@ import (
 )
 
 // ExportDisks exports the keys that are on the region's disks, and is called after Dataset.Export.
-// It stops at the current time, because later writes are in the log, either whole or as changes to
-// exported values.
+// It skips keys written after the call began. Those writes are in the journal, either whole or as
+// changes to exported values.
 func (m *Region) ExportDisks(to journal.Output) (err error) {
 	const piece = 1024
 	end := m.Process.Clock.Next(m.Process.Now()).UnixMilli()

@@ -24,7 +24,7 @@ type strictState struct {
 	leases  []*lease.Leases
 
 	Unleased    atomic.Uint64 // counts the gets that missed because a lease had expired
-	uniqueLoads atomic.Uint64 // source of flightKey.unique
+	uniqueLoads atomic.Uint64 // counter that gives each unshared load its own flightKey
 }
 
 // StrictOf returns the strictState for a region that is being created, or nil if the region is not
@@ -80,8 +80,8 @@ func (m *Region) strictGet(now int64, key string) (cache.Element, bool) {
 }
 
 // needsOwnLoad reports whether a caller must not share a load of key with others. While a lease is
-// missing or the key is held, a load that began earlier may return a stale value. Call it before
-// taking a ticket.
+// missing, or an Update holds the key, a load that began earlier may return a stale value. Call it
+// before Region.Ticket.
 func (m *Region) needsOwnLoad(key string) bool {
 	return m.Strict != nil && (!m.Strict.Good(m.Strict.Take()) || m.Region.Held(key))
 }
@@ -115,8 +115,8 @@ func (m *Region) HoldKey(ctx context.Context, key string) (release func(), err e
 	m.Region.Hold(m.Process.Now(), key)
 	undo := []func(){func() { m.Region.Release(m.Process.Now(), key) }}
 	release = func() {
-		// Fence first, so that any member that is granted a lease from now on has already received
-		// the removal.
+		// Before releasing the key, make sure that no member is granted a new lease until it has
+		// been sent the removal.
 		for _, peers := range m.Strict.leases {
 			peers.Fence()
 		}

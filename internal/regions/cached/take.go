@@ -24,9 +24,10 @@ type voteTable struct {
 }
 
 type grantedVote struct {
-	id      cache.Stamp // identifies the attempt
-	version cache.Stamp // the version being taken or, if done, the stamp of its removal
-	done    bool        // the attempt has won and removed the element
+	id cache.Stamp // identifies the attempt
+	// the version being taken or, once the attempt has won, the stamp of its removal
+	version cache.Stamp
+	done    bool // the attempt has won and removed the element
 	until   time.Time
 }
 
@@ -139,7 +140,7 @@ func (m *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 	switch common, _ := m.Region.Merge().Common(m.Process.Now(), c.Key); {
 	case m.Region.Mode().Invalidated():
 		return cache.Element{}, false, fmt.Errorf("%w: region %s is not replicated, so nodes cannot agree on a take", cache.ErrNotReplicated, m.Region.Name())
-	// No other node has this version, so no vote is needed.
+	// If no other node has this version, no vote is needed.
 	case m.Region.Mode() == coherence.Local, held && common.Stamp.Compare(e.Stamp) < 0:
 		_, err = m.removeTaken(c, cache.Command{Origin: cache.LocalOnly, Seen: &e.Stamp, SeenGeneration: generation})
 	case common.Stamp.Compare(e.Stamp) > 0:
@@ -153,8 +154,9 @@ func (m *Region) takeOnce(ctx context.Context, c *cache.Command) (e cache.Elemen
 	return e, true, nil
 }
 
-// removeTaken removes the key of the Take command c, and returns the removal's stamp. remove
-// supplies the origin and the condition. If the condition fails, it returns errNewer.
+// removeTaken removes the key of the Take command c, and returns the removal's stamp. The second
+// command supplies the origin and the condition of the removal. If the condition fails, it returns
+// errNewer.
 func (m *Region) removeTaken(c *cache.Command, remove cache.Command) (removal cache.Stamp, err error) {
 	remove.Op, remove.Key, remove.Caller = cache.Remove, c.Key, c.Caller
 	rep, err := m.Owner.Apply(m.Process.Now(), remove)
@@ -165,7 +167,8 @@ func (m *Region) removeTaken(c *cache.Command, remove cache.Command) (removal ca
 }
 
 // takeByMajority collects votes from a majority, removes the element, and waits until a majority
-// has applied the removal, all within AckTimeout. Votes stay binding for twice that time.
+// has applied the removal. All this must happen within a timeout, which is AckTimeout but at most
+// maxTake. Votes stay binding for twice that time.
 //
 // Two callers cannot both win. Let T be the timeout, and suppose that a and b have both won. Their
 // majorities share a member; say it voted for a first. That vote was never released, so it was
@@ -189,7 +192,7 @@ func (m *Region) takeByMajority(caller context.Context, c *cache.Command, e cach
 		return false, tallyError(m, c.Key, &t)
 	}
 	seen := e.Stamp
-	// The element is not in memory, so there is no version to check. The votes already exclude
+	// If the element is not in memory, there is no version to check. The votes already exclude
 	// other callers.
 	if _, live := m.Region.Peek(m.Process.Now(), c.Key); !live {
 		seen = cache.Stamp{}
@@ -204,8 +207,8 @@ func (m *Region) takeByMajority(caller context.Context, c *cache.Command, e cach
 	if err == nil && time.Since(began) >= most {
 		err = fmt.Errorf("%w: too late: the votes may have expired", cache.ErrNotReplicated)
 	}
-	// Wait for LinkedAcks outside the vote's deadline, because excluding a slow peer takes longer
-	// than that.
+	// Wait for LinkedAcks without the vote's deadline. That wait may last until a slow peer is
+	// excluded, which takes longer than the deadline allows.
 	if err == nil && m.AcksOf(c.Acks) == cache.LinkedAcks {
 		err = m.Owner.Await(caller, cache.Remove, cache.LinkedAcks, m.Process.Now())
 	}

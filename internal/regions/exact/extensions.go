@@ -34,8 +34,8 @@ func isExtended(e *cache.Element) bool {
 	return c != nil && c.Extended()
 }
 
-// indexExtensions updates the count of extended elements and the index of field expiry times after
-// e has replaced old. Either element may be nil.
+// indexExtensions updates the index of field expiry times after e has replaced old, and the count
+// of elements that have field TTLs or consumer groups. Either element may be nil.
 func (s *state) indexExtensions(old, e *cache.Element) {
 	if isExtended(old) {
 		s.extended--
@@ -92,8 +92,8 @@ func (s *state) applyFieldsExpired(effect *cache.Element) (cache.Event, error) {
 	return cache.Event{Kind: cache.Written, Op: cache.Expire, Element: *next, Found: true, Origin: cache.FromLateral}, nil
 }
 
-// checkExtension rejects a write that adds the first extension to a key while some process runs a
-// release that could not apply it.
+// checkExtension rejects a write that gives a key its first field TTL or consumer group, while some
+// process runs a release that could not apply it.
 func (tx *Tx) checkExtension(e, old *cache.Element) error {
 	if !isExtended(e) || isExtended(old) || tx.r.Outdated() == "" {
 		return nil
@@ -114,8 +114,9 @@ func (m stateMachine) SetOutdated(name string) {
 	}
 }
 
-// Outdated returns the name of a process whose release does not support extensions, or "" if there
-// is none. The result is up to date on the leader while it executes a batch.
+// Outdated returns the name of a process whose release supports neither TTLs on hash fields nor
+// consumer groups, or "" if there is none. The result is up to date on the leader while it executes
+// a batch.
 func (r *Region) Outdated() string {
 	if name := r.outdated.Load(); name != nil {
 		return *name

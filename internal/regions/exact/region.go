@@ -19,7 +19,8 @@ import (
 	"lateral/internal/regions/exact/consensus"
 )
 
-// Config describes a region. If members differ in their limits or attributes, the leader's apply.
+// Config describes a region. If members differ in their limits or attributes, the leader's settings
+// apply.
 type Config struct {
 	Name       string
 	MaxObjects int   // negative means unlimited
@@ -59,10 +60,11 @@ type Region struct {
 	c            Config
 	name         string // host/service
 	handler      atomic.Pointer[Handler]
-	outdated     atomic.Pointer[string] // see Outdated
+	outdated     atomic.Pointer[string] // name of a process with an older release; see Outdated
 	hits, misses atomic.Uint64
-	refusedBytes atomic.Int64 // how many more bytes the last write rejected for MaxBytes needed
-	scratch      []byte       // reusable buffer for the effects of the current batch
+	// growth in bytes of the last write that was rejected because of MaxBytes
+	refusedBytes atomic.Int64
+	scratch      []byte // reusable buffer for the effects of the current batch
 
 	mu    sync.Mutex // guards the fields below
 	state *state
@@ -285,8 +287,8 @@ func (r *Region) Describe(st *cache.RegionStatus) {
 	st.Elements, st.Bytes, st.Stats, st.Exact = r.state.byHash.Len(), r.state.bytes, r.stats, new(r.Group.Status())
 	st.Stats.Hits, st.Stats.Misses = r.hits.Load(), r.misses.Load()
 	st.Mode, st.Policy, st.MaxObjects = coherence.Exact.String(), "none", r.c.MaxObjects
-	// Cap the size of the last rejected write, so that one oversized write does not make a mostly
-	// empty region look full.
+	// The region counts as full if the last rejected write would still not fit. Cap that write's
+	// size, so that one oversized write does not make a mostly empty region look full.
 	needed := min(r.refusedBytes.Load(), r.c.MaxBytes/4)
 	switch {
 	case r.c.MaxObjects >= 0 && st.Elements >= r.c.MaxObjects:

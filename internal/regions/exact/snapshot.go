@@ -22,7 +22,7 @@ type snapshotCursor struct {
 	state   *state
 	begun   bool
 	at      indexEntry // the next element to encode
-	member  int        // position within that element, if it is a collection
+	member  int        // position of the next member within the element, if it is a collection
 	scratch []byte
 	garbage gcPacer
 }

@@ -32,8 +32,9 @@ type state struct {
 	// while a snapshot is being loaded, the state that it will replace; otherwise nil
 	previous *state
 
-	extended int // number of elements that use an extension (see extensions.go)
-	// whether the last call of apply wrote or removed an element with an extension
+	extended int // number of elements that have field TTLs or consumer groups
+	// extendedTouched reports whether the last call of apply wrote or removed an element with field
+	// TTLs or consumer groups.
 	extendedTouched bool
 	expiredFields   uint64
 }
@@ -153,8 +154,9 @@ func removalCovers(op cache.Op, name string, e *cache.Element) bool {
 	return !grouped && strings.HasPrefix(e.Key, name)
 }
 
-// An effect is a changelog record in which a tag takes the place of the region number. The low
-// kindBits of the tag hold one of the kinds below, and the remaining bits hold effectVersion.
+// An effect is the result of a write, as stored in the Raft log. It is encoded as a changelog
+// record in which a tag takes the place of the region number. The low kindBits of the tag hold one
+// of the kinds below, and the remaining bits hold effectVersion.
 //
 // A member stops applying the log at a tag that it does not know. A release that writes a new tag
 // must therefore raise needsVersion in package consensus, which keeps older members out of the

@@ -21,8 +21,8 @@ type Tx struct {
 	effects     []byte
 	local       bool  // the Tx serves a local read, and is never committed
 	atomicStart int   // length of effects when Atomically began
-	aborted     error // see Abort
-	moving      bool  // see AllowMoves
+	aborted     error // the error passed to Abort in the current call of Atomically
+	moving      bool  // writes may exceed the region's limits by a reserve; see AllowMoves
 }
 
 // MaxWrite is the size limit, in bytes, for a request and for the writes of one command,
@@ -129,8 +129,8 @@ func (tx *Tx) Get(key string) (cache.Element, bool) {
 	return *e, true
 }
 
-// store replaces old, which may be nil, with e, and records an effect of the given kind. sent is
-// the value in the effect: the whole value, a delta, or empty.
+// store replaces old, which may be nil, with e, and records an effect of the given kind. The last
+// argument is the value to put in the effect: the whole value, a delta, or nothing.
 func (tx *Tx) store(kind uint64, old *cache.Element, e cache.Element, sent cache.Value) {
 	e.Accessed = tx.now
 	effect := e
@@ -193,8 +193,8 @@ func (tx *Tx) write(c *cache.Command, old *cache.Element) (rep cache.Reply, err 
 		return rep, nil
 	}
 	attr := cmp.Or(c.Attr, tx.r.c.Attr)
-	// A LifeFrom later than any stamp issued here comes from another clock. Drop it, or it would
-	// advance this region's stamps.
+	// If the TTL's start time (LifeFrom) is later than any stamp issued here, it comes from another
+	// clock. Drop it, or it would advance this region's stamps.
 	if attr.LifeFrom > max(tx.state.lastStamp, cache.OwnLife) {
 		attr = new(*attr)
 		attr.LifeFrom = 0
@@ -234,8 +234,8 @@ func (tx *Tx) remove(e *cache.Element) cache.Stamp {
 	return tx.logRemoval(cache.Remove, e.Key)
 }
 
-// AllowMoves raises MaxObjects and MaxBytes by 1/moveReservePart. So that at least one move fits,
-// it also adds minMoveKeys keys and MaxWrite bytes.
+// After Tx.AllowMoves, writes may exceed MaxObjects and MaxBytes by 1/moveReservePart. So that at
+// least one move fits, the reserve also includes minMoveKeys keys and MaxWrite bytes.
 const (
 	moveReservePart = 8
 	minMoveKeys     = 16

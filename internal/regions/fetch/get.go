@@ -32,8 +32,8 @@ const (
 type Config struct {
 	// how long to wait for the answers to a get (JCS: SocketTimeOut); 0 means 1 s
 	Timeout time.Duration
-	// Unmerged reports whether a member may hold restored elements that have been removed here.
-	// Its answers then count as misses.
+	// Unmerged reports whether a member has restored elements from its files that have not been
+	// merged here yet. They may have been removed meanwhile, so its answers count as misses.
 	Unmerged func(*mesh.Member) bool
 }
 
@@ -76,9 +76,9 @@ type getReply struct {
 // A Common is a region that can return the version of a key that it shares with its peers. A
 // replicated region that does not implement it answers gets with whatever it holds.
 type Common interface {
-	// Common returns the live element of a key if peers have it too; otherwise, as a
-	// Tombstone, the newest known removal of the key, whether of the single key or of a range;
-	// otherwise false.
+	// Common returns the key's live element if it is replicated. Otherwise it returns a Tombstone
+	// for the newest known removal of the key, or of a range that includes it. ok is false if there
+	// is neither.
 	Common(now int64, key string) (e cache.Element, ok bool)
 }
 
@@ -144,11 +144,11 @@ func (f *Fetcher) Fetch(ctx context.Context, region, key string) (cache.Element,
 	return found.element, found.found, nil
 }
 
-// askPeers sends a get to the peers in parallel and calls enough with each reply. It returns when
-// enough returns true, all peers have answered, or Config.Timeout has passed. silent is the number
-// of peers that had not answered by the timeout.
+// askPeers sends a get to the peers in parallel, and passes each reply to the callback. It returns
+// when the callback returns true, all peers have answered, or Config.Timeout has passed. silent is
+// the number of peers that had not answered by the timeout.
 //
-// If again is true, a request whose link closes without a goodbye is repeated on the peer's next
+// If retry is true, a request whose link closes without a goodbye is repeated on the peer's next
 // link, if that comes up in time. This happens when two nodes dial each other simultaneously: one
 // link is closed, and its requests are never answered.
 func (f *Fetcher) askPeers(caller context.Context, peers []*mesh.Member, region, key string, again bool, enough func(getReply) bool) (silent int) {
@@ -227,10 +227,9 @@ func (f *Fetcher) receiveGet(l *mesh.Link, s *mesh.Payload) error {
 	return nil
 }
 
-// mayAnswer reports whether peers may cache the answer to a get. In an invalidated region they
-// may not while there is a member that this node was never linked with: a removal by that
-// member may have reached the peers but not this node, and the answer would bring the element
-// back.
+// mayAnswer reports whether this node may answer a peer's get with an element. In an invalidated
+// region it must not while there is a member that it was never linked with. A removal by that
+// member may have reached the peers but not this node, and the answer would bring the element back.
 func (f *Fetcher) mayAnswer(r mesh.Region) bool {
 	return r.Mode().Replicated() || !f.mesh.HasNeverLinkedPeer()
 }
@@ -241,8 +240,8 @@ func (f *Fetcher) receiveReply(l *mesh.Link, s *mesh.Payload) error {
 		return err
 	}
 	var a getReply
-	// Treat the reply of an unmerged peer as a miss, because its element may have been removed
-	// here.
+	// If the peer has restored elements from its files that are not merged here yet, treat its
+	// reply as a miss. The element may have been removed while the peer was down.
 	if s.Rest != "" && !f.unmerged(l.Member()) {
 		c, _, _, err := changelog.Decode(s.Rest, 0, nil)
 		if err != nil {

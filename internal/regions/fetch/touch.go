@@ -15,14 +15,16 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// Limits and timing of touches.
+// Limits and timing of touches, the messages that report reads to peers.
 const (
 	touchDelay = 100 * time.Millisecond // how long touches are collected
 	maxTouches = 1 << 16                // touches queued for sending; further ones are dropped
-	// payload size at which a frame is cut; adding the longest key still fits the frame limit
+	// touchFrame is the payload size at which a frame is ended. One more key of maximum length
+	// still fits within the frame limit.
 	touchFrame   = 4 << 10
 	maxTouchWait = 64 // touches are dropped if this many frames are already queued on a link
-	// in ms, about 35 years; keeps an age sent by a peer from causing an overflow
+	// maxTouchAge limits the age of a read that a peer reports, in ms (about 35 years), so that the
+	// age cannot cause an overflow.
 	maxTouchAge = 1 << 40
 )
 

@@ -15,7 +15,8 @@ const frameUses mesh.FrameType = 69
 
 const (
 	usesVersion = 9
-	// fits the reports of all shards, even if each ends with a key of maximum length
+	// maxUsesFrame is large enough for the read counts of all shards, even if each shard's report
+	// ends with a key of maximum length.
 	maxUsesFrame = 4 << 20
 )
 
@@ -24,7 +25,8 @@ type UseMerger interface {
 	MergeUse(now int64, key string, frequency uint8)
 }
 
-// SendUses sends a result of store.Table.TakeUses to the peers that replicate a region, unless their links are busy.
+// SendUses tells the peers that replicate a region which keys were read here, and how often. uses
+// is a result of store.Table.TakeUses. Peers whose links are busy are skipped.
 func (f *Fetcher) SendUses(region string, uses []byte) {
 	name := valuecodec.AppendText(nil, region)
 	frame := slices.Concat(mesh.AppendHeader(nil, frameUses, len(name)+len(uses)), name, uses)

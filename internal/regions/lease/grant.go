@@ -13,8 +13,8 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A leaseRequest is a peer's request for a lease. sent is the peer's mesh Age when it asked, and
-// lease is the requested length, both in nanoseconds.
+// A leaseRequest is a peer's request for a lease. sent is the peer's uptime (mesh.Mesh.Age) when it
+// asked, and lease is the requested length, both in nanoseconds.
 type leaseRequest struct{ sent, lease uint64 }
 
 func (l *leaseLink) receiveAsk(s *mesh.Payload) error {
@@ -56,7 +56,9 @@ func (l *leaseLink) appendGrant(w *mesh.Writer, buf []byte) []byte {
 	case w.NextChange() <= s.fence:
 		return buf // there are more changes to send; the write loop comes back at once
 	case !w.SentMemberSet():
-		return buf // the peer must first know the members that this node counts
+		// The peer must first be told which members this node knows, because it needs leases from
+		// them too.
+		return buf
 	}
 	for n := range s.holds {
 		if !l.sentHolds[n] {
@@ -113,8 +115,9 @@ func (s *Leases) maxWait() time.Duration {
 	return time.Duration(s.requestedLength) + s.c.LinkTimeout
 }
 
-// waitForMembers waits until, for every member, done returns true or the lease in granted has
-// expired. It returns an error that describes a missing member if it times out or ctx ends.
+// waitForMembers waits until each member either satisfies the callback or has no valid lease any
+// more. granted holds the expiry time of each member's lease. The error describes a missing member
+// if the wait times out or ctx ends.
 func (s *Leases) waitForMembers(ctx context.Context, granted map[cache.NodeID]int64, done func(id cache.NodeID, p *mesh.Member) bool) error {
 	s.ackers.Subscribe()
 	defer s.ackers.Unsubscribe()
@@ -145,8 +148,8 @@ func (s *Leases) waitForMembers(ctx context.Context, granted map[cache.NodeID]in
 	}
 }
 
-// unsettled describes one reason to keep waiting, or returns "" if there is none. next is the mesh
-// Age at which to check again, even without an acknowledgement.
+// unsettled describes one reason to keep waiting for the members, or returns "" if there is none.
+// next is the uptime (mesh.Mesh.Age) at which to check again, even without an acknowledgement.
 func (s *Leases) unsettled(granted map[cache.NodeID]int64, done func(cache.NodeID, *mesh.Member) bool) (next time.Duration, reason string) {
 	peers := map[cache.NodeID]*mesh.Member{}
 	for _, p := range s.memberList.All() {

@@ -65,7 +65,7 @@ func (s *Leases) Hold(ctx context.Context, region, key string) (release func(), 
 	return release, nil
 }
 
-// endHolds refuses new key locks and waits until all are released, or ctx ends.
+// endHolds refuses new holds and waits until all are released, or ctx ends.
 func (s *Leases) endHolds(ctx context.Context) {
 	s.mu.Lock()
 	s.refusingHolds = true
@@ -164,8 +164,8 @@ func (l *leaseLink) receiveRelease(s *mesh.Payload) error {
 }
 
 // releaseAll releases all holds that the peer requested over this link. It is called once the link
-// has been detached and the peer's lease is void. The lease must end first, because the held keys
-// may still be changing.
+// has been detached, which voids the lease from that peer. The lease must end first: the peer may
+// still be updating the held keys, so this node must not serve them from memory.
 func (l *leaseLink) releaseAll() {
 	for n, release := range l.held {
 		release()

@@ -93,20 +93,22 @@ type Leases struct {
 	ackers     *mesh.Notifier
 	linkOf     func(*mesh.Link) *leaseLink
 
-	requestedLength int64        // lease length that this node requests, in ns; 0 if no region is strict
-	until           atomic.Int64 // mesh Age (ns) until which this node holds a lease from every member
+	requestedLength int64 // lease length that this node requests, in ns; 0 if no region is strict
+	// uptime (mesh.Mesh.Age, in ns) until which this node holds a lease from every member
+	until atomic.Int64
 
 	refreshing sync.Mutex // serializes refreshMembers; acquired before all other locks
 
 	mu             sync.Mutex // guards the fields below; acquired last
 	members        map[cache.NodeID]*leaseMember
 	unreachedAddrs []string // configured addresses at which no member was found yet
-	// a peer is granted a lease only after it has been sent our log up to this change number
+	// fence is a change number in this node's log. A peer is granted a lease only after it has been
+	// sent the log up to that change.
 	fence         uint64
 	holds         map[uint64]*keyLock
 	lastHold      uint64
 	leaving       bool  // the node is about to say goodbye, and no longer serves from memory
-	joined        int64 // mesh Age (ns) when the node last rejoined; 0 if it never has
+	joined        int64 // uptime (ns) at which the node last rejoined; 0 if it never has
 	refusingHolds bool  // set at shutdown; Hold then fails
 }
 
@@ -118,15 +120,15 @@ type leaseMember struct {
 	everLinked bool
 	reported   bool  // discovery or a linked peer currently reports the member
 	left       bool  // the member said goodbye or is known to have exited
-	until      int64 // mesh Age (ns) at which our lease from the member expires
-	granted    int64 // mesh Age (ns) at which the member's last lease from us expires
+	until      int64 // this node's uptime (ns) at which its lease from the member expires
+	granted    int64 // this node's uptime (ns) at which its last grant to the member expires
 }
 
 func (f *leaseMember) counts() bool { return !f.left && (f.everLinked || f.reported) }
 
-// Until returns the mesh Age until which this node holds leases from all members. To read safely,
-// call Until, read memory, and then check that Age is still below the result. The element read is
-// then not one whose removal has already returned on any node.
+// Until returns the uptime (mesh.Mesh.Age) until which this node holds leases from all members. To
+// read safely, call Until, read memory, and then check that Age is still below the result. If it
+// is, no node has completed a removal of the element that was read.
 func (s *Leases) Until() time.Duration { return time.Duration(s.until.Load()) }
 
 // renew periodically requests leases from all linked peers until ctx ends.

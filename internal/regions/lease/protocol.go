@@ -20,7 +20,7 @@ import (
 //	32 release   uint64 number: ends the hold
 const (
 	frameAsk     mesh.FrameType = 28 // requests a lease
-	frameLease   mesh.FrameType = 29 // grants it
+	frameLease   mesh.FrameType = 29 // grants a lease
 	frameHold    mesh.FrameType = 30 // keep this key out of memory
 	frameHeld    mesh.FrameType = 31 // the key is out of memory
 	frameRelease mesh.FrameType = 32 // ends a hold

@@ -67,7 +67,7 @@ const (
 // An Elector is a region that can vote on ballots.
 type Elector interface {
 	Vote(b Ballot) Vote
-	Unvote(b Ballot) // see ReleaseVotes
+	Unvote(b Ballot) // ends the vote for b; see Voters.ReleaseVotes
 }
 
 // A Tally is the result of a vote among the members that hold a region.
@@ -98,8 +98,9 @@ func (t *Tally) add(v Vote) {
 	}
 }
 
-// Elect collects votes for b from the members that hold the region; own supplies this node's vote.
-// It returns when b has a majority, when it can no longer get one, or when ctx ends.
+// Elect collects votes for b from the members that hold the region; the callback supplies this
+// node's vote. It returns when b has a majority, when a refusal ends the attempt, when all members
+// have answered, or when ctx ends.
 func (v *Voters) Elect(ctx context.Context, b Ballot, own func() Vote) (t Tally) {
 	links, of := v.memberList.ReplicaLinks(b.Region)
 	t.Members = of

@@ -27,13 +27,15 @@ import (
 // A Set holds the exact regions of a node.
 type Set struct {
 	Process *local.Process
-	// sorted by name; complete once the node is open, since exact regions must be declared
+	// List holds the regions, sorted by name. It is complete once the node is open, since exact
+	// regions must be declared in the configuration.
 	List       []*Region
 	memberList *memberList // nil without a state directory or exact regions
 
 	AwaitLoaded  func(context.Context, *Region) error // waits until a region may answer clients
 	WhySeparated func() string                        // why a new node may be partitioned from its cluster, or ""
-	// milliseconds by which the node's clock is ahead of the time that all hosts use
+	// CommonAhead returns how many milliseconds the node's clock is ahead of the time that all
+	// hosts use.
 	CommonAhead     func() int64
 	OpenTempReplica func(*ccf.Region) (*TempReplica, error)
 }
@@ -143,8 +145,8 @@ func (x *Region) leave(log *slog.Logger) error {
 	if x.persists {
 		return nil
 	}
-	// Nothing is lost if another member remains, the region is empty, or a TempReplica is handed
-	// over next.
+	// Nothing is lost if another member remains, if the region is empty, or if its contents are
+	// about to be handed over to nodes with another mode.
 	if !last || keys == 0 || x.Change.TempReplica.Load() != nil {
 		return nil
 	}
@@ -166,8 +168,8 @@ func (s *Set) Progress() (sum uint64) {
 }
 
 // Forget tells all Raft groups that some members are permanently gone. member is the name that the
-// operator gave, and gone lists the members that the meshes found under that name. Forget returns
-// gone, or, if gone is empty, the members that only the Raft groups still knew.
+// operator gave, and found lists the members that the meshes know under that name. Forget returns
+// that list or, if it is empty, the members that only the Raft groups still knew.
 func (s *Set) Forget(member string, gone []cache.SilentMember) []cache.SilentMember {
 	names := []string{member}
 	for _, s := range gone {

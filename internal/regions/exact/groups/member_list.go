@@ -114,15 +114,15 @@ func (r *memberList) problem() error {
 }
 
 // An idFile records this service's Raft ID in each group. A process that acquires the file's lock
-// knows that the process that wrote the file has exited. In a group of two voters, it can confirm
-// that to the other voter.
+// knows that the process that wrote the file has exited. If the group has two voters, it can tell
+// the surviving voter so, which then continues alone.
 type idFile struct {
 	fs   vfs.FS
 	path string
-	// nil until the file exists, and while another process with the same service name holds the
-	// lock
+	// lock is the file's lock. It is nil until the file exists, and while another process with the
+	// same service name holds it.
 	lock     io.Closer
-	byRegion map[string]uint64 // guarded by memberList.mu
+	byRegion map[string]uint64 // Raft ID by region name; guarded by memberList.mu
 }
 
 // openIDFile reads the IDs of the previous process. It ignores errors: without the IDs, recovery

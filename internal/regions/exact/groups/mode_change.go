@@ -49,7 +49,8 @@ type TempReplica struct {
 }
 
 const (
-	// changePoll is how often a group that is not active yet is checked.
+	// changePoll is how often a region checks whether its Raft group can take over from the old
+	// mode.
 	changePoll = 50 * time.Millisecond
 	// importQuiet is how long a TempReplica must be unchanged before it is imported. After a crash
 	// of the last node with the old mode, the temporary replicas still exchange that node's last
@@ -142,9 +143,9 @@ func (x *Region) newTempReplica() *TempReplica {
 	return tempReplica
 }
 
-// activateWhenReady polls until the Raft group can be activated, importing the TempReplica first if
-// there is one. If no peer has another mode, the group is activated as soon as it has a majority.
-// The function also returns when ctx is canceled.
+// activateWhenReady polls until the Raft group can start to serve the region. If a TempReplica
+// holds the contents from another mode, they are imported first. If no peer has another mode, the
+// group is activated as soon as it has a majority. The function also returns when ctx is canceled.
 func (x *Region) activateWhenReady(ctx context.Context) {
 	tick := time.NewTicker(changePoll)
 	defer tick.Stop()

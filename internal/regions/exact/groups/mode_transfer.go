@@ -40,8 +40,8 @@ func (x *Region) importFrom(ctx context.Context, tempReplica *TempReplica) error
 		}
 	})
 	if errors.Is(context.Cause(ctx), errModeReturned) || x.state.InUse() {
-		// Neither case is a failure: the import restarts when that node has left, or another member
-		// has already finished it.
+		// Neither case is a failure. If a node with another mode has joined, the import restarts
+		// when it has left. If the region is in use, an import has already finished.
 		return nil
 	}
 	return err
@@ -110,8 +110,8 @@ func (m *TempReplica) putAsNewWrite(now int64, e cache.Element) error {
 }
 
 // convertForTransfer prepares e to be written to a region that has a different clock. The result
-// has the TTL that remains at now, and its hash fields carry no versions. there is the current time
-// on the destination's clock, or 0 if that clock has not started.
+// has the TTL that remains at now, and its hash fields carry no versions. destNow is the current
+// time on the destination's clock, or 0 if that clock has not started.
 func convertForTransfer(e cache.Element, now, there int64) cache.Element {
 	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasTTLs() && there != 0 {
 		e.Value = c.Postponed(there - now).Value()

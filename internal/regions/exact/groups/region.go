@@ -124,8 +124,8 @@ func (x *Region) groupConfig(founders int) (consensus.Config, error) {
 	if n.StateDir != "" && x.set.memberList == nil {
 		var err error
 		x.set.memberList, err = openMemberList(n.FS, n.StateDir, n.Service, n.Log)
-		// If Founders is set, the file only serves to warn about lost data, so the region can run
-		// without it.
+		// If Founders is set, the region can run without the member list. The file then only serves
+		// to warn about lost data.
 		if err != nil && x.automatic {
 			return c, err
 		}
@@ -159,7 +159,8 @@ func (x *Region) Execute(ctx context.Context, c cache.Command, await bool) (cach
 		}
 	}
 	rep, err := x.execute(ctx, &c)
-	// Skip the check for Take: the element is already removed, so the caller must receive it.
+	// Check Acks after a write, except after Take. That element is already removed, so the caller
+	// must receive it instead of an error.
 	if err == nil && store.Writes(c.Op) && c.Op != cache.Take {
 		err = x.checkAcks(c.Acks)
 	}
@@ -188,7 +189,8 @@ func (x *Region) checkAcks(want cache.Acks) error {
 func (x *Region) execute(ctx context.Context, c *cache.Command) (cache.Reply, error) {
 	if c.Op == cache.Get {
 		x.sampler.Note(c.Key)
-		token, err := cached.TokenOf(ctx, c.Token) // a read with a token ignores LocalReads
+		// a read that must see a given write goes to the leader, even with LocalReads
+		token, err := cached.TokenOf(ctx, c.Token)
 		if err != nil {
 			return cache.Reply{}, err
 		}
@@ -309,8 +311,8 @@ func (x *Region) Unready() string { return cmp.Or(x.tempReplicaUnready(), x.Grou
 
 func (x *Region) Unwritable() string {
 	st := x.Group.Status()
-	// While this member is joining, the node reports itself unready instead, and the group may be
-	// working.
+	// While this member is joining, its problem says nothing about the group, which may be working.
+	// The node reports itself unready instead.
 	if st.Joining {
 		return ""
 	}

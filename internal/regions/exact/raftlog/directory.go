@@ -91,9 +91,9 @@ func (d *directory) publish(n fileName) error {
 	return d.fs.SyncDir(d.dir)
 }
 
-// removeBefore deletes the files numbered below before. If keep is set, it renames finished files
-// with suffixSetAside instead. Errors are ignored: a leftover file is harmless, and the next call
-// tries again.
+// removeBefore deletes the files whose number is below limit, except those marked as damaged or
+// old. If keep is set, it appends ".old" to finished files instead of deleting them. Errors are
+// ignored: a leftover file is harmless, and the next call tries again.
 func (d *directory) removeBefore(before uint64, keep bool) {
 	names, _ := d.list()
 	for _, n := range names {
@@ -157,8 +157,8 @@ func (d *directory) Size() (snapshot, logs int64) {
 	return snapshot, logs
 }
 
-// SetAside renames the files in dir with the suffix ".old", so that Open ignores them. It reports
-// whether there were any.
+// SetAside appends ".old" to the name of each file in dir that has no suffix yet, so that Open
+// ignores it. It reports whether it renamed any.
 func SetAside(fsys vfs.FS, dir string) (found bool, err error) {
 	marked, err := (&directory{fs: fsys, dir: dir}).addSuffix(suffixSetAside)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -38,7 +38,8 @@ func (l *Log) Progress() uint64 { return l.progress.Load() }
 // After an error n is 0, and the call may be repeated. A Base with Replaces must then be
 // substituted by a new Base, because its Source has been consumed.
 func (l *Log) Write(updates []Update) (n int, c *Compaction, err error) {
-	// A replacing snapshot makes all earlier updates irrelevant, so skip to the last such snapshot.
+	// A snapshot with Replaces makes all earlier updates irrelevant, so skip to the last such
+	// snapshot.
 	for i, u := range slices.Backward(updates) {
 		if u.Base != nil && u.Base.Replaces {
 			return writeResult(i+1, nil, l.replace(u))

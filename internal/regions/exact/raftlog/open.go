@@ -59,8 +59,8 @@ func (l *Log) currentFiles() ([]fileName, error) {
 	l.highest = names[len(names)-1].number
 	var current []fileName
 	for _, n := range names {
-		// Complete a replacement that was interrupted after its log was published, but before its
-		// snapshot was.
+		// A crash may have interrupted Log.replace after it renamed the new log, but before it
+		// renamed the snapshot. Finish that rename.
 		if n.suffix == suffixUnfinished && n.kind == kindSnapshot && l.isReplacementLog(n.number) {
 			n = n.with("")
 			if err := l.publish(n); err != nil {
@@ -89,8 +89,8 @@ func (l *Log) isReplacementLog(number uint64) bool {
 	return err == nil && continues == 0
 }
 
-// continuedRecords reads from the header of the log next how many records of the previous log are
-// valid.
+// continuedRecords reads from the header of the given log file how many records of the previous log
+// are valid.
 func (l *Log) continuedRecords(next fileName) (uint64, error) {
 	r, err := l.read(next, os.O_RDONLY)
 	if err != nil {
@@ -158,7 +158,8 @@ func (l *Log) readLog(s *State, n fileName, later []fileName) error {
 	header.Uvarint64()
 	copy(t.salt[:], header.Rest)
 
-	// The next log says how many records of this log are valid. 0 means that all are read.
+	// The header of the next log says how many records of this log are valid. If counts stays 0,
+	// all records are read.
 	var counts uint64
 	var unreadable error
 	if len(later) > 0 {

@@ -81,8 +81,8 @@ func (w *recordWriter) rewriteSkipped() error {
 	return err
 }
 
-// write writes the added records to the file. If that extends the file, it also appends spare zero
-// bytes.
+// write writes the added records to the file. If that extends the file, it also preallocates the
+// given number of zero bytes.
 func (w *recordWriter) write(spare int) error {
 	end := w.offset + int64(w.framed.Len())
 	if end > w.size {

@@ -11,7 +11,7 @@ import (
 // A Mark holds the fields that are stored with every update.
 type Mark struct {
 	Term, Vote, Commit uint64 // Raft's HardState
-	Revision           uint64 // chosen by the caller
+	Revision           uint64 // a version number of the stored state, chosen by the caller
 	Clock, Wall        int64  // the group's clock and the wall clock, read at the same moment
 }
 
@@ -19,7 +19,7 @@ type Mark struct {
 // returned.
 type Update struct {
 	Mark
-	Note    []byte      // if not empty, replaces the stored note
+	Note    []byte      // the caller's metadata; if not empty, it replaces the stored note
 	Entries []*pb.Entry // replace the stored entries from the first entry's index onwards
 	// Base, if not nil, is a snapshot that allows all earlier updates to be discarded. Note must
 	// then be set, and Entries must hold all entries that are to be kept.
