@@ -272,12 +272,12 @@ func (m *Region) spool(d *Disk) {
 // copyMemoryToDisks queues all elements in memory for the region's disks. So that the queue does
 // not overflow, it flushes d whenever maxElements or maxBytes is reached. It returns the number of
 // elements queued; ok is false if a flush failed.
-func (m *Region) copyMemoryToDisks(ctx context.Context, d *Disk, room int, bytes int64) (handed int, ok bool) {
+func (m *Region) copyMemoryToDisks(ctx context.Context, d *Disk, maxElements int, maxBytes int64) (handed int, ok bool) {
 	n, size := 0, int64(0)
 	ok = true
 	handed = m.Region.SpoolAll(func(weight int) bool {
 		n++
-		if n > room || size+int64(weight) > bytes {
+		if n > maxElements || size+int64(weight) > maxBytes {
 			n, size = 1, 0
 			ok = d.Flush(ctx) == nil
 		}

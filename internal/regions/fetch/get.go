@@ -151,7 +151,7 @@ func (f *Fetcher) Fetch(ctx context.Context, region, key string) (cache.Element,
 // If retry is true, a request whose link closes without a goodbye is repeated on the peer's next
 // link, if that comes up in time. This happens when two nodes dial each other simultaneously: one
 // link is closed, and its requests are never answered.
-func (f *Fetcher) askPeers(caller context.Context, peers []*mesh.Member, region, key string, again bool, enough func(getReply) bool) (silent int) {
+func (f *Fetcher) askPeers(caller context.Context, peers []*mesh.Member, region, key string, retry bool, enough func(getReply) bool) (silent int) {
 	ctx, cancel := context.WithTimeout(caller, f.timeout)
 	defer cancel()
 	answers := make(chan mesh.Response[getReply], len(peers))
@@ -176,7 +176,7 @@ func (f *Fetcher) askPeers(caller context.Context, peers []*mesh.Member, region,
 		select {
 		case response := <-answers:
 			a := response.Value
-			if again && response.Lost != nil && f.retryOnNextLink(ctx, response.Lost, number, frame) {
+			if retry && response.Lost != nil && f.retryOnNextLink(ctx, response.Lost, number, frame) {
 				open++
 				continue
 			}

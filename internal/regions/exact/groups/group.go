@@ -170,9 +170,9 @@ func (s *Set) Progress() (sum uint64) {
 // Forget tells all Raft groups that some members are permanently gone. member is the name that the
 // operator gave, and found lists the members that the meshes know under that name. Forget returns
 // that list or, if it is empty, the members that only the Raft groups still knew.
-func (s *Set) Forget(member string, gone []cache.SilentMember) []cache.SilentMember {
+func (s *Set) Forget(member string, found []cache.SilentMember) []cache.SilentMember {
 	names := []string{member}
-	for _, s := range gone {
+	for _, s := range found {
 		names = append(names, s.Name)
 	}
 	var counted []cache.SilentMember
@@ -185,8 +185,8 @@ func (s *Set) Forget(member string, gone []cache.SilentMember) []cache.SilentMem
 			}
 		}
 	}
-	if len(gone) > 0 {
-		return gone
+	if len(found) > 0 {
+		return found
 	}
 	return slices.Compact(counted)
 }

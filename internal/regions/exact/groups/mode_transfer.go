@@ -112,9 +112,9 @@ func (m *TempReplica) putAsNewWrite(now int64, e cache.Element) error {
 // convertForTransfer prepares e to be written to a region that has a different clock. The result
 // has the TTL that remains at now, and its hash fields carry no versions. destNow is the current
 // time on the destination's clock, or 0 if that clock has not started.
-func convertForTransfer(e cache.Element, now, there int64) cache.Element {
-	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasTTLs() && there != 0 {
-		e.Value = c.Postponed(there - now).Value()
+func convertForTransfer(e cache.Element, now, destNow int64) cache.Element {
+	if c, ok := e.Value.Held.(*collection.Collection); ok && c.HasTTLs() && destNow != 0 {
+		e.Value = c.Postponed(destNow - now).Value()
 	}
 	attr := *e.Attr
 	if !attr.Eternal && attr.MaxLife > 0 {

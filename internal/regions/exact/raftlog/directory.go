@@ -94,11 +94,11 @@ func (d *directory) publish(n fileName) error {
 // removeBefore deletes the files whose number is below limit, except those marked as damaged or
 // old. If keep is set, it appends ".old" to finished files instead of deleting them. Errors are
 // ignored: a leftover file is harmless, and the next call tries again.
-func (d *directory) removeBefore(before uint64, keep bool) {
+func (d *directory) removeBefore(limit uint64, keep bool) {
 	names, _ := d.list()
 	for _, n := range names {
 		switch {
-		case n.number >= before, n.suffix == suffixDamaged, n.suffix == suffixSetAside:
+		case n.number >= limit, n.suffix == suffixDamaged, n.suffix == suffixSetAside:
 		case keep && n.suffix == "":
 			d.fs.Rename(d.path(n), d.path(n.with(suffixSetAside)))
 		default:
@@ -108,7 +108,7 @@ func (d *directory) removeBefore(before uint64, keep bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for n := range d.sizes {
-		if n.number < before {
+		if n.number < limit {
 			delete(d.sizes, n)
 		}
 	}
