@@ -11,10 +11,10 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// answering is the state of a sync that the peer started. It is small because the peer drives
+// incomingSync is the state of a sync that the peer started. It is small because the peer drives
 // the exchange.
-type answering struct {
-	part
+type incomingSync struct {
+	syncRange
 	n     uint64
 	salt  uint64
 	found []converge.Entry // entries still to be listed
@@ -28,27 +28,27 @@ func (s *syncer) answer(t mesh.FrameType, n uint64, sc *mesh.Payload) error {
 	if s.crossed {
 		return nil // of a round that the peer has given up in the meantime
 	}
-	if s.their == nil {
+	if s.peerRound == nil {
 		return fmt.Errorf("%w: a %s outside of a round", mesh.ErrProtocol, sc.Frame.Name)
 	}
-	s.active(false, true)
+	s.noteProgress(false, true)
 	switch t {
 	case frameRoot:
 		return s.compareSums(n, sc)
 	case frameFill:
-		return s.giveShare(n, sc)
+		return s.sendChunk(n, sc)
 	}
-	a := s.theirs
+	a := s.incoming
 	if a == nil || a.n != n {
 		return fmt.Errorf("%w: a %s of sync %d, which was not agreed on", mesh.ErrProtocol, sc.Frame.Name, n)
 	}
 	switch t {
 	case frameWhich:
-		return s.find(a, sc)
+		return s.findRequestedKeys(a, sc)
 	case frameOn:
-		return s.list(a)
+		return s.sendKeys(a)
 	}
-	return s.give(a, sc)
+	return s.sendWanted(a, sc)
 }
 
 // compareSums answers the first step of a sync: same if the sums are equal, otherwise our
@@ -64,28 +64,28 @@ func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 	if from > to || to > converge.Buckets || level > converge.MaxLevel {
 		return fmt.Errorf("%w: a sync of buckets %d to %d, of %d, by a sketch of level %d", mesh.ErrProtocol, from, to, converge.Buckets, level)
 	}
-	s.theirs = nil
-	p := part{g: converge.Range{From: int(from), To: int(to)}}
+	s.incoming = nil
+	p := syncRange{g: converge.Range{From: int(from), To: int(to)}}
 	var ok bool
 	p.r, ok = s.l.region(name)
-	if ok && !slices.Contains(s.their.regions, name) {
-		s.their.regions = append(s.their.regions, name)
+	if ok && !slices.Contains(s.peerRound.regions, name) {
+		s.peerRound.regions = append(s.peerRound.regions, name)
 	}
 	if !ok || !p.r.Mode().Replicated() || p.r.Digest().Sum(p.g) == sum {
-		return s.send(frameSame, ofSync(n))
+		return s.send(frameSame, newSyncPayload(n))
 	}
 	if s.rp.bootstraps.fresh(name) && s.rp.empty(p.r) {
 		// This node's own round comes first, even if the peer has answered later to it:
 		// otherwise both would wait.
-		s.their, s.deferred = nil, false
-		return s.send(frameLater, ofSync(n))
+		s.peerRound, s.deferred = nil, false
+		return s.send(frameLater, newSyncPayload(n))
 	}
-	s.theirs = &answering{part: p, n: n, salt: salt, mergeMark: s.rp.merges.mark()}
-	return s.send(frameCells, converge.AppendWords(append(ofSync(n), byte(level)), p.sketch(level, salt)))
+	s.incoming = &incomingSync{syncRange: p, n: n, salt: salt, mergeMark: s.rp.merges.mark()}
+	return s.send(frameCells, converge.AppendWords(append(newSyncPayload(n), byte(level)), p.sketch(level, salt)))
 }
 
-// find looks up the elements that only this node has, by their digest words.
-func (s *syncer) find(a *answering, sc *mesh.Payload) error {
+// findRequestedKeys looks up the elements that only this node has, by their digest words.
+func (s *syncer) findRequestedKeys(a *incomingSync, sc *mesh.Payload) error {
 	words := converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel))
 	if err := sc.Err(); err != nil {
 		return err
@@ -95,23 +95,23 @@ func (s *syncer) find(a *answering, sc *mesh.Payload) error {
 		s.l.queueCoverage(coverageMerging) // the peer then repeats the sync
 	}
 	for range window {
-		if err := s.list(a); err != nil {
+		if err := s.sendKeys(a); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// list sends one more frame of keys, or next when there are no more.
-func (s *syncer) list(a *answering) error {
+// sendKeys sends one more frame of keys, or next when there are no more.
+func (s *syncer) sendKeys(a *incomingSync) error {
 	if len(a.found) == 0 {
 		if a.ended {
 			return nil
 		}
 		a.ended, a.found = true, nil
-		return s.send(frameNext, ofSync(a.n))
+		return s.send(frameNext, newSyncPayload(a.n))
 	}
-	p := ofSync(a.n)
+	p := newSyncPayload(a.n)
 	for len(a.found) > 0 && len(p) < mesh.BatchFrameSize {
 		p = appendEntry(p, a.found[0])
 		a.found = a.found[1:]
@@ -119,8 +119,8 @@ func (s *syncer) list(a *answering) error {
 	return s.send(frameKeys, p)
 }
 
-// give sends the elements that the peer asked for.
-func (s *syncer) give(a *answering, sc *mesh.Payload) error {
+// sendWanted sends the elements that the peer asked for.
+func (s *syncer) sendWanted(a *incomingSync, sc *mesh.Payload) error {
 	var keys []string
 	for sc.Rest != "" {
 		keys = append(keys, sc.TextUpTo(cache.MaxKey))
@@ -131,5 +131,5 @@ func (s *syncer) give(a *answering, sc *mesh.Payload) error {
 	if err := s.sendElements(a.r, keys); err != nil {
 		return err
 	}
-	return s.send(frameNext, ofSync(a.n))
+	return s.send(frameNext, newSyncPayload(a.n))
 }

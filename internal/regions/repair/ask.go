@@ -17,27 +17,27 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A part is the range of a region that one sync compares: all of it, unless the difference is
+// A syncRange is the range of a region that one sync compares: all of it, unless the difference is
 // too large for one sketch.
-type part struct {
+type syncRange struct {
 	r mesh.Region
 	g converge.Range
 }
 
-// asking is the state of a sync that this side started.
-type asking struct {
-	part
-	n       uint64
-	filling bool   // it fetches one chunk of a bootstrap instead of comparing
-	level   int    // of the requested sketch
-	salt    uint64 // of the requested sketch
-	vain    int    // sketches that were equal although the sums differed
+// outgoingSync is the state of a sync that this side started.
+type outgoingSync struct {
+	syncRange
+	n             uint64
+	filling       bool   // it fetches one chunk of a bootstrap instead of comparing
+	level         int    // of the requested sketch
+	salt          uint64 // of the requested sketch
+	equalSketches int    // sketches that were equal although the sums differed
 
-	mine   map[string]cache.Stamp // elements that only this node has
-	room   int                    // number of entries that the peer may still list
-	listed bool                   // the peer has listed all keys
-	wants  []string               // keys not requested yet
-	open   int                    // want frames not answered yet
+	localOnly      map[string]cache.Stamp // elements that only this node has
+	entriesAllowed int                    // number of entries that the peer may still list
+	listed         bool                   // the peer has listed all keys
+	wants          []string               // keys not requested yet
+	pendingWants   int                    // want frames not answered yet
 
 	began         time.Time // by Config.Now
 	unfound       int       // differences for which no key has been found, as their elements have changed since
@@ -49,53 +49,53 @@ type asking struct {
 // nextLevel is replaced by tests.
 var nextLevel = converge.NextLevel
 
-// maxVain is how many sketches may be equal although the sums differ before salted ones are
+// maxEqualSketches is how many sketches may be equal although the sums differ before salted ones are
 // compared. Usually a change was being applied at that moment.
-const maxVain = 3
+const maxEqualSketches = 3
 
 // compare starts the sync of a part.
-func (s *syncer) compare(p part) error {
+func (s *syncer) compare(p syncRange) error {
 	s.syncs++
-	o := &asking{part: p, n: s.syncs, level: converge.FirstLevel, began: s.rp.c.Now(), before: s.rp.Synced(p.r.Name())}
-	s.rp.moved(p.r.Name(), Traffic{Syncs: 1})
+	o := &outgoingSync{syncRange: p, n: s.syncs, level: converge.FirstLevel, began: s.rp.c.Now(), before: s.rp.Synced(p.r.Name())}
+	s.rp.addTraffic(p.r.Name(), Traffic{Syncs: 1})
 	if p.g != converge.All {
-		o.deepen(converge.MaxLevel)
+		o.setLevel(converge.MaxLevel)
 	}
-	s.ours, s.round.progressed = o, time.Now()
+	s.outgoing, s.round.progressed = o, time.Now()
 	s.l.peerWasMerging.Store(false)
 	s.rp.traffic.syncs.Add(1)
 	return s.sendRoot(o)
 }
 
-// deepen sets the level of the next sketch. Levels above those kept in the digest are computed
+// setLevel sets the level of the next sketch. Levels above those kept in the digest are computed
 // by a pass over the region, with a new salt, so that two words that collide do so only once.
-func (o *asking) deepen(level int) {
+func (o *outgoingSync) setLevel(level int) {
 	o.level = level
 	if o.level > converge.KeptLevel || o.g != converge.All {
 		o.salt = rand.Uint64() | 1
 	}
 }
 
-func (s *syncer) sendRoot(o *asking) error {
-	p := valuecodec.AppendText(ofSync(o.n), o.r.Name())
+func (s *syncer) sendRoot(o *outgoingSync) error {
+	p := valuecodec.AppendText(newSyncPayload(o.n), o.r.Name())
 	p = binary.AppendUvarint(binary.AppendUvarint(p, uint64(o.g.From)), uint64(o.g.To))
 	p = binary.BigEndian.AppendUint64(append(p, byte(o.level)), o.salt)
 	return s.send(frameRoot, appendSum(p, o.r.Digest().Sum(o.g)))
 }
 
 // sketch returns a part's sketch of a level.
-func (p *part) sketch(level int, salt uint64) converge.Sketch {
+func (p *syncRange) sketch(level int, salt uint64) converge.Sketch {
 	return converge.SketchFor(p.r.Digest(), p.r, p.g, level, salt)
 }
 
 // receiveCells compares the peer's sketch with the local one.
-func (s *syncer) receiveCells(o *asking, sc *mesh.Payload) error {
+func (s *syncer) receiveCells(o *outgoingSync, sc *mesh.Payload) error {
 	level := int(sc.Byte())
 	cells := converge.Sketch(converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel)))
 	if err := sc.Err(); err != nil {
 		return err
 	}
-	if level != o.level || len(cells) != converge.CellsOf(level) || o.mine != nil || o.filling {
+	if level != o.level || len(cells) != converge.CellsOf(level) || o.localOnly != nil || o.filling {
 		return fmt.Errorf("%w: a sketch of level %d with %d cells, asked for was level %d", mesh.ErrProtocol, level, len(cells), o.level)
 	}
 	mergeMark := s.rp.merges.mark()
@@ -103,21 +103,21 @@ func (s *syncer) receiveCells(o *asking, sc *mesh.Payload) error {
 	theirs, mine, ok := cells.Decode()
 	switch {
 	case !ok:
-		return s.tooMuch(o)
+		return s.retryLargeDifference(o)
 	case len(theirs)+len(mine) == 0:
-		return s.inVain(o)
+		return s.retryEqualSketches(o)
 	}
-	o.mine = make(map[string]cache.Stamp, len(mine))
+	o.localOnly = make(map[string]cache.Stamp, len(mine))
 	for _, e := range converge.Find(o.r.Digest(), o.r, o.g, o.salt, mine, sendable) {
-		o.mine[e.Key] = e.Stamp
+		o.localOnly[e.Key] = e.Stamp
 	}
-	o.unfound = len(theirs) + len(mine) - len(o.mine)
-	o.hiddenByMerge = len(o.mine) < len(mine) && s.rp.merges.activeSince(mergeMark)
-	o.room = 2*len(theirs) + window
+	o.unfound = len(theirs) + len(mine) - len(o.localOnly)
+	o.hiddenByMerge = len(o.localOnly) < len(mine) && s.rp.merges.activeSince(mergeMark)
+	o.entriesAllowed = 2*len(theirs) + window
 	if len(theirs) == 0 {
 		return s.receiveNext(o)
 	}
-	return s.send(frameWhich, converge.AppendWords(ofSync(o.n), theirs))
+	return s.send(frameWhich, converge.AppendWords(newSyncPayload(o.n), theirs))
 }
 
 // sendable selects the elements that a replica lists for its peers: all but those that it
@@ -125,106 +125,106 @@ func (s *syncer) receiveCells(o *asking, sc *mesh.Payload) error {
 // longer TTL.
 func sendable(e *cache.Element) bool { return e.State != cache.Forgotten }
 
-// tooMuch continues with a larger sketch, or else with smaller parts of the region.
-func (s *syncer) tooMuch(o *asking) error {
+// retryLargeDifference continues with a larger sketch, or else with smaller parts of the region.
+func (s *syncer) retryLargeDifference(o *outgoingSync) error {
 	if next := nextLevel(o.level); next != 0 {
-		o.deepen(next)
+		o.setLevel(next)
 		return s.sendRoot(o)
 	}
 	if o.g == converge.All && s.rp.bootstraps.fresh(o.r.Name()) && !s.round.refused[o.r.Name()] {
-		s.round.bootstrap, s.ours = o.r, nil
-		s.round.wanted = append([]part{o.part}, s.round.wanted...)
+		s.round.bootstrap, s.outgoing = o.r, nil
+		s.round.wanted = append([]syncRange{o.syncRange}, s.round.wanted...)
 		return nil
 	}
-	s.ours = nil
+	s.outgoing = nil
 	if o.g.To-o.g.From < 2 {
 		return fmt.Errorf("%w: more than %d elements differ in one of %d buckets", mesh.ErrProtocol, converge.CellsOf(o.level), converge.Buckets)
 	}
-	var parts []part
+	var parts []syncRange
 	for _, g := range o.g.Split(4) {
 		if g.From < g.To {
-			parts = append(parts, part{o.r, g})
+			parts = append(parts, syncRange{o.r, g})
 		}
 	}
 	s.round.wanted = append(parts, s.round.wanted...)
 	return nil
 }
 
-// inVain repeats the comparison when the sums differ but the sketches do not.
-func (s *syncer) inVain(o *asking) error {
-	o.vain++
-	if o.vain > maxVain {
-		s.over()
+// retryEqualSketches repeats the comparison when the sums differ but the sketches do not.
+func (s *syncer) retryEqualSketches(o *outgoingSync) error {
+	o.equalSketches++
+	if o.equalSketches > maxEqualSketches {
+		s.finishSync()
 		return nil
 	}
-	if o.vain == maxVain {
+	if o.equalSketches == maxEqualSketches {
 		o.salt = rand.Uint64() | 1
 	}
 	return s.sendRoot(o)
 }
 
 // receiveKeys compares the peer's list of keys with the region and collects those to request.
-func (s *syncer) receiveKeys(o *asking, sc *mesh.Payload) error {
-	if o.mine == nil || o.listed {
+func (s *syncer) receiveKeys(o *outgoingSync, sc *mesh.Payload) error {
+	if o.localOnly == nil || o.listed {
 		return fmt.Errorf("%w: keys that were not asked for", mesh.ErrProtocol)
 	}
 	for sc.Rest != "" {
 		e := readEntry(sc)
-		o.room--
-		if o.room < 0 {
+		o.entriesAllowed--
+		if o.entriesAllowed < 0 {
 			return fmt.Errorf("%w: more keys than were asked for", mesh.ErrProtocol)
 		}
 		o.unfound--
-		if sc.Bad == "" && converge.Settle(o.r, o.mine, e) {
+		if sc.Bad == "" && converge.Settle(o.r, o.localOnly, e) {
 			o.wants = append(o.wants, e.Key)
 		}
 	}
 	if err := sc.Err(); err != nil {
 		return err
 	}
-	return s.send(frameOn, ofSync(o.n))
+	return s.send(frameOn, newSyncPayload(o.n))
 }
 
 // receiveNext continues after a completed step: the peer has listed all keys, or has answered one
 // want.
-func (s *syncer) receiveNext(o *asking) error {
+func (s *syncer) receiveNext(o *outgoingSync) error {
 	if o.filling {
-		s.filled(true)
+		s.finishChunk(true)
 		return nil
 	}
-	if o.mine == nil {
+	if o.localOnly == nil {
 		return fmt.Errorf("%w: the end of what was not asked for", mesh.ErrProtocol)
 	}
 	first := !o.listed
 	o.listed = true
 	if !first {
-		o.open--
+		o.pendingWants--
 	}
-	if first && o.unfound > 0 && s.repairs() {
+	if first && o.unfound > 0 && s.mayHaveMissedChanges() {
 		o.addBusyCollections(o.began.Add(-s.rp.c.LinkTimeout))
 	}
 	if first && o.unfound > 0 {
 		s.repeatIfMerging(o)
 	}
-	for o.open < window && len(o.wants) > 0 {
+	for o.pendingWants < window && len(o.wants) > 0 {
 		if err := s.want(o); err != nil {
 			return err
 		}
 	}
 	if first {
-		keys := slices.Collect(maps.Keys(o.mine))
+		keys := slices.Collect(maps.Keys(o.localOnly))
 		if err := s.sendElements(o.r, keys); err != nil {
 			return err
 		}
 	}
-	if o.open <= 0 && len(o.wants) == 0 {
-		s.over()
+	if o.pendingWants <= 0 && len(o.wants) == 0 {
+		s.finishSync()
 	}
 	return nil
 }
 
-// repairs reports whether one side is known to have missed changes, or has restored data that is in no log.
-func (s *syncer) repairs() bool {
+// mayHaveMissedChanges reports whether one side is known to have missed changes, or has restored data that is in no log.
+func (s *syncer) mayHaveMissedChanges() bool {
 	state := s.l.peer.Member.State()
 	return !state.Intact || !state.Healed || s.l.peer.isUnmerged()
 }
@@ -232,7 +232,7 @@ func (s *syncer) repairs() bool {
 // addBusyCollections has those sent both ways that were written since a time. A write between the sketch
 // and the search hides an element from the sync. The log then brings a whole value, but of a collection
 // only that change.
-func (o *asking) addBusyCollections(since time.Time) {
+func (o *outgoingSync) addBusyCollections(since time.Time) {
 	wanted := map[string]bool{}
 	for _, key := range o.wants {
 		wanted[key] = true
@@ -242,7 +242,7 @@ func (o *asking) addBusyCollections(since time.Time) {
 		busy := e.Value.Form == cache.FormCollection && e.Stamp.UnixMilli() >= since.UnixMilli()
 		if busy && !wanted[e.Key] && o.g.Has(digest.BucketOf(e.Key)) {
 			key := strings.Clone(e.Key)
-			o.mine[key] = e.Stamp
+			o.localOnly[key] = e.Stamp
 			o.wants = append(o.wants, key)
 		}
 		return true
@@ -250,12 +250,12 @@ func (o *asking) addBusyCollections(since time.Time) {
 }
 
 // want requests one frame of elements.
-func (s *syncer) want(o *asking) error {
-	p := ofSync(o.n)
+func (s *syncer) want(o *outgoingSync) error {
+	p := newSyncPayload(o.n)
 	for len(o.wants) > 0 && len(p) < mesh.BatchFrameSize {
 		p = valuecodec.AppendText(p, o.wants[0])
 		o.wants = o.wants[1:]
 	}
-	o.open++
+	o.pendingWants++
 	return s.send(frameWant, p)
 }

@@ -9,9 +9,9 @@ import (
 
 // The builds up to 513e499 send no coverage.
 
-// dropBesideRelease drops what is restored if a peer of an earlier release has forgotten newer removals,
+// dropRestoredForOldPeer drops what is restored if a peer of an earlier release has forgotten newer removals,
 // since that cannot refuse it.
-func (rp *Repairer) dropBesideRelease(l *mesh.Link) {
+func (rp *Repairer) dropRestoredForOldPeer(l *mesh.Link) {
 	if l.Version() >= coverageVersion {
 		return
 	}

@@ -55,35 +55,35 @@ type coverages struct {
 // A peerCoverage is the content of a coverage frame.
 type peerCoverage struct {
 	converge.Coverage
-	serving bool           // the region answers clients there, and holds all of the cluster's data
-	stopped uint64         // if the peer lacks the files of other members: the newest write in its own; else 0
-	lossy   bool           // it has evicted, and keeps no files: it may be far smaller than the others
-	lacking []StoredMember // that it waits for, or has gone on without
+	serving       bool           // the region answers clients there, and holds all of the cluster's data
+	stopped       uint64         // if the peer lacks the files of other members: the newest write in its own; else 0
+	lossy         bool           // it has evicted, and keeps no files: it may be far smaller than the others
+	absentMembers []StoredMember // that it waits for, or has gone on without
 
 	// The state of this node when the frame arrived.
 	from    *peer
-	basis   basis
+	basis   lossCounts
 	loading bool // the region was not filled
 }
 
 // isWhole reports whether the peer serves all that the cluster has.
-func (c *peerCoverage) isWhole() bool { return c.serving && len(c.lacking) == 0 }
+func (c *peerCoverage) isWhole() bool { return c.serving && len(c.absentMembers) == 0 }
 
 // lacks reports whether the peer waits for a member, or has gone on without its files.
 func (c *peerCoverage) lacks(name string) bool {
-	return slices.ContainsFunc(c.lacking, func(member StoredMember) bool { return member.Name == name })
+	return slices.ContainsFunc(c.absentMembers, func(member StoredMember) bool { return member.Name == name })
 }
 
-// A basis is what a comparison has made up for: the gaps in a peer's log, and the drops of a region.
-type basis struct{ gaps, drops uint64 }
+// A lossCounts is what a comparison has made up for: the gaps in a peer's log, and the drops of a region.
+type lossCounts struct{ gaps, drops uint64 }
 
 // peerCoverages is what a peer has sent. It is guarded by peer.mu.
 type peerCoverages struct {
 	regions map[string]*peerCoverage // the last of each
 	first   map[string]*peerCoverage // from before anything was merged
 	related map[string]bool          // regions of which its first frame had writes in common with ours
-	lapsed  map[string]bool          // regions of which it has withdrawn some of its first coverage
-	bases   map[string]basis         // of the last round that has brought all of its writes
+	shrunk  map[string]bool          // regions of which it has withdrawn some of its first coverage
+	bases   map[string]lossCounts    // of the last round that has brought all of its writes
 }
 
 func (cs *coverages) ofLocked(region string) *converge.Coverage {
@@ -109,14 +109,14 @@ func (rp *Repairer) Follow(member *mesh.Member) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	for region := range state.Compared {
-		if p.isFollowedLocked(region, basis{gaps: state.Gaps, drops: cs.drops[region]}) {
+		if p.isFollowedLocked(region, lossCounts{gaps: state.Gaps, drops: cs.drops[region]}) {
 			cs.ofLocked(region).Raise(state.Node, state.Written)
 		}
 	}
 }
 
 // isFollowedLocked reports whether the comparisons of a region have brought what the peer's log has not.
-func (p *peer) isFollowedLocked(region string, now basis) bool {
+func (p *peer) isFollowedLocked(region string, now lossCounts) bool {
 	theirs, compared := p.coverages.regions[region], p.coverages.bases[region]
 	if theirs == nil {
 		return true
@@ -230,7 +230,7 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	name := s.TextUpTo(cache.MaxRegion)
 	flags := s.Byte()
 	theirs := &peerCoverage{serving: flags&coverageServing != 0, lossy: flags&coverageLossy != 0, stopped: s.Uint64(), from: l.peer}
-	theirs.lacking = l.recognizeSelf(readLacking(s))
+	theirs.absentMembers = l.recognizeSelf(readLacking(s))
 	theirs.Coverage = converge.ReadCoverage(&s.Reader)
 	if err := s.Err(); err != nil {
 		return err
@@ -271,7 +271,7 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 	cs := &p.coverages
 	if cs.regions == nil {
 		cs.regions, cs.first, cs.related = map[string]*peerCoverage{}, map[string]*peerCoverage{}, map[string]bool{}
-		cs.lapsed, cs.bases = map[string]bool{}, map[string]basis{}
+		cs.shrunk, cs.bases = map[string]bool{}, map[string]lossCounts{}
 	}
 	first = cs.regions[region] == nil
 	if first && len(cs.regions) >= mesh.MaxNames {
@@ -282,7 +282,7 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 	}
 	c.basis.gaps = p.Member.State().Gaps
 	cs.regions[region] = c
-	cs.lapsed[region] = cs.lapsed[region] || cs.first[region].Exceeds(&c.Coverage)
+	cs.shrunk[region] = cs.shrunk[region] || cs.first[region].Exceeds(&c.Coverage)
 	return first
 }
 

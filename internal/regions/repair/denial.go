@@ -19,20 +19,20 @@ const staleBy = 2 * time.Second
 
 // A denier refuses the elements of one frame that have been removed here. A nil denier refuses none.
 type denier struct {
-	l       *link
-	region  PersistentRegion
-	own     converge.Coverage
-	known   int64  // ms up to which this node knows what has happened at the peer
-	current bool   // the peer has had no write that this node lacks, so no lifetime is unknown
-	outruns bool   // the peer's files are so old that evictions here count as removals
-	payload []byte // of the elements frame with the denials; nil without any
+	l              *link
+	region         PersistentRegion
+	own            converge.Coverage
+	known          int64  // ms up to which this node knows what has happened at the peer
+	current        bool   // the peer has had no write that this node lacks, so no lifetime is unknown
+	peerFilesStale bool   // the peer's files are so old that evictions here count as removals
+	payload        []byte // of the elements frame with the denials; nil without any
 }
 
 // denierFor returns nil unless the peer may hold what has been removed here.
 func (l *link) denierFor(r mesh.Region) *denier {
 	p, name := l.peer, r.Name()
 	p.mu.Lock()
-	theirs, latest, lapsed := p.coverages.first[name], p.coverages.regions[name], p.coverages.lapsed[name]
+	theirs, latest, lapsed := p.coverages.first[name], p.coverages.regions[name], p.coverages.shrunk[name]
 	merged := hasBothRounds(p.Member.State(), name)
 	p.mu.Unlock()
 	persistent, ok := r.(PersistentRegion)
@@ -44,7 +44,7 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	}
 	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name]}
 	d.current = !latest.Exceeds(&d.own)
-	d.narrow(theirs)
+	d.limitToRestored(theirs)
 	// A peer that has evicted cannot tell a removed element from an evicted one. It may have taken it back from the
 	// files of a third node, although its coverage has the removal.
 	mayHaveTakenBack := latest.Evicted != 0 && latest.Restored
@@ -54,7 +54,7 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	d.known = max(d.completeUntil(theirs, latest), l.rp.restartWait.lastTogether(l))
 	// An evicted key may have been deleted afterwards. But a small replica must not empty a larger one.
 	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
-	d.outruns = stale && persistent.Persists()
+	d.peerFilesStale = stale && persistent.Persists()
 	return d
 }
 
@@ -69,9 +69,9 @@ func (d *denier) completeUntil(first, latest *peerCoverage) int64 {
 	return until
 }
 
-// narrow leaves a node that joins a running cluster the coverage of its files. What it has inherited since is
+// limitToRestored leaves a node that joins a running cluster the coverage of its files. What it has inherited since is
 // the cluster's own, and writes may have hidden a collection from that comparison.
-func (d *denier) narrow(theirs *peerCoverage) {
+func (d *denier) limitToRestored(theirs *peerCoverage) {
 	if !theirs.loading || !theirs.isWhole() {
 		return
 	}
@@ -97,11 +97,11 @@ func (d *denier) knownOf(e *cache.Element) int64 {
 	return d.known
 }
 
-// had reports whether a version that is not here has been removed. It asks the region for its evictions each time,
+// wasRemoved reports whether a version that is not here has been removed. It asks the region for its evictions each time,
 // because one element of a frame may push out the key of the next.
-func (d *denier) had(s cache.Stamp) bool {
+func (d *denier) wasRemoved(s cache.Stamp) bool {
 	mayBeEvicted := s.Time <= max(d.own.Evicted, d.region.Evicted())
-	return d.own.Covers(s) && (d.outruns || !mayBeEvicted)
+	return d.own.Covers(s) && (d.peerFilesStale || !mayBeEvicted)
 }
 
 // filter takes out of an element what has been removed, and reports whether anything is left.
@@ -109,7 +109,7 @@ func (d *denier) filter(now int64, c *cache.Change) bool {
 	if d == nil || c.Op != cache.Put {
 		return true
 	}
-	denial, denied := d.region.Deny(now, &c.Element, d.had, d.knownOf(&c.Element))
+	denial, denied := d.region.Deny(now, &c.Element, d.wasRemoved, d.knownOf(&c.Element))
 	if !denied {
 		return true
 	}

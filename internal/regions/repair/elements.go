@@ -21,7 +21,7 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 	p := valuecodec.AppendText(nil, r.Name())
 	empty, n := len(p), uint64(0)
 	flush := func() error {
-		s.rp.moved(r.Name(), Traffic{ElementsOut: n, BytesOut: uint64(mesh.HeaderSize + len(p))})
+		s.rp.addTraffic(r.Name(), Traffic{ElementsOut: n, BytesOut: uint64(mesh.HeaderSize + len(p))})
 		n = 0
 		return s.send(frameElements, p)
 	}
@@ -114,7 +114,7 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 	denier := l.denierFor(r)
 	defer denier.send()
 	defer func() {
-		l.rp.moved(name, Traffic{ElementsIn: n, BytesIn: uint64(size)})
+		l.rp.addTraffic(name, Traffic{ElementsIn: n, BytesIn: uint64(size)})
 		l.rp.bootstraps.progress(l, name, 0, n)
 	}()
 	for rest := s.Rest; rest != ""; {

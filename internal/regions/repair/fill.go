@@ -20,8 +20,8 @@ func (s *syncer) dropRound() {
 	if s.round == nil {
 		return
 	}
-	s.round, s.ours = nil, nil
-	s.rp.bootstraps.lost(s.l)
+	s.round, s.outgoing = nil, nil
+	s.rp.bootstraps.releaseChunks(s.l)
 	s.rp.memberList.WakeSyncs()
 	s.l.Link.RequestRound()
 }
@@ -50,77 +50,77 @@ type bootstraps struct {
 
 // A regionBootstrap is the bootstrap of one region.
 type regionBootstrap struct {
-	todo  []converge.Range  // chunks not assigned to a peer
-	given map[*link]*giving // chunks being sent
-	done  int
+	todo      []converge.Range         // chunks not assigned to a peer
+	transfers map[*link]*chunkTransfer // chunks being sent
+	done      int
 }
 
-// giving is a chunk that a peer is sending.
-type giving struct {
-	g        converge.Range
-	of, came uint64 // number of elements in the chunk, and received so far
+// chunkTransfer is a chunk that a peer is sending.
+type chunkTransfer struct {
+	g               converge.Range
+	total, received uint64 // number of elements in the chunk, and received so far
 }
 
-// A turn is the result of next.
-type turn int
+// A bootstrapAction is the result of next.
+type bootstrapAction int
 
 const (
-	compares turn = iota // nothing to bootstrap, or not from this peer: compare
-	asks                 // request the returned chunk
-	waits                // wait until other peers have sent theirs
+	actionCompare bootstrapAction = iota // nothing to bootstrap, or not from this peer: compare
+	actionRequest                        // request the returned chunk
+	actionWait                           // wait until other peers have sent theirs
 )
 
 // next returns the chunk that a link is to request for a region, if any. With begin it starts
 // a bootstrap if none is under way.
-func (f *bootstraps) next(l *link, region string, begin bool) (converge.Range, turn) {
+func (f *bootstraps) next(l *link, region string, begin bool) (converge.Range, bootstrapAction) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	a := f.active[region]
 	if a == nil && begin {
-		a = &regionBootstrap{todo: converge.All.Split(chunks), given: map[*link]*giving{}}
+		a = &regionBootstrap{todo: converge.All.Split(chunks), transfers: map[*link]*chunkTransfer{}}
 		f.active[region] = a
 	}
 	switch {
 	case a == nil:
-		return converge.Range{}, compares
+		return converge.Range{}, actionCompare
 	case len(a.todo) == 0:
-		delete(a.given, l) // another peer was faster
-		if len(a.given) > 0 {
-			return converge.Range{}, waits
+		delete(a.transfers, l) // another peer was faster
+		if len(a.transfers) > 0 {
+			return converge.Range{}, actionWait
 		}
 		f.filled[region] = true
 		delete(f.active, region)
-		return converge.Range{}, compares
-	case len(a.given) >= maxDonors && a.given[l] == nil:
-		return converge.Range{}, waits
+		return converge.Range{}, actionCompare
+	case len(a.transfers) >= maxDonors && a.transfers[l] == nil:
+		return converge.Range{}, actionWait
 	}
 	g := a.todo[0]
 	a.todo = a.todo[1:]
-	a.given[l] = &giving{g: g}
-	return g, asks
+	a.transfers[l] = &chunkTransfer{g: g}
+	return g, actionRequest
 }
 
-// gave records that a link's chunk has arrived, or, if not whole, that it will not.
-func (f *bootstraps) gave(l *link, region string, whole bool) {
+// finishChunk records that a link's chunk has arrived, or, if not whole, that it will not.
+func (f *bootstraps) finishChunk(l *link, region string, whole bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	a := f.active[region]
-	if a == nil || a.given[l] == nil {
+	if a == nil || a.transfers[l] == nil {
 		return
 	}
-	switch g := a.given[l].g; {
+	switch g := a.transfers[l].g; {
 	case whole:
 		a.done++
 	case g.From < g.To:
 		a.todo = append(a.todo, g)
 	}
 	if whole && len(a.todo) > 0 {
-		a.given[l] = &giving{} // it is about to request another
+		a.transfers[l] = &chunkTransfer{} // it is about to request another
 	} else {
-		delete(a.given, l)
+		delete(a.transfers, l)
 	}
 	switch {
-	case len(a.given) > 0:
+	case len(a.transfers) > 0:
 	case len(a.todo) == 0:
 		f.filled[region] = true
 		delete(f.active, region)
@@ -130,12 +130,12 @@ func (f *bootstraps) gave(l *link, region string, whole bool) {
 }
 
 // progress adds to the size of a link's chunk and to the number of elements received.
-func (f *bootstraps) progress(l *link, region string, of, came uint64) {
+func (f *bootstraps) progress(l *link, region string, total, received uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if a := f.active[region]; a != nil && a.given[l] != nil {
-		a.given[l].of += of
-		a.given[l].came += came
+	if a := f.active[region]; a != nil && a.transfers[l] != nil {
+		a.transfers[l].total += total
+		a.transfers[l].received += received
 	}
 }
 
@@ -149,10 +149,10 @@ func (f *bootstraps) percent(region string) (percent, donors int, ok bool) {
 		return 0, 0, false
 	}
 	part := 0.0
-	for _, g := range a.given {
-		part += float64(min(g.came, g.of)) / float64(max(g.of, 1))
+	for _, g := range a.transfers {
+		part += float64(min(g.received, g.total)) / float64(max(g.total, 1))
 	}
-	return int(100 * (float64(a.done) + part) / chunks), len(a.given), true
+	return int(100 * (float64(a.done) + part) / chunks), len(a.transfers), true
 }
 
 // fresh reports whether a region has never been bootstrapped or compared.
@@ -170,50 +170,50 @@ func (f *bootstraps) compared(regions []mesh.Region) {
 	}
 }
 
-// lost takes back the chunks of a link that has ended.
-func (f *bootstraps) lost(l *link) {
+// releaseChunks takes back the chunks of a link that has ended.
+func (f *bootstraps) releaseChunks(l *link) {
 	f.mu.Lock()
 	var regions []string
 	for name, a := range f.active {
-		if a.given[l] != nil {
+		if a.transfers[l] != nil {
 			regions = append(regions, name)
 		}
 	}
 	f.mu.Unlock()
 	for _, name := range regions {
-		f.gave(l, name, false)
+		f.finishChunk(l, name, false)
 	}
 }
 
 // bootstrap requests a chunk of a region from this link's peer, if one is left. Otherwise it
 // returns whether to compare the region now or later.
-func (s *syncer) bootstrap(r mesh.Region) (turn, error) {
+func (s *syncer) bootstrap(r mesh.Region) (bootstrapAction, error) {
 	if s.round.refused[r.Name()] {
 		if _, _, ok := s.rp.bootstraps.percent(r.Name()); ok {
-			return waits, nil
+			return actionWait, nil
 		}
-		return compares, nil
+		return actionCompare, nil
 	}
 	if s.rp.hasBetterDonor(r.Name(), s.l.peer) {
-		s.rp.bootstraps.gave(s.l, r.Name(), false) // it may have been about to request another chunk
-		return waits, nil
+		s.rp.bootstraps.finishChunk(s.l, r.Name(), false) // it may have been about to request another chunk
+		return actionWait, nil
 	}
 	_, _, before := s.rp.bootstraps.percent(r.Name())
 	// A region that has become empty again is compared instead: two empty replicas would each
 	// wait for the other's bootstrap.
 	begin := s.rp.bootstraps.fresh(r.Name()) && (r.Empty() || s.round.bootstrap == r)
 	g, t := s.rp.bootstraps.next(s.l, r.Name(), begin)
-	if t != asks {
-		if before && t == compares {
+	if t != actionRequest {
+		if before && t == actionCompare {
 			s.rp.memberList.WakeSyncs() // it is complete: other links may be waiting for that
 		}
 		return t, nil
 	}
 	s.syncs++
 	s.round.progressed = time.Now()
-	s.ours = &asking{part: part{r, g}, n: s.syncs, filling: true, before: s.rp.Synced(r.Name())}
-	p := valuecodec.AppendText(ofSync(s.syncs), r.Name())
-	return asks, s.send(frameFill, binary.AppendUvarint(binary.AppendUvarint(p, uint64(g.From)), uint64(g.To)))
+	s.outgoing = &outgoingSync{syncRange: syncRange{r, g}, n: s.syncs, filling: true, before: s.rp.Synced(r.Name())}
+	p := valuecodec.AppendText(newSyncPayload(s.syncs), r.Name())
+	return actionRequest, s.send(frameFill, binary.AppendUvarint(binary.AppendUvarint(p, uint64(g.From)), uint64(g.To)))
 }
 
 // hasBetterDonor reports whether a region that is still to be filled should not be requested from
@@ -226,20 +226,20 @@ func (rp *Repairer) hasBetterDonor(region string, than *peer) bool {
 	return slices.ContainsFunc(rp.peers(rp.memberList.Linked()), func(p *peer) bool { return !paused(p) && p.Member.HasCopy(region) })
 }
 
-// filled ends the request for a chunk.
-func (s *syncer) filled(whole bool) {
-	name := s.ours.r.Name()
-	s.ours = nil
+// finishChunk ends the request for a chunk.
+func (s *syncer) finishChunk(whole bool) {
+	name := s.outgoing.r.Name()
+	s.outgoing = nil
 	if !whole {
 		s.round.refused[name] = true
 	}
 	s.round.bootstrap = nil
-	s.rp.bootstraps.gave(s.l, name, whole)
+	s.rp.bootstraps.finishChunk(s.l, name, whole)
 	s.rp.memberList.WakeSyncs()
 }
 
 // receiveShare records the size of a chunk.
-func (s *syncer) receiveShare(o *asking, sc *mesh.Payload) error {
+func (s *syncer) receiveShare(o *outgoingSync, sc *mesh.Payload) error {
 	of := sc.Uvarint64()
 	s.rp.bootstraps.progress(s.l, o.r.Name(), of, 0)
 	if s.l.process.Version < mesh.HealthVersion { // others say so in a loaded frame
@@ -250,9 +250,9 @@ func (s *syncer) receiveShare(o *asking, sc *mesh.Payload) error {
 
 // receiveLater handles a peer that is itself being bootstrapped. If this side wanted to compare
 // the region, its round waits until the peer has completed one of its own.
-func (s *syncer) receiveLater(o *asking) error {
+func (s *syncer) receiveLater(o *outgoingSync) error {
 	if o.filling {
-		s.filled(false)
+		s.finishChunk(false)
 		return nil
 	}
 	s.dropRound()
@@ -260,8 +260,8 @@ func (s *syncer) receiveLater(o *asking) error {
 	return nil
 }
 
-// giveShare streams a chunk to a peer that is being bootstrapped.
-func (s *syncer) giveShare(n uint64, sc *mesh.Payload) error {
+// sendChunk streams a chunk to a peer that is being bootstrapped.
+func (s *syncer) sendChunk(n uint64, sc *mesh.Payload) error {
 	name := sc.TextUpTo(cache.MaxRegion)
 	from, to := sc.Uvarint64(), sc.Uvarint64()
 	if err := sc.Err(); err != nil {
@@ -270,21 +270,21 @@ func (s *syncer) giveShare(n uint64, sc *mesh.Payload) error {
 	if from > to || to > converge.Buckets {
 		return fmt.Errorf("%w: a fill of buckets %d to %d, of %d", mesh.ErrProtocol, from, to, converge.Buckets)
 	}
-	s.theirs = nil
+	s.incoming = nil
 	r, ok := s.l.region(name)
 	if !ok || !r.Mode().Replicated() || s.rp.empty(r) {
-		return s.send(frameLater, ofSync(n))
+		return s.send(frameLater, newSyncPayload(n))
 	}
 	g := converge.Range{From: int(from), To: int(to)}
-	s.theirs = &answering{part: part{r, g}, n: n}
+	s.incoming = &incomingSync{syncRange: syncRange{r, g}, n: n}
 	keys := converge.Keys(r.Digest(), r, g)
-	if err := s.send(frameShare, binary.AppendUvarint(ofSync(n), uint64(len(keys)))); err != nil {
+	if err := s.send(frameShare, binary.AppendUvarint(newSyncPayload(n), uint64(len(keys)))); err != nil {
 		return err
 	}
 	if err := s.sendElements(r, keys); err != nil {
 		return err
 	}
-	return s.send(frameNext, ofSync(n))
+	return s.send(frameNext, newSyncPayload(n))
 }
 
 // empty reports whether a region has nothing to send yet.

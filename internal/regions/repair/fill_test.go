@@ -120,13 +120,13 @@ func TestFillOfNothing(t *testing.T) {
 func TestShares(t *testing.T) {
 	f := bootstraps{active: map[string]*regionBootstrap{}, filled: map[string]bool{}}
 	a, b, c := &link{}, &link{}, &link{}
-	if _, turn := f.next(a, "r", false); turn != compares {
+	if _, turn := f.next(a, "r", false); turn != actionCompare {
 		t.Error("nothing is to be filled")
 	}
 	seen := map[converge.Range]int{}
-	take := func(l *link) turn {
+	take := func(l *link) bootstrapAction {
 		g, turn := f.next(l, "r", true)
-		if turn == asks {
+		if turn == actionRequest {
 			seen[g]++
 		}
 		return turn
@@ -137,18 +137,18 @@ func TestShares(t *testing.T) {
 	if p, n, ok := f.percent("r"); !ok || p != 100/chunks/2 || n != 2 {
 		t.Error(p, n, ok)
 	}
-	f.gave(b, "r", true)
-	f.lost(b) // between two chunks: it has none to give back
-	f.gave(a, "r", false)
+	f.finishChunk(b, "r", true)
+	f.releaseChunks(b) // between two chunks: it has none to give back
+	f.finishChunk(a, "r", false)
 	if _, _, ok := f.percent("r"); ok || !f.fresh("r") {
 		t.Error("the bootstrap goes on without a peer that sends")
 	}
 	clear(seen)
-	for take(a) == asks { // from the beginning
-		if take(c) == asks {
-			f.lost(c)
+	for take(a) == actionRequest { // from the beginning
+		if take(c) == actionRequest {
+			f.releaseChunks(c)
 		}
-		f.gave(a, "r", true)
+		f.finishChunk(a, "r", true)
 		if !f.fresh("r") {
 			break
 		}
@@ -157,7 +157,7 @@ func TestShares(t *testing.T) {
 		t.Errorf("%v", seen)
 	}
 	f.next(a, "r", true)
-	if _, turn := f.next(a, "none", false); turn != compares {
+	if _, turn := f.next(a, "none", false); turn != actionCompare {
 		t.Error(turn)
 	}
 }

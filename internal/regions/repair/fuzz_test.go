@@ -60,12 +60,12 @@ func FuzzPayload(f *testing.F) {
 			synctest.Wait()
 			l := a.linkOf(a.Member(102).Link())
 			s := &syncer{rp: a.Repairer, l: l, ctx: t.Context()}
-			s.their, s.theirs = &theirRound{n: 1}, &answering{part: part{a.State, converge.All}, n: 1}
-			s.round, s.ours = &round{n: 1, refused: map[string]bool{}}, &asking{part: part{a.State, converge.All}, n: 1, level: 6}
+			s.peerRound, s.incoming = &incomingRound{n: 1}, &incomingSync{syncRange: syncRange{a.State, converge.All}, n: 1}
+			s.round, s.outgoing = &round{n: 1, refused: map[string]bool{}}, &outgoingSync{syncRange: syncRange{a.State, converge.All}, n: 1, level: 6}
 			if len(p)%2 == 0 { // its sketch has come
-				s.ours.mine, s.ours.room = map[string]cache.Stamp{"a": {}}, 2
+				s.outgoing.localOnly, s.outgoing.entriesAllowed = map[string]cache.Stamp{"a": {}}, 2
 			}
-			s.ours.filling = len(p)%3 == 0
+			s.outgoing.filling = len(p)%3 == 0
 			for _, frame := range a.frames() {
 				payload := newScan(string(p))
 				payload.Frame = &frame

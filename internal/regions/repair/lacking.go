@@ -55,7 +55,7 @@ func readLacking(s *mesh.Payload) (list []StoredMember) {
 // serves does so only if the peer's data is new to it, or if it lacks members itself.
 func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
 	r, u := rp.mesh.ExistingRegion(region), &rp.restartWait
-	if r == nil || len(theirs.lacking) == 0 {
+	if r == nil || len(theirs.absentMembers) == 0 {
 		return
 	}
 	own := rp.coveragesOf(r)[region]
@@ -65,7 +65,7 @@ func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
 	_, restored := u.files().Coverages[region]
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	for _, member := range theirs.lacking {
+	for _, member := range theirs.absentMembers {
 		if member.Name == rp.storedName() || u.met[member.Name] != "" {
 			continue
 		}
@@ -74,7 +74,7 @@ func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
 		}
 		switch {
 		case member.Missing, !theirs.loading:
-			rp.goOnWithoutLocked([]string{member.Name})
+			rp.markMissingLocked([]string{member.Name})
 		case restored && u.members[member.Name] != nil:
 			u.awaited[member.Name] = true
 		}

@@ -22,11 +22,11 @@ const readyTimeout = 30 * time.Second
 type loads struct {
 	mu      sync.Mutex // guards what follows, and each load
 	since   time.Time  // of the start, or of the last rejoin
-	regions map[string]*load
+	regions map[string]*regionLoad
 }
 
-// A load is one region's search.
-type load struct {
+// A regionLoad is one region's search.
+type regionLoad struct {
 	over       bool
 	donor      *mesh.Member // the last one that was known to have a full copy with elements
 	donorLost  time.Time    // since when no such peer is left
@@ -34,9 +34,9 @@ type load struct {
 	incomplete string       // why the region serves without one
 }
 
-func (s *loads) ofLocked(region string) *load {
+func (s *loads) ofLocked(region string) *regionLoad {
 	if s.regions[region] == nil {
-		s.regions[region] = new(load)
+		s.regions[region] = new(regionLoad)
 	}
 	return s.regions[region]
 }
@@ -45,7 +45,7 @@ func (s *loads) ofLocked(region string) *load {
 func (rp *Repairer) RestartLoads(now time.Time) {
 	rp.loads.mu.Lock()
 	defer rp.loads.mu.Unlock()
-	rp.loads.since, rp.loads.regions = now, map[string]*load{}
+	rp.loads.since, rp.loads.regions = now, map[string]*regionLoad{}
 }
 
 // Lacks returns what a region is waiting for, or "" to end its load.
@@ -53,15 +53,15 @@ func (rp *Repairer) Lacks(region string, since, now time.Time) string {
 	rp.loads.mu.Lock()
 	defer rp.loads.mu.Unlock()
 	d := rp.loads.ofLocked(region)
-	why := rp.lacks(region, d, since, now)
+	why := rp.waitReason(region, d, since, now)
 	d.over = why == ""
 	return why
 }
 
-// lacks returns what a region is waiting for, or "". Once it has been compared with one full
+// waitReason returns what a region is waiting for, or "". Once it has been compared with one full
 // copy, other peers get only SettleTime, so that a sick one does not hold it back. A member whose
 // port refuses connections has ended or does not listen yet, and has nothing to send.
-func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
+func (rp *Repairer) waitReason(region string, d *regionLoad, since, now time.Time) string {
 	if rp.supervisor.IsLeftToReplicator(region) {
 		rp.restartWait.release(region)
 		return ""
@@ -74,7 +74,7 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 		d.copied = now
 	}
 	for _, p := range rp.peers(rp.memberList.Linked()) {
-		if p.owes(region, d, since, now) {
+		if p.needsComparison(region, d, since, now) {
 			return "comparing with " + textfmt.Host(p.Member.Name())
 		}
 	}
@@ -82,9 +82,9 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 		return why
 	}
 	age := now.Sub(rp.loads.since)
-	patient := age < readyTimeout && (d.copied.IsZero() || now.Sub(rp.lastHope(region, d)) < mesh.SettleTime)
+	patient := age < readyTimeout && (d.copied.IsZero() || now.Sub(rp.settleStart(region, d)) < mesh.SettleTime)
 	if patient {
-		if name := rp.expected(region, age); name != "" {
+		if name := rp.unlinkedPeer(region, age); name != "" {
 			return "no link yet with " + name
 		}
 	}
@@ -99,9 +99,9 @@ func (rp *Repairer) lacks(region string, d *load, since, now time.Time) string {
 	return ""
 }
 
-// lastHope returns when a region got its first full copy, or when soon after that a comparison
+// settleStart returns when a region got its first full copy, or when soon after that a comparison
 // with another broke off: that peer may have newer changes, and its link is likely to be back.
-func (rp *Repairer) lastHope(region string, d *load) time.Time {
+func (rp *Repairer) settleStart(region string, d *regionLoad) time.Time {
 	last := d.copied
 	for _, p := range rp.peers(rp.memberList.All()) {
 		state := p.Member.State()
@@ -113,8 +113,8 @@ func (rp *Repairer) lastHope(region string, d *load) time.Time {
 	return last
 }
 
-// expected names a member that discovery knows and that may have a region, but has no link.
-func (rp *Repairer) expected(region string, age time.Duration) string {
+// unlinkedPeer names a member that discovery knows and that may have a region, but has no link.
+func (rp *Repairer) unlinkedPeer(region string, age time.Duration) string {
 	unidentified := ""
 	if rp.own.Unidentified != nil {
 		unidentified = rp.own.Unidentified() // first, as an address moves from there to the directory
@@ -133,7 +133,7 @@ func (rp *Repairer) expected(region string, age time.Duration) string {
 
 // awaitDonor returns why a region waits for a full copy that it has lost, or "" once it gives up.
 // A process that has ended gets the time for a restart, as it may have the region on disk.
-func (rp *Repairer) awaitDonor(region string, d *load, now time.Time) string {
+func (rp *Repairer) awaitDonor(region string, d *regionLoad, now time.Time) string {
 	d.donorLost = cmp.Or(d.donorLost, now)
 	maxWait := rp.c.LinkTimeout
 	if member, known := rp.c.Directory.Peer(d.donor.ID()); known && !rp.dialer.RefusesDials(member) {
@@ -148,9 +148,9 @@ func (rp *Repairer) awaitDonor(region string, d *load, now time.Time) string {
 	return ""
 }
 
-// owes reports whether a peer that has a region is still to be compared with, and is making
+// needsComparison reports whether a peer that has a region is still to be compared with, and is making
 // progress.
-func (p *peer) owes(region string, d *load, since, now time.Time) bool {
+func (p *peer) needsComparison(region string, d *regionLoad, since, now time.Time) bool {
 	l := p.Member.Link()
 	if l == nil || !l.Receives() || !p.Member.Replicates(region) || p.isCompared(region) {
 		return false

@@ -29,10 +29,10 @@ func (m *mergeCounter) mark() uint64 { return m.finished.Load() }
 func (m *mergeCounter) activeSince(mark uint64) bool { return m.begun.Load() != mark }
 
 // repeatIfMerging schedules another sync of a part whose sync has missed elements, if a merge may have changed them.
-func (s *syncer) repeatIfMerging(o *asking) {
+func (s *syncer) repeatIfMerging(o *outgoingSync) {
 	name := o.r.Name()
 	theirs := s.l.peer.knownCoverages()[name]
-	if theirs == nil || s.round.repeats[o.part] == maxRepeats {
+	if theirs == nil || s.round.repeats[o.syncRange] == maxRepeats {
 		return
 	}
 	hiddenByMerge := (o.hiddenByMerge || s.l.peerWasMerging.Load()) && s.l.mayDeny(name)
@@ -40,8 +40,8 @@ func (s *syncer) repeatIfMerging(o *asking) {
 	// exist on one side only. This also covers peers of earlier releases, which do not report their merges.
 	diverged := s.l.peer.isUnmerged() && s.rp.hasDiverged(o.r, theirs)
 	if hiddenByMerge || diverged {
-		s.round.repeats[o.part]++
-		s.round.wanted = append(s.round.wanted, o.part)
+		s.round.repeats[o.syncRange]++
+		s.round.wanted = append(s.round.wanted, o.syncRange)
 	}
 }
 

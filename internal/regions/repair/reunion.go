@@ -283,11 +283,11 @@ func (p *peer) isRunning(region string) bool {
 // isRunningWhole is isRunning for a peer that lacks no member.
 func (p *peer) isRunningWhole(region string) bool {
 	theirs := p.knownCoverages()[region]
-	return p.isRunning(region) && (theirs == nil || len(theirs.lacking) == 0)
+	return p.isRunning(region) && (theirs == nil || len(theirs.absentMembers) == 0)
 }
 
-// isReuniting reports whether a peer's region is restored, and does not answer clients yet.
-func (p *peer) isReuniting(region string) bool {
+// isInRestartWait reports whether a peer's region is restored, and does not answer clients yet.
+func (p *peer) isInRestartWait(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	theirs := p.coverages.regions[region]
@@ -302,7 +302,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	u, peers := &rp.restartWait, rp.peers(rp.memberList.Linked())
 	running := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunning(region) })
 	_, restored := u.files().Coverages[region]
-	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isReuniting(region) })
+	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isInRestartWait(region) })
 	if !restored && !running && reuniting >= 0 {
 		return "waiting with " + textfmt.Host(peers[reuniting].Member.Name()) + " for the files of other hosts"
 	}
@@ -316,7 +316,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	if running && restored {
 		u.running[region] = true
 		if !whole { // that cluster may know nothing of them
-			rp.goOnWithoutLocked(names)
+			rp.markMissingLocked(names)
 		}
 		if len(u.running) == len(u.files().Coverages) { // the peer may have only some of the regions
 			clear(u.awaited)
@@ -328,7 +328,7 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	if left := u.deadline.Sub(now); left > 0 {
 		return fmt.Sprintf("waiting up to %v for %s, which may have newer data on disk", left.Round(time.Second), strings.Join(textfmt.Redis.Names(names), ", "))
 	}
-	rp.goOnWithoutLocked(names)
+	rp.markMissingLocked(names)
 	clear(u.awaited)
 	return ""
 }
@@ -345,8 +345,8 @@ func (u *restartWait) release(region string) {
 	}
 }
 
-// goOnWithoutLocked marks members as missing. It is called with reunion.mu.
-func (rp *Repairer) goOnWithoutLocked(names []string) {
+// markMissingLocked marks members as missing. It is called with reunion.mu.
+func (rp *Repairer) markMissingLocked(names []string) {
 	for _, name := range names {
 		if member := rp.restartWait.members[name]; member != nil && !member.Missing {
 			member.Missing = true

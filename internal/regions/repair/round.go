@@ -40,19 +40,19 @@ func (rp *Repairer) Repair(ctx context.Context, region string) error {
 type round struct {
 	n          uint64
 	all        []mesh.Region
-	wanted     []part                   // parts of them not compared yet
+	wanted     []syncRange              // parts of them not compared yet
 	bootstrap  mesh.Region              // a region that differs so much that it is bootstrapped
 	refused    map[string]bool          // regions that the peer refused to send
 	front      uint64                   // see converge.Frontier.Round
 	lost       uint64                   // when the round began, the end of the changes of our log that the peer had missed
 	coverages  map[string]*peerCoverage // the peer's, as of its first answer; nil before
-	repeats    map[part]int             // see repeatIfMerging
+	repeats    map[syncRange]int        // see repeatIfMerging
 	ended      bool                     // all are compared; only the peer's confirmation is missing
 	progressed time.Time                // when it began, or when its last frame arrived
 }
 
-// A theirRound is the state of a round that the peer started.
-type theirRound struct {
+// A incomingRound is the state of a round that the peer started.
+type incomingRound struct {
 	n, next    uint64
 	front      uint64
 	lost       uint64 // as in round
@@ -79,11 +79,11 @@ func (s *syncer) beginRound() error {
 		return nil
 	}
 	s.deferred = false
-	s.round = &round{n: n, front: front, lost: lost, progressed: time.Now(), refused: map[string]bool{}, repeats: map[part]int{}}
+	s.round = &round{n: n, front: front, lost: lost, progressed: time.Now(), refused: map[string]bool{}, repeats: map[syncRange]int{}}
 	for _, r := range s.rp.c.Regions() {
 		if r.Mode().Replicated() && p.Member.Merges(r) {
 			s.round.all = append(s.round.all, r)
-			s.round.wanted = append(s.round.wanted, part{r, converge.All})
+			s.round.wanted = append(s.round.wanted, syncRange{r, converge.All})
 		}
 	}
 	s.l.queueCoverage(0)
@@ -92,7 +92,7 @@ func (s *syncer) beginRound() error {
 
 // yields reports whether a round of the peer goes first.
 func (s *syncer) yields() bool {
-	return s.deferred || (s.their != nil && !s.their.late)
+	return s.deferred || (s.peerRound != nil && !s.peerRound.late)
 }
 
 // handleRound handles the frames that start and end a round.
@@ -105,28 +105,28 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 			return err
 		}
 		s.crossed = s.round != nil && s.l.Link.HasSmallerID()
-		s.their, s.theirs = nil, nil
+		s.peerRound, s.incoming = nil, nil
 		if s.crossed {
 			return nil // the peer will notice that our round goes first
 		}
 		s.dropRound()
 		lost := s.l.peer.Member.State().Lost
-		s.their = &theirRound{n: n, next: next, lost: lost, front: s.rp.frontier.Round(), progressed: time.Now(), coverages: s.l.peer.knownCoverages()}
+		s.peerRound = &incomingRound{n: n, next: next, lost: lost, front: s.rp.frontier.Round(), progressed: time.Now(), coverages: s.l.peer.knownCoverages()}
 		s.l.queueCoverage(0)
 	case frameEnd:
 		if err := sc.Err(); err != nil || s.crossed {
 			return err
 		}
-		if s.their == nil || s.their.n != n {
+		if s.peerRound == nil || s.peerRound.n != n {
 			return fmt.Errorf("%w: the end of round %d, which has not begun", mesh.ErrProtocol, n)
 		}
 		p := s.l.peer
-		if s.their.next >= p.Member.State().Replayed { // otherwise it began before the peer fixed the end of its replay
-			s.rp.frontier.Synced(p.Member.ID(), s.their.front)
+		if s.peerRound.next >= p.Member.State().Replayed { // otherwise it began before the peer fixed the end of its replay
+			s.rp.frontier.Synced(p.Member.ID(), s.peerRound.front)
 		}
-		p.Member.CompletePeerRound(s.their.next, s.their.lost)
-		s.rp.inheritCoverage(s.their.regions, s.their.coverages)
-		s.their, s.theirs, s.deferred = nil, nil, false
+		p.Member.CompletePeerRound(s.peerRound.next, s.peerRound.lost)
+		s.rp.inheritCoverage(s.peerRound.regions, s.peerRound.coverages)
+		s.peerRound, s.incoming, s.deferred = nil, nil, false
 		s.l.Link.NoteRoundComplete()
 		return s.send(frameEnded, binary.AppendUvarint(nil, n))
 	case frameEnded:

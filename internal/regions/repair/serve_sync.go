@@ -22,7 +22,7 @@ func (l *link) serveSync(ctx context.Context) {
 	defer maxWait.Stop()
 	l.Link.ResumeRounds()
 	defer l.rp.memberList.WakeSyncs()
-	defer l.rp.bootstraps.lost(l)
+	defer l.rp.bootstraps.releaseChunks(l)
 	s := &syncer{rp: l.rp, l: l, ctx: ctx}
 	for {
 		select {
@@ -30,7 +30,7 @@ func (l *link) serveSync(ctx context.Context) {
 			return
 		case <-l.Link.SyncWakeups():
 		case <-maxWait.C:
-			s.hasTimedOut()
+			s.handleTimeout()
 		case <-next.C:
 			if l.Link.HasSmallerID() {
 				l.Link.RequestRound()
@@ -46,7 +46,7 @@ func (l *link) serveSync(ctx context.Context) {
 				return
 			}
 		}
-		if err := s.progress(); err != nil {
+		if err := s.advanceRound(); err != nil {
 			l.Link.End(err)
 			return
 		}
@@ -73,11 +73,11 @@ func (s *syncer) handle(f mesh.Payload) error {
 	case frameRoot, frameWhich, frameOn, frameWant, frameFill:
 		return s.answer(f.Frame.Type, n, sc)
 	}
-	o := s.ours
+	o := s.outgoing
 	if o == nil || o.n != n {
 		return nil // an answer to an abandoned sync
 	}
-	s.active(true, false)
+	s.noteProgress(true, false)
 	if s.round != nil && s.round.coverages == nil {
 		s.round.coverages = s.l.peer.knownCoverages()
 	}
@@ -93,23 +93,23 @@ func (s *syncer) handle(f mesh.Payload) error {
 	case frameLater:
 		return s.receiveLater(o)
 	}
-	s.over() // frameSame
+	s.finishSync() // frameSame
 	return nil
 }
 
-// progress continues this side's round as far as possible without a frame from the peer.
-func (s *syncer) progress() error {
-	if s.round != nil && s.ours == nil && len(s.round.wanted) > 0 {
+// advanceRound continues this side's round as far as possible without a frame from the peer.
+func (s *syncer) advanceRound() error {
+	if s.round != nil && s.outgoing == nil && len(s.round.wanted) > 0 {
 		p := s.round.wanted[0]
 		if p.g == converge.All {
-			if t, err := s.bootstrap(p.r); t != compares || err != nil {
+			if t, err := s.bootstrap(p.r); t != actionCompare || err != nil {
 				return err
 			}
 		}
 		s.round.wanted = s.round.wanted[1:]
 		return s.compare(p)
 	}
-	if o := s.round; o != nil && s.ours == nil && !o.ended {
+	if o := s.round; o != nil && s.outgoing == nil && !o.ended {
 		o.ended = true
 		return s.send(frameEnd, binary.AppendUvarint(nil, o.n))
 	}
@@ -117,36 +117,36 @@ func (s *syncer) progress() error {
 		if err := s.beginRound(); err != nil || s.round == nil {
 			return err
 		}
-		return s.progress()
+		return s.advanceRound()
 	}
 	return nil
 }
 
-// maxWait returns how much time the peer has left before hasTimedOut acts; ok is false
+// maxWait returns how much time the peer has left before handleTimeout acts; ok is false
 // while nothing is expected from it.
 func (s *syncer) maxWait() (d time.Duration, ok bool) {
 	switch {
-	case s.round != nil && (s.ours != nil || s.round.ended):
+	case s.round != nil && (s.outgoing != nil || s.round.ended):
 		// a single want may be answered with gigabytes of elements
 		progressed := max(s.round.progressed.UnixNano(), s.l.elementsArrived.Load())
 		return mesh.SyncTimeout - time.Since(time.Unix(0, progressed)), true
-	case s.their != nil && !s.their.late:
-		return mesh.SyncTimeout - time.Since(s.their.progressed), true
+	case s.peerRound != nil && !s.peerRound.late:
+		return mesh.SyncTimeout - time.Since(s.peerRound.progressed), true
 	case s.deferred:
 		return mesh.SyncTimeout, true
 	}
 	return 0, false
 }
 
-// hasTimedOut abandons a round that the peer does not answer and schedules another, or stops
+// handleTimeout abandons a round that the peer does not answer and schedules another, or stops
 // waiting for a round of the peer.
-func (s *syncer) hasTimedOut() {
+func (s *syncer) handleTimeout() {
 	switch d, ok := s.maxWait(); {
-	case s.deferred && s.round == nil && s.their == nil:
+	case s.deferred && s.round == nil && s.peerRound == nil:
 		s.deferred = false
 	case !ok || d > 0:
-	case s.round == nil, s.ours == nil && !s.round.ended:
-		s.their.late = true
+	case s.round == nil, s.outgoing == nil && !s.round.ended:
+		s.peerRound.late = true
 	default:
 		s.rp.c.Logger.Warn("a peer does not answer in a sync; starting over", "peer", s.l.Link.Name(), "silent", mesh.SyncTimeout)
 		s.dropRound()

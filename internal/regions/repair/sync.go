@@ -53,8 +53,8 @@ func (rp *Repairer) Synced(region string) Traffic {
 	return Traffic{}
 }
 
-// moved adds to the sync traffic of a region.
-func (rp *Repairer) moved(region string, t Traffic) {
+// addTraffic adds to the sync traffic of a region.
+func (rp *Repairer) addTraffic(region string, t Traffic) {
 	rp.traffic.mu.Lock()
 	defer rp.traffic.mu.Unlock()
 	c := rp.traffic.regions[region]
@@ -79,20 +79,20 @@ func (rp *Repairer) moved(region string, t Traffic) {
 // it, and so whether it belongs to the sync started here or to the peer's.
 func (s *syncer) sent(t mesh.FrameType, n int) {
 	s.rp.traffic.syncBytesOut.Add(int64(mesh.HeaderSize + n))
-	if r := s.subject(t, false); r != nil {
-		s.rp.moved(r.Name(), Traffic{BytesOut: uint64(mesh.HeaderSize + n)})
+	if r := s.regionOfFrame(t, false); r != nil {
+		s.rp.addTraffic(r.Name(), Traffic{BytesOut: uint64(mesh.HeaderSize + n)})
 	}
 }
 
 func (s *syncer) received(t mesh.FrameType, n int) {
 	s.rp.traffic.syncBytesIn.Add(int64(mesh.HeaderSize + n))
-	if r := s.subject(t, true); r != nil {
-		s.rp.moved(r.Name(), Traffic{BytesIn: uint64(mesh.HeaderSize + n)})
+	if r := s.regionOfFrame(t, true); r != nil {
+		s.rp.addTraffic(r.Name(), Traffic{BytesIn: uint64(mesh.HeaderSize + n)})
 	}
 }
 
-// subject returns the region that a sync frame is about, or nil.
-func (s *syncer) subject(t mesh.FrameType, incoming bool) mesh.Region {
+// regionOfFrame returns the region that a sync frame is about, or nil.
+func (s *syncer) regionOfFrame(t mesh.FrameType, incoming bool) mesh.Region {
 	switch t {
 	case frameSame, frameCells, frameKeys, frameNext, frameShare, frameLater:
 		incoming = !incoming // sent by the answerer
@@ -101,35 +101,35 @@ func (s *syncer) subject(t mesh.FrameType, incoming bool) mesh.Region {
 		return nil // elements are counted with their region
 	}
 	switch {
-	case incoming && s.theirs != nil:
-		return s.theirs.r
-	case !incoming && s.ours != nil:
-		return s.ours.r
+	case incoming && s.incoming != nil:
+		return s.incoming.r
+	case !incoming && s.outgoing != nil:
+		return s.outgoing.r
 	}
 	return nil
 }
 
-// over ends the sync started here and logs its traffic.
-func (s *syncer) over() {
-	o := s.ours
-	s.ours = nil
-	if o.mine == nil {
+// finishSync ends the sync started here and logs its traffic.
+func (s *syncer) finishSync() {
+	o := s.outgoing
+	s.outgoing = nil
+	if o.localOnly == nil {
 		return // no difference
 	}
 	now := s.rp.Synced(o.r.Name())
 	bytes := now.BytesIn + now.BytesOut - o.before.BytesIn - o.before.BytesOut
-	s.rp.moved(o.r.Name(), Traffic{Last: bytes})
+	s.rp.addTraffic(o.r.Name(), Traffic{Last: bytes})
 	s.rp.c.Logger.Debug("synced", "region", o.r.Name(), "peer", s.l.Link.Name(), "bytes", bytes, "received", now.ElementsIn-o.before.ElementsIn, "sent", now.ElementsOut-o.before.ElementsOut)
 }
 
-// active records progress of this side's round, the peer's, or both.
-func (s *syncer) active(ours, theirs bool) {
+// noteProgress records progress of this side's round, the peer's, or both.
+func (s *syncer) noteProgress(ours, theirs bool) {
 	now := time.Now()
 	if ours && s.round != nil {
 		s.round.progressed = now
 	}
-	if theirs && s.their != nil {
-		s.their.progressed, s.their.late = now, false
+	if theirs && s.peerRound != nil {
+		s.peerRound.progressed, s.peerRound.late = now, false
 	}
 }
 
@@ -159,14 +159,14 @@ func (l *link) queueSync(s *mesh.Payload) error {
 // A syncer is the state of a link's syncs: at most one started by each side at a time. It
 // belongs to the serveSync loop.
 type syncer struct {
-	rp     *Repairer
-	l      *link
-	ctx    context.Context
-	round  *round      // started by this side
-	their  *theirRound // started by the peer
-	syncs  uint64      // number of the last sync started here on this link
-	ours   *asking
-	theirs *answering
+	rp        *Repairer
+	l         *link
+	ctx       context.Context
+	round     *round         // started by this side
+	peerRound *incomingRound // started by the peer
+	syncs     uint64         // number of the last sync started here on this link
+	outgoing  *outgoingSync
+	incoming  *incomingSync
 
 	crossed  bool // the peer's last round crossed one of ours, which goes first
 	deferred bool // the peer must complete a round of its own first
@@ -178,12 +178,12 @@ func (s *syncer) send(t mesh.FrameType, p []byte) error {
 	if err := s.l.Link.Out.SendBulk(s.ctx, mesh.AppendFrame(nil, t, p)); err != nil {
 		return err
 	}
-	s.active(t == frameElements, true)
+	s.noteProgress(t == frameElements, true)
 	return nil
 }
 
-// ofSync starts the payload of a sync frame.
-func ofSync(n uint64) []byte { return binary.AppendUvarint(nil, n) }
+// newSyncPayload starts the payload of a sync frame.
+func newSyncPayload(n uint64) []byte { return binary.AppendUvarint(nil, n) }
 
 func appendSum(b []byte, s converge.Sum) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, s[0]), s[1])

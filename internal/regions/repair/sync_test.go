@@ -194,7 +194,7 @@ func TestSyncInVain(t *testing.T) {
 			same := converge.SketchOf(s.State.Digest(), s.State, converge.All, int(level), salts[len(salts)-1])
 			write(meshtest.Frame(frameCells, id, []byte{level}, converge.AppendWords(nil, same)))
 		})
-		if len(salts) != maxVain+1 || salts[maxVain-1] != 0 || salts[maxVain] == 0 {
+		if len(salts) != maxEqualSketches+1 || salts[maxEqualSketches-1] != 0 || salts[maxEqualSketches] == 0 {
 			t.Errorf("%x", salts)
 		}
 		s.Stop()

@@ -191,18 +191,18 @@ func (f *file) nextBlock(after int64) int64 {
 	return f.size
 }
 
-// A head is what a block has before its records.
-type head struct {
+// A blockHead is what a block has before its records.
+type blockHead struct {
 	last    bool
 	time    int64
 	owner   cache.NodeID
 	stable  uint64
 	regions []string
 	notes   map[string]string
-	end     point // zero in a snapshot
+	end     streamPoint // zero in a snapshot
 }
 
-func (h *head) encode() []byte {
+func (h *blockHead) encode() []byte {
 	b := make([]byte, 1, 160)
 	if h.last {
 		b[0] = 1
@@ -230,8 +230,8 @@ func (h *head) encode() []byte {
 }
 
 // readHead returns a head that does not refer to the content.
-func readHead(r *valuecodec.Reader) head {
-	h := head{last: r.Byte() == 1, time: int64(r.Uint64()), owner: cache.NodeID(r.Uint64()), stable: r.Uint64(), notes: map[string]string{}}
+func readHead(r *valuecodec.Reader) blockHead {
+	h := blockHead{last: r.Byte() == 1, time: int64(r.Uint64()), owner: cache.NodeID(r.Uint64()), stable: r.Uint64(), notes: map[string]string{}}
 	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {
 		h.regions = append(h.regions, strings.Clone(r.Text()))
 	}

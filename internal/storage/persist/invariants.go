@@ -13,13 +13,13 @@ func (q *queue) checkAtomic(open bool) {
 }
 
 // checkCut verifies that the records before a point may become a block.
-func (q *queue) checkCut(at point) {
+func (q *queue) checkCut(at streamPoint) {
 	queued := 0
 	for _, chunk := range q.chunks {
 		queued += len(chunk)
 	}
 	invariant.Check(queued == q.bytes, "the queue counts %d bytes, and has %d", q.bytes, queued)
-	invariant.Check(at.offset <= q.whole().offset, "a block ends within a transaction")
+	invariant.Check(at.offset <= q.lastWholePoint().offset, "a block ends within a transaction")
 }
 
 // checkSynced precedes a new block or file. Only so is a bad block before the last one sure to be damage.

@@ -19,7 +19,7 @@ func TestInvariants(t *testing.T) {
 		},
 		"the queue counts": {
 			fault: func(x *writer) { x.queue.bytes++ },
-			check: func(x *writer) { x.queue.checkCut(point{}) },
+			check: func(x *writer) { x.queue.checkCut(streamPoint{}) },
 			call:  func(x *writer) { x.queue.take() },
 		},
 		"within a transaction": {
@@ -28,14 +28,14 @@ func TestInvariants(t *testing.T) {
 			call:  func(x *writer) { x.queue.cut(x.queue.end) },
 		},
 		"not synced": {
-			fault: func(x *writer) { x.pending = new(block) },
+			fault: func(x *writer) { x.pending = new(pendingBlock) },
 			check: func(x *writer) { x.checkSynced() },
 			call:  func(x *writer) { x.rotate() },
 		},
 		"ahead of the log": {
 			fault: func(x *writer) { _, x.complete.logEnd = x.queue.positions() },
 			check: func(x *writer) { x.checkCommit() },
-			call:  func(x *writer) { x.commit() },
+			call:  func(x *writer) { x.commitSnapshot() },
 		},
 	} {
 		finders := []func(*writer){c.check}

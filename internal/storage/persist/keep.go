@@ -55,10 +55,10 @@ func (w *writer) chain() (Chain, error) {
 		return c, err
 	}
 	var base uint64
-	var chosen []listed
+	var chosen []numberedFile
 	for _, f := range files {
 		if f.suffix == snapshotSuffix {
-			base, chosen = f.number, []listed{f}
+			base, chosen = f.number, []numberedFile{f}
 		}
 	}
 	for _, f := range files {
@@ -98,9 +98,9 @@ func Replay(files []Part, content func(Part) io.ReaderAt, open func(region strin
 	l.Notes = map[string]string{}
 	for i, part := range files {
 		suffix := filepath.Ext(part.Name)
-		l.last, _ = strconv.ParseUint(strings.TrimSuffix(part.Name, suffix), 10, 63)
+		l.logNumber, _ = strconv.ParseUint(strings.TrimSuffix(part.Name, suffix), 10, 63)
 		if suffix == snapshotSuffix {
-			l.base = l.last
+			l.snapshotNumber = l.logNumber
 		}
 		f := &file{File: readOnly{from: content(part)}, path: part.Name, size: part.Size}
 		mayBeTorn := suffix == logSuffix && i == len(files)-1

@@ -53,25 +53,25 @@ type Loaded struct {
 	AsideDir string   // where the files go if there is Damage or Unused
 }
 
-// A listed file is a log or a snapshot by its name.
-type listed struct {
+// A numberedFile file is a log or a snapshot by its name.
+type numberedFile struct {
 	number uint64
 	suffix string
 	path   string
 }
 
 // list returns the Store's files by their numbers.
-func (s *Store) list() (files []listed, err error) {
+func (s *Store) list() (files []numberedFile, err error) {
 	names, err := s.c.FS.ReadDir(s.c.Dir)
 	for _, name := range names {
 		suffix := filepath.Ext(name)
 		number, bad := strconv.ParseUint(strings.TrimSuffix(name, suffix), 10, 63)
 		known := suffix == logSuffix || suffix == snapshotSuffix || suffix == temporarySuffix
 		if bad == nil && known {
-			files = append(files, listed{number, suffix, filepath.Join(s.c.Dir, name)})
+			files = append(files, numberedFile{number, suffix, filepath.Join(s.c.Dir, name)})
 		}
 	}
-	slices.SortStableFunc(files, func(a, b listed) int { return cmp.Compare(a.number, b.number) })
+	slices.SortStableFunc(files, func(a, b numberedFile) int { return cmp.Compare(a.number, b.number) })
 	return files, err
 }
 
@@ -85,13 +85,13 @@ func (s *Store) HasFiles() bool {
 type loader struct {
 	*writer
 	Loaded
-	open    func(region string) Target
-	targets map[string]Target // nil for a region that open has refused
-	last    uint64            // the number of the present log
-	base    uint64            // that of the snapshot, or 0
-	end     point             // of the last block
-	buf     []byte
-	change  cache.Change
+	open           func(region string) Target
+	targets        map[string]Target // nil for a region that open has refused
+	logNumber      uint64            // the number of the present log
+	snapshotNumber uint64            // that of the snapshot, or 0
+	end            streamPoint       // of the last block
+	buf            []byte
+	change         cache.Change
 
 	suspects []suspectLog // one for each log that was loaded
 }
@@ -110,13 +110,13 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 		return l.Loaded, err
 	}
 	s.mu.Lock()
-	s.status.Bytes = l.older
+	s.status.Bytes = l.otherBytes
 	s.mu.Unlock()
 	l.notes = maps.Clone(l.Notes)
 	if len(l.Damage) == 0 { // else the next start, which finds no damage, would trust the mark
-		s.queue.continueFrom(marking{l.Mark, l.AfterMark})
+		s.queue.continueFrom(markState{l.Mark, l.AfterMark})
 	} else {
-		s.queue.continueFrom(marking{after: true})
+		s.queue.continueFrom(markState{after: true})
 	}
 	switch {
 	case len(l.Damage)+len(l.Unused) > 0:
@@ -136,7 +136,7 @@ func (s *Store) Abandon() {
 	}
 }
 
-func (l *loader) load(files []listed) error {
+func (l *loader) load(files []numberedFile) error {
 	var base uint64
 	for _, f := range files {
 		l.number = f.number
@@ -144,9 +144,9 @@ func (l *loader) load(files []listed) error {
 			base = f.number
 		}
 	}
-	l.base = base
+	l.snapshotNumber = base
 	l.syncTail()
-	var logs, leftovers []listed
+	var logs, leftovers []numberedFile
 	for _, f := range files {
 		switch {
 		case f.number < base, f.suffix == temporarySuffix:
@@ -204,7 +204,7 @@ func (l *loader) loadSnapshot(path string) error {
 		return err
 	}
 	defer f.Close()
-	l.older = f.size
+	l.otherBytes = f.size
 	if damage != nil {
 		l.damaged(path, "%v", damage)
 		l.Holes = true
@@ -226,7 +226,7 @@ func (l *loader) loadSnapshot(path string) error {
 }
 
 // loadLogs leaves the last log open that continues the data. It returns the ones after it, which never counted.
-func (l *loader) loadLogs(base uint64, logs []listed) (unused []listed, err error) {
+func (l *loader) loadLogs(base uint64, logs []numberedFile) (unused []numberedFile, err error) {
 	if base != 0 && (len(logs) == 0 || logs[0].number != base) {
 		l.damaged(l.path(base, logSuffix), "it is missing")
 		return nil, nil
@@ -263,7 +263,7 @@ func (l *loader) loadLogs(base uint64, logs []listed) (unused []listed, err erro
 	if l.log == nil && len(unused) > 0 && base == 0 {
 		l.number = 0
 	}
-	return unused, l.cutTail()
+	return unused, l.truncateLog()
 }
 
 func (l *loader) checkFollows(f *file, adjacent bool) error {
@@ -281,10 +281,10 @@ func (l *loader) checkFollows(f *file, adjacent bool) error {
 // loadLog makes a log the present one, with the size of its intact blocks.
 func (l *loader) loadLog(f *file, number uint64) (damage error) {
 	if l.log != nil {
-		l.older += l.log.size
+		l.otherBytes += l.log.size
 		l.log.Close()
 	}
-	l.log, l.last, l.Torn = f, number, 0
+	l.log, l.logNumber, l.Torn = f, number, 0
 	suspect := suspectLog{path: f.path}
 	for offset := int64(fileHeaderSize); offset < f.size; {
 		owner, stream := l.Owner, l.end.stream
@@ -304,12 +304,12 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 	return nil
 }
 
-// cutTail prepares the present log for appending. What a killed process has written may not be synced yet.
-func (l *loader) cutTail() error {
+// truncateLog prepares the present log for appending. What a killed process has written may not be synced yet.
+func (l *loader) truncateLog() error {
 	if l.log == nil {
 		return nil
 	}
-	l.number = l.last
+	l.number = l.logNumber
 	return errors.Join(l.log.Truncate(l.log.size), l.log.Sync())
 }
 
@@ -327,7 +327,7 @@ func (l *loader) loadBlock(f *file, offset int64) (end int64, err error) {
 	return offset + blockHeaderSize + int64(len(l.buf)), l.applyBlock(&h, r.Rest)
 }
 
-func (l *loader) applyBlock(h *head, records string) error {
+func (l *loader) applyBlock(h *blockHead, records string) error {
 	if err := l.applyRecords(h, records); err != nil {
 		return err
 	}
@@ -348,13 +348,13 @@ func (l *loader) applyBlock(h *head, records string) error {
 	switch {
 	case h.end.stream == 0:
 		l.AfterMark = l.AfterMark || records != ""
-	case !h.end.provisional || l.last == l.base:
+	case !h.end.provisional || l.logNumber == l.snapshotNumber:
 		l.Mark, l.AfterMark = h.end.mark, h.end.after
 	}
 	return nil
 }
 
-func (l *loader) applyRecords(h *head, records string) (err error) {
+func (l *loader) applyRecords(h *blockHead, records string) (err error) {
 	var attr *cache.Attributes
 	var target Target
 	for last := uint64(len(h.regions)); records != ""; {
@@ -366,7 +366,7 @@ func (l *loader) applyRecords(h *head, records string) (err error) {
 		if region >= uint64(len(h.regions)) {
 			return errors.New("a record is of no region")
 		}
-		if kind&provisionalKind != 0 && l.last != l.base {
+		if kind&provisionalKind != 0 && l.logNumber != l.snapshotNumber {
 			continue
 		}
 		if region != last {

@@ -22,26 +22,26 @@ func (s *Store) Mark(mark []byte) {
 		q.latest.mark = string(mark)
 	}
 	q.latest.after = false
-	if q.fullSync.mutes() {
+	if q.fullSync.discardsRecords() {
 		return
 	}
-	q.end.marking = q.latest
+	q.end.markState = q.latest
 	q.end.events++
 	q.offerCut()
 }
 
-// A marking is the last mark at some point.
-type marking struct {
+// A markState is the last mark at some point.
+type markState struct {
 	mark  string
 	after bool // an ordered region has changed since
 }
 
-// A point is a place in a stream, which is what one process appends without a gap.
-type point struct {
+// A streamPoint is a place in a stream, which is what one process appends without a gap.
+type streamPoint struct {
 	stream uint64 // random
 	events uint64 // records and marks before it
 	offset int64  // bytes of those records
-	marking
+	markState
 	provisional bool // the marking is that of a refill whose snapshot may be missing
 }
 
@@ -53,7 +53,7 @@ const (
 	pointProvisional
 )
 
-func (p *point) encode() string {
+func (p *streamPoint) encode() string {
 	var flags byte
 	if p.after {
 		flags |= pointAfter
@@ -68,13 +68,13 @@ func (p *point) encode() string {
 }
 
 // decodePoint returns the zero point for a note that is missing or malformed.
-func decodePoint(note string) point {
+func decodePoint(note string) streamPoint {
 	r := valuecodec.Reader{Rest: note}
-	p := point{stream: r.Uint64(), events: r.Uvarint(), offset: int64(r.Uvarint())}
+	p := streamPoint{stream: r.Uint64(), events: r.Uvarint(), offset: int64(r.Uvarint())}
 	flags := r.Byte()
 	p.mark, p.after, p.provisional = r.Text(), flags&pointAfter != 0, flags&pointProvisional != 0
 	if r.Bad != "" || p.offset < 0 {
-		return point{}
+		return streamPoint{}
 	}
 	return p
 }

@@ -237,7 +237,7 @@ func TestCloseDuringFullSyncKeepsTheOldCopy(t *testing.T) {
 }
 
 func FuzzTail(f *testing.F) {
-	h := head{regions: []string{"region"}, end: point{stream: 1, events: 1}}
+	h := blockHead{regions: []string{"region"}, end: streamPoint{stream: 1, events: 1}}
 	log := h.encode()
 	record := change("key", "value")
 	records := changelog.Append([]byte{1}, &record, 0, 0)
@@ -273,7 +273,7 @@ func TestLargeTransactionsAreWrittenOut(t *testing.T) {
 		g.writeMany(4)
 		g.padding = 30 << 10
 		g.tailDelay.Store(int64(10 * time.Millisecond))
-		g.queue.loan = func() int64 { return 8 << 20 }
+		g.queue.extraLimit = func() int64 { return 8 << 20 }
 		for range 2 {
 			g.Atomic(true)
 			for range 30 {

@@ -20,51 +20,51 @@ import (
 const (
 	// chunkSize is less than any value that becomes a chunk itself, which must not be recycled.
 	chunkSize = changelog.MaxCopied
-	// recordRoom is more than a record takes beside its key, value and tags.
-	recordRoom = 160
+	// maxRecordOverhead is more than a record takes beside its key, value and tags.
+	maxRecordOverhead = 160
 	// earlyWrite is the size from which a block is written before its time.
 	earlyWrite = 4 << 20
 	// transactionTimeout is how long a block waits for the end of a transaction.
 	transactionTimeout = 50 * time.Millisecond
 )
 
-// A batch is records in chunks.
-type batch struct {
+// A recordBatch is records in chunks.
+type recordBatch struct {
 	chunks [][]byte
 	bytes  int
-	since  time.Time // of the oldest; zero without any
-	end    point     // set when it is cut
+	since  time.Time   // of the oldest; zero without any
+	end    streamPoint // set when it is cut
 }
 
 // A queue has the records that the writer has not taken yet. Its methods may be called concurrently.
 type queue struct {
 	effects atomic.Bool // a record has needed version 2
 
-	owner cache.NodeID
-	limit int           // bytes
-	loan  func() int64  // Config.Spare
-	wake  chan struct{} // has room for one
+	owner      cache.NodeID
+	limit      int           // bytes
+	extraLimit func() int64  // Config.Spare
+	wake       chan struct{} // has room for one
 
 	mu        sync.Mutex // guards what follows
 	chunks    [][]byte
 	bytes     int
-	since     time.Time // of the oldest record; zero without any
-	held      [][]byte  // taken by the writer, and not synced yet
-	synced    point     // where held begins
-	end       point     // where chunks ends
-	anchored  bool      // the files that count have a block of this stream, so the tail can continue them
+	since     time.Time   // of the oldest record; zero without any
+	held      [][]byte    // taken by the writer, and not synced yet
+	synced    streamPoint // where held begins
+	end       streamPoint // where chunks ends
+	anchored  bool        // the files that count have a block of this stream, so the tail can continue them
 	spare     [][]byte
-	lent      int64     // the offset up to which the tail may read the chunks themselves
-	large     int       // bytes in long records and long transactions, and behind a block of those
-	accepting bool      // false before the files are read, and from an overflow until the next log
-	dropped   time.Time // of the oldest record that an overflow has dropped; zero while accepting
-	open      bool      // a transaction is under way
-	opened    point     // where it began
-	ended     chan struct{}
+	lent      int64       // the offset up to which the tail may read the chunks themselves
+	large     int         // bytes in long records and long transactions, and behind a block of those
+	accepting bool        // false before the files are read, and from an overflow until the next log
+	dropped   time.Time   // of the oldest record that an overflow has dropped; zero while accepting
+	open      bool        // a transaction is under way
+	opened    streamPoint // where it began
+	cutDone   chan struct{}
 	progress  chan struct{} // closed by anchor; nil unless Sync waits
-	atEnd     batch         // what was queued at the boundary that take waits for
+	cutBatch  recordBatch   // what was queued at the boundary that take waits for
 
-	latest   marking // of the regions; that of end stays behind during a refill
+	latest   markState // of the regions; that of end stays behind during a refill
 	fullSync fullSyncStage
 	saved    chan struct{} // closed when the refill is on disk; nil without one
 	barrier  uint64        // events that must be synced before the next log begins
@@ -75,13 +75,13 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if j.changes != nil && q.end.stream != 0 {
-		q.latest.after = q.latest.after || j.changes(kind)
-		if q.fullSync.mutes() {
+	if j.changesData != nil && q.end.stream != 0 {
+		q.latest.after = q.latest.after || j.changesData(kind)
+		if q.fullSync.discardsRecords() {
 			return
 		}
 		q.end.after = q.latest.after
-		if q.fullSync == saving {
+		if q.fullSync == fullSyncSaving {
 			kind |= provisionalKind
 		}
 	}
@@ -104,7 +104,7 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 
 // appendCopy returns the size of the record, or 0 if the queue has been dropped.
 func (q *queue) appendCopy(j *Journal, kind byte, c *cache.Change, head string) (size int) {
-	need := recordRoom + len(c.Element.Key) + len(c.Element.Value.Bytes)
+	need := maxRecordOverhead + len(c.Element.Key) + len(c.Element.Value.Bytes)
 	if a := c.Element.Attr; a != nil {
 		need += len(a.Tags)
 	}
@@ -168,7 +168,7 @@ func (q *queue) newChunk(need int) (chunk []byte) {
 }
 
 // openBytes returns those of the transaction that is under way.
-func (q *queue) openBytes() int { return int(q.end.offset - q.whole().offset) }
+func (q *queue) openBytes() int { return int(q.end.offset - q.lastWholePoint().offset) }
 
 // overflows reports whether the disk is too far behind. One large write comes faster than any disk takes it, and
 // says nothing about that.
@@ -177,8 +177,8 @@ func (q *queue) overflows() bool {
 		return false
 	}
 	var loan int64
-	if q.loan != nil {
-		loan = q.loan()
+	if q.extraLimit != nil {
+		loan = q.extraLimit()
 	}
 	beyond := func(allowed int64) int { return q.bytes - max(int(min(int64(q.large), allowed)), q.openBytes()) }
 	late := beyond(loan) > q.limit && time.Since(q.since) > MaxBehind
@@ -213,10 +213,10 @@ func (q *queue) dropLocked(since time.Time) {
 }
 
 // continueFrom sets the marking that the files end with. Empty transactions may be under way while they are read.
-func (q *queue) continueFrom(m marking) {
+func (q *queue) continueFrom(m markState) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.latest, q.end.marking, q.opened.marking = m, m, m
+	q.latest, q.end.markState, q.opened.markState = m, m, m
 }
 
 // atomic marks the beginning or the end of a transaction.
@@ -230,8 +230,8 @@ func (q *queue) atomic(open bool) {
 	q.offerCut()
 }
 
-// whole returns the last point that is outside of a transaction.
-func (q *queue) whole() point {
+// lastWholePoint returns the last point that is outside of a transaction.
+func (q *queue) lastWholePoint() streamPoint {
 	if q.open {
 		return q.opened
 	}
@@ -246,22 +246,22 @@ func (q *queue) atBoundary() bool {
 
 // offerCut ends the wait of take, if a block may end here.
 func (q *queue) offerCut() {
-	if q.ended != nil && q.atBoundary() {
-		q.atEnd = q.cut(q.end)
-		close(q.ended)
-		q.ended = nil
+	if q.cutDone != nil && q.atBoundary() {
+		q.cutBatch = q.cut(q.end)
+		close(q.cutDone)
+		q.cutDone = nil
 	}
 }
 
 // take returns the records up to where no transaction is open. all says that it has every earlier record.
-func (q *queue) take() (b batch, all bool) {
+func (q *queue) take() (b recordBatch, all bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.atBoundary() {
 		return q.cut(q.end), q.accepting
 	}
 	ended := make(chan struct{})
-	q.ended = ended
+	q.cutDone = ended
 	q.mu.Unlock()
 	maxWait := time.NewTimer(transactionTimeout)
 	select {
@@ -270,24 +270,24 @@ func (q *queue) take() (b batch, all bool) {
 	}
 	maxWait.Stop()
 	q.mu.Lock()
-	if q.ended == nil {
-		b, q.atEnd = q.atEnd, batch{}
+	if q.cutDone == nil {
+		b, q.cutBatch = q.cutBatch, recordBatch{}
 		return b, q.accepting
 	}
-	q.ended = nil
-	return q.cut(q.whole()), q.accepting && !q.open
+	q.cutDone = nil
+	return q.cut(q.lastWholePoint()), q.accepting && !q.open
 }
 
 // cut takes the records before a point out of the queue.
-func (q *queue) cut(at point) batch {
+func (q *queue) cut(at streamPoint) recordBatch {
 	if !q.accepting {
-		return batch{end: q.synced} // later marks describe records that were dropped
+		return recordBatch{end: q.synced} // later marks describe records that were dropped
 	}
 	bytes := q.bytes - int(q.end.offset-at.offset)
 	if invariant.Enabled {
 		q.checkCut(at)
 	}
-	taken := batch{bytes: bytes, end: at}
+	taken := recordBatch{bytes: bytes, end: at}
 	if bytes > 0 {
 		taken.since = q.since
 	}
@@ -310,7 +310,7 @@ func (q *queue) cut(at point) batch {
 }
 
 // recycle takes back the chunks of a batch that has been synced. A short one frees the spare chunks.
-func (q *queue) recycle(b batch) {
+func (q *queue) recycle(b recordBatch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.synced, q.held = b.end, nil
@@ -339,8 +339,8 @@ func (q *queue) accept() {
 	q.synced, q.opened = q.end, q.end
 }
 
-// start returns the point up to which the log is synced, which at first is the beginning of the stream.
-func (q *queue) start() point {
+// syncedPoint returns the point up to which the log is synced, which at first is the beginning of the stream.
+func (q *queue) syncedPoint() streamPoint {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.synced

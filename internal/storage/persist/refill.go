@@ -15,13 +15,13 @@ import (
 type fullSyncStage uint8
 
 const (
-	noFullSync   fullSyncStage = iota // to the log
-	inFullSync                        // nowhere, and no snapshot can be taken
-	fullSyncDone                      // nowhere, until the writer has begun the next log
-	saving                            // to that log as provisional ones, while its snapshot is written
+	noFullSync     fullSyncStage = iota // to the log
+	inFullSync                          // nowhere, and no snapshot can be taken
+	fullSyncDone                        // nowhere, until the writer has begun the next log
+	fullSyncSaving                      // to that log as provisional ones, while its snapshot is written
 )
 
-func (r fullSyncStage) mutes() bool { return r == inFullSync || r == fullSyncDone }
+func (r fullSyncStage) discardsRecords() bool { return r == inFullSync || r == fullSyncDone }
 
 // provisionalKind is set in the kind of a record that counts only if its log has a snapshot of the same number.
 const provisionalKind = 0x80
@@ -38,7 +38,7 @@ func (s *Store) BeginFullSync() {
 	if q.fullSync == noFullSync {
 		q.saved = make(chan struct{})
 	}
-	q.fullSync, q.latest, q.barrier = inFullSync, marking{}, q.end.events
+	q.fullSync, q.latest, q.barrier = inFullSync, markState{}, q.end.events
 	q.effects.Store(true) // the next log has to take them
 }
 
@@ -76,7 +76,7 @@ func (s *Store) EndFullSync(ctx context.Context) error {
 func (s *Store) lastFailure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return cmp.Or(s.failure, s.bloated)
+	return cmp.Or(s.failure, s.snapshotFailure)
 }
 
 func (q *queue) endFullSync(ctx context.Context) (saved <-chan struct{}) {
@@ -111,7 +111,7 @@ func (q *queue) beginSaving() {
 	if q.fullSync != fullSyncDone {
 		return
 	}
-	q.fullSync, q.end.marking, q.end.provisional = saving, q.latest, true
+	q.fullSync, q.end.markState, q.end.provisional = fullSyncSaving, q.latest, true
 	q.end.events++
 }
 
@@ -119,7 +119,7 @@ func (q *queue) beginSaving() {
 func (q *queue) endSaving() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.fullSync != saving {
+	if q.fullSync != fullSyncSaving {
 		return
 	}
 	q.end.events++
@@ -130,7 +130,7 @@ func (q *queue) endSaving() {
 
 // noticeFullSync gives up a snapshot that may have read regions while they were refilled.
 func (w *writer) noticeFullSync() {
-	if w.queue.stage().mutes() {
+	if w.queue.stage().discardsRecords() {
 		w.abortSnapshot()
 	}
 }

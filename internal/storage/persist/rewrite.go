@@ -46,7 +46,7 @@ func (l *loader) rewriteSuspects() {
 	if err == nil {
 		return
 	}
-	l.older += l.log.size
+	l.otherBytes += l.log.size
 	l.orphanLog()
 	l.mu.Lock()
 	defer l.mu.Unlock()

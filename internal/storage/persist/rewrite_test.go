@@ -129,7 +129,7 @@ func TestHoleInTheMiddleOfALogIsFilled(t *testing.T) {
 		f := &file{File: opened, size: size}
 		f.readHeader()
 		for _, padding := range []int{256 << 10, 0} { // the last block is many pages behind the hole
-			h := head{owner: 1, notes: map[string]string{"padding": strings.Repeat("x", padding)}, end: point{stream: 7, marking: marking{mark: "4"}}}
+			h := blockHead{owner: 1, notes: map[string]string{"padding": strings.Repeat("x", padding)}, end: streamPoint{stream: 7, markState: markState{mark: "4"}}}
 			f.size, _ = f.writeBlock(h.encode(), nil)
 		}
 		if err := f.Sync(); err != nil {

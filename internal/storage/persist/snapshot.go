@@ -130,7 +130,7 @@ func (w *writer) isSnapshotDue() bool {
 	if w.scale != 0 {
 		expected *= w.scale
 	}
-	excess := w.older + w.log.size - 2*int64(expected)
+	excess := w.otherBytes + w.log.size - 2*int64(expected)
 	return excess > busyAllowance || (excess > allowance && time.Since(w.lastAt) >= snapshotPause)
 }
 
@@ -198,11 +198,11 @@ func (w *writer) snapshotFailed(err error) {
 	w.compact.Store(true)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.bloated = err
+	w.snapshotFailure = err
 }
 
-// commit gives the complete snapshot its name, and removes the files before it.
-func (w *writer) commit() {
+// commitSnapshot gives the complete snapshot its name, and removes the files before it.
+func (w *writer) commitSnapshot() {
 	if invariant.Enabled {
 		w.checkCommit()
 	}
@@ -218,15 +218,15 @@ func (w *writer) commit() {
 		return
 	}
 	w.rotated, w.orphaned, w.requested = false, false, false
-	w.older, w.lastAt = f.size, time.Now()
+	w.otherBytes, w.lastAt = f.size, time.Now()
 	w.scale = float64(f.size+estimateMargin) / float64(w.estimate+estimateMargin)
 	w.queue.anchor()
 	w.queue.endSaving()
 	err = w.removeBefore(w.number)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.bloated, w.unsynced = err, time.Time{}
-	w.status.Bytes = w.older + w.log.size
+	w.snapshotFailure, w.unsynced = err, time.Time{}
+	w.status.Bytes = w.otherBytes + w.log.size
 	w.status.Snapshots++
 	w.status.LastSnapshot = w.c.Now()
 }

@@ -53,14 +53,14 @@ type Store struct {
 	stop     chan struct{}
 	done     chan struct{} // closed when the writer has ended
 
-	mu          sync.Mutex // guards what follows
-	regions     []string   // by their numbers
-	status      Status     // without Behind and Problem
-	unsynced    time.Time  // of the oldest change that has left the queue and is not durable; zero if there is none
-	failure     error      // of the last write to the log
-	tailFailure error      // of the last write to the tail, until the log is idle
-	bloated     error      // of the last snapshot
-	keptIn      string     // where the files go that Load has read; "" unless they are set aside
+	mu              sync.Mutex // guards what follows
+	regions         []string   // by their numbers
+	status          Status     // without Behind and Problem
+	unsynced        time.Time  // of the oldest change that has left the queue and is not durable; zero if there is none
+	failure         error      // of the last write to the log
+	tailFailure     error      // of the last write to the tail, until the log is idle
+	snapshotFailure error      // of the last snapshot
+	keptIn          string     // where the files go that Load has read; "" unless they are set aside
 }
 
 // Status is the state of a Store.
@@ -76,7 +76,7 @@ type Status struct {
 // New returns a Store that ignores records until Start.
 func New(c Config) *Store {
 	s := &Store{c: c, stop: make(chan struct{}), done: make(chan struct{})}
-	s.queue.loan = c.Spare
+	s.queue.extraLimit = c.Spare
 	s.queue.owner, s.queue.limit, s.queue.wake = c.Owner, c.MaxQueue, make(chan struct{}, 1)
 	s.writer.Store = s
 	s.tail.store, s.tail.changed.L = s, &s.tail.mu
@@ -86,9 +86,9 @@ func New(c Config) *Store {
 
 // A Journal is the log as one region appends to it.
 type Journal struct {
-	queue   *queue
-	region  uint64
-	changes func(kind byte) bool // nil unless the region is ordered
+	queue       *queue
+	region      uint64
+	changesData func(kind byte) bool // nil unless the region is ordered
 }
 
 // Journal returns that of a region.
@@ -103,7 +103,7 @@ func (s *Store) Journal(region string) *Journal {
 // record changes what a mark stands for.
 func (s *Store) OrderedJournal(region string, changes func(kind byte) bool) *Journal {
 	j := s.Journal(region)
-	j.changes = changes
+	j.changesData = changes
 	return j
 }
 
@@ -177,7 +177,7 @@ func (s *Store) Status() Status {
 	st.Lagging = s.failure != nil || dropped || st.Behind > MaxBehind
 	const effect = "; the changes of the last %v are in memory only"
 	behind := st.Behind.Round(time.Second)
-	switch failure := cmp.Or(s.failure, s.bloated); {
+	switch failure := cmp.Or(s.failure, s.snapshotFailure); {
 	case s.failure != nil, failure != nil && st.Behind > MaxBehind:
 		st.Problem = fmt.Sprintf("the data cannot be written: %v"+effect, failure, behind)
 	case dropped, st.Behind > MaxBehind:
@@ -190,10 +190,10 @@ func (s *Store) Status() Status {
 	return st
 }
 
-func (s *Store) newHead() head {
+func (s *Store) newHead() blockHead {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return head{time: s.c.Now().UnixMilli(), owner: s.c.Owner, regions: slices.Clip(s.regions)}
+	return blockHead{time: s.c.Now().UnixMilli(), owner: s.c.Owner, regions: slices.Clip(s.regions)}
 }
 
 const (

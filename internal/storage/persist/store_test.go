@@ -494,7 +494,7 @@ func loadAnything(t *testing.T, disk *memfs.Disk) {
 }
 
 func sampleBlock() []byte {
-	s := Snapshot{store: New(Config{}), records: (&head{regions: []string{"region"}, notes: map[string]string{"a": "b"}}).encode()}
+	s := Snapshot{store: New(Config{}), records: (&blockHead{regions: []string{"region"}, notes: map[string]string{"a": "b"}}).encode()}
 	s.Append(1, change("key", "value"))
 	return s.records
 }

@@ -47,7 +47,7 @@ type tail struct {
 	// The rest belongs to the goroutine of the present round.
 	files    [2]tailFile
 	current  int
-	written  point
+	written  streamPoint
 	failedAt time.Time
 	buf      []byte
 	trimmer  burst.Trimmer[byte]
@@ -73,8 +73,8 @@ func (t *tail) await(events uint64, here bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for t.handled < events {
-		if here && !t.stalled && !t.inRound() {
-			t.round(t.write)
+		if here && !t.stalled && !t.isBusy() {
+			t.useFiles(t.write)
 			continue
 		}
 		if events > t.wanted && (!here || t.stalled) {
@@ -93,7 +93,7 @@ func (t *tail) run() {
 	defer close(t.done)
 	for range t.wake {
 		t.mu.Lock()
-		for t.inRound() {
+		for t.isBusy() {
 			t.changed.Wait()
 		}
 		switch {
@@ -101,16 +101,16 @@ func (t *tail) run() {
 			t.mu.Unlock()
 			return
 		case t.wanted > t.handled:
-			t.round(t.write)
+			t.useFiles(t.write)
 		default:
-			t.round(func() uint64 { t.shrink(); return 0 })
+			t.useFiles(func() uint64 { t.shrink(); return 0 })
 		}
 		t.mu.Unlock()
 	}
 }
 
-func (t *tail) inRound() bool   { return !t.deadline.IsZero() }
-func (t *tail) isOverdue() bool { return t.inRound() && !time.Now().Before(t.deadline) }
+func (t *tail) isBusy() bool    { return !t.deadline.IsZero() }
+func (t *tail) isOverdue() bool { return t.isBusy() && !time.Now().Before(t.deadline) }
 
 // setAlarm leaves an alarm alone that is set already, so that a stream of waits sets it four times a second.
 func (t *tail) setAlarm() {
@@ -119,7 +119,7 @@ func (t *tail) setAlarm() {
 	}
 	t.alarmed = true
 	wait := tailTimeout
-	if t.inRound() {
+	if t.isBusy() {
 		wait = time.Until(t.deadline)
 	}
 	time.AfterFunc(wait, func() {
@@ -138,8 +138,8 @@ func (t *tail) noteStride() {
 	}
 }
 
-// round is called under mu, and releases that while it uses the files.
-func (t *tail) round(use func() (events uint64)) {
+// useFiles is called under mu, and releases that while it uses the files.
+func (t *tail) useFiles(use func() (events uint64)) {
 	t.deadline = time.Now().Add(tailTimeout)
 	before := t.written.events
 	t.mu.Unlock()
@@ -183,7 +183,7 @@ func (t *tail) write() (events uint64) {
 	return x.end.events
 }
 
-func (t *tail) append(x *excerpt) (err error) {
+func (t *tail) append(x *tailExcerpt) (err error) {
 	f, other := &t.files[t.current], &t.files[1-t.current]
 	if f.file != nil && f.size >= tailSwitch && other.events <= x.synced {
 		f, t.current = other, 1-t.current
@@ -211,7 +211,7 @@ func (t *tail) append(x *excerpt) (err error) {
 
 // shrink frees the space that a burst has taken, once the log has caught up.
 func (t *tail) shrink() {
-	if t.store.queue.start().events < t.written.events {
+	if t.store.queue.syncedPoint().events < t.written.events {
 		return
 	}
 	if cap(t.buf) > tailKept {
@@ -248,19 +248,19 @@ func (t *tail) close(logComplete bool) {
 	}
 }
 
-// An excerpt is the last whole transactions of the queue.
-type excerpt struct {
+// An tailExcerpt is the last whole transactions of the queue.
+type tailExcerpt struct {
 	pieces [][]byte
 	buf    []byte // backs the pieces that were copied
-	end    point
+	end    streamPoint
 	synced uint64 // events
 }
 
 // excerpt returns what follows both a point and the synced part of the log, if the files can use it.
-func (q *queue) excerpt(after point, buf []byte) (x excerpt, due bool) {
+func (q *queue) excerpt(after streamPoint, buf []byte) (x tailExcerpt, due bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	x = excerpt{end: q.whole(), synced: q.synced.events}
+	x = tailExcerpt{end: q.lastWholePoint(), synced: q.synced.events}
 	if !q.anchored || x.end.events <= max(after.events, x.synced) {
 		return x, false
 	}
@@ -290,7 +290,7 @@ func (q *queue) excerpt(after point, buf []byte) (x excerpt, due bool) {
 func (q *queue) unsyncedEvents() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if events := q.whole().events; q.anchored && events > q.synced.events {
+	if events := q.lastWholePoint().events; q.anchored && events > q.synced.events {
 		return events
 	}
 	return 0
@@ -299,5 +299,5 @@ func (q *queue) unsyncedEvents() uint64 {
 func (q *queue) wholeEvents() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.whole().events
+	return q.lastWholePoint().events
 }

@@ -15,7 +15,7 @@ import (
 )
 
 type tailBlock struct {
-	head    head
+	head    blockHead
 	records []byte
 }
 
@@ -64,7 +64,7 @@ func (l *loader) loadTail() error {
 		l.damaged("*.tail", "%v", err)
 		return nil
 	}
-	l.pending = &block{head: all.head, records: batch{chunks: [][]byte{all.records}, bytes: len(all.records)}}
+	l.pending = &pendingBlock{head: all.head, records: recordBatch{chunks: [][]byte{all.records}, bytes: len(all.records)}}
 	return nil
 }
 
@@ -105,13 +105,13 @@ func (w *writer) beginStream() {
 	}
 	recovered := w.pending != nil
 	if !recovered {
-		w.pending = &block{head: w.newHead()}
+		w.pending = &pendingBlock{head: w.newHead()}
 	}
 	b := w.pending
-	b.records.end = w.queue.start()
+	b.records.end = w.queue.syncedPoint()
 	b.head.end = b.records.end
 	if recovered {
-		w.sync() // what a start has found must outlast a power failure
+		w.syncPending() // what a start has found must outlast a power failure
 		return
 	}
 	_, err := w.log.writeBlock(b.head.encode(), b.records.chunks)

@@ -23,7 +23,7 @@ func TestExcerptOutlastsItsRecords(t *testing.T) {
 			}
 		}
 		add("a")
-		x, _ := q.excerpt(point{}, nil)
+		x, _ := q.excerpt(streamPoint{}, nil)
 		taken, _ := q.take()
 		want := bytes.Join(taken.chunks, nil)
 		q.recycle(taken)

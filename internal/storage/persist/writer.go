@@ -23,26 +23,26 @@ const (
 // A writer is the state of the goroutine that writes the log. Before Start it belongs to Load.
 type writer struct {
 	*Store
-	log      *file  // nil if there is none to append to
-	number   uint64 // of the newest log, or of the newest file if there is none
-	orphaned bool   // the log continues no data, and counts only with its snapshot
-	older    int64  // bytes of the other files
+	log        *file  // nil if there is none to append to
+	number     uint64 // of the newest log, or of the newest file if there is none
+	orphaned   bool   // the log continues no data, and counts only with its snapshot
+	otherBytes int64  // bytes of the other files
 
-	pending  *block // written in vain so far, or nil
-	sealed   bool   // the log ends with a block without records
+	pending  *pendingBlock // written in vain so far, or nil
+	sealed   bool          // the log ends with a block without records
 	notes    map[string]string
 	notesAt  time.Time
-	logEnd   point // of the log's last block; zero without one
-	reported bool  // the present problem has been logged
+	logEnd   streamPoint // of the log's last block; zero without one
+	reported bool        // the present problem has been logged
 
 	compaction
 	result error // of Close
 }
 
-// A block is one that has not been synced yet.
-type block struct {
-	head    head
-	records batch
+// A pendingBlock is one that has not been synced yet.
+type pendingBlock struct {
+	head    blockHead
+	records recordBatch
 	all     bool // no earlier record is still queued
 	failed  bool // an attempt to write or sync it has failed
 }
@@ -72,7 +72,7 @@ func (w *writer) step() {
 	all := w.writeAndKeep(false)
 	w.noticeFullSync()
 	if all && w.complete != nil {
-		w.commit()
+		w.commitSnapshot()
 	}
 	if w.isSnapshotDue() {
 		w.beginSnapshot()
@@ -87,7 +87,7 @@ func (w *writer) noticeOverflow() {
 	}
 	w.abortSnapshot()
 	w.log.Close()
-	w.older += w.log.size
+	w.otherBytes += w.log.size
 	w.log, w.pending, w.orphaned = nil, nil, true
 	w.noteUnsynced(since)
 }
@@ -98,7 +98,7 @@ func (w *writer) write(last bool) (all bool) {
 		return false
 	}
 	if w.pending != nil {
-		synced := w.sync()
+		synced := w.syncPending()
 		if !synced {
 			return false
 		}
@@ -109,7 +109,7 @@ func (w *writer) write(last bool) (all bool) {
 		return b.all
 	}
 	w.pending = b
-	return w.sync() && b.all
+	return w.syncPending() && b.all
 }
 
 // upgradeLog precedes the first block with effects, so that an earlier release refuses the files by their version.
@@ -121,7 +121,7 @@ func (w *writer) upgradeLog() {
 	}
 }
 
-func (w *writer) nextBlock(last bool) *block {
+func (w *writer) nextBlock(last bool) *pendingBlock {
 	if invariant.Enabled {
 		w.checkSynced()
 	}
@@ -133,7 +133,7 @@ func (w *writer) nextBlock(last bool) *block {
 	stable := w.c.Stable()
 	queued, _ = w.queue.oldest()
 	earlier := w.noteUnsynced(queued) // before the records leave the queue, or Status would take them for durable
-	b := new(block)
+	b := new(pendingBlock)
 	b.records, b.all = w.queue.take()
 	b.head = w.newHead()
 	b.head.last, b.head.stable, b.head.end = last && b.all, stable, b.records.end
@@ -156,9 +156,9 @@ func (w *writer) noteUnsynced(since time.Time) (earlier time.Time) {
 	return earlier
 }
 
-// sync writes the pending block. After a failure it writes all of it again, since a failed sync leaves it
+// syncPending writes the pending block. After a failure it writes all of it again, since a failed sync leaves it
 // unknown what has reached the disk.
-func (w *writer) sync() (ok bool) {
+func (w *writer) syncPending() (ok bool) {
 	b := w.pending
 	if b.failed {
 		vfs.DropCacheFrom(w.log, w.log.size)
@@ -187,7 +187,7 @@ func (w *writer) sync() (ok bool) {
 	if err == nil && w.sealed {
 		w.tailFailure = nil
 	}
-	w.status.Bytes = w.older + w.log.size
+	w.status.Bytes = w.otherBytes + w.log.size
 	if err == nil && !w.orphaned {
 		w.unsynced = time.Time{}
 	}
@@ -218,10 +218,10 @@ func (w *writer) rotate() error {
 	}
 	if w.log != nil {
 		w.log.Close()
-		w.older += w.log.size
+		w.otherBytes += w.log.size
 	}
 	w.log, w.number, w.sealed = next, w.number+1, true
-	w.notes, w.notesAt, w.logEnd = map[string]string{}, time.Time{}, point{}
+	w.notes, w.notesAt, w.logEnd = map[string]string{}, time.Time{}, streamPoint{}
 	return nil
 }
 
@@ -254,7 +254,7 @@ func (w *writer) finish() error {
 	all := w.writeAndKeep(true)
 	w.noticeFullSync()
 	if all && w.complete != nil {
-		w.commit()
+		w.commitSnapshot()
 	}
 	w.abortSnapshot()
 	if w.log != nil {
@@ -265,5 +265,5 @@ func (w *writer) finish() error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return cmp.Or(w.failure, w.bloated, errors.New("the last changes were not written"))
+	return cmp.Or(w.failure, w.snapshotFailure, errors.New("the last changes were not written"))
 }
