@@ -43,7 +43,7 @@ type Region struct {
 	Absence  atomic.Pointer[Absence] // the last absence, until it no longer needs checking
 	Leftover atomic.Bool             // the region holds sessions that no peer took over at shutdown
 	Kept     atomic.Bool             // all of memory was written to disk for the next start
-	Fronted  atomic.Bool             // a Redis listener serves the region, and logs its evictions itself
+	Fronted  atomic.Bool             // a client listener serves the region, and logs its evictions itself
 
 	// Only housekeeping uses these fields.
 	warned       bool      // watchers have been told that memory is bypassed; see NotifyIfBypassed
