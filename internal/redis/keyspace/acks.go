@@ -183,7 +183,7 @@ func (rs Regions) AllSyncable() bool {
 // (if own is 1) and to the disks of the given number of other hosts, or until ctx is done. onOwn is
 // 1 if the writes are synced locally, and onOthers is the number of other hosts that have synced
 // them.
-func (s *Session) Synced(ctx context.Context, own, others int) (onOwn, onOthers int, err error) {
+func (s *Session) Synced(ctx context.Context, numLocal, numReplicas int) (onOwn, onOthers int, err error) {
 	regions := s.writes.written
 	if len(regions) == 0 {
 		regions = Regions{s.selected.db.Base}
@@ -191,20 +191,20 @@ func (s *Session) Synced(ctx context.Context, own, others int) (onOwn, onOthers 
 	// Reject requests that these regions cannot satisfy.
 	switch {
 	case regions.AllSyncable():
-	case own > 0 && !slices.ContainsFunc(regions, (*Region).persists):
+	case numLocal > 0 && !slices.ContainsFunc(regions, (*Region).persists):
 		return 0, 0, errNoLocalFiles
 	// Inside a transaction the answer is always zero, so the mode does not matter.
-	case own == 0 && s.Transaction().Active():
+	case numLocal == 0 && s.Transaction().Active():
 	case !regions.Ordered():
 		return 0, 0, errSyncUnordered
-	case own > 0:
+	case numLocal > 0:
 		return 0, 0, errNoLocalFiles
 	}
 	// A transaction's writes are not in the log yet, so no host has synced them.
 	if s.Transaction().Active() {
 		return 0, 0, nil
 	}
-	isOwn, onOthers := s.WritePermit.replicator.AwaitSynced(ctx, own > 0, others)
+	isOwn, onOthers := s.WritePermit.replicator.AwaitSynced(ctx, numLocal > 0, numReplicas)
 	if isOwn && regions.AllSyncable() {
 		onOwn = 1
 	}

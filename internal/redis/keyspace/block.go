@@ -362,8 +362,8 @@ func (k *Keyspace) RetryPostponed() {
 	// A full sync does not report individual writes, so retry whenever one has made progress.
 	if o := k.config.Replicator; o != nil {
 		transferred := o.Transferred()
-		refilled := k.waiters.transferred.Swap(transferred) != transferred
-		postponed = postponed || refilled
+		syncProgressed := k.waiters.transferred.Swap(transferred) != transferred
+		postponed = postponed || syncProgressed
 	}
 	if postponed {
 		k.waiters.markAllReady()

@@ -10,21 +10,21 @@ import (
 // Copy stores v, which must exist, under the key to, with the same expiry time. event is the name
 // of the keyspace event. keeps says whether the source key stays; if it is false, the caller calls
 // DeleteMoved next. The session must hold the command lock exclusively.
-func (s *Session) Copy(v *Value, to Key, event string, keeps bool) error {
-	if err := v.checkCopy(to.Region); err != nil {
+func (s *Session) Copy(v *Value, dst Key, event string, keepSource bool) error {
+	if err := v.checkCopy(dst.Region); err != nil {
 		return err
 	}
-	to = to.Clone()
-	cmd := cache.Command{Op: cache.Put, Attr: v.remainingTTL(to.Region), Caller: s.space.events.bits(Event{classGeneric, event})}
-	if s.buffersWrites(to.Region) && v.copiesByName(to.Region) {
+	dst = dst.Clone()
+	cmd := cache.Command{Op: cache.Put, Attr: v.remainingTTL(dst.Region), Caller: s.space.events.bits(Event{classGeneric, event})}
+	if s.buffersWrites(dst.Region) && v.copiesByName(dst.Region) {
 		// The copy counts against the memory limit in full, even if it shares memory with the
 		// source.
-		if keeps {
-			s.writeBuffer.bytes += int(store.Weight(to.Name, &v.element.Value))
+		if keepSource {
+			s.writeBuffer.bytes += int(store.Weight(dst.Name, &v.element.Value))
 		}
-		return s.writeBuffer.copy(s, v, to, &cmd)
+		return s.writeBuffer.copy(s, v, dst, &cmd)
 	}
-	return v.putCopy(s, to, cmd)
+	return v.putCopy(s, dst, cmd)
 }
 
 // checkCopy returns an error if the destination region does not support a feature that v uses:

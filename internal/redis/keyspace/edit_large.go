@@ -133,21 +133,21 @@ type preparedCopy struct {
 // The caller holds the command lock exclusively and must not have read or written anything yet,
 // because PrepareCopy releases the lock while it works. Inside a transaction or script it does
 // nothing.
-func (s *Session) PrepareCopy(from, to Key, replace bool) (end func()) {
-	if !s.locked || s.atomic || from == to || largeCollection(from, s.now) == nil {
+func (s *Session) PrepareCopy(src, dst Key, replace bool) (end func()) {
+	if !s.locked || s.atomic || src == dst || largeCollection(src, s.now) == nil {
 		return func() {}
 	}
 	if !replace {
-		if _, taken := to.Region.probe(s.now, to.Name); taken {
+		if _, taken := dst.Region.probe(s.now, dst.Name); taken {
 			return func() {}
 		}
 	}
 	s.Unlock()
-	s.beginLarge(from.Clone())
+	s.beginLarge(src.Clone())
 	endPlan := func() {}
-	if source := largeCollection(from, s.now); source != nil {
+	if source := largeCollection(src, s.now); source != nil {
 		s.prepared = preparedCopy{source, source.Copy()}
-		endPlan = planLargePut(to, s.prepared.edit.Value())
+		endPlan = planLargePut(dst, s.prepared.edit.Value())
 	}
 	s.Lock()
 	return func() {

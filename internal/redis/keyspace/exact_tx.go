@@ -111,12 +111,12 @@ func (s *Session) AllowMoves(allow bool) {
 }
 
 // Fence returns the fencing token of key, if the key's value is the string holder.
-func (s *Session) Fence(key []byte, holder string) (token int64, held bool, err error) {
+func (s *Session) Fence(key []byte, owner string) (token int64, held bool, err error) {
 	if s.tx == nil {
 		return 0, false, wire.Error("ERR only regions with Mode=exact have fencing tokens")
 	}
 	v := s.Get(key)
-	if !v.found || !v.isString() || textOf(v.element.Value) != holder {
+	if !v.found || !v.isString() || textOf(v.element.Value) != owner {
 		return 0, false, nil
 	}
 	return s.tx.Fence(v.element.Stamp), true, nil

@@ -164,7 +164,7 @@ func (x *Export) appendContent(b []byte, k Key) ([]byte, error) {
 
 // Commit applies the writes that the primary returned from OriginKeyspace.Writes, as one
 // transaction. It calls then before that transaction ends.
-func (x *Export) Commit(writes string, then func()) error {
+func (x *Export) Commit(writes string, beforeEnd func()) error {
 	s := x.session
 	var d writeBuffer
 	in := valuecodec.Reader{Rest: writes}
@@ -178,6 +178,6 @@ func (x *Export) Commit(writes string, then func()) error {
 	s.atomic = true
 	defer s.Transaction().end()
 	err := d.commit(s, false)
-	then()
+	beforeEnd()
 	return err
 }

@@ -107,10 +107,10 @@ type Database struct {
 
 // Len counts the keys in memory.
 func (d *Database) Len() (n int) {
-	const promptly = 256 // Expire at most this many hashes first. More would delay other clients.
+	const maxExpiredHashes = 256 // Expire at most this many hashes first. More would delay other clients.
 	for _, r := range d.Regions {
 		if r.memory != nil {
-			r.memory.Region.Table().ExpireFields(r.Now(), promptly)
+			r.memory.Region.Table().ExpireFields(r.Now(), maxExpiredHashes)
 		}
 		n += r.Len()
 	}

@@ -9,12 +9,12 @@ func (t *WritePermit) HasGrants() bool { return t.replicator.Grants.HasGrants() 
 
 // Grant lets the light host that sent r cache the key k. It does nothing if the value is larger
 // than most bytes or cannot be cached there.
-func (s *Session) Grant(r *replication.Request, k Key, most int) {
+func (s *Session) Grant(r *replication.Request, k Key, maxBytes int) {
 	d, region := k.Region.database(), k.Region.Name()
 	if d == nil || !k.Region.Ordered || !r.WantsKey(region, k.Name) {
 		return
 	}
-	d.Grant(s.now, k.Name, most, func(expires int64, records []byte) { r.Grant(region, k.Name, expires, records) })
+	d.Grant(s.now, k.Name, maxBytes, func(expires int64, records []byte) { r.Grant(region, k.Name, expires, records) })
 }
 
 // Use marks the key as recently read for the eviction policy, if it is in memory. It does not count

@@ -88,11 +88,11 @@ const errCannotStore = wire.LimitError("OOM the command would store more than 'm
 
 // ReserveToStore reserves bytes of working memory for a command that will keep stored bytes as
 // data. It also fails if maxmemory does not allow that much more data.
-func (s *Session) ReserveToStore(bytes, stored int) error {
-	if stored > store.MinWorkMemory && !s.space.Budget().CanStore(int64(stored)) {
+func (s *Session) ReserveToStore(workBytes, storedBytes int) error {
+	if storedBytes > store.MinWorkMemory && !s.space.Budget().CanStore(int64(storedBytes)) {
 		return errCannotStore
 	}
-	return s.Reserve(bytes)
+	return s.Reserve(workBytes)
 }
 
 // checkMemory returns an error if the transaction has grown too large to continue. The whole

@@ -132,12 +132,12 @@ func (r *Region) HasCommonVersions() bool { return r.Ordered && !r.tiered.Load()
 // CheckExtension returns an error if some host runs a release that cannot store extensions (see
 // package collection). Call it before creating one. what is the feature's name in the plural, for
 // the error message.
-func (r *Region) CheckExtension(what string) error {
+func (r *Region) CheckExtension(feature string) error {
 	name := r.Outdated()
 	if name == "" {
 		return nil
 	}
-	return errors.New(what + " need mesh protocol 8 on every host, and " + name + " runs an earlier release; upgrade it")
+	return errors.New(feature + " need mesh protocol 8 on every host, and " + name + " runs an earlier release; upgrade it")
 }
 
 // FieldTTLs is an argument of CheckExtension.

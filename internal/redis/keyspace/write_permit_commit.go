@@ -104,9 +104,9 @@ func (t *WritePermit) Finish() Commit {
 // TakeNeedsReplicas reports whether the session has written with min-replicas-to-write set since the last
 // call. It is for sessions that run forwarded commands.
 func (t *WritePermit) TakeNeedsReplicas() bool {
-	quorate := t.confirmReplicas
+	needed := t.confirmReplicas
 	t.confirmReplicas = false
-	return quorate
+	return needed
 }
 
 // Pending reports whether there is anything to wait for.
