@@ -279,9 +279,9 @@ func publisherOf(mark [][]byte) cache.NodeID {
 
 // NotePublished adds a marker to the outcome that makes the origin wait for the messages published
 // by this node, whose ID is by.
-func (c *Caller) NotePublished(by cache.NodeID) {
+func (c *Caller) NotePublished(publisher cache.NodeID) {
 	if !slices.ContainsFunc(c.outcome.publish, isPublished) {
-		c.PublishAtOrigin([][]byte{strconv.AppendUint([]byte(publishedWord), uint64(by), 10)})
+		c.PublishAtOrigin([][]byte{strconv.AppendUint([]byte(publishedWord), uint64(publisher), 10)})
 	}
 }
 

@@ -26,7 +26,7 @@ func CanSendInPlace(cmd *command.Command) bool {
 // SendInPlace flushes the pending commands, and then sends and answers one large request, encoding
 // it in the buffer that from surrenders. It updates args to point into the encoded message. Any
 // other slice of the request becomes invalid.
-func (s *Sender) SendInPlace(target Target, cmd *command.Command, args [][]byte, from *wire.Reader) {
+func (s *Sender) SendInPlace(target Target, cmd *command.Command, args [][]byte, reader *wire.Reader) {
 	s.Flush()
 	s.client.Track(cmd, args)
 	admitted := s.admit(target)
@@ -37,7 +37,7 @@ func (s *Sender) SendInPlace(target Target, cmd *command.Command, args [][]byte,
 	s.encodeSettings(target)
 	head := binary.AppendUvarint(u.appendHead(valuecodec.AppendText(nil, borrow.String(s.settings))), uint64(len(u.Commands)))
 	if len(head) <= wire.Headroom {
-		u.request = moveArgs(append(from.Surrender(), head...), args)
+		u.request = moveArgs(append(reader.Surrender(), head...), args)
 	}
 	s.send(target, []Unit{u})
 }

@@ -440,8 +440,8 @@ func (p *Reader) skip() error {
 
 // readNumber reads a decimal number from the offset from up to CR LF. used is the offset after the
 // line, or 0 if the line is incomplete.
-func (p *Reader) readNumber(from int, what string) (n int64, used int, err error) {
-	b := p.buf[p.r+from : p.w]
+func (p *Reader) readNumber(start int, what string) (n int64, used int, err error) {
+	b := p.buf[p.r+start : p.w]
 	end := bytes.IndexByte(b, '\r')
 	if end < 0 || end+1 == len(b) {
 		if len(b) > p.maxLineLength() {
@@ -453,7 +453,7 @@ func (p *Reader) readNumber(from int, what string) (n int64, used int, err error
 	if !ok {
 		return 0, 0, fmt.Errorf("%w: invalid %s length", ErrProtocol, what)
 	}
-	return n, from + end + 2, nil
+	return n, start + end + 2, nil
 }
 
 func (p *Reader) maxLineLength() int {

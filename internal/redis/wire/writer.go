@@ -55,9 +55,9 @@ const FlushSize = 64 << 10
 const MaxKeptBuffer = maxKeptSize
 
 // Truncate drops everything that was written from the offset from on.
-func (w *Writer) Truncate(from int) {
-	w.B = w.B[:from]
-	if w.Rest.At > from {
+func (w *Writer) Truncate(offset int) {
+	w.B = w.B[:offset]
+	if w.Rest.At > offset {
 		w.Rest = Rest{}
 	}
 }
@@ -84,12 +84,12 @@ func (w *Writer) EndReply() error {
 
 // CheckSize returns an error if the reply that starts at the offset from is too large, or has been
 // refused.
-func (w *Writer) CheckSize(from int) error {
+func (w *Writer) CheckSize(start int) error {
 	// After ErrNoBufferMemory the command continues, so that the whole reply is measured.
 	if w.refusal != nil && w.refusal != ErrNoBufferMemory {
 		return w.refusal
 	}
-	return w.Allows(len(w.B) - from + w.dropped)
+	return w.Allows(len(w.B) - start + w.dropped)
 }
 
 // Allows returns an error if a reply of size bytes is not allowed. A write command calls it before

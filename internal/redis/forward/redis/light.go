@@ -19,12 +19,12 @@ import (
 // because the command needs only their values.
 func AnswerableFromLightCache(cmd *command.Command, args [][]byte) bool {
 	const others = command.Write | command.Script | command.Blocking | command.Indirect | command.OtherDatabases | command.Container | command.Slow
-	return cmd.Has(command.ReadOnly) && !cmd.Has(others) && cmd.Keys.Any() && len(args) <= maxHeldWords
+	return cmd.Has(command.ReadOnly) && !cmd.Has(others) && cmd.Keys.Any() && len(args) <= maxCachedArgs
 }
 
-// maxHeldWords bounds the number of arguments, and so the work, of a command that a light host
+// maxCachedArgs bounds the number of arguments, and so the work, of a command that a light host
 // answers from its cache.
-const maxHeldWords = 4096
+const maxCachedArgs = 4096
 
 // errInvalidating is returned for a unit that has to wait until light hosts have released its keys.
 var errInvalidating = errors.New("light hosts hold keys that the request writes")
@@ -60,8 +60,8 @@ func (s *primaryScope) invalidateKeys(cmd *command.Command, args [][]byte) {
 // A grantCandidate is a key that a light host's request has read, and that may be granted to that
 // host.
 type grantCandidate struct {
-	key  keyspace.Key
-	most int // largest value to grant, in bytes
+	key      keyspace.Key
+	maxBytes int // largest value to grant, in bytes
 }
 
 // A key of up to alwaysGranted bytes is granted however little of it was read. A larger key is
@@ -100,6 +100,6 @@ func (s *primaryScope) noteGrantCandidates(requests []command.Request) {
 // later unit has to invalidate them again.
 func (s *primaryScope) grantKeys() {
 	for _, o := range s.grantCandidates {
-		s.session.Grant(s.request, o.key, o.most)
+		s.session.Grant(s.request, o.key, o.maxBytes)
 	}
 }

@@ -42,23 +42,23 @@ func (s *primaryScope) runMeasured(q command.Request) {
 		s.Runner.Run(q.Command, out, q.Args)
 		return
 	}
-	lacked := s.tryShort(q)
-	if lacked == 0 {
+	needed := s.tryShort(q)
+	if needed == 0 {
 		return
 	}
 	// Start a new reply, so that the size admitted during the measurement does not count.
 	out.BeginReply(false)
-	if err := out.Allows(lacked); err != nil {
+	if err := out.Allows(needed); err != nil {
 		s.Runner.Fail(out, err)
 		return
 	}
-	out.B = slices.Grow(out.B, lacked+forward.OutcomeSpareCapacity)
+	out.B = slices.Grow(out.B, needed+forward.OutcomeSpareCapacity)
 	s.Runner.Run(q.Command, out, q.Args)
 }
 
 // tryShort runs a read with a small reply buffer. It returns 0 if the reply was written, and
 // otherwise the size that the reply needs.
-func (s *primaryScope) tryShort(q command.Request) (lacked int) {
+func (s *primaryScope) tryShort(q command.Request) (needed int) {
 	out, ks := &s.Out, s.session
 	from, admit, hits, misses := len(out.B), out.Admit, ks.Hits, ks.Misses
 	out.Room, out.Admit, out.Wanted = measuringRoom{}, fitsMessage, 0
