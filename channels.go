@@ -29,8 +29,9 @@ func (c *Channels) Hear(f func(channel, message string)) (stop func()) { return 
 // it is pending.
 func (c *Channels) Answer(f func(question string) string) { c.c.Answer(f) }
 
-// Ask sends a question to all linked nodes, and returns the answers that arrive before ctx is done.
-// Nodes that have no answer, or that lose their link meanwhile, are left out.
+// Ask sends a question to all linked nodes, and returns the non-empty answers that arrive before
+// ctx is done. If a link breaks meanwhile, the question is sent again when that node reconnects. A
+// node that does not reconnect within about a second is left out.
 func (c *Channels) Ask(ctx context.Context, question string) (answers []string) {
 	return c.c.Ask(ctx, question)
 }

@@ -51,11 +51,12 @@ type Config struct {
 
 	// Witness makes the node vote without holding the data of ordered and exact regions.
 	Witness bool
-	// Light makes the node a light host: of the ordered regions it caches only the keys that its
-	// Redis clients read, and it forwards everything else to the primary.
+	// Light makes the node a light host, which holds no full replica of the ordered regions. It
+	// caches only the keys that its Redis clients read, and forwards all other commands to the
+	// primary.
 	Light bool
-	// Ephemeral makes Close remove the node from the cluster, which also happens for a node that
-	// stores nothing on disk.
+	// Ephemeral makes Close remove the node from the cluster's member list. A node that stores
+	// nothing on disk is removed on Close even without this setting.
 	Ephemeral bool
 	// TakeoverAfter applies to a cluster of two hosts. It is how long a host waits for an
 	// unresponsive primary before it takes over. Zero means 30 seconds, and a negative value means
@@ -65,8 +66,8 @@ type Config struct {
 
 	// Files lists cache.ccf files. The file with jcs.default must come first.
 	Files []string
-	// CCF is an already parsed configuration. It takes the place of all fields from Regions to
-	// Files.
+	// CCF is an already parsed configuration. If it is set, leave all fields from Regions to Files
+	// empty.
 	CCF *ccf.Config
 	// Network provides the node's sockets. The default is the machine's network.
 	Network Network
@@ -95,11 +96,11 @@ type RegionConfig struct {
 	Name string // "RespDB0" is database 0 of the nodes that serve Redis clients
 	Mode string // ccf.ModeOrdered, ModeReplicate, ModeExact, ModeInvalidate or ModeLocal; "" is ordered
 
-	// MaxObjects is the number of keys beyond which keys are evicted. Zero means 100,000, or no
-	// limit in a Redis database.
+	// MaxObjects is the number of keys beyond which keys are evicted. An exact region rejects
+	// writes instead. Zero means 100,000, or no limit in a Redis database.
 	MaxObjects int
-	// MaxBytes is the total size of keys and values beyond which keys are evicted. Zero means no
-	// limit.
+	// MaxBytes is the total size of keys and values beyond which keys are evicted. An exact region
+	// rejects writes instead. Zero means no limit, or ccf.MaxExactBytes in an exact region.
 	MaxBytes int64
 
 	// MaxLife is how long after its write a key expires, in whole seconds. Zero means never.

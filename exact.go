@@ -66,16 +66,18 @@ func (r *Region[V]) Lock(ctx context.Context, key string, ttl time.Duration) (*L
 		select {
 		case <-changed:
 		case <-ctx.Done():
-		// Retry periodically, so that a lost majority or a closed node is reported.
+		// Also retry once a second, so that TryLock can report a lost majority or a closed node.
 		case <-time.After(time.Second):
 		}
 	}
 }
 
-// Fence returns the lock's fencing token, which is larger than the token of every earlier holder. A
-// resource that rejects tokens smaller than the largest it has seen is safe from a holder that
-// keeps working after its lock has expired. In an ordered region, tokens issued on the two sides of
-// a partition are ordered by the clocks of those sides.
+// Fence returns the lock's fencing token, which is larger than the token of every earlier holder.
+// Pass it to the resource that the lock protects. If the resource rejects tokens smaller than the
+// largest it has seen, a holder that keeps working after its lock has expired can do no harm.
+//
+// Tokens are derived from the time of the write. If both sides of a partition grant a lock in an
+// ordered region, the clocks of the two sides decide which token is larger.
 func (l *Lock) Fence() int64 { return exact.Fence(l.stamp) }
 
 // Extend makes the lock last for ttl from now. The fencing token does not change.

@@ -40,8 +40,8 @@ func (r *Region[V]) GetOrLoad(ctx context.Context, key string, load func(ctx con
 // known from UpdateVersion, RemoveVersion or another load, the value is returned but not cached.
 // All rules of [Region.GetOrLoad] apply too.
 //
-// The node remembers the versions of at least the last 65,536 keys for which it has received a
-// version, each for at least a day. Once a key's version is forgotten, a value from a lagging
+// A region remembers a key's version until a day has passed or it has recorded the versions of
+// 65,536 other keys, and possibly longer. Once the version is forgotten, a value from a lagging
 // replica may be cached again, until the key is next removed or expires.
 func (r *Region[V]) GetOrLoadVersion(ctx context.Context, key string, load func(ctx context.Context) (v V, version uint64, err error)) (v V, err error) {
 	var e cache.Element

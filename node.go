@@ -28,7 +28,7 @@ type ownHandle = node.NodeHandle
 //
 // Open loads the data of regions with Persist from disk, but does not wait for peers. Calls on an
 // ordered, replicated or exact region wait until the region has the cluster's data, and fail with
-// cache.ErrLoading after four seconds.
+// cache.ErrLoading if that takes too long. See [Region] for the timeouts.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	settings, err := c.settings()
 	if err != nil {
@@ -63,9 +63,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 // not wait for the handover to peers.
 func (n *Node) Close() error { return n.n.Close() }
 
-// AwaitSuccessors waits while a peer is loading a replicated region of which no other peer has a
-// full replica. Close would wait for the same thing, so call AwaitSuccessors first if your program
-// should keep serving its users during that time.
+// AwaitSuccessors waits for peers that are still copying a region from this node, if no other peer
+// has a full replica of that region. Close waits for the same thing, but rejects some writes
+// meanwhile. Call AwaitSuccessors before Close to keep serving users during the wait.
 func (n *Node) AwaitSuccessors(ctx context.Context) { n.n.AwaitSuccessors(ctx) }
 
 // Done returns a channel that is closed when the node has stopped: after Close, when the context
@@ -91,7 +91,8 @@ func (n *Node) SetMaxMemory(bytes int64) { n.n.SetMaxMemory(bytes) }
 // but by no more than half.
 func (n *Node) SetMemoryOverhead(bytes int64) { n.n.SetMemoryOverhead(bytes) }
 
-// Mesh reports whether all expected links between the nodes are up, as far as this node can tell.
+// Mesh reports whether the mesh is complete, as far as this node can tell: all expected links
+// between the nodes are up, and there is no cache.Fault.
 func (n *Node) Mesh() cache.MeshStatus { return n.n.Mesh() }
 
 // WaitComplete waits until at least the given number of nodes (processes, including this one) are
@@ -134,9 +135,9 @@ func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return encodeCollections(n.n.Do(ctx, c))
 }
 
-// WatchRegion subscribes to the events of the named region. The watcher buffers at most room
-// events. It is the untyped entry point for servers built on a node; applications use
-// [Region.Watch].
+// WatchRegion subscribes to the events of the named region. The parameter room is the number of
+// events that the watcher can buffer. WatchRegion is the untyped entry point for servers built on a
+// node; applications use [Region.Watch].
 func (n *Node) WatchRegion(name string, room int) (cache.Watcher, error) {
 	return newEncodingWatcher(n.n.WatchRegion(name, room))
 }
@@ -169,9 +170,9 @@ func (n *Node) Survey(ctx context.Context) []cache.Survey { return n.n.Survey(ct
 
 // AskJava queries every Java node that shares a region for what it holds in memory and on disk. c
 // must be a Keys or GetMatching command with Region and Pattern set. The answers are not cached,
-// and each shows the moment at which that node replied. Together they are limited to 256 MiB. The
-// only other calls that query Java nodes are a Get or Touch that misses, if the ccf allows it
-// (AllowGet, PutOnlyMode).
+// and each shows the moment at which that node replied. Together they are limited to 256 MiB. Apart
+// from AskJava and Resolve, Java nodes are queried only by reads that miss, and only if the ccf
+// allows it (AllowGet, PutOnlyMode).
 //
 // If a node cannot be queried, its entry has the reason in Err: the node is not connected, did not
 // answer within 10 seconds, or runs a JCS before 1.3.3, which supports neither query. No JCS 1.3
@@ -193,10 +194,16 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 	return n.n.AskJava(ctx, c)
 }
 
-// Resolve interprets c.Key as text that a person has typed, and returns the stored keys that it may
-// mean: the text itself, the Java objects that cache.KeyText displays as that text, and
-// Open-Xchange's key for CONTEXT:ID. It changes nothing. Resolving the name of a Java object scans
-// the region, and the first removal by CONTEXT:ID may query the Java nodes.
+// Resolve interprets c.Key as text that a person has typed, and returns the stored keys that the
+// text may mean:
+//
+//   - the text itself
+//   - the Java objects that cache.KeyText displays as that text
+//   - for text of the form CONTEXT:ID, the Java object that Open-Xchange uses as the key for that
+//     context and ID
+//
+// Resolve changes nothing. Resolving the name of a Java object scans the region, and the first
+// removal by CONTEXT:ID may query the Java nodes.
 func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
 	return n.n.Resolve(ctx, c)
 }

@@ -30,6 +30,8 @@ import (
 //     is ordered and has lost its primary
 //   - ErrObserved: the region belongs to a cluster that this node only observes
 //   - ErrNotCurrent: no reachable node has the write requested with WithToken
+//   - ErrFull, ErrMemory: a limit is reached, and nothing can be evicted
+//   - ErrNoMajority: too few hosts are available for an exact or ordered region
 //
 // After these errors, the write has been applied on this node and is still being sent to the
 // others:
@@ -46,7 +48,7 @@ type Region[V any] struct {
 	text  bool       // the codec is Text, so values need no encoding
 	java  *javaCodec // the codec, if it is Java
 	// base and ms are the same instant, on the monotonic clock and on the node's clock
-	// (milliseconds since 1970). See now.
+	// (milliseconds since 1970). Region.now adds the time since base to ms.
 	base time.Time
 	ms   int64
 
@@ -68,9 +70,10 @@ func In[V any](n *Node, name string, codec Codec[V]) (*Region[V], error) {
 }
 
 // SetMerge sets a function that resolves concurrent writes to a key of a replicated region. Without
-// one, the later write wins. merge receives the value that this node wrote, which would win, and
-// the value that it would overwrite. The result is written as with Put. merge must be fast, and all
-// nodes must set the same function. Values that the codec cannot decode are not merged.
+// such a function, the later write wins. merge is called on the node that made the later write:
+// ours is that node's value, and theirs is the peer's value that would be overwritten. The result
+// is written as with Put. merge must be fast, and all nodes must set the same function. Values that
+// the codec cannot decode are not merged.
 func (r *Region[V]) SetMerge(merge func(key string, ours, theirs V) V) {
 	r.b.SetMerger(func(key string, ours, theirs cache.Element) (cache.Value, bool) {
 		a, _, errA := r.value(ours)
@@ -83,10 +86,11 @@ func (r *Region[V]) SetMerge(merge func(key string, ours, theirs V) V) {
 	})
 }
 
-// Get returns the value of a key, and reports whether the key was found. A hit in memory neither
-// allocates nor blocks other readers. A miss queries the region's auxiliaries for as long as ctx
-// allows (see "Cache misses" in the package documentation). An error means that they could not be
-// queried, or that the stored value cannot be decoded.
+// Get returns the value of a key, and reports whether the key was found. A hit in memory does not
+// block other readers, and allocates only if the value must be decoded (see [Codec]). A miss
+// queries the region's auxiliaries for as long as ctx allows (see "Cache misses" in the package
+// documentation). An error means that the region or its auxiliaries could not be read, or that the
+// stored value cannot be decoded.
 func (r *Region[V]) Get(ctx context.Context, key string) (v V, ok bool, err error) {
 	var now int64
 	if !r.timeless {

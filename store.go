@@ -34,12 +34,13 @@ func (n *Node) Store(name string) (*Store, error) {
 	return &Store{handle: b.Handle(), n: n.n, b: b}, nil
 }
 
-// Unencoded returns a view of the store for callers that pass values on without reading their
-// bytes. The view returns values of cache.FormCollection, which there include large hashes, without
-// Bytes. That takes constant time whatever their size; call cache.Value.Encoded to get the bytes.
+// Unencoded returns a view of the store that does not serialize collections, for callers that pass
+// values on without reading their bytes. In this view, a value of cache.FormCollection (a set, a
+// list, a large hash and so on) has no Bytes, so returning it takes constant time whatever its
+// size. Call cache.Value.Encoded to get the bytes.
 //
-// The view's Do and Put do not wait for the region to be loaded. The caller checks [Store.Loaded]
-// once for a whole request instead.
+// The view's Do and Put do not wait for the region to be loaded, except for a write to an ordered
+// region. The caller checks [Store.Loaded] once for a whole request instead.
 func (s *Store) Unencoded() *Store { return &Store{handle: s.handle, n: s.n, b: s.b, unencoded: true} }
 
 // Name returns the region's name.
@@ -61,16 +62,17 @@ func (s *Store) Acks() bool { return s.b.Awaits() }
 // a peer.
 func (s *Store) Asks() bool { return s.b.Asks() }
 
-// Waits reports whether the region is strict, so that a write returns only after peers have
-// received it.
+// Waits reports whether the region has Strict=true. In such a region, a removal is complete only
+// when no member can still serve the old value.
 func (s *Store) Waits() bool { return s.b.Strict() }
 
 // Now returns the node's time in milliseconds since 1970.
 func (s *Store) Now() int64 { return s.n.Now() }
 
-// Freeze begins a transaction and returns its time. Until Thaw is called, no region of the node
-// evicts an element or expires one that is live at that time, and Scan lists the keys that are live
-// at that time. A second call of Freeze blocks until Thaw.
+// Freeze begins a transaction and returns its start time. Until Thaw is called, time stands still
+// in all regions of the node: no element is evicted, no element that is live at the start time
+// expires, and Scan lists the keys that are live at the start time. A second call of Freeze blocks
+// until Thaw.
 func (s *Store) Freeze() (now int64) { return s.n.Freeze() }
 
 // Thaw ends the transaction that Freeze began.
@@ -80,8 +82,9 @@ func (s *Store) Thaw() { s.n.Thaw() }
 // limit; see [Store.CheckMemory].
 func (s *Store) Check(c cache.Command) error { return s.b.CheckWrite(c) }
 
-// Ahead returns how many milliseconds the node's clock is ahead of the system clock. The two differ
-// after the system clock has been set back.
+// Ahead returns how many milliseconds the node's clock is ahead of the system clock. The two can
+// differ because the node follows the primary's clock, or because the system clock has been set
+// back.
 func (s *Store) Ahead() int64 { return s.n.Ahead() }
 
 // Loaded reports whether the region has the cluster's data. now must be a recent result of
@@ -93,10 +96,10 @@ func (s *Store) Loaded(now int64) bool { return s.b.Loaded(now) }
 // with cache.ErrLoading and the reason.
 func (s *Store) AwaitLoaded(ctx context.Context) error { return s.b.AwaitLoaded(ctx) }
 
-// Len counts the live elements in memory.
+// Len counts the elements in memory, including expired ones that have not been deleted yet.
 func (s *Store) Len() int { return s.b.Len() }
 
-// Expiring counts the live elements in memory that have a TTL.
+// Expiring counts the elements in memory that have a TTL.
 func (s *Store) Expiring() int { return s.b.Expiring() }
 
 // FieldStats returns the number of hashes in memory that have a field with a TTL, and the number of
@@ -137,7 +140,9 @@ func (s *Store) Generation(key string) uint64 { return s.b.Generation(key) }
 // ignores the keys beyond the first 32.
 func (s *Store) Warm(keys []string) { s.b.Warm(keys) }
 
-// Do carries out a command on the region, without waiting for acknowledgements.
+// Do runs a command on the region. It does not wait for the acknowledgements that the region's
+// settings require; call [Store.Await] for that. A write to an ordered or exact region is committed
+// before Do returns, though.
 func (s *Store) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	c.Region, c.Acks = s.b.Name(), cache.NoAcks
 	if s.unencoded {
@@ -146,10 +151,10 @@ func (s *Store) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return encodeCollections(s.b.Do(ctx, &c))
 }
 
-// Put stores a value without waiting for acknowledgements. whole holds the key, of keyLen bytes,
-// followed by the value; the store may retain that string instead of copying it. A nil attr selects
-// the region's default attributes. For caller and more, see the fields Caller and More of
-// cache.Command.
+// Put stores a value without waiting for the acknowledgements that the region's settings require.
+// The string whole is the key followed by the value, and keyLen is the length of the key. The store
+// may retain that string instead of copying it. A nil attr selects the region's default attributes.
+// The last two parameters set cache.Command.Caller and cache.Command.More.
 func (s *Store) Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error {
 	c := cache.Command{Op: cache.Put, Region: s.b.Name(), Key: whole[:keyLen], Value: cache.Value{Bytes: whole[keyLen:]}, Whole: whole, Attr: attr, Acks: cache.NoAcks, Caller: caller, More: more}
 	if !s.unencoded {
@@ -162,8 +167,9 @@ func (s *Store) Put(ctx context.Context, whole string, keyLen int, attr *cache.A
 }
 
 // CheckMemory evicts elements if necessary, so that a write that needs memory can proceed. If it
-// cannot, it fails with cache.ErrMemory. Do and Put of an Unencoded store leave this check to the
-// caller, which knows whether a write only moves data.
+// cannot free enough, it fails with cache.ErrMemory. Call it before such a write with Put, or with
+// Do on an Unencoded store. Those methods leave the check to the caller, because only the caller
+// knows whether a write adds data or just moves it.
 func (s *Store) CheckMemory() error { return s.b.CheckMemory() }
 
 // Tell sends peers the changes that were held back because they were written with
@@ -191,7 +197,8 @@ func (s *Store) Sample(from uint64, n int) (keys []string) {
 	return keys
 }
 
-// Watch subscribes to the region's events. The watcher buffers at most room events.
+// Watch subscribes to the region's events. The parameter room is the number of events that the
+// watcher can buffer.
 func (s *Store) Watch(room int) (cache.Watcher, error) {
 	w, err := s.n.WatchRegion(s.b.Name(), room)
 	if s.unencoded && err == nil {
@@ -205,10 +212,11 @@ func (s *Store) Watch(room int) (cache.Watcher, error) {
 func (s *Store) Await(ctx context.Context) error { return s.b.AwaitSince(ctx, 0) }
 
 // AwaitSince waits until the caller's writes have the acknowledgements that the region's settings
-// require. began is a result of [Store.Now] from no later than the first of those writes. Unlike
-// Await, it does not wait for large values that other callers wrote before that time.
+// require. Pass the result of [Store.Now] from just before the first of those writes. Unlike Await,
+// AwaitSince does not wait for large values that other callers wrote before that time.
 func (s *Store) AwaitSince(ctx context.Context, began int64) error { return s.b.AwaitSince(ctx, began) }
 
-// Acked waits until want peers that hold the region's values have acknowledged this node's earlier
-// writes, or until ctx is done. It returns the number of peers that have acknowledged them.
+// Acked waits until the given number of peers have acknowledged this node's earlier writes, or
+// until ctx is done. Only peers that hold the region's values count. It returns the number of peers
+// that have acknowledged the writes.
 func (s *Store) Acked(ctx context.Context, want int) int { return s.b.Acked(ctx, want) }

@@ -16,7 +16,8 @@ import (
 // WithToken returns a context whose reads must see a given write. token is the result of PutToken
 // or RemoveToken for the same key. A node that has an older version queries its peers before it
 // answers. If no peer has the write, the read fails with cache.ErrNotCurrent. An invalid token
-// makes reads fail with cache.ErrToken, and "" imposes no requirement.
+// makes reads fail with cache.ErrToken, and "" imposes no requirement. Local and invalidated
+// regions ignore tokens.
 func WithToken(ctx context.Context, token string) context.Context {
 	return cached.WithToken(ctx, token)
 }

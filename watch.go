@@ -12,8 +12,8 @@ import (
 // An Event describes a change in a region. [Region.Watch] yields events.
 type Event[V any] struct {
 	Kind cache.EventKind
-	// Key is the key that changed. If Many is set, the event covers many keys, and Key is "" for
-	// the whole region, a prefix that ends in ":", or the name of a group or tag.
+	// Key is the key that changed. If Many is set, the event covers many keys, and Key says which:
+	// a prefix that ends in ":", the name of a group or tag, or "" for the whole region.
 	Key   string
 	Many  bool
 	Value V    // the new value, if Kind is cache.Written

@@ -31,8 +31,10 @@ func (d Dependency) String() string {
 // dependent write (see [Dependency]) that this node made without having seen a peer's earlier write
 // to the key. Only the node that wrote later counts the conflict.
 type Collision struct {
-	Kind   string    `json:"kind"`   // increment, lock, pop, append
-	Prefix string    `json:"prefix"` // "queue:*"; never a whole key, which may be a session id
+	Kind string `json:"kind"` // increment, lock, pop, append
+	// the common prefix of the keys, such as "queue:*"; never a whole key, which may be a session
+	// ID
+	Prefix string    `json:"prefix"`
 	Count  uint64    `json:"count"`
 	Last   time.Time `json:"last"`
 }

@@ -66,19 +66,21 @@ type Command struct {
 	Depends Dependency
 	Region  string
 	Key     string
-	// Pattern selects the keys for Keys and GetMatching. It is a Java-like regular expression that
-	// must match the whole key; "" matches all keys.
+	// Pattern selects the keys for Keys and GetMatching. It is a regular expression that must match
+	// the whole key; "" matches all keys. See [KeyPattern].
 	Pattern string
 	Value   Value
 	// Whole is optional for a Put. It holds Key followed by the bytes of Value in a single string,
 	// which the store may retain instead of making a copy.
 	Whole string
 	Attr  *Attributes // nil selects the region's default attributes
-	// Stamp is the version of the write. It is zero if Origin is Application or LocalOnly, where
-	// the region's clock assigns it.
+	// Stamp is the version of a write that comes from a peer or a tier. For a write by a caller on
+	// this node it is zero, and the region's clock assigns the version. For its use in an Expire,
+	// see SeenAttr.
 	Stamp Stamp
-	// Hash is set on a Remove that was sent in place of a put (IssueRemoveOnPut). It is the hash of
-	// the value that was put, or 0 for none.
+	// Hash is set on a Remove that a peer sent in place of a put (IssueRemoveOnPut). It is the hash
+	// of the value that the peer put, so that a node with the same value can keep it. It is 0 if
+	// there is no hash.
 	Hash uint64
 
 	// Acks is the number of peers that must acknowledge a write whose Origin is Application.
@@ -87,25 +89,32 @@ type Command struct {
 	// Token makes a Get return a version at least as new as the write that the token identifies.
 	Token Token
 
-	// Seen makes a Put or a Remove of one key conditional. The live element must have this stamp,
-	// or, if the stamp is zero, the key must not exist. Otherwise nothing is changed and
-	// Reply.Conflict is set.
+	// Seen turns a Put, an Expire or a Remove of one key into a compare-and-swap. It is the stamp
+	// that the caller has read: the live element must still have this stamp. A zero stamp means
+	// that the key must not exist. If the condition fails, nothing is changed and Reply.Conflict is
+	// set.
 	Seen *Stamp
-	// SeenAttr makes an Expire conditional: the live element must have these attributes, or
-	// Reply.Conflict is set. Stamp and Value then describe the element as it was read from outside
-	// memory, for the case that it does not fit in memory.
+	// SeenAttr makes an Expire conditional: the live element must still have these attributes, or
+	// Reply.Conflict is set.
+	//
+	// If the caller read the element from an auxiliary and it did not fit in memory, the region has
+	// no element to change. The caller then also passes the element's Stamp and Value in the
+	// command, and the region stores the element first.
 	SeenAttr *Attributes
-	// SeenGeneration, if not 0, is the condition that applies when memory has no live element,
-	// although a disk or remote tier may have one. The key's generation (a counter of its changes)
-	// must still have this value, which the caller obtained before it read the element.
+	// SeenGeneration, if not 0, replaces the condition Seen for a key that is not in memory but may
+	// be on a disk or remote tier, where its stamp cannot be checked. It is the key's change
+	// counter (lateral.Store.Generation) from before the caller read the element. The write is
+	// applied only if the counter is unchanged.
 	SeenGeneration uint64
-	// Caller identifies the caller for watchers of the region; 0 is none.
+	// Caller is an ID of the client that sent the command. Watchers of the region receive it in
+	// Event.Caller. It is 0 if there is none.
 	Caller uint64
 	// More means that further writes follow, so this change need not be sent to peers yet. The
 	// caller must call lateral.Store.Tell after the last write.
 	More bool
-	// Checked means that the write was already admitted as part of a batch. It is then not rejected
-	// for lack of memory, or because the node has begun to stop.
+	// Checked means that the write is part of a batch, such as a transaction, that has already
+	// passed the admission checks. The write is then not rejected for lack of memory or because the
+	// node has begun to stop, which would leave the batch half applied.
 	Checked bool
 	// AllowOOM says that the write shrinks or moves data, as a pop does, so that a full backing tier does not refuse it.
 	AllowOOM bool
@@ -114,11 +123,11 @@ type Command struct {
 	// TTL counts from it.
 	Now int64
 
-	// Replaced is set for a Put from a peer. It is the version that the write replaced on that
-	// peer.
+	// Replaced is, for a Put from a peer, the version that the write replaced on that peer. It is
+	// zero if there was none, or if the Put carries a whole collection.
 	Replaced Stamp
-	// Accessed is set for a Merge, or a Put from another node. It is the last access known to that
-	// node.
+	// Accessed is, for a Merge or a Put from another node, the time of the last access that the
+	// other node knows of, in milliseconds since 1970.
 	Accessed int64
 	State    State // for a Merge: the element's state
 }
@@ -167,16 +176,18 @@ func (a Acks) String() string {
 
 // A Reply is the result of a Command.
 type Reply struct {
-	// Found reports, for Get and Expire, that a live element exists; for PutIfAbsent, that one
-	// existed already; and for Remove, that one was removed.
+	// Found reports, depending on the operation:
+	//   - Get, Touch, Expire: a live element exists
+	//   - PutIfAbsent: a live element existed already
+	//   - Remove, Take: a live element was removed
 	Found    bool
 	Element  Element
-	Elements []Element // GetMatching
-	Keys     []string  // Keys
+	Elements []Element // the result of GetMatching
+	Keys     []string  // the result of Keys
 	Count    int       // RemoveAll, RemoveGroup, RemoveTag, prefix Remove: number of removed elements
 	Stamp    Stamp     // the version of the write or removal
-	// Conflict is set if the condition Command.Seen was not met. Found and Element then describe
-	// the key's current state.
+	// Conflict is set if the condition of a conditional write (Command.Seen, SeenAttr or
+	// SeenGeneration) was not met. Found and Element then describe the key's current state.
 	Conflict bool
 	// Gone is set for a Put from a peer if the key has been removed on this node. The peer must
 	// apply a removal with this stamp.
@@ -189,8 +200,9 @@ type Change struct {
 	Region  string
 	Element Element // Key and Stamp always; Value and Attr for Put
 	Hash    uint64  // see Command.Hash
-	// Replaced is set for a Put in a replicated region. It is the version that the write replaced
-	// on the node that made it, or zero if the key did not exist.
+	// Replaced is, for a Put in a replicated region, the version that the write replaced on the
+	// node that made it. It is zero if the key did not exist, or if the Put carries a whole
+	// collection.
 	Replaced Stamp
 	More     bool // see Command.More
 }
@@ -202,8 +214,9 @@ var (
 	ErrNoMember = errors.New("no unreachable peer is called")
 	ErrTooLarge = errors.New("too large")
 	ErrClosed   = errors.New("node is closed")
-	// ErrStopping means that the node is handing its data over to peers before it stops, and
-	// accepts no new sessions. Other nodes of the cluster still do.
+	// ErrStopping means that the node is handing its data over to peers before it stops. It no
+	// longer accepts writes to ordered regions, or to replicated regions with Acks. Other nodes of
+	// the cluster still do.
 	ErrStopping = errors.New("host is stopping")
 	// ErrNotReplicated means that the write was applied on this node and sent to peers, but fewer
 	// peers than required have acknowledged it.

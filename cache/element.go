@@ -78,25 +78,27 @@ type Attributes struct {
 
 	Tags string // the result of JoinTags; "" means no tags
 
-	// LifeFrom is the time (as in Stamp.Time) from which MaxLife counts, if the TTL was not set
-	// together with the current value. It is later than the value after an Expire, and earlier if
-	// the write kept an existing TTL. Zero means that the TTL was set with the value; see also
-	// [OwnLife].
+	// LifeFrom is the time (as in Stamp.Time) at which the TTL was set, and from which MaxLife
+	// counts. Zero means that the TTL was set together with the current value. After an Expire,
+	// LifeFrom is later than the element's stamp. After a write that keeps the existing TTL, such
+	// as INCR, it is earlier. See also [OwnLife].
 	//
 	// Replicas merge the TTL separately from the value: the TTL that was set later wins, and the
 	// value is unaffected.
 	LifeFrom uint64
 
-	// Written is normally zero. It is set when a write or removal wins against a later write to a
-	// hash that it had already replaced or deleted. The element then gets a stamp newer than that
-	// later write (see fields.Merge), and Written keeps the original stamp of the winning write or
-	// removal. Only regions set it.
+	// Written is normally zero. It holds the original stamp of a write or removal that was given a
+	// newer stamp in a merge. For example, node A removes a hash at time 1, and node B, unaware of
+	// that, sets a field at time 2. The removal wins, so it gets a stamp after 2 in order to
+	// replace B's version everywhere, and Written is 1. See fields.Merge. Only regions set the
+	// field.
 	Written Stamp
 }
 
-// OwnLife is a special value of Attributes.LifeFrom. It marks a write that keeps the TTL of an
-// element that has no TTL of its own. The region's default TTL restarts with the new value, but a
-// TTL that another member has set concurrently replaces it.
+// OwnLife is a special value of Attributes.LifeFrom, for an element that just has the region's
+// default TTL. It is set by writes that would keep an explicit TTL if there were one, such as INCR
+// and HSET. The default TTL counts from the new value. In a merge it loses against any TTL that was
+// set explicitly, so that such a write cannot undo a concurrent EXPIRE on another member.
 const OwnLife = 1
 
 // DefaultAttributes are JCS's defaults: elements may go to every kind of auxiliary, and never
@@ -117,8 +119,8 @@ func (a *Attributes) Expired(written, accessed, now int64) bool {
 		a.MaxIdle > 0 && now-accessed > a.MaxIdle.Milliseconds()
 }
 
-// An Element is one key of a region with its value. Its creation time is the
-// wall-clock part of its Stamp.
+// An Element is one key of a region with its value. The wall-clock part of its Stamp is the time of
+// its last write.
 type Element struct {
 	Key      string
 	Value    Value
@@ -136,9 +138,9 @@ func (e *Element) LifeTime() uint64 {
 	return e.Stamp.Time
 }
 
-// Written returns the stamp of the write or removal that created this state of the element. That is
-// Attributes.Written if it is set and not newer than the element's stamp, and otherwise the
-// element's stamp.
+// Written returns the stamp with which the element was originally written or removed. That is
+// e.Stamp, unless a merge has given the element a newer stamp and kept the original in
+// Attributes.Written.
 func (e *Element) Written() Stamp {
 	if e.Attr == nil || e.Attr.Written.IsZero() || e.Stamp.Before(e.Attr.Written) {
 		return e.Stamp
@@ -182,9 +184,9 @@ func (e *Element) PlainAttr() *Attributes {
 	return &a
 }
 
-// Version returns the value by which replicas compare an element. It combines the element's stamp,
-// its TTL if that was set separately, and the members of a collection, so it changes when any of
-// them does.
+// Version returns the value that replicas compare to find out whether they hold the same element.
+// The stamp alone is not enough, because the TTL and the members of a collection can differ under
+// one stamp. Version therefore mixes those into the stamp.
 func (e *Element) Version() Stamp {
 	s := VersionOf(e.Stamp, e.Attr, e.State)
 	if c := e.Value.collection(); c != nil {
@@ -212,8 +214,8 @@ func (a *Attributes) ttlMillis() uint64 {
 	return uint64(a.MaxLife.Milliseconds())
 }
 
-// LaterLife reports whether the TTL of e was set later than the TTL of o. A default TTL that is
-// marked with [OwnLife] counts as the earliest.
+// LaterLife reports whether the TTL of e was set later than the TTL of o. A region's default TTL
+// (see [OwnLife]) counts as set before any other.
 func (e *Element) LaterLife(o *Element) bool {
 	if e.Attr == nil || o.Attr == nil || e.Attr.LifeFrom == OwnLife {
 		return false
@@ -254,10 +256,12 @@ type State uint8
 const (
 	Live      State = iota // has a value
 	Tombstone              // removed at Stamp; kept so that an older version cannot come back
-	// Forgotten means that the element was dropped on this node only. It remains as a placeholder
-	// in the digest by which replicas are compared.
+	// Forgotten means that this node dropped the value, but peers may still hold it. The key and
+	// stamp remain, so that the hash of the region's contents still equals that of the other
+	// replicas.
 	Forgotten
-	// Floor is a range tombstone. Key is a FloorKey, and the elements in that range up to Stamp are
-	// removed.
+	// Floor is a range tombstone: it records the removal of a prefix, a group, a tag or the whole
+	// region. Key is the FloorKey of that range. Every element in the range with a stamp up to
+	// Stamp counts as removed.
 	Floor
 )

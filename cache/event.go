@@ -7,9 +7,11 @@ import "context"
 // An Event reports a change of an element on this node, whatever caused it.
 type Event struct {
 	Kind EventKind
-	// Op is, for a Removed event, the command that caused it: Remove (of one key, or of a prefix if
-	// the key ends in Separator), RemoveAll, RemoveGroup or RemoveTag. Op is Expire if fields of a
-	// hash have expired. Kind is then Written if other fields remain, and Expired if none does.
+	// Op is, for a Removed event, the command that caused it: Remove, RemoveAll, RemoveGroup or
+	// RemoveTag. A Remove covers a prefix if the key ends in Separator.
+	//
+	// When fields of a hash expire, Op is Expire. Kind is then Written if other fields remain, and
+	// Expired if the hash is gone.
 	Op Op
 	// Element is complete for a Written event. For other kinds it has only Key and Stamp.
 	Element Element

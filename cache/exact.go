@@ -4,12 +4,14 @@ package cache
 
 import "errors"
 
-// Errors of regions with Mode=exact.
+// Errors of regions with Mode=exact. Ordered regions also return ErrNoMajority and ErrInDoubt, and
+// ErrFull is not specific to any mode.
 var (
-	// ErrNoMajority means that the command was not run and never will be, so it is safe to retry.
+	// ErrNoMajority means that too few members are available. The command was not run and never
+	// will be, so it is safe to retry.
 	ErrNoMajority = errors.New("no majority")
-	// ErrInDoubt means that the command was sent to the leader, but no answer came. It takes effect
-	// once or not at all, possibly later.
+	// ErrInDoubt means that the command was sent to the Raft leader or the primary, but its outcome
+	// is unknown. It takes effect once or not at all, possibly later.
 	ErrInDoubt = errors.New("outcome unknown")
 	// ErrFull means that the write would exceed MaxObjects or MaxBytes, and nothing may be evicted
 	// to make space. An exact region never evicts. See also ErrMemory.

@@ -20,10 +20,12 @@ const (
 
 // A SettingDifference is a setting whose value differs between this node and a peer.
 type SettingDifference struct {
-	Region string  `json:"region,omitempty"` // "" if the setting concerns the mapping of Redis databases to regions
-	Key    string  `json:"key"`              // "MaxObjects"; without a region "database 0" or "key prefix lock:*"
-	Here   Setting `json:"here"`
-	There  Setting `json:"there"`
+	Region string `json:"region,omitempty"` // "" if the setting concerns the mapping of Redis databases to regions
+	// the setting, such as "MaxObjects"; if Region is "", a mapping such as "database 0" or "key
+	// prefix lock:*"
+	Key   string  `json:"key"`
+	Here  Setting `json:"here"`
+	There Setting `json:"there"`
 	// Effect describes how the difference changes the results that clients get. If it is "", the
 	// difference is harmless and only informational.
 	Effect string `json:"effect,omitempty"`

@@ -46,15 +46,16 @@ const (
 	// newer writes.
 	ObstacleLacksWrites = "lacks-writes"
 
-	// ObstacleFounding means that the host is named in its invitation, and waits for the other
-	// founders of a new cluster.
+	// ObstacleFounding means that the host is one of several that are to start a new cluster
+	// together, and is waiting for the others.
 	ObstacleFounding = "founding"
 	ObstacleNoState  = "no-state" // the host has lost its state directory, and waits for another host
-	// ObstacleReinstalled means that the host was to found a cluster, but an existing cluster is
-	// missing a host at its address.
+	// ObstacleReinstalled means that the host was about to start a new cluster, but an existing
+	// cluster lists a missing host at the same address. The host has probably been reinstalled, and
+	// should rejoin that cluster.
 	ObstacleReinstalled = "reinstalled"
-	// ObstacleLeft means that the host is standalone after lateral leave, and has not been told to
-	// serve.
+	// ObstacleLeft means that the host has left its cluster with lateral leave. It serves nothing
+	// until an operator tells it to.
 	ObstacleLeft = "left"
 )
 

@@ -12,11 +12,11 @@ type JavaNode struct {
 	Source     string    `json:"source"`     // the source address of the node's datagrams
 	Announced  string    `json:"announced"`  // host and port in the datagrams
 	Generation string    `json:"generation"` // jcs-1.3, jcs-2, jcs-3, jcs-4
-	ID         string    `json:"id"`         // requester id
+	ID         string    `json:"id"`         // the requesterId by which JCS identifies the sender of a message
 	Regions    []string  `json:"regions"`    // the regions that the node has mentioned
 	First      time.Time `json:"first"`      // when this process was first seen
 	Heard      time.Time `json:"heard"`
-	Lateral    bool      `json:"lateral,omitempty"`  // the node is in fact a Lateral node, seen by an observer
+	Lateral    bool      `json:"lateral,omitempty"`  // the node speaks the JCS protocol, but is in fact a Lateral node
 	Observer   bool      `json:"observer,omitempty"` // a Lateral node that is an observer itself (ListenOnly)
 }
 
@@ -35,10 +35,10 @@ type UnconnectedJavaNode struct {
 type JavaHeld struct {
 	Addr       string
 	Generation string // as in JavaNode
-	ID         string // requester id, "" if it is not known
+	ID         string // the node's JCS requesterId; "" if it is not known
 	Keys       []string
 	Elements   []Element
-	Err        string // why the node could not be queried; the other fields are then empty
+	Err        string // why the node could not be queried; Keys and Elements are then empty
 }
 
 // Observed is what an endpoint with ListenOnly has seen of Java nodes since its start.
@@ -67,7 +67,7 @@ const MaxLatest = 20
 
 // ObservedNode is one Java node as it was observed.
 type ObservedNode struct {
-	ID string `json:"id"` // requester id in its messages
+	ID string `json:"id"` // the JCS requesterId in the node's messages
 	// Addr is the node's listening address if its datagrams contain one, and otherwise their source
 	// address.
 	Addr       string `json:"addr"`
@@ -108,8 +108,8 @@ const (
 
 // Said is the last write of one Java node to a key.
 type Said struct {
-	Node  string    `json:"node"`  // ObservedNode.Addr
-	ID    string    `json:"id"`    // ObservedNode.ID
-	Value string    `json:"value"` // a hash of the value; "" if it removed the key
+	Node  string    `json:"node"`  // the writer's address, as in ObservedNode.Addr
+	ID    string    `json:"id"`    // the writer's ID, as in ObservedNode.ID
+	Value string    `json:"value"` // a hash of the written value; "" if the write was a removal
 	At    time.Time `json:"at"`    // when this node received it
 }

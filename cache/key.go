@@ -14,7 +14,7 @@ import (
 
 // Size limits. Decoders also check the lengths in a frame against them before they allocate memory.
 const (
-	MaxKey    = 64 << 10 // bytes of a key; JCS writes Java strings, most are short
+	MaxKey    = 64 << 10 // bytes of a key
 	MaxRegion = 1 << 10  // bytes of a region name
 	MaxGroup  = 32 << 10 // bytes of a group name
 	MaxValue  = 64 << 20 // bytes of a value: one frame must hold it
@@ -128,8 +128,9 @@ func KeyText(key string) string {
 	return TextKey(key)
 }
 
-// KeysOfText returns all keys that [KeyText] displays as text. It returns nil if there are too
-// many, or if one of them may be a Java object, which cannot be rebuilt from its name.
+// KeysOfText is the inverse of [KeyText]: it returns all stored keys whose readable form is the
+// given text. It returns nil if there are too many. It also returns nil if the text may be the name
+// of a Java object, because such a key cannot be rebuilt from its name.
 func KeysOfText(text string) (keys []string) {
 	if javakey.IsName(text) {
 		return nil
@@ -154,7 +155,7 @@ func KeysOfText(text string) (keys []string) {
 			keys = append(keys, GroupKey(text[:i], name))
 		}
 	}
-	// Keep only the candidates that really display as text.
+	// Keep only the candidates whose readable form is exactly the given text.
 	return slices.DeleteFunc(keys, func(k string) bool { return KeyText(k) != text })
 }
 

@@ -32,8 +32,9 @@ type Known struct {
 	// no value.
 	Left time.Duration `json:"left_ns,omitempty"`
 
-	// Hidden is the stamp of a node-local value, if there is one. Callers on this node see that
-	// value instead of the shared version, and peers do not.
+	// Hidden is the stamp of a value that exists only on this node, such as a loaded value in a
+	// replicated region. It is zero if there is none. Callers on this node see that value, while
+	// peers see the version in Stamp.
 	Hidden Stamp `json:"hidden,omitzero"`
 
 	Floor   string `json:"floor,omitempty"` // describes the newest range tombstone that covers the key
@@ -41,18 +42,21 @@ type Known struct {
 
 	Refused *Refused `json:"refused,omitempty"` // the last change of the key that was refused
 
-	Stable    uint64 `json:"stable,omitempty"`    // tombstones up to this time (Stamp.Time) may be purged here
+	// the time (as in Stamp.Time) up to which all members have all changes, so that older
+	// tombstones may be purged
+	Stable    uint64 `json:"stable,omitempty"`
 	Retention int64  `json:"retention_ms"`        // how long a tombstone is kept at most
 	Clock     int64  `json:"clock_ms"`            // the node's time; ms since 1970
-	Room      bool   `json:"room"`                // the region is not full, so nothing is being evicted
+	Room      bool   `json:"room"`                // the region is below MaxObjects and MaxBytes
 	Mode      string `json:"mode"`                // the region's mode, such as "replicate"
 	Strict    bool   `json:"strict,omitempty"`    // the region is served from memory only while it holds leases
 	Outage    string `json:"link_down,omitempty"` // the WhenLinkDown setting of an invalidated region
 	Bypassed  bool   `json:"bypassed,omitempty"`  // reads bypass memory, because a link is down or a lease is missing
-	Held      bool   `json:"held,omitempty"`      // the key is not cached while its data source is being changed
-	Lease     int64  `json:"lease_ms,omitempty"`  // how much longer a strict region may be served
-	// Invalid is when the key, or another key that shares its invalidation counter, was last
-	// invalidated.
+	// caching of the key is suspended while an update of its data source is in progress
+	Held  bool  `json:"held,omitempty"`
+	Lease int64 `json:"lease_ms,omitempty"` // how much longer a strict region may be served
+	// Invalid is the time of the key's last invalidation, in ms since 1970, or 0. Several keys
+	// share one record, so it may be the time of another key's invalidation.
 	Invalid int64 `json:"invalid_ms,omitempty"`
 }
 
@@ -72,10 +76,10 @@ const (
 	KnownExpired   KnownState = "expired"   // a value that has expired and is not deleted yet
 	KnownTombstone KnownState = "tombstone" // a removal of this key
 	KnownForgotten KnownState = "forgotten" // dropped on this node only: a newer write restores it
-	// KnownFloor means that the entry is itself a range tombstone, listed in the digest by which
-	// replicas are compared.
+	// KnownFloor means that the key is not an element's key, but that of a range tombstone (see
+	// FloorKey).
 	KnownFloor  KnownState = "floor"
-	KnownAbsent KnownState = "absent" // nothing
+	KnownAbsent KnownState = "absent" // the node has no record of the key
 )
 
 // Newest returns the newer of two stamps: the element's, and the stamp of the range tombstone that

@@ -29,9 +29,9 @@ type MemoryStatus struct {
 	Log        int64          `json:"log"`                // changes that are kept for peers
 	Regions    []RegionMemory `json:"regions"`            // the largest first
 
-	// Policy is the Redis setting maxmemory-policy. The default is volatile-lru. It becomes
-	// allkeys-lru while a Redis database has more keys without a TTL than MaxObjects or MaxBytes
-	// allow.
+	// Policy is the Redis setting maxmemory-policy. If it is not configured, it is volatile-lru,
+	// and becomes allkeys-lru while a Redis database has more keys without a TTL than MaxObjects or
+	// MaxBytes allow.
 	Policy string `json:"policy"`
 	// Full is set if the data has reached DataLimit on this node or a peer, so that writes cause
 	// evictions or are rejected.
@@ -49,9 +49,10 @@ type MemoryStatus struct {
 	Peer string `json:"peer,omitempty"`
 
 	// Counters since the node started.
-	Evictions        uint64 `json:"evictions"`         // elements that this node has evicted for its limit
-	SessionEvictions uint64 `json:"session_evictions"` // the part of Evictions that affected session regions
-	Refusals         uint64 `json:"refusals"`          // writes that failed with ErrMemory
+	Evictions uint64 `json:"evictions"` // elements that this node has evicted for its limit
+	// the part of Evictions in session regions (replicated regions with Acks)
+	SessionEvictions uint64 `json:"session_evictions"`
+	Refusals         uint64 `json:"refusals"` // writes that failed with ErrMemory
 }
 
 // Used returns what counts against DataLimit.

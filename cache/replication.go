@@ -29,7 +29,8 @@ type OrderStatus struct {
 	// one, sorted by name. Light hosts do not appear in Hosts.
 	LightHosts []HostStatus `json:"light_hosts,omitempty"`
 	Light      *LightStatus `json:"light,omitempty"` // nil unless this node is a light host
-	// GrantedKeys counts, on the primary, the keys that light hosts hold.
+	// GrantedKeys is the number of keys that the primary has allowed light hosts to cache. It is
+	// set only on the primary.
 	GrantedKeys int `json:"granted_keys,omitempty"`
 	MinReplicas int `json:"min_replicas,omitempty"` // min-replicas-to-write
 	// UnmetMinReplicas is the value of min-replicas-to-write while that setting causes writes to be
@@ -48,8 +49,8 @@ type OrderStatus struct {
 	// TierLoss describes how the Valkey backing tier has lost keys. It is cleared when an operator
 	// acknowledges the loss.
 	TierLoss string `json:"tier_loss,omitempty"`
-	// Brought is nil unless this process already had its own settings or users when it joined the
-	// cluster.
+	// Brought reports on the Redis settings and users that this host had before it joined the
+	// cluster. It is nil if the host had none.
 	Brought *BroughtSettings `json:"brought,omitempty"`
 }
 
@@ -58,7 +59,8 @@ type OrderStatus struct {
 type BroughtSettings struct {
 	Names   []string `json:"names"`             // such as "timeout" and "user shop"
 	Pending bool     `json:"pending,omitempty"` // the host has not entered its cluster yet
-	// Replaced lists the entries of Names that have a different value in the cluster, or none.
+	// Replaced lists the entries of Names that no longer apply, because the cluster has a different
+	// value or none.
 	Replaced    []string `json:"replaced,omitempty"`
 	OwnPassword bool     `json:"own_password,omitempty"` // the host's password applies only on this host
 }
@@ -98,12 +100,13 @@ type Partition struct {
 	// Files lists the RDB files on Loser that hold its discarded writes. It is empty if that host
 	// stores no data on disk.
 	Files []string `json:"files,omitempty"`
-	// Revoked is the number of keys with a TTL that were deleted because Loser had deleted them.
+	// Revoked is the number of Loser's deletions that were repeated on the winning side. This is
+	// done only for keys with a TTL, such as sessions, that the winning side had not changed.
 	Revoked      int  `json:"revoked,omitempty"`
 	Acknowledged bool `json:"acknowledged,omitempty"`
 }
 
-// The limits of a Partition.
+// Limits on Partition.Collisions and on the length of Partition.Keys.
 const (
 	MaxPartitionCollisions = 10000
 	MaxPartitionKeys       = 20

@@ -11,13 +11,13 @@ type RespStatus struct {
 	TrackedPairs        int // pairs of a key and a client that may have cached it
 	Channels, Patterns  int // channels and patterns that have subscribers
 
-	Connections  uint64 // accepted
+	Connections  uint64 // connections accepted
 	Refused      uint64 // connections closed because there were too many
 	Slow         uint64 // connections closed because the client did not read its replies
 	Protocol     uint64 // connections closed because of malformed requests
 	Over         uint64 // requests refused because of a limit
 	Hits, Misses uint64 // key lookups
-	In, Out      uint64 // bytes
+	In, Out      uint64 // bytes received and sent
 
 	Commands map[string]uint64 // requests by command, in lower case; "unknown" for unknown ones
 	// Errors counts error replies by their first word. Words that Lateral does not define are

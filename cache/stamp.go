@@ -117,9 +117,9 @@ func (c *Clock) Observe(nowMs int64, s Stamp) bool {
 // Ahead returns by how many milliseconds the newest stamp is ahead of the wall clock.
 func (c *Clock) Ahead(nowMs int64) int64 { return Stamp{Time: c.last.Load()}.UnixMilli() - nowMs }
 
-// Restart resets the clock to the given wall time, even if it has issued later stamps. It is for a
-// node that withdraws those stamps and rejoins with a new NodeID. Earlier results of Settled and
-// Reached become invalid.
+// Restart sets the clock back to the given wall time, even if it has issued later stamps. It is for
+// a node whose clock was too far ahead, and which withdraws those stamps and rejoins with a new
+// NodeID. Earlier results of Settled and Reached become invalid.
 func (c *Clock) Restart(nowMs int64) {
 	w := &c.writes
 	w.mu.Lock()

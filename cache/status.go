@@ -50,7 +50,7 @@ type EndpointStatus struct {
 	ID        string           `json:"id"`
 	Cluster   string           `json:"cluster"`
 	Listen    string           `json:"listen,omitempty"` // "" with Receive=false
-	Group     string           `json:"group,omitempty"`  // discovery, "224.0.0.1:6780"
+	Group     string           `json:"group,omitempty"`  // the multicast group for discovery, such as "224.0.0.1:6780"
 	Discovery string           `json:"discovery"`        // the state of discovery, in words
 	Members   []Member         `json:"members"`          // the known members, this endpoint first
 	Links     []LinkStatus     `json:"links"`            // this endpoint's links
@@ -74,13 +74,14 @@ type EndpointStatus struct {
 	Observed   *Observed  `json:"observed,omitempty"`
 	// Relayed counts the changes that a bridge (Bridge=true) has forwarded between JCS generations.
 	Relayed []Relayed `json:"relayed,omitempty"`
-	// JavaLosses are changes that were not exchanged between Java nodes and others, and those
-	// that a bridge has forwarded though not all nodes can read them.
+	// JavaLosses counts the changes that could not be exchanged with Java nodes, or that a bridge
+	// has forwarded although some nodes may be unable to read them.
 	JavaLosses []JavaLoss `json:"java_losses,omitempty"`
 	Security   Security   `json:"security"`
-	// Apart explains why this endpoint may be partitioned from members that it does not know, or
-	// that do not know it, although all known links are up. The mesh then counts as incomplete.
-	// Served is set if the endpoint is ready despite that.
+	// Apart explains why the cluster may have members that this endpoint does not know about, or
+	// that do not know about it. Such a partition does not show as a link that is down, but the
+	// mesh counts as incomplete. Normally the node is then not ready; Served is set if it serves
+	// anyway.
 	Apart  string `json:"apart,omitempty"`
 	Served bool   `json:"apart_but_served,omitempty"`
 	// Others lists the clusters with a different name that were seen in the discovery group, as
@@ -143,8 +144,9 @@ func (s Stranger) String() string {
 // StableStatus describes the stable time: the time up to which every change has been replicated to
 // all members.
 type StableStatus struct {
-	Known  bool   `json:"known"`            // false if the stable time is unknown
-	Millis int64  `json:"millis"`           // age of the stable time
+	Known bool `json:"known"` // false if this node cannot tell up to when all members have all changes
+	// all members have every change that is older than this many milliseconds
+	Millis int64  `json:"millis"`
 	Holder string `json:"holder,omitempty"` // the member that is furthest behind, host/service.endpoint
 	Linked bool   `json:"linked"`           // Holder is linked, so the delay is ordinary replication lag
 }
@@ -230,9 +232,10 @@ type LinkStatus struct {
 	Regions  []string    `json:"regions"` // shared with that peer
 	// Differ lists the shared regions that the peer configures differently, as name → the peer's
 	// mode.
-	Differ   map[string]string `json:"differ,omitempty"`
-	Skew     time.Duration     `json:"skew_ns"` // the peer's clock minus this node's clock, as an upper bound
-	Siblings []Sibling         `json:"siblings,omitempty"`
+	Differ map[string]string `json:"differ,omitempty"`
+	// the peer's clock minus this node's clock: an upper bound, or an estimate for a Java node
+	Skew     time.Duration `json:"skew_ns"`
+	Siblings []Sibling     `json:"siblings,omitempty"`
 	// Trouble explains why the link is unhealthy: one end cannot keep up, or the link keeps
 	// breaking.
 	Trouble string `json:"trouble,omitempty"`
@@ -240,8 +243,9 @@ type LinkStatus struct {
 	Differences []SettingDifference `json:"differences,omitempty"`
 }
 
-// A Sibling is another endpoint in the process of a linked peer. The mesh is not complete until the
-// members of that endpoint's discovery group have found it.
+// A Sibling is another endpoint of the same process as a linked peer. It shows that the sibling's
+// discovery group should have one more member, so the mesh counts as incomplete until that group
+// has found the sibling.
 type Sibling struct {
 	Endpoint string `json:"endpoint"`
 	Cluster  string `json:"cluster"`
@@ -319,7 +323,7 @@ type MeshStatus struct {
 
 // LogStatus is the state of a change log.
 type LogStatus struct {
-	First uint64 `json:"first"` // oldest change still held
+	First uint64 `json:"first"` // number of the oldest change that the log still holds
 	Next  uint64 `json:"next"`  // number of the next change
 	Bytes int    `json:"bytes"`
 	Limit int    `json:"limit"`
@@ -343,22 +347,25 @@ type RegionStatus struct {
 	Incomplete string `json:"incomplete,omitempty"`
 	// Unwritable says why every write fails now, such as for lack of replicas or of a majority.
 	Unwritable string `json:"unwritable,omitempty"`
-	// MergesWith identifies a peer, or a tier used as a cache, for which an ordered region must
-	// keep a version per key. That makes its writes slower.
+	// MergesWith is set if an ordered region must keep a version per key, which makes its writes
+	// slower. It names the cause, such as a Java node, a peer that has the region in another mode,
+	// or a disk or remote tier that is used as a cache.
 	MergesWith string `json:"merges_with,omitempty"`
 	// Full is set while writes that need more space are rejected because of a limit of this region.
 	// It says which limit.
 	Full string `json:"full,omitempty"`
 
-	// Collisions lists the latest collisions in a replicated region, the most recent first. If
-	// there are any, ModeAt is the file and line that sets the region's Mode, or "" if no line
+	// Collisions lists the latest conflicts between concurrent read-modify-write commands in a
+	// replicated region, the most recent first. If there are any, ModeAt tells the operator where
+	// to change the mode: it is the file and line that sets the region's Mode, or "" if no line
 	// does.
 	Collisions []Collision `json:"collisions,omitempty"`
 	ModeAt     string      `json:"mode_at,omitempty"`
 
-	// StaleMost and StaleNow apply to an invalidated region. StaleMost is the worst-case staleness
-	// of served elements if any link fails (LinkTimeout + StaleMax), and StaleNow is the bound at
-	// present. They are 0 if the region is strict, or is not served from memory.
+	// StaleMost and StaleNow are upper bounds on how stale a value served from memory can be.
+	// StaleMost holds whichever link fails (LinkTimeout + StaleMax), and StaleNow holds for the
+	// present state of the links. They apply to invalidated regions, and to local regions with a
+	// remote tier. They are 0 if the region is strict, or is not served from memory.
 	StaleMost time.Duration `json:"stale_most_ns,omitempty"`
 	StaleNow  time.Duration `json:"stale_now_ns,omitempty"`
 
@@ -405,8 +412,8 @@ type DiskStatus struct {
 	Packed   uint64 `json:"packed"`   // compactions of files
 	Failures uint64 `json:"failures"` // attempts to use a disk that did not work
 	Restored uint64 `json:"restored"` // elements and tombstones restored from the previous run
-	// Unproven counts the files of the previous run that were not used, because peers may have
-	// removed keys since.
+	// Unproven counts the files of the previous run that were discarded, because they may hold keys
+	// that peers removed while this node was down.
 	Unproven uint64 `json:"unproven"`
 }
 
@@ -424,13 +431,15 @@ type RemoteStatus struct {
 	// clusterdown or other.
 	Cause   string `json:"cause,omitempty"`
 	Through bool   `json:"through,omitempty"` // writes wait for the server (WriteThrough)
-	// Stage is set for a backing tier, which holds all keys: copying, on or returning.
+	// Stage is set if the server is a backing tier, which holds all keys of a database. It is
+	// "copying" while the keys are first copied to the server, "on" in normal operation, and
+	// "returning" while they are read back so that the tier can be turned off.
 	Stage string `json:"stage,omitempty"`
 	// Denied lists the ACL rules that Lateral's user is missing on a backing tier. It is set only
 	// on the primary.
 	Denied []string `json:"denied,omitempty"`
-	// Evicts describes a master of a backing tier whose maxmemory-policy evicts keys. It is set
-	// only on the primary.
+	// Evicts is a warning that a master server of the backing tier has a maxmemory-policy that
+	// evicts keys, which would lose data. It is set only on the primary.
 	Evicts string `json:"evicts,omitempty"`
 	// LacksReplica lists the masters of a backing tier that have a replica which is down or stuck.
 	// It is set only on the primary.
@@ -453,36 +462,39 @@ type RemoteStatus struct {
 	Kept          uint64 `json:"kept"`          // invalidations ignored because memory had the same version
 	Dropped       uint64 `json:"dropped"`       // invalidations that dropped the key from memory, if it was there
 	Gaps          uint64 `json:"gaps"`          // how often invalidations may have been missed, and the connection was restored
-	Odd           uint64 `json:"odd"`           // answers that are not a valid version of an element
+	Odd           uint64 `json:"odd"`           // values on the server that Lateral did not write, or that are too large
 }
 
 // Stats counts events in a region since the start.
 type Stats struct {
-	Hits       uint64 `json:"hits"`       // found in memory (JCS: HitCountRam)
-	AuxHits    uint64 `json:"aux_hits"`   // found in an auxiliary (JCS: HitCountAux)
-	Misses     uint64 `json:"misses"`     // not found (JCS: MissCountNotFound)
-	Expired    uint64 `json:"expired"`    // found but expired (JCS: MissCountExpired)
-	Puts       uint64 `json:"puts"`       // by callers on this node
-	Removes    uint64 `json:"removes"`    // by callers on this node
-	Evictions  uint64 `json:"evictions"`  // for lack of capacity
-	Shrunk     uint64 `json:"shrunk"`     // removed by the shrinker, which periodically drops idle elements
+	Hits      uint64 `json:"hits"`      // found in memory (JCS: HitCountRam)
+	AuxHits   uint64 `json:"aux_hits"`  // found in an auxiliary (JCS: HitCountAux)
+	Misses    uint64 `json:"misses"`    // not found in memory, even if an auxiliary then had the key
+	Expired   uint64 `json:"expired"`   // found but expired (JCS: MissCountExpired)
+	Puts      uint64 `json:"puts"`      // puts by callers on this node
+	Removes   uint64 `json:"removes"`   // removals by callers on this node
+	Evictions uint64 `json:"evictions"` // elements evicted for lack of capacity
+	// entries dropped by periodic housekeeping, such as expired or idle elements
+	Shrunk     uint64 `json:"shrunk"`
 	Received   uint64 `json:"received"`   // changes of peers applied
 	Stale      uint64 `json:"stale"`      // changes of peers that were older than the local version
 	Overwrites uint64 `json:"overwrites"` // concurrent overwrites detected
 	Filtered   uint64 `json:"filtered"`   // removals skipped because the value was the same (FilterRemoveByHashCode)
 	Skewed     uint64 `json:"skewed"`     // changes of peers refused because their clock is too far ahead
-	Gaps       uint64 `json:"gaps"`       // how often a link may have missed removals, so that the region was emptied
-	GapDrops   uint64 `json:"gap_drops"`  // elements dropped because a link may have missed their removal
+	// how often the region was emptied because removals from a peer or tier may have been missed
+	Gaps     uint64 `json:"gaps"`
+	GapDrops uint64 `json:"gap_drops"` // elements dropped because a link may have missed their removal
 	// The next two fields count values loaded by GetOrLoad or from auxiliaries.
 	Fills uint64 `json:"fills"` // loaded values that were cached
-	// RejectedFills counts the loaded values that were not cached, because the key was invalidated
-	// meanwhile or a newer version is known.
+	// RejectedFills counts the loaded values that were not cached: the key was invalidated
+	// meanwhile, a newer version is known, or there was no free memory.
 	RejectedFills uint64 `json:"rejected_fills"`
 	Bypassed      uint64 `json:"bypassed"` // gets that did not read memory because a link was down (WhenLinkDown)
 
 	Unleased uint64 `json:"unleased,omitempty"` // gets that a strict region did not serve from memory for lack of a lease
 
-	Collisions uint64 `json:"collisions,omitempty"` // dependent writes that missed an earlier write of a peer: see Collision
+	// read-modify-write commands that did not see an earlier write of a peer; see Collision
+	Collisions uint64 `json:"collisions,omitempty"`
 
 	SyncIn     uint64 `json:"sync_in"`     // elements received by a sync
 	SyncOut    uint64 `json:"sync_out"`    // elements sent by a sync

@@ -19,8 +19,8 @@ type Surveyed struct {
 	Party
 	ID      string `json:"id,omitempty"`
 	Receive bool   `json:"receive"` // the member accepts connections
-	// Asked says how the report was obtained: self, link, or the member that forwarded it. ""
-	// means that the member could not be asked, and Why has the reason.
+	// Asked says how the report was obtained: "self", "link" for a direct link, or the name of the
+	// member that forwarded it. If it is "", the member could not be asked, and Why has the reason.
 	Asked string `json:"asked,omitempty"`
 	Why   string `json:"why,omitempty"`
 
@@ -48,7 +48,7 @@ type SurveyedInterface struct {
 type SurveyedPacket struct {
 	ID        string `json:"id"`
 	Interface string `json:"interface"`
-	From      string `json:"from"` // address
+	From      string `json:"from"` // the packet's source address
 	Packets   int    `json:"packets"`
 }
 
@@ -59,7 +59,7 @@ type SurveyedDial struct {
 	Local string        `json:"local,omitempty"` // the source address
 	Took  time.Duration `json:"took_ns"`
 	How   DialFailure   `json:"how,omitempty"` // the kind of failure, if it failed
-	Why   string        `json:"why,omitempty"` // in words
+	Why   string        `json:"why,omitempty"` // the reason for the failure, in words
 
 	// Fits is the size in bytes of the largest test packet that arrived. The test starts with the
 	// largest size that both ends support. Fits is 0 if no packet was sent, or not even a small one
@@ -79,8 +79,9 @@ const (
 	DialFailed      DialFailure = "failed"      // another error
 )
 
-// Take fills s from word, the member's own report, or records err as the reason why there is no
-// report. It keeps the identity already in s, except that it fills in an empty Addr.
+// Take copies a member's own report into s. If err is not nil, it records err as the reason why
+// there is no report instead. It keeps the member's identity in s, except that it fills in an empty
+// Addr.
 func (s *Surveyed) Take(word *Surveyed, err error) {
 	if err != nil {
 		s.Asked, s.Why = "", err.Error()

@@ -16,7 +16,8 @@ const (
 
 // A Verification is the result of comparing the replicas of regions.
 type Verification struct {
-	Verdict Sameness        `json:"verdict"` // different if one region is, else unknown if one is, else equal
+	// Different if any region differs; otherwise Unknown if any region is unknown; otherwise Equal
+	Verdict Sameness        `json:"verdict"`
 	Regions []RegionVerdict `json:"regions"`
 }
 
@@ -30,8 +31,8 @@ func (v *Verification) Sum() {
 	}
 }
 
-// A RegionVerdict is the result for one replicated region at one endpoint. Equal means: every
-// member has all that any member had written before At.
+// A RegionVerdict is the result of comparing the replicas of one region at one endpoint. The
+// verdict is Equal if every member has all writes that any member made before At.
 type RegionVerdict struct {
 	Region   string         `json:"region"`
 	Endpoint string         `json:"endpoint"`
@@ -41,13 +42,15 @@ type RegionVerdict struct {
 	// Differences has the first MaxDifferences that were found.
 	Differences []Difference `json:"differences,omitempty"`
 	Total       int          `json:"total,omitempty"` // number of differences found
-	// More is set if there may be more differences, because not all differing parts were compared.
+	// More is set if there may be more than Total differences, because only some of the differing
+	// key ranges were compared key by key.
 	More     bool `json:"more,omitempty"`
 	Repaired bool `json:"repaired,omitempty"`
 
-	// Observed is set if the result comes from an endpoint with ListenOnly, which compares the
-	// values that it saw Java nodes write. Total then counts the disputes of kind Crossed. The
-	// verdict is never Equal, because an observer cannot prove that.
+	// Observed is set if the result comes from an endpoint with ListenOnly. Such an endpoint has no
+	// replicas to compare, and instead compares the values that it saw Java nodes write. Total then
+	// counts the keys that got different values concurrently (see Observed.Crossed). The verdict is
+	// never Equal, because an observer cannot prove that the nodes agree.
 	Observed bool      `json:"observed,omitempty"`
 	Disputes []Dispute `json:"disputes,omitempty"` // the first MaxDifferences, the crossed ones first
 	InTurn   int       `json:"in_turn,omitempty"`  // number of disputes of kind InTurn
@@ -82,7 +85,7 @@ type Difference struct {
 type Holding struct {
 	Member string `json:"member"` // host/service endpoint
 	Own    bool   `json:"own,omitempty"`
-	Writer string `json:"writer,omitempty"` // the member that wrote that version, if known
+	Writer string `json:"writer,omitempty"` // the member that wrote the version in Known, if known
 	Err    string `json:"error,omitempty"`  // why the member could not be queried
 	Known
 }
@@ -91,8 +94,9 @@ type Holding struct {
 type TierHolding struct {
 	Name    string `json:"name"`
 	Servers string `json:"servers"`
-	Waiting bool   `json:"waiting,omitempty"` // the change is still in this node's queue, and not on the server yet
-	Err     string `json:"error,omitempty"`   // why the tier could not be queried
+	// a change of the key is still in this node's queue, and not on the server yet
+	Waiting bool   `json:"waiting,omitempty"`
+	Err     string `json:"error,omitempty"` // why the tier could not be queried
 	Known
 }
 

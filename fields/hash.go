@@ -23,8 +23,8 @@ const (
 	MaxRemoved = 1024
 )
 
-// keepRemoved is how long the removal of a field is remembered. It equals the time for which a peer
-// may be partitioned and then come back with the removed value (region.DefaultRetention).
+// keepRemoved is how long the tombstone of a field is kept. A peer may be partitioned for that long
+// (region.DefaultRetention) and then send the field's old value, which the tombstone must override.
 const keepRemoved = 24 * time.Hour
 
 // ErrHash is wrapped by the errors for bytes that are not a valid hash.
@@ -32,7 +32,8 @@ var ErrHash = errors.New("not a hash")
 
 // A Hash is a decoded hash. The zero Hash is empty.
 type Hash struct {
-	// floor is the stamp at or below which no field belongs to this hash.
+	// floor is the stamp of the last removal or replacement of the whole key, or zero. Fields with
+	// a stamp up to floor belong to an earlier hash under the key, and are dropped.
 	floor  cache.Stamp
 	fields []field // ascending by name
 	// live is the number of fields that have a value.
@@ -47,7 +48,8 @@ type field struct {
 	gone        bool
 }
 
-// above reports whether the field has a value that is newer than a floor.
+// above reports whether the field has a value that was written after the given stamp. A field
+// changed by the write in progress counts as later than any stamp.
 func (f *field) above(floor cache.Stamp) bool {
 	return !f.gone && (f.stamp.IsZero() || floor.Time < f.stamp.Time)
 }
@@ -128,8 +130,8 @@ func (h *Hash) Remove(name string, traced bool) bool {
 	return true
 }
 
-// Renew prepares a hash for storing under another key. It discards the floor and the tombstones,
-// and marks all fields as newly written.
+// Renew prepares a hash for storing under another key. It discards what the hash knows about
+// earlier removals (its floor and its tombstones), and marks all fields as newly written.
 func (h *Hash) Renew() {
 	h.floor = cache.Stamp{}
 	h.fields = slices.DeleteFunc(h.fields, func(f field) bool { return f.gone })
@@ -148,8 +150,8 @@ type Version struct {
 	Removed     bool
 }
 
-// Versions returns the state that replicas merge: the floor, and all fields including the removed
-// ones.
+// Versions returns the state that replicas merge. floor is the stamp of the last removal or
+// replacement of the whole key, and versions lists all fields, including the removed ones.
 func (h *Hash) Versions() (floor cache.Stamp, versions []Version) {
 	for _, f := range h.fields {
 		versions = append(versions, Version{f.name, f.value, f.stamp, f.gone})
@@ -170,15 +172,17 @@ func FromVersions(floor cache.Stamp, versions []Version) Hash {
 	return h
 }
 
-// compact drops the fields at or below the floor, the tombstones that are more than keepRemoved
-// older than newest, and the oldest tombstones beyond MaxRemoved. It also recounts h.live.
+// compact drops the entries that are no longer needed, and recounts h.live. These are:
+//   - fields from before the last removal of the whole key (h.floor)
+//   - tombstones that are more than keepRemoved older than the stamp newest
+//   - the oldest tombstones beyond MaxRemoved
 func (h *Hash) compact(newest cache.Stamp) {
 	horizon := newest.UnixMilli() - keepRemoved.Milliseconds()
 	removed, current := 0, 0
 	for current < len(h.fields) && h.fields[current].above(h.floor) {
 		current++
 	}
-	// Fast path for most writes: every field has a value and is above the floor.
+	// Fast path for most writes: there are no tombstones and no outdated fields.
 	if h.live = current; current == len(h.fields) {
 		return
 	}

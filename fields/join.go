@@ -13,21 +13,21 @@ import (
 )
 
 // Merge merges two versions of an element. Regions that may hold hashes use it as their merge
-// function. If same is true, the result is simply newer. Otherwise joined has a larger stamp than
-// both, and every node that merges these two versions computes the same stamp.
+// function. If same is true, the newer version wins unchanged. Otherwise joined has a larger stamp
+// than both, and every node that merges these two versions computes the same stamp.
 //
-// A version that is not a hash, namely a plain value or a removal, replaces everything written
-// before it (see cache.Element.Written). It also ends any hash that contains fields from before
-// that time.
+// A plain value or a removal replaces everything written before it (see cache.Element.Written). If
+// a hash has any field from before that time, the whole hash is dropped, including its later
+// fields.
 func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
-	// of is the version that survives, or that provides the attributes of the result.
+	// winner is the version that survives, or that provides the attributes of the result.
 	of, other := &newer, &older
 	var value cache.Value
 	var mark cache.NodeID
 	switch {
 	case isHash(&newer):
-		// The newer version is a hash, so merge by field. An older version that is not a hash acts
-		// as a floor, and may win.
+		// The newer version is a hash, so merge by field. If the older version is a plain value or
+		// a removal, it wins if the hash still has fields from before it.
 		past := older
 		if !isHash(&older) {
 			past.Stamp = older.Written()
@@ -41,8 +41,9 @@ func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 	case newer.Written().Compare(older.Stamp) >= 0:
 		return newer, true
 	case isHash(&older):
-		// The newer version is not a hash, and was originally written before the older hash. The
-		// hash survives if it has no fields from before that write.
+		// The newer version is a plain value or a removal that got its stamp in an earlier merge,
+		// and was originally written before the older hash. The hash survives if all its fields are
+		// from after that original write.
 		var survives bool
 		if value, survives = begunAfter(newer.Written(), &older); !survives {
 			return newer, true
@@ -51,11 +52,12 @@ func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 	case older.Written().Compare(newer.Written()) <= 0:
 		return newer, true
 	default:
-		// Neither is a hash, and the version with the older stamp was originally written later.
+		// Neither version is a hash. The newer one only got its stamp in an earlier merge, and was
+		// originally written first, so the older one wins.
 		of, other, value = other, of, older.Value
 	}
-	// Build a version that is newer than both. Its writer is derived from the content, so that it
-	// is the same on all nodes.
+	// Build a version that is newer than both. The writer ID in its stamp is a hash of the content,
+	// so that all nodes compute the same stamp.
 	joined = *of
 	joined.Value, joined.Accessed = value, max(older.Accessed, newer.Accessed)
 	joined.Attr = joinAttr(of, other)
@@ -68,9 +70,9 @@ func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 
 func isHash(e *cache.Element) bool { return e.State == cache.Live && e.Value.Form == cache.FormHash }
 
-// begunAfter returns what remains of the hash e after a removal or plain value that was originally
-// written at the stamp removal, which is before e's stamp. ok is false if that write has ended the
-// hash.
+// begunAfter checks whether the hash e was created after a removal or overwrite of its key, whose
+// original stamp is removal. If so, it returns the encoded hash, with that removal recorded in it.
+// ok is false if the hash has older fields, and must therefore be dropped.
 func begunAfter(removal cache.Stamp, e *cache.Element) (v cache.Value, ok bool) {
 	h, err := Decode(e.Value.Bytes, e.Stamp)
 	if err != nil || h.endedBy(removal) {
@@ -81,9 +83,10 @@ func begunAfter(removal cache.Stamp, e *cache.Element) (v cache.Value, ok bool) 
 	return j.value(), true
 }
 
-// joinAttr returns the attributes of a merged version: the attributes of the version of, with
-// whichever TTL was set later. The TTL keeps its original time, because its writer may change it
-// again before receiving the merged version.
+// joinAttr returns the attributes of a merge result: those of winner, with the TTL of whichever
+// version set it later. The TTL keeps the time at which it was set, instead of taking the result's
+// new stamp. Otherwise it would override a change of the TTL that its writer makes before receiving
+// the result.
 func joinAttr(of, other *cache.Element) *cache.Attributes {
 	a := cache.Attributes{}
 	if of.State == cache.Live && of.Attr != nil {
@@ -97,12 +100,12 @@ func joinAttr(of, other *cache.Element) *cache.Attributes {
 	return &a
 }
 
-// Join merges the hash newer with older, which may be any kind of version. If same is true, the
-// result is newer's value. Otherwise mark is a writer ID derived from the result, for use in its
-// stamp.
+// Join merges two versions of a key field by field. The newer version must be a hash, and the older
+// one may be a hash, a plain value or a removal. If same is true, the newer value wins unchanged.
+// Otherwise mark is a writer ID derived from the result, for use in the result's stamp.
 //
-// If either hash cannot be decoded, which can happen with data from a peer, newer wins. If newer is
-// a write to a hash that older had already removed or replaced, older wins.
+// If either hash cannot be decoded, which can happen with data from a peer, the newer version wins.
+// The older version wins if it removed or replaced the hash to which the newer one was written.
 func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, same bool) {
 	if isHash(&older) && supersedes(&newer, &older) {
 		return newer.Value, 0, true
@@ -111,8 +114,8 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	if err != nil {
 		return newer.Value, 0, true
 	}
-	// An older version that is not a hash counts as an empty hash, whose floor is that version's
-	// stamp.
+	// A plain value or a removal counts as an empty hash that overrides all fields written before
+	// it.
 	o := Hash{floor: older.Stamp}
 	if older.State == cache.Live && older.Value.Form == cache.FormHash {
 		if o, err = Decode(older.Value.Bytes, older.Stamp); err != nil {
@@ -123,7 +126,8 @@ func Join(older, newer cache.Element) (value cache.Value, mark cache.NodeID, sam
 	if floor.Before(n.floor) {
 		floor = n.floor
 	}
-	// A hash that has fields from before the other's floor was removed concurrently, and is dropped
+	// floor is now the latest removal of the whole key that either version knows of. A hash that
+	// still has fields from before it was written by a node that missed the removal, and is dropped
 	// as a whole.
 	if n.endedBy(floor) {
 		value = older.Value
@@ -157,16 +161,17 @@ func markOfWhole(e *cache.Element) cache.NodeID {
 	return cache.NodeID(xxh3.HashSeed(b, xxh3.HashString(e.Value.Bytes)) | 1)
 }
 
-// endedBy reports whether the hash was removed or replaced at floor while another node, unaware of
-// that, kept writing to it. That shows in fields from before the floor, in a hash whose own floor
-// is older. Keeping only the later fields would leave a partial object that no writer intended.
+// endedBy reports whether the hash should have been deleted by a removal or overwrite with the
+// stamp floor, which its writer had not seen. That is the case if the hash has no record of that
+// removal, and still has fields from before it. Keeping only the later fields would leave a partial
+// object that no writer intended.
 func (h *Hash) endedBy(floor cache.Stamp) bool {
 	return h.floor.Before(floor) && slices.ContainsFunc(h.fields, func(f field) bool { return !f.stamp.IsZero() && f.stamp.Compare(floor) <= 0 })
 }
 
-// supersedes detects the usual case of Join without allocating. It reports whether newer has the
-// same floor as older, has no tombstones, and has every field of older in the same or a later
-// version.
+// supersedes reports whether newer already contains everything in older, which is the usual case in
+// Join. It does not allocate. That is so if both record the same removal of the whole key (floor),
+// newer has no tombstones, and newer has every field of older in the same or a later version.
 func supersedes(newer, older *cache.Element) bool {
 	n, o := hashReader{valuecodec.Reader{Rest: newer.Value.Bytes}}, hashReader{valuecodec.Reader{Rest: older.Value.Bytes}}
 	ours, count := n.head()
@@ -184,7 +189,8 @@ func supersedes(newer, older *cache.Element) bool {
 	return left == 0 && ours.floor == theirs.floor
 }
 
-// merge keeps of each field the version with the larger stamp.
+// merge combines two hashes. For a field that both have, it keeps the version with the larger
+// stamp.
 func merge(a, b *Hash) Hash {
 	j := Hash{floor: a.floor, fields: make([]field, 0, max(len(a.fields), len(b.fields)))}
 	if j.floor.Before(b.floor) {
@@ -209,7 +215,7 @@ func merge(a, b *Hash) Hash {
 	return j
 }
 
-// equal reports whether two hashes hold the same fields of the same stamps.
+// equal reports whether two hashes have the same floor, and the same fields with the same stamps.
 func (h *Hash) equal(o *Hash) bool {
 	return h.floor == o.floor && slices.EqualFunc(h.fields, o.fields, func(a, b field) bool {
 		return a.name == b.name && a.stamp == b.stamp && a.gone == b.gone

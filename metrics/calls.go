@@ -14,8 +14,9 @@ import (
 	"lateral/cache"
 )
 
-// Only one in sampleOne frequent calls is timed. A RESP get takes a few hundred nanoseconds, and
-// reading the clock twice would add a tenth to that.
+// sampleOne is the sampling rate for APIs with frequent calls: only one call in sampleOne is timed.
+// A RESP get takes a few hundred nanoseconds, and reading the clock twice would add a tenth to
+// that.
 const sampleOne = 64
 
 // SampleRate is the sampling rate of [Timer.Sample]: on average it times one call in SampleRate.
@@ -26,7 +27,8 @@ const SampleRate = sampleOne
 var callBounds = []float64{1e-6, 2.5e-6, 5e-6, 1e-5, 2.5e-5, 5e-5, 1e-4, 2.5e-4, 5e-4, 1e-3, 2.5e-3, 5e-3, 1e-2, 2.5e-2, 5e-2, 0.1, 0.25, 0.5, 1, 5}
 
 // maxTimed is the number of regions that get their own histograms. It is low because each such
-// region has up to 88 series, whereas other metrics have one series per region.
+// region has up to 92 series (23 per histogram, for gets and puts on two APIs), whereas most other
+// metrics have one series per region.
 const maxTimed = 50
 
 var (
@@ -89,8 +91,8 @@ func (c *Calls) Front(front, region string) *Front {
 	return f
 }
 
-// Do wraps do so that every get and put is timed, without sampling. It is meant for APIs with a low
-// call rate. Calls for regions that do not exist are not timed.
+// Do returns a cache.Do that calls the given one and times every get and put, without sampling. It
+// is meant for APIs with a low call rate. Calls for regions that do not exist are not timed.
 func (c *Calls) Do(front string, do cache.Do) cache.Do {
 	return func(ctx context.Context, cmd cache.Command) (cache.Reply, error) {
 		since := time.Now()
@@ -115,7 +117,8 @@ func (t *Timer) Sample() time.Time {
 	return time.Now()
 }
 
-// End observes a call that began at since; the zero time is ignored.
+// End records the duration of a call, given its start time. It ignores the zero time, which marks a
+// call that was not sampled.
 func (t *Timer) End(since time.Time) {
 	if !since.IsZero() {
 		t.observer.Observe(time.Since(since).Seconds())
@@ -133,7 +136,8 @@ func (f *Front) timerFor(op cache.Op) *Timer {
 	return nil
 }
 
-// Sampled runs c with do, and times one in [SampleRate] gets and puts.
+// Sampled runs the command c through the given cache.Do, and times one in [SampleRate] gets and
+// puts.
 func (f *Front) Sampled(ctx context.Context, c cache.Command, do cache.Do) (cache.Reply, error) {
 	t := f.timerFor(c.Op)
 	if t == nil {

@@ -93,7 +93,8 @@ func (c *Collector) Collect(out chan<- prometheus.Metric) {
 			links = append(links, link{st.Endpoints[i].Endpoint, l})
 		}
 	}
-	// Assign the label values first. regionName, which is used below, depends on that.
+	// c.group decides which regions get their own label value, so it must run before the calls of
+	// c.regionName below.
 	endpoints, regions, peers := c.group(&st, links)
 	nodeLevel.collect(out, single(&node))
 	reasonLevel.collect(out, groupByLabels(countReasons(node.reasons), func(w *reasonCount) []string { return []string{w.name} }))
@@ -136,8 +137,9 @@ func (c *Collector) group(st *cache.Status, links []link) ([]*labelGroup[endpoin
 		})
 }
 
-// regionName returns the label value for a region, as assigned by the last call of group. Auxiliary
-// names need no such limit, because they come from the ccf file.
+// regionName returns the label value for a region: its name, or "other" if the last call of group
+// gave it no series of its own. The names of auxiliaries are used as they are, because the ccf file
+// limits their number.
 func (c *Collector) regionName(name string) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()

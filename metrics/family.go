@@ -117,7 +117,8 @@ func describe(out chan<- *prometheus.Desc, families []Family) {
 // series per metric.
 type labelGroup[T any] struct {
 	labels []string
-	shared bool // a label has the value "other", so no info metrics are exported
+	// a label is "other", so the group may mix unrelated items and gets no info metrics
+	shared bool
 	of     []*T
 }
 

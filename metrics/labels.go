@@ -25,8 +25,9 @@ type labelLimiter struct {
 	taken map[string]bool
 }
 
-// admit gives a slot to each name in present that has none, as long as slots are available. If they
-// run short, it first frees the slots of names that are no longer present.
+// admit assigns slots to new names, as long as slots are available. present lists the names that
+// currently exist. If there are too few free slots, admit first frees the slots of names that no
+// longer exist.
 func (s *labelLimiter) admit(present []string) {
 	if s.taken == nil {
 		s.taken = map[string]bool{}

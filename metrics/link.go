@@ -16,7 +16,7 @@ type link struct {
 	cache.LinkStatus
 }
 
-// peerOf returns the label of the peer.
+// peerOf returns the label value for a link's peer: host/service, or the address of a Java node.
 func peerOf(l *cache.LinkStatus) string {
 	if l.To.Service == "" {
 		return cmp.Or(l.To.Addr, l.Remote) // a Java node
@@ -24,8 +24,8 @@ func peerOf(l *cache.LinkStatus) string {
 	return l.To.Host + "/" + l.To.Service
 }
 
-// native reports whether the link uses Lateral's own protocol. Links with Java nodes have no
-// information about clocks and lag.
+// native reports whether the link uses Lateral's own protocol. Links with Java nodes do not report
+// Behind, and their Skew is only a rough estimate.
 func (l *link) native() bool { return l.Protocol == "mesh" }
 
 var linkInfos = []info[link]{

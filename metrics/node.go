@@ -40,7 +40,7 @@ func differingSettings(v *nodeState) float64 {
 	return countOf(v.mesh.Faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 }
 
-// A reasonCount is the number of reasons with one name for which the node is not ready.
+// A reasonCount counts the reasons of one kind (cache.Reason.Name) why the node is not ready.
 type reasonCount struct {
 	name string
 	n    float64

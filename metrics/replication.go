@@ -6,7 +6,8 @@ import "lateral/cache"
 
 type order = cache.OrderStatus
 
-// ofLastPartition makes a metric that is absent until there has been a partition.
+// ofLastPartition returns a metric function that applies value to the most recent network
+// partition. The metric has no series until there has been a partition.
 func ofLastPartition(value func(p *cache.Partition) float64) func(*order) float64 {
 	return func(o *order) float64 {
 		if len(o.Partitions) == 0 {

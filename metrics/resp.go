@@ -11,7 +11,8 @@ import (
 	"lateral/cache"
 )
 
-// respFamilies are the metrics that Redis's own exporters have, for the RESP API.
+// respFamilies are the metrics of the RESP API. They correspond to what exporters for Redis
+// provide.
 var respFamilies = []family[cache.RespStatus]{
 	gauge("resp_clients", "Connections of RESP clients.", sum, func(s *cache.RespStatus) float64 { return float64(s.Clients) }),
 	gauge("resp_max_clients", "Most connections of RESP clients at once.", sum, func(s *cache.RespStatus) float64 { return float64(s.MaxClients) }),
