@@ -22,13 +22,16 @@ type choice struct {
 	reason string
 	remedy string // what to do about the reason
 
-	missingRoute string // see InterfaceStatus
+	// the command that adds a route to the group; see InterfaceStatus.MissingRoute
+	missingRoute string
 }
 
-// choose selects the interfaces to use from all, the interfaces of the host. names is
-// Config.Interfaces. choose has no side effects. It calls route, which looks up the kernel's route,
-// only if names is empty. sends reports whether an interface can send to the group, and filters the
-// interfaces that are not named explicitly.
+// choose selects which of the host's interfaces to use for a multicast group. It has no side
+// effects.
+//
+// names is Config.Interfaces. Only if it is empty does choose call route, which looks up the
+// kernel's route. The function sends reports whether an interface can send to the group, and
+// filters the interfaces that are not named explicitly.
 func choose(group netip.Addr, names []string, all []net.Interface, route func(netip.Addr) (string, error), sends func(*net.Interface) bool) []choice {
 	var list []choice
 	add := func(name, reason, remedy string) {

@@ -28,7 +28,7 @@ func (b *Beacon) Read(buf []byte) (n int, from Source, err error) {
 		}
 		dst, index, err := b.recv.control(oob[:oobn])
 		if err != nil || !dst.Equal(b.recv.group.IP) {
-			continue // for another group, or unicast to this host
+			continue // the packet is for another group, or is unicast to this host
 		}
 		if from, ok := b.accept(addr, index); ok {
 			return n, from, nil

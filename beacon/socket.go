@@ -36,7 +36,7 @@ func listen(group netip.AddrPort) (*groupSocket, error) {
 		}
 		return err
 	}}
-	// This sends no packet and resolves no name, so there is nothing to cancel.
+	// Binding sends no packet and resolves no name, so it needs no cancellable context.
 	c, err := lc.ListenPacket(context.Background(), network, ":"+strconv.Itoa(int(group.Port())))
 	if err != nil {
 		return nil, err

@@ -120,8 +120,8 @@ func (r *reader) pruneLists(merged map[string]string) {
 	for i := range r.c.Regions {
 		r.c.Regions[i].Auxiliaries = prune(r.c.Regions[i].Auxiliaries)
 	}
-	// Update the lists that Effective shows. A region with its own Mode line cannot work if it has
-	// lost all its endpoints.
+	// Prune the lists that Config.Effective shows too. A region with a Mode needs an endpoint, so
+	// it is an error if all of its endpoints were removed.
 	for _, b := range r.c.blocks {
 		if !slices.Contains(b.scopes, scopeCache) {
 			continue
@@ -292,9 +292,10 @@ func (r *reader) readSerializer(a *Auxiliary, e entry, g gen) {
 	a.Serializer = class
 }
 
-// shareListeners handles auxiliaries of one service that have the same port. JCS uses one listener
-// for both, so the later auxiliary is merged into the earlier one. It is an error if merging would
-// change which peers may connect. The result maps each merged name to the name that replaces it.
+// shareListeners merges the auxiliaries of one service that listen on the same port, because JCS
+// uses one listener for them. The later auxiliary is merged into the earlier one. It is an error if
+// that would change which peers may connect. The result maps each merged name to the name that
+// replaces it.
 func (r *reader) shareListeners() map[string]string {
 	merged := map[string]string{}
 	var kept []Auxiliary

@@ -32,7 +32,8 @@ type block struct {
 	pos    Pos
 	gen    gen
 	scopes []scope
-	// quiet suppresses the "not needed" note for each key, because the whole block is reported.
+	// quiet suppresses the note "accepted, not needed" for each key, because one finding covers the
+	// whole block.
 	quiet bool
 	set   map[*key]setting
 
@@ -40,8 +41,8 @@ type block struct {
 	// built-in auxiliary. These have no equivalent in JCS, so JCS's quirks do not apply to their
 	// keys.
 	native bool
-	// implied holds values derived from other keys. They override set, and regions do not inherit
-	// them.
+	// implied holds the values that Lateral has derived from other keys or has corrected. They take
+	// precedence over the written values in the map set, and regions do not inherit them.
 	implied map[*key]setting
 	failed  []*key         // keys whose invalid value has already been reported
 	origins map[Pos]origin // how each line of the files got its key and value
@@ -82,8 +83,9 @@ func (r *reader) fill(b *block, l *lineGroup) {
 	if l == nil {
 		return
 	}
-	// JCS 4 fails on a bad number in region and pool attributes, and matches their names exactly.
-	// JCS 1.3 matches pool attributes exactly too.
+	// strict means that a malformed number is fatal, as it is for region and pool attributes in JCS 4.
+	// exact means that attribute names are case-sensitive, as they are for those attributes and for
+	// pool attributes in JCS 1.3.
 	strict := b.gen == g4 && (slices.Contains(b.scopes, scopeCache) || slices.Contains(b.scopes, scopeElement) || slices.Contains(b.scopes, scopePool))
 	exact := strict || b.gen == g13 && slices.Contains(b.scopes, scopePool)
 	before := map[*key]entry{}
@@ -225,9 +227,10 @@ func (r *reader) findKey(b *block, e entry, attr string, exact bool) (*key, *spe
 	return nil, nil
 }
 
-// findOwn looks up an attribute name in any letter case and in the spelling of any generation. In a
-// native block it considers all keys. In other blocks it considers only Lateral's own boolean keys,
-// which are unsafe to ignore.
+// findOwn looks up an attribute name leniently: in any letter case, and in the spelling of any JCS
+// generation. In a block that is parsed by Lateral's rules (b.native), it considers all keys. In
+// other blocks it considers only Lateral's own boolean keys, because ignoring one for its spelling
+// would be unsafe.
 func (b *block) findOwn(attr string) (*key, *spelling) {
 	for _, s := range b.scopes {
 		for _, k := range byScope[s] {

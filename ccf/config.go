@@ -35,8 +35,9 @@ func (p Pos) String() string {
 	return p.File + ":" + strconv.Itoa(p.Line)
 }
 
-// A Config is the validated configuration of one service. It is not changed
-// after Parse and may be read by many goroutines at once.
+// A Config is the validated configuration of one service. A program may adjust it before use, for
+// example with PersistByDefault. As long as it is not being changed, many goroutines may read it at
+// once.
 type Config struct {
 	Files       []string    `json:"files"`
 	Default     Region      `json:"default"`     // settings of regions that no file declares; its Name is ""
@@ -99,24 +100,29 @@ type Region struct {
 	Name        string   `json:"name"`
 	Auxiliaries []string `json:"auxiliaries"` // in lookup order; empty: memory only
 
-	// Mode is ModeLocal, ModeInvalidate, ModeReplicate, ModeOrdered, ModeExact, or "" where JCS's keys decide.
-	// ModeReplicate overrides AllowPut and IssueRemoveOnPut of the region's endpoints.
+	// Mode is ModeLocal, ModeInvalidate, ModeReplicate, ModeOrdered or ModeExact. If it is "", the
+	// JCS keys determine how the region is shared. ModeReplicate overrides AllowPut and
+	// IssueRemoveOnPut of the region's endpoints.
 	Mode string `json:"mode,omitempty"`
 
-	MaxObjects int   `json:"max_objects"` // elements in memory; 0 keeps none there
-	MaxBytes   int64 `json:"max_bytes"`   // limit on keys and values in memory; 0 is none
+	// limit on elements in memory; 0 keeps none there, and -1 (databases only) is no limit
+	MaxObjects int `json:"max_objects"`
+	// limit on keys and values in memory; 0 is none, or MaxExactBytes in an exact region
+	MaxBytes int64 `json:"max_bytes"`
 	// Acks is the number of peers that must hold a value before its put returns. -1 means all
 	// linked peers and at least one; -3 means all linked peers, even if there are none.
 	Acks       int           `json:"acks"`
 	AckTimeout time.Duration `json:"ack_timeout_ns"`
 
 	// WhenLinkDown is what an invalidated region does while a link is down: serve, bypass or drop.
-	WhenLinkDown string        `json:"when_link_down"`
-	StaleMax     time.Duration `json:"stale_max_ns"` // with serve and drop, how long the region is still served from memory
-	RespMap      string        `json:"resp_map,omitempty"`
-	RespNotify   string        `json:"resp_notify,omitempty"`
+	WhenLinkDown string `json:"when_link_down"`
+	// how long the region is still served from memory while a link is down, unless WhenLinkDown is
+	// bypass
+	StaleMax   time.Duration `json:"stale_max_ns"`
+	RespMap    string        `json:"resp_map,omitempty"`
+	RespNotify string        `json:"resp_notify,omitempty"`
 
-	// Persist keeps the region in the state directory, unless it is invalidated.
+	// Persist stores the region in the state directory. It has no effect in an invalidated region.
 	Persist bool `json:"persist,omitempty"`
 	// PersistWait applies after all nodes have stopped. It is how long the first node to start
 	// waits for the others, which may have newer files.
@@ -128,7 +134,7 @@ type Region struct {
 	Witness    bool `json:"witness,omitempty"`
 
 	Strict bool          `json:"strict"`   // removals wait until no node serves the old value
-	Lease  time.Duration `json:"lease_ns"` // 100 ms to a minute
+	Lease  time.Duration `json:"lease_ns"` // duration of the leases of a strict region, from 100 ms to a minute
 
 	Policy string `json:"policy"` // eviction policy: lru, lhmlru, fifo, mru or soft; "" is Lateral's own
 
@@ -136,8 +142,9 @@ type Region struct {
 	ShrinkerInterval time.Duration `json:"shrinker_interval_ns"`
 	MaxMemoryIdle    time.Duration `json:"max_memory_idle_ns"` // the shrinker evicts elements that are idle for longer; < 0 is off
 	MaxSpoolPerRun   int           `json:"max_spool_per_run"`  // elements that the shrinker handles per run; -1 is no limit
-	SpoolChunk       int           `json:"spool_chunk"`        // elements evicted at once when over MaxObjects
-	DiskUpdate       bool          `json:"disk_update"`        // every put is written to disk (UPDATE), not only what is evicted (SWAP)
+	// JCS's SpoolChunkSize; it is validated, but the node does not use it
+	SpoolChunk int  `json:"spool_chunk"`
+	DiskUpdate bool `json:"disk_update"` // every put is written to disk (UPDATE), not only what is evicted (SWAP)
 
 	UseLateral bool `json:"use_lateral"`
 	UseRemote  bool `json:"use_remote"`
@@ -176,7 +183,7 @@ type Disk struct {
 	OptimizeAtRemoveCount int    `json:"optimize_at_remove_count"`
 	OptimizeOnShutdown    bool   `json:"optimize_on_shutdown"`
 	ClearDiskOnStartup    bool   `json:"clear_disk_on_startup"`
-	Restore               string `json:"restore"` // PROVEN, ALWAYS, NEVER
+	Restore               string `json:"restore"` // when the files of the previous run are used: PROVEN, ALWAYS or NEVER
 }
 
 // A Remote holds the settings of a remote tier, which is a Valkey or Redis server. Where JCS has a
@@ -253,7 +260,7 @@ type Lateral struct {
 	// DrainTimeout is how long a stopping node waits for a handover that makes no progress.
 	DrainTimeout time.Duration `json:"drain_timeout_ns"`
 
-	// The role of this node among the hosts of the ordered regions.
+	// The next fields set this node's role in the replication of the ordered regions.
 	TakeoverAfter time.Duration `json:"takeover_after_ns"` // with two hosts, how long to wait for an unresponsive primary; negative is never
 	Witness       bool          `json:"witness,omitempty"` // the node votes, but holds no data
 	// Light makes the node cache only those keys of ordered regions that its clients read.

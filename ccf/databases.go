@@ -74,9 +74,10 @@ func (h *inheritance) defaultLine(s scope, name string) (e entry, short, ok bool
 	return entry{}, false, false
 }
 
-// inherits reports whether jcs.default sets a restricting attribute in a way that applies to
-// databases: as a short key, or together with Mode=ordered. If the attribute is set in another way,
-// its line is recorded as skipped.
+// inherits reports whether databases inherit an attribute of jcs.default that would restrict them,
+// such as a size limit. They do if it is written as a short key (without a prefix), or if
+// jcs.default has Mode=ordered. If jcs.default sets the attribute in another way, its line is
+// recorded as skipped.
 func (h *inheritance) inherits(s scope, name string) bool {
 	e, short, ok := h.defaultLine(s, name)
 	if !ok {
@@ -105,7 +106,8 @@ func (h *inheritance) inheritMode(mapped []string) {
 		return
 	}
 	r.Mode, r.Auxiliaries = ModeOrdered, []string{a.Name}
-	// A node that only sends cannot take part in primary-replica replication.
+	// Fall back to Mode=replicate on an endpoint with Receive=false, because primary-replica
+	// replication needs traffic in both directions.
 	if d.Mode == ModeReplicate || !a.Lateral.Receive {
 		r.Mode = ModeReplicate
 	}
@@ -175,8 +177,8 @@ func (h *inheritance) inheritTTL() {
 }
 
 // inheritTiers adds the disk and remote tiers of jcs.default to the database, in the order in which
-// they are listed. A remote tier is inherited only with Mode=ordered, because it can be shared with
-// other clusters.
+// they are listed. A remote tier may be shared with other clusters, so it would change which nodes
+// see the database's keys. It is therefore inherited only if jcs.default has Mode=ordered.
 func (h *inheritance) inheritTiers() {
 	r, d := &h.region, &h.c.Default
 	var list []string
@@ -267,7 +269,8 @@ func (c *Config) notInherited(left []skippedLine) Finding {
 		Why: "they are never invalidated, and take limits only from short keys or with Mode=ordered in jcs.default", Do: do}
 }
 
-// definesEndpoint reports whether a class defines a lateral auxiliary, so that short keys do not apply.
+// definesEndpoint reports whether a lateral auxiliary is defined with a JCS factory class. In such
+// files, short keys (keys without a prefix) do not apply.
 func (c *Config) definesEndpoint() bool {
 	return slices.ContainsFunc(c.blocks, func(b *block) bool { return slices.Contains(b.scopes, scopeLateral) && !b.native })
 }

@@ -15,8 +15,11 @@ import (
 const builtinDiskName = "DC"
 
 // findBuiltinDisk determines whether the files configure the built-in disk tier, and sets diskLine
-// and diskAll if they do. A file without a Mode that lists the tier or uses JCS classes keeps its
-// JCS meaning, in which an auxiliary without a class is undefined.
+// and diskAll if they do. They do if they set its DiskPath without naming a factory class.
+//
+// For JCS, an auxiliary without a class is undefined. A file keeps that meaning if it looks as if
+// it was written for JCS: it has no Mode, and it either lists the tier in a region or uses JCS
+// classes.
 func (r *reader) findBuiltinDisk() {
 	const head = "jcs.auxiliary." + builtinDiskName
 	l := r.groups[head+".attributes"]
@@ -34,7 +37,7 @@ func (r *reader) findBuiltinDisk() {
 	}
 }
 
-// isListed reports whether the list of a region names an auxiliary.
+// isListed reports whether any region, or jcs.default, lists the named auxiliary.
 func (r *reader) isListed(name string) bool {
 	for i, e := range r.files.entries {
 		isList := r.paths[i].part == partDefault || r.paths[i].part == partRegion
@@ -78,7 +81,8 @@ func (m *factory) isSupportedDisk() bool {
 // readDisk builds a Disk from its attributes and validates them.
 func (r *reader) readDisk(b *block) *Disk {
 	const s = scopeDisk
-	own := b.scopes[1] // scopeIndexed or scopeBlock
+	// the scope of the keys specific to this kind of disk: scopeIndexed or scopeBlock
+	own := b.scopes[1]
 	d := &Disk{Path: r.path(b, s, "DiskPath"), MaxElements: b.num(own, "MaxKeySize"), MaxBytes: valueOf[int64](b, s, "MaxDiskBytes"), MaxPurgatorySize: b.num(s, "MaxPurgatorySize"),
 		ShutdownSpoolTimeLimit: b.time(s, "ShutdownSpoolTimeLimit"), OptimizeAtRemoveCount: -1, OptimizeOnShutdown: true, Restore: b.text(s, "Restore")}
 	if own == scopeIndexed {

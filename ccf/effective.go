@@ -50,7 +50,8 @@ func (b *block) effective(s scope) []Setting {
 	for _, k := range byScope[s] {
 		st, written := b.get(k)
 		sp := k.spelled(b.gen)
-		// The value was inherited from a jcs.default that uses another generation.
+		// The block's JCS generation may not know a key that it inherited from a jcs.default
+		// written for another generation. Show such a key under its first spelling.
 		if sp == nil && written {
 			sp = &k.spell[0]
 		}

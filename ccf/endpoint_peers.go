@@ -108,7 +108,7 @@ func readServers(g gen, raw string) (peers []string, said []listProblem) {
 			continue
 		}
 		if last := i == len(list)-1; last && g&g13to2 != 0 && strings.TrimRight(item, " \t\f") != item {
-			continue // reported above
+			continue // the trailing blank was reported before the loop
 		}
 		peer, bad := readServer(g, item)
 		if bad != nil {
@@ -120,9 +120,9 @@ func readServers(g gen, raw string) (peers []string, said []listProblem) {
 	return peers, said
 }
 
-// readServer parses one peer and returns it as host:port. An invalid port has the severity Error in
-// JCS 2 and later, which drop the whole auxiliary. An invalid port in JCS 1.3, or an invalid host,
-// loses only that peer.
+// readServer parses one peer and returns it as host:port. An invalid port is an Error in JCS 2 and
+// later, because those drop the whole auxiliary. Any other problem is a Warning, because only that
+// peer is lost.
 func readServer(g gen, item string) (string, *problem) {
 	lost := func(why, do string) (string, *problem) {
 		return "", &problem{fmt.Sprintf("peer %s", quote(item)), why, do, Warning}

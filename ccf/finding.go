@@ -102,9 +102,11 @@ type findings struct {
 	notes   int
 	dropped int
 
-	explained map[Pos]int    // line → index of the finding that names its root cause
-	causes    map[string]int // file and cause → index of the first finding
-	repeats   map[int][]int  // index → further lines with that cause
+	// line → index in list of the finding that reports the line's root cause
+	explained map[Pos]int
+	causes    map[string]int // file and cause → index in list of the first finding with that cause
+	// index in list → further lines that have the same cause as that finding
+	repeats map[int][]int
 }
 
 // add records a finding and returns its index, or -1 if it is dropped. If the line already has a
@@ -124,7 +126,7 @@ func (fs *findings) add(s Severity, p Pos, key, saw, why, do string) int {
 	if fs.full() {
 		fs.dropped++
 		if last := len(fs.list) - 1; s == Error && fs.list[last].Severity != Error {
-			fs.list[last] = f // the limit must not hide that the file is refused
+			fs.list[last] = f // make sure that an error is kept, so that the file is still rejected
 			delete(fs.repeats, last)
 		}
 		return -1

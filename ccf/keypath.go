@@ -94,8 +94,8 @@ func classifyKey(key string) keyPath {
 	return keyPath{part: partOther}
 }
 
-// regionPath classifies a key that starts with prefix. from is the offset of the region's name in
-// key, or 0 for jcs.default, which has no name.
+// regionPath classifies a key that starts with prefix. The parameter from is the offset of the
+// region's name in key, or 0 for jcs.default, which has no name.
 func regionPath(key, prefix string, from int) keyPath {
 	for _, a := range []struct {
 		text string

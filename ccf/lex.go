@@ -90,8 +90,8 @@ func (l *lexer) logicalLine() (text []byte, start int, ok bool) {
 			natural = natural[:len(natural)-1]
 		}
 		text = append(text, natural[:min(len(natural), maxLine+1-len(text))]...)
-		// Java treats a backslash at the very end of the input as the end of a line, even an empty
-		// one, unless \r\n follows it.
+		// A backslash normally continues the line. At the very end of the input, however, Java ends
+		// the line there, even if it is empty. The exception is a backslash followed by \r\n.
 		if width := l.eol(); !continued || width < 2 && l.pos == len(l.data) {
 			return text, start, true
 		}

@@ -16,9 +16,10 @@ const (
 	maxLine     = 64 << 10 // bytes of one logical line: 2,000 peers fit
 	maxFindings = 500      // findings reported for one service
 
-	maxRegions     = 10_000 // each costs memory and is compared with peers
-	maxServers     = 1000   // peers in one list; a mesh is designed for a few hundred endpoints
-	maxAuxiliaries = 100    // each is a listener, a log and a mesh of its own
+	maxRegions = 10_000 // regions of a service; each costs memory and is compared with peers
+	maxServers = 1000   // peers in one list; a mesh is designed for a few hundred endpoints
+	// auxiliaries of a service; each may have its own listener, change log and links
+	maxAuxiliaries = 100
 )
 
 // Options are settings from outside the files.

@@ -87,8 +87,9 @@ func (o Options) read(fs *findings, files []Source) *mergedFiles {
 	return s
 }
 
-// override applies an entry of Options.Overrides. One whose key does not start with "jcs" only
-// defines a variable, and gets a warning if it looks like a short key.
+// override applies an entry of Options.Overrides. An entry whose key starts with "jcs" sets that
+// key. Any other entry only defines a variable, and gets a warning if it looks like a setting
+// without its prefix, such as MaxBytes.
 func (s *mergedFiles) override(e entry, v *prescan) {
 	switch _, full := v.short(e); {
 	case strings.HasPrefix(e.key, "jcs"):
@@ -134,8 +135,9 @@ func (s *mergedFiles) decode(f Source, first bool) ([]entry, bool) {
 	lines := s.lex(f.Name, data)
 	var list []entry
 	for _, e := range lines {
-		// The lexer reads ISO-8859-1, so decode keys and values again if the file is UTF-8.
-		// Lateral's own keys are stripped of pasted invisible characters in any file.
+		// The lexer reads ISO-8859-1, so decode keys and values again if the file is UTF-8. In any
+		// encoding, trim invisible characters that were pasted along with one of Lateral's own
+		// keys.
 		if clean := textfmt.Trim(asUTF8(e.key)); clean != e.key && (isUTF8 || pastedCharacter(e.key) != "" && isOwnKey(clean)) {
 			e.key = clean
 		}
@@ -200,8 +202,9 @@ func (s *mergedFiles) lex(name string, data []byte) []entry {
 	}
 }
 
-// isValueOf reports whether a line without = is probably the value of the line before it, and not a
-// key that is followed by a blank or a colon.
+// isValueOf reports whether e, a line without "=", is probably the value of the preceding line. It
+// might instead be a key of its own, because a blank or a colon can also separate a key from its
+// value.
 func isValueOf(before, e entry) bool {
 	if before.value != "" {
 		return false
@@ -256,7 +259,7 @@ func isOwnKey(text string) bool {
 	return slices.ContainsFunc(keys, func(k *key) bool { return k.spell[0].gens == 0 && strings.EqualFold(k.name(), attr) })
 }
 
-// lineAt returns the number of the line on which the byte after b lies.
+// lineAt returns the line number at the end of b, which is the beginning of a file.
 func lineAt(b []byte) int {
 	crlf := bytes.Count(b, []byte("\r\n"))
 	return 1 + bytes.Count(b, []byte("\n")) + bytes.Count(b, []byte("\r")) - crlf

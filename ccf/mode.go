@@ -61,9 +61,9 @@ func (r *reader) declaration(i int) (entry, bool) {
 	return entry{key, def.value, e.pos}, true
 }
 
-// hasMode reports whether a Mode applies to a region. The Mode of jcs.default does not override the
-// region's own JCS keys, because a region that is declared as memory-only must not reach the
-// network because of another line.
+// hasMode reports whether a Mode applies to a region: its own, or the Mode of jcs.default. The
+// region does not inherit the Mode if its own JCS keys say how it is shared. Otherwise a Mode in
+// jcs.default could put a region on the network that was declared as memory-only.
 func (r *reader) hasMode(prefix string, declared entry) bool {
 	if _, own := r.modeLine(prefix); own || r.c.Default.Mode == "" {
 		return own

@@ -7,7 +7,7 @@ import "slices"
 // readOrdered clears the settings that do not apply to a region with Mode=ordered.
 func (r *reader) readOrdered(g *Region) {
 	if g.Mode == ModeOrdered {
-		g.Acks = 0 // every write waits for all nodes that answer reads
+		g.Acks = 0 // an ordered write always waits for all in-sync replicas
 	}
 }
 
@@ -21,7 +21,7 @@ func (r *reader) checkOrderedEndpoints() {
 		}
 		key := regionKey(g)
 		laterals := slices.DeleteFunc(slices.Clone(g.Auxiliaries), func(name string) bool { return !r.isLateral(name) })
-		if len(laterals) == 0 { // reported elsewhere
+		if len(laterals) == 0 { // the missing endpoint has already been reported
 			continue
 		}
 		a, _ := r.c.Auxiliary(laterals[0])

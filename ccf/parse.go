@@ -27,7 +27,7 @@ type reader struct {
 	diskLine   entry             // the DiskPath of the built-in disk tier, if there is one
 	diskAll    bool              // no region lists the built-in disk tier, so regions get it by default
 
-	stored  map[string]bool // keys that set an attribute
+	stored  map[string]bool // the full keys of the lines that were accepted as setting an attribute
 	guarded []entry         // the lines in effect that set a guard (a security key) of an endpoint
 
 	exactWithoutFounders []exactLine // the Mode lines of the exact regions without Founders
@@ -164,8 +164,8 @@ func (r *reader) generationBySpelling() gen {
 	return best
 }
 
-// checkSkeleton reports files without settings or without jcs.default. It
-// returns false if they are no cache configuration at all.
+// checkSkeleton reports files without settings or without jcs.default. It returns false if the
+// files do not look like a cache configuration at all.
 func (r *reader) checkSkeleton() bool {
 	if len(r.c.Files) == 0 || r.files.firstUnreadable {
 		return true
@@ -203,8 +203,8 @@ func (r *reader) unknownKey(e entry) {
 	case e.key == start || strings.HasSuffix(segment(e.key, 2), "attributes"):
 		start, do = "region", "did you mean jcs.region."+printable(name)+"?"
 	}
-	// In files with only short keys, this is an error: the file may belong to another program, and
-	// have security settings that would be ignored.
+	// If the files have only short keys (no JCS prefixes), an unknown key is an error. Such a file
+	// may belong to another program, and have security settings that would be ignored.
 	if r.files.shortOnly && start != "comment" {
 		r.report(Error, e, "unknown key", "nothing reads it", do)
 		return

@@ -35,8 +35,9 @@ func (c *Config) PersistDatabases() {
 	}
 }
 
-// keepLightInMemory turns Persist off on a light host, regardless of the file, which other hosts
-// may share. Exact regions are exempt, because the host votes in them and must store its votes.
+// keepLightInMemory turns Persist off on a light host. It overrides the file, because the same file
+// may be used on hosts that do persist. Exact regions are exempt, because the host votes in them
+// and must store its votes.
 func (c *Config) keepLightInMemory() {
 	if !slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Lateral != nil && a.Lateral.Light }) {
 		return

@@ -134,9 +134,9 @@ func (k *key) line() string {
 	return full
 }
 
-// remarks returns the reference's notes on a key: how the generations differ, and why the key is
-// not needed. The reason is omitted if it equals told, which is already printed for the whole
-// scope.
+// remarks returns the reference's notes on a key: how the JCS generations differ, and why the key
+// is not needed. The reason is omitted if it equals scopeReason, which is already printed for the
+// whole scope.
 func (k *key) remarks(told string) []string {
 	var list []string
 	first := k.spell[0]

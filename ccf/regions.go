@@ -181,7 +181,8 @@ func (r *reader) readAttributes(prefix string, s scope, base *block, native bool
 	if base != nil && !fresh {
 		maps.Copy(b.set, base.set)
 	}
-	// JCS does not know these keys, so its class line does not reset them.
+	// A class line (a line that names the attributes' Java class) resets the JCS attributes. These
+	// keys exist only in Lateral, so they are still inherited.
 	if fresh && base != nil {
 		for _, name := range []string{"Mode", "Persist", "PersistWait"} {
 			if k := must(scopeCache, name); base.set[k].v != nil {

@@ -65,7 +65,8 @@ func guardOf(key string) *guard {
 	return nil
 }
 
-// checkGuards refuses the lines that try to set a guard and have no effect.
+// checkGuards reports an error for each line that tries to set a security key (see guard) but has
+// no effect.
 func (r *reader) checkGuards() {
 	for _, e := range r.files.ignored {
 		r.checkGuard(e, true)
@@ -94,8 +95,8 @@ func (r *reader) declares(e entry, p keyPath) bool {
 	return false
 }
 
-// checkGuard reports an error if line e, which has no effect, tries to set a guard. superseded
-// means that another line overrides e.
+// checkGuard reports an error if line e, which has no effect, tries to set a security key such as
+// ClusterSecret. superseded means that another line overrides e.
 func (r *reader) checkGuard(e entry, superseded bool) {
 	g := guardOf(e.key)
 	if g == nil || (javaTrim(e.value) == "" && !r.files.incomplete[e.key]) {
@@ -111,8 +112,9 @@ func (r *reader) checkGuard(e entry, superseded bool) {
 	// The line is harmless if all endpoints are protected anyway, and it belongs to an unused
 	// endpoint, repeats a line that applies, or is replaced later in its file.
 	ofOtherEndpoint := wellPlaced && !superseded && r.isLateral(p.name)
-	// A ClusterSecret may come from an invitation, which is meant to apply. Tolerate it on an
-	// unused endpoint only if another line sets a guard.
+	// A ClusterSecret on an unused endpoint may come from an invitation, and ignoring it would keep
+	// the node out of the cluster that it should join. Tolerate it only if another security key is
+	// in effect.
 	spare := ofOtherEndpoint && (g.name != "ClusterSecret" || len(r.guarded) > 0)
 	if r.allProtected(g) && (spare || r.repeatsGuard(e, g) || r.replacedInFile(e)) {
 		return
@@ -130,8 +132,8 @@ func (r *reader) checkGuard(e entry, superseded bool) {
 	r.fs.refuse(e, saw, "the service does not start without a protection that its files ask for", do)
 }
 
-// allProtected reports whether every endpoint has the protection that g asks for. A secret or
-// certificate satisfies every guard.
+// allProtected reports whether every endpoint already has the protection that the security key g
+// would give. A secret or a certificate counts as sufficient for any key.
 func (r *reader) allProtected(g *guard) bool {
 	return !slices.ContainsFunc(r.c.Auxiliaries, func(a Auxiliary) bool {
 		if a.Lateral == nil || a.Lateral.Secured() {
@@ -141,8 +143,8 @@ func (r *reader) allProtected(g *guard) bool {
 	})
 }
 
-// repeatsGuard reports whether a line that is in effect gives guard g the same value as e. That
-// happens when a backup copy of a file is loaded along with the original.
+// repeatsGuard reports whether a line that is in effect gives the security key g the same value as
+// line e does. That happens when a backup copy of a file is loaded along with the original.
 func (r *reader) repeatsGuard(e entry, g *guard) bool {
 	return slices.ContainsFunc(r.guarded, func(other entry) bool {
 		return guardOf(other.key) == g && (javaTrim(other.value) == javaTrim(e.value) || r.files.raw[other.key] == e.value)
@@ -156,8 +158,9 @@ func (r *reader) replacedInFile(e entry) bool {
 	})
 }
 
-// checkGuardVariable warns about a line that looks like a short Cluster key but only defines a
-// variable, if the endpoints do not have that protection.
+// checkGuardVariable warns about a line such as ClusterSecret=… that only defines a variable,
+// because another line refers to it with ${}. There is no warning if the endpoints have that
+// protection anyway.
 func (r *reader) checkGuardVariable(e entry) {
 	k, _ := lookUpShort(e.key)
 	g := guardOf(e.key)

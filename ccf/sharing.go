@@ -79,8 +79,9 @@ func (r *reader) ownLine(g Region, name string) (entry, bool) {
 // without peers.
 func (r *reader) checkSharing() {
 	all := slices.Concat([]Region{r.c.Default}, r.c.Regions)
-	// Earlier releases ignore such Acks and start anyway. To stay compatible, make it an error only
-	// in files that those releases cannot read.
+	// Earlier releases ignore an Acks setting that cannot be met, and start anyway. To stay
+	// compatible, make it an error only in files that those releases cannot read: files with short
+	// keys or Mode=ordered.
 	severity := Warning
 	if r.files.shortKeys || slices.ContainsFunc(all, func(g Region) bool { return g.Mode == ModeOrdered }) {
 		severity = Error

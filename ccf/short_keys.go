@@ -31,8 +31,8 @@ func lookUpShort(text string) (k *key, full string) {
 	if k == nil || k.unneededReason != "" || k.name() == "Size" || k.name() == "RespMap" {
 		return nil, ""
 	}
-	// Use the endpoint's Witness key. The region key with that name applies only to exact regions,
-	// and jcs.default cannot be exact.
+	// Both regions and endpoints have a key named Witness. Use the endpoint's, because the region's
+	// would go to jcs.default, where it has no effect: it applies only to exact regions.
 	if k.name() == "Witness" {
 		k = must(scopeLateral, "Witness")
 	}
@@ -43,7 +43,8 @@ func lookUpShort(text string) (k *key, full string) {
 // before the files are merged.
 type prescan struct {
 	variables map[string]bool // names in the ${} of other lines
-	written   map[*key]entry  // the lines with a full key that could also be written as a short key
+	// the lines that use the full key for a setting that also has a short key
+	written map[*key]entry
 
 	jcsKeys     bool // some key has a JCS prefix
 	jcsEndpoint bool // a class defines a lateral auxiliary, which Java nodes may share

@@ -4,9 +4,9 @@ package ccf
 
 import "strings"
 
-// Nearest returns the entry of among that word is probably a misspelling of, or "" if there is
-// none. An entry qualifies if it differs only in case or by a few letters, or if it is the only
-// entry that begins or ends with word.
+// Nearest returns the candidate that word is probably a misspelling of, or "" if there is none. A
+// candidate qualifies if it differs only in case or by a few letters, or if it is the only one that
+// begins or ends with word.
 func Nearest(word string, among []string) string {
 	best, bestAt := "", 1+min(3, len(word)/3)
 	longer, howMany := "", 0
@@ -36,8 +36,8 @@ func isPrefixOrSuffix(word, w string) bool {
 	return len(word) >= 4 && (strings.HasPrefix(w, word) || strings.HasSuffix(w, word))
 }
 
-// didYouMean returns a "did you mean …?" suggestion for word, or otherwise if among has no similar
-// entry.
+// didYouMean returns a "did you mean …?" suggestion for word. If no candidate is similar, it
+// returns fallback.
 func didYouMean(word string, among []string, otherwise string) string {
 	if w := Nearest(word, among); w != "" {
 		return "did you mean " + printable(w) + "?"

@@ -158,8 +158,8 @@ type spelling struct {
 type key struct {
 	scope scope
 	spell []spelling // the first spelling gives the key its name
-	// own holds the generations that do not know the key, but in whose files Lateral honours its
-	// first spelling.
+	// own is the set of JCS generations that do not have this key, but in whose files Lateral
+	// accepts it anyway, under its first spelling.
 	own     gen
 	aliases []spelling // further names that JCS accepts for the same attribute
 	doc     string
@@ -170,7 +170,8 @@ type key struct {
 	secret         bool     // the value is masked in findings and in Effective
 	example        string   // an example that the reference shows in place of an empty default
 	low            int64    // the minimum of a tTime (ms) or tSize (bytes)
-	zeroOff        bool     // a tSize may be 0, although that is below low
+	// a tSize may also be 0, which turns the limit off, although 0 is below the minimum
+	zeroOff bool
 
 	// A region's key applies in every mode, unless one of these fields is set.
 	onlyMode   coherence.Mode // the key applies only in this mode
@@ -179,7 +180,8 @@ type key struct {
 
 func (k *key) name() string { return k.spell[0].name }
 
-// spelled returns how generation g writes the key; nil if it does not know it.
+// spelled returns the key's name, type and default in JCS generation g, or nil if g does not have
+// the key.
 func (k *key) spelled(g gen) *spelling {
 	for i := range k.spell {
 		if k.spell[i].gens&g != 0 {
@@ -204,7 +206,8 @@ func mine(s scope, name string, t valueType, def, doc string) *key {
 	return k
 }
 
-// or adds how other generations write the key.
+// or adds an alternative spelling: the name, type and default that the key has in the given JCS
+// generations.
 func (k *key) or(gens gen, name string, t valueType, def string) *key {
 	k.spell = append(k.spell, spelling{gens, name, t, def})
 	return k

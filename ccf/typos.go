@@ -64,7 +64,7 @@ func pastedCharacter(s string) string {
 			return "an invisible non-breaking space (U+00A0)"
 		case textfmt.Blank(r):
 			return fmt.Sprintf("an invisible character (%U)", r)
-		case strings.ContainsRune(quotes, r), r >= 0x91 && r <= 0x94: // Windows-1252
+		case strings.ContainsRune(quotes, r), r >= 0x91 && r <= 0x94: // 0x91 to 0x94 are the curly quotes of Windows-1252
 			return "a curly quote"
 		case unicode.Is(unicode.Pd, r), r == '−', r == 0x96, r == 0x97:
 			return "a typographic dash"

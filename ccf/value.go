@@ -26,8 +26,8 @@ func javaTrim(s string) string { return strings.TrimFunc(s, func(r rune) bool { 
 // time.Duration, string, []string or netip.Addr, or nil if the default applies. The problem is nil
 // if there is nothing to report.
 //
-// strict is true for the attributes that JCS 4 stores in Java records, which excludes auxiliaries.
-// There a bad number fails the whole configuration.
+// strict is true for the region and pool attributes of JCS 4, in which a malformed number fails the
+// whole configuration.
 func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *problem) {
 	text := javaTrim(raw)
 	if sp.gens == 0 {
@@ -59,7 +59,8 @@ func readValue(k *key, sp *spelling, g gen, strict bool, raw string) (any, *prob
 	case tClass:
 		return text, nil
 	}
-	// What remains is a plain string, in which JCS keeps trailing blanks unless strict is set.
+	// The value is a plain string. JCS keeps its trailing blanks, except in JCS 4's region and pool
+	// attributes (strict).
 	if text != raw && (g != g4 || !strict) {
 		return raw, &problem{fmt.Sprintf("%s, with blanks at its end", quote(raw)), "JCS takes them as part of the value", "remove the blanks", Warning}
 	}

@@ -183,7 +183,8 @@ func readSize(k *key, text string) (any, *problem) {
 	switch {
 	case err != nil || n > math.MaxInt64:
 		return refuse(text, "is too large", "write it as 64M or 1G")
-	case n == math.MaxInt64: // rounded up, so the conversion would overflow
+	// as a float64, MaxInt64 is rounded up to 2^63, which would overflow int64
+	case n == math.MaxInt64:
 		return int64(math.MaxInt64), nil
 	case n == 0 && k.zeroOff:
 	case int64(n) < k.low:

@@ -117,8 +117,8 @@ func (s *mergedFiles) checkNested(e, definition entry) {
 }
 
 // withoutBlanks returns the value of a variable for use in line e. Trailing blanks in the
-// definition are invisible, and would end up inside a path or name. JCS keeps them, so they are
-// dropped only in files with short keys.
+// definition are invisible, and would end up inside a path or name. They are dropped in files with
+// short keys, which only Lateral reads. In other files they are kept as in JCS, with a warning.
 func (s *mergedFiles) withoutBlanks(e, definition entry) string {
 	trimmed := strings.TrimRight(definition.value, " \t\f")
 	if trimmed == definition.value || s.shortKeys {

@@ -30,7 +30,7 @@ type Session struct {
 	mu       sync.Mutex // guards the fields below
 	cookieID string     // the ID in the request's cookie
 	id       string     // "" if the session has no ID yet
-	token    string     // identifies the last known write
+	token    string     // a cache.Token for the session's last known write
 	values   map[string]string
 	since    int64 // the session's start time in ms since 1970; 0 if there is no session
 
@@ -250,7 +250,8 @@ func (s *Sessions) do(ctx context.Context, c cache.Command) (cache.Reply, error)
 	return rep, err
 }
 
-// attributesFor returns the TTLs to store with a session that began at since.
+// attributesFor returns the TTLs to store with a session, given its start time and the current time
+// in ms since 1970.
 func (s *Sessions) attributesFor(since, now int64) *cache.Attributes {
 	a := *s.store.Attributes()
 	a.Eternal, a.MaxIdle = false, s.c.Idle

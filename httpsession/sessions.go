@@ -51,7 +51,7 @@ type Config struct {
 	SameSite http.SameSite // 0 is Lax
 	// Insecure allows the cookie on connections without TLS: for development.
 	Insecure bool
-	// Persistent keeps the cookie for the duration Life, even if the browser is closed.
+	// Persistent makes the cookie last as long as Config.Life, even if the browser is closed.
 	Persistent bool
 
 	// Fail writes the response for a request whose session could not be read or written. The error

@@ -22,8 +22,9 @@ const MaxNodes = 100
 
 // Timeouts, which are in virtual time inside a synctest bubble.
 const (
-	startMax    = time.Minute     // for WaitComplete, which New calls
-	convergeMax = 2 * time.Minute // for AssertConverged; longer than the minute between two syncs
+	startMax = time.Minute // for WaitComplete, which New calls
+	// for AssertConverged; longer than the one-minute interval at which replicas are synchronized
+	convergeMax = 2 * time.Minute
 )
 
 // Default is the cache.ccf that New uses if it is given no files. Undeclared regions replicate

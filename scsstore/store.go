@@ -137,8 +137,8 @@ func (s *Store) extendTTL(ctx context.Context, key string, attr *cache.Attribute
 		return err
 	}
 	c := cache.Command{Op: cache.Expire, Region: s.store.Name(), Key: key, Attr: attr, Acks: cache.NoAcks}
-	// The session was found in an auxiliary but did not fit in memory, so pass it along with the
-	// command.
+	// If the session was found in an auxiliary but did not fit in memory, Expire would not find it.
+	// Pass the element along with the command in that case.
 	if _, here := s.store.Get(s.store.Now(), key); !here && s.store.Asks() {
 		c.SeenAttr, c.Value, c.Stamp, c.Accessed = e.Attr, e.Value, e.Stamp, e.Accessed
 	}

@@ -13,7 +13,7 @@ import (
 // provides it, and clients verify it by host name as usual. Its methods are safe for concurrent
 // use.
 type Certificate struct {
-	cert, key string // files, PEM
+	cert, key string // paths of the PEM files
 	shown     atomic.Pointer[loadedCertificate]
 }
 
@@ -59,7 +59,8 @@ func (c *Certificate) Run(ctx context.Context, log *slog.Logger) error {
 // Config returns the TLS configuration for a listener, with the given ALPN protocols. It allows TLS
 // 1.2, for which Go offers only ciphers with forward secrecy.
 func (c *Certificate) Config(protocols ...string) *tls.Config {
-	// Links require TLS 1.3; clients are other programs, which may have only 1.2.
+	// Links between nodes require TLS 1.3, but API clients are other programs, which may support
+	// only 1.2.
 	return &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: protocols,
 		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &c.shown.Load().cert, nil }}
 }

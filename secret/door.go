@@ -52,8 +52,9 @@ type passwordHashes struct {
 	hasAll, hasReads bool
 }
 
-// OpenDoor returns a Door that reads the full-access password from the file all, and the read-only
-// password from the file reads. One of the two may be "". A nil now means time.Now.
+// OpenDoor returns a Door that reads its passwords from files. The first argument is the path of
+// the file with the full-access password, and the second that of the read-only password. One of the
+// two may be "". A nil now means time.Now.
 func OpenDoor(all, reads string, now func() time.Time) (*Door, error) {
 	if now == nil {
 		now = time.Now
@@ -62,8 +63,9 @@ func OpenDoor(all, reads string, now func() time.Time) (*Door, error) {
 	return d, d.Reload()
 }
 
-// NewDoor returns a Door whose full-access password is given as its SHA-256 hash. reads is the file
-// with the read-only password, or "". A nil now means time.Now.
+// NewDoor returns a Door whose full-access password is given directly, as its SHA-256 hash. The
+// second argument is the path of the file with the read-only password, or "". A nil now means
+// time.Now.
 func NewDoor(all [sha256.Size]byte, reads string, now func() time.Time) (*Door, error) {
 	if now == nil {
 		now = time.Now
@@ -135,8 +137,8 @@ func (d *Door) Enter(addr, word string) (Rights, error) {
 	return Nothing, ErrWord
 }
 
-// whenChanged polls look until ctx is done, and calls f each time the result changes. seen is the
-// initial result.
+// whenChanged calls the function look periodically until ctx is done, and calls f each time the
+// result changes. seen is the initial result.
 func whenChanged[T comparable](ctx context.Context, seen T, look func() T, f func()) error {
 	sleep.Every(ctx, pollInterval, func() {
 		if now := look(); now != seen {

@@ -59,7 +59,7 @@ func (u User) checkPrivate(path string, st fs.FileInfo) error {
 	switch {
 	case owner == u, owner == 0 && named:
 		return nil
-	case owner == 0 && u == Me(): // the process has just opened it
+	case owner == 0 && u == Me(): // this process has just opened the file, so it can read it
 		return nil
 	case owner == 0:
 		return u.explainOpenError(path, &fs.PathError{Op: "open", Path: path, Err: fs.ErrPermission})
@@ -91,9 +91,9 @@ func (u User) inGroup(gid int) bool {
 	return slices.Contains(groups, strconv.Itoa(gid))
 }
 
-// fixCommand returns a shell command that lets u read a secret file that belongs to owner. more is
-// a further command to include. A file of another non-root user is copied rather than taken over,
-// because that user may still need it.
+// fixCommand returns a shell command that lets u read a secret file that belongs to owner.
+// extraCommand, such as a chmod, is included if it is needed. A file of another non-root user is
+// copied rather than taken over, because that user may still need it.
 func (u User) fixCommand(path string, owner User, more string) string {
 	run := fmt.Sprintf("chown %d %s", u, path)
 	switch {

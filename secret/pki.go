@@ -21,7 +21,7 @@ import (
 // methods are safe for concurrent use.
 type PKI struct {
 	user          User
-	cert, key, ca string // files, PEM
+	cert, key, ca string // paths of the PEM files
 	now           func() time.Time
 	tlsMaterial   atomic.Pointer[tlsMaterial]
 }

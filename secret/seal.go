@@ -38,9 +38,9 @@ const (
 	// and the local clock. It exceeds the usual clock skew within a network, but is too short to
 	// make a recorded packet useful.
 	MaxAge = 30 * time.Second
-	// maxReplayEntries limits the packets in one generation of the replay cache, which records only
-	// authentic packets. 300 members that each send ten packets a second, which is more than they
-	// do, stay below the limit for twice MaxAge.
+	// maxReplayEntries limits the packets that the replay cache records in one period of twice
+	// MaxAge. Only authentic packets count. Even 300 members that each send ten packets a second,
+	// which is more than they do, stay below the limit.
 	maxReplayEntries = 1 << 18
 )
 
@@ -90,8 +90,9 @@ func (s *seal) append(buf, text []byte, now time.Time) []byte {
 	buf = append(buf, nonce[:]...)
 	at := len(buf)
 	buf = append(buf, text...)
-	// CTR and HMAC rather than an AEAD: all nodes share one key, and random 96-bit nonces are safe
-	// for only 2^32 packets, which a large cluster sends within years.
+	// CTR with HMAC is used instead of an AEAD such as GCM. All nodes share one key, and an AEAD's
+	// random 96-bit nonces are safe for only 2^32 packets, which a large cluster sends within
+	// years.
 	cipher.NewCTR(s.names, nonce[:]).XORKeyStream(buf[at:], buf[at:])
 	return append(buf, s.sum(buf[start:])...)
 }
@@ -165,8 +166,8 @@ type replayCache struct {
 
 type replayKey struct {
 	nonce [nonceSize]byte
-	// via is the receiving interface. A sender cannot choose that name, and there are few
-	// interfaces.
+	// via is the name of the receiving interface. An attacker cannot choose it, and a host has few
+	// interfaces, so a packet can be replayed at most once on each.
 	via string
 }
 

@@ -45,7 +45,7 @@ func (s Secret) Text() string { return strings.ToLower(base32NoPad.EncodeToStrin
 // derive returns a key of n bytes for a purpose.
 func (s Secret) derive(purpose string, n int) []byte {
 	b, err := hkdf.Key(sha256.New, s.key[:], nil, purpose, n)
-	if err != nil { // only for more than 255 hashes
+	if err != nil { // fails only if n exceeds 255 times the hash size
 		panic(err)
 	}
 	return b

@@ -12,10 +12,10 @@ import (
 	"lateral/cache"
 )
 
-// maxStrangers is how many refused parties are remembered.
+// maxStrangers is how many rejected peers are remembered.
 const maxStrangers = 64
 
-// strangerTime is for how long a party is listed after its last refusal.
+// strangerTime is how long a peer stays listed after its last rejection.
 const strangerTime = 5 * time.Minute
 
 // Strangers records the peers that failed authentication, and why, for status reports. The zero
@@ -25,7 +25,7 @@ type Strangers struct {
 	list map[netip.Addr]*refusal
 }
 
-// A refusal is what is known about one refused party.
+// A refusal is the record of one rejected peer.
 type refusal struct {
 	cache.Stranger
 	vague bool // only the peer knows the exact reason
@@ -38,10 +38,12 @@ func (s *Strangers) Refuse(addr netip.Addr, why string, now time.Time) (fresh bo
 	return s.noteLocked(addr, why, false, now)
 }
 
-// Mention records a rejection, but keeps a recently recorded reason unless that one is vague and
-// why is not. Two nodes that reject each other get different errors depending on which one dials,
-// and this keeps the reason stable. vague marks a reason whose details only the peer knows. fresh
-// reports whether the peer or the recorded reason is new.
+// Mention records that a peer was rejected, but prefers a recently recorded reason to the new one.
+// Two nodes that reject each other get different errors depending on which one dials, and this
+// keeps the reported reason stable.
+//
+// Set vague if only the peer knows the details of the reason. A specific reason does replace a
+// vague one. fresh reports whether the peer or the recorded reason is new.
 func (s *Strangers) Mention(addr netip.Addr, why string, vague bool, now time.Time) (fresh bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -70,7 +72,7 @@ func (s *Strangers) noteLocked(addr netip.Addr, why string, vague bool, now time
 	return fresh
 }
 
-// forgetLocked removes the party whose last refusal is the oldest.
+// forgetLocked removes the peer whose last rejection is the oldest.
 func (s *Strangers) forgetLocked() {
 	var oldest netip.Addr
 	for a, g := range s.list {

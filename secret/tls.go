@@ -108,9 +108,9 @@ func (r *Ring) Server(ctx context.Context, raw net.Conn) (net.Conn, error) {
 	return r.registerLink(c)
 }
 
-// authorityFor returns the authority of the secret that a ClientHello asks for, or nil. An error
-// says why the handshake is going to fail. The caller continues the handshake anyway, because this
-// node's certificate is what best shows the dialer the problem.
+// authorityFor returns the certificate authority of the secret that a ClientHello asks for, or nil.
+// An error says why the handshake is going to fail. The caller continues the handshake anyway, so
+// that the dialer receives this node's certificate and can report which secret this node uses.
 func (k *derivedKeys) authorityFor(h *tls.ClientHelloInfo) (*authority, error) {
 	if err := oldVersion(h); err != nil {
 		return nil, err

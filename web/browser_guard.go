@@ -13,10 +13,11 @@ import (
 // another site can send requests to this server, though it cannot read the responses; with DNS
 // rebinding it could do both.
 //
-// alone reports whether a request is trusted only because it comes from this machine. Such a
-// request must have a local Host header, which defeats DNS rebinding.
+// trustedAsLocal reports whether a request is trusted only because it comes from this machine. Such
+// a request must have a local Host header, which defeats DNS rebinding.
 func browserGuard(h http.Handler, alone func(*http.Request) bool) http.Handler {
-	// programs send neither Origin nor Sec-Fetch-Site, and so pass this check
+	// Reject cross-origin writes. Clients other than browsers send neither Origin nor
+	// Sec-Fetch-Site, and so pass this check.
 	cross := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")

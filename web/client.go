@@ -20,7 +20,7 @@ import (
 // A Client sends requests to one service of this host. Its methods may be called concurrently.
 type Client struct {
 	Service string
-	Socket  string // path
+	Socket  string // path of the service's Unix socket
 	http    *http.Client
 }
 
@@ -69,7 +69,7 @@ func (c *Client) Ready(ctx context.Context) (r Ready, err error) {
 	return r, nil
 }
 
-// Verify compares the replicas of a region, or of all regions if region is "".
+// Verify compares the replicas of a region, or of all replicated regions if region is "".
 func (c *Client) Verify(ctx context.Context, region string, repair bool) (v cache.Verification, err error) {
 	q := url.Values{}
 	if region != "" {

@@ -82,7 +82,8 @@ func boolOption(q url.Values, name string) (bool, error) {
 
 // applyOptions applies the query parameters to c. The parameters update and if-absent change c.Op.
 func applyOptions(c *cache.Command, q url.Values) error {
-	// is parses a boolean parameter, and remembers the first error in bad.
+	// The helper is(name) parses a boolean parameter, and records the first error in the variable
+	// bad.
 	var bad error
 	is := func(name string) bool {
 		on, err := boolOption(q, name)
@@ -124,7 +125,7 @@ func applyOptions(c *cache.Command, q url.Values) error {
 const unlimited = "unlimited"
 
 // applyTTLOptions stores the parameters eternal, max-life and max-idle in c.Attr. If none is given,
-// c.Attr stays nil. is parses a boolean parameter.
+// c.Attr stays nil. parseBool returns the value of a boolean parameter.
 func applyTTLOptions(c *cache.Command, q url.Values, is func(string) bool) error {
 	if !q.Has("eternal") && !q.Has("max-life") && !q.Has("max-idle") {
 		return nil

@@ -37,8 +37,8 @@ type Dashboard struct {
 	History *history.Monitor
 	// Browser lets the page show keys as a tree, with their types and TTLs. It may be nil.
 	Browser *Browser
-	// Clients returns the Redis clients and slow commands, with up to most entries in each list. It
-	// may be nil.
+	// Clients returns the Redis clients and slow commands. Its argument limits the length of each
+	// list. It may be nil.
 	Clients func(most int) RedisClients
 	// Diagnose returns the output of lateral doctor --cluster. It may be nil. Because it makes all
 	// members send packets and open connections, it is offered only to requests that Writes allows.
@@ -166,7 +166,8 @@ type viewFrame struct {
 // Limits on calls of Dashboard.Look.
 const (
 	viewInterval = time.Second // the minimum time between two calls
-	// for one call; services that have not answered by then are shown as not answering
+	// lookTimeout limits one call. Services that have not answered by then are shown as not
+	// answering.
 	lookTimeout = 2 * time.Second
 )
 

@@ -31,7 +31,8 @@ func withShutdownSignal(ctx context.Context) context.Context {
 type Hello struct {
 	Writes bool     `json:"writes"` // this reader may make changes
 	Feed   []string `json:"feed"`   // the regions whose changes the stream reports
-	// the number of requested regions that were left out because of the limit
+	// More is the number of requested regions that were left out of Feed because there were too
+	// many.
 	More int `json:"more"`
 
 	History  bool `json:"history,omitempty"`  // the node records a history

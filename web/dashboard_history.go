@@ -14,9 +14,9 @@ import (
 	"lateral/internal/ops/history"
 )
 
-// health serves the data of the overview page. With the query parameter view, the tiles are
-// adjusted to agree with the latest View, which the page shows next to them. It does not wait for a
-// new View, because a hanging service would then delay the report that it hangs.
+// health serves the data of the overview page. With the query parameter "view", the page's status
+// tiles are adjusted to agree with the latest View, which the page shows next to them. It does not
+// wait for a new View, because a hanging service would then delay the report that it hangs.
 func (b *dashboardHandler) health(w http.ResponseWriter, r *http.Request) {
 	h := b.History.Health(r.Context())
 	b.mu.Lock()
@@ -49,8 +49,8 @@ func (b *dashboardHandler) timeline(r *http.Request) (any, error) {
 // rankings.
 const maxName = 1024
 
-// intOption parses an integer query parameter in the range from least to most. It returns preset if
-// the parameter is absent.
+// intOption parses an integer query parameter, which must be between minValue and maxValue. It
+// returns defaultValue if the parameter is absent.
 func intOption(q url.Values, name string, preset, least, most int64) (int64, error) {
 	if !q.Has(name) {
 		return preset, nil
@@ -63,7 +63,7 @@ func intOption(q url.Values, name string, preset, least, most int64) (int64, err
 }
 
 // Dashboard requests a path below /dashboard/, such as "health", and decodes the JSON response into
-// into. These paths are not a stable interface.
+// its last argument. These paths are not a stable interface.
 func (c *Client) Dashboard(ctx context.Context, path string, into any) error {
 	return c.requestJSON(ctx, http.MethodGet, "/dashboard/"+path, nil, into)
 }

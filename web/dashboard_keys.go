@@ -134,7 +134,7 @@ func (b *dashboardHandler) requestedElement(q url.Values) (region, key string, e
 
 // Shown is an element with its value in readable form.
 type Shown struct {
-	Element        // without key and value
+	Element        // the element's metadata, without key and value
 	Name    Name   `json:"name"`
 	Kind    string `json:"kind"` // text, json, tree (a Java value or a hash), table (see Facts) or hex
 	Text    string `json:"text"`

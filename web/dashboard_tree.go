@@ -20,13 +20,14 @@ import (
 // A Browser lets the dashboard read a node's memory. None of its functions counts as an access to
 // an element. They are called only for regions that exist.
 type Browser struct {
-	// Scan returns about n keys starting at the cursor from, and the next cursor, which is 0 at the
-	// end.
+	// Scan returns about n keys, starting at the given cursor, and the next cursor, which is 0 at
+	// the end.
 	Scan func(region string, from uint64, n int) (keys []string, next uint64)
 	Peek func(region, key string) (cache.Element, bool)
 	// Now returns the time that TTLs are measured against, in Unix milliseconds.
 	Now func() int64
-	// Contents describes a value, and lists up to rows of its members.
+	// Contents describes a value, and lists some of its members. The second argument limits how
+	// many.
 	Contents func(v cache.Value, rows int) Contents
 	// Bytes returns the memory that each of the keys uses. If it is nil, folders show no sizes.
 	Bytes func(region string, keys []string) []int64
@@ -54,7 +55,7 @@ const (
 	maxBranches = 5000 // distinct prefixes that one request tracks
 	maxFolders  = 200
 	maxRows     = 200
-	maxCell     = 1 << 10 // bytes
+	maxCell     = 1 << 10 // bytes of a member that are shown in a table
 )
 
 func (b *Browser) facts(e *cache.Element, rows int) *Facts {
@@ -102,7 +103,8 @@ type TreeLevel struct {
 	Keys    []Listed `json:"keys"`
 	Omitted int      `json:"omitted"` // keys with the prefix that are in neither list
 	Scanned int      `json:"scanned"`
-	// the cursor for the rest of the region; a string, because a JSON number would lose digits
+	// Next is the cursor for the rest of the region. It is a string, because a JSON number would
+	// lose digits.
 	Next string `json:"next,omitempty"`
 }
 
@@ -124,7 +126,7 @@ type keyBranch struct {
 // A keyGrouper groups the keys that start with prefix into branches.
 type keyGrouper struct {
 	prefix   string
-	branches map[string]*keyBranch // keyed by the branch's full prefix
+	branches map[string]*keyBranch // keyed by the prefix that a branch's keys share, such as "shop:cart:"
 	leaves   []string              // keys without a further colon; at most maxBranches
 	matched  int
 }
@@ -163,8 +165,8 @@ func (s *keyGrouper) add(key string, bytes int64) {
 	}
 }
 
-// finish returns the largest branches as folders, and the keys to list individually. A branch with
-// a single key, or with an overlong prefix, is listed as its first key.
+// finish returns the prefixes with the most keys as folders, and the keys to list individually. If
+// a prefix has only one key, or is too long, its first key is listed instead of a folder.
 func (s *keyGrouper) finish() (folders []Folder, keys []string) {
 	keys, folders = s.leaves, []Folder{}
 	larger := func(a, b string) int { return cmp.Or(s.branches[b].keys-s.branches[a].keys, strings.Compare(a, b)) }

@@ -17,9 +17,10 @@ import (
 // A Reading is a Java value as text.
 type Reading struct {
 	Type string // int, date, list … or the name of a class
-	// as Redis clients and the command line see it; lists, sets and maps are JSON
+	// Text is the value as Redis clients and the command line see it. Lists, sets and maps are
+	// JSON.
 	Text string
-	// false if the value has no text form, because only Java can read its class
+	// OK is false if the value has no text form, because only Java can read its class.
 	OK bool
 }
 

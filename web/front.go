@@ -24,7 +24,7 @@ type Front struct {
 	// Attributes returns a region's default attributes. A put that sets its own TTL or tags takes
 	// the remaining attributes from there.
 	Attributes func(region string) (cache.Attributes, error)
-	// Verify compares the replicas of a region, or of all regions if region is "". See
+	// Verify compares the replicas of a region, or of all replicated regions if region is "". See
 	// lateral.Node.Verify.
 	Verify func(ctx context.Context, region string, repair bool) (cache.Verification, error)
 	// Survey tests the connections between all members of the node's groups.

@@ -22,7 +22,7 @@ type Element struct {
 	ValueEncoding string    `json:"value_encoding,omitempty"` // "base64" if Value is encoded
 	Type          string    `json:"type,omitempty"`           // the type of a Java value; see Reading
 	Text          string    `json:"text,omitempty"`           // the Java value as text
-	Form          string    `json:"form"`                     // bytes, java, hash, byte-array
+	Form          string    `json:"form"`                     // bytes, java, hash, collection or byte-array
 	Bytes         int       `json:"bytes"`                    // the size of the value
 	Stamp         string    `json:"stamp"`
 	Written       time.Time `json:"written"`
@@ -51,7 +51,7 @@ type Keys struct {
 type JavaHeld struct {
 	Addr       string    `json:"addr"`
 	Generation string    `json:"generation"`
-	ID         string    `json:"id,omitempty"`       // requester id
+	ID         string    `json:"id,omitempty"`       // the node's JCS requesterId
 	Keys       []Key     `json:"keys"`               // includes the keys of Elements
 	Elements   []Element `json:"elements,omitempty"` // only if values were requested
 	Error      string    `json:"error,omitempty"`    // why the node could not be queried
@@ -72,14 +72,16 @@ func JavaHeldOf(h *cache.JavaHeld) JavaHeld {
 // Done is the response to a put, a removal or a touch.
 type Done struct {
 	Found bool `json:"found"` // put if-absent: there was an element already; delete: something was removed; touch: the element exists
-	// the number of elements removed by prefix, group or tag, or by clearing the region
+	// Count is the number of elements removed by prefix, group or tag, or by clearing the region.
 	Count int    `json:"count"`
 	Stamp string `json:"stamp"` // the version of the change; "-" if there is none
 	// Token can be sent in the X-Mesh-Stamp header of a get on another node, which then waits for
 	// this change.
 	Token string `json:"token,omitempty"`
 
-	// The following fields are set for a removal or an update. See cache.Resolution.
+	// The following fields are set for a removal or an update. Java and JavaDown count the
+	// connected and unconnected Java nodes that share the region. Unmatched explains why the
+	// removal may not have the intended effect. See cache.Resolution.
 	Java      int    `json:"java_nodes,omitempty"`
 	JavaDown  int    `json:"java_down,omitempty"`
 	Unmatched string `json:"unmatched,omitempty"`

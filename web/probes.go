@@ -101,7 +101,7 @@ func (p *prober) alive(w http.ResponseWriter, r *http.Request) {
 // Ready is the response of /readyz. It says whether a node is ready for work, and if not, why.
 type Ready struct {
 	Ready bool `json:"ready"`
-	// the node is not ready, but forwards its clients' commands to the primary
+	// Serves is set if the node is not ready, but forwards its clients' commands to the primary.
 	Serves  bool           `json:"serves,omitempty"`
 	Reasons []cache.Reason `json:"reasons,omitempty"`
 	Error   *Failure       `json:"error,omitempty"` // Reasons in the error format of the other routes

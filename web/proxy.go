@@ -39,7 +39,7 @@ func socketProxy(socket string, writes bool, log *slog.Logger) http.Handler {
 		Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			var d net.Dialer
 			return d.DialContext(ctx, "unix", socket)
-		}, DisableKeepAlives: true}, // nothing would close idle connections
+		}, DisableKeepAlives: true}, // this transport is never closed, so idle connections would leak
 		FlushInterval: -1,
 		ErrorLog:      slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		ErrorHandler: func(w http.ResponseWriter, r *http.Request, err error) {

@@ -20,7 +20,8 @@ const (
 	accessMonitor access = iota + 1 // metrics and probes, which reveal no keys
 	accessRead                      // keys, values and the state of the cluster
 	accessWrite
-	// Unix socket only: profiles, which expose memory, and changes to the cluster
+	// accessAdmin is granted only on the Unix socket. It covers profiles, which expose memory, and
+	// changes to the cluster.
 	accessAdmin
 )
 
@@ -34,7 +35,8 @@ type route struct {
 // A routeTable lists all routes that a Front serves.
 type routeTable []route
 
-// routes returns f's routes. It omits the routes whose optional function is nil in f.
+// routes returns f's routes. The metrics, the dashboard and most administrative routes are included
+// only if the corresponding field of f is set.
 func (f *Front) routes() routeTable {
 	return slices.Concat(f.monitorRoutes(), f.dataRoutes(), f.dashboardRoutes(), f.adminRoutes())
 }

@@ -45,8 +45,9 @@ func RuntimeDir(asked string) string {
 // $XDG_RUNTIME_DIR, usual is the value that it has in a login session, and temporary is the
 // directory to use if it is unset.
 //
-// Cron does not set the variable. So that cron jobs and login sessions find each other's services,
-// userDir switches to the other's directory if only that one has sockets.
+// Cron does not set the variable, so cron jobs and login sessions would use different directories
+// and not find each other's services. If only one of the two directories has sockets, userDir
+// therefore uses that one.
 func userDir(xdg, usual, temporary string) string {
 	own, other := temporary, filepath.Join(usual, "lateral")
 	switch xdg {

@@ -41,7 +41,8 @@ func (c *Client) Secret(ctx context.Context) (s Secret, err error) {
 	return s, err
 }
 
-// Rotate begins to replace the cluster's secret, and returns the new one.
+// Rotate begins to replace the cluster's secret, and returns the secrets that the service then
+// accepts.
 func (c *Client) Rotate(ctx context.Context) (s Secret, err error) {
 	err = c.requestJSON(ctx, http.MethodPost, "/v1/rotate", nil, &s)
 	return s, err

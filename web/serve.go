@@ -16,8 +16,9 @@ import (
 // Size limits on requests and responses; see the package comment.
 const (
 	maxHeader = 256 << 10      // bytes; escaping can triple the size of a 64 KiB key
-	maxBody   = cache.MaxValue // bytes: a value
-	// bytes of a dashboard action; JSON needs up to six for each byte of a key
+	maxBody   = cache.MaxValue // bytes of a request body, which is a value
+	// maxAct limits the bytes of a dashboard action. JSON needs up to six bytes for each byte of a
+	// key.
 	maxAct         = 6*cache.MaxKey + 4<<10
 	maxLevel       = 16       // bytes of the name of a log level
 	maxFailureBody = 64 << 10 // bytes of an error response that a Client reads
@@ -28,7 +29,8 @@ const (
 	headerTimeout = 5 * time.Second
 	readTimeout   = time.Minute
 	idleTimeout   = 2 * time.Minute
-	// for requests in progress at shutdown; a request may wait 4 s for its region
+	// drainTimeout is how long requests in progress may take at shutdown. It exceeds the 4 s that a
+	// request normally waits for its region to load.
 	drainTimeout        = 5 * time.Second
 	firstRequestTimeout = 250 * time.Millisecond // for connections that were accepted just before shutdown
 )
@@ -112,7 +114,8 @@ func (n *newConns) await() {
 	defer n.mu.Unlock()
 	for c, silent := range n.all {
 		if silent {
-			c.SetDeadline(time.Now()) // Close might block under TLS
+			// expire the deadline instead of calling Close, which might block under TLS
+			c.SetDeadline(time.Now())
 		}
 	}
 }

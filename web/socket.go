@@ -27,8 +27,8 @@ const viewSuffix = ".view"
 // 108 bytes on Linux and 104 elsewhere, including the final NUL.
 const maxSocket = 103
 
-// tmpSocketPattern is as long as the temporary path, below the runtime directory, at which bind
-// creates a socket.
+// tmpSocketPattern is a placeholder for the temporary path, below the runtime directory, at which
+// bind creates a socket. Listen uses its length to check that the path fits.
 const tmpSocketPattern = "/.1234567890/s"
 
 var serviceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)

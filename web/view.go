@@ -32,10 +32,11 @@ type View struct {
 	Disputes []DisputeView `json:"disputes"`
 	Hosts    []HostView    `json:"hosts"`
 	Regions  []RegionView  `json:"regions"`
-	// for each endpoint, a sentence about how far all members have replicated
+	// Stable has one sentence per endpoint, which says up to when all members have all changes.
 	Stable []string `json:"stable"`
 
-	// the replication status of the serving service; nil if it has no databases
+	// Order is the replication status of the service that serves the dashboard. It is nil if that
+	// service has no databases.
 	Order *cache.OrderStatus `json:"order,omitempty"`
 
 	SettingsDiffer bool `json:"settings_differ,omitempty"` // hosts differ in a setting that affects what clients see
@@ -87,7 +88,7 @@ const (
 	CellSelf    = "self"
 	CellUp      = "up"
 	CellMissing = "missing"
-	CellNone    = "none" // no link is expected: both only send
+	CellNone    = "none" // no link is expected, because neither member accepts connections
 )
 
 // A Cell is the link between two members in one direction.
@@ -95,7 +96,7 @@ type Cell struct {
 	State    string `json:"state"`
 	Protocol string `json:"protocol,omitempty"`
 	Lag      *int64 `json:"lag_ms,omitempty"` // nil if neither end was queried
-	// Lag is only an upper bound, derived from the receiver's last heartbeats
+	// Most is set if Lag is only an upper bound, derived from the receiver's last heartbeats.
 	Most    bool   `json:"most,omitempty"`
 	Changes uint64 `json:"changes,omitempty"`
 	Why     string `json:"why,omitempty"`
@@ -130,12 +131,13 @@ type HostView struct {
 type ServiceView struct {
 	Name      string    `json:"name"`
 	PID       int       `json:"pid,omitempty"`
-	Endpoints []string  `json:"endpoints"` // name and address
+	Endpoints []string  `json:"endpoints"` // the name and address of each endpoint
 	Up        int       `json:"up"`        // the number of links that are up
 	Want      int       `json:"want"`
 	Heard     time.Time `json:"heard,omitzero"`
 	Stale     bool      `json:"stale,omitempty"`
-	// the service is on this host and answered; otherwise Version, Started and Unready are unknown
+	// Asked is set if the service is on this host and answered. Otherwise Version, Started and
+	// Unready are unknown.
 	Asked   bool      `json:"asked,omitempty"`
 	Version string    `json:"version,omitempty"`
 	Started time.Time `json:"started,omitzero"`
@@ -148,9 +150,10 @@ type ServiceView struct {
 
 // A RegionView is a region of one of the services that were asked.
 type RegionView struct {
-	Region     string        `json:"region"`
-	Service    string        `json:"service"`        // host/service
-	Here       bool          `json:"here,omitempty"` // the region belongs to the serving service, so its keys can be listed
+	Region  string `json:"region"`
+	Service string `json:"service"` // host/service
+	// the region is on the service that serves the dashboard, so its keys can be listed
+	Here       bool          `json:"here,omitempty"`
 	Mode       string        `json:"mode"`
 	Elements   int           `json:"elements"`
 	MaxObjects int           `json:"max_objects"`
@@ -167,13 +170,16 @@ type RegionView struct {
 	StaleMost  time.Duration `json:"stale_most_ns,omitempty"`
 	StaleNow   time.Duration `json:"stale_now_ns,omitempty"`
 	Unready    string        `json:"unready,omitempty"`
-	Trouble    string        `json:"trouble,omitempty"`    // counters of events that should be rare
-	Remarkable bool          `json:"remarkable,omitempty"` // Trouble includes events other than syncs and gaps
+	// a summary of the region's rare events, such as failures, with their counts
+	Trouble string `json:"trouble,omitempty"`
+	// Trouble includes events that are specific to this region, not just syncs and missed removals
+	// on a link
+	Remarkable bool `json:"remarkable,omitempty"`
 
 	Persists bool `json:"persists,omitempty"` // the region is saved in the state directory
 
 	Exact *cache.ExactStatus `json:"exact,omitempty"`
-	// the recovery command to append to Exact.Problem, if a recovery is advised
+	// Recovery is the command to show after Exact.Problem, if a recovery is advised.
 	Recovery string `json:"recovery,omitempty"`
 
 	// Databases lists the Redis database numbers and the key prefixes (ending in a star) that are

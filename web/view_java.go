@@ -27,7 +27,7 @@ type DisputeView struct {
 	Service string    `json:"service"`
 	Region  string    `json:"region"`
 	Key     string    `json:"key"`
-	Nodes   []string  `json:"nodes"` // each with the hash of its value, the last writer first
+	Nodes   []string  `json:"nodes"` // each Java node with the hash of its value, the last writer first
 	Gap     int64     `json:"gap_ms"`
 	Last    time.Time `json:"last"`
 }
