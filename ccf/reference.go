@@ -137,7 +137,7 @@ func (k *key) line() string {
 // remarks returns the reference's notes on a key: how the JCS generations differ, and why the key
 // is not needed. The reason is omitted if it equals scopeReason, which is already printed for the
 // whole scope.
-func (k *key) remarks(told string) []string {
+func (k *key) remarks(scopeReason string) []string {
 	var list []string
 	first := k.spell[0]
 	switch {
@@ -159,7 +159,7 @@ func (k *key) remarks(told string) []string {
 			list = append(list, fmt.Sprintf("JCS %s: %s, as %s, default %s.", sp.gens, sp.name, sp.typ, cmp.Or(sp.def, "none")))
 		}
 	}
-	if k.unneededReason != told {
+	if k.unneededReason != scopeReason {
 		list = append(list, "Accepted, not needed: "+k.unneededReason+".")
 	}
 	return list

@@ -38,11 +38,11 @@ func isPrefixOrSuffix(word, w string) bool {
 
 // didYouMean returns a "did you mean …?" suggestion for word. If no candidate is similar, it
 // returns fallback.
-func didYouMean(word string, among []string, otherwise string) string {
-	if w := Nearest(word, among); w != "" {
+func didYouMean(word string, candidates []string, fallback string) string {
+	if w := Nearest(word, candidates); w != "" {
 		return "did you mean " + printable(w) + "?"
 	}
-	return otherwise
+	return fallback
 }
 
 // distance returns the edit distance between a and b: the number of insertions, deletions,

@@ -21,7 +21,7 @@ import (
 // fields.
 func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 	// winner is the version that survives, or that provides the attributes of the result.
-	of, other := &newer, &older
+	winner, other := &newer, &older
 	var value cache.Value
 	var mark cache.NodeID
 	switch {
@@ -36,7 +36,7 @@ func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 			return newer, true
 		}
 		if value.Form != cache.FormHash {
-			of, other = other, of
+			winner, other = other, winner
 		}
 	case newer.Written().Compare(older.Stamp) >= 0:
 		return newer, true
@@ -48,21 +48,21 @@ func Merge(older, newer cache.Element) (joined cache.Element, same bool) {
 		if value, survives = begunAfter(newer.Written(), &older); !survives {
 			return newer, true
 		}
-		of, other, mark = other, of, markOf(value)
+		winner, other, mark = other, winner, markOf(value)
 	case older.Written().Compare(newer.Written()) <= 0:
 		return newer, true
 	default:
 		// Neither version is a hash. The newer one only got its stamp in an earlier merge, and was
 		// originally written first, so the older one wins.
-		of, other, value = other, of, older.Value
+		winner, other, value = other, winner, older.Value
 	}
 	// Build a version that is newer than both. The writer ID in its stamp is a hash of the content,
 	// so that all nodes compute the same stamp.
-	joined = *of
+	joined = *winner
 	joined.Value, joined.Accessed = value, max(older.Accessed, newer.Accessed)
-	joined.Attr = joinAttr(of, other)
+	joined.Attr = joinAttr(winner, other)
 	if value.Form != cache.FormHash {
-		mark = markOfWhole(of)
+		mark = markOfWhole(winner)
 	}
 	joined.Stamp = cache.Stamp{Time: newer.Stamp.Time + 1, Node: mark}
 	return joined, false
@@ -87,15 +87,15 @@ func begunAfter(removal cache.Stamp, e *cache.Element) (v cache.Value, ok bool) 
 // version set it later. The TTL keeps the time at which it was set, instead of taking the result's
 // new stamp. Otherwise it would override a change of the TTL that its writer makes before receiving
 // the result.
-func joinAttr(of, other *cache.Element) *cache.Attributes {
+func joinAttr(winner, other *cache.Element) *cache.Attributes {
 	a := cache.Attributes{}
-	if of.State == cache.Live && of.Attr != nil {
-		if a = *of.JoinLife(other); a.LifeFrom == 0 {
-			a = *a.WithLife(of)
+	if winner.State == cache.Live && winner.Attr != nil {
+		if a = *winner.JoinLife(other); a.LifeFrom == 0 {
+			a = *a.WithLife(winner)
 		}
 	}
-	if a.Written = (cache.Stamp{}); !isHash(of) {
-		a.Written = of.Written()
+	if a.Written = (cache.Stamp{}); !isHash(winner) {
+		a.Written = winner.Written()
 	}
 	return &a
 }

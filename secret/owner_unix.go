@@ -94,15 +94,15 @@ func (u User) inGroup(gid int) bool {
 // fixCommand returns a shell command that lets u read a secret file that belongs to owner.
 // extraCommand, such as a chmod, is included if it is needed. A file of another non-root user is
 // copied rather than taken over, because that user may still need it.
-func (u User) fixCommand(path string, owner User, more string) string {
+func (u User) fixCommand(path string, owner User, extraCommand string) string {
 	run := fmt.Sprintf("chown %d %s", u, path)
 	switch {
 	case owner == u:
-		return more
+		return extraCommand
 	case owner != 0:
 		return fmt.Sprintf("install -m 600 -o %d %s %s.%d, and name that copy in the configuration", u, path, path, u)
-	case more != "":
-		run += " && " + more // without the chown, u could not read the file after the chmod
+	case extraCommand != "":
+		run += " && " + extraCommand // without the chown, u could not read the file after the chmod
 	}
 	return run
 }

@@ -15,13 +15,13 @@ import (
 //
 // trustedAsLocal reports whether a request is trusted only because it comes from this machine. Such
 // a request must have a local Host header, which defeats DNS rebinding.
-func browserGuard(h http.Handler, alone func(*http.Request) bool) http.Handler {
+func browserGuard(h http.Handler, trustedAsLocal func(*http.Request) bool) http.Handler {
 	// Reject cross-origin writes. Clients other than browsers send neither Origin nor
 	// Sec-Fetch-Site, and so pass this check.
 	cross := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if alone(r) && !isLocalHostName(r.Host) {
+		if trustedAsLocal(r) && !isLocalHostName(r.Host) {
 			writeFailure(w, &Failure{Status: http.StatusMisdirectedRequest, Code: "bad_host", Saw: "a request for host " + r.Host,
 				Why: "this listener is for this machine alone; another host name may be DNS rebinding", Do: "use http://localhost or http://127.0.0.1"})
 			return

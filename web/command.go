@@ -126,11 +126,11 @@ const unlimited = "unlimited"
 
 // applyTTLOptions stores the parameters eternal, max-life and max-idle in c.Attr. If none is given,
 // c.Attr stays nil. parseBool returns the value of a boolean parameter.
-func applyTTLOptions(c *cache.Command, q url.Values, is func(string) bool) error {
+func applyTTLOptions(c *cache.Command, q url.Values, parseBool func(string) bool) error {
 	if !q.Has("eternal") && !q.Has("max-life") && !q.Has("max-idle") {
 		return nil
 	}
-	a := cache.Attributes{Eternal: is("eternal")}
+	a := cache.Attributes{Eternal: parseBool("eternal")}
 	for name, d := range map[string]*time.Duration{"max-life": &a.MaxLife, "max-idle": &a.MaxIdle} {
 		text := q.Get(name)
 		if !q.Has(name) {

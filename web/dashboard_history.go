@@ -51,13 +51,13 @@ const maxName = 1024
 
 // intOption parses an integer query parameter, which must be between minValue and maxValue. It
 // returns defaultValue if the parameter is absent.
-func intOption(q url.Values, name string, preset, least, most int64) (int64, error) {
+func intOption(q url.Values, name string, defaultValue, minValue, maxValue int64) (int64, error) {
 	if !q.Has(name) {
-		return preset, nil
+		return defaultValue, nil
 	}
 	n, err := strconv.ParseInt(q.Get(name), 10, 64)
-	if err != nil || n < least || n > most {
-		return 0, fmt.Errorf("%w: %s %.40q is not a number from %d to %d", ErrRequest, name, q.Get(name), least, most)
+	if err != nil || n < minValue || n > maxValue {
+		return 0, fmt.Errorf("%w: %s %.40q is not a number from %d to %d", ErrRequest, name, q.Get(name), minValue, maxValue)
 	}
 	return n, nil
 }
