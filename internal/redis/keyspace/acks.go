@@ -20,15 +20,16 @@ type writeTracker struct {
 	// see DeferAcks.
 	deferred      Regions
 	deferredSince int64
-	// unsettled holds the regions written since the last SettleEvents. It is filled only while
-	// events are being watched.
+	// unsettled holds the written regions whose keyspace events SettleEvents has not handled yet.
+	// It is filled only while events are being watched.
 	unsettled Regions
 	// written holds every region that the session has written to, for Acknowledged and Synced.
 	written Regions
 }
 
-// NoteWrite records that a region is about to be written to. The methods of the session call it
-// themselves; it is exported for writes that are forwarded.
+// NoteWrite records that a region is about to be written to, so that the session later waits for
+// the write's acknowledgements and keyspace events. The session's own write methods call it; it is
+// exported for forwarded writes.
 func (s *Session) NoteWrite(r *Region) {
 	w := &s.writes
 	if r.needsAcks.Load() {
@@ -173,15 +174,15 @@ const (
 
 func (r *Region) persists() bool { return r.memory != nil && r.memory.Region.HasJournal() }
 
-// AllSyncable reports whether every region is ordered and persisted, so that the replicator can
-// sync its changes to this host's disk.
+// AllSyncable reports whether every region is ordered (written only by the primary) and persisted,
+// so that the replicator can sync its changes to this host's disk.
 func (rs Regions) AllSyncable() bool {
 	return !slices.ContainsFunc(rs, func(r *Region) bool { return !r.Ordered || !r.persists() })
 }
 
-// Synced implements WAITAOF. It blocks until the session's writes are synced to this host's disk
-// (if own is 1) and to the disks of the given number of other hosts, or until ctx is done. onOwn is
-// 1 if the writes are synced locally, and onOthers is the number of other hosts that have synced
+// Synced implements WAITAOF. It blocks until the session's writes are on the disks of numReplicas
+// other hosts and, if numLocal is 1, on this host's disk. It returns early when ctx is done. onOwn
+// is 1 if the writes are synced locally, and onOthers is the number of other hosts that have synced
 // them.
 func (s *Session) Synced(ctx context.Context, numLocal, numReplicas int) (onOwn, onOthers int, err error) {
 	regions := s.writes.written

@@ -28,11 +28,12 @@ type Backing interface {
 	// NeedsPrimary reports whether this host is a replica whose tiers, of any kind, may be missing
 	// a key or a write.
 	NeedsPrimary() bool
-	// Pin starts tracking a key, and must be called before the key is read from the tier. It
-	// returns nil if there is no tier or this host is not the primary.
+	// Pin starts recording changes to a key, so that its state stays known even if it is evicted.
+	// It must be called before the key is read from the tier. It returns nil if there is no tier or
+	// this host is not the primary.
 	Pin(key string) Pin
-	// Pinned returns the state of a pinned key. known is false if no pin has that state. The
-	// element may have expired.
+	// Pinned returns the element that a Pin holds for key. known is false if the key is not pinned,
+	// or its pin has no state yet. The element may have expired.
 	Pinned(key string) (e cache.Element, found, known bool)
 	// IsOnlyAck reports whether the backing tier is the only thing a write has to wait for. That
 	// wait cannot fail.
@@ -157,8 +158,8 @@ func (l keyLister) scanStored(r *Region, from uint64, n int) (names []string, ne
 	next = from >> positionZeros
 	for more := true; more; more = n == math.MaxInt && next != 0 {
 		page, cursor, err := r.backing.Scan(l.Session.ctx, next, n)
-		// Return all keys at once, because the caller would mistake a memory cursor for a tier
-		// cursor.
+		// The tier was turned off during the scan, so list memory instead. Return all keys at once,
+		// because the caller would mistake a memory cursor for a tier cursor.
 		if r.tierTurnedOff(err) {
 			return r.Scan(0, math.MaxInt)
 		}

@@ -58,13 +58,14 @@ func (r *Read) Due(e *cache.Element, found bool) bool {
 // A Waiter is a blocked Read.
 type Waiter struct {
 	Read
-	// Term is the primary's term in which a consuming read of an ordered region blocked. The read
-	// is served only in that term. It is nil if the read is not tied to a term.
+	// Term is the primary's term during which a pop or consumer group read blocked. The read writes
+	// to its key, so it may be served only while that term lasts. Term is nil if the read is not
+	// tied to a term.
 	Term *replication.Term
 	// Span is the part of the log that holds the read's changes, once it has been served.
 	Span replication.Span
 
-	keys    []Key   // Read.Keys, resolved
+	keys    []Key   // Read.Keys, each resolved to its region and stored name
 	regions Regions // the regions that the read uses
 	pins    []Pin   // pins on keys and Destination, in regions with a backing tier
 
@@ -77,8 +78,9 @@ type Waiter struct {
 	deliver func(reply []byte, err error) // if set, called instead of closing served; see Delegate
 }
 
-// noReplyMemory refuses to reserve memory for a large reply, so the blocked client has to build
-// that reply itself. One stream entry may wake thousands of clients at once.
+// noReplyMemory is a wire.Room that refuses every reservation. One stream entry may wake thousands
+// of clients at once, so the writer does not build their large replies; each blocked client builds
+// its own.
 type noReplyMemory struct{}
 
 func (noReplyMemory) Reserve(int) bool { return false }
@@ -96,7 +98,8 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		return false, s.readErr
 	}
 	waiter := &Waiter{Read: r}
-	// In an exact region, the host that forwarded the command waits and retries it.
+	// In an exact region, this code runs on the Raft leader, which does not block. The host that
+	// forwarded the command waits and retries it.
 	if s.tx != nil {
 		s.waiter = waiter
 		return true, nil
@@ -113,8 +116,8 @@ func (s *Session) Block(r Read, w *wire.Writer) (blocked bool, err error) {
 		waiter.keys = append(waiter.keys, k)
 		waiter.regions = waiter.regions.With(k.Region)
 	}
-	// The read is served under the command lock, where it must not wait for a backing tier, so pin
-	// its keys.
+	// The read will be served under the command lock, where it must not wait for a backing tier.
+	// Pin its keys, so that their state stays known even if they are evicted.
 	if r.Destination != nil {
 		waiter.regions = waiter.regions.With(s.Key(r.Destination).Region)
 		waiter.pinForWait(s.now, s.Key(r.Destination))
@@ -164,8 +167,8 @@ func (k *Keyspace) followWrites(r *Region) error {
 	return nil
 }
 
-// followRemovals makes sure that blocked reads are woken when keys of r are removed. A region
-// without direct memory access needs nothing here, because followWrites subscribes to all its
+// followRemovals makes sure that blocked reads are woken when keys of r are removed. If r.memory is
+// nil there is nothing to do, because followWrites has then subscribed to all of the region's
 // events.
 func (k *Keyspace) followRemovals(r *Region) {
 	if r.memory == nil {
@@ -213,8 +216,9 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 			continue
 		}
 		exported := k.export.Load() != nil && !w.regions.Ordered()
-		// The region is reserved by an Export or is not loaded, so the item may already have been
-		// taken elsewhere.
+		// Postpone the read if its region is not loaded, or is reserved for a request that is
+		// running on the primary (see Export). This host's copy may then hold an item that was
+		// already popped elsewhere.
 		if exported || !w.regions.Loaded() {
 			k.waiters.postponed.Store(true)
 			continue
@@ -229,8 +233,9 @@ func (k *Keyspace) serveQueueLocked(now int64, key Key, queue []*Waiter) {
 		if due && w.Destination != nil {
 			RequireFetched(w.session, w.Destination)
 		}
-		// A key is neither in memory nor pinned. The read blocked before the backing tier was
-		// turned on, or on a replica.
+		// A key is neither in memory nor pinned, so the read must be sent again. That happens if
+		// the read blocked before the backing tier was turned on, or on a replica, which cannot pin
+		// keys.
 		if w.session.Missed() {
 			w.err = ErrMissed
 			k.waiters.remove(w)
@@ -270,17 +275,19 @@ func (w *Waiter) finish() {
 // given term. Calling withdraw under the command lock before then cancels the read.
 func (w *Waiter) Delegate(term *replication.Term, deliver func(reply []byte, err error)) (withdraw func()) {
 	w.Term, w.deliver = term, deliver
-	// The client is on another host, so it cannot repeat the read to build a large reply.
+	// Let the goroutine that serves the read build even a large reply. The client is on another
+	// host, so it cannot repeat the read to build the reply itself.
 	w.reply.Room = nil
-	w.session.writes.written = nil // The slice belongs to a session that is still in use.
+	w.session.writes.written = nil // Drop the slice, which is shared with a session that is still in use.
 	return w.Cancel
 }
 
 // Cancel withdraws a read that no goroutine is waiting on. The caller holds the command lock.
 func (w *Waiter) Cancel() { w.session.space.waiters.remove(w) }
 
-// TakeWaits returns the acknowledgement waits of a read that has been served: the results of
-// TakeDeferred and TakeAcks.
+// TakeWaits returns the functions that wait for the acknowledgement of a served read's writes.
+// delay waits only for backing tiers and cannot fail; await covers all other cases. Either may be
+// nil.
 func (w *Waiter) TakeWaits() (delay func(), await func() error) {
 	DeferAcks(w.session)
 	return TakeDeferred(w.session), TakeAcks(w.session)
@@ -325,9 +332,9 @@ func (w *Waiter) withdraw() (served bool) {
 	}
 }
 
-// Resume transfers the write tracking of a served read to the client's session, and returns the
-// read's reply. If the error is wire.ErrNoBufferMemory, the caller must reserve Waiter.Wanted bytes and
-// call Waiter.Repeat.
+// Resume returns the reply of a served read, and makes the client's session responsible for
+// awaiting the commit and acknowledgements of the read's writes. If the error is
+// wire.ErrNoBufferMemory, the caller must reserve Waiter.Wanted bytes and call Waiter.Repeat.
 func (s *Session) Resume(w *Waiter) (reply []byte, err error) {
 	unsettled := s.writes.unsettled.With(w.session.writes.unsettled...)
 	s.writes = w.session.writes
@@ -355,11 +362,12 @@ func (w *Waiter) Repeat(s *Session, out *wire.Writer) (answered bool, err error)
 	return answered, cmp.Or(TakeReadError(s), err)
 }
 
-// RetryPostponed retries the blocked reads that were skipped because a region was not loaded or was
-// reserved by an Export.
+// RetryPostponed retries the blocked reads that were skipped because their region was unavailable:
+// it was not loaded, or was reserved for a request running on the primary (see Export).
 func (k *Keyspace) RetryPostponed() {
 	postponed := k.waiters.postponed.Swap(false)
-	// A full sync does not report individual writes, so retry whenever one has made progress.
+	// A full sync stores keys without waking the reads blocked on them, so also retry whenever a
+	// full sync has made progress.
 	if o := k.config.Replicator; o != nil {
 		transferred := o.Transferred()
 		syncProgressed := k.waiters.transferred.Swap(transferred) != transferred

@@ -19,8 +19,9 @@ type waiterRegistry struct {
 	wake  chan struct{} // wakes one goroutine to serve the ready keys; capacity 1
 	// postponed is set when a read was skipped because its region was unavailable; see
 	// RetryPostponed.
-	postponed   atomic.Bool
-	transferred atomic.Uint64 // value of Replicator.Transferred at the last RetryPostponed
+	postponed atomic.Bool
+	// the progress of full syncs (Replicator.Transferred) at the last RetryPostponed
+	transferred atomic.Uint64
 
 	mu    sync.Mutex        // guards the fields below; no other lock is taken under it
 	byKey map[Key][]*Waiter // in the order of arrival; no queue is empty

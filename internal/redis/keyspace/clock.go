@@ -34,8 +34,8 @@ func (s *Session) AheadIn(r *Region) int64 {
 }
 
 // CommonAhead returns how many ms the selected database's clock is ahead of the time of day that
-// all hosts agree on. It is for times that clients of different hosts compare, such as stream IDs.
-// It is 0 for an exact region.
+// all hosts agree on. Use it for times that clients of different hosts compare, such as stream IDs.
+// It returns 0 for an exact region, which has its own clock.
 func CommonAhead(s *Session) int64 {
 	base := s.selected.db.Base
 	switch {

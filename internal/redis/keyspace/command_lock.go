@@ -62,15 +62,16 @@ func (s *Session) ShareUnlessBusy() error {
 // acquire takes the command lock and reads the clock. It fails only if unlessBusy is set, with
 // ErrScriptBusy.
 func (s *Session) acquire(access cmdlock.Access, unlessBusy bool) error {
-	// The session's caller already holds the lock exclusively.
+	// The session is running forwarded commands, and the replicator already holds the lock
+	// exclusively on its behalf.
 	if s.inGroup {
 		s.freeze()
 		return nil
 	}
 	s.Release()
 	acquired := s.space.commandLock.Try(access) || awaitCommandLock(s, access, unlessBusy)
-	// If an Export has reserved regions that the session may use, wait for it and take the lock
-	// again.
+	// Some regions may be reserved for another session's request to the primary (see Export). If
+	// this session may use them, release the lock, wait for that request, and take the lock again.
 	for acquired && s.space.export.Load() != nil {
 		yielded := yieldToExport(s, access)
 		if !yielded {
@@ -78,8 +79,8 @@ func (s *Session) acquire(access cmdlock.Access, unlessBusy bool) error {
 		}
 		acquired = awaitCommandLock(s, access, unlessBusy)
 	}
-	// The command starts only now. Writes that others made during the wait must not be part of its
-	// span.
+	// The command starts only now, so restart the record of which log entries it writes. Entries
+	// that other clients wrote during the wait must not be attributed to it.
 	if unlessBusy {
 		s.WritePermit.BeginSpan()
 	}

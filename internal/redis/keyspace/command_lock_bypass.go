@@ -8,19 +8,20 @@ import (
 )
 
 // A Bypass lets a read run while another session holds the command lock exclusively, as the primary
-// and its replicas do for most writes. The read is optimistic: its result is valid only if the log
-// and the db.Tx show that none of its keys was written meanwhile.
+// and its replicas do for most writes. The read is optimistic: afterwards, Allows must confirm that
+// none of its keys was written meanwhile.
 type Bypass struct {
 	s  *Session
 	db *db.DB
-	// lastWhole is the log ticket of the last moment at which no group was partly applied.
+	// lastWhole is the last position in the log at which no atomic group of writes was partly
+	// applied.
 	lastWhole uint64
-	mark      uint64 // result of db.Tx.Mark
+	mark      uint64 // db.Tx.Mark at the start, to detect later writes by transactions
 }
 
-// BeginBypass starts a Bypass if the command lock is held exclusively by others and the selected
-// database supports bypassing. If the lock turns out to be free, the session may end up holding it
-// shared, and possible is false.
+// BeginBypass starts a Bypass if another session holds the command lock exclusively and the
+// selected database supports bypassing. It first tries to take the lock in shared mode. If that
+// succeeds, the session keeps the lock, no bypass is needed, and possible is false.
 func BeginBypass(s *Session) (b Bypass, possible bool) {
 	base := s.selected.db.Base
 	if s.shared || len(s.selected.db.Regions) > 1 {
@@ -30,7 +31,9 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	if d == nil {
 		return b, false
 	}
-	shared := s.space.commandLock.Try(cmdlock.Shared) // No need to check for an Export, which does not reserve this database.
+	// Unlike acquire, this need not wait for an Export: the database is an ordered region, and an
+	// Export reserves only the other regions.
+	shared := s.space.commandLock.Try(cmdlock.Shared)
 	s.shared = shared
 	s.ReadClock()
 	if shared || s.space.commandLock.Hold() != nil {
@@ -42,8 +45,8 @@ func BeginBypass(s *Session) (b Bypass, possible bool) {
 	return Bypass{s, d, s.WritePermit.replicator.Reads.LastGroupBoundary(), d.Tx().Mark()}, possible
 }
 
-// Allows reports whether the result of reading key is valid. It is not if the key was written since
-// the bypass began, or by the group that was in progress at that time.
+// Allows reports whether the result of reading key is valid. It is invalid if the key was written
+// after the bypass began, or by the atomic group of writes that was in progress at that time.
 func (b Bypass) Allows(key []byte) bool {
 	k := b.s.Key(key)
 	return !b.db.Sweeping() && !b.db.Tx().Touched(b.mark, k.Name) && b.s.WritePermit.replicator.Reads.UnchangedSince(b.lastWhole, k.Name)

@@ -8,8 +8,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// OrdersWrites reports whether all writes to the region happen in a single order. This is true for
-// ordered, exact and local regions.
+// OrdersWrites reports whether all writes to the region happen in a single order, so that no
+// concurrent writes need merging. This is true for Mode=ordered, Mode=exact and Mode=local.
 func (r *Region) OrdersWrites() bool { return r.Ordered || (!r.replicated && !r.invalidated) }
 
 // CheckGroups returns an error unless a consumer group may be created in the region.

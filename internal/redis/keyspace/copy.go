@@ -7,8 +7,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Copy stores v, which must exist, under the key to, with the same expiry time. event is the name
-// of the keyspace event. keeps says whether the source key stays; if it is false, the caller calls
+// Copy stores v, which must exist, under the key dst, with the same expiry time. event is the name
+// of the keyspace event. If keepSource is false, the copy is part of a move, and the caller calls
 // DeleteMoved next. The session must hold the command lock exclusively.
 func (s *Session) Copy(v *Value, dst Key, event string, keepSource bool) error {
 	if err := v.checkCopy(dst.Region); err != nil {
@@ -73,8 +73,9 @@ func (v *Value) putCopy(s *Session, to Key, cmd cache.Command) error {
 	return err
 }
 
-// copy buffers a step that copies whatever the source key holds when the commit reaches that step.
-// Later writes to either key therefore must not be merged into earlier steps.
+// copy buffers a write that copies whatever the source key holds at that point of the commit. Later
+// writes to either key must not be merged into writes buffered before the copy, because that would
+// reorder them with the copy.
 func (d *writeBuffer) copy(s *Session, v *Value, to Key, cmd *cache.Command) error {
 	from := Key{v.region, v.element.Key}.Clone()
 	for _, key := range []*writeBufferKey{d.keys[from], d.keys[to]} {
@@ -95,8 +96,8 @@ func (d *writeBuffer) copy(s *Session, v *Value, to Key, cmd *cache.Command) err
 
 func (st *commitStep) applyCopy(s *Session, caller uint64) error {
 	source := s.Lookup(*st.value.source)
-	// Another API has removed the source from a local region, and its write counts as the later
-	// one.
+	// The source was removed during the transaction through another API, such as HTTP, which does
+	// not take the command lock. Treat that removal as the later write, and copy nothing.
 	if !source.found {
 		return nil
 	}

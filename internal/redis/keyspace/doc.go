@@ -7,7 +7,7 @@
 // Redis commands are implemented with the session's methods:
 //
 //	Get, ReadText, Members, View, Field    read one key
-//	Put, Update, Count, Patch, Edit, …     write one key
+//	Put, Update, UpdateInt, Patch, Edit    write one key
 //	Scan, Keys, RandomKey                  list a database
 //	Block                                  wait for a write
 //

@@ -26,10 +26,11 @@ func (s *Session) Edit(key []byte, kind collection.Kind, event string, f func(*c
 }
 
 const (
-	// LongEdit is the number of arguments above which EditEach works in steps.
+	// LongEdit is the number of arguments above which EditEach applies a request a few items at a
+	// time.
 	LongEdit = 1024
-	// editStep is the number of items in one step. It is small enough for the items to be
-	// prefetched together and to need no index.
+	// editStep is the number of items that editInSteps applies at a time. It is small enough for
+	// the items to be prefetched together and to need no index.
 	editStep = 24
 )
 
@@ -108,7 +109,8 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f 
 	if !s.mayLeaveCommandLock() {
 		return s.editUnderCommandLock(k, kind, event, quick, f)
 	}
-	// Wait for a large edit of the same key, so as not to invalidate its snapshot.
+	// If a large edit of the same key is being computed from a snapshot, wait for it. Writing now
+	// would force it to start again.
 	if other := s.space.large.of(k); other != nil {
 		s.outsideCommandLock(func() { <-other.done })
 	}
@@ -127,7 +129,8 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f 
 // read followed by a conditional write. If quick is false, only small collections are edited in
 // place.
 func (s *Session) editUnderCommandLock(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) (err error) {
-	const fewMembers = 128 // such as the active jobs of a queue
+	// small enough to scan under the lock, like a queue's list of active jobs
+	const fewMembers = 128
 	if w := s.beginWrite(k, Event{classOf(kind), event}); w != nil {
 		done, changed := w.Edit(kind, func(e *collection.Edit) bool {
 			if !quick && e.Len() > fewMembers {
@@ -158,7 +161,8 @@ func (v *Value) edited(kind collection.Kind, event string, f func(*collection.Ed
 	if err != nil || !edit.Changed() {
 		return Change{}, err
 	}
-	// A collection stays when it is empty if its tombstones have to reach peers or a tier.
+	// Remove a collection that has become empty, unless it holds tombstones of removed members that
+	// peers or a tier still need.
 	var change Change
 	if edit.Len() == 0 && (edit.IsPlain() || (!v.region.replicated && !v.region.tiered.Load())) {
 		change = v.Remove()
@@ -214,12 +218,13 @@ type Adder struct{ replicated bool }
 // Adder returns the Adder for a key.
 func (s *Session) Adder(key []byte) Adder {
 	r := s.Key(key).Region
-	// An ordered region needs no rewrites, because the primary has seen every earlier removal.
+	// In an ordered region an unchanged member need not be rewritten (see Add). Only the primary
+	// writes, so no earlier removal can arrive late.
 	return Adder{r.replicated && !r.Ordered}
 }
 
-// Add sets a member. In a replicated cache region it rewrites the member even if it is unchanged,
-// so that this write wins over an earlier removal that has not arrived yet.
+// Add sets a member. In a region whose hosts merge concurrent writes, it rewrites the member even
+// if it is unchanged, so that this write wins over an earlier removal that has not arrived yet.
 func (a Adder) Add(e *collection.Edit, name, value string) {
 	old, found := e.Get(name)
 	a.Replace(e, name, old, found, value)

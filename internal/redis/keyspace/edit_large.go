@@ -36,7 +36,7 @@ func (s *Session) outsideCommandLock(f func()) {
 // Otherwise a queue or time series that is written constantly would invalidate every snapshot.
 type largeEdits struct {
 	mu      sync.Mutex                // held for the whole edit; never acquired under the command lock
-	current atomic.Pointer[largeEdit] // or nil
+	current atomic.Pointer[largeEdit] // the running large edit, or nil
 }
 
 type largeEdit struct {
@@ -58,7 +58,9 @@ func (s *Session) beginLarge(k Key) {
 	s.MayWait()
 	s.space.large.mu.Lock()
 	s.space.large.current.Store(&largeEdit{k, make(chan struct{})})
-	s.space.WithCommandLock(func() {}) // Wait for the edits that started before they could see this one.
+	// Wait for edits that are already running, because they checked for a large edit before this
+	// one was registered.
+	s.space.WithCommandLock(func() {})
 }
 
 func (l *largeEdits) end() {
@@ -71,8 +73,9 @@ var (
 	errOutdated = errors.New("the key was written during a large edit")
 )
 
-// runDeferrable runs the edit function f while other clients are waiting. It returns errDeferred if
-// f declined to make a large change there; see collection.Edit.Defer.
+// runDeferrable runs the edit function f, and tells it that other clients are waiting for the lock.
+// If f declines to make a large change for that reason (collection.Edit.Defer), it returns
+// errDeferred.
 func runDeferrable(e *collection.Edit, f func(*collection.Edit) error) error {
 	e.SetClientsWaiting()
 	err := f(e)
@@ -126,8 +129,8 @@ type preparedCopy struct {
 	edit   *collection.Edit
 }
 
-// PrepareCopy does the expensive part of a following Copy in advance, if from holds a large
-// collection. If replace is false and to exists, no Copy will follow, so it does nothing. The
+// PrepareCopy does the expensive part of a following Copy in advance, if src holds a large
+// collection. If replace is false and dst exists, no Copy will follow, so it does nothing. The
 // caller must call end after Copy.
 //
 // The caller holds the command lock exclusively and must not have read or written anything yet,
@@ -157,8 +160,9 @@ func (s *Session) PrepareCopy(src, dst Key, replace bool) (end func()) {
 	}
 }
 
-// largeCollection returns the collection at k if copying it would create many member versions, and
-// nil otherwise. It does not count as a read.
+// largeCollection returns the collection at k if it is expensive to copy, because it has many
+// members that would each need a new version. Otherwise it returns nil. It does not count as a
+// read.
 func largeCollection(k Key, now int64) *collection.Collection {
 	if k.Region.memory == nil {
 		return nil

@@ -10,19 +10,20 @@ import (
 )
 
 // An editSeries is a run of pipelined requests that repeat one command on the same collection, as
-// producers and bulk loads send them. The requests share one db.Write, which accounts for about a
-// third of the cost of a write.
+// producers and bulk loads send them. The requests share one db.Write, because beginning and ending
+// it takes about a third of the time of a write.
 type editSeries struct {
-	write    *db.Write // holds the lock of the collection's shard; nil outside a series
-	declined bool      // the last request needs the general path
+	write *db.Write // holds the lock of the collection's shard; nil outside a series
+	// the last request could not be applied in place, and must run again alone
+	declined bool
 	changed  bool
 }
 
-// MaxSeries is the maximum number of requests in a series.
+// MaxSeries is the maximum number of pipelined requests that RunSeries runs together.
 const MaxSeries = collection.WarmAtOnce
 
-// ErrDeclined is returned by Edit within a series if the edit needs the general path. The request
-// has had no effect and gets no reply. It runs again after the series.
+// ErrDeclined is returned by Edit during RunSeries if the edit cannot be applied in place. The
+// request has had no effect and gets no reply. It runs again by itself afterwards.
 var ErrDeclined = errors.New("the edit needs the general path")
 
 // RunSeries runs up to n requests that each make one Edit of key, under a single shard lock. It

@@ -89,9 +89,10 @@ func (n *eventNames) wantedElsewhere() bool {
 	return n.replicator != nil && n.replicator.Notes.NotesWanted()
 }
 
-// note encodes the client and the keyspace event of a write for other hosts; see
-// WritePermit.needsNote. The format is the client's Caller as a uint64, the event's class byte, and
-// the event's name. The result is valid until the next call.
+// note encodes the client and the keyspace event of a write. The result travels with the write, so
+// that other hosts can send keyspace notifications and honour NOLOOP. The format is the client's
+// Caller as a uint64, the event's class byte, and the event's name. The result is valid until the
+// next call.
 func (s *Session) note(caller uint64) string {
 	event := s.space.eventOf(caller)
 	s.noted = binary.BigEndian.AppendUint64(s.noted[:0], cmp.Or(s.Origin, s.caller))
@@ -103,8 +104,8 @@ func (s *Session) note(caller uint64) string {
 // Redis uses.
 const maxEventName = 32
 
-// ReadNote decodes the note that the primary attached to a write, and returns the Caller that the
-// write would have had on this host.
+// ReadNote decodes the client and keyspace event that the primary attached to a write (see
+// Session.note). It returns them as the Caller value that the write would have had on this host.
 func (k *Keyspace) ReadNote(note string) (caller uint64) {
 	const head = 8 + 1
 	if note == db.QuietNote {
@@ -137,7 +138,8 @@ func (n *eventNames) number(e Event) int {
 		return i + 1
 	}
 	if len(n.known) == maxEvents {
-		return 0 // The write is then reported like a write by a peer.
+		// Without a number, the write is reported with the default event for its type, such as set.
+		return 0
 	}
 	n.known = append(n.known, Event{e.Class, strings.Clone(e.Name)})
 	return len(n.known)

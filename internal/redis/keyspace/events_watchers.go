@@ -21,8 +21,9 @@ import (
 // peers, other APIs and expiry.
 type regionWatchers struct {
 	wanted store.Interest // the events that the server wants; guarded by Keyspace.opening
-	// blocking is set once a read has blocked on a region without Memory, which can report writes
-	// only through events. Guarded by Keyspace.opening.
+	// blocking is set once a read has blocked on a region without direct memory access
+	// (Region.memory is nil). Such a region can wake blocked reads only through its events. Guarded
+	// by Keyspace.opening.
 	blocking bool
 	writes   atomic.Bool // writes to some region are watched
 
@@ -56,7 +57,7 @@ func (k *Keyspace) WatchingEvents() bool { return k.watchers.writes.Load() }
 // An Interest says which events the clients of a server depend on.
 type Interest struct {
 	Losses  bool // keys that expire or are evicted
-	Writes  bool // all other changes too
+	Writes  bool // writes and removals, in addition to expiries and evictions
 	Names   bool // event names, for Keyspace.Events
 	Callers bool // the writer of each change, for Session.Caused
 }
@@ -74,8 +75,8 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 		k.watchers.wanted = store.Losses
 	}
 	k.events.enabled.Store(i.Names)
-	// Changes that arrive through the log carry their event name and client only if this host asks
-	// for notes.
+	// By default, writes from the primary do not say which command or client made them. Registering
+	// a reader asks the primary to attach that information.
 	if o := k.config.Replicator; o != nil && (i.Names || i.Callers) {
 		o.Notes.SetNoteReader(home.ReadNote)
 	} else if o != nil {
@@ -84,7 +85,8 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 	return home.watchLocked(home.open.Load().all)
 }
 
-// watchForBlockedReads starts watching all changes of the regions without Memory, and never stops.
+// watchForBlockedReads starts watching all changes of the regions without direct memory access, so
+// that their writes wake blocked reads. The watching never stops.
 func (k *Keyspace) watchForBlockedReads() error {
 	home := k.home
 	home.opening.Lock()

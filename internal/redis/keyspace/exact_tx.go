@@ -9,10 +9,11 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Tx is a private view of one exact region. The region's leader runs forwarded commands in it.
+// A Tx is a transaction on one exact region (a region replicated by Raft). The region's leader runs
+// forwarded commands in it.
 type Tx interface {
 	Now() int64
-	Ahead() int64 // see Region.Ahead
+	Ahead() int64 // how many ms Now is ahead of the host's clock
 	Len() int
 	Get(key string) (cache.Element, bool)
 	Scan(from uint64, n int) (keys []string, next uint64)
@@ -23,8 +24,9 @@ type Tx interface {
 	Fence(written cache.Stamp) int64
 }
 
-// A TxSession is a Session whose only region is a Tx. It has its own Keyspace, which maps keys the
-// same way as the host that forwarded the command. Using a key of any other region aborts the Tx.
+// A TxSession is a Session that runs forwarded commands on the Raft leader of one exact region, in
+// a Tx. It has its own Keyspace, which maps keys the same way as the host that forwarded the
+// command. Using a key of any other region aborts the Tx.
 type TxSession struct {
 	*Session
 	own, foreign *Database
@@ -41,7 +43,9 @@ func NewTxSession(r *Region) *TxSession {
 	t := &TxSession{
 		Session: s,
 		own:     &Database{Base: own, Regions: Regions{own}},
-		foreign: &Database{Base: foreign, Regions: Regions{own}}, // A listing in another database shows this region's prefixed keys.
+		// A listing such as KEYS uses Regions, so that in another database it still shows the keys
+		// that a prefix maps to this region.
+		foreign: &Database{Base: foreign, Regions: Regions{own}},
 	}
 	k.fallback = t.foreign
 	k.open.Store(&catalog{regions: Regions{own, foreign}, databases: map[int]*Database{}})
@@ -53,16 +57,16 @@ type forwardedClient struct{}
 
 func (forwardedClient) String() string { return "forwarded" }
 
-// ResetMapping drops all mappings. selected says whether the client's selected database is mapped
-// to the session's region.
+// ResetMapping forgets all prefixes and database numbers. The argument says whether the client's
+// selected database is mapped to the session's region.
 func (t *TxSession) ResetMapping(selected bool) {
 	t.space.prefixes = t.space.prefixes[:0]
-	clear(t.space.Databases()) // this catalog is not shared
+	clear(t.space.Databases()) // Changing the map is safe, because no other session uses this Keyspace.
 	t.selected = Selection{db: t.database(selected)}
 }
 
-// MapPrefix adds a key prefix to the mapping. Longer prefixes must be added first. own says whether
-// the prefix is mapped to the session's region.
+// MapPrefix adds a key prefix to the mapping. Longer prefixes must be added first. If own is false,
+// the prefix belongs to another region, and using its keys aborts the Tx.
 func (t *TxSession) MapPrefix(text string, own bool) {
 	t.space.prefixes = append(t.space.prefixes, Prefix{text, t.database(own).Base})
 }
@@ -110,7 +114,8 @@ func (s *Session) AllowMoves(allow bool) {
 	}
 }
 
-// Fence returns the fencing token of key, if the key's value is the string holder.
+// Fence returns the fencing token of the lock stored at key. held is false unless the key's value
+// equals owner.
 func (s *Session) Fence(key []byte, owner string) (token int64, held bool, err error) {
 	if s.tx == nil {
 		return 0, false, wire.Error("ERR only regions with Mode=exact have fencing tokens")

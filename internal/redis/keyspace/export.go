@@ -39,13 +39,13 @@ func BeginExport(s *Session) (*Export, error) {
 	return x, x.reserve()
 }
 
-// primaryCheckValidity is how long after a reply from the primary reserve assumes that the primary
-// is still reachable.
+// primaryCheckValidity is how long Export.reserve assumes that the primary is still reachable after
+// it has replied.
 const primaryCheckValidity = 100 * time.Millisecond
 
-// reserve makes x the active Export, which blocks other sessions from regions that are not ordered.
-// It first checks that the primary is reachable, because those sessions do not need a primary and
-// must not be blocked while there is none.
+// reserve makes x the active Export. From then on, other sessions must wait before they use a
+// region that is not ordered. Those sessions need no primary and must not be stalled while there is
+// none, so reserve first checks that the primary is reachable.
 func (x *Export) reserve() error {
 	k, primary := x.session.space, x.session.WritePermit.replicator
 	if k.Regions().Ordered() || k.export.Load() == x {
@@ -64,7 +64,9 @@ func (x *Export) reserve() error {
 		}
 		reached = time.Now()
 	}
-	k.WithCommandLock(func() {}) // Wait for the commands that started before they could see the Export.
+	// Wait for commands that are already running, because they checked for an Export before this
+	// one was active.
+	k.WithCommandLock(func() {})
 	return nil
 }
 
@@ -86,7 +88,9 @@ func yieldToExport(s *Session, access cmdlock.Access) (yielded bool) {
 		return false
 	case access == cmdlock.Exclusive:
 		s.space.commandLock.Unlock()
-	// The session cannot switch to a reserved region unnoticed, because SELECT releases the lock.
+	// A session whose database has only ordered regions need not wait. It cannot switch to a
+	// reserved region unchecked, because SELECT releases the lock and the next command checks
+	// again.
 	case s.selected.db.Regions.Ordered():
 		return false
 	default:
@@ -116,7 +120,9 @@ func (x *Export) AddMissing(missing string) error {
 	if err := commandcodec.ReadError(&in); err != nil {
 		return err
 	}
-	return x.reserve() // Reading the keys may have opened a region that needs to be reserved.
+	// Decoding the keys may have opened the first region that is not ordered, which must be
+	// reserved now.
+	return x.reserve()
 }
 
 // Encode reads the exported keys and encodes the Export, for Keyspace.OriginKeyspace on the
@@ -163,7 +169,7 @@ func (x *Export) appendContent(b []byte, k Key) ([]byte, error) {
 }
 
 // Commit applies the writes that the primary returned from OriginKeyspace.Writes, as one
-// transaction. It calls then before that transaction ends.
+// transaction. It calls beforeEnd after the writes, while it still holds the command lock.
 func (x *Export) Commit(writes string, beforeEnd func()) error {
 	s := x.session
 	var d writeBuffer

@@ -14,19 +14,21 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// This file encodes an Export and the results of an OriginKeyspace. Elements and outcomes use the
-// formats of package commandcodec.
+// This file encodes an Export and the results of an OriginKeyspace. Elements and errors use the
+// formats of package commandcodec. Each row lists its fields in order; "text" is a length-prefixed
+// string.
 //
-//	export    list of mappings; the same of those on demand; list of settings; then contents up to the end
+//	export    list of mappings, list of on-demand mappings, list of settings, then contents until the end
 //	mapping   database, text prefix, text region
-//	settings  text region, text mode; unless it is ordered: flag forwarded, an element with the default
-//	          attributes, text Outdated, and as texts the outcomes of a put and of a removal
+//	settings  text region, text mode. Unless the region is ordered, also: flag forwarded, an element with
+//	          the default attributes, text Outdated, text error of a put, text error of a removal
 //	key       text region, text name
-//	content   key, flag found, element; or a key without a name, and the names of the region up to an empty one
-//	missing   keys up to the end
-//	write     key, byte operation, byte class and text name of its event; of a put or a new lifetime also
-//	          byte dependency, an element with value and attributes, and collection.Changes
-//	version   key, stamp (zero unless HasCommonVersions), stamp of portableVersion
+//	content   key, flag found, element. Or: a key with an empty name, then the region's key names,
+//	          terminated by an empty name
+//	missing   keys until the end
+//	write     key, byte operation, byte event class, text event name. For a put or a new TTL, also:
+//	          byte dependency, an element with the value and attributes, collection.Changes
+//	version   key, stamp (zero unless HasCommonVersions), stamp from portableVersion
 
 func (k Key) append(b []byte) []byte {
 	return valuecodec.AppendText(valuecodec.AppendText(b, k.Region.Name()), k.Name)

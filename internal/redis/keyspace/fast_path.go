@@ -14,7 +14,8 @@ import (
 // memoryOf returns the memory of r if the session may access it directly at present, and nil
 // otherwise.
 func (s *Session) memoryOf(r *Region) *Memory {
-	// A transaction must see its buffered writes, and must track the versions of the other keys.
+	// A transaction must not read memory directly: it must see its own buffered writes, and record
+	// the versions of the keys that it reads.
 	if s.buffersWrites(r) || s.guard != nil {
 		return nil
 	}

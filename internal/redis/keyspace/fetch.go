@@ -11,9 +11,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Fetch reads keys from a backing tier for a batch of requests. It holds the keys that the
-// requests did not find in memory, and pins for the keys that it has read. It is separate from the
-// Session so that a forwarded request can run it outside the command lock.
+// A Fetch reads keys from a backing tier for a batch of requests. It lists the keys that the
+// requests did not find in memory. It pins each key that it reads, so that an eviction cannot lose
+// the value before the request uses it. It is separate from the Session so that a forwarded request
+// can run it outside the command lock.
 type Fetch struct {
 	wanted []Key // keys to read in the next Run; the names are copies
 	ahead  bool  // wanted is a read-ahead: the keys may not be needed

@@ -30,8 +30,9 @@ func (s *Session) Key(arg []byte) Key {
 	return r.key(key)
 }
 
-// key converts a client's key to a Key in r. For the key of a Java object, it looks up the variant
-// that is stored. A Store without direct memory access does that lookup itself.
+// key converts a client's key to a Key in r. A Java object used as a key can have several
+// encodings, so key looks up the one that is stored. If r.memory is nil, the Store does that lookup
+// itself.
 func (r *Region) key(key string) Key {
 	name := nameOf(key)
 	if name[0] == 0 && r.memory != nil {

@@ -25,9 +25,9 @@ type Config struct {
 	Map  Map
 	Open func(region string) (Backend, error)
 
-	// OnDemand maps additional database numbers to regions, which are opened on first use. These
-	// regions must not be forwarded. Exists reports whether the node already has such a region
-	// because a peer uses it.
+	// OnDemand maps additional database numbers to regions, which are opened on first use. They
+	// must not be exact regions, whose commands are forwarded to a Raft leader. Exists reports
+	// whether the node already has such a region because a peer uses it.
 	OnDemand map[int]string
 	Exists   func(region string) bool
 
@@ -58,7 +58,7 @@ type Keyspace struct {
 	config         Config
 	prefixes       []Prefix        // longest first
 	fallback       *Database       // returned for any database that is not open; nil except in a TxSession
-	mapSum         uint64          // see MapSum
+	mapSum         uint64          // checksum of the database map; see MapSum
 	originKeyspace *OriginKeyspace // set only if this Keyspace uses another host's map
 
 	opening sync.Mutex // held to replace open, and to start watching regions
@@ -67,11 +67,14 @@ type Keyspace struct {
 
 // common is the state that a node's Keyspace shares with its OriginKeyspaces.
 type common struct {
-	home   *Keyspace              // the Keyspace with the node's own map
-	nonce  uint64                 // part of each write's Caller, to tell it from writes of other APIs
-	export atomic.Pointer[Export] // the Export that has reserved the regions that are not ordered, or nil
+	home *Keyspace // the Keyspace with the node's own map
+	// a random number in each write's Caller value, which marks the write as made by one of these
+	// sessions
+	nonce uint64
+	// the request to the primary that has exclusive use of the regions that are not ordered, or nil
+	export atomic.Pointer[Export]
 
-	commandLock *cmdlock.Lock // see the package comment
+	commandLock *cmdlock.Lock // held by every command that touches data; see the package comment
 	script      runningScript // the script that holds the command lock, if any
 
 	writeBuffer writeBuffer // used by the transaction that holds the command lock
@@ -89,8 +92,9 @@ type common struct {
 // A catalog lists the open databases and regions. It is immutable once published: opening a
 // database publishes a new catalog.
 type catalog struct {
-	all       Regions // indexed by Region.Number
-	regions   Regions // the subset in the map; the rest are open for OriginKeyspaces
+	all Regions // every open region, indexed by Region.Number
+	// the regions in this host's database map; the others were opened for forwarded requests
+	regions   Regions
 	databases map[int]*Database
 }
 
@@ -107,7 +111,9 @@ type Database struct {
 
 // Len counts the keys in memory.
 func (d *Database) Len() (n int) {
-	const maxExpiredHashes = 256 // Expire at most this many hashes first. More would delay other clients.
+	// Len first removes expired hash fields, which may empty a hash. It handles at most this many
+	// hashes per region, so as not to delay other clients.
+	const maxExpiredHashes = 256
 	for _, r := range d.Regions {
 		if r.memory != nil {
 			r.memory.Region.Table().ExpireFields(r.Now(), maxExpiredHashes)

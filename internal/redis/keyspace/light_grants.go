@@ -7,8 +7,8 @@ import "lateral/internal/db/replication"
 // HasGrants reports whether this host is the primary and a light host may be caching a key.
 func (t *WritePermit) HasGrants() bool { return t.replicator.Grants.HasGrants() }
 
-// Grant lets the light host that sent r cache the key k. It does nothing if the value is larger
-// than most bytes or cannot be cached there.
+// Grant allows the light host that sent r to cache the key k until the primary invalidates it. It
+// does nothing if the value is larger than maxBytes or cannot be cached on that host.
 func (s *Session) Grant(r *replication.Request, k Key, maxBytes int) {
 	d, region := k.Region.database(), k.Region.Name()
 	if d == nil || !k.Region.Ordered || !r.WantsKey(region, k.Name) {

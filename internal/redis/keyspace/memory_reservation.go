@@ -14,8 +14,8 @@ import (
 // that amount. If the reservation fails, the command is refused and the writes of its transaction
 // are undone.
 
-// SharesValue reports whether the log and the disk queue refer to a value of this size instead of
-// copying it.
+// SharesValue reports whether a value of this size is large enough that the change log and the disk
+// queue keep a reference to it instead of a copy.
 func SharesValue(size int64) bool { return size > changelog.PartSize }
 
 // Budget returns the node's memory budget, or an unlimited budget if no open region has direct
@@ -86,8 +86,8 @@ func (s *Session) Reserve(bytes int) error {
 
 const errCannotStore = wire.LimitError("OOM the command would store more than 'maxmemory' has room for: store less, delete keys, or raise maxmemory")
 
-// ReserveToStore reserves bytes of working memory for a command that will keep stored bytes as
-// data. It also fails if maxmemory does not allow that much more data.
+// ReserveToStore reserves workBytes of working memory for a command that will add storedBytes to
+// the data. It also fails if maxmemory does not allow that much more data.
 func (s *Session) ReserveToStore(workBytes, storedBytes int) error {
 	if storedBytes > store.MinWorkMemory && !s.space.Budget().CanStore(int64(storedBytes)) {
 		return errCannotStore

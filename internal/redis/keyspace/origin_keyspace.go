@@ -81,8 +81,8 @@ func (k *Keyspace) AttachSession(s *Session) {
 	}
 }
 
-// EndRequest drops the origin's exported keys. The database map remains usable for the origin's
-// later requests to ordered regions.
+// EndRequest drops the keys that the forwarding host sent with the request. Its database map stays,
+// and can be used for that host's later requests to ordered regions.
 func (g *OriginKeyspace) EndRequest() {
 	g.elements, g.names = map[keyLocation]readResult{}, map[string][]string{}
 	g.missing, g.writes = map[keyLocation]bool{}, nil
@@ -122,8 +122,9 @@ func (g *OriginKeyspace) region(name string) (*Region, error) {
 		g.Unordered = true
 		return r, nil
 	}
-	// The primary's region is unsuitable. Use a stand-in, which either asks the origin for the
-	// region or rejects writes because the modes differ.
+	// The primary's own region cannot be used, so return a stand-in. If the origin has not
+	// described the region, the stand-in makes the origin send it. Otherwise the two hosts' modes
+	// conflict, and the stand-in rejects writes.
 	x := g.newExportedRegion(name, string(coherence.Local))
 	x.undescribed = !described
 	if described {
@@ -162,7 +163,8 @@ type exportedRegion struct {
 
 	putRefusal, refusal error // errors that the origin's region gives for puts and for other writes
 	undescribed         bool  // the origin has not opened the region yet
-	// conflict is set if the region is ordered on the origin but not replicated to the primary.
+	// conflict is set if the region has Mode=ordered on the origin, but its mode on the primary is
+	// neither ordered nor replicated.
 	conflict error
 }
 

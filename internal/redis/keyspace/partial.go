@@ -21,10 +21,12 @@ type Miss uint8
 
 // The kinds of Miss. If a request has several, the one listed last wins.
 const (
-	NoMiss      Miss = iota
-	MissedKeys       // the session's Fetch has to read keys from the backing tier
-	MissedList       // the request lists the backing tier, which it cannot do within a group
-	MissedRelay      // only the primary can answer
+	NoMiss     Miss = iota
+	MissedKeys      // the session's Fetch has to read keys from the backing tier
+	// the request must list the backing tier's keys, which a forwarded request cannot do under the
+	// command lock
+	MissedList
+	MissedRelay // only the primary can answer
 )
 
 // ErrMissed takes the place of the reply of a request that recorded a Miss and has to run again.
@@ -33,8 +35,8 @@ var ErrMissed = errors.New("the request needs what this host does not have in me
 // Missed reports whether the current request has recorded a Miss.
 func (s *Session) Missed() bool { return s.miss != NoMiss }
 
-// TakeMiss returns and clears the Miss of the last request. The owner of a session with Repeated
-// set calls it after a request.
+// TakeMiss returns and clears the reason why the last request has to run again. A caller that sets
+// Session.RetriesMisses calls it after each request.
 func TakeMiss(s *Session) (miss Miss) {
 	miss, s.miss = s.miss, NoMiss
 	if miss != NoMiss {
@@ -51,12 +53,12 @@ func (r *Region) NeedsPrimary() bool {
 	return r.backing != nil && r.tiered.Load() && r.backing.NeedsPrimary()
 }
 
-// isPartial reports whether the region is a partial replica, where a key that is not in memory
-// causes a Miss.
+// isPartial reports whether memory may hold only some of the region's keys, so that a command on
+// any other key must be run again after a fetch, or on the primary.
 func (r *Region) isPartial() bool { return r.Backed() || r.NeedsPrimary() }
 
-// readWithoutWaiting reads a key of a partial replica from memory or from a pin. known is false if
-// the key would have to be fetched.
+// readWithoutWaiting reads a key from memory, or from the Pin that an earlier fetch left for it.
+// known is false if the key would have to be fetched from a tier.
 func (k Key) readWithoutWaiting(now int64) (r readResult, known bool) {
 	r.element, r.found = k.Region.probe(now, k.Name)
 	if r.found {
@@ -96,17 +98,19 @@ func (s *Session) fetchError(k Key) error {
 	return s.fetch.failed[k]
 }
 
-// EnsureFetched makes sure that k is available, or records a Miss. Call it before using a key in a way
-// that cannot record a Miss itself, such as comparing versions.
+// EnsureFetched makes sure that k can be read without waiting for a tier. Otherwise it marks the
+// request to run again (see Miss). Call it before an operation that does not make this check
+// itself, such as comparing versions.
 func EnsureFetched(s *Session, k Key) {
 	if k.Region.tiered.Load() && k.Region.isPartial() && s.needsFetch(k) {
 		s.missKey(k)
 	}
 }
 
-// RequireFetched makes sure that key is available, or records a Miss. A command that writes several keys
-// calls it for each key, under the exclusive command lock, because a Miss after the first write
-// would be too late.
+// RequireFetched makes sure that key can be read without waiting for the backing tier. Otherwise it
+// marks the request to run again (see Miss). A command that writes several keys calls it for each
+// key first, under the exclusive command lock, because the command cannot run again once it has
+// written.
 func RequireFetched(s *Session, key []byte) {
 	k := s.Key(key)
 	if s.writeBuffer != nil || !k.Region.Backed() {
@@ -134,13 +138,14 @@ func (s *Session) mayMiss() bool {
 	return s.RetriesMisses && !s.wroteViaStore && !s.committing && (!s.atomic || (s.repeatable && s.writeBuffer != nil))
 }
 
-// mayHold reports whether the current transaction can wait for the tier with a cmdlock.Hold. Taking
-// a Hold sends the group's writes so far to the replicas. That is not allowed if the group has
-// writes of a forwarded request that is not answered yet.
+// mayHold reports whether the current transaction may wait for the tier while it keeps the command
+// lock (see waitWithHold). Such a wait sends the writes made so far under the lock to the replicas.
+// That is not allowed if they include writes of a forwarded request that is not answered yet.
 func (s *Session) mayHold() bool { return s.writeBuffer != nil && (!s.inGroup || s.Preempt == 0) }
 
-// missKey handles a key that is not available. It records a Miss if the request can run again.
-// Otherwise, within a transaction on the primary, it fetches and pins the key at once if possible.
+// missKey handles a key that is neither in memory nor pinned. If possible, it marks the request to
+// run again, after a fetch or on the primary. A transaction on the primary that cannot restart
+// fetches the key at once instead, keeping the command lock.
 func (s *Session) missKey(k Key) {
 	most := MaxTries
 	if s.mayHold() {
@@ -167,8 +172,9 @@ func (s *Session) noteMiss(miss Miss) {
 	}
 }
 
-// waitWithHold calls wait within a transaction, with the command lock converted to a cmdlock.Hold.
-// Other clients still wait, but without blocking a thread or an event loop.
+// waitWithHold calls wait within a transaction, without giving up the command lock. It first marks
+// the lock as held for long (cmdlock.Hold), so that other clients wait for it without blocking a
+// thread or an event loop.
 func (s *Session) waitWithHold(wait func()) {
 	if s.script != nil && s.script.hold != nil {
 		wait()
@@ -206,9 +212,9 @@ func readUnfetched(s *Session, k Key) readResult {
 	return r
 }
 
-// runListing calls f, which lists the keys of the selected database, in a way that blocks other
-// clients as little as possible while f waits for a backing tier. It may record a Miss instead of
-// calling f.
+// runListing calls f, which lists the keys of the selected database. f may wait for a backing tier,
+// so runListing chooses the way that blocks other clients least. If the request must run elsewhere,
+// it records a Miss and does not call f.
 func (s *Session) runListing(f func()) {
 	regions := s.selected.db.Regions
 	listed := func(r *Region) bool { return r.tierHasAllKeys.Load() }

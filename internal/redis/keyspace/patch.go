@@ -65,19 +65,19 @@ func (s *Session) Patch(key []byte, event string, p Patch) (length int, err erro
 	return length, err
 }
 
-// patchCopies is the number of copies of a string that the general path allocates: the result, and
-// the result joined to its key.
+// patchCopies is the number of copies of a string that a patch allocates if it cannot work in
+// place: the result, and the result joined to its key.
 const patchCopies = 2
 
 // lengthInPlace returns the new length for an in-place patch. ok is false if Length fails or
-// returns 0, and the general path then handles the case.
+// returns 0; the caller then patches a copy instead.
 func (p *Patch) lengthInPlace(present int) (length int, ok bool) {
 	length, err := p.Length(present)
 	return length, err == nil && length > 0
 }
 
-// applyInPlace tries to patch the string without copying it. If done is false, the caller must use
-// the general path.
+// applyInPlace tries to patch the string without copying it. If done is false, the caller must
+// patch a copy instead.
 func (p Patch) applyInPlace(s *Session, k Key, event string) (length int, done bool) {
 	w := s.beginWrite(k, Event{classString, event})
 	if w == nil {
@@ -147,15 +147,17 @@ func holdTime(length int) time.Duration {
 	return time.Duration(1+length/(128<<10)) * time.Millisecond
 }
 
-// sendHeld appends to the log the patched strings that the region has held back.
+// sendHeld replicates the patched strings that the region has delayed in order to batch further
+// patches.
 func (r *Region) sendHeld() {
 	if r.memory != nil {
 		r.memory.Region.SendAllDeferred()
 	}
 }
 
-// SendHeld appends to the log all acknowledged writes that regions have held back. It is called
-// after the last session has ended, before the node stops.
+// SendHeld replicates the patched strings that regions have delayed for batching, although the
+// writes are already acknowledged. It is called after the last session has ended, before the node
+// stops.
 func (k *Keyspace) SendHeld() {
 	for _, r := range k.Regions() {
 		r.sendHeld()

@@ -26,8 +26,9 @@ func (s *Session) Lookup(k Key) (v Value) {
 	}
 	v.found = k.find(s, &v.element)
 	s.writeBuffer.noteRead(k, writeCondition{stamp: v.element.Stamp})
-	// In an ordered region, a fetched value would come from a tier that has since been turned off,
-	// so it is ignored.
+	// The key may be among those that Session.Fetch loaded. Ignore them for an ordered region: it
+	// has no tier at this point, so a fetched value would come from a tier that has since been
+	// turned off.
 	if !v.found && len(s.fetched) > 0 && !k.Region.Ordered {
 		fetched := s.fetched[k]
 		v.element, v.found = fetched.element, fetched.found
@@ -52,8 +53,8 @@ func (v Value) fromWriteBuffer(s *Session, e *cache.Element) Value {
 	return v
 }
 
-// ReadText lends the string of a key to use, if the key exists. Unlike Get, it leaves the next
-// write free to reuse the string's memory.
+// ReadText passes the string at key to the callback, if the key exists. The callback must not
+// retain the string. Unlike Get, this lets the next write reuse the string's memory.
 func (s *Session) ReadText(key []byte, use func(text string)) (found bool, err error) {
 	k := s.Key(key)
 	found, done := s.borrow(k, use)
@@ -69,9 +70,9 @@ func (s *Session) ReadText(key []byte, use func(text string)) (found bool, err e
 	return true, nil
 }
 
-// lend passes a string to a callback that must not retain it. Retaining would be safe on the
-// general path, but not on the fast path. Builds with the race detector therefore invalidate the
-// string here too, to catch commands that get it wrong.
+// lend passes a string to a callback that must not retain it. Retaining this string would be safe,
+// but the same callback can also get a string straight from a region's memory. Builds with the race
+// detector therefore invalidate the string here too, to catch commands that retain it.
 func lend(text string, use func(string)) {
 	lent := borrow.Lend(text)
 	use(lent)
@@ -98,8 +99,8 @@ func (s *Session) Members(key []byte, kinds ...collection.Kind) (*collection.Col
 	return v.Members(kinds...)
 }
 
-// View lends the collection of a key to f, which must be quick. Unlike Members, it leaves the next
-// write free to change the collection in place.
+// View passes the collection at key to f, which must be quick and must not retain it. Unlike
+// Members, this lets the next write change the collection in place.
 func (s *Session) View(key []byte, kind collection.Kind, f func(*collection.Collection)) error {
 	k := s.Key(key)
 	viewed := s.view(k, kind, f)
@@ -115,7 +116,8 @@ func (s *Session) View(key []byte, kind collection.Kind, f func(*collection.Coll
 	return nil
 }
 
-// Field lends the value of a field of a hash to use, if the field exists.
+// Field passes the value of a hash field to the callback, if the field exists. The callback must
+// not retain the value.
 func (s *Session) Field(key, name []byte, use func(value string)) (found bool, err error) {
 	k := s.Key(key)
 	var long string // an immutable value that is too long to copy under the shard lock
@@ -179,7 +181,7 @@ func (h Hash) Deadline(name string) (deadline int64, found bool) {
 	return 0, found
 }
 
-// ViewHash lends the hash at key to f, which must be quick and must not retain it. It handles both
+// ViewHash passes the hash at key to f, which must be quick and must not retain it. It handles both
 // encodings of a hash.
 func ViewHash(s *Session, key []byte, f func(Hash)) error {
 	k := s.Key(key)

@@ -24,11 +24,11 @@ type Region struct {
 	Ordered bool
 
 	// These settings never change. They are cached here to save method calls in every command.
-	memory *Memory // may be nil
-	// strict is the result of Store.Waits.
+	memory *Memory // direct access to the region's memory, or nil
+	// strict is true if a write returns only when peers have received it (Store.Waits).
 	strict bool
-	// replicated means that removed members must leave tombstones, and that rewritten members need
-	// new versions.
+	// replicated is true for Mode=replicate and Mode=ordered, where peers hold replicas. Removed
+	// members must then leave tombstones, and rewritten members need new versions.
 	replicated  bool
 	invalidated bool              // peers are sent removals, not values
 	defaults    *cache.Attributes // attributes of a key without a TTL of its own
@@ -36,7 +36,7 @@ type Region struct {
 	// EXPIRE.
 	keptDefault *cache.Attributes
 	tiers       tiers   // the Store's tier methods; never nil while tiered is true
-	backing     Backing // may be nil
+	backing     Backing // the region's backing tier, or nil if it can never have one
 
 	// These fields change, under the exclusive command lock, when the backing tier is turned on or
 	// off. needsAcks and searchesOnMiss cache Store.Acks and Store.Asks.
@@ -45,8 +45,8 @@ type Region struct {
 	backed                    atomic.Bool
 	tierHasAllKeys            atomic.Bool // all keys have been copied to the backing tier
 
-	followed         sync.Once // see Keyspace.followWrites
-	removalsFollowed sync.Once // see Keyspace.followRemovals
+	followed         sync.Once // registers the callback that wakes blocked reads after a write
+	removalsFollowed sync.Once // registers the callback that wakes blocked reads after a removal
 	// wasLoaded is true if the region may have served clients since BecameUnloaded last returned
 	// true.
 	wasLoaded atomic.Bool
@@ -129,9 +129,9 @@ func (r *Region) OftenWaits() bool {
 // compare stamps across hosts. This is true for ordered regions without tiers.
 func (r *Region) HasCommonVersions() bool { return r.Ordered && !r.tiered.Load() }
 
-// CheckExtension returns an error if some host runs a release that cannot store extensions (see
-// package collection). Call it before creating one. what is the feature's name in the plural, for
-// the error message.
+// CheckExtension returns an error if some host runs a release too old to store a newer kind of
+// collection data, such as consumer groups or field TTLs. Call it before creating such data.
+// feature is its name in the plural, for the error message.
 func (r *Region) CheckExtension(feature string) error {
 	name := r.Outdated()
 	if name == "" {
@@ -140,7 +140,7 @@ func (r *Region) CheckExtension(feature string) error {
 	return errors.New(feature + " need mesh protocol 8 on every host, and " + name + " runs an earlier release; upgrade it")
 }
 
-// FieldTTLs is an argument of CheckExtension.
+// FieldTTLs is the feature name to pass to CheckExtension before setting a TTL on a hash field.
 const FieldTTLs = "TTLs of hash fields"
 
 // Flush sends peers the writes that an event loop has deferred.
@@ -170,7 +170,8 @@ func (r *Region) WhyUnloaded() error {
 			return err
 		}
 	}
-	// Load first: an atomic store for every batch would cause contention between event loops.
+	// Check the flag before setting it: an atomic store for every batch would cause contention
+	// between event loops.
 	if !r.wasLoaded.Load() {
 		r.wasLoaded.Store(true)
 	}

@@ -25,8 +25,8 @@ const (
 type keyLister struct{ Session *Session }
 
 // visible returns the client's key for an element of r, and whether that key belongs to the
-// selected database. It may not, because a region that prefixes are mapped to can also hold another
-// database.
+// selected database. For example, if only the prefix "sess:" is mapped to r, its other keys belong
+// to another database.
 func (l keyLister) visible(r *Region, name string) (key string, ok bool) {
 	key, ok = ClientKey(name)
 	return key, ok && l.Session.space.RegionOf(l.Session.selected.db, key) == r

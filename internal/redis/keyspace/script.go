@@ -18,11 +18,11 @@ import (
 type Script struct {
 	session     *Session
 	interpreter Interpreter
-	number      uint64    // see runningScript
+	number      uint64    // identifies this run to runningScript.kill
 	began       Selection // the session's database at the start, whose regions were loaded then
 	readTime    bool      // the script has called TIME
 
-	hold *cmdlock.Hold // nil until the script becomes slow
+	hold *cmdlock.Hold // set once the script is slow; lets other clients wait for it or kill it
 }
 
 // A runningScript lets other goroutines kill the script that is running in a Keyspace. They
@@ -104,8 +104,8 @@ func (sc *Script) end() error {
 		k.endHold()
 	}
 	if sc.hold != nil && s.inGroup {
-		// Log the reply even if there are no writes, so that a later primary does not repeat a
-		// killed script.
+		// The script was forwarded. Have its reply logged even if it wrote nothing, so that after a
+		// failover the next primary does not run a killed script again.
 		k.config.Replicator.Executor.Changing()
 	}
 	if killed {
@@ -128,7 +128,9 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	if s.writeBuffer == nil { // Scripts in an exact region have their own time limit.
 		return 0
 	}
-	if k.originKeyspace.Incomplete() { // The Export lacked a key, which may be why the script is looping.
+	// The script read a key that the forwarding host did not send, so its result will be discarded.
+	// Stop it now, because the missing key may be why it is looping.
+	if k.originKeyspace.Incomplete() {
 		sc.interpreter.Cancel(errIncomplete)
 		return s.Transaction().bytes()
 	}
@@ -136,10 +138,10 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 		s.Transaction().Cancel(ErrPreempted)
 		return s.Transaction().bytes()
 	}
-	// Convert the command lock to a Hold, so that other clients can wait without blocking and can
-	// kill the script.
+	// Mark the command lock as held for long, so that other clients can wait without blocking a
+	// thread, and can kill the script.
 	if sc.hold == nil {
-		// Another client of the same event loop may be about to send SCRIPT KILL.
+		// Leave the event loop, because another of its clients may be about to send SCRIPT KILL.
 		s.MayWait()
 		number := sc.number
 		sc.hold = k.beginHold(func() bool { return k.script.kill(number) })
@@ -153,7 +155,8 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 	if k.stopping.Load() && took >= stopTimeout {
 		sc.interpreter.Cancel(errStopping)
 	}
-	// Peers may fill memory while the script runs, and nothing is evicted meanwhile.
+	// Check memory even if the script is not writing: peers' writes may fill it, and nothing is
+	// evicted while the script runs.
 	if err := s.Transaction().checkMemory(); err != nil {
 		sc.interpreter.Cancel(err)
 	}
@@ -182,8 +185,9 @@ type Unloaded struct{ Region *Region }
 func (Unloaded) Error() string { return cache.ErrLoading.Error() }
 func (Unloaded) Unwrap() error { return cache.ErrLoading }
 
-// Cancel records why as a refusal of the running script's transaction. If the transaction can be
-// restarted, it also stops the script, and TakeCancellation returns why.
+// Cancel makes the running script's transaction discard its writes, with the given error. If the
+// transaction can be restarted, Cancel also stops the script, and TakeCancellation returns the
+// error.
 func (t Transaction) Cancel(why error) {
 	t.Refuse(why)
 	if t.s.repeatable {

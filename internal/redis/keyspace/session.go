@@ -39,8 +39,8 @@ type Session struct {
 	// Preempt is how long a script may run before it is cancelled with ErrPreempted. 0 means no
 	// limit.
 	Preempt time.Duration
-	// RetriesMisses is true if the owner of the session handles a Miss, by repeating or relaying the
-	// request.
+	// RetriesMisses is true if the owner of the session handles a request that needs a key that is
+	// not in memory (see Miss), by repeating it after a fetch or relaying it to the primary.
 	RetriesMisses bool
 
 	space    *Keyspace
@@ -48,7 +48,7 @@ type Session struct {
 	client   fmt.Stringer // the client's address, for the log
 	caller   uint64       // attached to each write; unique among the node's sessions
 	selected Selection
-	tx       Tx // nil except in a TxSession
+	tx       Tx // the transaction on an exact region; nil except in a TxSession
 
 	loop    Loop // the event loop that runs the session; nil if the goroutine may block
 	shared  bool // the session holds the command lock in shared mode
@@ -64,23 +64,26 @@ type Session struct {
 	loaded *Database
 
 	// State of the current request.
-	writeBuffer  *writeBuffer    // buffer of the running transaction; nil in a Tx and during the commit
-	repeatable   bool            // the running transaction can be restarted
-	refusal      error           // see Transaction.Refuse
-	committing   bool            // the write buffer is being committed
-	guard        *writeCondition // condition for the next write, which returns errRestart if it fails
-	script       *Script         // the running script, or nil
-	cancellation error           // see Transaction.Cancel
+	writeBuffer *writeBuffer // buffer of the running transaction; nil in a Tx and during the commit
+	repeatable  bool         // the running transaction can be restarted
+	// the error that makes the transaction discard its writes; see Transaction.Refuse
+	refusal    error
+	committing bool // the write buffer is being committed
+	// the version that the next write requires; on a mismatch, the write returns errRestart
+	guard        *writeCondition
+	script       *Script // the running script, or nil
+	cancellation error   // why the script was stopped and must restart; see Transaction.Cancel
 	reservation  memoryReservation
-	series       editSeries   // see RunSeries
-	prepared     preparedCopy // see PrepareCopy
+	series       editSeries   // state of the running RunSeries call
+	prepared     preparedCopy // the copy that PrepareCopy built in advance
 	waiter       *Waiter      // registered by Block, and not yet taken
 	// fetched holds values read from tiers and peers. An entry is deleted when its key is written.
 	fetched       map[Key]readResult
-	fetchedBytes  int   // total size of the values in fetched
-	wroteViaStore bool  // the request has written through the Store, so it cannot be repeated
-	miss          Miss  // see TakeMiss
-	readErr       error // see TakeReadError
+	fetchedBytes  int  // total size of the values in fetched
+	wroteViaStore bool // the request has written through the Store, so it cannot be repeated
+	miss          Miss // why the request must run again; see TakeMiss
+	// the error of a failed read, which replaces the reply; see TakeReadError
+	readErr error
 
 	writes writeTracker
 	fetch  *Fetch // for the current batch; nil until a key has to be fetched
@@ -89,13 +92,13 @@ type Session struct {
 	lastTTL ttlCache
 	warm    []string
 	digits  [20]byte
-	noted   []byte // see note
+	noted   []byte // buffer for Session.note
 }
 
 // OriginHost describes the host that a forwarded command's client is connected to.
 type OriginHost struct {
-	Ahead     int64 // see Region.Ahead
-	LacksRoom bool  // see replication.Replicator.LacksRoom
+	Ahead     int64 // how many ms the TTL clock is ahead of that host's clock
+	LacksRoom bool  // that host is out of memory; see replication.Replicator.LacksMemory
 	// LacksReplicas is true if the origin's min-replicas-to-write is not met. The origin cannot
 	// enforce that itself for a script.
 	LacksReplicas bool
@@ -162,7 +165,9 @@ func (s *Session) Select(number int64) error {
 	if s.TrySelect(number) {
 		return nil
 	}
-	if number < 0 { // Redis has no such database either, so no application expects to be in it
+	// Do not block later commands (see SelectErr) for a negative number. Redis rejects it too, so
+	// no application can assume that it was selected.
+	if number < 0 {
 		return ErrDatabase
 	}
 	s.selected.err = wire.Error(fmt.Sprintf("ERR database %d, which was selected last, is mapped to no region: "+
@@ -181,7 +186,7 @@ var ErrCrossRegion = errors.New("a command, transaction or script that uses an e
 // KeyIn resolves a key in a database that need not be the selected one.
 func (s *Session) KeyIn(number int64, arg []byte) (Key, error) {
 	d := s.space.Database(number)
-	if d == nil || s.tx != nil { // a Tx has no second database
+	if d == nil || s.tx != nil { // a session of an exact region cannot reach other databases
 		return Key{}, ErrDatabase
 	}
 	key := borrow.String(arg)
@@ -195,8 +200,8 @@ func (s *Session) KeyIn(number int64, arg []byte) (Key, error) {
 // BeginBatch must be called before running a batch of requests that arrived together.
 func (s *Session) BeginBatch() { s.loaded = nil }
 
-// KnownLoaded reports whether CheckLoaded has succeeded for the selected database since the batch
-// began or the session waited. So a pipeline pays for one check.
+// KnownLoaded reports whether CheckLoaded has succeeded for the selected database since the current
+// batch began and since the session last waited. It lets a pipeline make that check only once.
 func (s *Session) KnownLoaded() bool { return s.loaded == s.selected.db }
 
 // CheckLoaded reports whether all regions of the selected database can serve clients, and remembers

@@ -24,8 +24,8 @@ type Store interface {
 	Expiring() int // number of elements that have a TTL
 	// FieldStats counts the hashes with a field that expires, and the fields that have expired.
 	FieldStats() (hashes int, expired uint64)
-	// Outdated returns the name of a host whose release cannot store extensions (see package
-	// collection), or "".
+	// Outdated returns the name of a host whose release is too old to store consumer groups or
+	// field TTLs, or "".
 	Outdated() string
 	// Gone returns how many elements have expired and how many have been evicted.
 	Gone() (expired, evicted uint64)
@@ -47,8 +47,9 @@ type Store interface {
 	// Do carries out a command; a Get may also read from disks, remote tiers and peers. It
 	// does not wait for acknowledgements.
 	Do(ctx context.Context, c cache.Command) (cache.Reply, error)
-	// Put stores a value under a key; whole is the key followed by the value. It does not wait
-	// for acknowledgements. caller is reported to watchers; more is as in cache.Command.
+	// Put stores a value under a key. whole is the key followed by the value, and caller is
+	// reported to watchers. If more is true, the write may be held back from peers until Tell. Put
+	// does not wait for acknowledgements.
 	Put(ctx context.Context, whole string, keyLen int, attr *cache.Attributes, caller uint64, more bool) error
 	// Check returns the error with which Do would refuse a write.
 	Check(c cache.Command) error
@@ -59,7 +60,7 @@ type Store interface {
 	// CheckMemory frees memory for a write that needs it, or returns cache.ErrMemory. Do and Put do
 	// not make this check.
 	CheckMemory() error
-	// Tell sends peers the writes that were held back because more was set.
+	// Tell sends peers the writes that were held back for batching (see cache.Command.More).
 	Tell()
 	// Scan returns about n keys in hash order, starting at a position, and the next position, which
 	// is 0 at the end. Sample returns some of the keys in memory, starting at an arbitrary

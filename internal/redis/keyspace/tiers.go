@@ -27,7 +27,7 @@ type tiers interface {
 type readResult struct {
 	element    cache.Element
 	found      bool
-	generation uint64 // 0 in a region without tiers
+	generation uint64 // the key's change counter before the read; 0 in a region without tiers
 	// err is set if a tier did not answer. Reads treat that as a miss, except with a backing tier;
 	// see failRead. Writes that depend on the key fail.
 	err error
@@ -59,7 +59,8 @@ func (s *Session) MayFetch() bool {
 // Fetch loads a key that is not in memory from disks, remote tiers or peers, if the region's
 // settings allow it, and keeps the value until Finish. Call it before the command, because the
 // command holds the command lock and should not wait. If Fetch fails, all values fetched so far are
-// dropped. In a partial replica it only records a Miss.
+// dropped. For a partial replica (partial.go) it loads nothing, and only marks the request to run
+// again.
 func (s *Session) Fetch(key []byte) error {
 	k := s.Key(key)
 	if !k.Region.searchesOnMiss.Load() {
@@ -102,7 +103,7 @@ func (s *Session) dropFetched() {
 	s.fetchedBytes = 0
 }
 
-// withoutPeers is the origin of a Get that asks only disks and remote tiers.
+// withoutPeers is the cache.Origin for a Get that asks only disks and remote tiers.
 const withoutPeers = cache.FromDisk
 
 // search looks for a key in memory and then in tiers and, depending on origin, peers. The name of k
@@ -198,8 +199,8 @@ func portableVersion(r *Region, e *cache.Element) cache.Stamp {
 	v := e.Stamp
 	if e.Value.Form == cache.FormCollection {
 		members, err := collection.Of(e.Value, e.Stamp)
-		// In an ordered region, memory stores the collection without member versions and a tier
-		// stores it with them, so ignore them.
+		// Leave member versions out of an ordered region's checksum: a tier stores them, but memory
+		// does not.
 		if err == nil && r.Ordered {
 			v.Node ^= cache.NodeID(members.PlainChecksum())
 		} else if err == nil {

@@ -82,8 +82,8 @@ func (t Transaction) attempt(f func(), mayRestart bool) error {
 	s.writeBuffer, s.refusal = d, nil
 	f()
 	if term := s.WritePermit.held; term != nil {
-		// If the term has ended, as after a long pause, the request may already have run on the
-		// next primary.
+		// If this host has stopped being the primary, for example during a long pause, discard the
+		// writes. The request may already have run on the next primary.
 		t.Refuse(term.Err())
 	}
 	doomed := t.DiscardReason()
@@ -116,8 +116,9 @@ func (t Transaction) Refuse(why error) {
 	}
 }
 
-// DiscardReason returns the refusal that will discard the transaction, or nil. A transaction that only
-// reads has nothing to discard, so Doomed returns nil and its other replies stand.
+// DiscardReason returns the error for which the transaction's writes will be discarded, or nil. It
+// is nil for a transaction that has only read, because there is nothing to discard and its other
+// replies stay valid.
 func (t Transaction) DiscardReason() error {
 	if d := t.s.writeBuffer; d != nil && d.hasEffect() {
 		return t.s.refusal

@@ -9,8 +9,8 @@ import (
 
 // This file supports copying keys to and from other servers.
 
-// WithCommandLock calls f while no command runs and no group from the primary's log is being applied. The
-// caller must not hold the command lock.
+// WithCommandLock calls f with the command lock held exclusively, so that no command runs and no
+// writes from the primary are applied meanwhile. The caller must not hold the lock.
 func (k *Keyspace) WithCommandLock(f func()) {
 	k.commandLock.Lock()
 	defer k.commandLock.Unlock()

@@ -91,7 +91,7 @@ type Change struct {
 	action  action
 	depends cache.Dependency
 	value   cache.Value
-	whole   string            // see cache.Command.Whole
+	whole   string            // the key and value in one allocation, or ""; see cache.Command.Whole
 	attr    *cache.Attributes // nil means the region's defaults
 	event   Event             // if zero, the default event, such as set or del, is reported
 }
@@ -105,7 +105,7 @@ const (
 	setTTL // change only the TTL
 )
 
-// A OwnedValue is a string value copied out of a request, so that it can be stored.
+// An OwnedValue is a string value copied out of a request, so that it can be stored.
 type OwnedValue struct {
 	cache.Value
 	whole string

@@ -33,9 +33,10 @@ type Watchlist struct {
 // counter detects this.
 type watchedVersion struct {
 	stamp    cache.Stamp // zero if the key did not exist
-	portable cache.Stamp // see portableVersion
+	portable cache.Stamp // a version that is the same in memory and in tiers; see portableVersion
 	ttl      uint64      // version of the TTL, which EXPIRE changes without changing the value
-	removals uint64      // Store.Removals for a missing key in an invalidated region
+	// the key's removal counter, if the key was missing and the region replicates by invalidation
+	removals uint64
 }
 
 // unknownVersion marks a key whose version could not be determined. It always counts as changed.
@@ -70,14 +71,16 @@ func versionOf(k Key) (v watchedVersion) {
 	}
 	e, _ := k.Region.probe(k.Region.Now(), k.Name)
 	v.portable = portableVersion(k.Region, &e)
-	// The primary does the comparison and gets only the stamp, so the stamp must cover the TTL too.
+	// For an ordered region, the primary compares the versions and is sent only the stamp. Use a
+	// stamp that also changes with the TTL.
 	if k.Region.Ordered {
 		v.stamp = e.Version()
 		return v
 	}
 	v.stamp = e.Stamp
 	if e.Value.Form == cache.FormCollection {
-		// A peer's change that arrives late does not change the collection's own stamp.
+		// A peer's change to a member may arrive late with an older stamp, which leaves e.Stamp
+		// unchanged. Version changes in that case too.
 		v.stamp = e.Version()
 	}
 	if v.stamp.IsZero() {
@@ -187,9 +190,10 @@ func (l *Watchlist) Changed() bool {
 	return false
 }
 
-// DropInvalidated is called after a transaction that only stored values. It removes from this node
-// the watched keys that were missing and that a peer has invalidated since Changed was called. That
-// race exists because the command lock excludes only this node's sessions.
+// DropInvalidated removes stale values that a transaction has just stored. It applies to each
+// watched key that was missing at WATCH, and that a peer has invalidated since Changed was called.
+// That race exists because the command lock excludes only this node's sessions. Call it after a
+// transaction that only stored values.
 func (l *Watchlist) DropInvalidated(s *Session) {
 	for k, v := range l.keys {
 		if !k.Region.invalidated || !v.stamp.IsZero() {

@@ -23,7 +23,8 @@ func (s *Session) doWrite(k Key, cmd cache.Command) (reply cache.Reply, err erro
 	}
 	d := s.databaseOf(k.Region)
 	inPlace := d != nil && d.HasAllKeys()
-	// Only the storage engine can store a folded edit as it is; see collection.Edit.Fold.
+	// Only the storage engine can store an edit in the compact form that collection.Edit.Fold
+	// produces, so expand it for any other path.
 	if edit, ok := cmd.Value.Held.(*collection.Edit); ok && !inPlace {
 		edit.Unfold()
 	}
@@ -127,8 +128,9 @@ func (s *Session) put(k Key, value []byte, attr *cache.Attributes) error {
 		}
 	}
 	bits := s.space.events.bits(event)
-	// Store.Put reads the clock itself. Use a command where the write is transactional, is ordered,
-	// or must count its TTL from the frozen time.
+	// Use doWrite instead of Store.Put in a transaction or an ordered region. Also use it for a TTL
+	// under the exclusive lock: that TTL must count from the command's frozen time, and Store.Put
+	// reads the clock itself.
 	if s.writeBuffer != nil || k.Region.Ordered || (attr != nil && s.frozen > 0) {
 		if whole == "" {
 			text = borrow.CloneString(value)
@@ -216,7 +218,8 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 	k = k.Clone()
 	old := s.Lookup(k)
 	inMemory := old.found
-	// The condition must describe memory, which does not hold an element that was only fetched.
+	// The conditional write below compares with memory. A value fetched from a peer is not stored
+	// there, so check whether the key really is in memory.
 	if len(s.fetched) > 0 && !k.Region.tiered.Load() {
 		_, inMemory = k.Region.probe(s.now, k.Name)
 	}
@@ -275,7 +278,7 @@ func (s *Session) update(k Key, decide func(old Value) (Change, error)) error {
 // cache.Command.Seen.
 type writeCondition struct {
 	stamp      cache.Stamp // zero if there must be no element
-	generation uint64      // 0 in a region without tiers
+	generation uint64      // the key's change counter (see tiers); 0 in a region without tiers
 }
 
 func (c writeCondition) imposeOn(cmd *cache.Command) {

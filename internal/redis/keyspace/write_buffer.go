@@ -53,8 +53,8 @@ type regionEngine struct {
 }
 
 // inPlace returns the storage engine of r if the transaction writes r in place, and nil if the
-// writes are buffered. The first answer for a region holds for the whole transaction, even if a
-// peer that merges writes joins or leaves meanwhile.
+// writes are buffered. A region can switch between the two, for example when a peer that merges
+// writes connects. The first answer is therefore kept for the whole transaction.
 func (d *writeBuffer) inPlace(r *Region) *db.DB {
 	for _, e := range d.engines {
 		if e.region == r {
@@ -83,11 +83,11 @@ func (d *writeBuffer) inPlaceGrowth() int64 {
 type writeBufferKey struct {
 	element cache.Element    // its stamp only orders the writes within the buffer
 	pending *collection.Edit // an edit that is applied to element when the key is next read
-	last    *stepValue       // payload of the key's last step, which later writes may merge into
+	last    *stepValue       // the key's last buffered write, which later writes may be merged into
 
 	// fork is a private copy of the key's collection. It is edited in place unless the current
-	// command may still be reading it. To detect that, lookups counts the lookups of the key by the
-	// command with the number in command.
+	// command may still be reading it. To detect that, the next two fields record the last command
+	// that looked the key up, and how many times it did.
 	fork    *collection.Collection
 	command uint64
 	lookups int
@@ -220,9 +220,10 @@ func (d *writeBuffer) supersedes(k Key, last *stepValue, cmd *cache.Command) boo
 	if last == nil || !last.isText || cmd.Op != cache.Put || cmd.Value.Form == cache.FormCollection {
 		return false
 	}
+	// Merging moves this write back to the position of the key's previous write.
 	if !k.Region.OrdersWrites() && d.steps[len(d.steps)-1].value != last {
-		// Peers apply the writes one by one, so they would notice if this write moved ahead of
-		// another key's.
+		// Peers of this region apply the writes one by one, so they could see this write before an
+		// earlier write to another key.
 		return false
 	}
 	if last.attr == nil || cmd.Attr == nil {
@@ -252,7 +253,8 @@ func (d *writeBuffer) preview(now int64, k Key, key *writeBufferKey, cmd *cache.
 		}
 	}
 	if key.element.Value.Form == cache.FormHash && cmd.Op == cache.Put {
-		d.bytes -= len(key.element.Value.Bytes) // edited counted the flat hash that this write replaces.
+		// Stop counting the flat hash that writeBuffer.edited added and this write replaces.
+		d.bytes -= len(key.element.Value.Bytes)
 	}
 	key.element, key.pending = e, edit
 }
@@ -312,8 +314,8 @@ func (d *writeBuffer) scan(l keyLister, r *Region, from uint64, n int) (names []
 	added := func(k Key) bool { return cleared || !k.inMemory(l.Session.now) }
 	names = slices.DeleteFunc(names, func(name string) bool {
 		key, written := d.keys[Key{r, name}]
-		// A stored key that counts as added is on disk only. Drop it here, because it is appended
-		// below.
+		// Drop removed keys. Also drop a rewritten key that is stored only on disk: it counts as
+		// added, so the loop below appends it.
 		return written && (key == nil || (from == 0 && added(Key{r, name})))
 	})
 	if from != 0 {

@@ -104,8 +104,8 @@ func (d *writeBuffer) applyFirst(s *Session) error {
 	s.guard = new(seen)
 	err := first.apply(s)
 	s.guard = nil
-	// The conflict is with a version that reads do not see, so a restart would fail the same way.
-	// Write unconditionally.
+	// The write reported a conflict, but a read still returns the version seen before. A restart
+	// would read that version again and fail the same way, so write unconditionally.
 	if err == errRestart && seen.holds(s.now, first.key) {
 		return first.apply(s)
 	}
@@ -115,7 +115,8 @@ func (d *writeBuffer) applyFirst(s *Session) error {
 // apply replays one buffered write on its region.
 func (st *commitStep) apply(s *Session) error {
 	k, v := st.key, st.value
-	// A write to a region of the origin host is sent back to that host instead.
+	// If the region belongs to the host that forwarded the request, record the write, so that it is
+	// sent back to that host.
 	if _, ofOrigin := k.Region.Store.(*exportedRegion); ofOrigin {
 		s.space.originKeyspace.writes = st.append(s.space.originKeyspace.writes, s.space)
 		return nil
@@ -168,7 +169,9 @@ func (st *commitStep) applyChanges(s *Session, event Event) error {
 		e.Repeat(changes)
 		return nil
 	})
-	if err == ErrWrongType { // A peer has replaced the key, and its write counts as the later one.
+	// A peer has replaced the key with another type during the transaction. Treat the peer's write
+	// as the later one.
+	if err == ErrWrongType {
 		return nil
 	}
 	return err

@@ -17,9 +17,11 @@ type WritePermit struct {
 	replicator *replication.Replicator // nil if no region is ordered
 	// held is the term in which the permit was taken, or nil if it is not held.
 	held *replication.Term
-	// uncommitted is the first term in which the session took the permit since its last commit.
-	uncommitted     *replication.Term
-	ticket          uint64           // newest uncommitted write that the session has read; see NoteRead
+	// uncommitted is the primary's term in which the session first took the permit since its last
+	// commit, or nil. The session's replies wait for a commit in that term.
+	uncommitted *replication.Term
+	// log position of the newest uncommitted write that the session has read, or 0; see NoteRead
+	ticket          uint64
 	confirmReplicas bool             // the session has written with min-replicas-to-write set
 	span            replication.Span // log range of the current command; see BeginSpan
 }
@@ -63,8 +65,8 @@ func (t *WritePermit) mayWrite(r *Region) bool { return !r.Ordered || t.held != 
 // event and client.
 func (t *WritePermit) needsNote(r *Region) bool { return r.Ordered && t.replicator.Notes.NotesWanted() }
 
-// lock takes the command lock exclusively and begins a group. The writes made until unlock are
-// applied atomically on other hosts.
+// lock takes the command lock exclusively. Other hosts apply the writes made until unlock as one
+// atomic group.
 func (k *Keyspace) lock() {
 	k.commandLock.Lock()
 	k.beginGroup()
@@ -87,9 +89,9 @@ func (k *Keyspace) unlock() {
 	k.commandLock.Unlock()
 }
 
-// beginHold converts the exclusive command lock to a cmdlock.Hold, for a holder that is slow. The
-// holder appends nothing to the log until endHold, so the group's writes so far are sent to other
-// hosts and to disk.
+// beginHold marks the exclusive command lock as held for long (see cmdlock.Hold). The holder
+// appends nothing to the log until endHold, so the writes made so far under the lock are sent to
+// other hosts and to disk.
 func (k *Keyspace) beginHold(kill func() bool) *cmdlock.Hold {
 	if k.config.Replicator != nil {
 		k.config.Replicator.Executor.Suspend()
@@ -100,7 +102,8 @@ func (k *Keyspace) beginHold(kill func() bool) *cmdlock.Hold {
 	return k.commandLock.Prolong(kill)
 }
 
-// endHold converts the Hold back to an ordinary exclusive lock, and resumes the group.
+// endHold ends the long hold that beginHold started. The caller still holds the command lock
+// exclusively, and may append to the log again.
 func (k *Keyspace) endHold() {
 	k.commandLock.Shorten()
 	k.holdChanged()

@@ -101,8 +101,8 @@ func (t *WritePermit) Finish() Commit {
 	return c
 }
 
-// TakeNeedsReplicas reports whether the session has written with min-replicas-to-write set since the last
-// call. It is for sessions that run forwarded commands.
+// TakeNeedsReplicas reports whether the session has made a write that is subject to
+// min-replicas-to-write, and clears that flag. It is for sessions that run forwarded commands.
 func (t *WritePermit) TakeNeedsReplicas() bool {
 	needed := t.confirmReplicas
 	t.confirmReplicas = false
