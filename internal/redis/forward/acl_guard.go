@@ -9,14 +9,14 @@ import (
 	"lateral/internal/redis/command"
 )
 
-// The origin checks a unit's commands against the client's ACL, but cannot know which commands a
-// script will call. If the client has restrictions, a unit with a script therefore begins with a
+// The forwarding host checks commands against the client's ACL, but cannot know which commands a
+// script will call. If the client has restrictions, a forwarded script is therefore preceded by a
 // pseudo-command that carries them:
 //
 //	guardWord, user, permissions, then pairs of a renamed word and its command
 //
-// A host that does not know this pseudo-command refuses the unit. A denied command is reported back
-// among the outcome's publish commands:
+// A host that does not know this pseudo-command refuses to run the script. A denied command is
+// reported back as an entry of unitOutcome.publish:
 //
 //	guardWord, user, reason, object
 const guardWord = "LATERAL.GUARD"
@@ -48,7 +48,8 @@ func (s *Sender) reportDenial(args [][]byte) {
 	}
 }
 
-// An aclGuard enforces the restrictions sent with the current unit. It implements command.Guard.
+// An aclGuard enforces the client's ACL rules on the commands that a forwarded script calls. It
+// implements command.Guard.
 type aclGuard struct {
 	caller  *Caller
 	catalog func() *acl.Catalog
@@ -59,7 +60,8 @@ type aclGuard struct {
 	denials int
 }
 
-// maxParsed bounds the cache of parsed users. maxDenials bounds the denials that one unit reports.
+// maxParsed bounds the cache of parsed users. maxDenials bounds the ACL denials that one forwarded
+// command or transaction reports back.
 const (
 	maxParsed  = 256
 	maxDenials = 16

@@ -71,7 +71,9 @@ func (s *Sender) Park(target Target, cmd *command.Command, args [][]byte, timeou
 	s.client.Unlocked(func() { result.reply, result.err = call(ks.Context(), wait, request) })
 	cause := context.Cause(wait)
 	resume()
-	target.NoteWrite(ks) // Note the write again, because SendReplies has consumed the first note.
+	// Record the write again: SendReplies has waited for the earlier writes, and cleared the
+	// record.
+	target.NoteWrite(ks)
 	if result.err == ErrNotRun {
 		s.client.GiveUp(cause)
 		return

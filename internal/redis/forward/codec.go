@@ -37,31 +37,34 @@ type Unit struct {
 	// byHash is true if the command refers to a script only by hash, because the executing host is
 	// expected to have it.
 	byHash bool
-	// request is the encoded request for this unit alone, if Sender.SendInPlace has built one.
+	// request is the encoded request for this unit alone, if Sender.SendInPlace has built it in the
+	// client's input buffer.
 	request []byte
-	// trailer holds local replies to write after the unit's own reply; see Sender.Acknowledge.
+	// trailer holds replies generated on this host, such as QUEUED, to write after the unit's own
+	// reply; see Sender.Acknowledge.
 	trailer []byte
 }
 
 // A WatchedKey is a key from WATCH. The transaction runs only if the key still has this version.
 type WatchedKey struct {
-	Name    string // from Target.WatchedName
+	Name    string // the key, as Target.WatchedName encodes it
 	Version cache.Stamp
 }
 
-// A unitOutcome is the result of running a unit.
+// A unitOutcome is the result of running one forwarded command or transaction.
 type unitOutcome struct {
 	reply        string
 	hits, misses uint64
-	publish      [][][]byte // commands that the origin runs after the commit
-	retry        [][]byte   // a command that would block, in the form in which to send it again
-	timeout      uint64     // timeout of retry, in ns
+	// PUBLISH commands that the forwarding host runs after the commit; also markers and ACL denials
+	publish [][][]byte
+	retry   [][]byte // a command that would block, in the form in which to send it again
+	timeout uint64   // timeout of retry, in ns
 }
 
 func (o *unitOutcome) blocks() bool { return len(o.retry) > 0 }
 
-// returned reports whether the unit was sent back without running, because it needs more data from
-// its origin.
+// returned reports whether the executing host sent the unit back without running it, because it
+// needs more data from the forwarding host, such as a script's text.
 func (o *unitOutcome) returned() bool { return o.reply == "" && !o.blocks() }
 
 func appendFlag(b []byte, set bool) []byte {
@@ -118,7 +121,8 @@ func sizeOf(units []Unit) int {
 			size += 1 + wire.Size(args) + perWord*len(args)
 		}
 	}
-	return size + size>>13 // A word of 16 KiB or more has a longer length prefix.
+	// Add a little more, because a word of 16 KiB or more has a longer length prefix.
+	return size + size>>13
 }
 
 func (u *Unit) append(b []byte) []byte { return appendCommands(u.appendHead(b), u.Commands) }
@@ -223,15 +227,15 @@ func firstOutcome(reply []byte) unitOutcome {
 	return readOutcome(&valuecodec.Reader{Rest: borrow.String(reply)})
 }
 
-// ReplyOf wraps a RESP reply as the reply to a single-unit request. It is for units that are
-// answered after Executor.Handle has returned.
+// ReplyOf encodes a RESP reply as the result of a request with a single command. It is for commands
+// that are answered after Executor.Run has returned, such as a blocking pop.
 func ReplyOf(text []byte) []byte {
 	o := unitOutcome{reply: borrow.String(text)}
 	return o.append(nil)
 }
 
-// AppendReturned appends an outcome that sends the unit back to its origin, which passes it to
-// Client.Returned.
+// AppendReturned appends an outcome that sends a unit back unexecuted. The forwarding host then
+// passes the unit to Client.Returned.
 func AppendReturned(reply []byte) []byte { return new(unitOutcome).append(reply) }
 
 // ReplaceLast returns a copy of reply in which the RESP reply of the last unit is replaced by the

@@ -38,16 +38,18 @@
 // Numbers are uvarints, a text is its length and its bytes, a list is its length and its items, and
 // a flag is one byte. Released versions use the same format.
 //
-//	request   settings (a text), then units up to the end
-//	settings  flags: RESP3, read-only user; then the part of the Target. That of a forwarded region is
-//	          a flag: the region is the selected database; then up to the end
-//	          a text and a byte: 0 a prefix of another region, 1 of this one, 2 a number of its database
+//	request   settings (a text), then units until the end
+//	settings  flag RESP3, flag read-only user, then the Target's part
+//	Target's part for an exact region:
+//	          flag: the region is the selected database; then, until the end, pairs of a text and a byte.
+//	          The byte says what the text is: 0 a prefix of another region, 1 a prefix of this region,
+//	          2 a database number of this region
 //	unit      flag: transaction; list of watched keys (text, stamp); list of commands
 //	command   list of texts
 //	reply     outcomes of the first units, at least one
 //	outcome   reply (a text), hits, misses, list of commands to publish, command to repeat, its timeout in ns
 //
 // An outcome with neither a reply nor a command to repeat returns its unit to the origin without
-// running it. Only a primary with views sends such outcomes. Only such a primary is sent a script's
-// hash instead of its text, and it returns the unit if it does not have the script.
+// running it. Only a database's primary sends such outcomes. It is also the only host that is sent
+// a script's hash instead of its text, and it returns the unit if it does not have the script.
 package forward

@@ -23,20 +23,21 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Scope runs units atomically on the executing host, in the way that its mode requires.
-// Implementations embed a Caller.
+// A Scope runs forwarded commands and transactions (units) atomically on the executing host. There
+// is one implementation for the primary and one for the leader of an exact region. Both embed a
+// Caller.
 type Scope interface {
 	command.Host
 	caller() *Caller
 
-	// Configure receives the settings that Target.AppendSettings encoded on the origin. If it
-	// fails, no unit runs.
+	// Configure receives the session state that Target.AppendSettings encoded on the forwarding
+	// host. If it fails, no unit runs.
 	Configure(settings string) error
 	// Run executes a unit and writes its reply to Caller.Out. If it returns an error, the unit has
 	// had no effect and gets no outcome, and the request ends.
 	Run(u *Unit, wellFormed bool) error
-	// EndUnit is called after a unit's outcome has been recorded. It returns how many bytes of
-	// writes are waiting for the end of the request.
+	// EndUnit is called after a unit's outcome has been recorded. It returns the bytes written so
+	// far that wait for the request's commit. The Executor ends the request once they grow large.
 	EndUnit() (written int)
 }
 
@@ -69,7 +70,7 @@ type Executor struct {
 	answerLimit func() int
 	guard       aclGuard
 	pipeline    PipelineScope // scope, if it implements PipelineScope; otherwise nil
-	answered    func() bool   // x.record, bound once
+	answered    func() bool   // x.record, stored to avoid an allocation per call
 
 	reply []byte // the outcomes of the current request so far
 }
@@ -90,8 +91,8 @@ func NewExecutor(c ExecutorConfig, scope Scope, session *keyspace.Session) *Exec
 	return x
 }
 
-// timeSlice is how long a request may run before it is cut short. Its origin then sends the
-// remaining units again.
+// timeSlice is how long a request may run before it is cut short. The forwarding host then sends
+// the remaining commands again.
 const timeSlice = 50 * time.Millisecond
 
 // Handle decodes a request and passes it to Run.
@@ -112,8 +113,8 @@ func (x *Executor) Run(d *Decoded) (reply []byte, err error) {
 		d.next()
 		more, err = x.runUnits(d.reader.units, d.rest.Bad == "", began)
 	}
-	// After an error the request may be parked, and a blocked command still refers to its
-	// arguments.
+	// Do not reuse d after an error. The error may mean that a blocking command is waiting, and
+	// that command still refers to the decoded arguments.
 	if err == nil {
 		d.release()
 	}
@@ -176,7 +177,8 @@ func (x *Executor) record() (more bool) {
 	return len(x.reply) < maxBatchBytes
 }
 
-// configure decodes and applies the settings written by Sender.encodeSettings.
+// configure decodes and applies the settings written by Sender.encodeSettings, such as the client's
+// RESP version.
 func (x *Executor) configure(settings string) error {
 	c, r := x.caller, valuecodec.Reader{Rest: settings}
 	c.Out.RESP3 = readFlag(&r)
@@ -224,7 +226,7 @@ func (c *Caller) appendOutcome(reply []byte) []byte {
 	if len(long) <= wire.MaxKeptBuffer || cap(long)-len(long) < len(reply)+outcomeFraming {
 		return c.outcome.append(slices.Grow(reply, min(len(long), wire.MaxKeptBuffer)+8))
 	}
-	// Turn the buffer of a long reply into the message, because a second buffer of that size may
+	// Build the message in the long reply's own buffer, because a second buffer of that size may
 	// not fit in the heap.
 	c.Out.B = nil
 	return c.outcome.appendRest(prepend(long, binary.AppendUvarint(reply, uint64(len(long)))))
@@ -254,18 +256,18 @@ func prepend(b, head []byte) []byte {
 	return b
 }
 
-// PublishAtOrigin adds a publish command to the outcome for the origin to run, because the message
-// must not be visible before the commit. It retains args.
+// PublishAtOrigin adds a PUBLISH command to the outcome. The forwarding host runs it when the reply
+// arrives, because the message must not be visible before the commit. It retains args.
 func (c *Caller) PublishAtOrigin(args [][]byte) { c.outcome.publish = append(c.outcome.publish, args) }
 
-// HandBack tells the origin to send the command again on its own, as a blocking command. It retains
-// args.
+// HandBack tells the forwarding host to send the command again in a request of its own, as a
+// blocking command. It retains args.
 func (c *Caller) HandBack(args [][]byte, timeout time.Duration) {
 	c.outcome.retry, c.outcome.timeout = args, uint64(timeout)
 }
 
 // isPublished reports whether an entry of unitOutcome.publish is the marker added by NotePublished.
-// The marker has a single word, so no origin can mistake it for a valid command.
+// The marker is a single word, so no receiver can mistake it for a valid command.
 func isPublished(args [][]byte) bool { return len(args) == 1 }
 
 // publishedWord starts the marker added by NotePublished. It is followed by the ID of the
@@ -277,8 +279,8 @@ func publisherOf(mark [][]byte) cache.NodeID {
 	return cache.NodeID(node)
 }
 
-// NotePublished adds a marker to the outcome that makes the origin wait for the messages published
-// by this node, whose ID is by.
+// NotePublished adds a marker to the outcome that makes the forwarding host wait until the messages
+// published here are delivered. publisher is this node's ID.
 func (c *Caller) NotePublished(publisher cache.NodeID) {
 	if !slices.ContainsFunc(c.outcome.publish, isPublished) {
 		c.PublishAtOrigin([][]byte{strconv.AppendUint([]byte(publishedWord), uint64(publisher), 10)})
@@ -294,13 +296,13 @@ func CloneArgs(args [][]byte) [][]byte {
 	return kept
 }
 
-// Failed does nothing, because the origin counts error replies.
+// Failed does nothing, because the forwarding host counts error replies.
 func (*Caller) Failed(error) {}
 
-// Subscribed reports false.
+// Subscribed reports false, because a forwarded command has no subscriptions on this host.
 func (*Caller) Subscribed() bool { return false }
 
-// Unwatch does nothing, because the origin keeps the watched keys.
+// Unwatch does nothing, because the forwarding host keeps the watched keys.
 func (*Caller) Unwatch() {}
 
 // Interruptible returns a context that is already cancelled. A forwarded command must not wait,

@@ -23,9 +23,9 @@ func CanSendInPlace(cmd *command.Command) bool {
 	return cmd.Has(command.Write) && !cmd.Has(command.Script|command.Blocking|command.Executes) && cmd.ForForwarding == nil
 }
 
-// SendInPlace flushes the pending commands, and then sends and answers one large request, encoding
-// it in the buffer that from surrenders. It updates args to point into the encoded message. Any
-// other slice of the request becomes invalid.
+// SendInPlace flushes the pending commands, and then sends and answers one large request. It takes
+// over the reader's buffer, and encodes the message there instead of copying the request. It
+// updates args to point into the encoded message. Any other slice of the request becomes invalid.
 func (s *Sender) SendInPlace(target Target, cmd *command.Command, args [][]byte, reader *wire.Reader) {
 	s.Flush()
 	s.client.Track(cmd, args)
@@ -42,8 +42,8 @@ func (s *Sender) SendInPlace(target Target, cmd *command.Command, args [][]byte,
 	s.send(target, []Unit{u})
 }
 
-// moveArgs appends args to b in the format of appendArgs, where the arguments lie further on in b's
-// own array. It updates args to their new positions.
+// moveArgs appends args to b in the format of appendArgs. The arguments are stored later in b's own
+// array, so this moves them towards the front. It updates args to their new positions.
 func moveArgs(b []byte, args [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(args)))
 	for i, arg := range args {

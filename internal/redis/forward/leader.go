@@ -16,8 +16,9 @@ import (
 // A leaderTarget is the Target of an exact region. It sends commands to the region's Raft leader.
 type leaderTarget struct {
 	Route
-	region  *keyspace.Region
-	mapping []byte      // the encoded key mapping of the region, which ends a request's settings
+	region *keyspace.Region
+	// which prefixes and database numbers belong to the region, encoded for each request
+	mapping []byte
 	isQueue atomic.Bool // a client of this node has sent a blocking pop; see Sender.fail
 }
 
@@ -116,13 +117,15 @@ func (s *Sender) Watch(reach Reach, watched *keyspace.Watchlist, args [][]byte) 
 	s.out.OK()
 }
 
-// fail answers a unit whose call failed with err.
+// fail answers a command or transaction whose call to the leader failed with err.
 //
-// Job queue workers survive the errors that a Redis restart causes: LOADING and closed connections.
-// Celery and RQ exit on any other error, even on a connection on which they never block. A region
-// that this node's clients use as a queue therefore fails in only these two ways. A region that
-// this node has not joined yet also replies LOADING. Increments and pushes still get INDOUBT, so
-// that client libraries do not repeat them.
+// Job queue workers such as Celery and RQ survive the failures that a Redis restart causes, LOADING
+// and a closed connection, but exit on any other error. So if this node's clients use the region as
+// a queue, a lost quorum is reported as LOADING, and an unknown outcome closes the connection. This
+// applies to all connections, because a worker has some on which it never blocks. Increments and
+// pushes still get INDOUBT, so that client libraries do not reconnect and repeat them.
+//
+// A region that this node has not joined yet also reports a lost quorum as LOADING.
 func (s *Sender) fail(target *leaderTarget, u Unit, err error) {
 	if s.client.Closing() {
 		return
@@ -142,8 +145,8 @@ func (s *Sender) fail(target *leaderTarget, u Unit, err error) {
 }
 
 // accumulates reports whether a unit is a single command that increments or appends, and so is
-// unsafe to repeat. Transactions and scripts may do the same, but are excluded because workers send
-// them.
+// unsafe to repeat. It reports false for transactions and scripts: queue workers send those, and
+// would exit on the INDOUBT error (see Sender.fail).
 func (s *Sender) accumulates(u Unit) bool {
 	if u.Multi || len(u.Commands) == 0 {
 		return false

@@ -41,7 +41,8 @@ func (l *leaderTarget) BlocksAtOnce(s *Sender, cmd *command.Command, args [][]by
 	if !cmd.Has(command.Write) {
 		return 0, false
 	}
-	// Load first: an atomic store for every pop would cause contention between workers.
+	// Check the flag before setting it: an atomic store for every pop would cause contention
+	// between workers.
 	if !l.isQueue.Load() {
 		l.isQueue.Store(true)
 	}
@@ -61,9 +62,9 @@ func mayRepeat(cmd *command.Command, err error) bool {
 	return errors.Is(err, cache.ErrNoMajority)
 }
 
-// waitAfterFailure handles a failed unit that is a blocking read known to have consumed nothing: it
-// keeps blocking until the read succeeds or times out, and answers it. For all other units it does
-// nothing and returns false.
+// waitAfterFailure keeps a blocking read waiting after its call failed, if the read is known to
+// have consumed nothing. It answers the read when it succeeds or times out. For any other command
+// it does nothing and returns false.
 func (s *Sender) waitAfterFailure(target *leaderTarget, u Unit, err error) (waited bool) {
 	if u.Multi {
 		return false
@@ -81,14 +82,17 @@ func (s *Sender) waitAfterFailure(target *leaderTarget, u Unit, err error) (wait
 }
 
 // attemptBlockedRead tries a blocked read once. If the read has to keep waiting, the outcome's
-// blocks method reports true. An error is returned with such an outcome if the region is
-// unavailable, for example without a quorum.
+// blocks method reports true. The error is then non-nil if the region is unavailable, for example
+// without a quorum.
 //
-// A pop whose result is in doubt may have taken an item, so it cannot keep waiting. To avoid that,
-// while this host's replica has no item, only EXISTS is sent to the leader.
+// While this host's replica has no item for a pop, it asks the leader with EXISTS first. An EXISTS
+// whose outcome is unknown can be repeated, but such a pop may have taken an item, and would have
+// to fail.
 func (s *Sender) attemptBlockedRead(target *leaderTarget, cmd *command.Command, args [][]byte, read *keyspace.Read) (unitOutcome, error) {
 	blocked := unitOutcome{retry: args}
-	if err := target.region.WhyUnloaded(); err != nil { // An import may have stored the item but not yet the rest of the data.
+	// Keep waiting while the region is loading. An import may have stored the item but not yet the
+	// rest of the data.
+	if err := target.region.WhyUnloaded(); err != nil {
 		return blocked, err
 	}
 	if read.Ready != nil {
@@ -116,8 +120,8 @@ func (s *Sender) attemptBlockedRead(target *leaderTarget, cmd *command.Command, 
 	return unitOutcome{}, err
 }
 
-// Block waits on the origin, sends the blocking command again whenever one of its keys changes, and
-// answers it.
+// Block waits on the client's host, sends the blocking command to the leader again whenever one of
+// its keys changes, and answers it.
 func (l *leaderTarget) Block(s *Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	ks := s.runner.Session
 	ks.MayWait()
@@ -165,8 +169,9 @@ func (s *Sender) awaitChange(ctx context.Context, changed <-chan struct{}, noMaj
 		case <-ctx.Done():
 		}
 	}
-	// Later reads in the pipeline are already tracked, and an invalidation must not overtake their
-	// replies, so keep the client locked.
+	// If more commands are pending, keep the client locked, so that no invalidation is pushed
+	// during the wait. Their keys are already tracked for client-side caching, and an invalidation
+	// must not overtake their replies.
 	if len(s.units) > 1 {
 		wait()
 		return

@@ -17,7 +17,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Tx is the view of an exact region in which the leader runs one request.
+// A Tx is the transaction in which the Raft leader of an exact region runs one forwarded request.
 type Tx interface {
 	keyspace.Tx
 	// Atomically calls f, and rolls back its writes if it aborts or exceeds a limit.
@@ -26,11 +26,11 @@ type Tx interface {
 	Written() int
 }
 
-// TxConfig configures the handler of a forwarded region. All fields are required.
+// TxConfig configures the handler from NewTxHandler. All fields are required.
 type TxConfig struct {
 	Region      *keyspace.Region
-	ScriptTime  time.Duration // total time limit for the scripts of one unit
-	MaxMessages int           // bytes of pub/sub messages that one unit may publish
+	ScriptTime  time.Duration // total time limit for the scripts of one command or transaction
+	MaxMessages int           // bytes of pub/sub messages that one command or transaction may publish
 }
 
 // maxScriptTime caps TxConfig.ScriptTime. It is well below the time that other clients wait for a
@@ -54,8 +54,8 @@ func NewTxHandler(c ExecutorConfig, t TxConfig) func(tx Tx, request []byte) (rep
 	}
 }
 
-// A txScope is the Scope of an exact region. A unit that fails is rolled back, and a command that
-// would block is handed back to its origin.
+// A txScope is the Scope that runs commands on the Raft leader of an exact region. A unit that
+// fails is rolled back, and a command that would block is handed back to the forwarding host.
 type txScope struct {
 	Caller
 	config   TxConfig
@@ -65,7 +65,7 @@ type txScope struct {
 	// State of the current unit.
 	tx      Tx
 	unit    Unit
-	runUnit func() // s.run, bound once: a closure for Tx.Atomically would be allocated for each unit
+	runUnit func() // s.run, stored to avoid an allocation per unit
 }
 
 // release clears all references to the request and its Tx.
@@ -130,7 +130,8 @@ func (s *txScope) run() {
 			return
 		}
 	}
-	// A refusal discards the unit only if the unit has written something.
+	// An error that Redis does not have, such as exceeding a limit, must not leave a transaction
+	// half done. Roll back if anything was written.
 	if refusal := s.session.Refusal(); refusal != nil && s.tx.Written() > written {
 		s.tx.Abort(errors.New(strings.TrimPrefix(refusal.Error(), "ERR ")))
 	}
@@ -166,7 +167,8 @@ func (s *txScope) runCommand(args [][]byte) error {
 }
 
 func (s *txScope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
-	// Connection commands need node state that is guarded by the lock under which this script runs.
+	// Refuse commands such as INFO. They read node state that is guarded by the lock under which
+	// this script runs.
 	if cmd.Has(command.Connection) {
 		return wire.Error("ERR This Redis command is not allowed from a script of an exact region")
 	}

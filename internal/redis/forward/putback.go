@@ -15,7 +15,7 @@ import (
 
 // The primary may pop an item for a client whose host is temporarily partitioned. By the time the
 // reply arrives, the client library has timed out and closed the connection. Redis would not pop an
-// item for a client that has gone, so the origin pushes the item back.
+// item for a client that has gone, so the client's host pushes the item back.
 
 // promptReply is the time within which a reply is delivered even if the client seems to have hung
 // up, because it may have closed only its sending side.

@@ -28,12 +28,13 @@ type Route interface {
 	Count(hits, misses uint64)
 }
 
-// A Router finds the Target of a request for a forwarded region. It is immutable.
+// A Router finds the Target for a request that uses an exact region, whose commands run on its Raft
+// leader. It is immutable.
 type Router struct {
 	targets map[*keyspace.Region]*leaderTarget
 }
 
-// NewRouter returns a Router for the forwarded regions of a Keyspace.
+// NewRouter returns a Router for the exact regions of a Keyspace.
 func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route) *Router {
 	router := &Router{targets: map[*keyspace.Region]*leaderTarget{}}
 	for _, r := range space.Regions() {
@@ -44,7 +45,7 @@ func NewRouter(space *keyspace.Keyspace, routeOf func(*keyspace.Region) Route) *
 	return router
 }
 
-// Forwards reports whether any region is forwarded.
+// Forwards reports whether there is any exact region to forward commands to.
 func (r *Router) Forwards() bool { return len(r.targets) > 0 }
 
 func encodeMapping(space *keyspace.Keyspace, r *keyspace.Region) (b []byte) {
@@ -66,11 +67,12 @@ func encodeMapping(space *keyspace.Keyspace, r *keyspace.Region) (b []byte) {
 
 // A Reach summarizes the regions that a request uses.
 type Reach struct {
-	region *keyspace.Region // the first forwarded region; nil if the request uses none
+	region *keyspace.Region // the first exact region; nil if the request uses none
 	others bool             // the request uses, or may use, another region too
 }
 
-// Forwarded reports whether the request uses a forwarded region.
+// Forwarded reports whether the request uses an exact region, whose commands run on its Raft
+// leader.
 func (r Reach) Forwarded() bool { return r.region != nil }
 
 func (r *Reach) add(region *keyspace.Region) {
@@ -93,7 +95,9 @@ func (r *Reach) addRequest(ks *keyspace.Session, cmd *command.Command, args [][]
 	case !keyless || !cmd.TouchesData():
 	case len(db.Regions) == 1 || cmd.Has(command.Write|command.Script):
 		r.add(db.Base)
-	default: // A listing of several regions reads this host's replicas.
+	// A listing such as KEYS that covers several regions is not forwarded, and reads this host's
+	// replicas.
+	default:
 		r.others = true
 	}
 }
@@ -124,8 +128,8 @@ func ReachOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queue
 	return r
 }
 
-// RunsHere reports whether a request runs on this host: it uses no forwarded region, or it is a
-// plain read that the local replica may answer.
+// RunsHere reports whether a request runs on this host: it uses no exact region, or it is a plain
+// read that the local replica may answer.
 func (r *Router) RunsHere(reach Reach, cmd *command.Command) bool {
 	if !reach.Forwarded() {
 		return true

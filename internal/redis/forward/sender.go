@@ -24,7 +24,8 @@ type Client interface {
 	// Denied reports a command that one of those scripts was not allowed to run.
 	Restrictions() (*acl.User, acl.Renames)
 	Denied(*acl.Denial)
-	// Track is called when a command is added to the pending ones.
+	// Track is called before a command is forwarded, so that its keys can be tracked for
+	// client-side caching.
 	Track(cmd *command.Command, args [][]byte)
 	// Resumed is called when a command that was suspended has been answered.
 	Resumed(cmd *command.Command, args [][]byte)
@@ -34,9 +35,10 @@ type Client interface {
 	// Returned must answer a unit that the executing host sent back because it needs more data from
 	// this host.
 	Returned(u Unit)
-	// NotePublished is called for a unit whose pub/sub messages the node by is still delivering; by
-	// is 0 if that node did not identify itself. AwaitPublished waits for those messages, because
-	// the next call may go to a different host.
+	// NotePublished is called when a forwarded command has published messages that another node is
+	// still delivering. The argument is that node, or 0 if it did not identify itself.
+	// AwaitPublished waits for the delivery, because the next call may go to a different host and
+	// overtake the messages.
 	NotePublished(by cache.NodeID)
 	AwaitPublished()
 	// SendReplies sends what has been written so far.
@@ -78,10 +80,12 @@ type Sender struct {
 	singles [][][]byte // backing array for Unit.Commands of single-command units
 	bytes   int        // total size of the pending arguments
 
-	refused  Target // see RefuseRest
+	// the target whose commands are answered with LOADING, or nil; see RefuseRest
+	refused  Target
 	settings []byte // a buffer for encode
-	notRun   bool   // the pending commands were submitted but did not run
-	executed bool   // the last reply was an array, as for a transaction that ran
+	notRun   bool   // the target returned ErrNotRun for the pending commands after Submit
+	// the last reply was an array, which for EXEC means that the transaction ran
+	executed bool
 }
 
 // NewSender returns a Sender that writes replies to out.
@@ -173,8 +177,8 @@ func (s *Sender) Acknowledge(status string) {
 }
 
 func (s *Sender) writeTrailer(u *Unit) {
-	// On a closing connection the unit's own reply may be missing, and the trailer would be
-	// mistaken for it.
+	// Drop the trailer if the connection is closing. The unit's own reply may be missing, and the
+	// client would mistake the trailer for that reply.
 	if !s.client.Closing() {
 		s.out.B = append(s.out.B, u.trailer...)
 	}
@@ -272,7 +276,7 @@ func (s *Sender) encode(target Target, units []Unit, buffer func(size int) []byt
 
 func (s *Sender) encodeSettings(target Target) {
 	s.settings = appendFlag(s.settings[:0], s.out.RESP3)
-	s.settings = appendFlag(s.settings, false) // see Executor.configure
+	s.settings = appendFlag(s.settings, false) // the obsolete read-only flag; see Executor.configure
 	s.settings = target.AppendSettings(s.settings, s.runner.Session)
 }
 
@@ -352,10 +356,13 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 			s.includeScript(&units[0])
 			return units
 		case o.returned():
-			// The unit will be sent with different settings, so its encoding is obsolete.
+			// Client.Returned sends the unit again with different settings, so its stored encoding
+			// is obsolete.
 			units[0].request = nil
 			s.client.Returned(units[0])
-			s.executed = false // Client.Returned has already repeated the unit's SELECT commands.
+			// Keep flushAndSelect from repeating the unit's SELECT commands; Client.Returned has
+			// already done so.
+			s.executed = false
 		default:
 			s.deliver(target, &units[0], &o)
 		}
@@ -377,8 +384,9 @@ func (s *Sender) answerFailure(target Target, units []Unit, err error) (rest []U
 		}
 		waited := target.Fail(s, u, err)
 		s.writeTrailer(&u)
+		// Target.Fail has kept a blocking read waiting.
 		if waited && errors.Is(err, cache.ErrNoMajority) {
-			// Time has passed while this unit blocked, and none of the later units ran, so try them
+			// None of the later units ran, and the quorum may be back after that wait, so send them
 			// again.
 			return units[i+1:]
 		}
@@ -445,7 +453,8 @@ func (s *Sender) Exchange(target Target, u Unit, use func(reply string) error) e
 // called with nil. Otherwise the end of a pipeline could run although its beginning was refused.
 func (s *Sender) RefuseRest(target Target) { s.refused = target }
 
-// Refuses reports whether RefuseRest is in force for a target. The Sender may be nil.
+// Refuses reports whether commands for target are currently answered with LOADING (see RefuseRest).
+// The Sender may be nil.
 func (s *Sender) Refuses(target Target) bool {
 	return s != nil && s.refused != nil && s.refused == target
 }

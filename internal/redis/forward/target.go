@@ -34,8 +34,9 @@ type Path interface {
 // ErrNotRun is returned for an attempt that had no effect and can be repeated.
 var ErrNotRun = errors.New("the request was not run")
 
-// A Target is a destination for a Sender's commands, together with the rules of its mode. Targets
-// are comparable, and are shared by all clients.
+// A Target is a destination for a Sender's commands: the primary, or the leader of one exact
+// region. It also defines how commands block and fail there. Targets are comparable, and are shared
+// by all clients.
 type Target interface {
 	Path
 
@@ -43,18 +44,19 @@ type Target interface {
 	AppendSettings(b []byte, ks *keyspace.Session) []byte
 	// WatchedName returns the name by which the Scope finds a watched key.
 	WatchedName(key keyspace.Key) string
-	// SharesScripts reports whether scripts may be sent by hash. The Scope then returns the unit if
-	// it does not have the script.
+	// SharesScripts reports whether a script may be sent by hash, without its text. If the
+	// executing host does not have the script, it sends the command back.
 	SharesScripts() bool
-	// IsSlow reports whether a command makes a call slow.
+	// IsSlow reports whether a command may take too long to run in a goroutine that other clients
+	// depend on; see Path.Call.
 	IsSlow(table *command.Table, args [][]byte) bool
 	// NoteWrite records in a session which regions a request may change.
 	NoteWrite(ks *keyspace.Session)
 	// Count adds to the hit and miss counters.
 	Count(hits, misses uint64)
 
-	// Repeat sends a request again after ErrNotRun, and waits until it can run. Once wanted is
-	// done, it may withdraw the request and fail with ErrNotRun.
+	// Repeat sends a request again after ErrNotRun, and waits until it can run. If the second
+	// context is cancelled, Repeat may withdraw the request and fail with ErrNotRun.
 	Repeat(ctx, wanted context.Context, request []byte, slow bool) (reply []byte, err error)
 	// BlocksAtOnce reports whether a command with the Blocking flag should be passed to Block right
 	// away, instead of being added to a batch.

@@ -26,7 +26,7 @@ type Room interface {
 	Reserve(size int) bool
 }
 
-// ErrNoBufferMemory means that a Room has refused to let a buffer grow.
+// ErrNoBufferMemory means that the shared memory budget (a Room) has refused to let a buffer grow.
 const ErrNoBufferMemory = LimitError("OOM other clients hold the share of 'maxmemory' for requests and replies: try again")
 
 // NoWorkingMemory returns the error for a command that needs more working memory than a host can

@@ -22,16 +22,17 @@ const (
 	MaxArgs    = 1 << 20   // arguments (Redis: 1024*1024 for the multibulk length)
 	MaxRequest = 1 << 30   // bytes of a request (Redis: client-query-buffer-limit)
 
-	UnauthenticatedArgs    = 10       // as Redis
-	UnauthenticatedBulk    = 16 << 10 // as Redis
-	UnauthenticatedRequest = 32 << 10 // Redis: 10 of 16 KiB
+	UnauthenticatedArgs    = 10       // arguments before login, as in Redis
+	UnauthenticatedBulk    = 16 << 10 // bytes of an argument before login, as in Redis
+	UnauthenticatedRequest = 32 << 10 // bytes of a request before login; Redis allows 10 arguments of 16 KiB
 
 	initialBufferSize = 16 << 10  // bytes of a connection's first buffer (Redis: PROTO_IOBUF_LEN)
 	maxKeptSize       = 256 << 10 // the largest buffer that is kept between requests
 	maxKeptArgs       = 4 << 10   // the largest argument list that is kept between requests
 	argumentCost      = 24        // bytes for the slice of an argument
 	minArgumentSize   = len("$0\r\n\r\n")
-	// the growth factor for a large request under a Limit, where garbage counts too
+	// limitedGrowth is the factor by which a large request's buffer grows when Limit is set. Large
+	// steps leave fewer discarded buffers, which also count against the memory limit.
 	limitedGrowth   = 8
 	unauthenticated = "unauthenticated" // the word that Redis uses in these error messages
 )
@@ -52,7 +53,7 @@ type Reader struct {
 	Limit int
 	// Extra, if it is not nil, returns the bytes by which a request may currently exceed Limit.
 	Extra func() int
-	// Room, if it is not nil, is asked before the buffer grows.
+	// Room, if it is not nil, is the memory budget that must allow each growth of the buffer.
 	Room Room
 	// Admit, if it is not nil, is called after Room before a large buffer is allocated. If it
 	// returns an error, Next skips the request and returns that error.
@@ -89,7 +90,8 @@ func (p *Reader) Fill(in io.Reader) error {
 	if err := p.makeRoom(); err != nil {
 		return err
 	}
-	// The buffer is nearly full, but Next will free it by skipping the refused request.
+	// Do not read yet. The buffer is nearly full, and Next will free it by skipping the refused
+	// request.
 	if p.refusal != nil && p.Buffered() > 0 && len(p.buf)-p.w < initialBufferSize/4 {
 		return nil
 	}
@@ -135,7 +137,9 @@ func (p *Reader) Large() bool { return cap(p.buf) > maxKeptSize }
 func (p *Reader) Size() int { return p.sizeWith(cap(p.buf)) }
 
 func (p *Reader) sizeWith(buffer int) int {
-	// In the last case, the request has not been checked against Limit, and may still be skipped.
+	// Count the argument slices only if there are many. Also leave them out before the first
+	// argument's header is read: the request has not been checked against Limit yet, and may still
+	// be skipped.
 	if p.pos == 0 || p.count <= maxKeptArgs || (p.Limit > 0 && p.bulk < 0 && p.argsLeft == p.count) {
 		return buffer
 	}
@@ -156,8 +160,8 @@ func (p *Reader) Shrink() {
 }
 
 // makeRoom ensures free space at the end of the buffer, by moving its contents or growing it. The
-// buffer grows to at most twice (under a Limit, limitedGrowth times) the bytes that have arrived,
-// and at most twice the limit of a request.
+// buffer stays proportional to the bytes that have arrived: about twice as large at most, or
+// limitedGrowth times if Limit is set.
 func (p *Reader) makeRoom() error {
 	have := p.w - p.r
 	switch {
@@ -438,8 +442,8 @@ func (p *Reader) skip() error {
 	}
 }
 
-// readNumber reads a decimal number from the offset from up to CR LF. used is the offset after the
-// line, or 0 if the line is incomplete.
+// readNumber reads a decimal number that begins at offset start and ends with CR LF. used is the
+// offset after the line, or 0 if the line is incomplete.
 func (p *Reader) readNumber(start int, what string) (n int64, used int, err error) {
 	b := p.buf[p.r+start : p.w]
 	end := bytes.IndexByte(b, '\r')

@@ -11,7 +11,8 @@ import (
 // A Rest is the streamed remainder of a long reply. It is generated in parts as the client reads,
 // from immutable values, so its memory use does not grow with its size.
 type Rest struct {
-	// the offset in Writer.B where it belongs, after the reply's first line; 0 if there is no Rest
+	// the offset in Writer.B at which the remainder belongs, after the reply's first line; 0 if
+	// there is no Rest
 	At   int
 	Size int // the estimated size in bytes
 
@@ -25,9 +26,9 @@ const longReply = MaxKeptBuffer
 // WouldStream reports whether a reply of about size bytes should be written with Stream.
 func (w *Writer) WouldStream(size int) bool { return w.Streams && size > longReply }
 
-// Stream completes a reply whose first line has been written, by deferring the remainder to write.
-// Any goroutine may call write later. write should stop and return any error from CheckSize, which
-// then means that the client has disconnected.
+// Stream completes a reply whose first line has been written. The remainder, of about size bytes,
+// is generated later by the callback, on any goroutine. The callback should stop and return any
+// error from CheckSize, which then means that the client has disconnected.
 func (w *Writer) Stream(size int, write func(*Writer) error) {
 	w.Rest = Rest{At: len(w.B), Size: size, write: write, resp3: w.RESP3}
 }

@@ -11,7 +11,7 @@ const Headroom = 128
 // therefore at the start of that buffer. The caller can take over its memory with Surrender,
 // instead of copying the request.
 type leadingRequest struct {
-	// the Headroom followed by the buffer; nil if there is no leading request
+	// Headroom free bytes followed by the buffer; nil if there is no leading request
 	memory []byte
 	// identifies the request by its first argument, once it has arrived completely
 	name        *[]byte
@@ -34,9 +34,10 @@ func (p *Reader) CanSurrender(args [][]byte) bool {
 	return p.leading.memory != nil && p.leading.name == &args[0] && !p.leading.surrendered
 }
 
-// Surrender transfers the memory of the request for which CanSurrender was true to the caller,
-// which may overwrite and keep it. The result is an empty slice whose capacity covers Headroom
-// bytes followed by the request. The arguments of other requests stay valid.
+// Surrender hands the memory of a large request to the caller, which may overwrite and keep it.
+// CanSurrender must have returned true for that request. The result is an empty slice whose
+// capacity covers Headroom bytes followed by the request. The arguments of other requests stay
+// valid.
 func (p *Reader) Surrender() []byte {
 	p.leading.surrendered = true
 	return p.leading.memory[: 0 : Headroom+p.leading.size]
@@ -48,8 +49,9 @@ func (p *Reader) Surrendered(args [][]byte) bool {
 	return p.leading.surrendered && len(args) > 0 && p.leading.name == &args[0]
 }
 
-// endLeading forgets the leading request before consumed bytes are reused or freed. If the request
-// was surrendered, the unconsumed bytes move to a new buffer.
+// endLeading forgets the large request at the start of the buffer, before consumed bytes are reused
+// or freed. If the caller has taken over its memory with Surrender, the unconsumed bytes move to a
+// new buffer.
 func (p *Reader) endLeading() {
 	if p.r == 0 { // the request is still arriving
 		return

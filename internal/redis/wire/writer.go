@@ -29,10 +29,10 @@ type Writer struct {
 	// different host; 0 means no limit. Unlike Limit, it also applies to a single value. Set it
 	// with SetCeiling.
 	Ceiling int
-	// Room, if it is not nil, is asked before a string makes the buffer grow.
+	// Room, if it is not nil, is the memory budget that must allow a string to grow the buffer.
 	Room Room
 
-	refusable bool  // see BeginReply
+	refusable bool  // strings of the current reply may be dropped; see BeginReply
 	refusal   error // why the current reply is incomplete; only while refusable
 	admitted  int   // the size that Admit has allowed for the buffer
 	dropped   int   // the bytes of the current reply that were measured but not written
@@ -41,10 +41,11 @@ type Writer struct {
 	// Wanted is the buffer capacity that the last reply refused with ErrNoBufferMemory would have needed.
 	Wanted int
 
-	// Streams allows a command to stream the end of its reply as a Rest.
+	// Streams allows a command to generate the end of a long reply in parts, as the client reads;
+	// see Rest.
 	Streams bool
 	Rest    Rest
-	sink    func(part []byte) bool // see Rest.Send
+	sink    func(part []byte) bool // receives the parts of a streamed reply; see Rest.Send
 }
 
 // FlushSize is how many bytes of replies are collected before they are sent, even if more
@@ -54,7 +55,7 @@ const FlushSize = 64 << 10
 // MaxKeptBuffer is the largest capacity of a buffer that is kept between requests.
 const MaxKeptBuffer = maxKeptSize
 
-// Truncate drops everything that was written from the offset from on.
+// Truncate drops everything that was written at or after offset.
 func (w *Writer) Truncate(offset int) {
 	w.B = w.B[:offset]
 	if w.Rest.At > offset {
@@ -82,7 +83,7 @@ func (w *Writer) EndReply() error {
 	return err
 }
 
-// CheckSize returns an error if the reply that starts at the offset from is too large, or has been
+// CheckSize returns an error if the reply that begins at offset start is too large, or has been
 // refused.
 func (w *Writer) CheckSize(start int) error {
 	// After ErrNoBufferMemory the command continues, so that the whole reply is measured.
@@ -130,8 +131,8 @@ func (w *Writer) SetCeiling(size int) {
 }
 
 // Deliverable returns an error if a reply of size bytes exceeds Ceiling, and so cannot reach the
-// client. A command that pops a single item makes only this check, before its change. It ignores
-// this host's memory, so that a full host can still be drained.
+// client. A command that pops a single item makes only this check, before its change. The check
+// ignores this host's memory, so that clients can still empty a queue on a full host.
 func (w *Writer) Deliverable(size int) error {
 	if w.Ceiling > 0 && size > w.Ceiling {
 		return NoWorkingMemory(ReplyCopies * min(size, math.MaxInt/ReplyCopies))
@@ -153,14 +154,15 @@ const bulkFraming = 32
 
 // BulkSize returns an upper bound on the encoded size of a bulk string of n bytes.
 func BulkSize(n int) int {
-	return n + len("$\r\n\r\n") + bits.Len(uint(n))/3 + 1 // the last terms bound the digits of n
+	return n + len("$\r\n\r\n") + bits.Len(uint(n))/3 + 1 // the last two terms are an upper bound on the digits of n
 }
 
-// maxWithoutRoom is the largest single value that may exceed Limit in a Writer without a Room.
+// maxWithoutRoom is the largest single value that may exceed Limit if the Writer has no memory
+// budget (Room is nil).
 const maxWithoutRoom = 64 << 20
 
-// needsGrow reports whether a string of n bytes must go through grow. After a refusal that is true
-// of every string, so that it is only measured.
+// needsGrow reports whether a string of n bytes must go through grow. Once the reply has been
+// refused, every string must, so that grow counts its size instead of writing it.
 func (w *Writer) needsGrow(n int) bool { return n+bulkFraming > cap(w.B)-len(w.B) || w.refusal != nil }
 
 // grow makes space for a string of n bytes. It returns false if the string is refused and must not
@@ -207,7 +209,8 @@ func (w *Writer) nextSize(need int) (size int, refusal error) {
 	const earlier = FlushSize // the most bytes of earlier replies that can precede the current reply
 	least, doubled := max(need, cap(w.B)+cap(w.B)/4), max(need, 2*cap(w.B))
 	switch {
-	// The command has announced its reply's size with Allows.
+	// The command has already had its reply's size approved by Allows, so allocate that size at
+	// once.
 	case w.admitted > max(w.Limit, cap(w.B)+earlier) && need <= w.admitted+earlier:
 		return max(w.admitted+earlier, least), nil
 	case w.Limit > 0 && need <= w.Limit+earlier:
@@ -221,7 +224,8 @@ func (w *Writer) nextSize(need int) (size int, refusal error) {
 }
 
 func (w *Writer) writeHeader(c byte, n int64) {
-	// Only measure, because append would grow the buffer without checking the limits.
+	// The reply has been refused, so only count the header's size. Appending it would grow the
+	// buffer without checking the limits.
 	if w.refusal != nil {
 		w.dropped += len("*-0\r\n") + bits.Len64(uint64(n))/3
 		return

@@ -21,7 +21,7 @@ import (
 // request is sent with a keyspace.Export. After the primary has committed, this host applies the
 // writes to its own regions and runs the connection commands.
 type BoundRequest struct {
-	Target forward.Target // from NewTarget
+	Target forward.Target // the primary, as returned by NewTarget
 	Sender *forward.Sender
 	Runner *command.Runner
 	Out    *wire.Writer
@@ -36,12 +36,14 @@ type BoundRequest struct {
 	watchlist *keyspace.Watchlist // if not nil, receives the versions that were read; see Watch
 }
 
-// maxRounds bounds how often a request is resent with more keys in its Export.
+// maxRounds bounds how often a request is sent again because the primary needs more of this host's
+// keys.
 const maxRounds = 100
 
 var errRounds = errors.New("the script keeps finding further keys outside ordered regions; name them in KEYS (nothing was written)")
 
-// An annexTarget is a Target that appends an annex to the settings of its requests.
+// An annexTarget is a Target that adds the extra data of a BoundRequest (the annex) to each
+// request.
 type annexTarget struct {
 	forward.Target
 	annex annex
@@ -105,7 +107,8 @@ func (b *BoundRequest) Watch(watched *keyspace.Watchlist, keys [][]byte) {
 	}
 }
 
-// placeholder is sent instead of a connection command, which runs on the origin.
+// placeholder is sent to the primary instead of a command that needs the client's connection, such
+// as CLIENT. That command runs on the client's host afterwards.
 var placeholder = [][]byte{[]byte("PING")}
 
 // prepare adds the keys that the commands read to export, and builds the unit for the primary.
@@ -172,8 +175,9 @@ func (b *BoundRequest) send(target *annexTarget, u forward.Unit, export *keyspac
 	return errRounds
 }
 
-// answer writes the replies and runs the connection commands. It keeps the commands in order,
-// because one may change how the reads of the next are tracked.
+// answer writes the replies, and runs the commands that need the client's connection. It keeps the
+// commands in order, because a command such as CLIENT CACHING changes how the next command's reads
+// are tracked.
 func (b *BoundRequest) answer(u *forward.Unit, r *boundResult) {
 	from := len(b.Out.B)
 	if len(r.parts) == 0 {

@@ -14,8 +14,8 @@ import (
 type annex struct {
 	tracks    bool   // the result must report the keys that were read
 	protocols string // the RESP version of each command: the byte 2 or 3
-	watched   string // from Watchlist.AppendOrdered
-	export    string // from Export.Encode
+	watched   string // the watched keys and their versions, from Watchlist.AppendOrdered
+	export    string // the sender's database map and keys, from Export.Encode
 }
 
 func (a *annex) append(b []byte) []byte {
@@ -32,8 +32,9 @@ func decodeAnnex(s string) (annex, error) {
 
 // A boundResult is the primary's answer to a BoundRequest.
 type boundResult struct {
-	missing string // from OriginKeyspace.Missing; if not empty, the request had no effect
-	writes  string // from OriginKeyspace.Writes
+	// keys that the sender must add and resend; if not empty, the request had no effect
+	missing string
+	writes  string // the writes that the sender must apply to its own regions
 	reply   string
 	parts   []resultPart // one per command, or none if the commands did not run
 	failure string       // error reply from a wait after the commit; it replaces reply
@@ -41,8 +42,9 @@ type boundResult struct {
 
 // A resultPart is the part of a boundResult that belongs to one command.
 type resultPart struct {
-	from  int    // offset of the command's reply in boundResult.reply
-	reads []byte // results of Key.AppendVersion
+	from int // offset of the command's reply in boundResult.reply
+	// the keys that the command read, with their versions; see Key.AppendVersion
+	reads []byte
 }
 
 // encode encodes the result without its failure field, which is appended later if a wait fails.

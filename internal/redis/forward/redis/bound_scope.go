@@ -61,8 +61,8 @@ func (s *primaryScope) runBound(u *forward.Unit, wellFormed bool) error {
 	if err == nil {
 		err = s.runUnit(u)
 	}
-	// Temporary conditions are returned, so that the request runs again. All other outcomes become
-	// a result.
+	// Return temporary errors, so that the request runs again later. Encode every other outcome as
+	// a result for the sender.
 	var r boundResult
 	switch {
 	case err == errUnloaded, err == keyspace.ErrMissed:
@@ -84,7 +84,7 @@ func (s *primaryScope) runBound(u *forward.Unit, wellFormed bool) error {
 }
 
 // runInWriteBuffer runs a single command as a transaction, so that its writes can be discarded if
-// it needs a key that the Export lacks.
+// it needs a key that the forwarding host did not send.
 func (s *primaryScope) runInWriteBuffer(q command.Request) {
 	err := s.session.Transaction().Run(true, func() {
 		s.Out.Truncate(0)
@@ -160,9 +160,11 @@ func (b *boundRun) watchedChanged(ks *keyspace.Session) (changed bool, err error
 // barrierTime bounds the wait for the peers of a region that has Mode=replicate on the primary.
 const barrierTime = time.Second
 
-// withBarrier returns await extended by a wait for barrier, if the request's keyspace has a region
-// with Mode=replicate on the primary. This lets the origin read its own writes. The barrier's error
-// is ignored, because a slow peer does not fail writes in such a region.
+// withBarrier returns a function that calls barrier and then await. The barrier waits until peers
+// have this host's writes, so that the forwarding host can read its own writes. That is needed only
+// if one of that host's databases has Mode=replicate on the primary; otherwise await is returned
+// unchanged. The barrier's error is ignored, because a slow peer does not fail writes in such a
+// region.
 func (b *boundRun) withBarrier(await func() error, barrier func(context.Context) error) func() error {
 	if b.originKeyspace == nil || !b.originKeyspace.Unordered {
 		return await

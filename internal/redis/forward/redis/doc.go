@@ -35,6 +35,6 @@
 // keyspace.
 //
 //	annex   flag: report the reads; text with the protocol of each command; text of watched versions; the export
-//	result  texts of missing keys, of writes and of the reply; list of (offset in the reply, text of versions
-//	        that were read); up to the end an error reply that replaces the reply
+//	result  text of missing keys; text of writes; text of the reply; list of (offset in the reply, text of
+//	        the versions read); then, optionally, an error reply that replaces the reply
 package redis

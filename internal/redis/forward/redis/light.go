@@ -13,7 +13,8 @@ import (
 
 // This file is the primary's support for light hosts, which cache individual keys. Before a request
 // writes a key, the primary invalidates the key on light hosts. After a request from a light host
-// has read keys, the primary grants these keys to that host.
+// has read keys, the primary grants these keys to that host: it sends their values with permission
+// to cache them.
 
 // AnswerableFromLightCache reports whether a light host can answer a command locally if it has cached the keys,
 // because the command needs only their values.
@@ -26,12 +27,13 @@ func AnswerableFromLightCache(cmd *command.Command, args [][]byte) bool {
 // answers from its cache.
 const maxCachedArgs = 4096
 
-// errInvalidating is returned for a unit that has to wait until light hosts have released its keys.
+// errInvalidating is returned for a command that has to wait until light hosts have dropped its
+// keys from their caches.
 var errInvalidating = errors.New("light hosts hold keys that the request writes")
 
-// invalidateNextUnits starts invalidating, on light hosts, the keys that the units will write. The
-// first units of a request that has already waited once do not wait again, so readers cannot starve
-// a writer.
+// invalidateNextUnits tells light hosts to drop the keys that the units will write. A request that
+// has already waited for this once runs its first units without waiting again. Otherwise readers
+// that keep caching the keys anew could starve the writer.
 func (s *primaryScope) invalidateNextUnits(units []forward.Unit) {
 	waited := s.request.Resumed() && !s.prepared
 	s.prepared = true
@@ -57,16 +59,16 @@ func (s *primaryScope) invalidateKeys(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// A grantCandidate is a key that a light host's request has read, and that may be granted to that
-// host.
+// A grantCandidate is a key that a light host's request has read, and that the primary may allow
+// that host to cache.
 type grantCandidate struct {
 	key      keyspace.Key
 	maxBytes int // largest value to grant, in bytes
 }
 
-// A key of up to alwaysGranted bytes is granted however little of it was read. A larger key is
-// granted only if it is at most grantedPerByte times the size of the reply, so that a large
-// collection is not sent because one member was read.
+// A value of up to alwaysGranted bytes is sent to a light host for caching, however little of it
+// was read. A larger value is sent only if it is at most grantedPerByte times the size of the
+// reply, so that a large collection is not sent because one member was read.
 const (
 	alwaysGranted  = 16 << 10
 	grantedPerByte = 4
@@ -75,8 +77,8 @@ const (
 // noteGrantCandidates records the keys that a unit from a light host has just read.
 func (s *primaryScope) noteGrantCandidates(requests []command.Request) {
 	most := min(max(alwaysGranted, grantedPerByte*len(s.Out.B)), replication.MaxGranted)
-	// The origin needs as many copies of a grant as of a reply before it stores the value, so the
-	// same ceiling applies.
+	// Receiving a value to cache takes the light host as much memory as receiving a reply of that
+	// size, so apply the reply size limit.
 	if s.Out.Ceiling > 0 {
 		most = min(most, s.Out.Ceiling)
 	}
@@ -96,8 +98,8 @@ func (s *primaryScope) noteGrantCandidates(requests []command.Request) {
 	}
 }
 
-// grantKeys grants the recorded keys to the origin. It runs at the end of the request, so that no
-// later unit has to invalidate them again.
+// grantKeys allows the light host to cache the keys that its request has read. It runs at the end
+// of the request, so that a later write in the same request need not invalidate them again.
 func (s *primaryScope) grantKeys() {
 	for _, o := range s.grantCandidates {
 		s.session.Grant(s.request, o.key, o.maxBytes)

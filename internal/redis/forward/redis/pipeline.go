@@ -69,8 +69,8 @@ func (s *primaryScope) readClock(requests []command.Request) {
 	s.clocked = quick
 }
 
-// RunSeries runs together the leading units that repeat one command on the same collection. If
-// anything would refuse them, it returns 0 and leaves the error to Run.
+// RunSeries runs the leading units together if they repeat one command on the same collection, such
+// as a run of RPUSH. If the command would be refused, it returns 0 and leaves the error to Run.
 func (s *primaryScope) RunSeries(units []forward.Unit, answered func() (more bool)) (done int) {
 	cmd, n := s.series(units)
 	if n < 2 || s.bound != nil || s.invalidating || s.needsFetch {
@@ -95,8 +95,8 @@ func (s *primaryScope) RunSeries(units []forward.Unit, answered func() (more boo
 	})
 }
 
-// series returns the command of the first unit, and the number of leading units that can form a
-// series with it.
+// series returns the command of the first unit, and how many leading units repeat it on the same
+// key. n is 0 if that command cannot be batched.
 func (s *primaryScope) series(units []forward.Unit) (cmd *command.Command, n int) {
 	cmd = units[0].Single
 	if cmd == nil || !cmd.Has(command.Series) {

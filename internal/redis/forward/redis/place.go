@@ -7,20 +7,23 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A Place says on which host a request has to run, as far as ordered regions are concerned.
+// A Place says on which host a request has to run, given the databases (ordered regions) that it
+// writes to.
 type Place uint8
 
 // The places.
 const (
 	Anywhere  Place = iota // the request writes to no ordered region
 	OnPrimary              // the request is forwarded, unless this host is the primary
-	Bound                  // like OnPrimary, but the request also needs this host; see BoundRequest
+	// the request runs on the primary, but also needs this host's data or connection; see
+	// BoundRequest
+	Bound
 )
 
 // A footprint accumulates the facts about a request's commands that determine its Place.
 type footprint struct {
 	writes bool // the request writes to an ordered region
-	// bound is true if the request needs this host, for a region of another mode or for the
+	// bound is true if the request needs this host: it uses a region that is not ordered, or the
 	// client's connection.
 	bound bool
 }
@@ -86,8 +89,8 @@ func PlaceOfTransaction(ks *keyspace.Session, watched *keyspace.Watchlist, queue
 	command.Preview(ks, queued, func(q command.Request) error {
 		f.add(ks, q.Command, q.Args)
 		if !repeatable && q.Command.Has(command.Script) && ks.Database().Base.Ordered {
-			// A slow script would have to restart on the primary, but this transaction cannot
-			// restart. So send it to the primary from the start.
+			// A slow read-only script is normally stopped on a replica and restarted on the
+			// primary. This transaction cannot restart, so send it to the primary from the start.
 			f.writes = true
 		}
 		return nil

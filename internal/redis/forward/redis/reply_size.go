@@ -12,8 +12,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A measuringRoom is the wire.Room used while a reply is being measured. It allows no more memory
-// than a reusable buffer has.
+// A measuringRoom is the wire.Room used while a reply is being measured. It stops the buffer at
+// wire.MaxKeptBuffer, so the rest of a long reply is only counted.
 type measuringRoom struct{}
 
 func (measuringRoom) Reserve(size int) bool { return size <= wire.MaxKeptBuffer }

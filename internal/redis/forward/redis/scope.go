@@ -19,7 +19,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Config configures a handler. All fields are required.
+// Config configures a handler. All fields except AdmitReply are required.
 type Config struct {
 	Keyspace *keyspace.Keyspace
 	Scripts  *command.Scripts // the node's script cache
@@ -65,8 +65,9 @@ func NewDecoder(table *command.Table) replication.Decoder {
 	return func(payload string) any { return forward.Decode(table, payload) }
 }
 
-// A primaryScope is the forward.Scope that runs units on the primary, within a replication group.
-// It cannot roll a unit back, so it checks each unit before running it.
+// A primaryScope is the forward.Scope that runs forwarded commands on the primary, under the
+// exclusive command lock. It cannot roll back a unit (a command or transaction), so it checks each
+// unit before running it.
 type primaryScope struct {
 	forward.Caller
 	config          Config
@@ -89,9 +90,10 @@ type primaryScope struct {
 	grantCandidates []grantCandidate
 
 	// For a backing tier (tier.go).
-	needsFetch bool            // the next units must wait for keys from the tier
-	fetched    bool            // the request is resuming after such a wait
-	listing    command.Request // a key listing that has to run outside the group
+	needsFetch bool // the next units must wait for keys from the tier
+	fetched    bool // the request is resuming after such a wait
+	// a command such as DBSIZE that must query the tier after the command lock is released
+	listing command.Request
 }
 
 func (s *primaryScope) release() {
@@ -120,8 +122,8 @@ func (s *primaryScope) finish(reply []byte, err error) {
 	needsOrigin := err != nil && err != errUnloaded && err != keyspace.ErrPreempted && err != errInvalidating && err != keyspace.ErrMissed
 	s.grantKeys()
 	switch {
-	// The request is answered when the read is served. It has no other units, because origins send
-	// blocking commands alone.
+	// A blocking command is waiting, and is answered when it is served. The request has nothing
+	// else to answer, because blocking commands are sent alone.
 	case err == errParked:
 	case needsOrigin:
 		s.answer(forward.AppendReturned(reply))
@@ -163,8 +165,8 @@ func awaitAcknowledgement(reply []byte, await func() error, bound bool) []byte {
 		return reply
 	}
 	return forward.ReplaceLast(reply, func(result string) string {
-		// The origin must still apply its writes, so append the error to the result instead of
-		// replacing it.
+		// A BoundRequest's result contains writes that its sender must still apply, so append the
+		// error to the result instead of replacing it.
 		if bound {
 			return result + errorReply(err)
 		}
@@ -194,7 +196,8 @@ func (s *primaryScope) Configure(settings string) error {
 	case r.Bad != "":
 		return forward.ErrBadUnit
 	case r.Rest != "":
-		// An annex follows. The OriginKeyspace built from it is cached and refers to the payload.
+		// This is a BoundRequest, and its extra data follows. The keyspace built from that data
+		// refers to the payload, so keep the payload from being reused.
 		s.request.KeepPayload()
 		s.configureBound(r.Rest)
 		return nil
@@ -225,8 +228,8 @@ func (s *primaryScope) Run(u *forward.Unit, wellFormed bool) error {
 	err := s.runUnit(u)
 	switch waiter := s.session.TakeWaiter(); {
 	case waiter == nil:
-	// Hand the read back with the resolved ID. Otherwise the origin would miss entries added during
-	// a failover.
+	// The read waits for new stream entries ($). Hand it back with $ resolved to an ID. If the
+	// client's host resent $ after a failover, it would miss the entries added in between.
 	case waiter.FromEnd:
 		waiter.Cancel()
 		s.HandBack(u.Commands[0], waiter.Timeout)
@@ -239,15 +242,17 @@ func (s *primaryScope) Run(u *forward.Unit, wellFormed bool) error {
 
 func (s *primaryScope) EndUnit() (written int) {
 	s.session.ServeWaiters()
-	// Preempt any slow script in a later unit. It would send the group so far, without the reply to
-	// the writes already made.
+	// If a later unit of this request runs a slow script, stop it at once, so that it restarts in a
+	// new request. A slow script sends the writes made so far to the replicas, which must not get
+	// them without their replies.
 	s.session.Preempt = 1
 	crowded := keyspace.DeferAcks(s.session)
 	s.await = keyspace.TakeAcks(s.session)
 	if s.bound != nil {
 		s.await = s.bound.withBarrier(s.await, s.config.Barrier)
 	}
-	// Report a size that ends the request, so that a failed wait concerns only the last unit.
+	// If the reply must wait for acknowledgements, end the request by reporting a huge size. A
+	// failed wait then affects only the last unit's reply.
 	if s.await != nil || crowded {
 		return cache.MaxValue
 	}
@@ -284,7 +289,7 @@ func (s *primaryScope) runUnit(u *forward.Unit) error {
 		}
 		requests = append(requests, command.Request{Command: cmd, Args: args})
 	}
-	// Make all checks that can return the unit to its origin before any command runs.
+	// Before any command runs, make all checks that can send the unit back unexecuted.
 	if err := command.Preview(ks, requests, s.admit); err != nil {
 		return err
 	}
@@ -301,12 +306,13 @@ func (s *primaryScope) runUnit(u *forward.Unit) error {
 	return s.runChecked(u, requests, changed)
 }
 
-// maxRelayed bounds the reply to a relayed read, if the general reply limit is higher. A reply is
-// copied several times on its way to the link, outside the clients' memory budget. Without this
-// bound, a restarted host that relays all its reads could exhaust the primary's memory.
+// maxRelayed bounds the reply to a read that a host relays because its replica is not in sync. A
+// reply is copied several times on its way to the link, outside the clients' memory budget. Without
+// this bound, a restarted host that relays all its reads could exhaust the primary's memory.
 const maxRelayed = 8 << 20
 
-// errLongReply returns a unit to its origin, which then requests such long replies one at a time.
+// errLongReply sends a relayed read back because its reply exceeds maxRelayed. The sender then
+// requests such long replies one at a time.
 var errLongReply = errors.New("the reply is too long to be fetched beside others")
 
 // runRelayed runs a read-only unit for an origin that is not an in-sync replica, with the reply
@@ -411,8 +417,8 @@ func (s *primaryScope) cancellation() error {
 	return why
 }
 
-// checkReach returns an error if the command uses a region that this host cannot access on behalf
-// of the origin.
+// checkReach returns an error if the command uses a region that the primary cannot access on behalf
+// of the forwarding host.
 func (s *primaryScope) checkReach(cmd *command.Command, args [][]byte) (err error) {
 	switch {
 	case usesOnlyDatabases(s.session, cmd, args):
@@ -473,12 +479,13 @@ func (s *primaryScope) runTransaction(requests []command.Request) {
 
 func (*primaryScope) String() string { return "forwarded" }
 
-// Watch always fails, because WATCH is never forwarded. An origin that needs the primary's versions
+// Watch always fails, because WATCH is never forwarded. A host that needs the primary's versions
 // uses BoundRequest.Watch.
 func (*primaryScope) Watch(*wire.Writer, [][]byte) error { return forward.ErrBadUnit }
 
 // AdmitFromScript checks a command called by a script. If the command needs a region that only the
-// origin has, the script is cancelled, and restarts as a BoundRequest.
+// forwarding host has, the script is cancelled. That host then sends it again with the region's
+// data, as a BoundRequest.
 func (s *primaryScope) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	ks := s.session
 	if s.origin.LacksReplicas && PlaceOf(ks, cmd, args) != Anywhere {

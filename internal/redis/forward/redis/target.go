@@ -54,7 +54,8 @@ func (p primaryTarget) Submit(request []byte, _ bool, done func([]byte, error)) 
 
 func (p primaryTarget) Flush() { p.replicator.Calls.Flush() }
 
-// FlushInLoop implements eventloop.LoopFlusher.
+// FlushInLoop sends the queued requests from an event loop's goroutine. It implements
+// eventloop.LoopFlusher.
 func (p primaryTarget) FlushInLoop(resume func()) (relieved bool) {
 	return p.replicator.FlushInLoop(resume)
 }
@@ -85,8 +86,8 @@ func (p primaryTarget) AppendSettings(b []byte, ks *keyspace.Session) []byte {
 	return binary.AppendUvarint(b, uint64(hostAhead(ks)))
 }
 
-// hostAhead returns this host's value for keyspace.OriginHost.Ahead. Any ordered region will do,
-// because all regions except exact ones share a clock.
+// hostAhead returns how many ms the clock used for TTLs is ahead of this host's clock. Any ordered
+// region will do, because all regions except exact ones share a clock.
 func hostAhead(ks *keyspace.Session) int64 {
 	for _, r := range ks.Keyspace().Regions() {
 		if r.Ordered {
@@ -113,7 +114,8 @@ func (primaryTarget) BlocksAtOnce(s *forward.Sender, cmd *command.Command, args 
 	return read.Timeout, blocks && !read.FromEnd
 }
 
-// Block parks the command on the primary, in one queue with the blocked pops of all hosts.
+// Block sends the command to the primary, where it waits in one queue with the blocked pops of all
+// hosts.
 func (p primaryTarget) Block(s *forward.Sender, cmd *command.Command, args [][]byte, timeout time.Duration) {
 	s.Park(p, cmd, args, timeout, func(ctx, wait context.Context, request []byte) ([]byte, error) {
 		reply, err := p.replicator.Calls.Block(ctx, wait, replication.RESP, request)

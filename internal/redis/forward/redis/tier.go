@@ -11,10 +11,10 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// This file is the primary's support for a backing tier. A group holds the command lock, so it must
-// not wait for the tier. A unit that needs a key that is not in memory therefore ends its request.
-// If it is the first unit, the request is postponed until the key has been fetched. A later unit is
-// sent again by the origin.
+// This file is the primary's support for a backing tier. Forwarded commands run under the command
+// lock, so they must not wait for the tier. A command that needs a key that is not in memory
+// therefore ends its request. If it is the first command, the request is postponed until the key
+// has been fetched. A later command is sent again by the forwarding host.
 
 // readAhead queues for fetching the keys that the units will read and that are not in memory, and
 // reports whether there are any. A request that has just waited for a fetch skips this, and fetches
@@ -45,15 +45,17 @@ func (s *primaryScope) isBlocking(units []forward.Unit) bool {
 	return cmd != nil && cmd.Has(command.Blocking)
 }
 
-// answerMissed handles a request whose first unit needs the backing tier. It runs a listing outside
-// the group, or postpones the request until its keys have been fetched.
+// answerMissed handles a request whose first unit needs the backing tier. It runs a listing such as
+// DBSIZE after the command lock is released, and postpones any other request until its keys have
+// been fetched.
 func (s *primaryScope) answerMissed() {
 	if s.listing.Command != nil {
 		s.answerListing(s.listing)
 		return
 	}
 	fetch, term := keyspace.SwapFetch(s.session, nil), s.session.WritePermit.Term()
-	if fetch == nil { // the term has ended
+	// Nothing was queued for fetching, because this host is no longer the primary.
+	if fetch == nil {
 		s.request.Defer()
 		return
 	}
@@ -66,8 +68,8 @@ func (s *primaryScope) answerMissed() {
 	})
 }
 
-// noteMiss clears the session's miss after a unit, and remembers the unit if it is a listing that
-// must run outside the group.
+// noteMiss resets the session after a unit that could not run without the backing tier. If the unit
+// is a listing such as DBSIZE, it is saved for answerMissed.
 func (s *primaryScope) noteMiss(u *forward.Unit, requests []command.Request) {
 	s.session.Transaction().TakeCancellation()
 	miss := keyspace.TakeMiss(s.session)
@@ -91,7 +93,8 @@ func (s *primaryScope) answerListing(q command.Request) {
 		ks.WritePermit.NoteReadOfAll()
 		err := ks.WritePermit.Finish().Await(ctx)
 		if err != nil || ctx.Err() != nil {
-			return nil // The origin then sends the command to the next primary.
+			// Without a reply, the forwarding host sends the command to the next primary.
+			return nil
 		}
 		return forward.ReplyOf(out.B)
 	})
