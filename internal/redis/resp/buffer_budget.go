@@ -76,7 +76,9 @@ func (b *bufferBudget) ceiling() int64 { return b.share.Load() + b.share.Load()/
 
 // exceeds reports whether adding more bytes would take the total above part. A part of 0 means no
 // limit.
-func (b *bufferBudget) exceeds(more, part int64) bool { return part > 0 && b.used.Load()+more > part }
+func (b *bufferBudget) exceeds(addedBytes, limit int64) bool {
+	return limit > 0 && b.used.Load()+addedBytes > limit
+}
 
 // tight reports whether more than half of the pool is used, in which case idle clients should free
 // their buffers.
@@ -125,17 +127,17 @@ func (a *account) charge(kind bufferKind, size int) {
 
 // reserve asks to grow a buffer to size. The pool must also be able to hold spare further bytes,
 // which are not charged. If reserve returns false, the caller should call await and try again.
-func (a *account) reserve(kind bufferKind, size, spare int) (granted bool) {
+func (a *account) reserve(kind bufferKind, size, headroom int) (granted bool) {
 	if size <= noWaitSize {
 		a.charge(kind, size)
 		return true
 	}
-	return a.resize(kind, size, int64(spare), true)
+	return a.resize(kind, size, int64(headroom), true)
 }
 
 // resize sets the charged size of a buffer. If mayRefuse is set and the growth is not admitted, it
 // changes nothing and returns false.
-func (a *account) resize(kind bufferKind, size int, spare int64, mayRefuse bool) (granted bool) {
+func (a *account) resize(kind bufferKind, size int, headroom int64, mayRefuse bool) (granted bool) {
 	if size <= unchargedSize {
 		size = 0
 	}
@@ -146,9 +148,9 @@ func (a *account) resize(kind bufferKind, size int, spare int64, mayRefuse bool)
 	b := a.budget
 	b.mu.Lock()
 	if mayRefuse && more > 0 {
-		admitted := a.admitLocked(more + spare)
+		admitted := a.admitLocked(more + headroom)
 		if !admitted {
-			a.wanted = more + spare
+			a.wanted = more + headroom
 			b.mu.Unlock()
 			return false
 		}
@@ -168,12 +170,12 @@ func (a *account) resize(kind bufferKind, size int, spare int64, mayRefuse bool)
 
 // admitLocked reports whether the account may take more bytes: either they fit in the pool, or the
 // account holds or now acquires the right to overdraw.
-func (a *account) admitLocked(more int64) bool {
+func (a *account) admitLocked(addedBytes int64) bool {
 	b := a.budget
 	if a.removed.Load() {
 		return false
 	}
-	if !b.exceeds(more, b.pool()) {
+	if !b.exceeds(addedBytes, b.pool()) {
 		return true
 	}
 	if b.overdrawn == nil {

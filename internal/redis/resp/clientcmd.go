@@ -17,8 +17,8 @@ import (
 // A subcommand describes one subcommand of CLIENT. least and most bound the number of words,
 // counting "CLIENT" and the subcommand's name. If most is 0, there is no upper bound.
 type subcommand struct {
-	least, most int
-	run         func(c *client, args [][]byte) error // receives the words after the subcommand's name
+	minWords, maxWords int
+	run                func(c *client, args [][]byte) error // receives the words after the subcommand's name
 	// the part that runs on every host; nil if the subcommand is purely local
 	onHost hostAction
 }
@@ -28,7 +28,7 @@ type subcommand struct {
 type hostAction func(s *Server, caller *client, args [][]byte) (result string, err error)
 
 func (sub subcommand) takes(words int) bool {
-	return words >= sub.least && (sub.most == 0 || words <= sub.most)
+	return words >= sub.minWords && (sub.maxWords == 0 || words <= sub.maxWords)
 }
 
 // runOnAllHosts runs the action on this host and on all peers, and returns the sum of their numeric
@@ -47,23 +47,23 @@ func (part hostAction) runOnAllHosts(c *client, name string, args [][]byte) (sum
 }
 
 var clientSubcommands = map[string]subcommand{
-	"id":           {least: 2, most: 2, run: runClientID},
-	"getname":      {least: 2, most: 2, run: runClientGetName},
-	"setname":      {least: 3, most: 3, run: runClientSetName},
-	"setinfo":      {least: 4, most: 4, run: runClientSetInfo},
-	"info":         {least: 2, most: 2, run: runClientInfo},
-	"list":         {least: 2, run: runClientList, onHost: listClients},
-	"kill":         {least: 3, run: runClientKill, onHost: killClients},
-	"tracking":     {least: 3, run: runClientTracking},
-	"trackinginfo": {least: 2, most: 2, run: runClientTrackingInfo},
-	"caching":      {least: 3, most: 3, run: runClientCaching},
-	"getredir":     {least: 2, most: 2, run: runClientGetRedir},
-	"no-evict":     {least: 3, most: 3, run: ignoreSwitch},
-	"no-touch":     {least: 3, most: 3, run: ignoreSwitch},
-	"reply":        {least: 3, most: 3, run: runClientReply},
-	"pause":        {least: 3, most: 4, run: runClientPause, onHost: pauseClients},
-	"unpause":      {least: 2, most: 2, run: runClientUnpause, onHost: unpauseClients},
-	"unblock":      {least: 3, most: 4, run: runClientUnblock, onHost: unblockClient},
+	"id":           {minWords: 2, maxWords: 2, run: runClientID},
+	"getname":      {minWords: 2, maxWords: 2, run: runClientGetName},
+	"setname":      {minWords: 3, maxWords: 3, run: runClientSetName},
+	"setinfo":      {minWords: 4, maxWords: 4, run: runClientSetInfo},
+	"info":         {minWords: 2, maxWords: 2, run: runClientInfo},
+	"list":         {minWords: 2, run: runClientList, onHost: listClients},
+	"kill":         {minWords: 3, run: runClientKill, onHost: killClients},
+	"tracking":     {minWords: 3, run: runClientTracking},
+	"trackinginfo": {minWords: 2, maxWords: 2, run: runClientTrackingInfo},
+	"caching":      {minWords: 3, maxWords: 3, run: runClientCaching},
+	"getredir":     {minWords: 2, maxWords: 2, run: runClientGetRedir},
+	"no-evict":     {minWords: 3, maxWords: 3, run: ignoreSwitch},
+	"no-touch":     {minWords: 3, maxWords: 3, run: ignoreSwitch},
+	"reply":        {minWords: 3, maxWords: 3, run: runClientReply},
+	"pause":        {minWords: 3, maxWords: 4, run: runClientPause, onHost: pauseClients},
+	"unpause":      {minWords: 2, maxWords: 2, run: runClientUnpause, onHost: unpauseClients},
+	"unblock":      {minWords: 3, maxWords: 4, run: runClientUnblock, onHost: unblockClient},
 }
 
 func clientSubcommand(args [][]byte) subcommand {

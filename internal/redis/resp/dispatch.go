@@ -283,7 +283,7 @@ func (c *client) admit(cmd *command.Command, args [][]byte) bool {
 
 // admitFor waits until no CLIENT PAUSE blocks a request, and its regions are available from the
 // source n. If it returns false, the request has been answered or the connection is closing.
-func (c *client) admitFor(cmd *command.Command, args [][]byte, n dataSource) bool {
+func (c *client) admitFor(cmd *command.Command, args [][]byte, source dataSource) bool {
 	if c.server.paused.Load() != nil {
 		c.awaitUnpaused(c.runner.EffectiveCommand(cmd, args))
 		if c.closing {
@@ -293,7 +293,7 @@ func (c *client) admitFor(cmd *command.Command, args [][]byte, n dataSource) boo
 	if c.session.KnownLoaded() && !cmd.Has(command.OtherDatabases|command.Executes) {
 		return true
 	}
-	return c.awaitRegionsOf(cmd, args, n) && c.access.recheckACL(cmd, args)
+	return c.awaitRegionsOf(cmd, args, source) && c.access.recheckACL(cmd, args)
 }
 
 // fetchMissingKeys loads the keys of a request from tiers and peers, if they are not in memory.

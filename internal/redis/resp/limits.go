@@ -22,11 +22,11 @@ import (
 // limits holds the limits of Config, lowered to fit the memory limit. All are in bytes, except
 // clients. The struct is immutable; the server replaces it when the memory limit changes.
 type limits struct {
-	request       int // one request; if 0, only the limits of package wire apply
-	reply         int // a reply from an exact region, and the data fetched for one reply
-	unchecked     int // a reply that is built without reserving memory
-	measured      int // a reply that may be measured before it is built; see measureLimit
-	unboundedRoom int // see keyspace.Config
+	request             int // one request; if 0, only the limits of package wire apply
+	reply               int // a reply from an exact region, and the data fetched for one reply
+	unchecked           int // a reply that is built without reserving memory
+	measured            int // a reply that may be measured before it is built; see measureLimit
+	unlimitedWorkMemory int // see keyspace.Config
 	// output limits one client's unread replies.
 	output      int
 	pushes      int // one client's unread messages, not counting the largest
@@ -53,7 +53,7 @@ const (
 )
 
 func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
-	l := &limits{reply: c.AnswerLimit, unchecked: c.AnswerLimit, scripts: 256 << 20, unboundedRoom: min(8<<30, math.MaxInt),
+	l := &limits{reply: c.AnswerLimit, unchecked: c.AnswerLimit, scripts: 256 << 20, unlimitedWorkMemory: min(8<<30, math.MaxInt),
 		output: c.OutputLimit, pushes: math.MaxInt, transaction: maxQueuedBytes,
 		tracking: math.MaxInt, clients: math.MaxInt}
 	if c.ClientCeiling > 0 {
@@ -68,7 +68,7 @@ func limitsFor(c *Config, m *cache.MemoryStatus) *limits {
 	l.output = min(l.output, share/2)
 	l.unchecked = min(l.reply, share/largeBufferDivisor)
 	l.measured = int(min(m.Limit, math.MaxInt/2))
-	l.unboundedRoom = share
+	l.unlimitedWorkMemory = share
 	l.transaction = l.request
 	l.scripts = min(l.scripts, share/2)
 	l.pushes = max(share/4, 1<<20)

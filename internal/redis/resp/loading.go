@@ -58,10 +58,10 @@ func (s *Server) loadingReason() error {
 
 // awaitRegionsOf waits until the regions that a request uses are loaded. If it returns false, the
 // request has been answered or the connection is closing.
-func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n dataSource) bool {
+func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, source dataSource) bool {
 	switch {
 	case c.access.loginNeedsPrimary(cmd, args):
-		n = localOrPrimary
+		source = localOrPrimary
 	case !c.needsData(cmd):
 		return true
 	}
@@ -70,7 +70,7 @@ func (c *client) awaitRegionsOf(cmd *command.Command, args [][]byte, n dataSourc
 	if databaseLoaded && !cmd.Has(command.OtherDatabases|command.Executes) {
 		return true
 	}
-	loaded := c.awaitLoaded(c.regionsOf(cmd, args), n)
+	loaded := c.awaitLoaded(c.regionsOf(cmd, args), source)
 	if loaded {
 		return true
 	}
@@ -138,10 +138,10 @@ func (c *client) regionsOf(cmd *command.Command, args [][]byte) (used keyspace.R
 
 // awaitLoaded waits until the given regions are available. If they are not available in time, it
 // replies with an error, usually LOADING, and returns false.
-func (c *client) awaitLoaded(regions keyspace.Regions, n dataSource) bool {
+func (c *client) awaitLoaded(regions keyspace.Regions, source dataSource) bool {
 	ordered := regions.AnyOrdered()
 	refused := func() bool { return ordered && c.sender.Refuses(c.server.primary) }
-	if !refused() && c.server.available(regions, n) {
+	if !refused() && c.server.available(regions, source) {
 		return true
 	}
 	c.sender.Flush() // The replies to forwarded commands come first.
@@ -154,7 +154,7 @@ func (c *client) awaitLoaded(regions keyspace.Regions, n dataSource) bool {
 		c.fail(keyspace.ErrLoading)
 		return false
 	}
-	err := c.waitForRegions(regions, n)
+	err := c.waitForRegions(regions, source)
 	if err == nil {
 		return true
 	}
@@ -187,14 +187,14 @@ func (c *client) noteRefusal(pipelined, ordered bool) {
 
 // waitForRegions blocks until the regions are loaded, or the wait fails. It gives up if the client
 // disconnects, because a pop that ran afterwards would lose its item.
-func (c *client) waitForRegions(regions keyspace.Regions, n dataSource) (err error) {
+func (c *client) waitForRegions(regions keyspace.Regions, source dataSource) (err error) {
 	c.beginWait()
 	defer c.endWait()
 	c.flushBeforeWait()
 	ctx, cancel := c.server.untilStop(c.session.Context())
 	defer cancel(nil)
 	defer c.watchConnection(cancel)()
-	if n == localOrPrimary {
+	if source == localOrPrimary {
 		ctx = replication.WithRelay(ctx)
 	}
 	c.withoutLock(func() { err = regions.AwaitLoaded(ctx) })

@@ -26,8 +26,8 @@ func (s *Server) relays() bool {
 }
 
 // available reports whether a request can use the given regions right now.
-func (s *Server) available(regions keyspace.Regions, n dataSource) bool {
-	relays := n == localOrPrimary && s.relays()
+func (s *Server) available(regions keyspace.Regions, source dataSource) bool {
+	relays := source == localOrPrimary && s.relays()
 	return regions.All(func(r *keyspace.Region) bool { return (relays && r.Ordered) || r.WhyUnloaded() == nil })
 }
 

@@ -149,11 +149,11 @@ func (s *subscribers) unpermitted() (found []*client) {
 // logOutStale disconnects the clients whose password was valid in before, but no longer is. It is
 // called when this host learns of changes late, and so may have accepted logins that the cluster
 // would have refused.
-func (s *Server) logOutStale(before acl.Users) {
+func (s *Server) logOutStale(oldUsers acl.Users) {
 	for _, c := range s.allClients() {
 		l := c.access.login.Load()
 		u := l.user.Load()
-		if was := before[u.Name]; was != nil && was.AcceptsPassword(l.password) && !u.AcceptsPassword(l.password) {
+		if was := oldUsers[u.Name]; was != nil && was.AcceptsPassword(l.password) && !u.AcceptsPassword(l.password) {
 			c.access.closeRevoked()
 		}
 	}

@@ -50,20 +50,20 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 
 // attemptRead runs a read once. If the reply did not fit, it writes nothing, and returns the buffer
 // size that is needed as lacked.
-func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readState) (from, lacked int) {
+func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readState) (from, needed int) {
 	from = len(c.out.B)
 	hits, misses := c.session.Hits, c.session.Misses
 	c.reading, c.measureLimit, c.out.Streams = state, c.server.measureLimit(cmd), c.replyMode == replyOn
 	c.runner.Run(cmd, &c.out, args)
 	c.reading = notReading
 	if len(c.out.B) == from {
-		lacked = c.out.Wanted
+		needed = c.out.Wanted
 	}
 	c.out.Wanted = 0
 	// Under the shared lock, a multi-key read may have seen two different points in time. If so,
 	// run it again under the exclusive lock.
-	overtaken := lacked == 0 && cmd.UsesSeveralKeys(args) && c.session.Sharing() && c.session.ExpiredSinceNow()
-	if overtaken || lacked > 0 {
+	overtaken := needed == 0 && cmd.UsesSeveralKeys(args) && c.session.Sharing() && c.session.ExpiredSinceNow()
+	if overtaken || needed > 0 {
 		c.out.Truncate(from)
 		c.session.Hits, c.session.Misses = hits, misses
 	}
@@ -71,7 +71,7 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 		c.runExclusively(cmd, args)
 	}
 	c.measureLimit, c.out.Streams = 0, false
-	return from, lacked
+	return from, needed
 }
 
 // measureLimit returns the size up to which a read's reply may be measured without reserving

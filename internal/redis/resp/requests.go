@@ -29,11 +29,11 @@ const maxBatch = keyspace.MaxSeries
 
 // command returns the command of the request that is ahead positions after the current one, or nil
 // if there is none.
-func (b *requestBatch) command(ahead int) *command.Command {
-	if ahead >= len(b.pending) {
+func (b *requestBatch) command(offset int) *command.Command {
+	if offset >= len(b.pending) {
 		return nil
 	}
-	return b.commands[len(b.all)-len(b.pending)+ahead]
+	return b.commands[len(b.all)-len(b.pending)+offset]
 }
 
 // readKeys yields the keys on whose values the requests depend.

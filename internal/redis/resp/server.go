@@ -131,7 +131,7 @@ func New(c Config) (*Server, error) {
 		CreateOrdered:       c.CreateOrdered,
 		Atomic:              c.Atomic,
 		FetchLimit:          s.replyLimit,
-		UnlimitedWorkMemory: func() int { return s.limits.Load().unboundedRoom },
+		UnlimitedWorkMemory: func() int { return s.limits.Load().unlimitedWorkMemory },
 
 		OnEvents: s.handleEvents,
 		Logger:   c.Logger,

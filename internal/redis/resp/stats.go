@@ -94,8 +94,8 @@ func (t *clientCounters) statsOf(n *serverCounters, cmd *command.Command) *comma
 }
 
 // noteReply counts a command as failed if its reply, which begins at from, is an error.
-func (t *clientCounters) noteReply(n *serverCounters, cmd *command.Command, replies []byte, from int) {
-	if from < len(replies) && replies[from] == '-' {
+func (t *clientCounters) noteReply(n *serverCounters, cmd *command.Command, replies []byte, offset int) {
+	if offset < len(replies) && replies[offset] == '-' {
 		t.statsOf(n, cmd).failed.Add(1)
 	}
 }

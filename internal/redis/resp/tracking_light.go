@@ -69,11 +69,11 @@ func (t *tracking) announce(region, name, note string) {
 
 // announcedSince reports whether key may have changed after announcement number count, in a way
 // that client c must be told about.
-func (t *tracking) announcedSince(count uint64, key keyspace.Key, c *client) bool {
+func (t *tracking) announcedSince(since uint64, key keyspace.Key, c *client) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	hash, last := xxh3.HashString(key.Name), t.announced.count.Load()
-	for n := count + 1; n <= last; n++ {
+	for n := since + 1; n <= last; n++ {
 		a := t.announced.recent[n%recentAnnouncements]
 		if last-n >= recentAnnouncements || a.key == 0 || (a.key == hash && !t.clients[c.id].ignores(a.caller)) {
 			return true
