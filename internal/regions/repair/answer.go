@@ -11,22 +11,24 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// incomingSync is the state of a sync that the peer started. It is small because the peer drives
+// An incomingSync is the state of a sync that the peer started. It is small because the peer drives
 // the exchange.
 type incomingSync struct {
 	syncRange
+	// n is the number that the peer gave the sync, and salt is the salt of the requested sketch.
 	n     uint64
 	salt  uint64
 	found []converge.Entry // entries still to be listed
 	ended bool             // all entries are listed
 
-	mergeMark uint64 // mergeCounter.mark before the sketch was taken
+	mergeMark uint64 // the result of mergeCounter.mark before the sketch was taken
 }
 
 // answer handles a frame of a sync that the peer started.
 func (s *syncer) answer(t mesh.FrameType, n uint64, sc *mesh.Payload) error {
 	if s.crossed {
-		return nil // of a round that the peer has given up in the meantime
+		// the frame belongs to a round that the peer has abandoned in favor of ours
+		return nil
 	}
 	if s.peerRound == nil {
 		return fmt.Errorf("%w: a %s outside of a round", mesh.ErrProtocol, sc.Frame.Name)
@@ -38,6 +40,7 @@ func (s *syncer) answer(t mesh.FrameType, n uint64, sc *mesh.Payload) error {
 	case frameFill:
 		return s.sendChunk(n, sc)
 	}
+	// The remaining frames continue the sync that a root frame has opened.
 	a := s.incoming
 	if a == nil || a.n != n {
 		return fmt.Errorf("%w: a %s of sync %d, which was not agreed on", mesh.ErrProtocol, sc.Frame.Name, n)
@@ -51,8 +54,9 @@ func (s *syncer) answer(t mesh.FrameType, n uint64, sc *mesh.Payload) error {
 	return s.sendWanted(a, sc)
 }
 
-// compareSums answers the first step of a sync: same if the sums are equal, otherwise our
-// sketch.
+// compareSums handles a root frame, the first step of a sync. If the peer's checksum of the range
+// equals ours, it replies with a same frame. Otherwise it sends a sketch, from which the peer can
+// work out which elements differ.
 func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 	name := sc.TextUpTo(cache.MaxRegion)
 	from, to := sc.Uvarint64(), sc.Uvarint64()
@@ -68,6 +72,8 @@ func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 	p := syncRange{g: converge.Range{From: int(from), To: int(to)}}
 	var ok bool
 	p.r, ok = s.l.region(name)
+	// Remember which regions the round has compared. When it ends, this node adopts the peer's
+	// coverage (its record of received writes) for those regions.
 	if ok && !slices.Contains(s.peerRound.regions, name) {
 		s.peerRound.regions = append(s.peerRound.regions, name)
 	}
@@ -75,8 +81,9 @@ func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 		return s.send(frameSame, newSyncPayload(n))
 	}
 	if s.rp.bootstraps.fresh(name) && s.rp.empty(p.r) {
-		// This node's own round comes first, even if the peer has answered later to it:
-		// otherwise both would wait.
+		// The region needs its initial bulk copy first, so tell the peer to retry later. Let this
+		// node start its own round even if the peer has also replied "later", or each would wait
+		// for the other.
 		s.peerRound, s.deferred = nil, false
 		return s.send(frameLater, newSyncPayload(n))
 	}
@@ -84,7 +91,8 @@ func (s *syncer) compareSums(n uint64, sc *mesh.Payload) error {
 	return s.send(frameCells, converge.AppendWords(append(newSyncPayload(n), byte(level)), p.sketch(level, salt)))
 }
 
-// findRequestedKeys looks up the elements that only this node has, by their digest words.
+// findRequestedKeys handles a which frame, which lists the hashes of the elements that this node
+// has and the peer lacks. It looks up their keys, and sends the first frames of keys.
 func (s *syncer) findRequestedKeys(a *incomingSync, sc *mesh.Payload) error {
 	words := converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel))
 	if err := sc.Err(); err != nil {
@@ -92,7 +100,9 @@ func (s *syncer) findRequestedKeys(a *incomingSync, sc *mesh.Payload) error {
 	}
 	a.found, a.ended = converge.Find(a.r.Digest(), a.r, a.g, a.salt, words, sendable), false
 	if len(a.found) < len(words) && s.rp.merges.activeSince(a.mergeMark) && s.l.mayDeny(a.r.Name()) {
-		s.l.queueCoverage(coverageMerging) // the peer then repeats the sync
+		// Some elements were not found, perhaps because a concurrent merge changed them after the
+		// sketch. Tell the peer, so that it repeats the sync.
+		s.l.queueCoverage(coverageMerging)
 	}
 	for range window {
 		if err := s.sendKeys(a); err != nil {
@@ -102,7 +112,8 @@ func (s *syncer) findRequestedKeys(a *incomingSync, sc *mesh.Payload) error {
 	return nil
 }
 
-// sendKeys sends one more frame of keys, or next when there are no more.
+// sendKeys sends one more frame of the keys that were found. After the last key it sends a single
+// frameNext.
 func (s *syncer) sendKeys(a *incomingSync) error {
 	if len(a.found) == 0 {
 		if a.ended {
@@ -119,7 +130,7 @@ func (s *syncer) sendKeys(a *incomingSync) error {
 	return s.send(frameKeys, p)
 }
 
-// sendWanted sends the elements that the peer asked for.
+// sendWanted handles a want frame by sending the requested elements, followed by frameNext.
 func (s *syncer) sendWanted(a *incomingSync, sc *mesh.Payload) error {
 	var keys []string
 	for sc.Rest != "" {

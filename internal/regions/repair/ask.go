@@ -17,43 +17,48 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A syncRange is the range of a region that one sync compares: all of it, unless the difference is
-// too large for one sketch.
+// A syncRange is the range of hash buckets of a region that one sync compares. It is the whole
+// region, unless too many elements differ for a single sync.
 type syncRange struct {
 	r mesh.Region
 	g converge.Range
 }
 
-// outgoingSync is the state of a sync that this side started.
+// An outgoingSync is the state of a sync that this node started.
 type outgoingSync struct {
 	syncRange
+	// n is the number of the sync, which the peer repeats in its answers.
 	n             uint64
-	filling       bool   // it fetches one chunk of a bootstrap instead of comparing
-	level         int    // of the requested sketch
-	salt          uint64 // of the requested sketch
-	equalSketches int    // sketches that were equal although the sums differed
+	filling       bool   // true if the sync copies one chunk of a bootstrap instead of comparing
+	level         int    // level (size class) of the requested sketch
+	salt          uint64 // hash salt of the requested sketch
+	equalSketches int    // how often the sketches were equal although the checksums differed
 
-	localOnly      map[string]cache.Stamp // elements that only this node has
-	entriesAllowed int                    // number of entries that the peer may still list
+	localOnly      map[string]cache.Stamp // elements to send to the peer; nil until a difference has been decoded
+	entriesAllowed int                    // how many more keys the peer may list before that is a protocol error
 	listed         bool                   // the peer has listed all keys
 	wants          []string               // keys not requested yet
 	pendingWants   int                    // want frames not answered yet
 
-	began         time.Time // by Config.Now
-	unfound       int       // differences for which no key has been found, as their elements have changed since
-	hiddenByMerge bool      // this node was merging elements while its own search missed some
+	began time.Time // when the sync began, according to mesh.Config.Now
+	// number of differing hashes whose key has not been found, as when the element has changed
+	// since the sketch
+	unfound int
+	// true if the local search missed elements while this node was merging elements from a peer
+	hiddenByMerge bool
 
-	before Traffic // of the region when the sync began
+	before Traffic // the region's traffic counters when the sync began
 }
 
-// nextLevel is replaced by tests.
+// nextLevel returns the next larger sketch level, or 0 if there is none. Tests replace it.
 var nextLevel = converge.NextLevel
 
-// maxEqualSketches is how many sketches may be equal although the sums differ before salted ones are
-// compared. Usually a change was being applied at that moment.
+// maxEqualSketches limits the retries when the checksums differ but the sketches show no
+// difference. The usual cause is a change that was being applied at that moment. The last retry
+// uses a new salt, in case hashes have collided.
 const maxEqualSketches = 3
 
-// compare starts the sync of a part.
+// compare starts a sync of the range p by sending its checksum to the peer.
 func (s *syncer) compare(p syncRange) error {
 	s.syncs++
 	o := &outgoingSync{syncRange: p, n: s.syncs, level: converge.FirstLevel, began: s.rp.c.Now(), before: s.rp.Synced(p.r.Name())}
@@ -67,8 +72,9 @@ func (s *syncer) compare(p syncRange) error {
 	return s.sendRoot(o)
 }
 
-// setLevel sets the level of the next sketch. Levels above those kept in the digest are computed
-// by a pass over the region, with a new salt, so that two words that collide do so only once.
+// setLevel sets the level of the next sketch. The region's digest keeps only the smaller sketches
+// of the whole region up to date. Any other sketch takes a pass over the region, and gets a new
+// salt, so that two hashes that collide in one attempt do not collide in the next.
 func (o *outgoingSync) setLevel(level int) {
 	o.level = level
 	if o.level > converge.KeptLevel || o.g != converge.All {
@@ -83,12 +89,13 @@ func (s *syncer) sendRoot(o *outgoingSync) error {
 	return s.send(frameRoot, appendSum(p, o.r.Digest().Sum(o.g)))
 }
 
-// sketch returns a part's sketch of a level.
+// sketch returns the local sketch of the range, a fixed-size summary of its elements' hashes.
 func (p *syncRange) sketch(level int, salt uint64) converge.Sketch {
 	return converge.SketchFor(p.r.Digest(), p.r, p.g, level, salt)
 }
 
-// receiveCells compares the peer's sketch with the local one.
+// receiveCells handles the peer's sketch. It decodes the hashes of the elements that differ, and
+// asks for the keys of the elements that only the peer has.
 func (s *syncer) receiveCells(o *outgoingSync, sc *mesh.Payload) error {
 	level := int(sc.Byte())
 	cells := converge.Sketch(converge.ReadWords(&sc.Reader, converge.CellsOf(converge.MaxLevel)))
@@ -98,6 +105,8 @@ func (s *syncer) receiveCells(o *outgoingSync, sc *mesh.Payload) error {
 	if level != o.level || len(cells) != converge.CellsOf(level) || o.localOnly != nil || o.filling {
 		return fmt.Errorf("%w: a sketch of level %d with %d cells, asked for was level %d", mesh.ErrProtocol, level, len(cells), o.level)
 	}
+	// Subtracting the sketches cancels out the elements that both sides have. Decoding fails if too
+	// many remain.
 	mergeMark := s.rp.merges.mark()
 	cells.Minus(o.sketch(level, o.salt))
 	theirs, mine, ok := cells.Decode()
@@ -107,6 +116,8 @@ func (s *syncer) receiveCells(o *outgoingSync, sc *mesh.Payload) error {
 	case len(theirs)+len(mine) == 0:
 		return s.retryEqualSketches(o)
 	}
+	// Translate the hashes that only this node has into keys. An element that has changed since the
+	// sketch has a new hash, and is not found.
 	o.localOnly = make(map[string]cache.Stamp, len(mine))
 	for _, e := range converge.Find(o.r.Digest(), o.r, o.g, o.salt, mine, sendable) {
 		o.localOnly[e.Key] = e.Stamp
@@ -125,12 +136,14 @@ func (s *syncer) receiveCells(o *outgoingSync, sc *mesh.Payload) error {
 // longer TTL.
 func sendable(e *cache.Element) bool { return e.State != cache.Forgotten }
 
-// retryLargeDifference continues with a larger sketch, or else with smaller parts of the region.
+// retryLargeDifference handles a difference that is too large to decode. It retries with a larger
+// sketch. After the largest sketch, it bootstraps the region or splits the range.
 func (s *syncer) retryLargeDifference(o *outgoingSync) error {
 	if next := nextLevel(o.level); next != 0 {
 		o.setLevel(next)
 		return s.sendRoot(o)
 	}
+	// If the region has never been up to date, copy it in bulk, and compare it again afterwards.
 	if o.g == converge.All && s.rp.bootstraps.fresh(o.r.Name()) && !s.round.refused[o.r.Name()] {
 		s.round.bootstrap, s.outgoing = o.r, nil
 		s.round.wanted = append([]syncRange{o.syncRange}, s.round.wanted...)
@@ -150,7 +163,8 @@ func (s *syncer) retryLargeDifference(o *outgoingSync) error {
 	return nil
 }
 
-// retryEqualSketches repeats the comparison when the sums differ but the sketches do not.
+// retryEqualSketches repeats the comparison when the checksums differ but the sketches show no
+// difference. It gives up after maxEqualSketches retries.
 func (s *syncer) retryEqualSketches(o *outgoingSync) error {
 	o.equalSketches++
 	if o.equalSketches > maxEqualSketches {
@@ -185,8 +199,8 @@ func (s *syncer) receiveKeys(o *outgoingSync, sc *mesh.Payload) error {
 	return s.send(frameOn, newSyncPayload(o.n))
 }
 
-// receiveNext continues after a completed step: the peer has listed all keys, or has answered one
-// want.
+// receiveNext handles frameNext, with which the peer completes a step: a bootstrap chunk, the list
+// of keys, or the answer to one want frame.
 func (s *syncer) receiveNext(o *outgoingSync) error {
 	if o.filling {
 		s.finishChunk(true)
@@ -195,17 +209,22 @@ func (s *syncer) receiveNext(o *outgoingSync) error {
 	if o.localOnly == nil {
 		return fmt.Errorf("%w: the end of what was not asked for", mesh.ErrProtocol)
 	}
+	// The first frameNext of a comparison ends the list of keys. Each later one answers a want
+	// frame.
 	first := !o.listed
 	o.listed = true
 	if !first {
 		o.pendingWants--
 	}
+	// Some differing elements changed before their keys could be looked up. Make up for them where
+	// the change log will not.
 	if first && o.unfound > 0 && s.mayHaveMissedChanges() {
 		o.addBusyCollections(o.began.Add(-s.rp.c.LinkTimeout))
 	}
 	if first && o.unfound > 0 {
 		s.repeatIfMerging(o)
 	}
+	// Send the requests before our own elements, so that both directions transfer at once.
 	for o.pendingWants < window && len(o.wants) > 0 {
 		if err := s.want(o); err != nil {
 			return err
@@ -223,15 +242,19 @@ func (s *syncer) receiveNext(o *outgoingSync) error {
 	return nil
 }
 
-// mayHaveMissedChanges reports whether one side is known to have missed changes, or has restored data that is in no log.
+// mayHaveMissedChanges reports whether either side has skipped changes in the other's log, or may
+// hold data restored from files, which no log contains.
 func (s *syncer) mayHaveMissedChanges() bool {
 	state := s.l.peer.Member.State()
 	return !state.Intact || !state.Healed || s.l.peer.isUnmerged()
 }
 
-// addBusyCollections has those sent both ways that were written since a time. A write between the sketch
-// and the search hides an element from the sync. The log then brings a whole value, but of a collection
-// only that change.
+// addBusyCollections schedules every collection written at or after since for transfer in both
+// directions.
+//
+// A write between the sketch and the key lookup hides an element from the sync. For a plain value
+// that is harmless, because the log delivers the whole new value. For a collection the log delivers
+// only the one change, so older differences would remain.
 func (o *outgoingSync) addBusyCollections(since time.Time) {
 	wanted := map[string]bool{}
 	for _, key := range o.wants {

@@ -7,10 +7,12 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// The builds up to 513e499 send no coverage.
+// Releases up to 513e499 send no coverage frames, and so cannot reject restored elements that they
+// have removed.
 
-// dropRestoredForOldPeer drops what is restored if a peer of an earlier release has forgotten newer removals,
-// since that cannot refuse it.
+// dropRestoredForOldPeer drops the elements restored from this node's files if a peer of such an
+// old release has expired tombstones that may be newer than the files. The peer would otherwise
+// accept removed keys back. The keys that still exist are fetched again.
 func (rp *Repairer) dropRestoredForOldPeer(l *mesh.Link) {
 	if l.Version() >= coverageVersion {
 		return

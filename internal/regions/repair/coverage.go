@@ -15,9 +15,14 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// Each replicated region has a converge.Coverage. It grows by this node's log, by the logs of peers with which
-// the region has been compared, and at the end of a round by what the peer had at its beginning. Until two nodes
-// have completed their first rounds, each refuses what the other has restored from files, if it has removed that.
+// Each replicated region has a coverage (converge.Coverage): a version vector of the writes that
+// this node has received. An element that is covered but absent must have been removed or evicted.
+// Two nodes use this, until each has completed a round with the other, to reject removed elements
+// that the other has restored from files.
+//
+// The coverage grows with this node's own log, and with the logs of peers with which the region has
+// been compared. At the end of a round, it also gains what the peer's coverage was when the round
+// began.
 
 // coverageVersion is the first protocol version with coverage frames.
 const coverageVersion = 8
@@ -27,63 +32,83 @@ type PersistentRegion interface {
 	mesh.Region
 	// Persists reports whether this node keeps the region in files.
 	Persists() bool
-	// AddOrdered adds what it has had through the log of an order, if it is a whole copy of that.
+	// AddOrdered adds to a coverage the writes that the region has received through a database's
+	// replication log. It reports whether this node has all of those writes.
 	AddOrdered(*converge.Coverage) (whole bool)
-	// Evicted, Deny and DropIf are those of region.Region.
+	// Evicted returns the stamp time of the newest version that the region may have evicted.
 	Evicted() uint64
+	// Deny strips from a peer's element whatever has been removed on this node, and returns the
+	// change that removes it at the peer. See region.Region.Deny.
 	Deny(now int64, e *cache.Element, had func(cache.Stamp) bool, known int64) (denial cache.Change, denied bool)
+	// DropIf drops the live elements whose stamps satisfy gone, without telling peers, and returns
+	// their number.
 	DropIf(gone func(cache.Stamp) bool) int
-	// DropChanges is DropIf, also of tombstones.
+	// DropChanges drops the elements and the tombstones whose stamps satisfy gone, and returns
+	// their number.
 	DropChanges(gone func(cache.Stamp) bool) int
-	// CanFullSync reports whether the peers of one endpoint can replace all of the region.
+	// CanFullSync reports whether the region's whole content can be fetched again from the peers of
+	// one endpoint.
 	CanFullSync() bool
-	// SetFilesAside keeps the node's files, which end at a time, apart from all later changes.
+	// SetFilesAside preserves the node's current files, last written at end, and keeps all later
+	// changes out of them.
 	SetFilesAside(end time.Time)
-	// CompactFiles has the node's files replaced by a snapshot soon. It does not wait for the disk.
+	// CompactFiles requests a snapshot that replaces the node's files. It does not wait for the
+	// disk.
 	CompactFiles()
 }
 
-// coverages has those of the regions. Its lock is taken last.
+// coverages records which writes each region of this node has received. No other lock is taken
+// while its lock is held.
 type coverages struct {
-	mu        sync.Mutex // guards what follows
-	regions   map[string]*converge.Coverage
-	withdrawn map[string]bool   // regions that have dropped what they had, and not been compared since
-	drops     map[string]uint64 // how often each has been withdrawn
-	inUse     bool              // some node has restored or keeps a region
+	mu      sync.Mutex // guards what follows
+	regions map[string]*converge.Coverage
+	// regions that have dropped elements without removing them, and have not been compared since
+	withdrawn map[string]bool
+	drops     map[string]uint64 // number of WithdrawCoverage calls for each region
+	inUse     bool              // true once a peer has sent a coverage, or ExpectOldData has been called
 }
 
-// A peerCoverage is the content of a coverage frame.
+// A peerCoverage is the content of a coverage frame: the writes that a peer has received for one
+// region, and the state of that region.
 type peerCoverage struct {
 	converge.Coverage
-	serving       bool           // the region answers clients there, and holds all of the cluster's data
-	stopped       uint64         // if the peer lacks the files of other members: the newest write in its own; else 0
-	lossy         bool           // it has evicted, and keeps no files: it may be far smaller than the others
-	absentMembers []StoredMember // that it waits for, or has gone on without
+	serving bool // the peer's region has finished loading, and is not marked incomplete
+	// while the peer is loading or lacks other members' files, the stamp time of the newest write
+	// in its own files; otherwise 0
+	stopped uint64
+	// the peer has evicted elements and keeps no files, so it may hold far less than other replicas
+	lossy         bool
+	absentMembers []StoredMember // members whose files the peer is waiting for, or is serving without
 
-	// The state of this node when the frame arrived.
+	// The remaining fields are set by this node when the frame arrives.
 	from    *peer
 	basis   lossCounts
-	loading bool // the region was not filled
+	loading bool // this node's region had not finished loading
 }
 
-// isWhole reports whether the peer serves all that the cluster has.
+// isWhole reports whether the peer serves clients, and lacks no member's files.
 func (c *peerCoverage) isWhole() bool { return c.serving && len(c.absentMembers) == 0 }
 
-// lacks reports whether the peer waits for a member, or has gone on without its files.
+// lacks reports whether the peer is waiting for the named member's files, or is serving without
+// them.
 func (c *peerCoverage) lacks(name string) bool {
 	return slices.ContainsFunc(c.absentMembers, func(member StoredMember) bool { return member.Name == name })
 }
 
-// A lossCounts is what a comparison has made up for: the gaps in a peer's log, and the drops of a region.
+// lossCounts counts how often this node has lost data: by skipping changes in a peer's log (gaps),
+// and by dropping elements of a region (drops). A round makes up only for the losses before it
+// began, so a higher count means that another round is needed.
 type lossCounts struct{ gaps, drops uint64 }
 
-// peerCoverages is what a peer has sent. It is guarded by peer.mu.
+// peerCoverages holds the coverages that one peer has sent. Each map is keyed by region, and
+// guarded by peer.mu.
 type peerCoverages struct {
-	regions map[string]*peerCoverage // the last of each
-	first   map[string]*peerCoverage // from before anything was merged
-	related map[string]bool          // regions of which its first frame had writes in common with ours
-	shrunk  map[string]bool          // regions of which it has withdrawn some of its first coverage
-	bases   map[string]lossCounts    // of the last round that has brought all of its writes
+	regions map[string]*peerCoverage // the latest coverage
+	first   map[string]*peerCoverage // the first coverage, sent before anything was merged
+	related map[string]bool          // the result of Repairer.continuesFiles for the first coverage
+	shrunk  map[string]bool          // true if a later coverage has lacked writes that the first one included
+	// the loss counts before the last round that delivered all of the peer's own writes
+	bases map[string]lossCounts
 }
 
 func (cs *coverages) ofLocked(region string) *converge.Coverage {
@@ -96,7 +121,9 @@ func (cs *coverages) ofLocked(region string) *converge.Coverage {
 	return cs.regions[region]
 }
 
-// Follow adds what has been applied of a peer's log. It is called before that stops being contiguous.
+// Follow extends the regions' coverages by the changes that have been applied from a member's log.
+// The mesh calls it before it skips changes in that log, because the position in the log then no
+// longer implies that all earlier changes have arrived.
 func (rp *Repairer) Follow(member *mesh.Member) {
 	p := rp.peerOf(member)
 	p.mu.Lock()
@@ -115,7 +142,9 @@ func (rp *Repairer) Follow(member *mesh.Member) {
 	}
 }
 
-// isFollowedLocked reports whether the comparisons of a region have brought what the peer's log has not.
+// isFollowedLocked reports whether the position in the peer's log may count toward a region's
+// coverage. It may not if the region has dropped elements since the last round. If the peer evicts
+// and keeps no files, it also may not after changes in the log were skipped.
 func (p *peer) isFollowedLocked(region string, now lossCounts) bool {
 	theirs, compared := p.coverages.regions[region], p.coverages.bases[region]
 	if theirs == nil {
@@ -124,11 +153,14 @@ func (p *peer) isFollowedLocked(region string, now lossCounts) bool {
 	return compared.drops == now.drops && (!theirs.lossy || compared.gaps == now.gaps)
 }
 
-// Coverages returns which writes each replicated region has had.
+// Coverages returns, for each replicated region, a version vector of the writes that it has
+// received.
 func (rp *Repairer) Coverages() map[string]converge.Coverage {
 	return rp.coveragesOf(rp.c.Regions()...)
 }
 
+// coveragesOf brings the coverages of the given regions up to date, and returns copies. A region
+// whose coverage is withdrawn is reported as having received no writes.
 func (rp *Repairer) coveragesOf(regions ...mesh.Region) map[string]converge.Coverage {
 	for _, p := range rp.peers(rp.memberList.All()) {
 		rp.Follow(p.Member)
@@ -158,7 +190,9 @@ func (rp *Repairer) coveragesOf(regions ...mesh.Region) map[string]converge.Cove
 	return all
 }
 
-// WithdrawCoverage is called before a region drops elements that have not been removed.
+// WithdrawCoverage makes a region stop claiming to have received any writes, until it has been
+// compared again. Call it before dropping elements that no client has removed. Otherwise their
+// absence would be taken for a removal, and peers would delete them too.
 func (rp *Repairer) WithdrawCoverage(region string) {
 	cs := &rp.coverages
 	cs.mu.Lock()
@@ -169,7 +203,9 @@ func (rp *Repairer) WithdrawCoverage(region string) {
 	cs.drops[region]++
 }
 
-// coverageFrames returns a frame for each replicated region. An older peer gets none unless some node keeps files.
+// coverageFrames returns the payload of a coverage frame for each region that is merged with the
+// peer. A peer older than mesh.AgelessVersion gets none, unless one side keeps files or coverages
+// are already in use.
 func (l *link) coverageFrames(extraFlags byte) (frames [][]byte) {
 	rp := l.rp
 	rp.coverages.mu.Lock()
@@ -198,7 +234,8 @@ func (l *link) coverageFrames(extraFlags byte) (frames [][]byte) {
 const (
 	coverageServing = 1 << iota
 	coverageLossy
-	coverageMerging // a concurrent merge may have hidden elements from the receiver's current sync; see repeat.go
+	// a concurrent merge may have hidden elements from the receiver's current sync; see repeat.go
+	coverageMerging
 )
 
 func (rp *Repairer) coverageFlags(region string, c *converge.Coverage) byte {
@@ -217,7 +254,8 @@ func (rp *Repairer) persists(region string) bool {
 	return ok && r.Persists()
 }
 
-// queueCoverage precedes the frames of a sync that are sent next, and the answers to gets.
+// queueCoverage sends the peer a coverage frame for each region. The frames use the urgent lane, so
+// they arrive before any sync frames and replies to gets that are sent afterwards.
 func (l *link) queueCoverage(extraFlags byte) {
 	var frames [][]byte
 	for _, payload := range l.coverageFrames(extraFlags) {
@@ -226,6 +264,8 @@ func (l *link) queueCoverage(extraFlags byte) {
 	l.Link.Out.SendUrgent(frames)
 }
 
+// receiveCoverage records which writes a region of the peer has received. The peer's first coverage
+// may also show that data restored from this node's files must be discarded.
 func (l *link) receiveCoverage(s *mesh.Payload) error {
 	name := s.TextUpTo(cache.MaxRegion)
 	flags := s.Byte()
@@ -242,7 +282,8 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	if !l.peer.Member.Merges(rp.mesh.ExistingRegion(name)) {
 		return nil
 	}
-	// The regions refuse such versions, so no round brings them.
+	// Ignore writers whose stamps are too far in the future. Regions reject such versions, so this
+	// node must not claim to have received them after a round.
 	ahead := func(_ cache.NodeID, time uint64) bool {
 		return cache.Stamp{Time: time}.UnixMilli()-now > cache.DefaultMaxAhead.Milliseconds()
 	}
@@ -253,6 +294,8 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	rp.coverages.mu.Unlock()
 	theirs.loading = rp.mesh.ExistingRegion(name) == nil || !rp.supervisor.IsFilled(name)
 	rp.learnMembers(name, theirs)
+	// Check the restored data only against the peer's first coverage, and only if the peer's data
+	// has a common history with the files.
 	related := rp.continuesFiles(name, &theirs.Coverage)
 	first := l.peer.learnCoverage(name, theirs, related)
 	if !first || !related || rp.supervisor.IsReleased(name) {
@@ -265,6 +308,8 @@ func (l *link) receiveCoverage(s *mesh.Payload) error {
 	return nil
 }
 
+// learnCoverage stores a coverage that the peer has sent, and reports whether it is the first for
+// the region.
 func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (first bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -286,14 +331,17 @@ func (p *peer) learnCoverage(region string, c *peerCoverage, related bool) (firs
 	return first
 }
 
-// knownCoverages returns the last that the peer has sent. They never change.
+// knownCoverages returns the latest coverage that the peer has sent for each region. The values are
+// never modified, so the caller may keep them.
 func (p *peer) knownCoverages() map[string]*peerCoverage {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.coverages.regions)
 }
 
-// inheritCoverage ends a round of either side that has compared some regions. theirs is from before it did.
+// inheritCoverage is called at the end of a round, whichever side started it. It adds the peer's
+// coverage of each compared region to this node's, because the round has delivered those writes.
+// theirs must hold the peer's coverages from before the comparison.
 func (rp *Repairer) inheritCoverage(compared []string, theirs map[string]*peerCoverage) {
 	for _, region := range compared {
 		if theirs[region] != nil {
@@ -315,10 +363,12 @@ func (rp *Repairer) inherit(region string, theirs *peerCoverage) {
 	defer cs.mu.Unlock()
 	own, gained := cs.ofLocked(region), theirs.Clone()
 	if theirs.basis.drops != cs.drops[region] {
-		return // what the round has brought may have been dropped since
+		// the region has dropped elements since, perhaps including some that the round delivered
+		return
 	}
 	if theirs.lossy && persists {
-		// This node would take what the peer has evicted for removed; see denierFor.
+		// The round could not deliver what the peer has evicted. Do not claim those writes, or this
+		// node would take the absent elements for removed; see denierFor.
 		maps.DeleteFunc(gained.Writers, func(writer cache.NodeID, time uint64) bool { return own.Writers[writer] < min(time, theirs.Evicted) })
 		gained.Evicted = 0
 	}
@@ -329,22 +379,27 @@ func (rp *Repairer) inherit(region string, theirs *peerCoverage) {
 	delete(cs.withdrawn, region)
 }
 
+// hasBothRounds reports whether this node has completed a round that compared the region, and the
+// member has completed a round too.
 func hasBothRounds(state mesh.MemberState, region string) bool {
 	return state.Compared[region] > 0 && state.Through > 0
 }
 
-// Unmerged reports whether a member may hold restored elements that have been removed here.
+// Unmerged reports whether this node and a member have yet to finish merging data that was restored
+// from files. Until then, the member may hold elements that this node has removed.
 func (rp *Repairer) Unmerged(member *mesh.Member) bool { return rp.peerOf(member).isUnmerged() }
 
 func (p *peer) isUnmerged() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	state := p.Member.State()
+	// A restored region counts as merged once each side has completed a round.
 	for region := range state.Compared {
 		if theirs := p.coverages.regions[region]; theirs != nil && theirs.Restored && !hasBothRounds(state, region) {
 			return true
 		}
 	}
+	// Before this node's first round, it is enough that either side keeps files.
 	for _, theirs := range p.coverages.regions {
 		if state.Compared == nil && (theirs.Restored || state.Persists || p.rp.c.Persists) {
 			return true
@@ -353,7 +408,9 @@ func (p *peer) isUnmerged() bool {
 	return false
 }
 
-// ExpectOldData makes this node, and all that inherit its coverage, deny removed elements at each first meeting.
+// ExpectOldData marks all regions as if they had been restored from files. Whenever this node first
+// meets a peer, it then rejects elements that it has removed. Peers adopt the mark with the
+// coverage, and do the same.
 func (rp *Repairer) ExpectOldData() {
 	regions := rp.c.Regions()
 	rp.coverages.mu.Lock()
@@ -370,7 +427,8 @@ func (rp *Repairer) expectsOldData(region string) bool {
 	return rp.coverages.ofLocked(region).Restored
 }
 
-// StartOver voids all comparisons with a member.
+// StartOver forgets the coverages and completed rounds of a member, so that the next round merges
+// with it as if for the first time.
 func (rp *Repairer) StartOver(member *mesh.Member) {
 	p := rp.peerOf(member)
 	p.mu.Lock()

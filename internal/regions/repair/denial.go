@@ -11,24 +11,32 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A denial deletes data at a peer. So a node claims only what it is sure to have had, and less of that
-// against a cluster that it joins.
+// A denial is a tombstone sent in reply to an element that this node has received before and since
+// removed. It deletes data at the peer, so a node denies only writes that it is sure to have
+// received. A node that is joining a running cluster is stricter still; see limitToRestored.
 
-// staleBy is how much newer than a peer's files the data here must be for evictions to count as removals.
+// staleBy is how much later than the end of a node's files a write must be to show that the cluster
+// kept running without that node.
 const staleBy = 2 * time.Second
 
-// A denier refuses the elements of one frame that have been removed here. A nil denier refuses none.
+// A denier filters one frame of incoming elements. It rejects the elements that this node has
+// removed, and collects tombstones to send back. A nil denier rejects nothing.
 type denier struct {
-	l              *link
-	region         PersistentRegion
-	own            converge.Coverage
-	known          int64  // ms up to which this node knows what has happened at the peer
-	current        bool   // the peer has had no write that this node lacks, so no lifetime is unknown
-	peerFilesStale bool   // the peer's files are so old that evictions here count as removals
-	payload        []byte // of the elements frame with the denials; nil without any
+	l      *link
+	region PersistentRegion
+	// own records the writes that this node claims to have received.
+	own   converge.Coverage
+	known int64 // time (Unix ms) up to which this node has received the peer's changes
+	// this node has received every write that the peer has, including every TTL change
+	current bool
+	// the peer's files are so old that an element absent here counts as removed, even if it may
+	// have been evicted
+	peerFilesStale bool
+	payload        []byte // the pending elements frame with the tombstones; nil if there are none
 }
 
-// denierFor returns nil unless the peer may hold what has been removed here.
+// denierFor returns a denier for the peer's elements of r, or nil if the peer cannot hold elements
+// that this node has removed.
 func (l *link) denierFor(r mesh.Region) *denier {
 	p, name := l.peer, r.Name()
 	p.mu.Lock()
@@ -39,38 +47,47 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	if merged || theirs == nil || !ok {
 		return nil
 	}
-	if !latest.Restored && !persistent.Persists() && !l.rp.expectsOldData(name) { // a peer without files may pass on what a third has restored
+	// Denials are needed only if old data may be around. Check the peer's Restored flag rather than
+	// whether it keeps files, because it may pass on data that a third node has restored.
+	if !latest.Restored && !persistent.Persists() && !l.rp.expectsOldData(name) {
 		return nil
 	}
 	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name]}
 	d.current = !latest.Exceeds(&d.own)
 	d.limitToRestored(theirs)
-	// A peer that has evicted cannot tell a removed element from an evicted one. It may have taken it back from the
-	// files of a third node, although its coverage has the removal.
+	// Normally there is nothing to deny if the peer has received every write that this node has.
+	// But a peer that evicts cannot tell a removed element from an evicted one, and may have
+	// accepted it back from a third node's files.
 	mayHaveTakenBack := latest.Evicted != 0 && latest.Restored
 	if !d.own.Exceeds(&theirs.Coverage) && !lapsed && !mayHaveTakenBack {
 		return nil
 	}
 	d.known = max(d.completeUntil(theirs, latest), l.rp.restartWait.lastTogether(l))
-	// An evicted key may have been deleted afterwards. But a small replica must not empty a larger one.
+	// A key that this node has evicted may have been deleted afterwards, so deny it too if the
+	// peer's files are clearly outdated. Do so only if this node keeps files, because a small cache
+	// must not empty a larger replica.
 	stale := theirs.stopped != 0 && d.own.Newest() > theirs.stopped+cache.StampAt(staleBy.Milliseconds(), 0).Time
 	d.peerFilesStale = stale && persistent.Persists()
 	return d
 }
 
-// completeUntil returns a time (ms) up to which this node has had all the writes that the peer has.
+// completeUntil returns a time (Unix ms) up to which this node has received all writes that the
+// peer has received.
 func (d *denier) completeUntil(first, latest *peerCoverage) int64 {
 	h := &d.l.process
 	until := cache.Stamp{Time: min(d.own.Common(&first.Coverage), d.own.CompleteUntil(&latest.Coverage))}.UnixMilli()
 	peer := h.Node
-	if d.own.Writers[peer] == 0 && latest.Writers[peer] != 0 { // its process has written since it began
+	// If this node has none of the peer process's own writes, it can be complete only up to that
+	// process's start.
+	if d.own.Writers[peer] == 0 && latest.Writers[peer] != 0 {
 		until = min(until, h.Began)
 	}
 	return until
 }
 
-// limitToRestored leaves a node that joins a running cluster the coverage of its files. What it has inherited since is
-// the cluster's own, and writes may have hidden a collection from that comparison.
+// limitToRestored restricts the denials of a node that is joining a running cluster to the writes
+// in its own files. Any coverage that the node has gained since came from that cluster, and may be
+// too high: a concurrent write can hide a collection from a sync.
 func (d *denier) limitToRestored(theirs *peerCoverage) {
 	if !theirs.loading || !theirs.isWhole() {
 		return
@@ -83,12 +100,16 @@ func (d *denier) limitToRestored(theirs *peerCoverage) {
 		d.own.Writers[writer] = min(time, stored.Writers[writer])
 	}
 	peer := d.l.process.Node
-	if d.own.Writers[peer] > theirs.Writers[peer] { // its clock has been set back
+	// The files cannot have more of the peer's writes than the peer itself, unless the peer's clock
+	// has been set back. In that case, deny none of its writes.
+	if d.own.Writers[peer] > theirs.Writers[peer] {
 		d.own.Writers[peer] = 0
 	}
 }
 
-// knownOf returns until when (ms) this node knows what has prolonged an element. Accesses are in no coverage.
+// knownOf returns the time (Unix ms) up to which this node knows of everything that may have
+// postponed the expiry of e. Coverages record writes but not reads, so having all writes is not
+// enough for an element with an idle timeout.
 func (d *denier) knownOf(e *cache.Element) int64 {
 	idles := e.Attr != nil && !e.Attr.Eternal && e.Attr.MaxIdle > 0
 	if d.current && !idles {
@@ -97,14 +118,16 @@ func (d *denier) knownOf(e *cache.Element) int64 {
 	return d.known
 }
 
-// wasRemoved reports whether a version that is not here has been removed. It asks the region for its evictions each time,
-// because one element of a frame may push out the key of the next.
+// wasRemoved reports whether a version that is absent from this node must have been removed, rather
+// than evicted or never received. It checks the region's evictions on every call, because storing
+// one element of a frame may evict the key of the next.
 func (d *denier) wasRemoved(s cache.Stamp) bool {
 	mayBeEvicted := s.Time <= max(d.own.Evicted, d.region.Evicted())
 	return d.own.Covers(s) && (d.peerFilesStale || !mayBeEvicted)
 }
 
-// filter takes out of an element what has been removed, and reports whether anything is left.
+// filter strips from an incoming element whatever this node has removed, and queues a tombstone for
+// the peer. It reports whether anything is left to apply.
 func (d *denier) filter(now int64, c *cache.Change) bool {
 	if d == nil || c.Op != cache.Put {
 		return true
@@ -123,7 +146,8 @@ func (d *denier) filter(now int64, c *cache.Change) bool {
 	return !c.Element.Stamp.IsZero()
 }
 
-// send queues the denials ahead of the end of the round. They are shorter than what the peer has sent.
+// send queues the pending tombstones, so that they reach the peer before the round ends. They are
+// smaller than the elements that the peer has sent.
 func (d *denier) send() {
 	if d == nil || d.payload == nil {
 		return

@@ -1,22 +1,37 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package repair brings a replicated region what the logs of its peers do not: it fills an empty region
-// (fill.go), compares digests and merges the differences (round.go), keeps restored data from undoing
-// removals (coverage.go), and decides when a region has all that it can get (load.go).
+// Package repair brings the replicas of a cache region back into agreement when the change logs of
+// the peers are not enough, for example after a restart or a partition. It fills an empty region,
+// finds and merges differences, keeps data that was restored from files from undoing removals, and
+// decides when a starting region may serve clients.
 //
-// Each link has one goroutine, its syncer, for both roles of a sync. Elements and coverages are applied in the
-// link's read loop. Locks are taken in this order: refills.mu, that of mesh.Supervisor, loads.mu, peer.mu, and then
-// that of a mesh.Member or one of the others here.
+// Read the files in this order:
+//
+//   - repair.go: the Repairer, and its hooks into the mesh
+//   - serve_sync.go: the loop that runs the protocol on each link
+//   - ask.go: how one region is compared (answer.go has the other side)
+//   - coverage.go: the record of which writes a replica has received
+//   - load.go: when a starting region stops waiting for its peers
+//
+// Each link has one goroutine, its syncer, which both starts syncs and answers the peer's syncs.
+// Frames with elements or coverages are applied in the link's read loop instead. Locks are taken in
+// this order: fullSyncs.mu, the lock of mesh.Supervisor, loads.mu, peer.mu, and then either the
+// lock of a mesh.Member or any other lock of this package.
 //
 // # Sync
 //
-// When a peer is lost, or leaves with changes unread, the remaining members compare their
-// regions. A member that is linked with two that miss each other compares with both every second.
+// A sync compares one region with one peer. A round consists of syncs of all replicated regions.
+// The node that starts a round is the asker, and its peer is the answerer.
 //
-// At the first link of two nodes, after a gap, when a replicated region is created, and about
-// once every SyncEvery (by the smaller id), one side, the asker, starts a round: it compares
-// all its replicated regions with the other side, one at a time, each by a sync with its own
-// number:
+// A round starts when two nodes first link, after changes in a log were skipped, when a replicated
+// region is created, and about once every SyncEvery (started by the node with the smaller ID). When
+// a peer is lost, or leaves with changes unread, the remaining members compare their regions. A
+// member that is linked with two members that cannot reach each other compares with both every
+// second.
+//
+// The two sides first compare checksums of the region. If the checksums differ, the answerer sends
+// a sketch: a fixed-size summary from which the asker can decode the hashes of the differing
+// elements. Each sync has its own number, and uses these frames (see frames.go):
 //
 //	asker     round
 //	asker     root
@@ -28,41 +43,52 @@
 //	asker     the root of the next region; or end
 //	answerer  ended
 //
-// Levels go from 6 (1.5 KiB, 130 elements) by 8, 11 and 14 to 17 (3 MiB, 300,000 elements). A
-// region with a larger difference is compared in parts. So the traffic is in proportion to the
-// difference: 100 differing elements of a million cost 10 KB in addition to their keys and
-// values. The answerer keeps only the region and the keys that it has still to list.
+// The level of a sketch determines its size. The levels are 6 (1.5 KiB, for 130 differing
+// elements), 8, 11, 14 and 17 (3 MiB, for 300,000). A region with a larger difference is compared
+// in parts. Traffic is therefore proportional to the difference: 100 differing elements among a
+// million cost 10 KB in addition to their keys and values. The answerer remembers only the region
+// and the keys that it has yet to list.
 //
-// Afterwards both sides hold everything that either held when the round began: what the
-// answerer lacked arrived before end. If nothing arrives for 30 s, the asker abandons the
-// round and starts another; answers to an abandoned sync are recognised by their number and
+// After a round, both sides hold everything that either side held when the round began, because the
+// asker sends its elements before the end frame. If nothing arrives for 30 s, the asker abandons
+// the round and starts a new one. Answers to an abandoned sync are recognized by their number, and
 // ignored.
 //
-// A region that is empty at the asker is bootstrapped before it is compared. Its buckets are
-// cut into 8 chunks, and up to 4 peers at once are asked for one chunk after another:
+// A region that is empty at the asker is bootstrapped, that is, copied in bulk, before it is
+// compared. Its hash buckets are divided into 8 chunks, and up to 4 peers at once each send one
+// chunk after another:
 //
 //	asker     fill
 //	answerer  share, elements, next; or later, if it has nothing or is being bootstrapped
 //
-// If a link ends, its chunk is requested from another peer. A node that is being bootstrapped
-// answers a root with later; the asker then repeats the round after one of that node's own.
+// If a link closes, its chunk is requested from another peer. A node that is being bootstrapped
+// answers a root frame with a later frame. The asker then waits until that node has completed a
+// round of its own, and repeats the round.
 //
-// Elements are merged by version like any change; tombstones and range tombstones are sent as
-// removals. The two roles use different frames, but a side starts no round while one of the
-// other side is making progress, as that would send the same elements twice. If two rounds
-// cross, the larger id abandons its own and starts it again after the other.
+// Elements are merged by version, like any change. Tombstones and range tombstones are sent as
+// removals. Although the two roles use different frames, a node starts no round while the peer's
+// round is making progress, because the same elements would be sent twice. If both nodes start a
+// round at the same time, the node with the larger ID abandons its round, and starts again after
+// the other round.
 //
-// A starting node waits 30 s for a peer that is silent. If it loses its only source during the copy, it goes on with
-// what it has after at most 30 s, and reports the region as incomplete.
+// A starting node waits 30 s for a peer that does not respond. If the node loses its only source
+// during the copy, it waits at most 30 s, then serves what it has, and reports the region as
+// incomplete.
 //
 // # Restored regions
 //
-// Frames of version 8. A node that has read a region from its files may hold what others have removed and
-// forgotten since. So each side sends its coverage, a version vector, when a link comes up and when a round
-// begins. Until their first rounds are complete, an element or member that the receiver has had, and has no trace
-// of, is answered with a tombstone in an elements frame (denial.go). reunion.go has the wait for other members.
-// A round must therefore not end while a concurrent merge has hidden elements from it (repeat.go).
+// A node that has restored a region from its files may hold elements that its peers have since
+// removed, and whose tombstones have expired. From protocol version 8 on, each side therefore sends
+// its coverage, a version vector of the writes that it has received, when a link comes up and when
+// a round begins. If the receiver's coverage includes an element or collection member of which the
+// receiver has no trace, the receiver must have removed it. Until both sides have completed a
+// round, the receiver answers with a tombstone in an elements frame. This is called a denial
+// (denial.go). For denials to be safe, a round must not end while a concurrent merge has hidden
+// elements from it (repeat.go).
 //
-// From version 9 on, nodes without files send their coverage too. Two processes that have had no link for MaxAbsence
-// merge in the same way (mesh/member_absence.go), and files of that age give way to a cluster that has gone on (refill.go).
+// After a restart, a node also waits for the other members that keep files (reunion.go).
+//
+// From version 9 on, nodes without files send their coverage too. Two processes that have had no
+// link for mesh.MaxAbsence also merge with denials (mesh/member_absence.go). Files of that age are
+// replaced by the data of a cluster that has kept running (refill.go).
 package repair

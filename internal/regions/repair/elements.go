@@ -13,9 +13,9 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// sendElements sends the current state of elements. Evicted ones are skipped. An expired one
-// is removed first: the peer may have the same version with a longer TTL, and must then get
-// the tombstone.
+// sendElements sends the current state of the given keys, and skips evicted ones. It first turns an
+// expired element into a tombstone where the region needs one, because the peer may hold the same
+// version with a longer TTL.
 func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 	now := s.rp.c.Now().UnixMilli()
 	p := valuecodec.AppendText(nil, r.Name())
@@ -31,6 +31,8 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 			x.Expire(now, k)
 			e, shared = r.Shared(k)
 		}
+		// Choose the record for the key. Tombstones and range tombstones (cache.Floor) are sent as
+		// removals.
 		c := cache.Change{Op: cache.Put, Element: e}
 		switch {
 		case !shared || e.State == cache.Forgotten:
@@ -52,6 +54,8 @@ func (s *syncer) sendElements(r mesh.Region, keys []string) error {
 		case e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now):
 			continue
 		}
+		// Split a large collection into several records, and start a new frame whenever the current
+		// one is full.
 		for part := range collection.Parts(c.Element.Value) {
 			c.Element.Value = part
 			if len(p) > empty && len(p)+len(c.Element.Key)+part.Size() > mesh.BatchFrameSize {
@@ -87,14 +91,15 @@ type rangeRemover interface {
 	Covering(key, tags string, s cache.Stamp) []cache.Element
 }
 
+// rangeRemoval converts a stored range tombstone into the change that removes its range.
 func rangeRemoval(e cache.Element) cache.Change {
 	op, name, _ := cache.SplitFloor(e.Key)
 	e.Key = name
 	return cache.Change{Op: op, Element: e}
 }
 
-// receiveElements merges the elements of a sync. It runs in the read loop, so a sync can never
-// fill a queue.
+// receiveElements merges a frame of elements into their region. It runs in the link's read loop, so
+// incoming elements never pile up in a queue.
 func (l *link) receiveElements(s *mesh.Payload) error {
 	size := mesh.HeaderSize + len(s.Rest)
 	name := s.TextUpTo(cache.MaxRegion)
@@ -109,6 +114,8 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 		return nil
 	}
 	now, n := l.rp.c.Now().UnixMilli(), uint64(0)
+	// Count the merge, so that concurrent syncs can tell that it may have changed elements under
+	// them.
 	l.rp.merges.begun.Add(1)
 	defer l.rp.merges.finished.Add(1)
 	denier := l.denierFor(r)
@@ -122,8 +129,9 @@ func (l *link) receiveElements(s *mesh.Payload) error {
 		if err != nil {
 			return errors.Join(mesh.ErrProtocol, err)
 		}
-		// A version up to DefaultMaxAhead in the future would advance this node's clock, so it ends
-		// the link. The region rejects a later one, which must not keep the link down until then.
+		// Accepting a version from the future would advance this node's clock, so VersionAhead may
+		// close the link. Skip the check for versions more than DefaultMaxAhead ahead. The region
+		// rejects them anyway, and they must not keep the link down until their time comes.
 		if e := &c.Element; max(e.Stamp.UnixMilli(), e.LifeBegan())-now <= cache.DefaultMaxAhead.Milliseconds() {
 			if err := l.Link.VersionAhead(e, now); err != nil {
 				return err

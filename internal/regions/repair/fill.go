@@ -26,22 +26,22 @@ func (s *syncer) dropRound() {
 	s.l.Link.RequestRound()
 }
 
-// A region that is empty here, or that differs almost completely and has never been up to
-// date, is bootstrapped instead of compared: its buckets are cut into chunks, and each linked
-// peer that has the region is asked for one chunk at a time, so that faster peers send more.
-// The elements of a chunk arrive in bulk, without a list of keys. If a link ends, its chunk is
-// requested from another peer. A normal round then compares the region and proves that nothing
-// is missing.
+// A bootstrap copies a region in bulk instead of comparing it. It is used for a region that has
+// never been up to date, and that is empty or differs too much for the largest sketch.
+//
+// The region's hash buckets are divided into chunks. Each linked peer is asked for one chunk at a
+// time, so faster peers send more. If a link closes, its chunk is requested from another peer. A
+// normal sync then compares the region, to confirm that nothing is missing.
 const (
-	// chunks is the number of chunks per region. Each costs the peer a pass over its region,
-	// and each lost one that part of the transfer.
+	// chunks is the number of chunks per region. More chunks cost the peers more passes over the
+	// region. Fewer chunks mean that more data is sent again when a link breaks.
 	chunks = 8
 	// maxDonors is how many peers send at once. More would not be faster than this node can
 	// receive, and would only load the peers.
 	maxDonors = 4
 )
 
-// bootstraps are the regions that are being bootstrapped.
+// bootstraps tracks the initial bulk copies of regions from peers.
 type bootstraps struct {
 	mu     sync.Mutex                  // guards what follows
 	active map[string]*regionBootstrap // by region
@@ -52,26 +52,27 @@ type bootstraps struct {
 type regionBootstrap struct {
 	todo      []converge.Range         // chunks not assigned to a peer
 	transfers map[*link]*chunkTransfer // chunks being sent
-	done      int
+	// done is the number of chunks that have arrived.
+	done int
 }
 
-// chunkTransfer is a chunk that a peer is sending.
+// A chunkTransfer is a chunk that a peer is sending.
 type chunkTransfer struct {
 	g               converge.Range
 	total, received uint64 // number of elements in the chunk, and received so far
 }
 
-// A bootstrapAction is the result of next.
+// A bootstrapAction tells a link what to do next about a region.
 type bootstrapAction int
 
 const (
-	actionCompare bootstrapAction = iota // nothing to bootstrap, or not from this peer: compare
+	actionCompare bootstrapAction = iota // compare the region, as there is nothing to copy from this peer
 	actionRequest                        // request the returned chunk
-	actionWait                           // wait until other peers have sent theirs
+	actionWait                           // wait for other peers to finish their chunks
 )
 
-// next returns the chunk that a link is to request for a region, if any. With begin it starts
-// a bootstrap if none is under way.
+// next assigns the link l the next chunk of a region to request, or tells it to wait or to compare.
+// If begin is true and no bootstrap is under way, it starts one.
 func (f *bootstraps) next(l *link, region string, begin bool) (converge.Range, bootstrapAction) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -84,7 +85,7 @@ func (f *bootstraps) next(l *link, region string, begin bool) (converge.Range, b
 	case a == nil:
 		return converge.Range{}, actionCompare
 	case len(a.todo) == 0:
-		delete(a.transfers, l) // another peer was faster
+		delete(a.transfers, l) // other peers have taken the remaining chunks
 		if len(a.transfers) > 0 {
 			return converge.Range{}, actionWait
 		}
@@ -100,7 +101,8 @@ func (f *bootstraps) next(l *link, region string, begin bool) (converge.Range, b
 	return g, actionRequest
 }
 
-// finishChunk records that a link's chunk has arrived, or, if not whole, that it will not.
+// finishChunk ends the transfer of a link's chunk. If whole is false, the chunk did not arrive
+// completely, and must be requested again.
 func (f *bootstraps) finishChunk(l *link, region string, whole bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -115,7 +117,9 @@ func (f *bootstraps) finishChunk(l *link, region string, whole bool) {
 		a.todo = append(a.todo, g)
 	}
 	if whole && len(a.todo) > 0 {
-		a.transfers[l] = &chunkTransfer{} // it is about to request another
+		// an empty transfer keeps the link's place among the maxDonors senders until its next
+		// request
+		a.transfers[l] = &chunkTransfer{}
 	} else {
 		delete(a.transfers, l)
 	}
@@ -139,8 +143,8 @@ func (f *bootstraps) progress(l *link, region string, total, received uint64) {
 	}
 }
 
-// percent returns the progress of a region's bootstrap and how many peers are sending; ok is
-// false if none is under way.
+// percent returns the progress of a region's bootstrap, and how many peers are sending. ok is false
+// if no bootstrap is under way.
 func (f *bootstraps) percent(region string) (percent, donors int, ok bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -170,7 +174,8 @@ func (f *bootstraps) compared(regions []mesh.Region) {
 	}
 }
 
-// releaseChunks takes back the chunks of a link that has ended.
+// releaseChunks gives up the chunks assigned to a link whose connection or round has ended, so that
+// they can be requested again.
 func (f *bootstraps) releaseChunks(l *link) {
 	f.mu.Lock()
 	var regions []string
@@ -188,6 +193,7 @@ func (f *bootstraps) releaseChunks(l *link) {
 // bootstrap requests a chunk of a region from this link's peer, if one is left. Otherwise it
 // returns whether to compare the region now or later.
 func (s *syncer) bootstrap(r mesh.Region) (bootstrapAction, error) {
+	// This peer has declined to send the region. Wait for the other peers, if any are sending.
 	if s.round.refused[r.Name()] {
 		if _, _, ok := s.rp.bootstraps.percent(r.Name()); ok {
 			return actionWait, nil
@@ -199,13 +205,13 @@ func (s *syncer) bootstrap(r mesh.Region) (bootstrapAction, error) {
 		return actionWait, nil
 	}
 	_, _, before := s.rp.bootstraps.percent(r.Name())
-	// A region that has become empty again is compared instead: two empty replicas would each
-	// wait for the other's bootstrap.
+	// Bootstrap a region only once. A region that has become empty again is compared instead,
+	// because two empty replicas would each wait for the other's bootstrap.
 	begin := s.rp.bootstraps.fresh(r.Name()) && (r.Empty() || s.round.bootstrap == r)
 	g, t := s.rp.bootstraps.next(s.l, r.Name(), begin)
 	if t != actionRequest {
 		if before && t == actionCompare {
-			s.rp.memberList.WakeSyncs() // it is complete: other links may be waiting for that
+			s.rp.memberList.WakeSyncs() // the bootstrap is complete, so wake the links that are waiting for it
 		}
 		return t, nil
 	}
@@ -216,8 +222,9 @@ func (s *syncer) bootstrap(r mesh.Region) (bootstrapAction, error) {
 	return actionRequest, s.send(frameFill, binary.AppendUvarint(binary.AppendUvarint(p, uint64(g.From)), uint64(g.To)))
 }
 
-// hasBetterDonor reports whether a region that is still to be filled should not be requested from
-// a peer, because that has stood still lately and another with a full copy has not.
+// hasBetterDonor reports whether a region's initial copy should come from a peer other than the
+// given one. That is so if the given peer's process was recently paused, and another linked peer
+// has a full copy and was not paused.
 func (rp *Repairer) hasBetterDonor(region string, than *peer) bool {
 	paused := func(p *peer) bool { return p.Member.State().Paused }
 	if !paused(than) || rp.supervisor.IsFilled(region) || !rp.bootstraps.fresh(region) {
@@ -226,7 +233,8 @@ func (rp *Repairer) hasBetterDonor(region string, than *peer) bool {
 	return slices.ContainsFunc(rp.peers(rp.memberList.Linked()), func(p *peer) bool { return !paused(p) && p.Member.HasCopy(region) })
 }
 
-// finishChunk ends the request for a chunk.
+// finishChunk ends this link's request for a chunk. If whole is false, the peer has declined, and
+// is not asked for chunks of the region again in this round.
 func (s *syncer) finishChunk(whole bool) {
 	name := s.outgoing.r.Name()
 	s.outgoing = nil
@@ -238,18 +246,19 @@ func (s *syncer) finishChunk(whole bool) {
 	s.rp.memberList.WakeSyncs()
 }
 
-// receiveShare records the size of a chunk.
+// receiveShare records the number of elements that the peer is about to send for a chunk.
 func (s *syncer) receiveShare(o *outgoingSync, sc *mesh.Payload) error {
 	of := sc.Uvarint64()
 	s.rp.bootstraps.progress(s.l, o.r.Name(), of, 0)
-	if s.l.process.Version < mesh.HealthVersion { // others say so in a loaded frame
+	if s.l.process.Version < mesh.HealthVersion { // newer peers report that they have the region in a loaded frame
 		s.rp.NoteDonor(o.r.Name(), s.l.Link.Member())
 	}
 	return sc.Err()
 }
 
-// receiveLater handles a peer that is itself being bootstrapped. If this side wanted to compare
-// the region, its round waits until the peer has completed one of its own.
+// receiveLater handles a peer's reply that it is empty or is itself being bootstrapped. A request
+// for a chunk is given up. A comparison abandons the round, which restarts after the peer has
+// completed a round of its own.
 func (s *syncer) receiveLater(o *outgoingSync) error {
 	if o.filling {
 		s.finishChunk(false)
@@ -260,7 +269,7 @@ func (s *syncer) receiveLater(o *outgoingSync) error {
 	return nil
 }
 
-// sendChunk streams a chunk to a peer that is being bootstrapped.
+// sendChunk handles a fill frame by sending all elements in the requested buckets.
 func (s *syncer) sendChunk(n uint64, sc *mesh.Payload) error {
 	name := sc.TextUpTo(cache.MaxRegion)
 	from, to := sc.Uvarint64(), sc.Uvarint64()
@@ -287,13 +296,14 @@ func (s *syncer) sendChunk(n uint64, sc *mesh.Payload) error {
 	return s.send(frameNext, newSyncPayload(n))
 }
 
-// empty reports whether a region has nothing to send yet.
+// empty reports whether a region is empty or still being bootstrapped, and so cannot be a source
+// for a peer.
 func (rp *Repairer) empty(r mesh.Region) bool {
 	_, _, filling := rp.bootstraps.percent(r.Name())
 	return filling || r.Empty()
 }
 
-// restart makes the node compare or bootstrap all regions before it is ready again.
+// restart forgets all bootstraps, so that every region counts as never having been up to date.
 func (f *bootstraps) restart() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -30,22 +30,22 @@ import (
 //	             text: JSON of the members that it waits for or misses (name, until, missing), or empty;
 //	             byte (1: some of its data was restored); uint64 time of the newest evicted version; (uint64 time, uint64 writer) …: it has had all writes up to these
 const (
-	frameRoot     mesh.FrameType = 11                 // sync, asker: sum of the digest of a region
-	frameSame     mesh.FrameType = 12                 // sync, answerer: the sum is the same
-	frameCells    mesh.FrameType = 13                 // sync, answerer: sketch of the digest
-	frameOn       mesh.FrameType = 14                 // sync, asker: requests one more frame of keys
-	frameKeys     mesh.FrameType = 15                 // sync, answerer: keys and versions for the requested hashes
-	frameWant     mesh.FrameType = 16                 // sync, asker: keys whose elements it lacks
-	frameElements mesh.FrameType = mesh.FrameElements // sync, both: elements
-	frameNext     mesh.FrameType = 18                 // sync, answerer: the step is complete
-	frameWhich    mesh.FrameType = 19                 // sync, asker: hashes that only the answerer has
-	frameRound    mesh.FrameType = 22                 // sync, asker: starts comparing all regions
-	frameEnd      mesh.FrameType = 23                 // sync, asker: all are compared
-	frameEnded    mesh.FrameType = 24                 // sync, answerer: what it lacked is merged
-	frameFill     mesh.FrameType = 33                 // bootstrap, asker: requests all elements of some buckets
-	frameShare    mesh.FrameType = 34                 // bootstrap, answerer: number of elements that follow
-	frameLater    mesh.FrameType = 35                 // sync, answerer: it is itself being bootstrapped
-	frameCoverage mesh.FrameType = 51                 // which writes a region of the sender has had
+	frameRoot     mesh.FrameType = 11                 // asker: checksum of a range of a region
+	frameSame     mesh.FrameType = 12                 // answerer: the checksums are equal
+	frameCells    mesh.FrameType = 13                 // answerer: sketch from which the differences can be decoded
+	frameOn       mesh.FrameType = 14                 // asker: requests one more frame of keys
+	frameKeys     mesh.FrameType = 15                 // answerer: keys and versions for the requested hashes
+	frameWant     mesh.FrameType = 16                 // asker: keys whose elements the asker needs
+	frameElements mesh.FrameType = mesh.FrameElements // either side: elements
+	frameNext     mesh.FrameType = 18                 // answerer: the current step is complete
+	frameWhich    mesh.FrameType = 19                 // asker: hashes that only the answerer has
+	frameRound    mesh.FrameType = 22                 // asker: starts comparing all regions
+	frameEnd      mesh.FrameType = 23                 // asker: all regions have been compared
+	frameEnded    mesh.FrameType = 24                 // answerer: the asker's elements have been merged
+	frameFill     mesh.FrameType = 33                 // asker: requests all elements in a range of buckets, for a bootstrap
+	frameShare    mesh.FrameType = 34                 // answerer: number of elements that follow, for a bootstrap
+	frameLater    mesh.FrameType = 35                 // answerer: its region is empty or being bootstrapped
+	frameCoverage mesh.FrameType = 51                 // either side: which writes a region has received
 )
 
 func (rp *Repairer) frames() []mesh.Frame {

@@ -11,16 +11,19 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// The files of a host that has been off for long do not name the members that have joined since, and these
-// may have the newest data. So coverage frames name the members that the sender lacks.
+// The files of a host that has been down for a long time do not list the members that have joined
+// since, although those members may have the newest data. Coverage frames therefore list the
+// members whose files the sender lacks, so that the receiver can wait for them too.
 
-// The bounds of that list.
+// These limits on the list of absent members in a coverage frame bound the memory that a peer can
+// make this node use.
 const (
 	maxLacking      = 16
 	maxLackingBytes = 24 << 10
 )
 
-// encodeLacking returns the members that are awaited or missing as JSON, or "" if there are none.
+// encodeLacking returns a JSON list of the members whose files this node is waiting for or serving
+// without, or "" if there are none. The list is shortened to fit the limits.
 func (u *restartWait) encodeLacking() string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -51,14 +54,16 @@ func readLacking(s *mesh.Payload) (list []StoredMember) {
 	return list
 }
 
-// learnMembers has a node wait for the members that a peer waits for, and miss those that it misses. A node that
-// serves does so only if the peer's data is new to it, or if it lacks members itself.
+// learnMembers adopts a peer's list of the members whose files it lacks. This node then waits for
+// those members too, or marks them as missing if it or the peer has stopped waiting.
 func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
 	r, u := rp.mesh.ExistingRegion(region), &rp.restartWait
 	if r == nil || len(theirs.absentMembers) == 0 {
 		return
 	}
 	own := rp.coveragesOf(r)[region]
+	// A node that is already serving ignores the list, unless it lacks members itself or has no
+	// write in common with the peer. (theirs.loading describes this node's region, not the peer's.)
 	if !theirs.loading && own.Common(&theirs.Coverage) != 0 && !u.lacksMembers() {
 		return
 	}
@@ -66,6 +71,7 @@ func (rp *Repairer) learnMembers(region string, theirs *peerCoverage) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, member := range theirs.absentMembers {
+		// Skip this node itself, and members whose data it has already merged.
 		if member.Name == rp.storedName() || u.met[member.Name] != "" {
 			continue
 		}

@@ -18,20 +18,23 @@ import (
 // not linked, or linked but not answering.
 const readyTimeout = 30 * time.Second
 
-// loads has the searches of the regions for a full copy.
+// loads tracks each region's wait for a full copy from a peer, during which the region does not
+// serve clients.
 type loads struct {
-	mu      sync.Mutex // guards what follows, and each load
-	since   time.Time  // of the start, or of the last rejoin
+	mu      sync.Mutex // guards the fields below, and each regionLoad
+	since   time.Time  // when the node started, or last rejoined the cluster
 	regions map[string]*regionLoad
 }
 
-// A regionLoad is one region's search.
+// A regionLoad is the state of one region's wait for a full copy.
 type regionLoad struct {
-	over       bool
-	donor      *mesh.Member // the last one that was known to have a full copy with elements
-	donorLost  time.Time    // since when no such peer is left
-	copied     time.Time    // when a comparison with a full copy was complete; zero before
-	incomplete string       // why the region serves without one
+	// over is true once the region has stopped waiting.
+	over      bool
+	donor     *mesh.Member // the last peer known to have a full, non-empty copy
+	donorLost time.Time    // when the region began to wait for a lost donor; zero before
+	// when a sync with a full copy was first seen to be complete; zero before
+	copied     time.Time
+	incomplete string // why the region serves without a full copy, or ""
 }
 
 func (s *loads) ofLocked(region string) *regionLoad {
@@ -48,7 +51,8 @@ func (rp *Repairer) RestartLoads(now time.Time) {
 	rp.loads.since, rp.loads.regions = now, map[string]*regionLoad{}
 }
 
-// Lacks returns what a region is waiting for, or "" to end its load.
+// Lacks returns a description of what a loading region is waiting for. If nothing is left to wait
+// for, it ends the load and returns "".
 func (rp *Repairer) Lacks(region string, since, now time.Time) string {
 	rp.loads.mu.Lock()
 	defer rp.loads.mu.Unlock()
@@ -58,9 +62,9 @@ func (rp *Repairer) Lacks(region string, since, now time.Time) string {
 	return why
 }
 
-// waitReason returns what a region is waiting for, or "". Once it has been compared with one full
-// copy, other peers get only SettleTime, so that a sick one does not hold it back. A member whose
-// port refuses connections has ended or does not listen yet, and has nothing to send.
+// waitReason returns a description of what a loading region is waiting for, or "". Once the region
+// has been compared with one full copy, other peers get only mesh.SettleTime, so that an unhealthy
+// peer cannot delay the start. The caller holds loads.mu.
 func (rp *Repairer) waitReason(region string, d *regionLoad, since, now time.Time) string {
 	if rp.supervisor.IsLeftToReplicator(region) {
 		rp.restartWait.release(region)
@@ -73,6 +77,7 @@ func (rp *Repairer) waitReason(region string, d *regionLoad, since, now time.Tim
 	if d.copied.IsZero() && slices.ContainsFunc(rp.peers(rp.memberList.All()), donated) {
 		d.copied = now
 	}
+	// First wait for the linked peers, and for members that may have newer data on disk.
 	for _, p := range rp.peers(rp.memberList.Linked()) {
 		if p.needsComparison(region, d, since, now) {
 			return "comparing with " + textfmt.Host(p.Member.Name())
@@ -81,6 +86,7 @@ func (rp *Repairer) waitReason(region string, d *regionLoad, since, now time.Tim
 	if why := rp.awaitsFiles(region, now); why != "" {
 		return why
 	}
+	// Then wait a limited time for members that have been discovered but are not linked yet.
 	age := now.Sub(rp.loads.since)
 	patient := age < readyTimeout && (d.copied.IsZero() || now.Sub(rp.settleStart(region, d)) < mesh.SettleTime)
 	if patient {
@@ -99,8 +105,10 @@ func (rp *Repairer) waitReason(region string, d *regionLoad, since, now time.Tim
 	return ""
 }
 
-// settleStart returns when a region got its first full copy, or when soon after that a comparison
-// with another broke off: that peer may have newer changes, and its link is likely to be back.
+// settleStart returns the time from which a region waits mesh.SettleTime for unlinked peers.
+// Normally this is when the region got its first full copy. If the link to a peer with an
+// uncompared copy broke soon afterwards, it is the time of that break: the peer may have newer
+// changes, and is likely to reconnect.
 func (rp *Repairer) settleStart(region string, d *regionLoad) time.Time {
 	last := d.copied
 	for _, p := range rp.peers(rp.memberList.All()) {
@@ -113,11 +121,15 @@ func (rp *Repairer) settleStart(region string, d *regionLoad) time.Time {
 	return last
 }
 
-// unlinkedPeer names a member that discovery knows and that may have a region, but has no link.
+// unlinkedPeer returns the name of a discovered member that may have the region but has no link
+// yet, or "". After mesh.SettleTime it ignores members whose port refuses connections, because they
+// are not running and have nothing to send.
 func (rp *Repairer) unlinkedPeer(region string, age time.Duration) string {
 	unidentified := ""
 	if rp.own.Unidentified != nil {
-		unidentified = rp.own.Unidentified() // first, as an address moves from there to the directory
+		// read this before the directory, so that an address that moves into the directory
+		// meanwhile is not missed
+		unidentified = rp.own.Unidentified()
 	}
 	for _, p := range rp.c.Directory.Peers() {
 		switch {
@@ -131,10 +143,13 @@ func (rp *Repairer) unlinkedPeer(region string, age time.Duration) string {
 	return unidentified
 }
 
-// awaitDonor returns why a region waits for a full copy that it has lost, or "" once it gives up.
-// A process that has ended gets the time for a restart, as it may have the region on disk.
+// awaitDonor waits for the return of a peer that was the region's only source of a full copy. It
+// returns the reason for the wait. After a timeout it marks the region as incomplete, and returns
+// "".
 func (rp *Repairer) awaitDonor(region string, d *regionLoad, now time.Time) string {
 	d.donorLost = cmp.Or(d.donorLost, now)
+	// Even a peer whose process has exited gets time to restart, because it may have the region on
+	// disk. A peer that may still be running gets readyTimeout.
 	maxWait := rp.c.LinkTimeout
 	if member, known := rp.c.Directory.Peer(d.donor.ID()); known && !rp.dialer.RefusesDials(member) {
 		maxWait = readyTimeout
@@ -148,8 +163,8 @@ func (rp *Repairer) awaitDonor(region string, d *regionLoad, now time.Time) stri
 	return ""
 }
 
-// needsComparison reports whether a peer that has a region is still to be compared with, and is making
-// progress.
+// needsComparison reports whether a loading region should keep waiting for its sync with this peer.
+// It returns false once the sync is complete, or has delivered nothing for too long.
 func (p *peer) needsComparison(region string, d *regionLoad, since, now time.Time) bool {
 	l := p.Member.Link()
 	if l == nil || !l.Receives() || !p.Member.Replicates(region) || p.isCompared(region) {
@@ -162,7 +177,8 @@ func (p *peer) needsComparison(region string, d *regionLoad, since, now time.Tim
 	return now.Sub(time.Unix(0, max(progressed, l.Since().UnixNano(), since.UnixNano()))) < readyTimeout
 }
 
-// NoteDonor records a peer with elements of a region, and reports whether they are still needed.
+// NoteDonor records that p has elements of a region, and reports whether the region is still
+// waiting for a full copy.
 func (rp *Repairer) NoteDonor(region string, p *mesh.Member) (needed bool) {
 	if r := rp.mesh.ExistingRegion(region); r == nil || !r.Mode().Replicated() {
 		return false
@@ -189,8 +205,9 @@ func (rp *Repairer) Incomplete(region string) string {
 	return d.incomplete
 }
 
-// knownWithout reports whether a member did not have a region when its link ended. So a region
-// that is first used during a partition serves on both sides, as the others do.
+// knownWithout reports whether a member did not have a region when its link closed. Such a member
+// is not waited for, so a region that is first used during a partition can serve on both sides,
+// like the existing regions.
 func (rp *Repairer) knownWithout(member cache.NodeID, region string) bool {
 	p := rp.memberList.Find(member)
 	return p != nil && p.IsWithout(region)

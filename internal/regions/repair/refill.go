@@ -10,15 +10,16 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A node that has been off for longer than MaxAbsence, while its cluster went on, takes the cluster's data in place
-// of its files. Their age alone does not decide: all nodes may have been off, or the files may have writes that no
-// other node has. Such files are merged like any others.
+// A node that has been down for longer than mesh.MaxAbsence, while its cluster kept running,
+// discards its restored data and copies the cluster's. Age alone is not enough: all nodes may have
+// been down, or the files may contain writes that no other node has. In those cases the files are
+// merged as usual.
 
-// fullSyncs has the restored regions that have been emptied. Its lock is held while one is, so that no other link
-// begins to fill it.
+// fullSyncs records the regions whose restored data has been discarded as outdated. mu is held
+// while a region is being emptied, so that no other link starts to fill it.
 type fullSyncs struct {
 	mu      sync.Mutex
-	regions sync.Map // the keys are their names
+	regions sync.Map // a set of region names
 }
 
 func (f *fullSyncs) has(region string) bool {
@@ -26,7 +27,9 @@ func (f *fullSyncs) has(region string) bool {
 	return found
 }
 
-// fullSyncIfOutdated is called with the first coverage of a peer, and reports whether the region's files are given up.
+// fullSyncIfOutdated empties a region and fetches it again if a peer's first coverage shows that
+// this node's files are outdated. It reports whether the restored data has been discarded, by this
+// call or an earlier one.
 func (rp *Repairer) fullSyncIfOutdated(l *link, region string, theirs *peerCoverage) bool {
 	r, ok := rp.mesh.ExistingRegion(region).(PersistentRegion)
 	if !ok || !mesh.IsLongAbsence(rp.restartWait.files().End.UnixMilli(), rp.began.UnixMilli()) {
@@ -40,11 +43,14 @@ func (rp *Repairer) fullSyncIfOutdated(l *link, region string, theirs *peerCover
 	if !rp.supersedesFiles(l, region, theirs) || !r.CanFullSync() || !rp.awaitsFirstCopy(region) {
 		return false
 	}
+	// Stop claiming the restored writes before dropping them, or their absence would look like
+	// removals.
 	rp.fullSyncs.regions.Store(region, true)
 	rp.WithdrawCoverage(region)
 	r.SetFilesAside(rp.restartWait.files().End)
 	r.DropChanges(func(cache.Stamp) bool { return true })
-	rp.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
+	// withdraw again, to invalidate the rounds with other peers that began during the drop
+	rp.WithdrawCoverage(region)
 	rp.Compare()
 	return true
 }
@@ -59,10 +65,13 @@ func (rp *Repairer) supersedesFiles(l *link, region string, theirs *peerCoverage
 	if own.Common(&theirs.Coverage) == 0 || !theirs.Exceeds(&own) {
 		return false
 	}
+	// Writes that only the files have are worth keeping, unless the files come from a crash that
+	// the cluster survived.
 	return !own.Exceeds(&theirs.Coverage) || len(s.crashesOutlivedBy(l, region, theirs)) > 0
 }
 
-// awaitsFirstCopy reports whether a region has neither answered clients nor been compared with a full copy.
+// awaitsFirstCopy reports whether a region is still in its first load since the process started,
+// and has not been compared with a full copy.
 func (rp *Repairer) awaitsFirstCopy(region string) bool {
 	rejoined := rp.mesh.HasRejoined()
 	copied := slices.ContainsFunc(rp.peers(rp.memberList.All()), func(p *peer) bool { return p.Member.SyncedWithFullCopy(region) })

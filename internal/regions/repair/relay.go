@@ -11,18 +11,18 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// Received changes are never forwarded. But if two members cannot talk and both reach a third,
-// that one compares its replicated regions with each of them every relayEvery.
+// relayEvery is how often a node syncs with two peers that cannot reach each other. Nodes never
+// forward the changes that they receive, so these syncs carry the changes between the two peers.
 const relayEvery = time.Second
 
 type relay struct {
 	memberList *mesh.MemberList
 	self       func() cache.NodeID
 	receives   bool
-	poke       chan struct{} // a peer's row names a missing link
+	poke       chan struct{} // signaled when a link comes up, or a peer reports a missing link
 }
 
-// run runs the comparisons for as long as rows name such a pair.
+// run requests syncs every relayEvery for as long as two linked peers cannot reach each other.
 func (r *relay) run(ctx context.Context) error {
 	for {
 		select {
@@ -31,7 +31,7 @@ func (r *relay) run(ctx context.Context) error {
 		case <-r.poke:
 		}
 		for apart := true; apart && ctx.Err() == nil; {
-			// The pause comes first: most missing links are only a moment late.
+			// Sleep first, because most missing links come up a moment later.
 			sleep.For(ctx, relayEvery)
 			apart = r.relayOnce()
 		}
@@ -45,7 +45,8 @@ func (r *relay) wake() {
 	sleep.Wake(r.poke)
 }
 
-// relayOnce reports whether two linked peers miss each other.
+// relayOnce requests a round with each peer for which this node relays. It reports whether any
+// linked peer cannot reach another.
 func (r *relay) relayOnce() (apart bool) {
 	peers := r.memberList.Linked()
 	byID := make(map[string]*mesh.Member, len(peers))
@@ -69,8 +70,9 @@ func (r *relay) relayOnce() (apart bool) {
 	return apart
 }
 
-// relaysFor reports whether this node is among the few with the smallest ids that reach both
-// members. There are several, because they may not have all the regions of the two.
+// relaysFor reports whether this node should relay between a and b. Of the nodes that reach both,
+// the maxDonors with the smallest IDs do. One relay is not enough, because it may not have all the
+// regions of a and b.
 func (r *relay) relaysFor(a, b cache.NodeID, peers []*mesh.Member) bool {
 	before := 0
 	for _, p := range peers {

@@ -14,14 +14,16 @@ import (
 
 // Config configures a Repairer. Zero durations take the defaults.
 type Config struct {
-	SyncEvery time.Duration // 60 s: comparison of digests with each peer
-	Settle    time.Duration // 1 s: how long a node without a full copy looks for peers
-	// Unidentified returns a configured address for which regions wait whatever the directory says, as a
-	// member there may be slow to answer or about to start; or "". It may be nil.
+	SyncEvery time.Duration // average time between periodic syncs with each peer; default 60 s
+	Settle    time.Duration // how long a node without a full copy looks for peers; default 1 s
+	// Unidentified returns a configured peer address at which no member has been identified yet, or
+	// "". Loading regions wait for that address, because a member there may be slow or about to
+	// start. The function may be nil.
 	Unidentified func() string
 }
 
-// A Repairer brings the replicated regions of an endpoint what the logs of its peers do not.
+// A Repairer keeps the replicated regions of an endpoint in agreement with its peers, by fetching
+// the data that the peers' change logs do not deliver.
 type Repairer struct {
 	own        Config
 	c          *mesh.Config
@@ -32,7 +34,7 @@ type Repairer struct {
 	frontier   *converge.Frontier
 	linkOf     func(*mesh.Link) *link
 	peerOf     func(*mesh.Member) *peer
-	began      time.Time // by mesh.Config.Now
+	began      time.Time // when the Repairer was created, according to mesh.Config.Now
 
 	loads       loads
 	bootstraps  bootstraps
@@ -43,16 +45,16 @@ type Repairer struct {
 	traffic     traffic
 }
 
-// A peer is a mesh.Member with the coverages that it has sent.
+// A peer holds this package's state for one mesh.Member.
 type peer struct {
 	Member *mesh.Member
 	rp     *Repairer
 
-	mu        sync.Mutex // guards coverages; a State that is taken under it is consistent with them
+	mu        sync.Mutex // guards coverages; a Member.State read under mu is consistent with them
 	coverages peerCoverages
 }
 
-// A link is a mesh.Link with the input of its syncer.
+// A link holds this package's state for one mesh.Link.
 type link struct {
 	Link    *mesh.Link
 	rp      *Repairer
@@ -61,12 +63,13 @@ type link struct {
 
 	syncIn          chan mesh.Payload
 	syncWaiting     atomic.Int64 // bytes in syncIn
-	elementsArrived atomic.Int64 // ns since 1970 when the last did
+	elementsArrived atomic.Int64 // when the last frame of elements arrived, in Unix nanoseconds
 	peerWasMerging  atomic.Bool  // the peer has sent coverageMerging since this side's current sync began
-	oversized       sync.Once    // its warning
+	oversized       sync.Once    // limits the warning about oversized keys to one per link
 }
 
-// New registers syncs, fills and coverages with a mesh that is not running yet.
+// New returns a Repairer, and registers its frames and hooks with m. The mesh must not be running
+// yet.
 func New(m *mesh.Mesh, c Config) *Repairer {
 	c.SyncEvery, c.Settle = cmp.Or(c.SyncEvery, time.Minute), cmp.Or(c.Settle, mesh.SettleTime)
 	rp := &Repairer{own: c, c: m.Config(), mesh: m, supervisor: m.Supervisor(), memberList: m.MemberList(), dialer: m.Dialer(),
@@ -101,13 +104,15 @@ func (l *link) start() {
 	l.Link.AddLoop(l.serveSync)
 }
 
-// region returns a region that is merged with the peer, which it creates if necessary.
+// region returns the named region, creating it if necessary. The result is false if the region is
+// unavailable, or is not merged with this peer.
 func (l *link) region(name string) (mesh.Region, bool) {
 	r, ok := l.rp.c.Region(name)
 	return r, ok && l.peer.Member.Merges(r)
 }
 
-// restart is called before a node that rejoins drops elements.
+// restart resets the coverages and bootstraps of all regions. It is called when the node rejoins
+// the cluster, before it drops elements.
 func (rp *Repairer) restart() {
 	for _, r := range rp.c.Regions() {
 		rp.WithdrawCoverage(r.Name())

@@ -8,15 +8,18 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// A sync finds the differing elements by hashes of their versions, so it misses an element that changes between the
-// sketch and the search. At the end of the round, each side nevertheless inherits the coverage of the other. If the
-// missed element is a collection, a node then claims to have had members that never reached it, and deletes them
-// at its peers by a denial (denial.go). So a sync that has missed elements is repeated before the round ends.
+// A sync identifies differing elements by hashes of their versions, so it misses an element that
+// changes between the sketch and the key lookup. At the end of the round, each side nevertheless
+// adopts the other's coverage (its record of received writes). If the missed element is a
+// collection, a node then claims to have received members that never reached it. It takes them for
+// removed, and deletes them at its peers (denial.go). To prevent this, such a sync is repeated
+// before the round ends.
 //
-// Under load nearly every sync misses keys that clients write. That alone is no reason to repeat it: the log brings
-// the new value of a string, and addBusyCollections transfers the collections.
+// Under load, nearly every sync misses keys that clients are writing. That alone is no reason to
+// repeat it: the log delivers the new value of a string, and addBusyCollections transfers the
+// collections.
 
-// maxRepeats limits how often one round repeats the sync of a part.
+// maxRepeats limits how often one round repeats the sync of the same range.
 const maxRepeats = 4
 
 // A mergeCounter counts the frames of elements that all links apply, so that a sync can detect a concurrent merge.
@@ -28,7 +31,8 @@ func (m *mergeCounter) mark() uint64 { return m.finished.Load() }
 // activeSince reports whether a frame was being applied at any time since the call of mark.
 func (m *mergeCounter) activeSince(mark uint64) bool { return m.begun.Load() != mark }
 
-// repeatIfMerging schedules another sync of a part whose sync has missed elements, if a merge may have changed them.
+// repeatIfMerging is called when a sync could not find all differing elements. It schedules another
+// sync of the range if a concurrent merge may have changed them.
 func (s *syncer) repeatIfMerging(o *outgoingSync) {
 	name := o.r.Name()
 	theirs := s.l.peer.knownCoverages()[name]
@@ -36,8 +40,9 @@ func (s *syncer) repeatIfMerging(o *outgoingSync) {
 		return
 	}
 	hiddenByMerge := (o.hiddenByMerge || s.l.peerWasMerging.Load()) && s.l.mayDeny(name)
-	// The first syncs of diverged replicas are repeated whatever has hidden the elements, since a missed member may
-	// exist on one side only. This also covers peers of earlier releases, which do not report their merges.
+	// If both replicas may have writes that the other lacks, repeat their first syncs whatever hid
+	// the elements, because a missed collection member may exist on only one side. This also covers
+	// peers of earlier releases, which do not report their merges.
 	diverged := s.l.peer.isUnmerged() && s.rp.hasDiverged(o.r, theirs)
 	if hiddenByMerge || diverged {
 		s.round.repeats[o.syncRange]++
@@ -45,21 +50,23 @@ func (s *syncer) repeatIfMerging(o *outgoingSync) {
 	}
 }
 
-// mayDeny reports whether either side of the link may use its coverage of a region to deny elements.
+// mayDeny reports whether either side of the link may reject the other's elements of a region as
+// already removed; see denial.go.
 func (l *link) mayDeny(region string) bool {
 	theirs := l.peer.knownCoverages()[region]
 	return theirs != nil && (theirs.Restored || l.process.Persists || l.rp.persists(region) || l.rp.expectsOldData(region))
 }
 
-// hasDiverged reports whether each side may have writes that no log brings to the other. It is false if one side
-// is merely catching up with a running cluster.
+// hasDiverged reports whether each side may have writes that no log will deliver to the other. It
+// returns false if one side is merely catching up with a running cluster.
 func (rp *Repairer) hasDiverged(r mesh.Region, theirs *peerCoverage) bool {
 	serving := rp.supervisor.IsFilled(r.Name())
 	switch {
 	case serving == theirs.serving:
 		return true
 	case serving && !rp.restartWait.lacksMembers():
-		// A cluster that started empty does not know that it lacks the files of the loading peer.
+		// This node is serving, and the peer is not. The peer may still have writes to contribute,
+		// because a cluster that started empty does not know that it lacks the peer's files.
 		own := rp.coveragesOf(r)[r.Name()]
 		return theirs.Exceeds(&own)
 	case theirs.isWhole():

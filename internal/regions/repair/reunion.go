@@ -17,24 +17,26 @@ import (
 	"lateral/internal/cluster/converge"
 )
 
-// A node that keeps regions in files also records the members that do. After a restart its regions answer no
-// client until they have been compared with a cluster that is running, or with all of those members, or until
-// a time is over. The members that it has not met by then are missing, and are not waited for again.
+// A node that keeps regions in files also records which other members do, because their files may
+// be newer. After a restart, its regions serve no clients until they have been compared with a
+// running cluster or with all of those members, or until a timeout. Members that have not appeared
+// by then are marked as missing, and are not waited for again.
 
-// A StoredMember is a node that keeps files, under a name that outlasts its process.
+// A StoredMember describes a node that keeps files. Its name stays the same across restarts.
 type StoredMember struct {
 	Name    string `json:"name"`
-	Node    string `json:"node"`              // its last process; "" if only a peer has met it
-	Until   int64  `json:"until,omitempty"`   // when the last link ended (ms); 0 while there is one
+	Node    string `json:"node"`              // ID of its last process; "" if it is known only from a peer's list
+	Until   int64  `json:"until,omitempty"`   // when the last link to it closed, in Unix ms; 0 while it is linked
 	Missing bool   `json:"missing,omitempty"` // this node serves without its data
 }
 
-// Stored is what a node has recorded of an endpoint before it stopped.
+// Stored is the state of an endpoint that a node reads from its files at startup.
 type Stored struct {
-	End       time.Time // of the files
+	End time.Time // when the files were last written
+	// Wait is how long the regions wait for Members after the restart.
 	Wait      time.Duration
 	Members   []StoredMember
-	Coverages map[string]converge.Coverage // of each region that is restored
+	Coverages map[string]converge.Coverage // the writes that the files contain, for each restored region
 
 	LastRun    LastRun
 	CrashNotes map[string]string // by region: the last result of Repairer.CrashNote
@@ -47,27 +49,36 @@ const (
 	missingTimeout = 24 * time.Hour
 )
 
-// A restartWait is the state of the members that keep files. Its lock is taken last.
+// A restartWait tracks the other members that keep files, and which of them this node is waiting
+// for after a restart. No other lock of this package is taken while its lock is held.
 type restartWait struct {
 	stored atomic.Pointer[Stored] // nil before Restore
-	loaded sync.Map               // the keys are the regions that need no crashNote any more, even if a rejoin loads them again
+	// set of the regions that have loaded once, and so need no crashNote even if a rejoin loads
+	// them again
+	loaded sync.Map
 
-	mu       sync.Mutex // guards what follows
-	members  map[string]*StoredMember
-	together map[string]int64  // by name: until when (ms) a member was linked before its present process
-	awaited  map[string]bool   // names; empty once the wait is over
-	met      map[string]string // by name: the last process that this one has been compared with
-	running  map[string]bool   // restored regions that have been compared with a running cluster
+	mu      sync.Mutex // guards what follows
+	members map[string]*StoredMember
+	// by member name: when (Unix ms) the link to the member's previous process closed
+	together map[string]int64
+	awaited  map[string]bool // names of the members still waited for; empty once the wait is over
+	// by member name: the ID of its last process with which this node has completed a round
+	met map[string]string
+	// restored regions that need not wait any longer, usually because they were compared with a
+	// running cluster
+	running map[string]bool
+	// deadline is when the node stops waiting for the awaited members.
 	deadline time.Time
 }
 
-// files returns what Restore was given, or nothing.
+// files returns the state that was passed to Restore, or an empty Stored before that.
 func (u *restartWait) files() *Stored { return cmp.Or(u.stored.Load(), &noFiles) }
 
 var noFiles Stored
 
-// memberName is the name of the peer as a StoredMember. A peer with this node's own name, as on a cloned machine, is named
-// with its address: else neither would wait for the other's files.
+// memberName returns the peer's StoredMember name. If the peer has this node's own name, as on a
+// cloned machine, the result includes its address. Otherwise neither node would wait for the
+// other's files.
 func (l *link) memberName() string {
 	name := l.process.Host + "/" + l.process.Service
 	if name != l.rp.storedName() {
@@ -76,13 +87,15 @@ func (l *link) memberName() string {
 	return TwinName(l.process.Host, l.process.Service, l.Link.Party().Addr)
 }
 
-// TwinName is the name of a StoredMember at host:port that has the host name and service of this node.
+// TwinName returns the StoredMember name of a peer that has the same host name and service as this
+// node. address is the peer's IP address and port.
 func TwinName(host, service, address string) string {
 	at, _ := netip.ParseAddrPort(address)
 	return host + "@" + at.Addr().Unmap().String() + "/" + service
 }
 
-// recognizeSelf gives this node its own name in a list of the peer.
+// recognizeSelf finds the entry of a peer's list that refers to this node by its TwinName, and
+// gives it this node's plain name.
 func (l *link) recognizeSelf(list []StoredMember) []StoredMember {
 	for i := range list {
 		if list[i].Name == TwinName(l.rp.c.Host, l.rp.c.Service, l.Link.LocalAddr().String()) {
@@ -95,7 +108,8 @@ func (l *link) recognizeSelf(list []StoredMember) []StoredMember {
 // storedName is the name of this node as a StoredMember.
 func (rp *Repairer) storedName() string { return rp.c.Host + "/" + rp.c.Service }
 
-// Restore is called once by a node that has read its files. Only one whose regions are all ordered may have links by then.
+// Restore passes the Repairer the state that the node has read from its files. It must be called
+// once, before any link is up, unless all of the node's regions are databases.
 func (rp *Repairer) Restore(s Stored) {
 	rp.restartWait.restore(&s, rp.storedName())
 	rp.coverages.mu.Lock()
@@ -113,7 +127,7 @@ func (u *restartWait) restore(s *Stored, self string) {
 	u.stored.Store(s)
 	u.deadline, u.running = time.Now().Add(s.Wait), map[string]bool{}
 	for _, member := range s.Members {
-		if member.Name == self { // the files are a copy of a peer's
+		if member.Name == self { // the files were copied from a peer, so they list this node
 			continue
 		}
 		if u.members[member.Name] != nil { // it has been linked since the start
@@ -139,7 +153,8 @@ func (u *restartWait) add(member StoredMember) {
 	}
 }
 
-// linked records a peer that keeps files.
+// linked updates the record of a member whose link has come up. A member that no longer keeps files
+// or receives changes is forgotten.
 func (u *restartWait) linked(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -148,7 +163,10 @@ func (u *restartWait) linked(l *link) {
 	if was := u.members[next.Name]; was != nil {
 		next.Missing = was.Missing
 		_, seen := u.together[next.Name]
-		merged := !seen || u.met[next.Name] == was.Node // else its link has ended before all had arrived
+		// If the member has restarted, remember until when its previous process was linked. Keep
+		// the older time if that process's link closed before a round completed, because not all of
+		// its data may have arrived.
+		merged := !seen || u.met[next.Name] == was.Node
 		if was.Node != next.Node && was.Node != "" && merged {
 			u.together[next.Name] = was.Until
 		}
@@ -170,7 +188,8 @@ func (u *restartWait) unlinked(l *link) {
 	}
 }
 
-// merged is called when a round of this node is complete.
+// merged records that this node has completed a round with the peer, so the peer's files are no
+// longer awaited or missing.
 func (u *restartWait) merged(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -187,14 +206,15 @@ func (u *restartWait) merged(l *link) {
 	}
 }
 
-// lastTogether returns until when (ms) this node was linked with an earlier process of a peer, or 0.
+// lastTogether returns when (Unix ms) this node's link to an earlier process of the peer closed, or 0.
 func (u *restartWait) lastTogether(l *link) int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.together[l.memberName()]
 }
 
-// Members returns the other nodes that keep files, by name.
+// Members returns the other nodes that keep files, sorted by name. Once this node has run for an
+// hour, Members forgets the nodes that have had no link for memberMemory.
 func (rp *Repairer) Members() (list []StoredMember) {
 	u, oldest := &rp.restartWait, rp.c.Now().Add(-memberMemory).UnixMilli()
 	u.mu.Lock()
@@ -212,7 +232,8 @@ func (rp *Repairer) Members() (list []StoredMember) {
 	return list
 }
 
-// ForgetStored ends the wait for members without a link that have a name or are on a host, and returns them.
+// ForgetStored forgets the unlinked members that match a member name or host name, so that regions
+// stop waiting for their files. It returns their names.
 func (rp *Repairer) ForgetStored(nameOrHost string) (names []string) {
 	u := &rp.restartWait
 	u.mu.Lock()
@@ -229,7 +250,8 @@ func (rp *Repairer) ForgetStored(nameOrHost string) (names []string) {
 	return names
 }
 
-// lacksMembers reports whether a member may have newer files than this node has met.
+// lacksMembers reports whether any member is awaited or missing, and so may have newer data in its
+// files.
 func (u *restartWait) lacksMembers() bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -241,12 +263,15 @@ func (u *restartWait) lacksMembers() bool {
 	return len(u.awaited) > 0
 }
 
-// ExpectsFiles reports whether tombstones are kept for a member that may come back with its files.
+// ExpectsFiles reports whether tombstones must be kept because an absent member may return with old
+// files.
 func (rp *Repairer) ExpectsFiles() bool {
 	return rp.c.Now().Sub(rp.began) < missingTimeout && rp.restartWait.lacksMembers()
 }
 
-// stoppedAt is peerCoverage.stopped.
+// stoppedAt returns the stamp time of the newest write in a region's files, for
+// peerCoverage.stopped. It returns 0 if the region was not restored, or has finished loading and
+// lacks no member's files.
 func (rp *Repairer) stoppedAt(region string) uint64 {
 	stored, restored := rp.restartWait.files().Coverages[region]
 	if !restored || (rp.supervisor.IsFilled(region) && !rp.restartWait.lacksMembers()) {
@@ -255,15 +280,17 @@ func (rp *Repairer) stoppedAt(region string) uint64 {
 	return max(stored.Newest(), 1)
 }
 
-// continuesFiles reports whether a peer's region goes back to the same writes as this node's files. One that
-// has begun empty, as after the loss of a disk, says nothing about what the other members have.
+// continuesFiles reports whether a peer's region shares any write with this node's files, or the
+// files record no writes. A peer that started empty, for example after losing its disk, shares
+// none. Syncing with such a peer is no substitute for waiting for the other members.
 func (rp *Repairer) continuesFiles(region string, theirs *converge.Coverage) bool {
 	stored := rp.restartWait.files().Coverages[region]
 	return len(stored.Writers) == 0 || stored.Common(theirs) != 0
 }
 
-// isRunning reports whether a region has been compared with the copy of a peer that has not stopped with this node,
-// or has merged the files of the others already.
+// isRunning reports whether a region has been compared with this peer, and the peer can stand in
+// for the cluster: it either kept running while this node was down, or has already finished its own
+// wait for other members' files.
 func (p *peer) isRunning(region string) bool {
 	if !p.Member.SyncedWithFullCopy(region) {
 		return false
@@ -280,13 +307,15 @@ func (p *peer) isRunning(region string) bool {
 	return p.coverages.related[region] || !restored
 }
 
-// isRunningWhole is isRunning for a peer that lacks no member.
+// isRunningWhole reports whether the region has been compared with this peer as part of a running
+// cluster, and the peer lacks no member's files.
 func (p *peer) isRunningWhole(region string) bool {
 	theirs := p.knownCoverages()[region]
 	return p.isRunning(region) && (theirs == nil || len(theirs.absentMembers) == 0)
 }
 
-// isInRestartWait reports whether a peer's region is restored, and does not answer clients yet.
+// isInRestartWait reports whether the peer has restored a region from its files, and is not serving
+// it yet.
 func (p *peer) isInRestartWait(region string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -294,15 +323,20 @@ func (p *peer) isInRestartWait(region string) bool {
 	return theirs != nil && theirs.stopped != 0 && !p.Member.HasCopy(region)
 }
 
-// awaitsFiles says which members a region waits for, or returns "". It is called with loads.mu.
+// awaitsFiles returns a description of the members whose files a region is waiting for, or "". The
+// caller holds loads.mu.
 func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
-	if rp.supervisor.IsOrdered(region) { // the founding of the first view waits for them, and without a limit
+	// A database does not wait here. It waits for these members, without a timeout, before it forms
+	// its first view.
+	if rp.supervisor.IsOrdered(region) {
 		return ""
 	}
 	u, peers := &rp.restartWait, rp.peers(rp.memberList.Linked())
 	running := slices.ContainsFunc(peers, func(p *peer) bool { return p.isRunning(region) })
 	_, restored := u.files().Coverages[region]
 	reuniting := slices.IndexFunc(peers, func(p *peer) bool { return p.isInRestartWait(region) })
+	// A region that was not restored waits along with a peer that is still waiting for other
+	// members' files.
 	if !restored && !running && reuniting >= 0 {
 		return "waiting with " + textfmt.Host(peers[reuniting].Member.Name()) + " for the files of other hosts"
 	}
@@ -313,12 +347,15 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	names := slices.Sorted(maps.Keys(u.awaited))
+	// A sync with a running cluster ends the region's wait.
 	if running && restored {
 		u.running[region] = true
-		if !whole { // that cluster may know nothing of them
+		// the running cluster lacks members too, so it may not have the awaited members' data
+		if !whole {
 			rp.markMissingLocked(names)
 		}
-		if len(u.running) == len(u.files().Coverages) { // the peer may have only some of the regions
+		// keep waiting for other regions, because the peer may have only some of them
+		if len(u.running) == len(u.files().Coverages) {
 			clear(u.awaited)
 		}
 	}
@@ -345,7 +382,8 @@ func (u *restartWait) release(region string) {
 	}
 }
 
-// markMissingLocked marks members as missing. It is called with reunion.mu.
+// markMissingLocked records that this node serves without the data of the named members, and logs a
+// warning for each. The caller holds restartWait.mu.
 func (rp *Repairer) markMissingLocked(names []string) {
 	for _, name := range names {
 		if member := rp.restartWait.members[name]; member != nil && !member.Missing {
@@ -355,7 +393,7 @@ func (rp *Repairer) markMissingLocked(names []string) {
 	}
 }
 
-// Effect says what it means that a member is missing.
+// Effect describes, for an operator, which data is unavailable while the member is missing.
 func (member *StoredMember) Effect() string {
 	since := "its last start"
 	if member.Until != 0 {
@@ -364,8 +402,9 @@ func (member *StoredMember) Effect() string {
 	return fmt.Sprintf("writes and deletions that %s has received since %s are missing until it is back", textfmt.Host(member.Name), since)
 }
 
-// isCompared reports whether a region that is being loaded needs no further round with the peer. A restored one
-// needs that of either side: the first may only join two versions of a hash, of which the second removes a field.
+// isCompared reports whether a loading region needs no further round with the peer. A restored
+// region needs a round started by each side. For example, the first round may only merge two
+// versions of a hash, and the second then removes a deleted field.
 func (p *peer) isCompared(region string) bool {
 	_, restored := p.rp.restartWait.files().Coverages[region]
 	state := p.Member.State()

@@ -36,30 +36,37 @@ func (rp *Repairer) Repair(ctx context.Context, region string) error {
 	return nil
 }
 
-// A round is the state of a round that this side started.
+// A round is the state of a comparison of all replicated regions that this node started.
 type round struct {
-	n          uint64
-	all        []mesh.Region
-	wanted     []syncRange              // parts of them not compared yet
-	bootstrap  mesh.Region              // a region that differs so much that it is bootstrapped
-	refused    map[string]bool          // regions that the peer refused to send
-	front      uint64                   // see converge.Frontier.Round
-	lost       uint64                   // when the round began, the end of the changes of our log that the peer had missed
-	coverages  map[string]*peerCoverage // the peer's, as of its first answer; nil before
-	repeats    map[syncRange]int        // see repeatIfMerging
-	ended      bool                     // all are compared; only the peer's confirmation is missing
-	progressed time.Time                // when it began, or when its last frame arrived
+	n         uint64
+	all       []mesh.Region
+	wanted    []syncRange     // ranges that have yet to be compared
+	bootstrap mesh.Region     // a region that differs so much that it must be copied in bulk, or nil
+	refused   map[string]bool // regions that the peer refused to send
+	front     uint64          // identifies the round to converge.Frontier.Synced
+	// MemberState.Lost when the round began: the end of the changes in our log that the peer had
+	// missed
+	lost      uint64
+	coverages map[string]*peerCoverage // the peer's coverages when its first answer arrived; nil before
+	repeats   map[syncRange]int        // how often each range has been repeated; see repeatIfMerging
+	// all regions have been compared, and only the peer's confirmation is outstanding
+	ended      bool
+	progressed time.Time // when the round began or last made progress
 }
 
-// A incomingRound is the state of a round that the peer started.
+// An incomingRound is the state of a round that the peer started.
 type incomingRound struct {
-	n, next    uint64
-	front      uint64
-	lost       uint64 // as in round
+	// n is the number of the round. next is the number of the next change in the peer's log when
+	// the round began.
+	n, next uint64
+	front   uint64
+	// the end of the changes in our log that the peer had missed when the round began
+	lost       uint64
 	progressed time.Time
-	coverages  map[string]*peerCoverage // the peer's when it began
-	regions    []string                 // that it has compared
-	late       bool                     // no progress for SyncTimeout: our round need not wait for it
+	coverages  map[string]*peerCoverage // the peer's coverages when the round began
+	regions    []string                 // the regions compared so far
+	// the round has made no progress for mesh.SyncTimeout, so ours need not wait for it
+	late bool
 }
 
 // beginRound starts a round if one is due and nothing prevents it.
@@ -73,6 +80,8 @@ func (s *syncer) beginRound() error {
 		return nil
 	}
 	front := s.rp.frontier.Round()
+	// If either side only sends changes, there is nothing to compare, and the round is complete at
+	// once.
 	if !s.rp.c.Receive || !s.l.process.Receive {
 		s.rp.frontier.Synced(p.Member.ID(), front)
 		p.Member.CompleteRound(n, lost, nil)
@@ -90,7 +99,7 @@ func (s *syncer) beginRound() error {
 	return s.send(frameRound, binary.BigEndian.AppendUint64(binary.AppendUvarint(nil, n), s.rp.c.Log.Next()))
 }
 
-// yields reports whether a round of the peer goes first.
+// yields reports whether this node must wait for a round of the peer before starting its own.
 func (s *syncer) yields() bool {
 	return s.deferred || (s.peerRound != nil && !s.peerRound.late)
 }
@@ -104,6 +113,8 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 		if err := sc.Err(); err != nil {
 			return err
 		}
+		// If both sides have started a round, the node with the smaller ID continues, and the other
+		// abandons its round.
 		s.crossed = s.round != nil && s.l.Link.HasSmallerID()
 		s.peerRound, s.incoming = nil, nil
 		if s.crossed {
@@ -121,7 +132,9 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 			return fmt.Errorf("%w: the end of round %d, which has not begun", mesh.ErrProtocol, n)
 		}
 		p := s.l.peer
-		if s.peerRound.next >= p.Member.State().Replayed { // otherwise it began before the peer fixed the end of its replay
+		// The peer's replay of its log delivers only removals. A round that began before the end of
+		// the replay may not have delivered the rest, so it does not count as a complete sync.
+		if s.peerRound.next >= p.Member.State().Replayed {
 			s.rp.frontier.Synced(p.Member.ID(), s.peerRound.front)
 		}
 		p.Member.CompletePeerRound(s.peerRound.next, s.peerRound.lost)
@@ -133,6 +146,8 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 		if err := sc.Err(); err != nil {
 			return err
 		}
+		// The peer has confirmed the end of our round. Ignore the confirmation if that round has
+		// been abandoned.
 		if o := s.round; o != nil && o.ended && o.n == n {
 			s.round = nil
 			s.rp.bootstraps.compared(o.all)

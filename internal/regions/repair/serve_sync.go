@@ -12,8 +12,9 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// serveSync is the loop of a link that answers the peer's syncs and runs this side's rounds:
-// on request (RequestRound), and every SyncEvery by the smaller id.
+// serveSync runs the sync protocol on a link until the link closes. It answers the peer's syncs,
+// and starts a round on request (mesh.Link.RequestRound). The node with the smaller ID also starts
+// a round about every SyncEvery.
 func (l *link) serveSync(ctx context.Context) {
 	every := l.rp.own.SyncEvery
 	next := time.NewTimer(every/2 + rand.N(every))
@@ -38,6 +39,9 @@ func (l *link) serveSync(ctx context.Context) {
 			next.Reset(every/2 + rand.N(every))
 		case f := <-l.syncIn:
 			l.syncWaiting.Add(-int64(len(f.Rest)))
+			// Handling the frame may read elements and send them. Until they are queued, do not
+			// report further replication progress, which the peer would take to mean that all older
+			// data has arrived.
 			l.Link.Out.HoldFrontier()
 			err := s.handle(f)
 			l.Link.Out.ReleaseFrontier()
@@ -46,6 +50,8 @@ func (l *link) serveSync(ctx context.Context) {
 				return
 			}
 		}
+		// After any event, advance this node's round, and reset the timeout for the peer's next
+		// frame.
 		if err := s.advanceRound(); err != nil {
 			l.Link.End(err)
 			return
@@ -58,6 +64,7 @@ func (l *link) serveSync(ctx context.Context) {
 	}
 }
 
+// handle dispatches one queued sync frame.
 func (s *syncer) handle(f mesh.Payload) error {
 	s.received(f.Frame.Type, len(f.Rest))
 	sc := &f
@@ -73,11 +80,15 @@ func (s *syncer) handle(f mesh.Payload) error {
 	case frameRoot, frameWhich, frameOn, frameWant, frameFill:
 		return s.answer(f.Frame.Type, n, sc)
 	}
+	// The remaining frames are answers to a sync that this node started.
 	o := s.outgoing
 	if o == nil || o.n != n {
 		return nil // an answer to an abandoned sync
 	}
 	s.noteProgress(true, false)
+	// The peer sends its coverages when the round begins, so they have arrived before its first
+	// answer. Save them now, because later ones may include writes that this round does not
+	// deliver.
 	if s.round != nil && s.round.coverages == nil {
 		s.round.coverages = s.l.peer.knownCoverages()
 	}
@@ -97,7 +108,8 @@ func (s *syncer) handle(f mesh.Payload) error {
 	return nil
 }
 
-// advanceRound continues this side's round as far as possible without a frame from the peer.
+// advanceRound takes the next step that needs no frame from the peer: it starts the next sync, ends
+// the round, or begins a new round.
 func (s *syncer) advanceRound() error {
 	if s.round != nil && s.outgoing == nil && len(s.round.wanted) > 0 {
 		p := s.round.wanted[0]
@@ -122,12 +134,13 @@ func (s *syncer) advanceRound() error {
 	return nil
 }
 
-// maxWait returns how much time the peer has left before handleTimeout acts; ok is false
-// while nothing is expected from it.
+// maxWait returns how long the peer has left to respond before handleTimeout acts. ok is false if
+// nothing is expected from the peer.
 func (s *syncer) maxWait() (d time.Duration, ok bool) {
 	switch {
 	case s.round != nil && (s.outgoing != nil || s.round.ended):
-		// a single want may be answered with gigabytes of elements
+		// Arriving elements count as progress, because the answer to a single want frame may be
+		// gigabytes long.
 		progressed := max(s.round.progressed.UnixNano(), s.l.elementsArrived.Load())
 		return mesh.SyncTimeout - time.Since(time.Unix(0, progressed)), true
 	case s.peerRound != nil && !s.peerRound.late:

@@ -21,10 +21,12 @@ type Traffic struct {
 	Syncs                   uint64 // syncs that this node started
 	ElementsIn, ElementsOut uint64
 	BytesIn, BytesOut       uint64 // all frames, including elements
-	Last                    uint64 // bytes in both directions of the last sync started here that found a difference
+	// bytes, in both directions, of the last sync that this node started and that found a
+	// difference
+	Last uint64
 }
 
-// traffic has that of all regions.
+// traffic holds the sync traffic counters, in total and by region.
 type traffic struct {
 	syncs, syncBytesIn, syncBytesOut, elementBytesIn atomic.Int64
 
@@ -38,7 +40,8 @@ func (t *traffic) export(st *cache.EndpointStatus) {
 	st.Counters["sync_bytes_out"] = t.syncBytesOut.Load()
 }
 
-// Transferred counts the bytes of the elements that have arrived, and of all that syncs have sent.
+// Transferred returns the bytes of element frames received, and the bytes of all frames that syncs
+// have sent.
 func (rp *Repairer) Transferred() (in, out uint64) {
 	return uint64(rp.traffic.elementBytesIn.Load()), uint64(rp.traffic.syncBytesOut.Load())
 }
@@ -75,8 +78,7 @@ func (rp *Repairer) addTraffic(region string, t Traffic) {
 	}
 }
 
-// sent and received count a frame of a sync. The frame type tells which side of the sync sent
-// it, and so whether it belongs to the sync started here or to the peer's.
+// sent adds an outgoing sync frame with n bytes of payload to the traffic counters.
 func (s *syncer) sent(t mesh.FrameType, n int) {
 	s.rp.traffic.syncBytesOut.Add(int64(mesh.HeaderSize + n))
 	if r := s.regionOfFrame(t, false); r != nil {
@@ -91,14 +93,17 @@ func (s *syncer) received(t mesh.FrameType, n int) {
 	}
 }
 
-// regionOfFrame returns the region that a sync frame is about, or nil.
+// regionOfFrame returns the region that a sync frame is about, or nil. The frame's type and
+// direction show whether it belongs to this node's sync or to the peer's.
 func (s *syncer) regionOfFrame(t mesh.FrameType, incoming bool) mesh.Region {
 	switch t {
 	case frameSame, frameCells, frameKeys, frameNext, frameShare, frameLater:
 		incoming = !incoming // sent by the answerer
 	case frameRoot, frameWhich, frameOn, frameWant, frameFill:
 	default:
-		return nil // elements are counted with their region
+		// round frames have no region, and element frames are counted where they are built or
+		// applied
+		return nil
 	}
 	switch {
 	case incoming && s.incoming != nil:
@@ -109,7 +114,8 @@ func (s *syncer) regionOfFrame(t mesh.FrameType, incoming bool) mesh.Region {
 	return nil
 }
 
-// finishSync ends the sync started here and logs its traffic.
+// finishSync ends the sync that this node started. If it found a difference, its traffic is
+// recorded and logged.
 func (s *syncer) finishSync() {
 	o := s.outgoing
 	s.outgoing = nil
@@ -137,13 +143,15 @@ const (
 	// window is how many frames of keys or wants may be unanswered: enough to keep the link
 	// busy.
 	window = 4
-	// maxSyncWaiting and maxSyncBytes are more than a correct peer can have queued here: as
-	// asker a root or hashes and the window of wants, as answerer a sketch and the window of
-	// keys with their ends.
+	// maxSyncWaiting and maxSyncBytes limit the number and size of the queued sync frames. A
+	// correct peer stays below both. As asker it sends one root or which frame and a window of
+	// wants. As answerer it sends one sketch and a window of keys, with their next frames.
 	maxSyncWaiting = 4 * window
 	maxSyncBytes   = 2 * mesh.MaxSketchFrame // one sketch or list of hashes for each role
 )
 
+// queueSync passes a frame from the read loop to the serveSync loop. It never blocks: a full queue
+// means that the peer has violated the protocol.
 func (l *link) queueSync(s *mesh.Payload) error {
 	if n := l.syncWaiting.Add(int64(len(s.Rest))); n > maxSyncBytes {
 		return fmt.Errorf("%w: %d bytes of unanswered frames of a sync", mesh.ErrProtocol, n)
@@ -168,11 +176,14 @@ type syncer struct {
 	outgoing  *outgoingSync
 	incoming  *incomingSync
 
-	crossed  bool // the peer's last round crossed one of ours, which goes first
-	deferred bool // the peer must complete a round of its own first
+	// both sides started a round at once and ours goes first, so the peer's frames are ignored
+	crossed bool
+	// the peer has answered "later", so our next round waits until the peer has completed one
+	deferred bool
 }
 
-// send passes a frame to the write loop and waits until that has taken the previous one.
+// send passes a frame to the link's write loop. It blocks until the write loop has taken the
+// previous frame.
 func (s *syncer) send(t mesh.FrameType, p []byte) error {
 	s.sent(t, len(p))
 	if err := s.l.Link.Out.SendBulk(s.ctx, mesh.AppendFrame(nil, t, p)); err != nil {
@@ -182,7 +193,7 @@ func (s *syncer) send(t mesh.FrameType, p []byte) error {
 	return nil
 }
 
-// newSyncPayload starts the payload of a sync frame.
+// newSyncPayload returns the start of a sync frame's payload, which is the sync's number n.
 func newSyncPayload(n uint64) []byte { return binary.AppendUvarint(nil, n) }
 
 func appendSum(b []byte, s converge.Sum) []byte {

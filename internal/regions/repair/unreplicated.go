@@ -14,11 +14,12 @@ import (
 // A node that crashes may have changes in its files that reached no peer. If the cluster keeps serving meanwhile,
 // its clients see the data without those changes, so the node discards them when it returns.
 
-// LastRun describes the last process that recorded its links in the files. A later process may have ended before it did.
+// LastRun describes the last process that recorded its links in the files. A later process may have
+// run, but exited before recording any.
 type LastRun struct {
 	Node   cache.NodeID
 	End    time.Time // when it last wrote its files
-	Clean  bool      // it stopped with everything written
+	Clean  bool      // true if it shut down cleanly, with everything written
 	Linked []string  // StoredMember.Node of the peers that were linked at the end
 }
 
@@ -26,12 +27,13 @@ type LastRun struct {
 type crash struct {
 	Node   cache.NodeID   `json:"node"`   // the process that crashed
 	End    int64          `json:"end"`    // when it last wrote its files (ms)
-	Newest int64          `json:"newest"` // the newest write in the region's coverage (ms)
+	Newest int64          `json:"newest"` // time of the newest write that the region had received, in Unix ms
 	Linked []cache.NodeID `json:"linked"` // the peer processes that were linked at the end
 }
 
-// A crashNote keeps a crash in the files until the region has been loaded. Without it, a process that ends before it
-// reaches the cluster would hide the crash of its predecessor from the next start.
+// A crashNote keeps a crash on record in the files until the region has been loaded. Without the
+// note, a process that exits before reaching the cluster would hide its predecessor's crash from
+// the next start.
 type crashNote struct {
 	Crash crash `json:"crash"`
 	// Writer is the process that wrote the note. The note is obsolete if another process has written notes
@@ -59,8 +61,9 @@ func (s *Stored) crashes(region string) (list []crash) {
 	return list
 }
 
-// CrashNote returns the text that the next start needs in Stored.CrashNotes. It is empty once the region has been
-// loaded. needed is false if the files of this process never have such a note for the region.
+// CrashNote returns the text to store in the files, and to pass in Stored.CrashNotes at the next
+// start. The text is empty once the region has been loaded. needed is false if this process has no
+// note to write or clear for the region.
 func (rp *Repairer) CrashNote(region string) (text string, needed bool) {
 	s := rp.restartWait.files()
 	if _, restored := s.Coverages[region]; !restored {
@@ -81,9 +84,12 @@ func (rp *Repairer) CrashNote(region string) (text string, needed bool) {
 	return string(encoded), true
 }
 
-// dropUnreplicated is called with the first coverage of a peer. If the peer's cluster has kept serving after this
-// node's crash, it discards the last changes before the crash that the peer lacks. A small peer counts too: it knows
-// which writes it has had, and would otherwise pass these changes on before a full replica is linked.
+// dropUnreplicated discards the changes that this node made or received just before a crash, and
+// that never reached the peer. It does so only if the peer's cluster kept serving after the crash.
+// theirs is the first coverage that the peer has sent.
+//
+// A peer that evicts counts too. It knows which writes it has received, and would otherwise pass
+// these changes on before a full replica is linked.
 func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverage) {
 	s := rp.restartWait.files()
 	own, restored := s.Coverages[region]
@@ -96,8 +102,10 @@ func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverag
 		return
 	}
 	if theirs.lacks(rp.storedName()) {
-		return // it has never had all that is in these files, and says so
+		// the peer reports that it lacks this node's files, so they must be merged in full
+		return
 	}
+	// Stop claiming the writes before dropping them, or their absence would look like removals.
 	rp.WithdrawCoverage(region)
 	dropped := r.DropChanges(func(stamp cache.Stamp) bool {
 		return !theirs.Covers(stamp) && slices.ContainsFunc(outlived, func(c crash) bool {
@@ -105,7 +113,8 @@ func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverag
 			return known && c.isAmongLastChanges(stamp, rp.c.LinkTimeout)
 		})
 	})
-	rp.WithdrawCoverage(region) // again, for the rounds with other peers that have begun meanwhile
+	// withdraw again, to invalidate the rounds with other peers that began during the drop
+	rp.WithdrawCoverage(region)
 	rp.Compare()
 	if dropped > 0 {
 		// Remove the discarded changes from the files too. A damaged log is read only up to the damage, which
