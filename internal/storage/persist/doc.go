@@ -1,62 +1,81 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package persist keeps the regions of a node in a snapshot and a log. It stores the records that regions
-// give it, in order, and a few named notes; it does not know what either means.
+// Package persist stores the regions of a node on disk, as a snapshot followed by an append-only
+// log. It stores the records that regions give it, in order, and a few named strings called notes.
+// It interprets neither.
 //
 //	Append ──▶ queue ──every 200 ms──▶ one block, synced ──▶ N.log
 //	Config.Snapshot ─────────────────▶ blocks ─────────────▶ N.snapshot
 //
-// Append only copies into memory. One goroutine writes the log (writer.go), and another a snapshot, while the
-// regions are being changed (snapshot.go). Snapshot N begins after log N, and gets its name when that log is
-// synced beyond its end. The data is then the newest snapshot, followed by the logs from its number on.
+// Append only copies a record into memory. One goroutine writes the log, and another writes
+// snapshots while the regions keep changing. Snapshot N starts after log N has been created, and is
+// written under a temporary name. It is committed (renamed) once log N is synced past the moment
+// when the snapshot finished. A restart loads the newest snapshot N, followed by the logs from N
+// on.
 //
-// A block is applied whole or not at all, and ends where no transaction is open. So the files always hold the
-// state of one moment. If the disk falls too far behind, the queue is dropped; the next log then continues no
-// other, and counts only once its snapshot is complete. Until then the files keep the earlier moment.
+// The log consists of checksummed blocks. A block is applied completely or not at all, and never
+// ends inside a transaction, so the files always hold the state of a single moment. If the disk
+// falls too far behind, the queued records are dropped. The next log is then orphaned: it does not
+// continue the earlier files, and is valid only once its snapshot is committed. Until then, a
+// restart loads the earlier state.
 //
-// # Ordered regions
+// Read the files in this order:
 //
-// Each block of a log names the point at which it ends, with the last Mark (mark.go).
+//   - store.go: the API
+//   - queue.go: how records wait in memory, and are cut into blocks
+//   - writer.go: the loop that writes the log
+//   - snapshot.go: when a snapshot is written and committed
+//   - load.go: how the files are read at startup
 //
-// WriteOut copies what the log has not synced yet to 0.tail or 1.tail (tail.go). These are never synced, so a write
-// to them does not queue behind a sync, and what a power failure does to them is no damage. A start appends to the
-// log those of their blocks that continue it without a gap.
+// # Databases
 //
-// The tail is written by an ordinary system call. A mapped file or a raw call would be cheaper, but if either hangs, Go's
-// collector waits for that thread, and all other threads wait for the collector. A file in memory would not hang, but
-// vanishes with its container.
+// A database (an ordered region) also stores its replication position, called the mark. Each log
+// block records the latest mark at its end (mark.go).
 //
-// Sync has the next block written at once, and waits for it (sync.go).
+// WriteOut makes changes survive a crash of the process, by copying the records that the log has
+// not synced yet to the tail files, 0.tail and 1.tail (tail.go). The running process never syncs
+// these files, so a write to them does not queue behind a sync, and their corruption by a power
+// failure is not treated as damage. At startup, the tail blocks that continue the log without a gap
+// are appended to the log.
 //
-// During a refill the log gets only the records of the other regions. The next log then has provisional records
-// and marks of the ordered ones, which count once the snapshot of that log has its name (refill.go).
+// The tail is written with an ordinary system call. A mapped file or a raw system call would be
+// cheaper, but if either hangs, Go's garbage collector waits for that thread, and all other threads
+// wait for the collector. A file in memory would not hang, but disappears with its container.
+//
+// Sync writes the next block immediately, and waits until it is durable (sync.go).
+//
+// During a full sync, the log receives only the records of cache regions. Afterwards a new log is
+// started. The databases' records and marks in that log are provisional: they are valid only once
+// the log's snapshot is committed (refill.go).
 //
 // # Damage
 //
-// A block is synced before the next is written, and the last changes are followed by an empty block. So a bad
-// block at the very end is a torn write, and is cut off; any other is damage. The logs are read up to the first
-// damage, and of a snapshot all blocks that are intact. The files are then moved to a directory of their own, once
-// a new snapshot has what was read (load.go).
+// Each block is synced before the next is written, and the last changes are followed by an empty
+// block. A bad block at the very end is therefore a torn write, and is truncated. Any other bad
+// block is damage. Logs are read up to the first damage, whereas all intact blocks of a snapshot
+// are read. Once a new snapshot holds what could be read, the damaged files are moved to a separate
+// directory (load.go).
 //
 // # Failed syncs
 //
-// After a failed sync the page cache still has the block, but no later sync stores it. The writer therefore drops the
-// block from the cache and writes all of it again. A start cannot know whether the last sync of an earlier process
-// succeeded, so it always does the same for that process's last block before it appends (rewrite.go). A snapshot whose
-// sync has failed is discarded.
+// After a failed sync the page cache still has the block, but no later sync stores it. The writer
+// therefore drops the block from the cache, and writes all of it again. A starting process cannot
+// know whether its predecessor's last sync succeeded, so it rewrites the predecessor's last block
+// before appending (rewrite.go). A snapshot whose sync has failed is discarded.
 //
 // # Corner cases
 //
-//   - A transaction reaches a node's files whole or not at all. The other nodes of a replicated region
-//     get it change by change, so a part of it can be left while its own node is missing.
-//   - A node cannot know whether a key that it has evicted was deleted afterwards, so a host that returns
-//     may lose such keys. If only a small node without Persist has filled a host, a returning host can
-//     undo its deletions.
-//   - Deleting a hash also takes the fields that a separated host has added. Old files can undo the
-//     deletion of a key that a Java or send-only node wrote.
-//   - Nodes with protocol 7 or less cannot refuse what they have deleted. A node that starts beside one
-//     that has deleted anything fetches the region from it.
-//   - A local region keeps the times of reads, for IdleTime, only at a clean stop.
+//   - A transaction reaches a node's files completely or not at all. The other nodes of a
+//     replicated region receive it change by change, so they may hold only part of it while the
+//     originating node is down.
+//   - A node cannot know whether a key that it evicted was deleted afterwards, so a returning host
+//     may lose such keys. If a host got its data only from a small node without Persist, a
+//     returning host can undo its deletions.
+//   - Deleting a hash also deletes the fields that a partitioned host has added. Old files can undo
+//     the deletion of a key that a Java or send-only node wrote.
+//   - Nodes with protocol version 7 or lower cannot reject keys that they have deleted. If such a
+//     node has deleted anything, a starting peer fetches the region from it.
+//   - A local region stores the times of reads, for IdleTime, only at a clean shutdown.
 //
 // # Format
 //
@@ -87,7 +106,8 @@
 //	uvarint  n, and n pairs of texts: the notes that have changed
 //	records up to the end, each a byte for its kind and a record of package changelog
 //
-// The kind of a provisional record has bit 7 set. The note with the name "\x00" is the point:
+// The kind of a provisional record has bit 7 set. The note named "\x00" holds the position of the
+// block's end (a streamPoint):
 //
 //	uint64   the stream, random for each start and after each gap
 //	uvarint  records and marks so far
@@ -97,13 +117,15 @@
 //
 // # Absent hosts
 //
-//   - A host that is stopped while another is absent keeps the end of the ordered log in the file backlog, so that
-//     the other fetches only what it has missed. After a crash the other is refilled, and its old files stay valid
-//     until the new ones are whole.
-//   - With replicated regions, a host that was away for over 90 days is merged, not refilled, if it has writes that
-//     the cluster never had, starts without reaching it, has two endpoints, or was running but cut off. What either
-//     side has deleted stays deleted, and a disk tier is cleared if the other side has deleted keys. Local regions
-//     keep their keys, as do all if all hosts were off.
-//   - Writes that a crashed node had not passed on are dropped when it returns to a cluster that has gone on
-//     without them, except the flush of a replicated region.
+//   - A host that is stopped while another host is absent saves the end of the replication log in
+//     the file named backlog, so that the absent host later fetches only what it missed. After a
+//     crash, the absent host needs a full sync instead. Its old files stay valid until the new ones
+//     are complete.
+//   - With replicated regions, a host that was away for over 90 days normally gets a full sync. Its
+//     data is merged instead if it has writes that the cluster never had, starts without reaching
+//     the cluster, has two endpoints, or was running but partitioned. Keys that either side has
+//     deleted stay deleted, and a disk tier is cleared if the other side has deleted keys. Local
+//     regions keep their keys. If all hosts were down, all regions keep their keys.
+//   - Writes that a crashed node had not replicated are dropped when it returns to a cluster that
+//     kept serving without them. The flush of a replicated region is an exception.
 package persist

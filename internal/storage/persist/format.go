@@ -21,7 +21,9 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// Version is the latest of the format. Files have firstVersion, which c582e3b reads, until the first effect.
+// Version is the latest version of the file format. It adds effects: records that describe an edit
+// instead of the whole new value. Files are written as firstVersion, which release c582e3b can
+// read, until version 2 is needed.
 const (
 	Version      = 2
 	firstVersion = 1
@@ -33,29 +35,32 @@ const (
 	blockMagic      = "LTRB"
 	blockHeaderSize = 20
 
-	// What a log may follow, besides a log of some length.
+	// Special values of file.follows: the log is the very first one, or records before it were
+	// lost, so that it is valid only with its own snapshot.
 	followsNoData = 0
 	followsBreak  = -1
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrVersion is wrapped by the error about a file of a later release.
+// ErrVersion is wrapped by the error for a file whose format version this release cannot read.
 var ErrVersion = errors.New("unknown format")
 
 var errChecksum = errors.New("a checksum is wrong")
 
-// A file is a log or a snapshot.
+// A file is an open log, snapshot or tail file.
 type file struct {
 	vfs.File
 	path    string
 	salt    uint32
 	version uint32
+	// follows is the length of the previous log, or followsNoData or followsBreak.
 	follows int64
-	size    int64  // the end of its last block, once it is written to
-	scratch []byte // of writeBlock
+	size    int64  // the end of the last block, where the next block is written
+	scratch []byte // buffer reused by writeBlock
 
-	advanced func() // is called after each stride of a long block; may be nil
+	// called after each MiB of a long block is checksummed or written; may be nil
+	advanced func()
 }
 
 func createFile(fsys vfs.FS, path string, version uint32, follows int64) (*file, error) {
@@ -81,7 +86,7 @@ func (f *file) writeHeader() error {
 	return err
 }
 
-// version returns that of new files.
+// version returns the format version for new files.
 func (q *queue) version() uint32 {
 	if q.effects.Load() {
 		return Version
@@ -89,6 +94,7 @@ func (q *queue) version() uint32 {
 	return firstVersion
 }
 
+// noteRecord switches new files to format version 2 if c needs it.
 func (q *queue) noteRecord(c *cache.Change) {
 	if !q.effects.Load() && changelog.IsEffect(c) {
 		q.effects.Store(true)
@@ -116,7 +122,8 @@ func (f *file) headerChecksum(offset int64, header []byte) uint32 {
 	return crc32.Update(crc32.Update(f.salt, castagnoli, position), castagnoli, header[:blockHeaderSize-4])
 }
 
-// writeBlock writes a block at the end, and returns the next end. Until the caller has stored that, the call may be repeated.
+// writeBlock writes a block at f.size, and returns the block's end. It does not update f.size, so
+// calling it again after a failure overwrites the same place.
 func (f *file) writeBlock(head []byte, records [][]byte) (end int64, err error) {
 	length, sum := len(head), crc32.Checksum(head, castagnoli)
 	for _, chunk := range records {
@@ -127,7 +134,8 @@ func (f *file) writeBlock(head []byte, records [][]byte) (end int64, err error) 
 	b := append(f.scratch[:0], blockMagic...)
 	b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, uint64(length)), sum)
 	b = append(binary.BigEndian.AppendUint32(b, f.headerChecksum(f.size, b)), head...)
-	if len(records) > 0 && len(records[0]) <= chunkSize { // a small block takes one system call
+	// copy the first chunk behind the header, so that a small block takes one system call
+	if len(records) > 0 && len(records[0]) <= chunkSize {
 		b, records = append(b, records[0]...), records[1:]
 	}
 	f.scratch, end = b, f.size
@@ -141,6 +149,7 @@ func (f *file) writeBlock(head []byte, records [][]byte) (end int64, err error) 
 	return end, nil
 }
 
+// advance calls f.advanced if the given range of a block crosses a MiB boundary.
 func (f *file) advance(from int64, bytes int) {
 	const stride = 1 << 20
 	if f.advanced != nil && from/stride != (from+int64(bytes))/stride {
@@ -148,7 +157,8 @@ func (f *file) advance(from int64, bytes int) {
 	}
 }
 
-// readBlock returns the content of the block at an offset, in buf if that has room.
+// readBlock verifies the block at offset, and returns its content. It reuses buf if buf is large
+// enough.
 func (f *file) readBlock(offset int64, buf []byte) ([]byte, error) {
 	var header [blockHeaderSize]byte
 	if _, err := f.ReadAt(header[:], offset); err != nil {
@@ -171,12 +181,13 @@ func (f *file) readBlock(offset int64, buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// nextBlock returns the offset of the first intact header of a block after an offset, or the size of the file.
+// nextBlock returns the offset of the first intact block header beyond the offset after, or the
+// file's size if there is none.
 func (f *file) nextBlock(after int64) int64 {
 	const step = 64 << 10
 	window := make([]byte, step+blockHeaderSize)
 	for from := after + 1; from < f.size; from += step {
-		n, _ := f.ReadAt(window, from) // what cannot be read has no block
+		n, _ := f.ReadAt(window, from) // treat an unreadable range as containing no block
 		for at := 0; at+blockHeaderSize <= n; at++ {
 			skip := bytes.Index(window[at:n], []byte(blockMagic))
 			at += skip
@@ -191,7 +202,8 @@ func (f *file) nextBlock(after int64) int64 {
 	return f.size
 }
 
-// A blockHead is what a block has before its records.
+// A blockHead is the metadata that precedes a block's records. The package comment describes its
+// fields.
 type blockHead struct {
 	last    bool
 	time    int64
@@ -199,7 +211,7 @@ type blockHead struct {
 	stable  uint64
 	regions []string
 	notes   map[string]string
-	end     streamPoint // zero in a snapshot
+	end     streamPoint // the position at which the block ends; zero in a snapshot
 }
 
 func (h *blockHead) encode() []byte {
@@ -214,6 +226,7 @@ func (h *blockHead) encode() []byte {
 	for _, name := range h.regions {
 		b = valuecodec.AppendText(b, name)
 	}
+	// The block's end position is stored as an extra note.
 	if h.end.stream == 0 {
 		b = binary.AppendUvarint(b, uint64(len(h.notes)))
 	} else {
@@ -229,7 +242,7 @@ func (h *blockHead) encode() []byte {
 	return b
 }
 
-// readHead returns a head that does not refer to the content.
+// readHead decodes a blockHead. It copies the strings, so the caller may reuse the block's buffer.
 func readHead(r *valuecodec.Reader) blockHead {
 	h := blockHead{last: r.Byte() == 1, time: int64(r.Uint64()), owner: cache.NodeID(r.Uint64()), stable: r.Uint64(), notes: map[string]string{}}
 	for n := r.Uvarint(); n > 0 && r.Bad == ""; n-- {

@@ -6,13 +6,15 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// What always holds of the log on disk. Checking builds call these, and those of the queue under its lock.
+// These checks run only if invariant.Enabled is set. The queue's checks are called with queue.mu
+// held.
 
 func (q *queue) checkAtomic(open bool) {
 	invariant.Check(open != q.open, "transactions nest, or one ends that has not begun")
 }
 
-// checkCut verifies that the records before a point may become a block.
+// checkCut verifies that the queue's byte count is right, and that a block ending at the given
+// point would not split a transaction.
 func (q *queue) checkCut(at streamPoint) {
 	queued := 0
 	for _, chunk := range q.chunks {
@@ -22,19 +24,22 @@ func (q *queue) checkCut(at streamPoint) {
 	invariant.Check(at.offset <= q.lastWholePoint().offset, "a block ends within a transaction")
 }
 
-// checkSynced precedes a new block or file. Only so is a bad block before the last one sure to be damage.
+// checkSynced verifies that the previous block is synced before a new block or file is started.
+// Loading relies on this to treat any bad block but the last as damage.
 func (w *writer) checkSynced() {
 	invariant.Check(w.pending == nil, "the files go on behind a block that is not synced")
 }
 
-// checkCommit verifies that the log has every change of which the complete snapshot may have a part.
+// checkCommit verifies that the log has every change made while the snapshot was written. The
+// snapshot may contain those changes only in part, so it is not consistent without them.
 func (w *writer) checkCommit() {
 	w.checkSynced()
 	taken, _ := w.queue.positions()
 	invariant.Check(taken >= w.complete.logEnd, "a snapshot gets its name %d bytes ahead of the log", w.complete.logEnd-taken)
 }
 
-// positions returns where the queue begins and ends, in bytes since the start.
+// positions returns the offsets at which the queued records begin and end, in bytes appended since
+// the process started.
 func (q *queue) positions() (taken, end int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -15,29 +15,34 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A Keeper links the files that lead up to certain records, before a snapshot replaces them. The goroutine that
-// writes the log calls it around each block.
+// A Keeper preserves the data from before certain changes, such as a flush, by hard-linking the
+// files before a snapshot replaces them. The log's writer goroutine calls it before and after each
+// block.
 type Keeper interface {
-	// Collect precedes a block. It returns false while such a change has begun and its record is still to come.
+	// Collect is called before a block is written. It returns false if a change of interest has
+	// begun but its record has not been appended yet. No snapshot is committed in that case.
 	Collect() (settled bool)
-	// Keep follows it. If synced, the log is past all that was appended before Collect.
+	// Keep is called after the block is written. If synced is true, the log durably holds every
+	// record that was appended before Collect. files lists the current data files.
 	Keep(synced bool, files func() (Chain, error))
 }
 
-// A Chain is the files that a start would read now, in that order.
+// A Chain lists the files that a restart would load at this moment, in loading order.
 type Chain struct {
 	Files  []Part
-	Behind bool // records were dropped, so the files end at an earlier moment
+	Behind bool // true if records were dropped, so that the files hold an earlier state
 }
 
-// A Part is a snapshot or a log, up to a size.
+// A Part identifies the first Size bytes of a snapshot or log.
 type Part struct {
 	Name string `json:"name"`
-	Salt uint32 `json:"salt"` // tells files of one name apart
+	Salt uint32 `json:"salt"` // distinguishes files with the same name
 	Size int64  `json:"size"`
 }
 
-// writeAndKeep is write, and also reports whether the Keeper lets a complete snapshot replace the files.
+// writeAndKeep writes the next block between calls to the Keeper. It reports whether a finished
+// snapshot may be committed: the log has all earlier records, and the Keeper is not waiting for
+// one.
 func (w *writer) writeAndKeep(last bool) (all bool) {
 	if w.c.Keeper == nil {
 		return w.write(last)
@@ -48,6 +53,7 @@ func (w *writer) writeAndKeep(last bool) (all bool) {
 	return all && settled
 }
 
+// chain lists the newest snapshot and the logs that continue it.
 func (w *writer) chain() (Chain, error) {
 	c := Chain{Behind: w.orphaned}
 	files, err := w.list()
@@ -75,6 +81,7 @@ func (w *writer) chain() (Chain, error) {
 		if damage != nil {
 			return c, fmt.Errorf("%s: %w", entry.path, damage)
 		}
+		// A log that starts after dropped records is valid only with its own snapshot.
 		if f.follows == followsBreak && entry.number != base {
 			break
 		}
@@ -83,7 +90,8 @@ func (w *writer) chain() (Chain, error) {
 	return c, nil
 }
 
-// InFullSync reports whether the records of ordered regions do not count at present.
+// InFullSync reports whether a full sync is under way or not yet on disk. If so, the files do not
+// reflect the current content of the databases.
 func (s *Store) InFullSync() bool { return s.queue.stage() != noFullSync }
 
 // IsDataFile reports whether a name is that of a snapshot, a log or a tail.
@@ -91,8 +99,8 @@ func IsDataFile(name string) bool { return dataFile.MatchString(name) }
 
 var dataFile = regexp.MustCompile(`^(\d{8,}\.(log|snapshot)|[01]\.tail)$`)
 
-// Replay applies the records of a Chain, as Load does, and changes no file. It ends at the first damage, and at
-// the first error of a Target.
+// Replay applies the records of a Chain's files to the targets that open returns, without changing
+// any file. It stops with an error at the first damage, or when a Target fails.
 func Replay(files []Part, content func(Part) io.ReaderAt, open func(region string) Target) error {
 	l := &loader{open: open, targets: map[string]Target{}}
 	l.Notes = map[string]string{}
@@ -132,7 +140,8 @@ type readOnly struct {
 
 func (r readOnly) ReadAt(b []byte, offset int64) (int, error) { return r.from.ReadAt(b, offset) }
 
-// A TargetFunc is a Target that only takes records.
+// A TargetFunc adapts a function to a Target. The function receives every record, and block ends
+// are ignored.
 type TargetFunc func(kind byte, c *cache.Change) error
 
 func (f TargetFunc) Restore(kind byte, c *cache.Change) error { return f(kind, c) }

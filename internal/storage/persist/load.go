@@ -23,44 +23,49 @@ import (
 
 // A Target is a region that is being loaded.
 type Target interface {
-	// Restore applies a record, and keeps none of its strings.
+	// Restore applies a record. It must not retain the record's strings, whose buffer is reused.
 	Restore(kind byte, c *cache.Change) error
-	// Salvage is Restore for a record of the log after a snapshot with holes.
+	// Salvage applies a record after parts of the snapshot were lost to damage, so the data that
+	// the record modifies may be incomplete.
 	Salvage(kind byte, c *cache.Change) error
-	// EndBlock follows the records of a block; stable is what Config.Stable said when it was written.
+	// EndBlock is called after the records of each block. stable is the result of Config.Stable
+	// when the block was written.
 	EndBlock(stable uint64)
 }
 
-// Loaded is what the files have beside their records.
+// Loaded describes what Load has found in the files, apart from the records.
 type Loaded struct {
 	Notes map[string]string
-	Owner cache.NodeID // of the process that wrote last
-	End   time.Time    // when it did
-	Clean bool         // it has stopped with everything written
+	Owner cache.NodeID // ID of the last process that wrote to the files
+	End   time.Time    // when that process last wrote
+	Clean bool         // true if that process shut down with everything written
 
-	// These fields describe the last process that has written notes. That is not Owner if Owner ended soon after its start.
+	// These fields describe the last process that wrote notes. It differs from Owner if Owner
+	// exited soon after starting.
 	NotesOwner cache.NodeID
 	NotesEnd   time.Time // when it last wrote
 	NotesClean bool      // it stopped with everything written
 
-	Mark      string // the last that the records include; "" if there is none
-	AfterMark bool   // an ordered region has changed after it
+	Mark      string // the last replication position stored with Store.Mark, or ""
+	AfterMark bool   // true if a database has changed since Mark was stored
 
-	Torn     int64    // bytes that were cut off the end
-	Damage   []string // what is wrong with which file
-	Holes    bool     // records are missing from the middle, so the notes claim too much
-	Unused   []string // regions that have records and no Target
-	AsideDir string   // where the files go if there is Damage or Unused
+	Torn   int64    // bytes of an incomplete last block that were truncated
+	Damage []string // descriptions of the first few damaged places, with file names
+	// true if parts of the snapshot were lost, so Notes may describe data that was not loaded
+	Holes  bool
+	Unused []string // regions that have records and no Target
+	// the directory to which the files will be moved if Damage or Unused is not empty
+	AsideDir string
 }
 
-// A numberedFile file is a log or a snapshot by its name.
+// A numberedFile is a log or snapshot in the directory listing.
 type numberedFile struct {
 	number uint64
 	suffix string
 	path   string
 }
 
-// list returns the Store's files by their numbers.
+// list returns the Store's logs and snapshots, including unfinished snapshots, sorted by number.
 func (s *Store) list() (files []numberedFile, err error) {
 	names, err := s.c.FS.ReadDir(s.c.Dir)
 	for _, name := range names {
@@ -75,7 +80,7 @@ func (s *Store) list() (files []numberedFile, err error) {
 	return files, err
 }
 
-// HasFiles reports whether Load will find any.
+// HasFiles reports whether the directory contains any log or snapshot.
 func (s *Store) HasFiles() bool {
 	files, _ := s.list()
 	return len(files) > 0
@@ -87,17 +92,18 @@ type loader struct {
 	Loaded
 	open           func(region string) Target
 	targets        map[string]Target // nil for a region that open has refused
-	logNumber      uint64            // the number of the present log
-	snapshotNumber uint64            // that of the snapshot, or 0
-	end            streamPoint       // of the last block
+	logNumber      uint64            // number of the log being read
+	snapshotNumber uint64            // number of the snapshot, or 0 if there is none
+	end            streamPoint       // the position at which the last loaded block ends
 	buf            []byte
 	change         cache.Change
 
 	suspects []suspectLog // one for each log that was loaded
 }
 
-// Load reads the files. open returns a region, or nil if the node does not keep it. Damage is no error; after an
-// error no data in the files has been changed.
+// Load reads the files into the regions. open returns the Target for a region, or nil if the node
+// does not persist that region. Damage is reported in Loaded, not as an error. If Load fails, it
+// has changed no data in the files.
 func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	l := &loader{writer: &s.writer, open: open, targets: map[string]Target{}}
 	l.Notes = map[string]string{}
@@ -113,11 +119,15 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	s.status.Bytes = l.otherBytes
 	s.mu.Unlock()
 	l.notes = maps.Clone(l.Notes)
-	if len(l.Damage) == 0 { // else the next start, which finds no damage, would trust the mark
+	// After damage, discard the replication position. If it were written to the new files, the next
+	// start would find no damage, and would trust a position whose data is incomplete.
+	if len(l.Damage) == 0 {
 		s.queue.continueFrom(markState{l.Mark, l.AfterMark})
 	} else {
 		s.queue.continueFrom(markState{after: true})
 	}
+	// Prepare for appending: keep files that could not be loaded in full, create the first log, or
+	// make sure that the existing log is durable.
 	switch {
 	case len(l.Damage)+len(l.Unused) > 0:
 		l.setAside()
@@ -129,13 +139,15 @@ func (s *Store) Load(open func(region string) Target) (Loaded, error) {
 	return l.Loaded, err
 }
 
-// Abandon takes the place of Start and Close.
+// Abandon closes a Store that has been loaded but will not be started. Call it instead of Start and
+// Close.
 func (s *Store) Abandon() {
 	if s.writer.log != nil {
 		s.writer.log.Close()
 	}
 }
 
+// load reads the newest snapshot, its logs and the tail files, and then removes obsolete files.
 func (l *loader) load(files []numberedFile) error {
 	var base uint64
 	for _, f := range files {
@@ -146,6 +158,8 @@ func (l *loader) load(files []numberedFile) error {
 	}
 	l.snapshotNumber = base
 	l.syncTail()
+	// Files older than the snapshot, and unfinished snapshots, are left over from an earlier
+	// process.
 	var logs, leftovers []numberedFile
 	for _, f := range files {
 		switch {
@@ -172,10 +186,13 @@ func (l *loader) load(files []numberedFile) error {
 			return err
 		}
 	}
-	return l.c.FS.SyncDir(l.c.Dir) // a log that came back would end the one that is continued now
+	// Make the removals durable. If a power failure brought a removed log back, it would appear to
+	// follow the log that is about to grow.
+	return l.c.FS.SyncDir(l.c.Dir)
 }
 
-// openFile returns a file, and what is wrong with its header.
+// openFile opens a file and reads its header. A bad header is returned as damage, along with the
+// open file. An unknown format version is returned as err.
 func (l *loader) openFile(path string) (f *file, damage, err error) {
 	opened, err := l.c.FS.OpenFile(path, os.O_RDWR)
 	if err != nil {
@@ -210,6 +227,7 @@ func (l *loader) loadSnapshot(path string) error {
 		l.Holes = true
 		return nil
 	}
+	// Skip damaged blocks, and load all the others.
 	for offset := int64(fileHeaderSize); offset < f.size; {
 		next, err := l.loadBlock(f, offset)
 		if err != nil {
@@ -218,6 +236,8 @@ func (l *loader) loadSnapshot(path string) error {
 		}
 		offset = next
 	}
+	// Clean is set by the snapshot's final block. Afterwards reset it, because only a log can show
+	// a clean shutdown.
 	if !l.Clean && len(l.Damage) == 0 {
 		l.damaged(path, "its end is missing")
 	}
@@ -225,7 +245,8 @@ func (l *loader) loadSnapshot(path string) error {
 	return nil
 }
 
-// loadLogs leaves the last log open that continues the data. It returns the ones after it, which never counted.
+// loadLogs loads the logs that continue snapshot number base, and leaves the last of them open. It
+// returns any later logs, which never became valid and can be removed.
 func (l *loader) loadLogs(base uint64, logs []numberedFile) (unused []numberedFile, err error) {
 	if base != 0 && (len(logs) == 0 || logs[0].number != base) {
 		l.damaged(l.path(base, logSuffix), "it is missing")
@@ -237,8 +258,12 @@ func (l *loader) loadLogs(base uint64, logs []numberedFile) (unused []numberedFi
 			return nil, err
 		}
 		first := entry.number == base
-		overtaken := l.log != nil && f.follows < l.log.size // its creation failed, and a power failure undid its removal
+		// A log is left over from a failed creation if the previous log has grown since. A power
+		// failure can undo the removal of such a file.
+		overtaken := l.log != nil && f.follows < l.log.size
 		unborn := (damage != nil || overtaken) && f.size <= fileHeaderSize && i == len(logs)-1
+		// Stop at a last log whose creation did not complete, or at a log that needs a snapshot
+		// that was never committed. Neither is damage.
 		if !first && (unborn || (damage == nil && f.follows == followsBreak)) {
 			f.Close()
 			unused = logs[i:]
@@ -266,6 +291,7 @@ func (l *loader) loadLogs(base uint64, logs []numberedFile) (unused []numberedFi
 	return unused, l.truncateLog()
 }
 
+// checkFollows returns an error unless f continues exactly where the previously loaded log ends.
 func (l *loader) checkFollows(f *file, adjacent bool) error {
 	switch {
 	case l.log == nil && f.follows == followsNoData:
@@ -278,7 +304,8 @@ func (l *loader) checkFollows(f *file, adjacent bool) error {
 	return nil
 }
 
-// loadLog makes a log the present one, with the size of its intact blocks.
+// loadLog applies the blocks of f, and makes f the current log. If the last block is torn, f.size
+// is reduced to exclude it.
 func (l *loader) loadLog(f *file, number uint64) (damage error) {
 	if l.log != nil {
 		l.otherBytes += l.log.size
@@ -294,6 +321,8 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 			offset = next
 			continue
 		}
+		// A bad block is a torn write only if no intact block header follows it. Anything else is
+		// damage.
 		incomplete := errors.Is(err, errChecksum) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 		if !incomplete || f.nextBlock(offset) < f.size {
 			return fmt.Errorf("at byte %d: %w", offset, err)
@@ -304,7 +333,8 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 	return nil
 }
 
-// truncateLog prepares the present log for appending. What a killed process has written may not be synced yet.
+// truncateLog cuts any torn block off the current log, so that it can be appended to. It also syncs
+// the log, because a killed process may have left unsynced writes.
 func (l *loader) truncateLog() error {
 	if l.log == nil {
 		return nil
@@ -345,6 +375,9 @@ func (l *loader) applyBlock(h *blockHead, records string) error {
 		l.NotesEnd, l.NotesClean = l.End, l.Clean
 	}
 	l.end = h.end
+	// Update the replication position. A block from an older release has none, so its records count
+	// as later changes. A position written after a full sync is provisional, and is valid only if
+	// this log has its own snapshot.
 	switch {
 	case h.end.stream == 0:
 		l.AfterMark = l.AfterMark || records != ""
@@ -366,6 +399,7 @@ func (l *loader) applyRecords(h *blockHead, records string) (err error) {
 		if region >= uint64(len(h.regions)) {
 			return errors.New("a record is of no region")
 		}
+		// Database records written after a full sync apply only on top of this log's own snapshot.
 		if kind&provisionalKind != 0 && l.logNumber != l.snapshotNumber {
 			continue
 		}
@@ -402,7 +436,8 @@ func (l *loader) target(region string) Target {
 	return target
 }
 
-// setAside has all files kept. They stay where they are until a snapshot has what was read of them.
+// setAside arranges for all current files to be moved to a backup directory instead of being
+// deleted. They stay in place until a new snapshot holds the data that was loaded from them.
 func (l *loader) setAside() {
 	reason := "unused"
 	if len(l.Damage) > 0 {
@@ -423,8 +458,9 @@ func (s *Store) newAsideDir(reason string) string {
 	return filepath.Join(s.c.Dir, reason+s.c.Now().UTC().Format("-20060102-150405"))
 }
 
-// SetAside takes the place of Load, Start and Close for a node that keeps nothing. It moves the files to a directory,
-// which it returns: a later start must not take them for the data, since they lack all that is written until then.
+// SetAside moves the files to a backup directory, and returns its path. A node that runs without
+// persistence calls it instead of Load, Start and Close. Otherwise a later start with persistence
+// would load the files, although they lack all writes made in between.
 func (s *Store) SetAside() (dir string, err error) {
 	files, err := s.list()
 	if err != nil {

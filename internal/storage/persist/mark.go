@@ -8,8 +8,9 @@ import (
 	"lateral/internal/base/valuecodec"
 )
 
-// Mark stores the position that the records of the ordered regions amount to so far. A block never ends between
-// records and their mark if both are within Atomic. An unchanged mark causes no write.
+// Mark stores the replication position that the databases have reached with the records appended so
+// far. If the records and their mark are in one Atomic transaction, they reach the disk together.
+// Repeating a mark causes no write, unless a database has changed in between.
 func (s *Store) Mark(mark []byte) {
 	q := &s.queue
 	q.mu.Lock()
@@ -30,22 +31,24 @@ func (s *Store) Mark(mark []byte) {
 	q.offerCut()
 }
 
-// A markState is the last mark at some point.
+// A markState is the latest replication position passed to Store.Mark, as of some point in the log.
 type markState struct {
 	mark  string
-	after bool // an ordered region has changed since
+	after bool // true if a database has changed since the mark was stored
 }
 
-// A streamPoint is a place in a stream, which is what one process appends without a gap.
+// A streamPoint is a position in a stream. A stream is the sequence of records and marks that one
+// process appends without dropping any.
 type streamPoint struct {
-	stream uint64 // random
-	events uint64 // records and marks before it
-	offset int64  // bytes of those records
+	stream uint64 // random ID of the stream
+	events uint64 // number of records and marks before this position
+	offset int64  // total bytes of the records before this position
 	markState
-	provisional bool // the marking is that of a refill whose snapshot may be missing
+	// true if the mark follows a full sync whose snapshot is not committed yet
+	provisional bool
 }
 
-// pointNote is the name of the note in which a block has the point of its end.
+// pointNote is the name of the note that stores the streamPoint at which a block ends.
 const pointNote = "\x00"
 
 const (

@@ -18,63 +18,79 @@ import (
 )
 
 const (
-	// chunkSize is less than any value that becomes a chunk itself, which must not be recycled.
+	// chunkSize is the capacity of the queue's reusable buffers. A value that is queued without
+	// copying is always larger, so it is never mistaken for a reusable buffer.
 	chunkSize = changelog.MaxCopied
-	// maxRecordOverhead is more than a record takes beside its key, value and tags.
+	// maxRecordOverhead is an upper bound on the size of a record, excluding its key, value and
+	// tags.
 	maxRecordOverhead = 160
-	// earlyWrite is the size from which a block is written before its time.
+	// earlyWrite is the number of queued bytes at which the writer is woken before its next tick.
 	earlyWrite = 4 << 20
 	// transactionTimeout is how long a block waits for the end of a transaction.
 	transactionTimeout = 50 * time.Millisecond
 )
 
-// A recordBatch is records in chunks.
+// A recordBatch holds the encoded records that were taken from the queue for one block.
 type recordBatch struct {
 	chunks [][]byte
 	bytes  int
-	since  time.Time   // of the oldest; zero without any
-	end    streamPoint // set when it is cut
+	since  time.Time   // when the oldest record was queued; zero if there are none
+	end    streamPoint // the position after the last record
 }
 
-// A queue has the records that the writer has not taken yet. Its methods may be called concurrently.
+// A queue holds the encoded records that the writer has not taken yet. It is safe for concurrent
+// use.
 type queue struct {
-	effects atomic.Bool // a record has needed version 2
+	effects atomic.Bool // true once new files must use format version 2
 
 	owner      cache.NodeID
-	limit      int           // bytes
+	limit      int           // Config.MaxQueue, in bytes
 	extraLimit func() int64  // Config.Spare
-	wake       chan struct{} // has room for one
+	wake       chan struct{} // wakes the writer; has capacity 1
 
-	mu        sync.Mutex // guards what follows
-	chunks    [][]byte
-	bytes     int
-	since     time.Time   // of the oldest record; zero without any
-	held      [][]byte    // taken by the writer, and not synced yet
-	synced    streamPoint // where held begins
-	end       streamPoint // where chunks ends
-	anchored  bool        // the files that count have a block of this stream, so the tail can continue them
-	spare     [][]byte
-	lent      int64       // the offset up to which the tail may read the chunks themselves
-	large     int         // bytes in long records and long transactions, and behind a block of those
-	accepting bool        // false before the files are read, and from an overflow until the next log
-	dropped   time.Time   // of the oldest record that an overflow has dropped; zero while accepting
-	open      bool        // a transaction is under way
-	opened    streamPoint // where it began
-	cutDone   chan struct{}
-	progress  chan struct{} // closed by anchor; nil unless Sync waits
-	cutBatch  recordBatch   // what was queued at the boundary that take waits for
+	mu     sync.Mutex // guards what follows
+	chunks [][]byte
+	bytes  int
+	since  time.Time   // when the oldest record was queued; zero if there are none
+	held   [][]byte    // chunks that the writer has taken but not yet synced
+	synced streamPoint // the position up to which the log is synced, where held begins
+	end    streamPoint // the position after the last queued record
+	// true if a restart would load a block of the current stream, which the tail files can then
+	// continue
+	anchored bool
+	// spare holds empty chunks for reuse.
+	spare [][]byte
+	// chunks before this offset must not be reused, because the tail may be reading them
+	lent int64
+	// queued bytes due to large writes, which overflows treats more leniently
+	large     int
+	accepting bool        // false before Start, and from an overflow until the next log is created
+	dropped   time.Time   // when the oldest dropped record was queued; zero while accepting
+	open      bool        // true while a transaction is open
+	opened    streamPoint // the position at which the open transaction began
+	// cutDone is non-nil while take waits for a place to end a block. offerCut closes it.
+	cutDone  chan struct{}
+	progress chan struct{} // closed by anchor to wake callers of Sync; nil if none is waiting
+	cutBatch recordBatch   // the records that offerCut has cut for the waiting take
 
-	latest   markState // of the regions; that of end stays behind during a refill
+	// the databases' latest mark; during a full sync, end keeps the earlier mark
+	latest   markState
 	fullSync fullSyncStage
-	saved    chan struct{} // closed when the refill is on disk; nil without one
-	barrier  uint64        // events that must be synced before the next log begins
+	// closed when the result of a full sync is on disk; nil outside a full sync
+	saved chan struct{}
+	// number of events that must be synced before the next log may be created
+	barrier uint64
 }
 
+// append encodes a record into the queue. head is the record's existing encoding, or "".
 func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 	q.noteRecord(c)
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	// A database record may make the last mark (replication position) outdated. During a full sync
+	// the record is discarded, because a snapshot will follow. While that snapshot is written, the
+	// record is flagged as depending on it.
 	if j.changesData != nil && q.end.stream != 0 {
 		q.latest.after = q.latest.after || j.changesData(kind)
 		if q.fullSync.discardsRecords() {
@@ -88,6 +104,7 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 	if !q.accepting {
 		return
 	}
+	// Queue a large value by reference, and copy anything else.
 	var size int
 	if head != "" && len(c.Element.Value.Bytes) > changelog.MaxCopied {
 		size = q.appendShared(changelog.CopyHead([]byte{kind}, head, j.region), c.Element.Value.Bytes)
@@ -102,7 +119,8 @@ func (q *queue) append(j *Journal, kind byte, c *cache.Change, head string) {
 	q.end.events++
 }
 
-// appendCopy returns the size of the record, or 0 if the queue has been dropped.
+// appendCopy copies a record into the last chunk or a new one. It returns the record's size, or 0
+// if the queue has overflowed and been dropped.
 func (q *queue) appendCopy(j *Journal, kind byte, c *cache.Change, head string) (size int) {
 	need := maxRecordOverhead + len(c.Element.Key) + len(c.Element.Value.Bytes)
 	if a := c.Element.Attr; a != nil {
@@ -122,7 +140,9 @@ func (q *queue) appendCopy(j *Journal, kind byte, c *cache.Change, head string) 
 	return len(q.chunks[last]) - before
 }
 
-// appendShared is appendCopy for a value that becomes a chunk itself. It is full and long, so nothing writes to it.
+// appendShared queues a large value as a chunk of its own, without copying. It returns the record's
+// size, or 0 if the queue has overflowed. The chunk has no spare capacity and is too large to be
+// reused, so nothing writes to the value.
 func (q *queue) appendShared(head []byte, value string) (size int) {
 	admitted := q.admit(len(value))
 	if !admitted {
@@ -132,10 +152,12 @@ func (q *queue) appendShared(head []byte, value string) (size int) {
 	return len(head) + len(value)
 }
 
-// blockSize is earlyWrite under a small limit. A busy queue holds two such blocks.
+// blockSize returns the number of queued bytes at which the writer is woken early. It is
+// earlyWrite, or less if the queue's limit is small. A busy queue holds two blocks of this size.
 func (q *queue) blockSize() int { return min(earlyWrite, q.limit/16) }
 
-// admit precedes a new chunk. It drops the queue if the disk is too far behind.
+// admit is called before a chunk is added for need bytes. If the disk is too far behind, it drops
+// all queued records and returns false.
 func (q *queue) admit(need int) bool {
 	if q.bytes >= q.blockSize() {
 		sleep.Wake(q.wake)
@@ -147,6 +169,8 @@ func (q *queue) admit(need int) bool {
 	if q.bytes == 0 {
 		q.since = time.Now()
 	}
+	// Count the chunk as part of a large write if it holds a large record, belongs to a large
+	// transaction, or has to wait while a very large block is written.
 	behindLarge := q.end.offset-int64(q.bytes)-q.synced.offset > 2*int64(q.limit)
 	if need > chunkSize || q.openBytes() > chunkSize || behindLarge {
 		q.large += max(need, chunkSize)
@@ -167,11 +191,12 @@ func (q *queue) newChunk(need int) (chunk []byte) {
 	return chunk
 }
 
-// openBytes returns those of the transaction that is under way.
+// openBytes returns the size of the open transaction's records, or 0 if none is open.
 func (q *queue) openBytes() int { return int(q.end.offset - q.lastWholePoint().offset) }
 
-// overflows reports whether the disk is too far behind. One large write comes faster than any disk takes it, and
-// says nothing about that.
+// overflows reports whether the disk is so far behind that the queue must be dropped. Large writes
+// get an extra allowance, because they arrive faster than any disk can store them, and so do not
+// show that the disk is slow.
 func (q *queue) overflows() bool {
 	if q.bytes <= q.limit {
 		return false
@@ -180,12 +205,15 @@ func (q *queue) overflows() bool {
 	if q.extraLimit != nil {
 		loan = q.extraLimit()
 	}
+	// beyond returns the queued bytes, less the open transaction or the allowance for large writes.
+	// The queue may exceed its limit for up to MaxBehind, but may not exceed twice the limit.
 	beyond := func(allowed int64) int { return q.bytes - max(int(min(int64(q.large), allowed)), q.openBytes()) }
 	late := beyond(loan) > q.limit && time.Since(q.since) > MaxBehind
 	return late || beyond(max(loan, 2*cache.MaxValue)) > 2*q.limit
 }
 
-// Pace waits while the queue is half full, unless the disk stalls. It is for a writer that is faster than the disk.
+// Pace blocks while the queue is more than half full, so that a bulk writer does not overflow it.
+// It returns early if the disk stalls or ctx is done.
 func (s *Store) Pace(ctx context.Context) {
 	const pause = 2 * time.Millisecond
 	for ctx.Err() == nil && s.queue.isDraining() {
@@ -199,7 +227,8 @@ func (q *queue) isDraining() bool {
 	return q.bytes > q.limit/2 && time.Since(q.since) < 2*MaxBehind
 }
 
-// drop ends the log as an overflow does.
+// drop discards the queued records, and ignores new ones until the writer has started a new log
+// with a snapshot.
 func (q *queue) drop() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -212,7 +241,8 @@ func (q *queue) dropLocked(since time.Time) {
 	q.held, q.anchored = nil, false
 }
 
-// continueFrom sets the marking that the files end with. Empty transactions may be under way while they are read.
+// continueFrom sets the mark (replication position) that was loaded from the files. It also updates
+// opened, because an empty transaction may be open during the load.
 func (q *queue) continueFrom(m markState) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -230,7 +260,7 @@ func (q *queue) atomic(open bool) {
 	q.offerCut()
 }
 
-// lastWholePoint returns the last point that is outside of a transaction.
+// lastWholePoint returns the latest position that is not inside an open transaction.
 func (q *queue) lastWholePoint() streamPoint {
 	if q.open {
 		return q.opened
@@ -238,13 +268,14 @@ func (q *queue) lastWholePoint() streamPoint {
 	return q.end
 }
 
-// atBoundary reports whether neither the end of a transaction nor a mark is to be expected.
+// atBoundary reports whether this is a good place to end a block: no transaction is open, and no
+// queued database change is still waiting for its mark (replication position).
 func (q *queue) atBoundary() bool {
 	awaitsMark := q.end.after && q.end.mark != "" && q.bytes > 0
 	return !q.open && !awaitsMark
 }
 
-// offerCut ends the wait of take, if a block may end here.
+// offerCut hands the queued records to a waiting take, if a block may end at the current position.
 func (q *queue) offerCut() {
 	if q.cutDone != nil && q.atBoundary() {
 		q.cutBatch = q.cut(q.end)
@@ -253,13 +284,16 @@ func (q *queue) offerCut() {
 	}
 }
 
-// take returns the records up to where no transaction is open. all says that it has every earlier record.
+// take removes the records for the next block from the queue, without splitting a transaction. all
+// reports whether they include every record appended before the call.
 func (q *queue) take() (b recordBatch, all bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.atBoundary() {
 		return q.cut(q.end), q.accepting
 	}
+	// Wait briefly for the transaction to end or the mark to arrive. offerCut then makes the cut at
+	// that exact position, before another transaction can begin.
 	ended := make(chan struct{})
 	q.cutDone = ended
 	q.mu.Unlock()
@@ -274,14 +308,17 @@ func (q *queue) take() (b recordBatch, all bool) {
 		b, q.cutBatch = q.cutBatch, recordBatch{}
 		return b, q.accepting
 	}
+	// The wait has timed out. Leave any open transaction in the queue.
 	q.cutDone = nil
 	return q.cut(q.lastWholePoint()), q.accepting && !q.open
 }
 
-// cut takes the records before a point out of the queue.
+// cut removes the records before the position at from the queue, and returns them. The caller holds
+// q.mu.
 func (q *queue) cut(at streamPoint) recordBatch {
 	if !q.accepting {
-		return recordBatch{end: q.synced} // later marks describe records that were dropped
+		// do not advance the position, because later marks describe records that were dropped
+		return recordBatch{end: q.synced}
 	}
 	bytes := q.bytes - int(q.end.offset-at.offset)
 	if invariant.Enabled {
@@ -291,6 +328,8 @@ func (q *queue) cut(at streamPoint) recordBatch {
 	if bytes > 0 {
 		taken.since = q.since
 	}
+	// Take whole chunks, and split the last one if necessary. The remainder is copied, because the
+	// taken chunk will be reused.
 	left := bytes
 	for len(q.chunks) > 0 && len(q.chunks[0]) <= left {
 		left -= len(q.chunks[0])
@@ -302,14 +341,16 @@ func (q *queue) cut(at streamPoint) recordBatch {
 	}
 	q.bytes, q.held = q.bytes-bytes, taken.chunks
 	q.large = min(q.large, q.bytes)
-	q.since = time.Now() // the rest is a transaction, which has not been answered
+	// any remaining records belong to an open transaction, which has not been acknowledged yet
+	q.since = time.Now()
 	if q.bytes == 0 {
 		q.chunks, q.since, q.large = nil, time.Time{}, 0
 	}
 	return taken
 }
 
-// recycle takes back the chunks of a batch that has been synced. A short one frees the spare chunks.
+// recycle records that a batch has been synced, and keeps its chunks for reuse. A small batch shows
+// that the load is low, so the chunks saved earlier are freed.
 func (q *queue) recycle(b recordBatch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -327,7 +368,8 @@ func (q *queue) recycle(b recordBatch) {
 	}
 }
 
-// accept begins a stream, unless one is under way.
+// accept makes the queue take records again, as a new stream. It does nothing if the queue is
+// already accepting.
 func (q *queue) accept() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -339,14 +381,16 @@ func (q *queue) accept() {
 	q.synced, q.opened = q.end, q.end
 }
 
-// syncedPoint returns the point up to which the log is synced, which at first is the beginning of the stream.
+// syncedPoint returns the position up to which the log is synced. Initially this is the start of
+// the stream.
 func (q *queue) syncedPoint() streamPoint {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.synced
 }
 
-// anchor follows each block of this stream that has reached the files that count.
+// anchor records that a restart would load a block of the current stream, and wakes the callers of
+// Sync. It is called after each such block, and after a snapshot is committed.
 func (q *queue) anchor() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -11,26 +11,32 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A fullSyncStage says where the records of ordered regions go. Those of other regions always go to the log.
+// A fullSyncStage is the progress of a full sync, and determines what happens to the records of
+// databases. The records of cache regions are logged in every stage.
 type fullSyncStage uint8
 
 const (
-	noFullSync     fullSyncStage = iota // to the log
-	inFullSync                          // nowhere, and no snapshot can be taken
-	fullSyncDone                        // nowhere, until the writer has begun the next log
-	fullSyncSaving                      // to that log as provisional ones, while its snapshot is written
+	noFullSync   fullSyncStage = iota // records are logged normally
+	inFullSync                        // records are discarded, and no snapshot may start
+	fullSyncDone                      // records are discarded until the writer has created the next log
+	// records are logged as provisional while the new log's snapshot is written
+	fullSyncSaving
 )
 
 func (r fullSyncStage) discardsRecords() bool { return r == inFullSync || r == fullSyncDone }
 
-// provisionalKind is set in the kind of a record that counts only if its log has a snapshot of the same number.
+// provisionalKind is a flag in a record's kind. A flagged record is loaded only if its log has a
+// snapshot with the same number.
 const provisionalKind = 0x80
 
-// fullSyncTimeout is how long EndFullSync waits for a disk that finishes nothing.
+// fullSyncTimeout is how long EndFullSync waits while the disk completes no write.
 const fullSyncTimeout = 2 * MaxBehind
 
-// BeginFullSync precedes the clearing of the ordered regions. The files keep their present content and mark until
-// EndFullSync has replaced both. It may be repeated, is not called within their transactions, and does not wait.
+// BeginFullSync must be called before the databases are cleared for a full sync. The files keep the
+// databases' old content and replication position until EndFullSync has replaced both.
+//
+// BeginFullSync does not block, and may be called repeatedly. It must not be called inside a
+// database transaction.
 func (s *Store) BeginFullSync() {
 	q := &s.queue
 	q.mu.Lock()
@@ -39,11 +45,13 @@ func (s *Store) BeginFullSync() {
 		q.saved = make(chan struct{})
 	}
 	q.fullSync, q.latest, q.barrier = inFullSync, markState{}, q.end.events
-	q.effects.Store(true) // the next log has to take them
+	// the next log must use format version 2, because it may receive records that need it
+	q.effects.Store(true)
 }
 
-// EndFullSync returns when the files have what the ordered regions hold now; these may change meanwhile. After an
-// error, which a failing or stalled disk causes early, the Store keeps trying. It does nothing if ctx has ended before.
+// EndFullSync writes a snapshot of the databases after a full sync, and waits until it is
+// committed. The databases may change meanwhile. If the disk fails or stalls, EndFullSync returns
+// an error, but the Store keeps trying. If ctx is already done, EndFullSync does nothing.
 func (s *Store) EndFullSync(ctx context.Context) error {
 	saved := s.queue.endFullSync(ctx)
 	if saved == nil {
@@ -52,6 +60,7 @@ func (s *Store) EndFullSync(ctx context.Context) error {
 	sleep.Wake(s.queue.wake)
 	tick := time.NewTicker(writeEvery)
 	defer tick.Stop()
+	// A large snapshot may take a long time, so time out only if the disk stops making progress.
 	progress, progressAt := s.progress.Load(), time.Now()
 	for time.Since(progressAt) < fullSyncTimeout {
 		if err := s.lastFailure(); err != nil {
@@ -82,7 +91,7 @@ func (s *Store) lastFailure() error {
 func (q *queue) endFullSync(ctx context.Context) (saved <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if ctx.Err() != nil { // the next refill may have begun
+	if ctx.Err() != nil { // the caller's full sync was canceled, and another may have begun
 		return nil
 	}
 	if q.fullSync == inFullSync {
@@ -97,14 +106,17 @@ func (q *queue) stage() fullSyncStage {
 	return q.fullSync
 }
 
-// maySnapshot reports whether the regions are whole, and the log has all records that must stay out of the next one.
+// maySnapshot reports whether a new log and snapshot may be started. That requires that no full
+// sync is filling the databases, and that the records from before the last full sync boundary
+// (q.barrier) are synced or dropped, so that they stay out of the new log.
 func (q *queue) maySnapshot() (stage fullSyncStage, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.fullSync, q.fullSync != inFullSync && (q.synced.events >= q.barrier || !q.accepting)
 }
 
-// beginSaving follows the creation of the log for a refill's snapshot.
+// beginSaving resumes logging database records after a full sync, as provisional records. It is
+// called once the new log has been created.
 func (q *queue) beginSaving() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -115,7 +127,8 @@ func (q *queue) beginSaving() {
 	q.end.events++
 }
 
-// endSaving follows the commit of a snapshot.
+// endSaving is called when a snapshot has been committed. If the snapshot completes a full sync,
+// endSaving returns to normal logging, and wakes EndFullSync.
 func (q *queue) endSaving() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -128,7 +141,8 @@ func (q *queue) endSaving() {
 	q.saved = nil
 }
 
-// noticeFullSync gives up a snapshot that may have read regions while they were refilled.
+// noticeFullSync aborts the current snapshot if a full sync has begun, because the snapshot may
+// have read half-filled databases.
 func (w *writer) noticeFullSync() {
 	if w.queue.stage().discardsRecords() {
 		w.abortSnapshot()

@@ -11,7 +11,8 @@ import (
 	"lateral/internal/storage/vfs"
 )
 
-// A suspectLog lists the blocks of a log that a start may have read from the page cache although the disk lacks them.
+// A suspectLog lists the blocks of a log that Load may have read from the page cache, although they
+// never reached the disk.
 //
 // When a sync fails, Linux marks the pages as clean. They stay readable, but no later sync stores them. A process
 // syncs each block before it writes the next, so only the last block of a process can be affected, or the file's header.
@@ -32,9 +33,9 @@ func (s *suspectLog) noteBlock(block byteRange, sameProcess bool) {
 	s.blocks = append(s.blocks, block)
 }
 
-// rewriteSuspects makes the logs durable before anything is appended to them. If that fails, the node still starts,
-// because it has the data in memory. It then continues as after an overflow of the queue: with a new log, which counts
-// once its snapshot is complete.
+// rewriteSuspects makes the loaded logs durable before anything is appended to them. If that fails,
+// the node still starts, because it has the data in memory. It then writes a new log and snapshot,
+// which replace the old files.
 func (l *loader) rewriteSuspects() {
 	var err error
 	for _, suspect := range l.suspects {
@@ -69,7 +70,8 @@ func (l *loader) rewrite(suspect suspectLog) error {
 		}
 	}
 
-	// The kernel may have evicted the clean pages while the rest was loaded. Then the holes were copied, not the data.
+	// Verify the checksums. If the kernel evicted the cached pages during the load, the rewrite has
+	// copied whatever was on the disk instead of the data.
 	f := &file{File: opened, path: suspect.path}
 	if err := f.readHeader(); err != nil {
 		return fmt.Errorf("%s: %w", filepath.Base(f.path), err)
@@ -84,7 +86,8 @@ func (l *loader) rewrite(suspect suspectLog) error {
 	return f.Sync()
 }
 
-// orphanLog leaves the loaded files as they are. Nothing is appended to them, and the next snapshot replaces them.
+// orphanLog closes the loaded log, so that nothing is appended to it. The files stay as they are
+// until the next snapshot replaces them.
 func (l *loader) orphanLog() {
 	l.Abandon()
 	l.log, l.pending, l.orphaned = nil, nil, true

@@ -15,11 +15,13 @@ import (
 
 const (
 	snapshotBlock = 256 << 10
-	// A snapshot is synced as it grows, so that no sync of the log has to wait for all of it.
+	// snapshotSync is the number of bytes after which a growing snapshot is synced, so that a sync
+	// of the log never has to wait for the whole snapshot.
 	snapshotSync = 8 << 20
 
-	// A snapshot is written when the files are twice as large as it would be, and so much more. The larger
-	// allowance holds for a while after each, or a busy small region would do nothing but write snapshots.
+	// A snapshot is due when the files exceed twice its expected size by more than allowance bytes.
+	// For snapshotPause after each snapshot, busyAllowance applies instead. Otherwise a small, busy
+	// region would write snapshots constantly.
 	allowance      = 256 << 10
 	busyAllowance  = 64 << 20
 	snapshotPause  = 10 * time.Second
@@ -27,7 +29,7 @@ const (
 	estimateMargin = 64 << 10
 )
 
-// A Snapshot is one that is being written.
+// A Snapshot is a snapshot file that is being written. Config.Snapshot fills it with records.
 type Snapshot struct {
 	store   *Store
 	file    *file
@@ -35,7 +37,8 @@ type Snapshot struct {
 	region  string
 	records []byte
 	synced  int64
-	logEnd  int64 // the end of the queue when it was complete; see checkCommit
+	// the queue's end offset when the snapshot finished; used only by checkCommit
+	logEnd int64
 }
 
 // Region begins the records of a region.
@@ -66,7 +69,8 @@ func (s *Snapshot) writeBlock(last bool) error {
 	if len(s.records) == 0 && !last {
 		return nil
 	}
-	if version := s.store.queue.version(); s.file.version < version { // the file does not count yet
+	// upgrading the header in place is safe, because the file is not committed yet
+	if version := s.store.queue.version(); s.file.version < version {
 		s.file.version = version
 		if err := s.file.writeHeader(); err != nil {
 			return err
@@ -96,22 +100,26 @@ func (s *Snapshot) write() error {
 	return errors.Join(err, s.file.Close())
 }
 
-// compaction is the part of the writer that replaces the files by a snapshot.
+// compaction holds the writer's state for replacing the files with a snapshot.
 type compaction struct {
 	running  *Snapshot
-	finished chan error // of running; nil if there is none
-	complete *Snapshot  // waits for the log to be synced beyond its end, or is nil
+	finished chan error // receives the result of the running snapshot; nil if none is running
+	// a finished snapshot that waits for the log to be synced before it is committed, or nil
+	complete *Snapshot
 
-	requested bool    // Compact has asked for the snapshot that is not committed yet
-	rotated   bool    // the log has been begun for a snapshot that is not committed yet
-	estimate  int64   // Config.Bytes when the last snapshot began
-	scale     float64 // from Config.Bytes to the size of the last snapshot; 0 before the first
-	lastAt    time.Time
-	failedAt  time.Time
-	aside     []string // files to be kept in asideDir rather than removed
-	asideDir  string
+	requested bool // true if a requested snapshot has been started but not committed
+	// true if the current log was created for a snapshot that is not committed yet
+	rotated  bool
+	estimate int64 // Config.Bytes when the last snapshot began
+	// the last snapshot's actual size divided by its estimate; 0 before the first snapshot
+	scale    float64
+	lastAt   time.Time
+	failedAt time.Time
+	aside    []string // files to move to asideDir instead of deleting them
+	asideDir string
 }
 
+// needsSnapshot reports whether a snapshot is required regardless of the size of the files.
 func (w *writer) needsSnapshot() bool {
 	return w.orphaned || w.requested || w.compact.Load() || w.queue.stage() > inFullSync
 }
@@ -134,13 +142,19 @@ func (w *writer) isSnapshotDue() bool {
 	return excess > busyAllowance || (excess > allowance && time.Since(w.lastAt) >= snapshotPause)
 }
 
+// beginSnapshot switches to a new log, and starts a goroutine that writes the snapshot with the
+// same number.
 func (w *writer) beginSnapshot() {
 	stage, ok := w.queue.maySnapshot()
 	if w.log == nil && stage == fullSyncDone {
-		w.queue.drop() // it may have records of the old copy, and there is no log for them
+		// the queue may hold records from before the full sync, and there is no old log to write
+		// them to
+		w.queue.drop()
 	} else if !ok || w.pending != nil {
 		return
 	}
+	// A retry after a failed snapshot reuses the log that was created for it. A full sync always
+	// needs a new log.
 	fresh := w.log == nil
 	if fresh || !w.rotated || stage == fullSyncDone {
 		if err := w.rotate(); err != nil {
@@ -149,6 +163,8 @@ func (w *writer) beginSnapshot() {
 		}
 		w.rotated = true
 	}
+	// Resume logging before the snapshot reads the regions, so that every change is in the snapshot
+	// or in the log.
 	if fresh {
 		w.queue.accept()
 	}
@@ -201,7 +217,8 @@ func (w *writer) snapshotFailed(err error) {
 	w.snapshotFailure = err
 }
 
-// commitSnapshot gives the complete snapshot its name, and removes the files before it.
+// commitSnapshot renames the finished snapshot to its final name, and removes the files that it
+// replaces.
 func (w *writer) commitSnapshot() {
 	if invariant.Enabled {
 		w.checkCommit()
@@ -217,6 +234,8 @@ func (w *writer) commitSnapshot() {
 		w.snapshotFailed(err)
 		return
 	}
+	// A restart would load this snapshot and its log from here on, even if earlier records were
+	// dropped.
 	w.rotated, w.orphaned, w.requested = false, false, false
 	w.otherBytes, w.lastAt = f.size, time.Now()
 	w.scale = float64(f.size+estimateMargin) / float64(w.estimate+estimateMargin)
@@ -231,7 +250,8 @@ func (w *writer) commitSnapshot() {
 	w.status.LastSnapshot = w.c.Now()
 }
 
-// listSuperseded marks the files before a number to be kept, once Supersede has been called.
+// listSuperseded schedules the files numbered below number to be moved to a backup directory, if
+// Supersede has been called.
 func (w *writer) listSuperseded(number uint64) error {
 	w.mu.Lock()
 	dir := w.keptIn
@@ -269,7 +289,8 @@ func (w *writer) removeBefore(number uint64) error {
 	return err
 }
 
-// moveAside syncs the directories, because a start removes files that a power failure has brought back.
+// moveAside moves the files in w.aside to the backup directory. It syncs both directories, because
+// if a power failure undid the move, the next start would delete the files as obsolete.
 func (w *writer) moveAside() error {
 	fsys := w.c.FS
 	if len(w.aside) == 0 {

@@ -20,57 +20,69 @@ import (
 // MaxBehind is how long a change may take to reach the disk.
 const MaxBehind = time.Second
 
-// Config is what a Store is made from. Its functions are called by the Store's own goroutines.
+// Config configures a Store. Its functions are called from the Store's own goroutines, except for
+// Spare and Now, which callers of the Store may also run.
 type Config struct {
-	FS       vfs.FS
-	Dir      string       // exists, and is used by no other Store
-	Owner    cache.NodeID // the writer of most records
-	MaxQueue int          // bytes that may wait for the disk; twice as many for a moment
-	Spare    func() int64 // further bytes for large writes; must not block, and may be nil
-	Now      func() time.Time
-	Log      *slog.Logger
-	Keeper   Keeper // may be nil
+	FS  vfs.FS
+	Dir string // must exist, and must not be used by another Store
+	// this node's ID, which is stored once per block instead of in each of its records
+	Owner cache.NodeID
+	// bytes that may wait for the disk; the queue may briefly hold twice as many
+	MaxQueue int
+	// returns the extra bytes that large writes may queue; must not block, and may be nil
+	Spare  func() int64
+	Now    func() time.Time
+	Log    *slog.Logger
+	Keeper Keeper // may be nil
 
-	// Notes returns what is stored beside the records. It describes no more than has been appended.
+	// Notes returns named strings to store with the records. They must not describe changes whose
+	// records have not been appended yet.
 	Notes func() map[string]string
-	// Stable returns the version time up to which all nodes have every change, or 0.
+	// Stable returns the stamp time up to which all nodes have received every change, or 0.
 	Stable func() uint64
 	// Bytes estimates the size of a snapshot.
 	Bytes func() int64
-	// Snapshot appends all that the regions hold.
+	// Snapshot appends the whole content of the regions to a snapshot.
 	Snapshot func(*Snapshot) error
 }
 
-// A Store is the files of one node. Load, Start and Close are called in this order; the other methods may be called
-// at any time, and concurrently.
+// A Store manages the snapshot and log files of one node. Load, Start and Close must be called in
+// this order. The other methods may be called at any time, and concurrently.
 type Store struct {
-	c        Config
-	queue    queue
-	compact  atomic.Bool   // a snapshot is wanted
-	progress atomic.Uint64 // counts the writes of both goroutines
+	c       Config
+	queue   queue
+	compact atomic.Bool // a snapshot is wanted
+	// counts the blocks that the log and snapshot goroutines have written or tried to write
+	progress atomic.Uint64
 	writer   writer
 	tail     tail
 	stop     chan struct{}
 	done     chan struct{} // closed when the writer has ended
 
-	mu              sync.Mutex // guards what follows
-	regions         []string   // by their numbers
-	status          Status     // without Behind and Problem
-	unsynced        time.Time  // of the oldest change that has left the queue and is not durable; zero if there is none
-	failure         error      // of the last write to the log
-	tailFailure     error      // of the last write to the tail, until the log is idle
-	snapshotFailure error      // of the last snapshot
-	keptIn          string     // where the files go that Load has read; "" unless they are set aside
+	mu      sync.Mutex // guards what follows
+	regions []string   // region names, indexed by the numbers that records use
+	status  Status     // all fields except Behind, Problem and Lagging, which Status computes
+	// time of the oldest change that has left the queue but is not durable; zero if there is none
+	unsynced time.Time
+	failure  error // error of the last write to the log, or nil
+	// error of the last write to the tail files; cleared when the log has caught up
+	tailFailure     error
+	snapshotFailure error // error of the last snapshot, or nil
+	// backup directory for the files that Load has read; "" if they need not be kept
+	keptIn string
 }
 
 // Status is the state of a Store.
 type Status struct {
-	Bytes        int64
+	// Bytes is the total size of the snapshot and logs.
+	Bytes int64
+	// Behind is the age of the oldest change that is not durable.
 	Behind       time.Duration
 	Snapshots    uint64
 	LastSnapshot time.Time
-	Problem      string // why the files fall behind or grow; "" if they do not
-	Lagging      bool   // they lack changes that are older than MaxBehind, or take none
+	Problem      string // why the files are falling behind or growing; "" if all is well
+	// true if writes are failing or being dropped, or Behind exceeds MaxBehind
+	Lagging bool
 }
 
 // New returns a Store that ignores records until Start.
@@ -84,14 +96,15 @@ func New(c Config) *Store {
 	return s
 }
 
-// A Journal is the log as one region appends to it.
+// A Journal appends the records of one region to the log.
 type Journal struct {
-	queue       *queue
-	region      uint64
-	changesData func(kind byte) bool // nil unless the region is ordered
+	queue  *queue
+	region uint64
+	// reports whether a kind of record changes the data; nil unless the region is a database
+	changesData func(kind byte) bool
 }
 
-// Journal returns that of a region.
+// Journal registers a region, and returns its Journal.
 func (s *Store) Journal(region string) *Journal {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,19 +112,21 @@ func (s *Store) Journal(region string) *Journal {
 	return &Journal{queue: &s.queue, region: uint64(len(s.regions) - 1)}
 }
 
-// OrderedJournal returns that of a region to which marks and refills apply. changes reports whether a kind of
-// record changes what a mark stands for.
+// OrderedJournal registers a database, and returns its Journal. Mark and BeginFullSync apply only
+// to such journals. changes reports whether a kind of record changes the replicated data, and so
+// makes the last mark outdated.
 func (s *Store) OrderedJournal(region string, changes func(kind byte) bool) *Journal {
 	j := s.Journal(region)
 	j.changesData = changes
 	return j
 }
 
-// Append copies a record, whose kind is below 128, into memory. It never waits for the disk.
+// Append copies a record into the queue. kind must be below 128. Append never waits for the disk.
 func (j *Journal) Append(kind byte, c cache.Change) { j.queue.append(j, kind, &c, "") }
 
-// AppendEncoded is Append for a change that has been encoded as a portable record, unless that is "". It keeps a value
-// that is longer than changelog.MaxCopied, which must then never change.
+// AppendEncoded queues a record, and reuses head, its portable encoding from package changelog. If
+// head is "", it encodes c itself. A value longer than changelog.MaxCopied may be retained instead
+// of copied, so the caller must never modify it.
 func (j *Journal) AppendEncoded(kind byte, c *cache.Change, head string) {
 	j.queue.append(j, kind, c, head)
 }
@@ -119,11 +134,12 @@ func (j *Journal) AppendEncoded(kind byte, c *cache.Change, head string) {
 // Atomic marks the beginning or the end of a transaction: its records reach the disk together. Only one is open at a time.
 func (s *Store) Atomic(open bool) { s.queue.atomic(open) }
 
-// Compact has a snapshot written soon, at the latest by Close.
+// Compact requests a snapshot. It is written soon, at the latest during Close.
 func (s *Store) Compact() { s.compact.Store(true) }
 
-// Supersede keeps all later records out of the present files. A snapshot replaces these, and until then they stay
-// valid. Those of the first call are then moved to the directory that it returns. It does not wait for the disk.
+// Supersede stops appending to the current files, and has a new snapshot replace them. They stay
+// valid until then. The files replaced by the first call are moved to the returned directory
+// instead of being deleted. Supersede does not wait for the disk.
 func (s *Store) Supersede() (dir string) {
 	s.mu.Lock()
 	s.keptIn = cmp.Or(s.keptIn, s.newAsideDir("outdated"))
@@ -133,7 +149,7 @@ func (s *Store) Supersede() (dir string) {
 	return dir
 }
 
-// Start begins to write.
+// Start begins accepting records, and starts the goroutines that write them.
 func (s *Store) Start() {
 	s.queue.accept()
 	s.writer.beginStream()
@@ -141,10 +157,11 @@ func (s *Store) Start() {
 	go s.writer.run()
 }
 
-// closeTimeout is how long Close waits for a disk that finishes nothing.
+// closeTimeout is how long Close waits while the disk completes no write.
 const closeTimeout = 30 * time.Second
 
-// Close writes what is left. After an error the files have an earlier state.
+// Close writes the remaining records, and stops the Store. If it fails, the files may hold an
+// earlier state.
 func (s *Store) Close() error {
 	close(s.stop)
 	tick := time.NewTicker(closeTimeout)
@@ -156,16 +173,17 @@ func (s *Store) Close() error {
 			return s.writer.result
 		case <-tick.C:
 		}
-		if s.progress.Load() == before { // nothing interrupts a system call
+		// a blocked system call cannot be interrupted, so leave the writer behind
+		if s.progress.Load() == before {
 			return fmt.Errorf("the disk of %s has finished no write for %v", s.c.Dir, closeTimeout)
 		}
 	}
 }
 
-// Progress changes for as long as the disk finishes writes.
+// Progress returns a counter that increases for as long as writes to the disk keep returning.
 func (s *Store) Progress() uint64 { return s.progress.Load() }
 
-// Status does not wait for the disk.
+// Status returns the current state of the Store, without waiting for the disk.
 func (s *Store) Status() Status {
 	queued, dropped := s.queue.oldest()
 	s.mu.Lock()

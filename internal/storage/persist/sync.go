@@ -12,8 +12,9 @@ import (
 
 var errClosed = errors.New("the files are closed")
 
-// Sync returns when all whole transactions so far outlast a power failure. Calls that wait at the same time share
-// one block. It outwaits a disk that stalls or fails, and a refill.
+// Sync blocks until all transactions completed so far would survive a power failure. Concurrent
+// calls share one block. Sync keeps waiting through a stalled or failing disk and through a full
+// sync, until ctx is done or the Store closes.
 func (s *Store) Sync(ctx context.Context) error {
 	events := s.queue.wholeEvents()
 	for {
@@ -32,8 +33,10 @@ func (s *Store) Sync(ctx context.Context) error {
 	}
 }
 
-// awaitSynced returns nil if the files that count have so many events. Otherwise it returns a channel that is closed
-// when they may. What a refill or an overflow has kept out of the log has no events, and comes with a snapshot.
+// awaitSynced returns nil if the given number of events (records and marks) is durable. Otherwise
+// it returns a channel that is closed when the caller should check again. Records discarded during
+// a full sync or overflow are not counted as events, so awaitSynced also waits for the snapshot
+// that contains their changes.
 func (q *queue) awaitSynced(events uint64) (progress <-chan struct{}) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -15,36 +15,44 @@ import (
 const (
 	// tailTimeout is how long WriteOut waits for one write, or for each megabyte of a long one.
 	tailTimeout = 250 * time.Millisecond
-	// tailProbation is how long WriteOut does not wait for a disk that has stalled twice within that time.
+	// tailProbation is how long WriteOut stops waiting for a disk that has stalled twice within
+	// this period.
 	tailProbation = 10 * time.Second
-	// tailSwitch is the size from which the other file is used, as soon as the log has all that it holds.
+	// tailSwitch is the size at which writing switches to the other tail file, provided that the
+	// log has synced all records in that other file.
 	tailSwitch = 64 << 10
-	// tailKept is the size up to which a file or buffer is kept while nothing is written.
+	// tailKept is the largest size of a tail file or buffer that is kept while the Store is idle.
 	tailKept = 1 << 20
 )
 
 var tailNames = [2]string{"0.tail", "1.tail"}
 
-// A tail copies the records that the log has not synced yet to two files, which are overwritten in turn, and synced
-// only by the next process. One goroutine at a time uses the files, for one round: a caller of WriteOutHere, or the
-// tail's own. That goroutine works for the callers of WriteOut, because nothing interrupts a write to a stalled disk.
+// A tail makes records survive a crash of the process before the log has synced them. It copies
+// them to two files, which are overwritten in turn, and are synced only by the next process.
+//
+// One goroutine at a time uses the files: either a caller of WriteOutHere, or the tail's own
+// goroutine. The tail's goroutine writes on behalf of WriteOut, so that the caller can give up on a
+// stalled disk. A blocked write cannot be interrupted.
 type tail struct {
 	store *Store
-	wake  chan struct{} // has room for one
+	wake  chan struct{} // wakes the tail's goroutine; has capacity 1
 	done  chan struct{}
 
-	mu        sync.Mutex // guards this group
-	changed   sync.Cond
-	stopped   bool
-	wanted    uint64    // events that the tail's goroutine is to write
-	handled   uint64    // events that have been written, or given up
-	deadline  time.Time // of the present round, or of its present megabyte; zero between rounds
-	alarmed   bool      // a timer is set, which ends waits at the deadline
-	stalled   bool      // WriteOut does not wait
-	stalledAt time.Time // of the end of the last slow write
-	resumeAt  time.Time // stalled holds at least until then
+	mu      sync.Mutex // guards this group
+	changed sync.Cond
+	stopped bool
+	// the event count (see streamPoint) up to which the tail's goroutine should write
+	wanted  uint64
+	handled uint64 // the event count up to which writing has succeeded or been given up
+	// when the write in progress counts as stalled; zero while the files are not in use
+	deadline time.Time
+	alarmed  bool // true while a timer is set to wake the waiters at the deadline
+	// true while the disk is considered stalled, so that WriteOut does not wait
+	stalled   bool
+	stalledAt time.Time // when the last slow write finished
+	resumeAt  time.Time // the earliest time at which stalled may be cleared
 
-	// The rest belongs to the goroutine of the present round.
+	// The remaining fields belong to the goroutine that is inside useFiles.
 	files    [2]tailFile
 	current  int
 	written  streamPoint
@@ -55,20 +63,26 @@ type tail struct {
 
 type tailFile struct {
 	*file         // nil until it is needed
-	events uint64 // at the end of its last block
-	length int64  // on disk; without a file, of the one that a killed process has left
+	events uint64 // the event count at the end of the file's last block
+	// size on disk; if file is nil, the size of the file that a killed process left behind
+	length int64
 }
 
 func (t *tail) path(index int) string { return filepath.Join(t.store.c.Dir, tailNames[index]) }
 
-// WriteOut returns when all whole transactions so far outlast the process, though not yet a power failure. It
-// waits for neither a sync nor an open transaction, and gives up on a disk that stalls or fails.
+// WriteOut blocks until all transactions completed so far would survive a crash of the process,
+// though not yet a power failure. It does not wait for a sync or an open transaction, and gives up
+// if the disk stalls or fails.
 func (s *Store) WriteOut() { s.tail.await(s.queue.unsyncedEvents(), false) }
 
-// WriteOutHere is WriteOut in the caller's goroutine, which spares two hand-overs between threads. A disk that
-// begins to stall keeps that goroutine, so it must hold no lock, and have no duty that another cannot take over.
+// WriteOutHere makes all completed transactions survive a crash of the process. Unlike WriteOut, it
+// writes in the calling goroutine, which saves two thread switches. If the disk stalls, that
+// goroutine stays blocked. The caller must therefore hold no lock, and have no work that another
+// goroutine cannot take over.
 func (s *Store) WriteOutHere() { s.tail.await(s.queue.unsyncedEvents(), true) }
 
+// await blocks until the tail files hold the given number of events, or the disk has stalled or
+// failed. If here is true, the caller does the write itself, unless the disk is stalled.
 func (t *tail) await(events uint64, here bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -112,7 +126,9 @@ func (t *tail) run() {
 func (t *tail) isBusy() bool    { return !t.deadline.IsZero() }
 func (t *tail) isOverdue() bool { return t.isBusy() && !time.Now().Before(t.deadline) }
 
-// setAlarm leaves an alarm alone that is set already, so that a stream of waits sets it four times a second.
+// setAlarm sets a timer that wakes the waiters at the deadline, and marks the disk as stalled if
+// the write is overdue. It keeps an existing timer, so that constant waiting sets only about four
+// timers a second.
 func (t *tail) setAlarm() {
 	if t.alarmed {
 		return
@@ -130,6 +146,8 @@ func (t *tail) setAlarm() {
 	})
 }
 
+// noteStride extends the deadline after each MiB of a long write, unless the deadline has already
+// passed.
 func (t *tail) noteStride() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -138,7 +156,8 @@ func (t *tail) noteStride() {
 	}
 }
 
-// useFiles is called under mu, and releases that while it uses the files.
+// useFiles calls use with exclusive access to the tail files, and then updates the stalled state.
+// The caller holds t.mu, which is released during the call.
 func (t *tail) useFiles(use func() (events uint64)) {
 	t.deadline = time.Now().Add(tailTimeout)
 	before := t.written.events
@@ -147,6 +166,8 @@ func (t *tail) useFiles(use func() (events uint64)) {
 	t.mu.Lock()
 	inTime, wrote := !t.isOverdue(), t.written.events != before
 	t.handled, t.deadline = max(t.handled, events), time.Time{}
+	// One slow write marks the disk as stalled until a write is fast again. A second slow write
+	// within tailProbation keeps it marked for that long.
 	switch {
 	case !inTime:
 		if time.Since(t.stalledAt) < tailProbation {
@@ -159,10 +180,12 @@ func (t *tail) useFiles(use func() (events uint64)) {
 	t.changed.Broadcast()
 }
 
-// write appends a block, and returns the events that need not be waited for any longer.
+// write copies the new unsynced records to a tail file. It returns the event count up to which
+// callers may stop waiting, even if the write failed.
 func (t *tail) write() (events uint64) {
 	q := &t.store.queue
-	if time.Since(t.failedAt) < writeEvery { // each attempt copies all that is not synced
+	// do not retry at once after a failure, because each attempt copies all unsynced records
+	if time.Since(t.failedAt) < writeEvery {
 		return q.wholeEvents()
 	}
 	t.buf = t.trimmer.Reuse(t.buf, chunkSize)
@@ -196,6 +219,7 @@ func (t *tail) append(x *tailExcerpt) (err error) {
 		f.advanced, f.length = t.noteStride, 0
 	}
 
+	// If the log has synced everything in this file, overwrite the file from the start.
 	if f.events <= x.synced {
 		f.size = fileHeaderSize
 	}
@@ -209,7 +233,7 @@ func (t *tail) append(x *tailExcerpt) (err error) {
 	return nil
 }
 
-// shrink frees the space that a burst has taken, once the log has caught up.
+// shrink frees the memory and disk space used by a burst of writes, once the log has caught up.
 func (t *tail) shrink() {
 	if t.store.queue.syncedPoint().events < t.written.events {
 		return
@@ -218,19 +242,20 @@ func (t *tail) shrink() {
 		t.buf = nil
 	}
 	for i := range t.files {
-		switch f := &t.files[i]; { // a failure costs only space
+		switch f := &t.files[i]; { // errors are ignored, because they only waste space
 		case f.length <= tailKept:
 		case f.file != nil:
 			f.Truncate(fileHeaderSize)
 			f.size, f.length = fileHeaderSize, fileHeaderSize
-		case t.store.queue.isAnchored(): // the log has what the start has found in it
+		// the previous process left this file, and its records are in the log by this point
+		case t.store.queue.isAnchored():
 			t.store.c.FS.Remove(t.path(i))
 			f.length = 0
 		}
 	}
 }
 
-// close ends the goroutine, and removes the files if the log is complete.
+// close stops the tail's goroutine, and removes the tail files if the log is complete.
 func (t *tail) close(logComplete bool) {
 	t.mu.Lock()
 	t.stopped, t.handled = true, math.MaxUint64
@@ -243,20 +268,23 @@ func (t *tail) close(logComplete bool) {
 			f.Close()
 		}
 		if logComplete {
-			t.store.c.FS.Remove(t.path(i)) // one that stays is ignored
+			t.store.c.FS.Remove(t.path(i)) // if this fails, the next start ignores the file
 		}
 	}
 }
 
-// An tailExcerpt is the last whole transactions of the queue.
+// A tailExcerpt holds the unsynced records that are to be copied to a tail file. It ends outside
+// any transaction.
 type tailExcerpt struct {
 	pieces [][]byte
 	buf    []byte // backs the pieces that were copied
 	end    streamPoint
-	synced uint64 // events
+	synced uint64 // the event count up to which the log is synced
 }
 
-// excerpt returns what follows both a point and the synced part of the log, if the files can use it.
+// excerpt returns the records of completed transactions that are unsynced and come after the given
+// position. due is false if there are none, or if the log has no block yet that a tail file could
+// continue.
 func (q *queue) excerpt(after streamPoint, buf []byte) (x tailExcerpt, due bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -265,7 +293,9 @@ func (q *queue) excerpt(after streamPoint, buf []byte) (x tailExcerpt, due bool)
 		return x, false
 	}
 	from, offset, run := max(after.offset, q.synced.offset), q.synced.offset, 0
-	lends := x.end.offset-from > tailKept // a copy would double the memory of a large transaction
+	// Small amounts are copied, because the queue reuses its chunks. Large amounts are referenced
+	// in place, because a copy would double the memory of a large transaction.
+	lends := x.end.offset-from > tailKept
 	if lends {
 		q.lent = x.end.offset
 	}
@@ -275,7 +305,7 @@ func (q *queue) excerpt(after streamPoint, buf []byte) (x tailExcerpt, due bool)
 			offset += int64(len(chunk))
 			switch {
 			case low >= high:
-			case lends, cap(chunk) > chunkSize: // it is never recycled
+			case lends, cap(chunk) > chunkSize: // an oversized chunk is never reused, so it needs no copy
 				x.pieces, run = append(x.pieces, buf[run:], chunk[low:high]), len(buf)
 			default:
 				buf = append(buf, chunk[low:high]...)
@@ -286,7 +316,8 @@ func (q *queue) excerpt(after streamPoint, buf []byte) (x tailExcerpt, due bool)
 	return x, true
 }
 
-// unsyncedEvents returns the events up to the last whole transaction, or 0 if the tail has nothing to do for them.
+// unsyncedEvents returns the event count at the end of the last completed transaction. It returns 0
+// if the log has synced that far, or has no block yet that a tail file could continue.
 func (q *queue) unsyncedEvents() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -19,8 +19,9 @@ type tailBlock struct {
 	records []byte
 }
 
-// syncTail saves the last writes of a killed process from a power failure during the load, which may take minutes. What
-// fails here fails again when the files are read or written, and is reported then.
+// syncTail makes the tail files of a killed process durable, so that a power failure during the
+// load, which may take minutes, cannot lose them. It ignores errors, because they recur and are
+// reported when the files are read or written.
 func (l *loader) syncTail() {
 	found := false
 	for i := range tailNames {
@@ -36,7 +37,8 @@ func (l *loader) syncTail() {
 	}
 }
 
-// loadTail applies what continues the log without a gap, and makes it the block with which Start goes on.
+// loadTail applies the records in the tail files that continue the log without a gap. It also makes
+// them the pending block, which Start appends to the log.
 func (l *loader) loadTail() error {
 	var blocks []tailBlock
 	for i := range tailNames {
@@ -46,6 +48,8 @@ func (l *loader) loadTail() error {
 		}
 		blocks = append(blocks, found...)
 	}
+	// Blocks may overlap each other and the log. Go through them in order, take the bytes that are
+	// new, and stop at the first gap.
 	slices.SortFunc(blocks, func(a, b tailBlock) int { return cmp.Compare(a.head.end.events, b.head.end.events) })
 	var all tailBlock
 	offset := l.end.offset
@@ -68,7 +72,8 @@ func (l *loader) loadTail() error {
 	return nil
 }
 
-// readTail returns the blocks that end after the log. The file is not synced as it is written, so a bad block is its end.
+// readTail returns the blocks of a tail file that extend beyond the log. Tail files are written
+// without syncing, so a bad block is treated as the end of the file, not as damage.
 func (l *loader) readTail(index int) (blocks []tailBlock, err error) {
 	f, torn, err := l.openFile(l.tail.path(index))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -97,8 +102,9 @@ func (l *loader) readTail(index int) (blocks []tailBlock, err error) {
 	return blocks, nil
 }
 
-// beginStream writes the block that the tail of this process continues. It has the records of the last process's
-// tail, whose files may be overwritten from then on. The writer repeats it after a failure.
+// beginStream writes this process's first log block, which its tail files will continue. The block
+// includes the records recovered from the previous process's tail files, so those files may be
+// overwritten afterwards. If the write fails, the writer goroutine retries it.
 func (w *writer) beginStream() {
 	if w.log == nil {
 		return
@@ -111,7 +117,8 @@ func (w *writer) beginStream() {
 	b.records.end = w.queue.syncedPoint()
 	b.head.end = b.records.end
 	if recovered {
-		w.syncPending() // what a start has found must outlast a power failure
+		// recovered records are about to be served, so they must survive a power failure
+		w.syncPending()
 		return
 	}
 	_, err := w.log.writeBlock(b.head.encode(), b.records.chunks)

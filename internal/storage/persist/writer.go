@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// writeEvery leaves most of MaxBehind to the disk.
+	// writeEvery is the interval between log blocks. It is short enough to leave most of MaxBehind
+	// for the write itself.
 	writeEvery = 200 * time.Millisecond
 	// notesEvery is how often an idle writer checks the notes.
 	notesEvery = time.Second
@@ -23,28 +24,34 @@ const (
 // A writer is the state of the goroutine that writes the log. Before Start it belongs to Load.
 type writer struct {
 	*Store
-	log        *file  // nil if there is none to append to
-	number     uint64 // of the newest log, or of the newest file if there is none
-	orphaned   bool   // the log continues no data, and counts only with its snapshot
-	otherBytes int64  // bytes of the other files
+	log    *file  // nil if there is none to append to
+	number uint64 // number of the current log, or of the newest file if there is no log
+	// true if the log does not continue the earlier files, and is valid only once its snapshot is
+	// committed
+	orphaned   bool
+	otherBytes int64 // total size of the files other than the current log
 
-	pending  *pendingBlock // written in vain so far, or nil
-	sealed   bool          // the log ends with a block without records
-	notes    map[string]string
-	notesAt  time.Time
-	logEnd   streamPoint // of the log's last block; zero without one
-	reported bool        // the present problem has been logged
+	pending *pendingBlock // the block that has yet to be written and synced successfully, or nil
+	// true if the log is empty or ends with an empty block, which proves that the earlier blocks
+	// were synced
+	sealed  bool
+	notes   map[string]string
+	notesAt time.Time
+	// the position at which the log's last block ends; zero if the log is empty
+	logEnd   streamPoint
+	reported bool // the present problem has been logged
 
 	compaction
-	result error // of Close
+	result error // the error that Close returns
 }
 
-// A pendingBlock is one that has not been synced yet.
+// A pendingBlock is a log block that has not been synced yet.
 type pendingBlock struct {
 	head    blockHead
 	records recordBatch
-	all     bool // no earlier record is still queued
-	failed  bool // an attempt to write or sync it has failed
+	// true if the block includes every record that was queued when it was requested
+	all    bool
+	failed bool // an attempt to write or sync it has failed
 }
 
 func (w *writer) run() {
@@ -79,7 +86,8 @@ func (w *writer) step() {
 	}
 }
 
-// noticeOverflow gives up the log if the queue has dropped records.
+// noticeOverflow closes the log if the queue has dropped records, because later records cannot be
+// appended across the gap. A new log and snapshot will follow.
 func (w *writer) noticeOverflow() {
 	since, dropped := w.queue.oldest()
 	if !dropped || w.log == nil {
@@ -105,6 +113,7 @@ func (w *writer) write(last bool) (all bool) {
 	}
 	b := w.nextBlock(last)
 	w.upgradeLog()
+	// Skip the write if nothing has changed, and the log already ends with an empty block.
 	if b.records.bytes == 0 && len(b.head.notes) == 0 && b.head.end == w.logEnd && w.sealed && !last {
 		return b.all
 	}
@@ -112,15 +121,18 @@ func (w *writer) write(last bool) (all bool) {
 	return w.syncPending() && b.all
 }
 
-// upgradeLog precedes the first block with effects, so that an earlier release refuses the files by their version.
-// A snapshot that is under way or due has that version itself.
+// upgradeLog starts a new log with format version 2 before the first record that needs it, so that
+// an earlier release rejects the files by their version. It does nothing if a snapshot is running
+// or required, because the snapshot will have the new version.
 func (w *writer) upgradeLog() {
 	_, mayRotate := w.queue.maySnapshot()
 	if w.log.version < w.queue.version() && mayRotate && w.finished == nil && w.complete == nil && !w.needsSnapshot() {
-		w.rotate() // after a failure the block goes to the present log, which this release reads all the same
+		// if this fails, the block goes to the current log, which this release can still read
+		w.rotate()
 	}
 }
 
+// nextBlock builds the next block from the queued records and the notes that have changed.
 func (w *writer) nextBlock(last bool) *pendingBlock {
 	if invariant.Enabled {
 		w.checkSynced()
@@ -128,26 +140,32 @@ func (w *writer) nextBlock(last bool) *pendingBlock {
 	var notes map[string]string
 	queued, _ := w.queue.oldest()
 	if last || !queued.IsZero() || time.Since(w.notesAt) >= notesEvery {
-		notes, w.notesAt = w.c.Notes(), time.Now() // first, so that they describe no more than the block has
+		// read the notes before taking the records, so that they describe no change that the block
+		// lacks
+		notes, w.notesAt = w.c.Notes(), time.Now()
 	}
 	stable := w.c.Stable()
 	queued, _ = w.queue.oldest()
-	earlier := w.noteUnsynced(queued) // before the records leave the queue, or Status would take them for durable
+	// note their age before the records leave the queue, or Status would report them as durable
+	earlier := w.noteUnsynced(queued)
 	b := new(pendingBlock)
 	b.records, b.all = w.queue.take()
 	b.head = w.newHead()
 	b.head.last, b.head.stable, b.head.end = last && b.all, stable, b.records.end
+	// Store the notes only if no records stayed in the queue, because the notes may describe them.
 	if b.all {
 		maps.DeleteFunc(notes, func(name, value string) bool { return w.notes[name] == value })
 		b.head.notes = notes
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.unsynced = cmp.Or(earlier, b.records.since) // an open transaction has stayed in the queue
+	// correct the age: records of an open transaction have stayed in the queue
+	w.unsynced = cmp.Or(earlier, b.records.since)
 	return b
 }
 
-// noteUnsynced records a change that is not durable unless there is an older one, which it returns.
+// noteUnsynced records since as the time of the oldest change that is not durable, unless a time is
+// already recorded. It returns the previously recorded time.
 func (w *writer) noteUnsynced(since time.Time) (earlier time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -156,8 +174,8 @@ func (w *writer) noteUnsynced(since time.Time) (earlier time.Time) {
 	return earlier
 }
 
-// syncPending writes the pending block. After a failure it writes all of it again, since a failed sync leaves it
-// unknown what has reached the disk.
+// syncPending writes and syncs the pending block. A retry writes the whole block again, because
+// after a failed sync it is unknown what has reached the disk.
 func (w *writer) syncPending() (ok bool) {
 	b := w.pending
 	if b.failed {
@@ -175,11 +193,12 @@ func (w *writer) syncPending() (ok bool) {
 		maps.Copy(w.notes, b.head.notes)
 		w.queue.recycle(b.records)
 	}
+	// A log that follows dropped records makes nothing durable until its snapshot is committed.
 	if err == nil && !w.orphaned {
 		w.queue.anchor()
 	}
 	if w.sealed {
-		sleep.Wake(w.tail.wake) // to free its space
+		sleep.Wake(w.tail.wake) // the log is idle, so the tail can shrink its files
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -194,11 +213,13 @@ func (w *writer) syncPending() (ok bool) {
 	return err == nil
 }
 
-// rotate begins the next log. The present one has no pending block.
+// rotate creates the next log, and makes it the current one. There must be no pending block.
 func (w *writer) rotate() error {
 	if invariant.Enabled {
 		w.checkSynced()
 	}
+	// The header records the previous log's length, so that Load can detect a log whose end is
+	// missing.
 	follows := int64(followsNoData)
 	switch {
 	case w.orphaned:
@@ -220,6 +241,8 @@ func (w *writer) rotate() error {
 		w.log.Close()
 		w.otherBytes += w.log.size
 	}
+	// Forget which notes have been written, so that the new log gets all of them. The older logs
+	// may be deleted.
 	w.log, w.number, w.sealed = next, w.number+1, true
 	w.notes, w.notesAt, w.logEnd = map[string]string{}, time.Time{}, streamPoint{}
 	return nil
@@ -237,10 +260,11 @@ func (w *writer) report() {
 	w.reported = problem != ""
 }
 
-// finish writes what is left when the regions have stopped changing.
+// finish writes the remaining records during Close, when the regions have stopped changing.
 func (w *writer) finish() error {
 	w.noticeOverflow()
 	w.noticeFullSync()
+	// Abort a snapshot that would only save space, but start and await one that is required.
 	if !w.needsSnapshot() {
 		w.abortSnapshot()
 	}
@@ -260,6 +284,8 @@ func (w *writer) finish() error {
 	if w.log != nil {
 		w.log.Close()
 	}
+	// The shutdown is clean if a restart would load everything. A full sync that was still
+	// receiving data is no error, because the old files remain valid.
 	if all && !w.orphaned && w.queue.stage() <= inFullSync {
 		return nil
 	}
