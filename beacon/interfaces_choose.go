@@ -22,7 +22,7 @@ type choice struct {
 	reason string
 	remedy string // what to do about the reason
 
-	// the command that adds a route to the group; see InterfaceStatus.MissingRoute
+	// missingRoute is the command that adds a route to the group; see InterfaceStatus.MissingRoute.
 	missingRoute string
 }
 

@@ -32,8 +32,8 @@ func (d Dependency) String() string {
 // to the key. Only the node that wrote later counts the conflict.
 type Collision struct {
 	Kind string `json:"kind"` // increment, lock, pop, append
-	// the common prefix of the keys, such as "queue:*"; never a whole key, which may be a session
-	// ID
+	// Prefix is the common prefix of the keys, such as "queue:*". It is never a whole key, which
+	// may be a session ID.
 	Prefix string    `json:"prefix"`
 	Count  uint64    `json:"count"`
 	Last   time.Time `json:"last"`

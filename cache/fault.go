@@ -21,8 +21,8 @@ const (
 // A SettingDifference is a setting whose value differs between this node and a peer.
 type SettingDifference struct {
 	Region string `json:"region,omitempty"` // "" if the setting concerns the mapping of Redis databases to regions
-	// the setting, such as "MaxObjects"; if Region is "", a mapping such as "database 0" or "key
-	// prefix lock:*"
+	// Key names the setting, such as "MaxObjects". If Region is "", it names a mapping, such as
+	// "database 0" or "key prefix lock:*".
 	Key   string  `json:"key"`
 	Here  Setting `json:"here"`
 	There Setting `json:"there"`

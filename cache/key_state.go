@@ -42,8 +42,8 @@ type Known struct {
 
 	Refused *Refused `json:"refused,omitempty"` // the last change of the key that was refused
 
-	// the time (as in Stamp.Time) up to which all members have all changes, so that older
-	// tombstones may be purged
+	// Stable is the time (as in Stamp.Time) up to which all members have all changes. Older
+	// tombstones may be purged.
 	Stable    uint64 `json:"stable,omitempty"`
 	Retention int64  `json:"retention_ms"`        // how long a tombstone is kept at most
 	Clock     int64  `json:"clock_ms"`            // the node's time; ms since 1970
@@ -52,7 +52,7 @@ type Known struct {
 	Strict    bool   `json:"strict,omitempty"`    // the region is served from memory only while it holds leases
 	Outage    string `json:"link_down,omitempty"` // the WhenLinkDown setting of an invalidated region
 	Bypassed  bool   `json:"bypassed,omitempty"`  // reads bypass memory, because a link is down or a lease is missing
-	// caching of the key is suspended while an update of its data source is in progress
+	// Held is set while the key may not be cached, because its data source is being updated.
 	Held  bool  `json:"held,omitempty"`
 	Lease int64 `json:"lease_ms,omitempty"` // how much longer a strict region may be served
 	// Invalid is the time of the key's last invalidation, in ms since 1970, or 0. Several keys

@@ -50,7 +50,7 @@ type MemoryStatus struct {
 
 	// Counters since the node started.
 	Evictions uint64 `json:"evictions"` // elements that this node has evicted for its limit
-	// the part of Evictions in session regions (replicated regions with Acks)
+	// SessionEvictions is the part of Evictions in session regions (replicated regions with Acks).
 	SessionEvictions uint64 `json:"session_evictions"`
 	Refusals         uint64 `json:"refusals"` // writes that failed with ErrMemory
 }

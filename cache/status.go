@@ -145,7 +145,8 @@ func (s Stranger) String() string {
 // all members.
 type StableStatus struct {
 	Known bool `json:"known"` // false if this node cannot tell up to when all members have all changes
-	// all members have every change that is older than this many milliseconds
+	// Millis is how far the slowest member lags: all members have every change that is older than
+	// this many milliseconds.
 	Millis int64  `json:"millis"`
 	Holder string `json:"holder,omitempty"` // the member that is furthest behind, host/service.endpoint
 	Linked bool   `json:"linked"`           // Holder is linked, so the delay is ordinary replication lag
@@ -233,7 +234,8 @@ type LinkStatus struct {
 	// Differ lists the shared regions that the peer configures differently, as name → the peer's
 	// mode.
 	Differ map[string]string `json:"differ,omitempty"`
-	// the peer's clock minus this node's clock: an upper bound, or an estimate for a Java node
+	// Skew is the peer's clock minus this node's clock. It is an upper bound, or an estimate for a
+	// Java node.
 	Skew     time.Duration `json:"skew_ns"`
 	Siblings []Sibling     `json:"siblings,omitempty"`
 	// Trouble explains why the link is unhealthy: one end cannot keep up, or the link keeps
@@ -474,14 +476,16 @@ type Stats struct {
 	Puts      uint64 `json:"puts"`      // puts by callers on this node
 	Removes   uint64 `json:"removes"`   // removals by callers on this node
 	Evictions uint64 `json:"evictions"` // elements evicted for lack of capacity
-	// entries dropped by periodic housekeeping, such as expired or idle elements
+	// Shrunk counts the entries that periodic housekeeping has dropped, such as expired or idle
+	// elements.
 	Shrunk     uint64 `json:"shrunk"`
 	Received   uint64 `json:"received"`   // changes of peers applied
 	Stale      uint64 `json:"stale"`      // changes of peers that were older than the local version
 	Overwrites uint64 `json:"overwrites"` // concurrent overwrites detected
 	Filtered   uint64 `json:"filtered"`   // removals skipped because the value was the same (FilterRemoveByHashCode)
 	Skewed     uint64 `json:"skewed"`     // changes of peers refused because their clock is too far ahead
-	// how often the region was emptied because removals from a peer or tier may have been missed
+	// Gaps counts how often the region was emptied because removals from a peer or tier may have
+	// been missed.
 	Gaps     uint64 `json:"gaps"`
 	GapDrops uint64 `json:"gap_drops"` // elements dropped because a link may have missed their removal
 	// The next two fields count values loaded by GetOrLoad or from auxiliaries.
@@ -493,7 +497,8 @@ type Stats struct {
 
 	Unleased uint64 `json:"unleased,omitempty"` // gets that a strict region did not serve from memory for lack of a lease
 
-	// read-modify-write commands that did not see an earlier write of a peer; see Collision
+	// Collisions counts the read-modify-write commands that did not see an earlier write of a peer.
+	// See [Collision].
 	Collisions uint64 `json:"collisions,omitempty"`
 
 	SyncIn     uint64 `json:"sync_in"`     // elements received by a sync

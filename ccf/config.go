@@ -105,9 +105,11 @@ type Region struct {
 	// IssueRemoveOnPut of the region's endpoints.
 	Mode string `json:"mode,omitempty"`
 
-	// limit on elements in memory; 0 keeps none there, and -1 (databases only) is no limit
+	// MaxObjects limits the elements in memory, and 0 keeps none there. In a Redis database, -1
+	// means no limit.
 	MaxObjects int `json:"max_objects"`
-	// limit on keys and values in memory; 0 is none, or MaxExactBytes in an exact region
+	// MaxBytes limits the size of the keys and values in memory. 0 means no limit, or MaxExactBytes
+	// in an exact region.
 	MaxBytes int64 `json:"max_bytes"`
 	// Acks is the number of peers that must hold a value before its put returns. -1 means all
 	// linked peers and at least one; -3 means all linked peers, even if there are none.
@@ -116,8 +118,8 @@ type Region struct {
 
 	// WhenLinkDown is what an invalidated region does while a link is down: serve, bypass or drop.
 	WhenLinkDown string `json:"when_link_down"`
-	// how long the region is still served from memory while a link is down, unless WhenLinkDown is
-	// bypass
+	// StaleMax is how long the region is still served from memory while a link is down, unless
+	// WhenLinkDown is bypass.
 	StaleMax   time.Duration `json:"stale_max_ns"`
 	RespMap    string        `json:"resp_map,omitempty"`
 	RespNotify string        `json:"resp_notify,omitempty"`

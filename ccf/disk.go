@@ -81,7 +81,7 @@ func (m *factory) isSupportedDisk() bool {
 // readDisk builds a Disk from its attributes and validates them.
 func (r *reader) readDisk(b *block) *Disk {
 	const s = scopeDisk
-	// the scope of the keys specific to this kind of disk: scopeIndexed or scopeBlock
+	// own is the scope of the keys specific to this kind of disk: scopeIndexed or scopeBlock.
 	own := b.scopes[1]
 	d := &Disk{Path: r.path(b, s, "DiskPath"), MaxElements: b.num(own, "MaxKeySize"), MaxBytes: valueOf[int64](b, s, "MaxDiskBytes"), MaxPurgatorySize: b.num(s, "MaxPurgatorySize"),
 		ShutdownSpoolTimeLimit: b.time(s, "ShutdownSpoolTimeLimit"), OptimizeAtRemoveCount: -1, OptimizeOnShutdown: true, Restore: b.text(s, "Restore")}

@@ -102,10 +102,10 @@ type findings struct {
 	notes   int
 	dropped int
 
-	// line → index in list of the finding that reports the line's root cause
+	// explained maps a line to the index in list of the finding that reports its root cause.
 	explained map[Pos]int
 	causes    map[string]int // file and cause → index in list of the first finding with that cause
-	// index in list → further lines that have the same cause as that finding
+	// repeats maps the index of a finding in list to the further lines that have the same cause.
 	repeats map[int][]int
 }
 

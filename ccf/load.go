@@ -18,7 +18,8 @@ const (
 
 	maxRegions = 10_000 // regions of a service; each costs memory and is compared with peers
 	maxServers = 1000   // peers in one list; a mesh is designed for a few hundred endpoints
-	// auxiliaries of a service; each may have its own listener, change log and links
+	// maxAuxiliaries limits the auxiliaries of a service, because each may have its own listener,
+	// change log and links.
 	maxAuxiliaries = 100
 )
 

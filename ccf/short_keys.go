@@ -43,7 +43,7 @@ func lookUpShort(text string) (k *key, full string) {
 // before the files are merged.
 type prescan struct {
 	variables map[string]bool // names in the ${} of other lines
-	// the lines that use the full key for a setting that also has a short key
+	// written holds the lines that use the full key for a setting that also has a short key.
 	written map[*key]entry
 
 	jcsKeys     bool // some key has a JCS prefix

@@ -170,7 +170,7 @@ type key struct {
 	secret         bool     // the value is masked in findings and in Effective
 	example        string   // an example that the reference shows in place of an empty default
 	low            int64    // the minimum of a tTime (ms) or tSize (bytes)
-	// a tSize may also be 0, which turns the limit off, although 0 is below the minimum
+	// zeroOff allows a size of 0, which turns the limit off, although 0 is below the minimum.
 	zeroOff bool
 
 	// A region's key applies in every mode, unless one of these fields is set.

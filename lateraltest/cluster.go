@@ -23,7 +23,8 @@ const MaxNodes = 100
 // Timeouts, which are in virtual time inside a synctest bubble.
 const (
 	startMax = time.Minute // for WaitComplete, which New calls
-	// for AssertConverged; longer than the one-minute interval at which replicas are synchronized
+	// convergeMax limits AssertConverged. It is longer than the one-minute interval at which
+	// replicas are synchronized.
 	convergeMax = 2 * time.Minute
 )
 

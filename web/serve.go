@@ -114,7 +114,7 @@ func (n *newConns) await() {
 	defer n.mu.Unlock()
 	for c, silent := range n.all {
 		if silent {
-			// expire the deadline instead of calling Close, which might block under TLS
+			// Expire the deadline instead of calling Close, which might block under TLS.
 			c.SetDeadline(time.Now())
 		}
 	}

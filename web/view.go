@@ -152,7 +152,8 @@ type ServiceView struct {
 type RegionView struct {
 	Region  string `json:"region"`
 	Service string `json:"service"` // host/service
-	// the region is on the service that serves the dashboard, so its keys can be listed
+	// Here is set if the region is on the service that serves the dashboard, so that its keys can
+	// be listed.
 	Here       bool          `json:"here,omitempty"`
 	Mode       string        `json:"mode"`
 	Elements   int           `json:"elements"`
@@ -170,10 +171,10 @@ type RegionView struct {
 	StaleMost  time.Duration `json:"stale_most_ns,omitempty"`
 	StaleNow   time.Duration `json:"stale_now_ns,omitempty"`
 	Unready    string        `json:"unready,omitempty"`
-	// a summary of the region's rare events, such as failures, with their counts
+	// Trouble summarizes the region's rare events, such as failures, with their counts.
 	Trouble string `json:"trouble,omitempty"`
-	// Trouble includes events that are specific to this region, not just syncs and missed removals
-	// on a link
+	// Remarkable is set if Trouble includes events that are specific to this region, and not just
+	// the syncs and missed removals that affect all regions of a link.
 	Remarkable bool `json:"remarkable,omitempty"`
 
 	Persists bool `json:"persists,omitempty"` // the region is saved in the state directory
