@@ -8,8 +8,8 @@
 // Read the files in this order:
 //
 //   - repair.go: the Repairer, and its hooks into the mesh
-//   - serve_sync.go: the loop that runs the protocol on each link
-//   - ask.go: how one region is compared (answer.go has the other side)
+//   - sync_loop.go: the loop that runs the protocol on each link
+//   - sync_outgoing.go: how one region is compared (sync_incoming.go has the other side)
 //   - coverage.go: the record of which writes a replica has received
 //   - load.go: when a starting region stops waiting for its peers
 //
@@ -84,11 +84,11 @@
 // receiver has no trace, the receiver must have removed it. Until both sides have completed a
 // round, the receiver answers with a tombstone in an elements frame. This is called a denial
 // (denial.go). For denials to be safe, a round must not end while a concurrent merge has hidden
-// elements from it (repeat.go).
+// elements from it (sync_repeat.go).
 //
-// After a restart, a node also waits for the other members that keep files (reunion.go).
+// After a restart, a node also waits for the other members that keep files (restart_wait.go).
 //
 // From version 9 on, nodes without files send their coverage too. Two processes that have had no
 // link for mesh.MaxAbsence also merge with denials (mesh/member_absence.go). Files of that age are
-// replaced by the data of a cluster that has kept running (refill.go).
+// replaced by the data of a cluster that has kept running (full_sync.go).
 package repair

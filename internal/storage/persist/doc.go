@@ -46,7 +46,7 @@
 //
 // During a full sync, the log receives only the records of cache regions. Afterwards a new log is
 // started. The databases' records and marks in that log are provisional: they are valid only once
-// the log's snapshot is committed (refill.go).
+// the log's snapshot is committed (full_sync.go).
 //
 // # Damage
 //
