@@ -20,8 +20,9 @@ const (
 	maxAcceptRetry = time.Second
 )
 
-// backlogTime is the startup delay after which clients in the listen backlog may have timed out. It
-// is also long enough to accept the whole backlog. See Server.backlogUntil.
+// If startup delays accepting connections by more than backlogTime, clients in the listen backlog
+// may have timed out. Connections accepted during the following backlogTime are then checked for a
+// hang-up. That is long enough to accept the whole backlog.
 const backlogTime = 100 * time.Millisecond
 
 // usesLoops reports whether clients should be served by event loops. It is false if commands on
@@ -40,8 +41,8 @@ func (s *Server) wrapForEventLoops(listeners []net.Listener) (all []net.Listener
 	return all
 }
 
-// accept accepts connections until ctx is cancelled. The clients' commands run under the context
-// serving.
+// accept accepts connections until ctx is cancelled. The clients' commands run under the second
+// context, which lasts through the shutdown.
 func (s *Server) accept(ctx, serving context.Context, ln net.Listener) {
 	from := connectionOrigin{listener: s.config.Listeners[ln.Addr().String()]}
 	_, from.trusted = ln.(trustedListener)
@@ -101,7 +102,8 @@ func (s *Server) addClient(ctx context.Context, conn net.Conn, from connectionOr
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.clients) >= s.maxClients() {
-		// An unauthenticated connection is closed to free a slot, if there is one.
+		// Free a slot by closing the oldest unauthenticated connection. If there is none, refuse
+		// the new one.
 		if s.unauthenticated.Len() == 0 {
 			s.counts.refused.Add(1)
 			return nil

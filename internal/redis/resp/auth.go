@@ -94,8 +94,8 @@ func (c *clientAccess) authenticate(name, password []byte) error {
 		return err
 	}
 	c.login.Store(l)
-	// The user's rules changed after checkLogin, and logOutStale may have run before the new login
-	// was stored.
+	// Check the password again. The user may have changed since checkLogin, and logOutStale would
+	// have missed this client if it ran before the login was stored.
 	if !c.currentUser().AcceptsPassword(l.password) {
 		c.client.closing = true
 		return errPassword

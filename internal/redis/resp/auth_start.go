@@ -36,9 +36,10 @@ func (s *Server) awaitUsers(ctx context.Context) {
 }
 
 // loginNeedsPrimary reports whether a request logs in as a user for which this host knows no
-// password, although the primary may. The request then waits for the primary, as a read does. A
-// wrong password for a known user is refused at once: a wait would reveal that the password is
-// wrong without counting the guess.
+// password, although the primary may. The request then waits for the primary, as a read does.
+//
+// A login as a known user never waits. If it waited only when the password is wrong, the delay
+// would tell an attacker the result without the guess being counted.
 func (c *clientAccess) loginNeedsPrimary(cmd *command.Command, args [][]byte) bool {
 	if !cmd.Has(command.NoAuth) || c.client.server.config.Replicator == nil || c.client.server.isWitness() {
 		return false

@@ -36,7 +36,8 @@ func (s *Server) writeBackup(ctx context.Context, to io.Writer) (keys int, err e
 	if s.isLight() {
 		return 0, cache.ErrLight
 	}
-	// Send one snapshot at a time; see sendSnapshot.
+	// Write only one snapshot at a time, because each retains the old versions of keys written
+	// meanwhile.
 	select {
 	case s.sending <- struct{}{}:
 		defer func() { <-s.sending }()

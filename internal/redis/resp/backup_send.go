@@ -163,7 +163,8 @@ func runLayout(c *client, _ [][]byte) error {
 	}
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
 	layout.LoadsFiles = c.server.config.Bulk != nil
-	// halved, because RESTORE makes many copies of its argument
+	// Report only half of the request size limit, because RESTORE makes several copies of its
+	// argument.
 	layout.MaxRequest = min(cmp.Or(c.in.Limit/2, wire.MaxBulk)+c.server.extraRequest()/2, wire.MaxBulk)
 	text, err := json.Marshal(layout)
 	c.out.Bytes(text)

@@ -106,7 +106,8 @@ const hangUpDelay = time.Second
 // its connection slot.
 func (c *client) awaitPeers(ctx context.Context) (_ context.Context, done func()) {
 	ctx, cancel := c.beginBlocking(ctx, c.server.waitsEnded)
-	if ctx.Err() != nil { // The context is already cancelled, for example in a transaction.
+	// There will be no wait, for example in a transaction, so do not watch the connection.
+	if ctx.Err() != nil {
 		return ctx, func() { c.endBlocking(cancel) }
 	}
 	stopWatching := make(chan func(), 1)
@@ -135,8 +136,8 @@ func (c *client) answerUnblocked(cause error) {
 	}
 }
 
-// withoutLock releases c.mu while it calls wait, so that messages and invalidations can be pushed
-// in the meantime. wait must not use anything that c.mu guards.
+// withoutLock calls the given function with c.mu released, so that messages and invalidations can
+// be pushed in the meantime. The function must not use anything that c.mu guards.
 func (c *client) withoutLock(wait func()) {
 	inTurn := c.pushes.setInTurn(false)
 	defer c.pushes.setInTurn(inTurn)
@@ -200,8 +201,7 @@ func (c *client) repeatRead(w *keyspace.Waiter) {
 	}
 }
 
-// maxEarly limits the bytes read from a blocked client, which could otherwise pipeline requests
-// without bound.
+// maxEarly limits the bytes of pipelined requests that are buffered while a client is blocked.
 const maxEarly = 1 << 20
 
 // readEarly reads from the connection into c.early until maxEarly is reached or the read fails.
@@ -237,8 +237,8 @@ func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 			if c.hungUp {
 				hangUp()
 			}
-			// Shutdown interrupts the read with a deadline, but still waits for the command, so
-			// keep watching.
+			// Shutdown interrupts the read with a deadline, but the client's command may still be
+			// running. Clear the deadline and keep watching.
 			c.conn.SetReadDeadline(time.Time{})
 		}
 	})
@@ -252,8 +252,8 @@ func (c *client) watchConnection(cancel context.CancelCauseFunc) (stop func()) {
 	}
 }
 
-// watchForHangUp returns a context that is cancelled when the client disconnects. The client's
-// command has already waited, so the client may be gone by the time of the call.
+// watchForHangUp returns a context that is cancelled when the client disconnects. It also detects a
+// client that has already disconnected, because the caller's command has been waiting for a while.
 func (c *client) watchForHangUp() (_ context.Context, stop func()) {
 	if c.connected != nil { // The connection is already watched, for example by a polling pop.
 		return c.connected, func() {}

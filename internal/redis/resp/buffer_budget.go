@@ -20,14 +20,15 @@ import (
 // the share, the clients that hold the most memory are closed. For oversized requests and replies,
 // that ceiling is raised by the working memory that is available to commands.
 type bufferBudget struct {
-	share atomic.Int64 // in bytes; 0 means no limit
+	share atomic.Int64 // the clients' part of the memory limit, in bytes; 0 means no limit
 	used  atomic.Int64 // the sum of account.held over holders; written under mu
-	extra func() int64 // returns the working memory that raises the ceiling; takes no lock
+	extra func() int64 // returns how far large buffers may exceed the ceiling; takes no lock
 
-	mu              sync.Mutex        // guards the fields below, and the accounts; no other lock is taken under it
-	holders         map[*account]bool // the open accounts that hold anything
-	overdrawn       *account          // the account that is overdrawing the pool; if nil, any account may
-	endedOverdrafts uint64            // counts finished overdrafts, so that waiters notice their chance
+	mu      sync.Mutex        // guards the fields below, and the accounts; no other lock is taken under it
+	holders map[*account]bool // the open accounts that hold anything
+	// the one client that may currently exceed the pool; if nil, any client may become it
+	overdrawn       *account
+	endedOverdrafts uint64 // how often overdrawn was cleared, so that waiters notice their chance
 	waiters         int
 	freed           chan struct{} // closed when waiters should check again; created on demand
 }
@@ -42,7 +43,8 @@ const (
 	pushBuffer
 	earlyBuffer
 	queuedCommands
-	// names of subscriptions, watched keys and prefixes, which a client may keep indefinitely
+	// registeredNames covers subscriptions, watched keys and tracking prefixes, which a client may
+	// keep indefinitely.
 	registeredNames
 	numBufferKinds
 )
@@ -68,13 +70,13 @@ type account struct {
 	// the goroutine that owns the buffer, so that goroutine may read it without the lock.
 	sizes  [numBufferKinds]int64
 	held   int64 // the sum of sizes
-	wanted int64 // the bytes that were last refused, including headroom
+	wanted int64 // the bytes that the last refused reservation needed free in the pool
 }
 
 func (b *bufferBudget) pool() int64    { return b.share.Load() / 2 }
 func (b *bufferBudget) ceiling() int64 { return b.share.Load() + b.share.Load()/4 }
 
-// exceeds reports whether adding more bytes would take the total above part. A part of 0 means no
+// exceeds reports whether the clients' total plus addedBytes is above limit. A limit of 0 means no
 // limit.
 func (b *bufferBudget) exceeds(addedBytes, limit int64) bool {
 	return limit > 0 && b.used.Load()+addedBytes > limit
@@ -91,8 +93,8 @@ func (b *bufferBudget) setShare(share int64) {
 	b.wakeLocked()
 }
 
-// reconcile closes the largest clients if the total is above the ceiling. It runs periodically,
-// because the ceiling falls as the data grows.
+// reconcile closes the clients that hold the most memory, if the total is above the ceiling. It
+// runs periodically, because the ceiling includes free memory, and so falls as the data grows.
 func (b *bufferBudget) reconcile() {
 	b.mu.Lock()
 	victims := b.shedLocked()
@@ -101,7 +103,7 @@ func (b *bufferBudget) reconcile() {
 }
 
 // oversized returns the total size of the client's request, reply and message buffers if it exceeds
-// a third of the share, and otherwise 0. The caller must hold the budget's lock.
+// a third of the budget for all clients, and otherwise 0. The caller must hold the budget's lock.
 func (a *account) oversized() int64 {
 	size := a.sizes[requestBuffer] + a.sizes[replyBuffer] + a.sizes[outputBuffer] + a.sizes[queuedCommands] + a.sizes[pushBuffer]
 	if size <= a.budget.share.Load()/3 {
@@ -125,8 +127,9 @@ func (a *account) charge(kind bufferKind, size int) {
 	}
 }
 
-// reserve asks to grow a buffer to size. The pool must also be able to hold spare further bytes,
-// which are not charged. If reserve returns false, the caller should call await and try again.
+// reserve asks to grow a buffer to size. It also requires headroom more bytes to be free in the
+// pool, but does not charge them. If reserve returns false, the caller should call await and try
+// again.
 func (a *account) reserve(kind bufferKind, size, headroom int) (granted bool) {
 	if size <= noWaitSize {
 		a.charge(kind, size)
@@ -168,8 +171,9 @@ func (a *account) resize(kind bufferKind, size int, headroom int64, mayRefuse bo
 	return true
 }
 
-// admitLocked reports whether the account may take more bytes: either they fit in the pool, or the
-// account holds or now acquires the right to overdraw.
+// admitLocked reports whether the account may grow by addedBytes. It may if they fit in the common
+// pool. Otherwise only one client at a time may grow, and this account becomes that client if there
+// is none.
 func (a *account) admitLocked(addedBytes int64) bool {
 	b := a.budget
 	if a.removed.Load() {
@@ -184,8 +188,8 @@ func (a *account) admitLocked(addedBytes int64) bool {
 	return b.overdrawn == a
 }
 
-// mayHoldMore reports whether the client may queue more output: either the pool is not used up, or
-// the client may overdraw it.
+// mayHoldMore reports whether the client may queue more output: either the common pool has memory
+// left, or this is the one client that may exceed it.
 func (a *account) mayHoldMore() bool {
 	b := a.budget
 	if !b.exceeds(0, b.pool()) {
@@ -217,8 +221,8 @@ func (a *account) addLocked(more int64) {
 // its requests.
 func (a *account) transientLocked() int64 { return a.held - a.sizes[registeredNames] }
 
-// endOverdraft gives up the right to overdraw the pool if this client no longer needs it, so that
-// another client can take it.
+// endOverdraft gives up this client's exclusive right to exceed the common pool, if it no longer
+// needs it, so that another client can take it.
 func (a *account) endOverdraft() {
 	b := a.budget
 	b.mu.Lock()
@@ -226,7 +230,9 @@ func (a *account) endOverdraft() {
 	if b.overdrawn != a {
 		return
 	}
-	fitsPool := !b.exceeds(0, b.pool()) && a.sizes[requestBuffer] <= noWaitSize // a large request still needs its headroom
+	// A client with a large request keeps the right, because storing the request takes further
+	// memory.
+	fitsPool := !b.exceeds(0, b.pool()) && a.sizes[requestBuffer] <= noWaitSize
 	if fitsPool || a.transientLocked() <= maxIdleSize {
 		b.overdrawn = nil
 		b.endedOverdrafts++
@@ -261,8 +267,8 @@ func (a *account) await(ctx context.Context) bool {
 	return false
 }
 
-// blocksOthers reports whether clients are waiting for memory while this client overdraws the pool
-// or holds more than maxIdleSize.
+// blocksOthers reports whether other clients are waiting for memory that this client may be keeping
+// from them: it is the one client allowed to exceed the pool, or it holds more than maxIdleSize.
 func (a *account) blocksOthers() bool {
 	b := a.budget
 	b.mu.Lock()
@@ -305,7 +311,8 @@ func (b *bufferBudget) shedLocked() (victims []victim) {
 				largest = a
 			}
 		}
-		// Oversized buffers are tolerated as far as working memory covers them.
+		// Close no client if the excess is due to very large requests or replies, and the host has
+		// enough free memory for them.
 		if !b.exceeds(-min(oversized, b.extra()), b.ceiling()) {
 			break
 		}

@@ -22,7 +22,7 @@ import (
 // A client is one connection. Its own goroutine, or its event loop's goroutine, reads requests,
 // executes them and replies.
 //
-// Messages and invalidations wait in pushes until the replies to all requests read so far are
+// Messages and invalidations wait in a queue until the replies to all requests read so far are
 // written. A client therefore never receives the invalidation of a key before the reply with the
 // older value. Messages that were queued before a request are sent before its reply, so no message
 // arrives after the reply to UNSUBSCRIBE.
@@ -47,7 +47,9 @@ type client struct {
 	access                    clientAccess
 	name, libName, libVersion atomicString
 	lastActive                atomic.Int64 // Server.uptimeSeconds at the last request
-	unauthenticatedSince      atomic.Int64 // Server.uptimeSeconds plus one; 0 if the client is authenticated
+	// one more than Server.uptimeSeconds when the client became unauthenticated; 0 once it has
+	// logged in
+	unauthenticatedSince atomic.Int64
 	// set by CLIENT KILL and similar; the client is no longer listed, but may still be running
 	killed     atomic.Bool
 	subscribed atomic.Bool // the client has subscriptions, so it is never closed as idle
@@ -79,16 +81,18 @@ type client struct {
 	held      *[]heldReply // the parts of out that wait for a commit; nil if there are none
 
 	reading readState
-	// the reply size up to which the running read is only measured; 0 outside runRead
+	// measureLimit is the reply size that the running read may reach without reserving memory,
+	// because its reply is only being measured. It is 0 outside runRead.
 	measureLimit int
 	// set while the client reads requests in its own goroutine, where it may block
 	mayWait bool
-	// the client has reserved enough memory that it may have overdrawn the budget
+	// mayOverdraw is set once the client has reserved a large buffer. It may then be the one client
+	// allowed to exceed the buffer pool, and must give up that right later.
 	mayOverdraw bool
 
 	session *keyspace.Session
 	runner  command.Runner
-	sender  *forward.Sender // nil if no region is forwarded or ordered
+	sender  *forward.Sender // forwards commands to other hosts; nil if no region needs that
 
 	authenticated bool
 	closing       bool // close the connection once the replies are written
@@ -100,7 +104,8 @@ type client struct {
 	sync          syncOptions
 	upload        upload
 	peers         peerWait
-	// other hosts' CLIENT LIST output for a transaction, by arguments; see prefetchClientList
+	// the other hosts' CLIENT LIST lines for the open transaction, keyed by the command's
+	// arguments; see prefetchClientList
 	peerClientLists map[string]string
 	counters        clientCounters
 	stopwatch       stopwatch
@@ -196,8 +201,9 @@ func (c *client) flush() {
 	c.writeReplies()
 }
 
-// flushLast sends the replies at the end of a turn. It appends queued pushes to them, unless a
-// forwarded request is still unanswered, because the pushes would overtake its reply.
+// flushLast sends the replies after the last of the requests that have arrived. It appends queued
+// messages and invalidations, unless a forwarded request is still unanswered, because they would
+// overtake its reply.
 func (c *client) flushLast() {
 	c.settleReplies()
 	large := cap(c.out.B) > wire.MaxKeptBuffer // appending would copy the large buffer
@@ -243,12 +249,13 @@ func (c *client) writeReplies() {
 	replies, large := c.out.B, cap(c.out.B) > wire.MaxKeptBuffer
 	if large {
 		c.out.B = nil
-		c.memory.charge(replyBuffer, 0) // the output is charged for it from here on
+		c.memory.charge(replyBuffer, 0) // the output queue is charged for the buffer instead
 	} else {
 		c.out.Truncate(0)
 	}
 	sent := c.write(replies, large)
-	// A client that disconnects right after sending still has its forwarded commands executed.
+	// After a failed write, stay open while forwarded commands are pending. A client that
+	// disconnects right after sending its commands still has them executed.
 	if !sent && !c.sender.Pending() {
 		c.closing = true
 	}
@@ -263,8 +270,9 @@ func (c *client) flushBeforeWait() {
 	}
 }
 
-// finishConnection cleans up when the client is no longer served. At a restart it parks the client
-// if possible. At a shutdown it first lets the client read its remaining replies.
+// finishConnection cleans up when the client is no longer served. At a restart it keeps the
+// connection open for the next process, if possible. At a shutdown it first lets the client read
+// its remaining replies.
 func (c *client) finishConnection() {
 	parked := c.park()
 	if parked {

@@ -14,8 +14,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A subcommand describes one subcommand of CLIENT. least and most bound the number of words,
-// counting "CLIENT" and the subcommand's name. If most is 0, there is no upper bound.
+// A subcommand describes one subcommand of CLIENT. minWords and maxWords count "CLIENT" and the
+// subcommand's name too. If maxWords is 0, there is no upper bound.
 type subcommand struct {
 	minWords, maxWords int
 	run                func(c *client, args [][]byte) error // receives the words after the subcommand's name

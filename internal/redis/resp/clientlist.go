@@ -65,7 +65,7 @@ func flagsOf(c *client) string {
 type ClientInfo struct {
 	ID                      uint64
 	Addr, Name, User        string
-	Library                 string // with its version
+	Library                 string // the client library's name and version
 	Flags                   string // as in CLIENT LIST
 	Command                 string // the last command, in lower case
 	Database                int
@@ -105,7 +105,8 @@ func runClientInfo(c *client, _ [][]byte) error {
 // A clientFilter selects clients, by fields that are safe to read concurrently.
 type clientFilter func(*client) bool
 
-// ofType selects the clients of a Redis client type. There are no replicas.
+// ofType returns a filter for a Redis client type. The types replica and master match no client,
+// because no such clients connect here.
 func ofType(name []byte) (clientFilter, error) {
 	switch {
 	case wire.IsWord(name, "normal"):
@@ -254,8 +255,8 @@ func killClients(s *Server, caller *client, args [][]byte) (count string, err er
 	return strconv.Itoa(killed), nil
 }
 
-// kill closes the connection of other. If other is the caller, the connection is closed after the
-// reply is written. caller may be nil.
+// kill closes a client's connection. If that client is the caller itself, the connection is closed
+// after the reply is written. caller may be nil.
 func kill(caller, other *client) {
 	if other == caller {
 		caller.closing = true

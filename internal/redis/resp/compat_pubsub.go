@@ -16,9 +16,9 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Release c582e3b and earlier do not announce their subscribers. While a node of those releases is
-// connected, PUBSUB queries all nodes instead. Queries and listings are sent as JSON, with names in
-// base64.
+// Release c582e3b and earlier do not tell other nodes about their subscribers. While such a node is
+// connected, PUBSUB has to query all nodes. Queries and their answers are sent as JSON, with names
+// in base64.
 
 const (
 	// maxListing limits the size of an encoded query or listing, so that it fits in one frame

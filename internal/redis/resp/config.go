@@ -19,7 +19,8 @@ import (
 	"lateral/internal/transfer/bulk"
 )
 
-// A Mesh carries PUBSUB queries while the cluster has nodes of older releases, which have no bus.
+// A Mesh carries PUBSUB queries while the cluster has nodes of older releases, which do not support
+// Config.Bus.
 type Mesh interface {
 	// Ask sends a question to the other nodes, and returns the answers that arrive before ctx is
 	// done. Answer registers f to answer the questions of other nodes; f must not block.
@@ -38,15 +39,16 @@ type MemoryLimit interface {
 // Config configures a Server. Zero numbers take the defaults.
 type Config struct {
 	Open func(region string) (keyspace.Store, error)
-	Bus  *bus.Bus // nil: messages stay on this node
+	Bus  *bus.Bus // carries pub/sub messages between nodes; if nil, they stay on this node
 	Mesh Mesh     // required with a Bus
 	Map  keyspace.Map
 	// Exact returns the replicated state of an exact region.
 	Exact func(region string) *exact.Region
 	// Replicator replicates the node's databases. It is nil if the node cannot have any.
 	Replicator *replication.Replicator
-	// CreateOrdered is passed to keyspace.Config, and Barrier to redis.Config. A primary needs them
-	// to serve a region that only another node has configured as ordered.
+	// CreateOrdered creates a database's region on this node. Barrier waits until peers have
+	// received this node's writes. A primary needs both to serve a region that only another node
+	// has configured as ordered.
 	CreateOrdered func(region string)
 	Barrier       func(context.Context) error
 	// Failover implements the FAILOVER command; see lateral.Node.Failover. It may be nil.
@@ -59,8 +61,8 @@ type Config struct {
 	// Atomic is called with true before, and with false after, writes that must reach the disk
 	// together. It may be nil.
 	Atomic func(open bool)
-	// Memory returns the keyspace.Memory of a store that Open returned. Both the function and its
-	// result may be nil.
+	// Memory returns direct access to the memory of a store that Open returned, for the fast paths.
+	// Both the function and its result may be nil.
 	Memory func(keyspace.Store) *keyspace.Memory
 
 	// Snapshot and RegionStatus are needed for backups and imports, which are refused if they are
@@ -68,8 +70,8 @@ type Config struct {
 	Snapshot     backup.Source
 	RegionStatus func(region string) cache.RegionStatus
 	SaveDir      string
-	// Archive is needed for "lateral restore" and scheduled backups. It may be nil. BackupDir is
-	// passed to archive.Config.
+	// Archive describes this host's stored backups, for "lateral restore" and scheduled backups. It
+	// may be nil. BackupDir is passed to archive.Config.
 	Archive   *archive.Host
 	BackupDir string
 	// Bulk loads imported files. If it is nil, imports are refused.
@@ -81,9 +83,9 @@ type Config struct {
 	Exists   func(region string) bool
 
 	Logins  Logins
-	Service string // for INFO
+	Service string // the service's name, for INFO
 	Version string
-	Node    string // id, for INFO and HELLO
+	Node    string // the node's ID, for INFO
 
 	// Status returns the node's status. MeanTTL estimates the mean remaining TTL of a region's
 	// expiring keys. Both are used by INFO, and may be nil.
@@ -103,13 +105,14 @@ type Config struct {
 
 	// Shared holds the cluster-wide settings. If it is nil, settings apply only to this server.
 	Shared *shared.Store
-	// Directives holds this host's values for the settings of package setting, and where each was
+	// Directives holds the settings from this host's flags and files, and where each was
 	// configured. It may be nil.
 	Directives map[string]cache.Setting
 	// Report is called when settings change. It receives the settings that should be equal on all
 	// hosts, and the local passwords and users that the cluster overrides. It may be nil.
 	Report func(compared map[string]cache.Setting, overridden []cache.Override)
-	// Eviction returns the settings of package eviction that the node applies. It may be nil.
+	// Eviction returns the eviction settings in force on the node, such as maxmemory-policy. It may
+	// be nil.
 	Eviction func() map[string]cache.Setting
 
 	// Limit is Redis's maxmemory; nil means no limit. The limits below are lowered to fit it
@@ -120,7 +123,8 @@ type Config struct {
 	// SendTimeout is how long a client may leave pending output unread. The default is 60 s.
 	SendTimeout time.Duration
 	// OutputLimit limits the bytes of replies pending for a client, which may send all its requests
-	// before it reads (Redis: client-output-buffer-limit normal). The default is 256 MiB.
+	// before it reads. At the limit, the server waits for the client to read. It is independent of
+	// client-output-buffer-limit. The default is 256 MiB.
 	OutputLimit int
 	// AnswerLimit limits the bytes of a reply that consists of many values. The default is 256 MiB.
 	AnswerLimit int

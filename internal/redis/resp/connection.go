@@ -123,8 +123,9 @@ func applyHelloOptions(c *client, options [][]byte) (name string, named bool, er
 	return name, named, err
 }
 
-// redisVersion is the version reported to clients. Jedis enables client-side caching only from 7.4
-// on. The number does not make any client depend on another feature of 7.1 to 7.4.
+// redisVersion is the version reported to clients. It is at least 7.4, because Jedis enables
+// client-side caching only from that version on. Reporting it does not make any client rely on
+// other features of Redis 7.1 to 7.4.
 const redisVersion = script.RedisVersion
 
 func writeHello(w *wire.Writer, id uint64, protocol int64) {

@@ -37,7 +37,8 @@ func diagnosisCommands() []command.Command {
 			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "the users of the cluster, and what they may do"},
 		{Name: "MODULE", Arity: -2, Flags: container, Control: onClient(runModule),
 			Usage: "LIST", Summary: "an empty list"},
-		{Name: "MEMORY", Flags: serverFlags | command.Container, Control: runMemoryOfNode}, // see Command.Keyless
+		// the subcommands without a key; see Command.Keyless
+		{Name: "MEMORY", Flags: serverFlags | command.Container, Control: runMemoryOfNode},
 	}
 }
 
@@ -84,7 +85,8 @@ func runMemoryOfNode(r *command.Runner, w *wire.Writer, args [][]byte) error {
 		w.Verbatim(fmt.Sprintf("Go heap: %d bytes allocated in %d objects, %d in use, %d idle, %d returned to the system; %d collections\n",
 			m.HeapAlloc, m.HeapObjects, m.HeapInuse, m.HeapIdle, m.HeapReleased, m.NumGC))
 	case wire.IsWord(sub, "purge"):
-		// In a transaction, all clients would have to wait for the garbage collection.
+		// Skip the garbage collection in a transaction, where all clients would have to wait for
+		// it.
 		if !r.Session.Transaction().Active() {
 			r.Session.MayWait()
 			debug.FreeOSMemory()

@@ -19,7 +19,7 @@ import (
 func (c *client) dispatch(args [][]byte) {
 	cmd := c.batch.command(0)
 	c.counters.request(&c.server.counts, cmd)
-	// A command such as MEMORY has a separate table row for its subcommands without a key.
+	// Subcommands without a key, such as MEMORY STATS, have their own entry in the command table.
 	row := cmd
 	if cmd != nil && cmd.Keyless != nil && len(args) == 2 {
 		row = cmd.Keyless
@@ -70,8 +70,8 @@ func (c *client) route(cmd *command.Command, args [][]byte, refusal error) {
 		if c.closing {
 			return
 		}
-		// This host's lease may have expired during the wait. If so, send a read to the primary
-		// rather than wait for a new lease.
+		// This host's lease may have expired during that wait. Route the request again, so that a
+		// read goes to the primary instead of waiting for a new lease.
 		taken = waits && refusal == nil && c.runOrForward(cmd, args)
 		if taken {
 			return
@@ -188,7 +188,8 @@ func (c *client) executeAdmitted(cmd *command.Command, args [][]byte) {
 	if c.peers.forwarded && !c.session.WritePermit.Held() {
 		c.peers.await(c)
 	}
-	// Repeated lets the session abort the command on a missing key, since it is retried below.
+	// Allow the session to abort the command if a key is not in memory, because it is retried
+	// below.
 	c.session.RetriesMisses = true
 	c.runLocally(cmd, args)
 	c.session.RetriesMisses = false
@@ -217,8 +218,8 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 	// Register the keys for client-side caching before reading them, so that no invalidation is
 	// missed.
 	c.trackReads(cmd, args)
-	// Run the command, and record which span of the log it wrote. If the commit fails, the span
-	// shows whether the reply is still valid.
+	// Run the command, and record which log entries it wrote. If the commit fails, whether those
+	// entries survived shows whether the reply is still valid.
 	held, pending := heldReply{kind: c.commit.begin(cmd)}, len(c.batch.pending)
 	from := c.runUnderCommandLock(cmd, args)
 	c.session.RetriesMisses = false
@@ -249,8 +250,8 @@ func (c *client) runLocally(cmd *command.Command, args [][]byte) {
 		held.span = waiter.Span
 	}
 	// A read that may have seen uncommitted writes must wait for their commit. Skip this check for
-	// a blocking command that waited in a primary's term: its reply does not come from this
-	// replica, which may be in a full sync.
+	// a pop that blocked while this host was the primary. Its reply came from a primary, and not
+	// from this host's data as a replica, which may be in a full sync by now.
 	ofPrimary := waiter != nil && waiter.Term != nil
 	if !ofPrimary && c.session.WritePermit.ReadsMayWait() {
 		c.commit.noteReads(cmd, args)
@@ -281,8 +282,9 @@ func (c *client) admit(cmd *command.Command, args [][]byte) bool {
 	return c.admitFor(cmd, args, localOnly)
 }
 
-// admitFor waits until no CLIENT PAUSE blocks a request, and its regions are available from the
-// source n. If it returns false, the request has been answered or the connection is closing.
+// admitFor waits until no CLIENT PAUSE blocks a request, and its regions are available. source says
+// whether relaying to the primary counts as available. If it returns false, the request has been
+// answered or the connection is closing.
 func (c *client) admitFor(cmd *command.Command, args [][]byte, source dataSource) bool {
 	if c.server.paused.Load() != nil {
 		c.awaitUnpaused(c.runner.EffectiveCommand(cmd, args))
@@ -361,8 +363,8 @@ func (c *client) writesSeveral(cmd *command.Command, args [][]byte) bool {
 }
 
 // shareCommandLock takes the command lock in shared mode. A client keeps the lock through a
-// pipeline, and with it the clock reading from when it took the lock. A write that follows a
-// different command reads the clock again, because that command may have been slow.
+// pipeline, and normally reads the clock only when it takes the lock. It reads the clock again for
+// a write that follows a different command, because that command may have been slow.
 func (c *client) shareCommandLock(cmd *command.Command) error {
 	if c.session.Sharing() && cmd != c.batch.last && cmd.Has(command.Write) {
 		c.session.ReadClock()
@@ -374,7 +376,8 @@ func (c *client) shareCommandLock(cmd *command.Command) error {
 // runSeries executes the current request together with the following requests that repeat the same
 // command on the same key, such as a run of RPUSH. It returns false if it has executed nothing.
 func (c *client) runSeries(cmd *command.Command, args [][]byte) bool {
-	if c.replyMode != replyOn || c.track.on { // Each request then needs its own pass through dispatch.
+	// CLIENT REPLY and client-side caching must handle each request separately.
+	if c.replyMode != replyOn || c.track.on {
 		return false
 	}
 	// MONITOR and a low slow-log threshold also need to see each request separately.

@@ -59,8 +59,8 @@
 // before the invalidation of that key, so it never keeps a stale value cached permanently.
 //
 // Invalidations are generated from the regions' events, which include changes made by peers. If
-// events were missed, or a region has dropped its contents because of a gap, every tracking client
-// gets a message that clears its cache.
+// events were missed, or a region has dropped its contents because it missed some of a peer's
+// changes, every tracking client gets a message that clears its cache.
 //
 // # What operators see
 //
@@ -185,11 +185,12 @@
 //
 // # Shares of the memory limit
 //
-//   - A request may take 1/30. A transaction, a reply, a Lua string, the loaded scripts and one
-//     client's unread replies may each take 1/20. Unread messages (not counting the largest) and
-//     tracked keys may take 1/40.
-//   - The writes of a transaction or script may hold 1/10, and a quarter of the memory that is
-//     still free for data.
+//   - All clients together normally get 1/10. A request or a transaction may take 1/15, or more
+//     while the host has working memory to spare. The loaded scripts, one client's unread replies,
+//     and a reply from an exact region may each take 1/20. Unread messages (not counting the
+//     largest) and tracked keys may take 1/40.
+//   - The writes of a transaction or script must fit in a command's working memory; see
+//     keyspace.Session.WorkMemory.
 //   - A client is closed if it leaves its buffers unused for 2 s while other clients wait for
 //     memory, or if it holds the most memory when all clients together are 25 % over their budget.
 //   - A backup first copies the keys to a temporary file, or to free memory if the disk is full or

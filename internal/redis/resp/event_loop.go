@@ -26,19 +26,19 @@ type loopHandler struct {
 	conn eventloop.Conn
 
 	// Only the loop's goroutine uses these fields.
-	callStarted bool                // a call was started, so the next turn must check state
+	callStarted bool                // an asynchronous call was started, so the next Turn must check its state
 	onReply     func([]byte, error) // p.complete, stored to avoid an allocation per call
 	onCommit    func(error)         // the callback for a commit, also created only once
-	// the commit that this turn's replies wait for; see commitWait.leaveToLoop
+	// awaited is the commit that the buffered replies must wait for; see commitWait.leaveToLoop.
 	awaited keyspace.Commit
 
 	commitErr error // the outcome of the awaited commit; set before complete is called
 
-	// guards the fields below; while holding it, use only TryLock on client.mu
+	// mu guards the fields below. While holding it, take client.mu only with TryLock.
 	mu     sync.Mutex
 	state  callState
-	paused bool   // conn.Pause was called; only in state callSent
-	reply  []byte // reply and err are the call's result; only in state callReplied
+	paused bool   // conn.Pause was called; set only in state callSent
+	reply  []byte // reply and err are the call's result; valid only in state callReplied
 	err    error
 }
 
@@ -94,7 +94,7 @@ func (p *loopHandler) serve(answer func(*loopHandler) (open bool)) {
 	locked := c.mu.TryLock()
 	if locked {
 		c.session.SetLoop(&p.conn)
-	} else { // Another goroutine is pushing messages, which may take long.
+	} else { // Another goroutine holds the lock to push messages, which may take long. Leave the loop before waiting.
 		p.conn.Detach()
 		c.mu.Lock()
 	}
@@ -102,8 +102,8 @@ func (p *loopHandler) serve(answer func(*loopHandler) (open bool)) {
 	inLoop := c.session.InLoop()
 	c.session.SetLoop(nil)
 	c.mu.Unlock()
-	// Continue outside the loop, close the connection, or start the asynchronous call that the turn
-	// has left pending.
+	// Decide what follows: keep serving outside the loop, close the connection, or start the
+	// forwarding or commit wait that the requests have left pending.
 	switch {
 	case !inLoop && open:
 		p.serveDetached()
@@ -118,9 +118,9 @@ func (p *loopHandler) serve(answer func(*loopHandler) (open bool)) {
 	}
 }
 
-// rejoinAfter is the number of turns after which a client that left its event loop returns to a
-// loop, where its writes are batched with those of other clients. A client that always has to wait
-// pays for the switch only once in this many turns.
+// rejoinAfter is the number of turns (rounds of reading and replying) after which a client that
+// left its event loop returns to one, where its writes are batched with those of other clients. A
+// client that always has to wait pays for the switch only once in this many turns.
 const rejoinAfter = 64
 
 // serveDetached serves a client that has left its loop on the current goroutine, until the
@@ -169,8 +169,8 @@ func (p *loopHandler) Dismiss() {
 	c.finishConnection()
 }
 
-// submit starts the call for the client's forwarded commands. They are sent after the other ready
-// clients have had their turn, in one batch with theirs.
+// submit starts the asynchronous call for the client's forwarded commands. They are sent after the
+// loop has served its other ready clients, in one batch with their commands.
 func (p *loopHandler) submit() {
 	if p.onReply == nil {
 		p.onReply = p.complete
@@ -194,8 +194,9 @@ func (p *loopHandler) takeCommit() keyspace.Commit {
 	return commit
 }
 
-// afterBoth returns the callback for forwarded commands whose replies follow replies that wait for
-// a commit. The call completes when both the commit and the forwarded commands have finished.
+// afterBoth handles a pipeline that has both replies waiting for a commit and forwarded commands
+// after them. It returns the callback for the forwarded commands. The call completes when both have
+// finished.
 func (p *loopHandler) afterBoth(commit keyspace.Commit) func([]byte, error) {
 	var raw []byte
 	var err error
@@ -236,7 +237,7 @@ func (p *loopHandler) replyAfterCommit() {
 func (p *loopHandler) complete(raw []byte, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.state != callSent { // awaitCall has given up
+	if p.state != callSent { // awaitCall has stopped waiting, because the session was cancelled
 		return
 	}
 	reply := raw
@@ -262,7 +263,8 @@ func (p *loopHandler) complete(raw []byte, err error) {
 // nothing and returns false.
 func (p *loopHandler) answerAtOnce(reply []byte) bool {
 	c := p.c
-	// flush could block on the output, or would have to handle the regions' events
+	// Leave the reply to the loop if c.flush could block on pending output, or would have to handle
+	// keyspace events.
 	if !c.output.empty() || c.server.space.WatchingEvents() {
 		return false
 	}

@@ -56,7 +56,9 @@ func (c *client) forwardToLeader(reach forward.Reach, cmd *command.Command, args
 	if !cmd.Has(command.NoQueue) {
 		c.sender.Send(reach, cmd, args)
 		c.track.afterCommand()
-		if c.replyMode != replyOn { // dispatchMuted can only drop a reply that has arrived.
+		// Under CLIENT REPLY OFF or SKIP, wait for the reply now, so that dispatchMuted can drop
+		// it.
+		if c.replyMode != replyOn {
 			c.sender.Flush()
 		}
 		return
@@ -75,13 +77,14 @@ func (c *client) forwardToLeader(reach forward.Reach, cmd *command.Command, args
 	}
 }
 
-// settleForwarded finishes a batch that has left forwarded commands pending. After the last batch
-// of a turn, it may leave them for the event loop to send, so that the client stays in the loop.
-// Otherwise it sends them and waits for the replies.
+// settleForwarded sends the forwarded commands that a batch of requests has left pending, and waits
+// for their replies. After the last batch of the available input, it may instead leave them for the
+// event loop to send, so that the client stays in the loop.
 func (c *client) settleForwarded(lastBatch bool) {
 	if lastBatch && c.mayLeavePending() {
 		c.sender.NoteWrite()
-		// With pending output, the later flush might have to block and leave the loop.
+		// Leave them to the loop only if no output is pending. Otherwise sending their replies
+		// might block.
 		if c.session.InLoop() && c.output.empty() {
 			return
 		}
@@ -89,17 +92,19 @@ func (c *client) settleForwarded(lastBatch bool) {
 	c.sender.Flush()
 }
 
-// mayLeavePending reports whether the client's replies may be completed asynchronously, after its
-// turn.
+// mayLeavePending reports whether the client's replies may be sent later by a callback, so that the
+// event loop can move on to other clients.
 func (c *client) mayLeavePending() bool {
 	if c.track.on || c.subscriptions.count > 0 { // A message or invalidation could overtake the replies.
 		return false
 	}
-	return !c.closing && !c.peers.pending() && !c.in.Large() // a large input buffer is freed at the end of the turn
+	// A large input buffer is freed when the turn ends, so no pending command may still point into
+	// it.
+	return !c.closing && !c.peers.pending() && !c.in.Large()
 }
 
-// refusalPause is how long the refusal of a command on a queue is delayed while its region has no
-// quorum. See DelayRefusal.
+// refusalPause is how long the LOADING reply to a job queue's command is delayed while its region
+// has no quorum, so that workers do not retry in a tight loop.
 const refusalPause = time.Second
 
 // forwardClient adapts a client to the forward.Client interface.

@@ -31,7 +31,8 @@ import (
 
 // An upload is the state of one client's import.
 type upload struct {
-	// nil before the first PART, and after LOAD has passed the file to the job
+	// file receives the upload. It is nil before the first PART, and after LOAD has passed it to
+	// the job.
 	file     *os.File
 	keep     func() bool // cancels the cleanup that closes the file when the connection ends
 	job      *restore.Job
@@ -126,7 +127,9 @@ func (s *Server) importDir() (dir string, remove func(), err error) {
 			return dir, func() {}, nil
 		}
 	}
-	dir, err = os.MkdirTemp("", "lateral-import") // a service without Persist needs no state directory
+	// Fall back to a temporary directory, because a service that persists nothing may have no state
+	// directory.
+	dir, err = os.MkdirTemp("", "lateral-import")
 	return dir, func() { os.Remove(dir) }, err
 }
 
@@ -152,7 +155,8 @@ func appendUpload(c *client, part []byte) error {
 
 func discardUpload(file *os.File) {
 	file.Close()
-	os.Remove(file.Name()) // not every system removes an open file
+	// remove again, because some systems cannot remove a file while it is open
+	os.Remove(file.Name())
 }
 
 func loadUpload(c *client, options []byte) error {
@@ -203,8 +207,8 @@ func reportImport(c *client) {
 	c.out.Bytes(status)
 }
 
-// abandonImport implements ABANDON. It merges an empty file, which removes the markers of the
-// interrupted import.
+// abandonImport implements ABANDON. It imports an empty file in merge mode, which changes no keys
+// but removes the markers left by the interrupted import.
 func abandonImport(c *client) error {
 	defer beginLongCommand(c)()
 	if err := startImport(c, restore.Options{Merge: true, Evict: true}, restore.EmptyFile(), func() {}); err != nil {
@@ -217,12 +221,12 @@ func abandonImport(c *client) error {
 	return finishLongCommand(c, "OK", nil)
 }
 
-// awaitAdmitted waits for the commands that were admitted before an import blocked access to their
-// region. It waits about a second for busy clients. A client that is busy for longer is waiting for
-// a peer or its socket, and checks the region again afterwards.
+// awaitAdmitted is called when an import has blocked access to a region. It waits for the commands
+// that had already passed that check. It waits about a second for busy clients. A client that is
+// busy for longer is waiting for a peer or its socket, and checks the region again afterwards.
 func (s *Server) awaitAdmitted() {
 	const maxWait, pause = time.Second, time.Millisecond
-	s.space.WithCommandLock(func() {}) // Some commands may be queued behind a script.
+	s.space.WithCommandLock(func() {}) // Wait for a running script, and for the commands queued behind it.
 	busy := slices.DeleteFunc(s.allClients(), betweenRequests)
 	for end := time.Now().Add(maxWait); len(busy) > 0 && time.Now().Before(end); {
 		time.Sleep(pause)

@@ -121,7 +121,7 @@ var infoSections = []infoSection{
 	{"Cluster", func(s *Server, r *infoReport) { r.line("cluster_enabled", 0) }},
 	{"Keyspace", func(s *Server, r *infoReport) {
 		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
-			// Metrics exporters ignore the line if it has any additional field.
+			// Add no other field: metrics exporters would ignore the line.
 			r.line(fmt.Sprint("db", d.Index), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", keys, min(d.Expiring(), keys), r.snapshot().meanTTLs[d.Index]))
 		})
 	}},
@@ -222,14 +222,14 @@ func readHeap() (used, resident, largest uint64) {
 	return n(0), n(4) - n(3), n(0) + n(1) + n(2) + n(3)
 }
 
-// usedMemory returns INFO's used_memory: the size of the data, scaled up by its share of the
-// process's overhead. The value therefore reaches maxmemory when evictions or refusals begin, which
-// alerts written for Redis rely on. Without a limit, it is the heap size.
+// usedMemory returns INFO's used_memory. It scales the size of the data by maxmemory divided by the
+// part of maxmemory that data may take. The value therefore reaches maxmemory when evictions or
+// refusals begin, which alerts written for Redis rely on. Without a limit, it is the heap size.
 func (s *Server) usedMemory(st *cache.MemoryStatus, heap uint64) uint64 {
 	if st.DataLimit == 0 {
 		return heap
 	}
-	counted := max(st.Used(), s.space.Budget().Used(), 1) // the budget also counts the grants to light hosts
+	counted := max(st.Used(), s.space.Budget().Used(), 1) // the budget also counts the records of keys cached by light hosts
 	return uint64(float64(counted) * float64(st.Limit) / float64(st.DataLimit))
 }
 
@@ -277,7 +277,9 @@ func (s *Server) evictionPolicy(m *cache.MemoryStatus) string {
 	if m.Limit == 0 {
 		return "noeviction"
 	}
-	if s.isLight() { // A key that a light host evicts remains in the cluster.
+	// A light host only caches keys, so report the default policy: a key that it evicts remains in
+	// the cluster.
+	if s.isLight() {
 		return eviction.Policy{}.String()
 	}
 	return m.Policy
@@ -306,7 +308,7 @@ func total(counts map[string]uint64) (n uint64) {
 type infoReport struct {
 	server *Server
 	text   []byte
-	taken  *infoSnapshot // nil until a section needs it
+	taken  *infoSnapshot // the expensive fields; nil until a section needs them
 }
 
 func (r *infoReport) snapshot() *infoSnapshot {

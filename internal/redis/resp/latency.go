@@ -18,7 +18,7 @@ import (
 // latencyMonitor records latency spikes for the LATENCY command, as Redis does. Its events are
 // "command" and "fast-command".
 type latencyMonitor struct {
-	millis atomic.Int64 // the threshold; 0: nothing is recorded
+	millis atomic.Int64 // the threshold in ms; if 0, nothing is recorded
 
 	mu     sync.Mutex // guards events; no lock is taken under it
 	events map[string]spikeSeries
@@ -27,7 +27,7 @@ type latencyMonitor struct {
 // A spikeSeries holds an event's latest spikes, at most one per second. It is never empty.
 type spikeSeries struct {
 	samples []spike // the oldest first
-	worst   int64   // ms, since the reset
+	worst   int64   // the longest spike since the last reset, in ms
 }
 
 type spike struct{ second, millis int64 }

@@ -22,11 +22,12 @@ import (
 // limits holds the limits of Config, lowered to fit the memory limit. All are in bytes, except
 // clients. The struct is immutable; the server replaces it when the memory limit changes.
 type limits struct {
-	request             int // one request; if 0, only the limits of package wire apply
-	reply               int // a reply from an exact region, and the data fetched for one reply
-	unchecked           int // a reply that is built without reserving memory
-	measured            int // a reply that may be measured before it is built; see measureLimit
-	unlimitedWorkMemory int // see keyspace.Config
+	request   int // one request; if 0, only the limits of package wire apply
+	reply     int // a reply from an exact region, and the data fetched for one reply
+	unchecked int // the largest reply that is built without reserving memory
+	// the largest reply that may be measured before it is built; see measureLimit
+	measured            int
+	unlimitedWorkMemory int // what one command may allocate while the data has no memory limit
 	// output limits one client's unread replies.
 	output      int
 	pushes      int // one client's unread messages, not counting the largest
@@ -41,7 +42,8 @@ const (
 	// client uses a sixth of it.
 	memoryPerClient = 128 << 10
 	// memoryWaitTimeout is how long a client waits for buffer memory that other clients hold. It is
-	// longer than another client's large command, even if that command waits for a primary.
+	// long enough for another client to finish a large command, even if that command waits for a
+	// primary.
 	memoryWaitTimeout = time.Minute
 	// maxHogSeconds is how long a client may hold unused memory that other clients are waiting for.
 	maxHogSeconds = 2
@@ -124,7 +126,8 @@ func (s *Server) admitReply(ks *keyspace.Session, size int) error {
 // transaction. It returns an error if the host cannot provide the memory.
 func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 	executes := cmd.Has(command.Executes) && c.tx.runnable()
-	// A command that is only being queued is accounted for by queue.
+	// A command that is only being queued in a transaction needs no working memory yet;
+	// client.queue accounts for its size.
 	if c.tx.open && !executes {
 		return nil
 	}
@@ -133,13 +136,16 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 		bytes, stored = cmd.EstimateMemory(args)
 	}
 	if c.batch.forwardsWrites {
-		stored = 0 // the primary checks this, since only it knows what can be evicted
+		// the primary checks whether the value fits, since only it knows what can be evicted
+		stored = 0
 	}
 	if c.batch.forwardsWrites && cmd.Has(command.Write) && !c.sendsInPlace(cmd, args) {
-		// this host keeps the forwarded message while it receives the log records
+		// This host still holds the forwarded request when the write comes back in the primary's
+		// log, so add the request's size.
 		bytes += wire.Size(args)
 	}
-	if c.server.isLarge(bytes) { // The reservation may wait for the garbage collector.
+	// Leave the event loop, because reserving this much may wait for the garbage collector.
+	if c.server.isLarge(bytes) {
 		c.sender.Flush()
 		c.session.MayWait()
 	}
@@ -147,8 +153,8 @@ func (c *client) checkLarge(cmd *command.Command, args [][]byte) error {
 	if err != nil || !executes {
 		return err
 	}
-	// The transaction fits. Unpack its commands and check EXEC again, because the first check did
-	// not see the packed commands.
+	// The transaction fits in memory. Decode the commands that were stored in packed form, and
+	// check EXEC again, because the first check did not see them.
 	c.tx.unpack()
 	return c.checkRequest(cmd, args)
 }
@@ -163,15 +169,15 @@ func (c *client) sendsInPlace(cmd *command.Command, args [][]byte) bool {
 
 // extraRequest returns the bytes by which a request or transaction may currently exceed its limit.
 func (s *Server) extraRequest() int {
-	// A written value exists in the input buffer, the message to the primary, the log and the
-	// store.
+	// A written value has four copies: in the input buffer, the message to the primary, the log and
+	// the store.
 	const copies = 4
 	most := int(min(s.extraBuffers()/copies, wire.MaxRequest))
 	return max(most-s.limits.Load().request, 0)
 }
 
 // extraBuffers returns the bytes by which the buffers of large requests and replies may exceed the
-// clients' share. It takes no lock.
+// budget for all clients. It takes no lock.
 func (s *Server) extraBuffers() int64 {
 	budget := s.space.Budget()
 	if !budget.Limited() {
@@ -226,8 +232,8 @@ type (
 
 func (r *requestRoom) Reserve(size int) bool {
 	c := (*client)(r)
-	// A large request may have to wait for memory. Refusing here moves the client out of its event
-	// loop.
+	// A large request may have to wait for memory, which is not allowed in an event loop. Refuse,
+	// so that the client leaves the loop and tries again.
 	if c.server.isLarge(size) && !c.mayWait {
 		return false
 	}
@@ -241,7 +247,8 @@ func (c *client) admitRequest(size int) error {
 		c.server.space.Budget().Prepare(size)
 		return nil
 	}
-	// The garbage collector may take seconds, during which the client must not count as idle.
+	// The reservation may wait seconds for the garbage collector, during which the client must not
+	// count as idle.
 	c.markWaiting()
 	defer c.endWait()
 	return c.session.Reserve(size)
@@ -270,9 +277,9 @@ func (c *client) reserve(kind bufferKind, size int) (granted bool) {
 	return c.memory.reserve(kind, size, c.headroomFor(kind, size))
 }
 
-// headroomFor returns the bytes that must remain free in the pool, in addition to a growing buffer.
-// It uses the buffer's expected final size, so that clients with large requests queue up before any
-// of them holds much memory.
+// headroomFor returns how many bytes must be free in the clients' common pool, beyond the buffer
+// itself, before a buffer may grow. It uses the buffer's expected final size, so that clients with
+// large requests queue up before any of them holds much memory.
 func (c *client) headroomFor(kind bufferKind, size int) int {
 	s := c.server
 	switch {
@@ -291,8 +298,8 @@ func (s *Server) isLarge(size int) bool {
 	return size > noWaitSize && share > 0 && int64(size) > share/largeBufferDivisor
 }
 
-// settleMemory runs at the end of a turn. It frees the buffers that are not worth keeping, and
-// charges the rest to the budget.
+// settleMemory runs after the client's available requests have been handled. It frees the buffers
+// that are not worth keeping, and charges the rest to the budget.
 func (c *client) settleMemory() {
 	tight := c.server.budget.tight()
 	if c.in.Large() || (tight && c.in.Size() > unchargedSize) {
@@ -311,8 +318,9 @@ func (c *client) settleMemory() {
 	a.charge(earlyBuffer, c.early.Cap())
 	a.charge(queuedCommands, c.tx.bytes)
 	a.charge(registeredNames, c.namesSize())
-	// Let another client overdraw the pool. Check again next turn if a request or transaction still
-	// holds memory.
+	// Give up the exclusive right to exceed the buffer pool, so that another client can take it. If
+	// a request or transaction still holds memory, the right may have been kept, so try again next
+	// time.
 	if c.mayOverdraw {
 		a.endOverdraft()
 		c.mayOverdraw = a.sizes[requestBuffer]+a.sizes[queuedCommands] > 0

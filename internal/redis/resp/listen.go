@@ -86,7 +86,8 @@ func UnixListener(ln *net.UnixListener, path string) net.Listener {
 func (a Access) apply(path string) error {
 	if a.Group >= 0 {
 		err := os.Chown(path, -1, a.Group)
-		// A sandbox may forbid chown, but the process's own group does not need it.
+		// Ignore a failure if the group is the process's own. A sandbox may forbid chown, but a new
+		// file has that group already.
 		if err != nil && a.Group != os.Getegid() {
 			return fmt.Errorf("it cannot get the group %d, which the user of the service must be in: %w", a.Group, errors.Unwrap(err))
 		}

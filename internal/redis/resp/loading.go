@@ -41,9 +41,9 @@ func (r *pipelineRefusal) note(pipelined bool) {
 	}
 }
 
-// loadingReason returns why the first unloaded open region is not loaded, or nil. A mode change is
-// not reported, because it can take long, and clients that see loading:1 in INFO send no commands
-// at all.
+// loadingReason returns why an open region is not loaded, or nil if INFO should report loading:0. A
+// mode change is not reported, because it can take long, and clients that see loading:1 send no
+// commands at all.
 func (s *Server) loadingReason() error {
 	for _, r := range s.space.Regions() {
 		if r.Ordered && s.relays() {
@@ -107,7 +107,7 @@ func (c *client) needsData(cmd *command.Command) bool {
 	case cmd.Has(command.Probe):
 		return c.subscriptions.count == 0 && !c.server.isWitness() // subscribers are served while regions load
 	case c.tx.open:
-		return false // WATCH within MULTI is an error
+		return false // commands are only queued in MULTI, and WATCH is an error there
 	}
 	return cmd.TouchesData() || c.publishesByPrimary(cmd)
 }
@@ -198,8 +198,8 @@ func (c *client) waitForRegions(regions keyspace.Regions, source dataSource) (er
 		ctx = replication.WithRelay(ctx)
 	}
 	c.withoutLock(func() { err = regions.AwaitLoaded(ctx) })
-	// An import that keeps following its source must outwait another import, so it retries after a
-	// timeout.
+	// A client that has run an import does not time out. It may be an importer that keeps copying
+	// changes from its source, and must wait until any other import has finished.
 	for c.upload.job != nil && errors.Is(err, cache.ErrLoading) && ctx.Err() == nil {
 		c.withoutLock(func() { err = regions.AwaitLoaded(ctx) })
 	}
@@ -240,14 +240,16 @@ func (c *client) prepareRestart(why error, cmd *command.Command, args [][]byte) 
 	if missing, ok := why.(keyspace.Unloaded); ok {
 		return c.awaitLoaded(c.regionsOf(cmd, args).With(missing.Region), localOnly)
 	}
-	// A preempted script is relayed to the primary, if it needs nothing from this host.
+	// The script was stopped for being slow on a replica. Send it to the primary, if it needs
+	// nothing from this host.
 	if why == keyspace.ErrPreempted && !c.track.on && redis.Relayable(c.session, cmd, args) {
 		awaitOwnMessages(c)
 		c.sender.Add(c.server.primary, cmd, args)
 		c.sender.Flush()
 		return false
 	}
-	// Run the script here if this host is the primary. Otherwise send it as a bound request.
+	// Run the script here if this host is the primary. Otherwise send it to the primary, together
+	// with the data that it needs from this host.
 	ready = c.session.WritePermit.Take()
 	if !ready {
 		awaitOwnMessages(c)
@@ -263,12 +265,15 @@ func (s *Server) logLoading(why error) {
 	}
 }
 
-// checkLoading periodically updates clients that are not sending commands. An unloaded region
-// misses changes and so sends no invalidations; clients that have cached its keys are told to clear
-// their caches. Blocked reads that were postponed for a load are retried.
+// checkLoading runs periodically, for clients that are not sending commands. If a region has become
+// unavailable, it tells tracking clients to clear their caches, because that region misses changes
+// and sends no invalidations. It also retries the blocked reads that were waiting for a region to
+// load.
 func (s *Server) checkLoading() {
 	for _, r := range s.space.Regions() {
-		if r.Ordered && s.isLight() { // A light host clears the clients' caches when it loses its primary.
+		// Skip a light host's databases. Such a host already clears the clients' caches when it
+		// loses its primary.
+		if r.Ordered && s.isLight() {
 			continue
 		}
 		unloaded := r.BecameUnloaded()

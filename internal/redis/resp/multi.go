@@ -27,8 +27,8 @@ func transactionCommands() []command.Command {
 // watches.
 type transaction struct {
 	open    bool
-	failed  bool              // a request was refused since MULTI; only while open
-	queued  []command.Request // with copies of their arguments; only while open
+	failed  bool              // a request was refused since MULTI, so EXEC will fail
+	queued  []command.Request // the commands queued since MULTI, with copies of their arguments
 	packed  packedQueue       // the commands after the first maxUnpacked
 	bytes   int               // the size of queued and packed together
 	work    int               // the bytes of working memory needed to run the commands
@@ -37,10 +37,11 @@ type transaction struct {
 
 // The limits of a transaction.
 const (
-	// applies without a memory limit; equals Redis's limit on a client's query buffer
+	// maxQueuedBytes is the size limit when there is no memory limit. It equals Redis's limit on a
+	// client's query buffer.
 	maxQueuedBytes = 1 << 30
-	requestBytes   = 32 // counted for each command
-	sliceHeader    = 24 // counted for each argument
+	requestBytes   = 32 // overhead counted for each queued command
+	sliceHeader    = 24 // overhead counted for each argument
 )
 
 // runnable reports whether EXEC would run the queued commands.

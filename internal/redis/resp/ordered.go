@@ -68,7 +68,7 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 		return !c.session.KnownLoaded() && c.relay.tryRelay(cmd, args)
 	}
 	// If the client may cache a script's result, the primary must report which keys the script
-	// read. Only a bound request does that.
+	// read. It does that only for a redis.BoundRequest.
 	if c.track.on && c.cachesScript(cmd) {
 		place = redis.Bound
 	}
@@ -76,8 +76,8 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 	if place == redis.Bound || !c.pendingForPrimary() {
 		c.sender.Flush()
 	}
-	// This request may publish from this node, and must not overtake the client's earlier messages
-	// from the primary.
+	// If the client has published messages through the primary, wait for their delivery. This
+	// request may publish from this node, and could overtake them.
 	if c.peers.forwarded {
 		c.peers.await(c)
 	}
@@ -118,8 +118,8 @@ func (c *client) checkReplicas(cmd *command.Command, args [][]byte) error {
 	return redis.CheckReplicas(c.session, cmd, args)
 }
 
-// cachesScript reports whether the client may cache the result of a request whose keys are known
-// only where it runs: a script, or a transaction with a script or SELECT.
+// cachesScript reports whether the client may cache the result of a script, or of a transaction
+// with a script or SELECT. This host cannot tell in advance which keys such a request reads.
 func (c *client) cachesScript(cmd *command.Command) bool {
 	isScript := func(q command.Request) bool { return q.Command.Has(command.Script | command.Selects) }
 	return c.track.cachesNextRead() && (cmd.Has(command.Script) || slices.ContainsFunc(c.tx.queued, isScript))
@@ -154,16 +154,18 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 		c.sender.Add(c.server.primary, cmd, args)
 		c.track.afterCommand()
 	}
-	if c.replyMode != replyOn { // dispatchMuted can only drop a reply that has arrived.
+	// Under CLIENT REPLY OFF or SKIP, wait for the reply now, so that dispatchMuted can drop it.
+	if c.replyMode != replyOn {
 		c.sender.Flush()
 	}
 }
 
 var errNotPrimary = errors.New("this host is not the primary, so a script beside commands of the connection must name its keys of databases in KEYS")
 
-// admitToDatabase is called before each command of a script that runs without the write permit,
-// because it declared no database key. If the command needs the primary, admitToDatabase takes the
-// permit, or else cancels the script so that it restarts on the primary.
+// admitToDatabase is called before each command of a script that declared no database key, and so
+// runs without permission to write to databases. If the command writes to one, admitToDatabase
+// takes the write permit. If this host is not the primary, it cancels the script, so that it
+// restarts on the primary.
 func (c *client) admitToDatabase(cmd *command.Command, args [][]byte) error {
 	if redis.PlaceOf(c.session, cmd, args) == redis.Anywhere {
 		return nil
@@ -172,13 +174,14 @@ func (c *client) admitToDatabase(cmd *command.Command, args [][]byte) error {
 	if taken {
 		return nil
 	}
-	c.session.Transaction().Cancel(errNotPrimary) // see runRestartable
+	c.session.Transaction().Cancel(errNotPrimary) // runRestartable then sends the script to the primary
 	return errNotPrimary
 }
 
-// preemptionDelay returns how long a read-only script may run on this replica before it is
-// restarted on the primary, or 0 for no limit. A long script would keep the replica from reading
-// its link, and so from receiving the primary's log and SCRIPT KILL.
+// preemptionDelay returns how long a script may run on this replica before it is restarted on the
+// primary, or 0 for no limit. A script holds the command lock, which the replica needs to apply the
+// log. A long script would therefore stop it from reading its link, on which SCRIPT KILL arrives
+// too.
 func (c *client) preemptionDelay() time.Duration {
 	o := c.server.config.Replicator
 	if o == nil || o.IsActivePrimary() || c.session.WritePermit.Held() {
@@ -209,8 +212,8 @@ func (c *client) awaitItem(w *keyspace.Waiter, cmd *command.Command, args [][]by
 	c.sender.Block(c.server.primary, cmd, args, timeout)
 }
 
-// withTermOf returns a context that is also cancelled when the primary's term in which w blocked is
-// over.
+// withTermOf returns a context that is also cancelled when this host stops being the primary, if
+// the blocked read w depends on that.
 func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, release func()) {
 	if w.Term == nil {
 		return ctx, func() {}
@@ -223,8 +226,8 @@ func withTermOf(ctx context.Context, w *keyspace.Waiter) (_ context.Context, rel
 	}
 }
 
-// awaitOwnMessages waits until the messages published on this node can no longer be overtaken. It
-// is called before a request that may publish from the primary. It covers the messages of all local
+// awaitOwnMessages waits until the messages published on this node have been delivered, so that a
+// message that the primary publishes next cannot overtake them. It covers the messages of all local
 // connections, because a publisher may use a connection pool.
 func awaitOwnMessages(c *client) {
 	if c.peers.published() {

@@ -24,11 +24,13 @@ func (c boundPath) newRequest() *redis.BoundRequest {
 	return &redis.BoundRequest{Target: c.client.server.primary, Sender: c.client.sender, Runner: &c.client.runner, Out: &c.client.out}
 }
 
-// send runs a bound command or transaction, and writes its reply. No forwarded commands may be
-// pending.
+// send runs a command or transaction on the primary, together with the data that it needs from this
+// host, and writes its reply. No forwarded commands may be pending.
 func (c boundPath) send(cmd *command.Command, args [][]byte) {
 	b, tx := c.newRequest(), c.client.tx
-	if c.client.track.on || !command.Repeatable(tx.queued) { // The transaction itself may turn tracking on.
+	// Ask which keys were read if tracking is on, or if the transaction has a command such as
+	// CLIENT that may turn it on.
+	if c.client.track.on || !command.Repeatable(tx.queued) {
 		b.Read = c.trackPastRead
 		c.client.partial.announced = c.client.server.tracking.announced.count.Load()
 	}
@@ -47,10 +49,12 @@ func (c boundPath) send(cmd *command.Command, args [][]byte) {
 	c.client.track.forgetCaching()
 }
 
-// sendReturned reruns, as a bound request, a forwarded command or transaction that the primary has
-// sent back because it is bound or has a long reply. Its reads have already been tracked.
+// sendReturned sends a command or transaction again as a redis.BoundRequest. The primary has sent
+// it back, because it needs data from this host or has a long reply. Its reads have already been
+// tracked.
 func (c boundPath) sendReturned(u forward.Unit) {
-	// A relaying host fetches only one long reply at a time.
+	// A host that is not in sync fetches only one long reply at a time, to limit the primary's
+	// memory use.
 	if c.client.server.relays() {
 		c.client.session.MayWait()
 		c.client.server.longReply <- struct{}{}
@@ -71,8 +75,8 @@ func (c boundPath) answer(b *redis.BoundRequest) {
 	if !b.Multi {
 		q := b.Requests[0]
 		read, blocks := c.client.sender.ParseBlockingRead(q.Command, q.Args)
-		// The read waits for entries after the current end of a stream, and each poll would start
-		// at a new end. Refuse it until this host's replica can serve it.
+		// XREAD with $ cannot be polled: each poll would start at the stream's new end, and miss
+		// the entries in between. Refuse it until this host's replica can serve it.
 		if blocks && read.FromEnd {
 			c.client.fail(keyspace.ErrLoading)
 			return
@@ -98,11 +102,13 @@ func (c boundPath) runOnce(b *redis.BoundRequest) {
 	}
 }
 
-// boundPoll is how often a bound blocking pop is retried. It cannot block on the primary, which
-// sees only some of its keys.
+// boundPoll is how often a blocking pop is retried if its keys are split between a database and one
+// of this host's other regions. It cannot block on the primary, which sees writes to only some of
+// the keys.
 const boundPoll = 50 * time.Millisecond
 
-// poll retries a bound blocking command until its reply is not null, or its wait is cancelled.
+// poll repeats a blocking command that cannot block on the primary, until its reply is not null or
+// its wait is cancelled.
 func (c boundPath) poll(b *redis.BoundRequest, timeout time.Duration) {
 	c.client.flushBeforeWait()
 	ctx, resume := c.client.suspend(b.Requests[0].Args, timeout)

@@ -12,8 +12,8 @@ import (
 type commitWait struct{ client *client }
 
 // noteReads records the keys that a command has read, so that its reply waits for uncommitted
-// writes to them. It is called after the command; under the exclusive command lock it may be called
-// before.
+// writes to them. Call it after the command. Under the exclusive command lock it may be called
+// before, because no other write can come in between.
 func (c commitWait) noteReads(cmd *command.Command, args [][]byte) {
 	ks := c.client.session
 	switch {
@@ -62,8 +62,9 @@ func (c commitWait) leaveToLoop() bool {
 	return c.client.loopHandler.awaited.Pending()
 }
 
-// handleOutcome processes the result of a commit. After an error, the held replies may be wrong.
-// They are corrected if possible; otherwise they are dropped and the connection is closed.
+// handleOutcome processes the result of a commit. After an error, the replies that waited for the
+// commit may be wrong. They are corrected if possible; otherwise they are dropped and the
+// connection is closed.
 func (c commitWait) handleOutcome(err error) {
 	defer c.release()
 	if err == nil {

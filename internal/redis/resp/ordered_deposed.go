@@ -15,10 +15,10 @@ import (
 
 // All replies of a pipeline wait for one commit. If the primary is deposed in the meantime, the new
 // primary may have the pipeline's first writes but not the rest. The client then gets the real
-// replies for the writes that survived, since a pop may have taken a job, and LOADING for the
-// others.
+// replies for the writes that survived, and LOADING for the others. Dropping all replies instead
+// would lose, for example, a job that was popped.
 
-// A heldReply is a range of client.out whose validity depends on the commit.
+// A heldReply is a reply in client.out that may be sent only if the pending commit succeeds.
 type heldReply struct {
 	from, to int
 	requests int32 // the number of requests that the range answers
@@ -31,9 +31,10 @@ type heldReply struct {
 type heldKind byte
 
 const (
-	heldRead  heldKind = iota // a read, which can always be refused
-	heldWrite                 // a write, which can be refused if none of it survived
-	// cannot be refused: it may have had effects outside the databases, or has no reply
+	heldRead  heldKind = iota // a read, whose reply can always be replaced by an error
+	heldWrite                 // a write, whose reply can be replaced if none of its changes survived
+	// heldOpaque is a request whose reply cannot be replaced: it may have had effects outside the
+	// databases, or has no reply.
 	heldOpaque
 )
 
@@ -41,8 +42,9 @@ const (
 // pipeline.
 var heldLists = sync.Pool{New: func() any { return new([]heldReply) }}
 
-// begin is called before a command runs, and classifies its reply. Unless the command is read-only,
-// it starts recording the span of the log that the command writes.
+// begin is called before a command runs. It returns whether the reply could be replaced by an error
+// after a failed commit. Unless the command is read-only, it also starts recording which log
+// entries the command writes.
 func (c commitWait) begin(cmd *command.Command) heldKind {
 	if cmd.Has(command.ReadOnly) {
 		return heldRead
@@ -92,8 +94,8 @@ func (c commitWait) release() {
 	}
 }
 
-// revise replaces the replies that a failed commit has made wrong with LOADING errors. It changes
-// nothing and returns false if any reply can be neither confirmed nor safely refused.
+// revise replaces the replies that a failed commit has made wrong with LOADING errors. If the
+// outcome of any request is unknown, it changes nothing and returns false.
 func (c commitWait) revise(failure error) (revised bool) {
 	deposed := errors.Is(failure, replication.ErrDeposed)
 	onlyReads := errors.Is(failure, cache.ErrLoading)
@@ -131,8 +133,9 @@ func (c commitWait) classifyReply(r *heldReply, deposed bool) (valid, refusable 
 	if r.kind == heldRead {
 		return false, true
 	}
-	// The writes are committed, and only reads are in doubt. A request that ran without the write
-	// permit has only read.
+	// This host was not deposed, so the client's own writes are committed, and only its reads are
+	// in doubt. The reply is valid if the request held the write permit (its span has a term); any
+	// other request has only read.
 	if !deposed {
 		return r.span.Term != nil, false
 	}

@@ -10,8 +10,10 @@ import (
 
 // A host without a lease may be partitioned, and may never reconnect. It could then neither deliver
 // a message nor tell the subscribers that the message was lost. On such a host, PUBLISH therefore
-// needs the primary, as a read does: it is relayed, waits, or is refused. A light host never has
-// this lease; the primary, unlike the light host, is connected to all other light hosts.
+// needs the primary, as a read does: it is relayed, waits, or is refused.
+//
+// A light host never has this lease, so it publishes through the primary too. That is also
+// necessary because only the primary is connected to all other light hosts.
 
 func isPublish(cmd *command.Command) bool { return cmd.Replicates() && cmd.Category == "pubsub" }
 
@@ -34,5 +36,5 @@ func (c *client) publishesByPrimary(cmd *command.Command) bool {
 	if v := o.View(); v != nil && len(v.Hosts) == 1 && v.Primary == o.Self() { // A single host cannot be partitioned.
 		return false
 	}
-	return c.server.checkRole() == nil // otherwise the command is refused at once
+	return c.server.checkRole() == nil // a host whose role cannot publish refuses the command at once instead
 }

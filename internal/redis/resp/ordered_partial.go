@@ -15,17 +15,19 @@ import (
 // a replica with tiers. The host answers a read itself if it holds all the read's keys. Otherwise
 // the whole read goes to the primary, so that it sees a single point in time.
 type partialPath struct {
-	client    *client
-	grants    []*replication.Grant // the primary's permissions to cache the keys of the current read
-	announced uint64               // announcements.count when the current bound request was sent
-	missed    bool                 // the current request ran locally and found that it needs the primary
+	client *client
+	grants []*replication.Grant // the primary's permissions to cache the keys of the current read
+	// the number of key changes that the primary had announced when the current request was sent;
+	// see announcements
+	announced uint64
+	missed    bool // the current request ran locally and found that it needs the primary
 }
 
 func (s *Server) isLight() bool { return s.config.Replicator != nil && s.config.Replicator.IsLight() }
 
-// lacksKeys reports whether a replica with tiers must relay a read-only request to the primary. A
-// request that is not relayed may still miss a key when it runs; it is then routed again with
-// c.missed set.
+// lacksKeys reports whether a replica must relay a read-only request to the primary, because a key
+// is not in memory and the replica's tiers may be out of date. A request that is not relayed may
+// still find a key missing when it runs; it is then routed again with c.missed set.
 func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 	if c.missed {
 		return true
@@ -46,9 +48,10 @@ func (c *partialPath) lacksKeys(cmd *command.Command, args [][]byte) bool {
 	return false
 }
 
-// placeOfRelayed returns how to send a read to the primary after lacksKeys reported true. This
-// replica cannot report every change of a key that it does not hold, so a client that may cache the
-// reply needs a bound request, which returns the keys' versions.
+// placeOfRelayed returns how to send a read to the primary after lacksKeys reported true. A client
+// that may cache the reply needs a redis.BoundRequest, which also returns the keys' versions. This
+// replica cannot report every change of a key that it does not hold, so it has to compare those
+// versions.
 func (c *partialPath) placeOfRelayed(cmd *command.Command, args [][]byte) redis.Place {
 	bound := c.client.track.on && (cmd.Keys.Any() || cmd.Has(command.Executes))
 	if _, blocks := c.client.sender.ParseBlockingRead(cmd, args); blocks { // The reply of a blocking command is never cached.
@@ -74,8 +77,8 @@ func (c *partialPath) retryAfterMiss(cmd *command.Command, args [][]byte) {
 func (c *partialPath) readCached(cmd *command.Command, args [][]byte) (answered bool) {
 	o := c.client.server.config.Replicator
 	defer c.forgetGrants()
-	// Answer locally only if the read would not overtake anything, is not paused or refused, and
-	// all its keys have grants.
+	// Answer locally only if no earlier forwarded command or message is outstanding, the client is
+	// not paused or being refused, and the primary has allowed this host to cache all the keys.
 	inTurn := !c.client.sender.Pending() && !c.client.sender.Refuses(c.client.server.primary) && !c.client.peers.forwarded && c.client.server.paused.Load() == nil
 	if !inTurn || !c.findGrants(cmd, args) {
 		return false
@@ -95,8 +98,8 @@ func (c *partialPath) readCached(cmd *command.Command, args [][]byte) (answered 
 	c.client.trackReads(cmd, args)
 	c.client.runner.Run(cmd, &c.client.out, args)
 	c.client.session.Finish() // cannot fail, since the command wrote nothing
-	// If a grant was revoked during the read, the result may be stale. Undo the reply, and let the
-	// caller relay the read.
+	// If the primary invalidated one of the keys during the read, the result may be stale. Undo the
+	// reply, and let the caller relay the read.
 	if !o.Light.Granted(c.grants) {
 		c.client.out.Truncate(from)
 		c.client.tx, c.client.session.Hits, c.client.session.Misses = tx, hits, misses
@@ -118,8 +121,9 @@ func (c *partialPath) forgetGrants() {
 	c.grants = c.grants[:0]
 }
 
-// findGrants collects the grants for all keys of a read, or of a read-only transaction. It returns
-// false if a grant is missing, or the request cannot be answered from cached keys.
+// findGrants collects the primary's permission to cache (a grant) for each key of a read, or of a
+// read-only transaction. It returns false if a grant is missing, or the request cannot be answered
+// from cached keys.
 func (c *partialPath) findGrants(cmd *command.Command, args [][]byte) (held bool) {
 	if !cmd.Has(command.Executes) {
 		return !c.client.tx.open && c.findCommandGrants(cmd, args)
@@ -146,14 +150,14 @@ func (c *partialPath) findCommandGrants(cmd *command.Command, args [][]byte) (he
 }
 
 // beforeSending updates a light host's state before a request is sent to the primary. It counts
-// relayed reads, and gives up the grants of the keys to be written.
+// relayed reads, and stops caching the keys that the request writes.
 func (c *partialPath) beforeSending(cmd *command.Command, args [][]byte) {
 	o := c.client.server.config.Replicator
 	if cmd.Has(command.ReadOnly) || (cmd.Has(command.Executes) && !slices.ContainsFunc(c.client.tx.queued, isWrite)) {
 		o.Light.CountRead(false)
 	}
-	// Mark the keys as used. Otherwise a cached key that is read together with missing keys would
-	// look cold.
+	// Mark the keys as recently used. Otherwise a cached key that is always read together with
+	// uncached keys would look unused, and be evicted.
 	c.eachKey(cmd, args, command.ReadOnly, keyspace.Key.Use)
 	c.eachKey(cmd, args, command.Write, func(k keyspace.Key) { o.Light.Surrender(k.Region.Name(), k.Name) })
 }
@@ -161,8 +165,8 @@ func (c *partialPath) beforeSending(cmd *command.Command, args [][]byte) {
 func isWrite(q command.Request) bool { return q.Command.Has(command.Write) }
 
 // writesGranted reports whether a request from the primary's own client writes a key that a light
-// host may have cached. The request then takes the forwarding path, where it waits for the
-// invalidation without delaying other writes.
+// host may have cached. Such a request is queued like a forwarded one, so that it can wait for the
+// light host to drop the key without delaying other writes.
 func (c *partialPath) writesGranted(cmd *command.Command, args [][]byte) (granted bool) {
 	o := c.client.server.config.Replicator
 	if o.Grants.HasGrants() {

@@ -61,8 +61,8 @@ func (c relayPath) tryRelay(cmd *command.Command, args [][]byte) (taken bool) {
 	return true
 }
 
-// mayRelay reports whether the primary can answer a request, either as a forwarded or as a bound
-// request.
+// mayRelay reports whether the primary can answer a request, either from its arguments alone or
+// with additional data from this host.
 func (c relayPath) mayRelay(cmd *command.Command, args [][]byte) bool {
 	switch {
 	case c.isSelfContained(cmd, args):
@@ -82,8 +82,8 @@ func (c relayPath) isSelfContained(cmd *command.Command, args [][]byte) bool {
 	return redis.Relayable(c.client.session, cmd, args)
 }
 
-// send sends a read-only request to the primary: as a forwarded command if possible, and otherwise
-// as a bound request.
+// send sends a read-only request to the primary: as a plain forwarded command if possible, and
+// otherwise as a redis.BoundRequest, with additional data from this host.
 func (c relayPath) send(cmd *command.Command, args [][]byte) {
 	if c.client.publishes(cmd) {
 		awaitOwnMessages(c.client)
@@ -102,8 +102,9 @@ func (c relayPath) send(cmd *command.Command, args [][]byte) {
 	}
 }
 
-// cachesRelayed reports whether the client may cache the next reply although this host cannot tell
-// when it becomes stale. A client in BCAST mode may also cache what it writes.
+// cachesRelayed reports whether the client may cache the next reply while this host, which is not
+// in sync, cannot detect changes to its keys. That includes the reply to a write in BCAST mode,
+// where a client may cache what it writes.
 func (c relayPath) cachesRelayed() bool {
 	if o := c.client.server.config.Replicator; !c.client.track.on || o.Reads.HasLease() || o.Light.TracksChanges() {
 		return false
@@ -111,8 +112,8 @@ func (c relayPath) cachesRelayed() bool {
 	return c.client.track.broadcast || c.client.track.cachesNextRead()
 }
 
-// invalidate sends an invalidation right after a reply for which cachesRelayed was true. The client
-// therefore caches nothing until this host's replica is in sync.
+// invalidate sends an invalidation right after a reply whose keys this host cannot track (see
+// cachesRelayed). The client therefore caches nothing until this host's replica is in sync.
 func (c relayPath) invalidate(cmd *command.Command, args [][]byte) {
 	c.client.sender.Flush()
 	var keys []string // nil means all keys

@@ -24,7 +24,8 @@ type outputQueue struct {
 	c      *client
 	direct func(b []byte) (n int, err error) // writes without blocking; nil if the connection does not support that
 
-	// Server.uptimeSeconds when the client last read some output; 0 if nothing is pending
+	// progressed is the Server.uptimeSeconds at which the client last read some output, or 0 if
+	// nothing is pending.
 	progressed atomic.Int64
 	stalled    atomic.Bool // no requests are read until the client has read more
 
@@ -37,7 +38,8 @@ type outputQueue struct {
 	running bool // the writer goroutine is running
 	err     error
 
-	// the client is about to be parked, and must not wait for the queue to drain
+	// unlimited is set at a restart. The client then need not wait for the queue to drain, because
+	// the next process sends the rest.
 	unlimited bool
 	taken     bool   // takeUnsent has been called
 	unsent    []byte // the bytes that takeUnsent returns
@@ -57,13 +59,14 @@ const (
 	// maxWriteSize limits a single write, so that a client that reads slowly can be told from a
 	// client that does not read at all.
 	maxWriteSize = 256 << 10
-	// All clients together may have outputTotal times Config.OutputLimit pending. Beyond that
-	// total, only clients with less than outputShare bytes pending are served.
+	// outputTotal limits the pending output of all clients together, as a multiple of
+	// Config.OutputLimit. Beyond that total, only clients with less than outputShare bytes pending
+	// are served.
 	outputTotal = 4
 	outputShare = 1 << 20
-	// stallTime is how many seconds a client with a full output queue may go without reading. Its
-	// requests are not read in that state, so if it sends everything before it reads, both sides
-	// would wait forever.
+	// stallTime is how many seconds a client with a full output queue may go without reading before
+	// it is closed. Its requests are not read in that state, so if it sends everything before it
+	// reads, both sides would wait forever.
 	stallTime = 5
 )
 
@@ -130,7 +133,8 @@ func (o *outputQueue) keepLocked(rest outputSegment, own bool) {
 		return
 	}
 	if !own || len(b) < outputChunk {
-		// The first buffer is small, because most replies are written immediately.
+		// Size the buffer by what is pending, up to outputChunk. It starts small, because a backlog
+		// is usually short.
 		room := max(len(b), min(o.size, outputChunk))
 		buffer := append(make([]byte, 0, room), b...)
 		rest = outputSegment{b: buffer, buffer: buffer}
@@ -227,8 +231,8 @@ func (o *outputQueue) takeUnsent() (unsent []byte, open bool) {
 	return o.unsent, o.err == nil || o.err == errTaken
 }
 
-// removeLimit stops awaitRoom from blocking. It is used for a client that will execute at most one
-// more request before it is parked.
+// removeLimit stops awaitRoom from blocking. It is used at a restart, for a client that will
+// execute at most one more request before the next process takes it over.
 func (o *outputQueue) removeLimit() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -15,7 +15,8 @@ import (
 type pause struct {
 	until      time.Time
 	onlyWrites bool
-	over       chan struct{} // closed by whichever goroutine takes it out of Server.paused
+	// closed when the pause is removed from Server.paused, by the goroutine that removes it
+	over chan struct{}
 }
 
 // end wakes all clients that wait for the pause. p may be nil.

@@ -22,9 +22,10 @@ import (
 const (
 	verbDrain   = "drain"   // reply once the messages published so far have reached all nodes
 	verbClient  = "client"  // the arguments of CLIENT, as JSON
-	verbArchive = "archive" // see backup_archive.go
-	verbListing = "listing" // a light peer's listingQuery, answered with a listing; both are JSON
-	// followed by a command.ScriptChange; the request's text is the script's source
+	verbArchive = "archive" // a request about stored backups; see backup_archive.go
+	// a light host's PUBSUB query (a listingQuery), answered with a listing; both are JSON
+	verbListing = "listing"
+	// verbScript is followed by a command.ScriptChange. The request's text is the script's source.
 	verbScript = "script "
 )
 
@@ -35,7 +36,9 @@ func (s peerServer) Deliver(t bus.Topic, text string) {
 	if t.Kind != bus.Channel && t.Kind != bus.ShardChannel {
 		return
 	}
-	// Handle a change of primary first, because the new primary may repeat an expiry notification.
+	// On a light host, handle any change of primary before delivering. That disconnects the
+	// subscribers to keyspace notifications, which could otherwise get an expiry notification a
+	// second time from the new primary.
 	s.Server.reconcileNotifier()
 	s.Server.broker.mu.Lock()
 	defer s.Server.broker.mu.Unlock()
@@ -138,10 +141,12 @@ func askPeers(c *client, name string, args [][]byte) ([]bus.Reply, error) {
 // the client's next request can go to any node and see their effects. The wait also keeps a
 // publisher from sending faster than a link can carry.
 type peerWait struct {
-	// for scripts, CLIENT requests and unsubscriptions; awaited with receiptTimeout
+	// receipt covers script loads, CLIENT requests and unsubscriptions. It is awaited for at most
+	// receiptTimeout.
 	receipt bus.Receipt
 	sentAt  time.Time // when the last request in receipt was sent
-	// for messages and new subscriptions; awaited until the peer confirms or disconnects
+	// messages covers published messages and new subscriptions. It is awaited until the peer
+	// confirms or disconnects.
 	messages  bus.Receipt
 	held      []*heldMessages // the client's messages that this node's broker is holding for a commit
 	forwarded bool            // the client has published messages through the primary
@@ -180,13 +185,16 @@ func (w *peerWait) await(c *client) {
 	for _, held := range w.held {
 		w.messages.Add(held.await(ctx))
 	}
-	// If a peer's queue is crowded, no wait may time out, or the queue would keep growing.
+	// If a peer's queue is backlogged, wait without a timeout. Otherwise clients would keep adding
+	// requests, and the queue would keep growing.
 	if w.receipt != (bus.Receipt{}) && s.config.Bus.IsBacklogged() {
 		w.messages.Add(w.receipt)
 	}
 	s.config.Bus.Await(ctx, w.messages)
 	if w.receipt != (bus.Receipt{}) {
-		ctx, cancel := context.WithDeadline(ctx, w.sentAt.Add(receiptTimeout)) // A failover may already have used up the timeout.
+		// Count the timeout from when the request was sent, because a failover may already have
+		// used it up.
+		ctx, cancel := context.WithDeadline(ctx, w.sentAt.Add(receiptTimeout))
 		defer cancel()
 		s.config.Bus.Await(ctx, w.receipt)
 	}

@@ -91,8 +91,9 @@ func (g scriptGuard) Admit(cmd *command.Command, args [][]byte) error {
 }
 
 // Restrictions returns the rules that another host must apply to the client's scripts. The built-in
-// reader is reported as unrestricted, since it can only run scripts with EVAL_RO. Its scripts
-// therefore also run on a host with release c582e3b.
+// reader is reported as unrestricted, which is safe because it can only run read-only scripts. That
+// lets its scripts run on a host with release c582e3b, which refuses scripts that carry
+// restrictions.
 func (f forwardClient) Restrictions() (*acl.User, acl.Renames) {
 	u := f.c.access.currentUser()
 	if u.Restricted && u.Permissions() == builtIn().reader.Permissions() {
@@ -146,7 +147,7 @@ func (s *subscribers) unpermitted() (found []*client) {
 	return found
 }
 
-// logOutStale disconnects the clients whose password was valid in before, but no longer is. It is
+// logOutStale disconnects the clients whose password was valid in oldUsers, but no longer is. It is
 // called when this host learns of changes late, and so may have accepted logins that the cluster
 // would have refused.
 func (s *Server) logOutStale(oldUsers acl.Users) {

@@ -15,7 +15,8 @@ import (
 
 func pubsubCommands() []command.Command {
 	const flags = connectionFlags | command.Subscriber | command.NoMulti | command.IgnoresReplyMode
-	channels := command.Keys{First: 1, Last: -1, Step: 1} // a cluster client routes shard channels like keys
+	// Shard channels are declared as keys, because a cluster client routes them like keys.
+	channels := command.Keys{First: 1, Last: -1, Step: 1}
 	return []command.Command{
 		{Name: "SUBSCRIBE", Arity: -2, Flags: flags, Control: onClient(byChannel.subscribe),
 			Usage: "channel [channel …]", Summary: "subscribes to channels"},
@@ -50,7 +51,8 @@ const (
 // kind.
 var kindPrefix = [subscriptionKinds]string{byPattern: "p", byShardChannel: "s"}
 
-// The limits of one client's subscriptions. One name may be as long as an argument.
+// The limits of one client's subscriptions. The total size is limited separately, because one name
+// may be as long as any argument.
 const (
 	maxSubscriptions     = 1 << 16
 	maxSubscriptionBytes = 16 << 20
@@ -231,9 +233,8 @@ func (kind subscriptionKind) announce(c *client, name string, n int) bus.Receipt
 }
 
 // disconnectSubscribers closes the subscribers that may have missed messages from host; RESP has no
-// other way to tell them. Invalidations are generated on this node, and so are keyspace
-// notifications unless the node is light. Subscriptions to those channels are therefore not
-// affected.
+// other way to tell them. It spares subscriptions whose messages are generated on this node:
+// invalidations and, except on a light host, keyspace notifications.
 func (s *Server) disconnectSubscribers(host string) {
 	light := s.isLight()
 	s.disconnectIf(host, func(name string) bool { return name != invalidationChannel && (light || !isNotification(name)) })
@@ -244,8 +245,8 @@ const notificationPrefix = "__key"
 
 func isNotification(name string) bool { return strings.HasPrefix(name, notificationPrefix) }
 
-// disconnectIf closes every client that subscribes to a channel or pattern for which missed returns
-// true. source is only logged.
+// disconnectIf closes every client that subscribes to a channel or pattern for which the callback
+// returns true. source is where the lost messages came from, for the log.
 func (s *Server) disconnectIf(source string, missed func(name string) bool) {
 	affected := map[*client]bool{}
 	s.subscribers.mu.RLock()

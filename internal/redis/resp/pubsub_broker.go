@@ -35,8 +35,9 @@ type broker struct {
 // heldMessages is a group of messages that wait for the same commit.
 type heldMessages struct {
 	// the term of the uncommitted writes; nil if the group only waits for earlier groups
-	term     *replication.Term
-	losses   uint64 // broker.losses when the group was created
+	term *replication.Term
+	// the value of broker.losses when the group was created, to detect a loss while it waits
+	losses   uint64
 	list     []message
 	released chan struct{}
 	receipt  bus.Receipt // valid once released is closed
@@ -47,9 +48,9 @@ type message struct {
 	text  string
 }
 
-// publish implements PUBLISH and SPUBLISH. If the reply has to wait for the delivery, publish calls
-// sent with the receipt or the held group to wait for. In a transaction, the message is sent at the
-// commit, and sent is called then.
+// publish implements PUBLISH and SPUBLISH. If the reply has to wait for the delivery, publish
+// passes the callback what to wait for: a receipt from the bus, or the messages held for a commit.
+// In a transaction, the message is sent and the callback is called at the commit.
 func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent func(bus.Receipt, *heldMessages)) (receivers int, err error) {
 	s := b.server
 	topic := bus.Topic{Kind: bus.Channel, Name: string(args[1])}
@@ -108,8 +109,8 @@ func (b *broker) sendLocked(m message) bus.Receipt {
 	return s.config.Bus.Publish(m.topic, m.text, command.MatchGlob)
 }
 
-// release waits until the earlier group is released and the writes before h are committed, and then
-// sends the messages of h.
+// release sends a group of held messages. It first waits until the previous group has been sent,
+// and the writes that preceded the messages are committed.
 func (b *broker) release(h, earlier *heldMessages) {
 	defer close(h.released)
 	if earlier != nil {
@@ -126,8 +127,8 @@ func (b *broker) release(h, earlier *heldMessages) {
 	s := b.server
 	if h.term != nil {
 		s.config.Replicator.Executor.AwaitGroupBoundary()
-		// The writes may or may not have survived. Drop the messages, and report the loss to all
-		// subscribers.
+		// Wait for the commit. If it fails, the writes may or may not have survived, so drop the
+		// messages and report the loss to all subscribers.
 		if err := h.term.Await(context.Background()); err != nil {
 			h.list = nil
 			s.config.Bus.ReportLoss()
@@ -177,8 +178,9 @@ func (b *broker) settle(ctx context.Context) {
 	b.server.config.Bus.Settle(ctx)
 }
 
-// awaitForwarded waits until the messages of a forwarded request can no longer be overtaken. node
-// ran the request, and may no longer be the primary. If node is 0 (unknown), all peers are asked.
+// awaitForwarded waits until the messages that a forwarded request published have been delivered,
+// so that later messages cannot overtake them. The argument is the node that ran the request, which
+// may no longer be the primary. If it is 0 (unknown), all peers are asked.
 func (b *broker) awaitForwarded(ctx context.Context, node cache.NodeID) {
 	peers := b.server.config.Bus
 	switch node {

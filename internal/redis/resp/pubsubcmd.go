@@ -25,9 +25,9 @@ type listing struct {
 	Long     bool    // the listing was too long for one message
 }
 
-// A listingQuery asks for one of the parts of a listing.
+// A listingQuery describes a PUBSUB subcommand, in a form that can be sent to another node.
 type listingQuery struct {
-	What    string // channels, numsub, numpat, shardchannels, shardnumsub
+	What    string // the subcommand: channels, numsub, numpat, shardchannels or shardnumsub
 	Pattern []byte // selects the channels to list
 	All     bool   // no pattern was given; unlike "*", this also matches the empty name
 	Of      [][]byte
@@ -74,8 +74,8 @@ func listSubscribers(r *command.Runner, q listingQuery) (all listing, err error)
 	return listLinked(peers, q), nil
 }
 
-// listAtHub sends a PUBSUB query to the hub, the peer through which a light peer reaches the other
-// nodes. A light peer does not know their subscribers itself.
+// listAtHub sends a light host's PUBSUB query to its hub, the primary through which it reaches the
+// other nodes. A light host does not know their subscribers itself.
 func (s *Server) listAtHub(ks *keyspace.Session, hub cache.NodeID, q listingQuery) (all listing, err error) {
 	ks.MayWait()
 	ctx, cancel := context.WithTimeout(ks.Context(), peerReplyTimeout)
@@ -93,7 +93,7 @@ func (s *Server) listAtHub(ks *keyspace.Session, hub cache.NodeID, q listingQuer
 
 const errNoListing = wire.Error("ERR the primary, which knows the subscribers of all hosts, has not answered")
 
-// answerListing answers, on the hub, the JSON query that a light peer sent with listAtHub.
+// answerListing answers a PUBSUB query that a light host sent as JSON with listAtHub.
 func (s *Server) answerListing(question string) string {
 	var q listingQuery
 	if err := json.Unmarshal([]byte(question), &q); err != nil {

@@ -26,18 +26,22 @@ type pushQueue struct {
 	done chan struct{} // closed when the writer goroutine exits; nil if it was never started
 
 	mu sync.Mutex // guards the fields below; only the budget's lock is taken under it
-	// the filled buffers that precede queue; a single buffer would be copied whenever it grew
+	// earlier holds the filled buffers that precede queue. A single buffer would be copied whenever
+	// it grew.
 	earlier    [][]byte
 	size, held int // the total length and total capacity of earlier
 	largest    int // the size of the largest message in earlier and queue
 	queue      wire.Writer
-	// how much was last taken from the queue, up to outputChunk; sizes the next buffer
+	// lastSentSize is how many bytes were last taken from the queue, up to outputChunk. It sizes
+	// the next buffer.
 	lastSentSize int
 	ended        bool
-	// a turn is running and will send the queue, so the writer need not be woken
+	// inTurn is set while the client's requests are being answered. The queue is then sent with the
+	// replies, so the writer goroutine need not be woken.
 	inTurn bool
 
-	// the Server.uptimeSeconds since which the soft limit has been exceeded, or 0
+	// overSince is the Server.uptimeSeconds since which the soft limit of
+	// client-output-buffer-limit has been exceeded, or 0.
 	overSince int64
 }
 
@@ -100,8 +104,8 @@ func (p *pushQueue) wakeLocked() {
 	sleep.Wake(p.wake)
 }
 
-// setInTurn records whether a turn is running, and returns the previous state. The caller must hold
-// the client's lock.
+// setInTurn records whether the client's requests are being answered, and returns the previous
+// state. The caller must hold the client's lock.
 func (p *pushQueue) setInTurn(inTurn bool) (was bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -124,9 +128,10 @@ func (p *pushQueue) appendTo(replies []byte) []byte {
 	return append(replies, queued...)
 }
 
-// retireLocked moves the contents of queue to earlier. A long buffer is copied into chunks, which
-// fit into the gaps of a full heap; keeping one large buffer per message would make the heap grow.
-// A very long buffer is not copied, because that would delay the publisher.
+// retireLocked moves the current buffer (p.queue) to the list of filled buffers (p.earlier). A long
+// buffer is copied into chunks, which fit into the gaps of a full heap; keeping one large buffer
+// per message would make the heap grow. A very long buffer is not copied, because that would delay
+// the publisher.
 func (p *pushQueue) retireLocked() {
 	const longestCopy = 4 << 20
 	keep := func(b []byte) { p.earlier, p.size, p.held = append(p.earlier, b), p.size+len(b), p.held+cap(b) }
@@ -142,7 +147,8 @@ func (p *pushQueue) retireLocked() {
 	p.queue.B = b[:0]
 }
 
-// write is the writer goroutine. It sends the queue while no turn is running.
+// write is the writer goroutine. It sends the queue while no requests of the client are being
+// answered.
 func (p *pushQueue) write(done chan struct{}) {
 	defer close(done)
 	for range p.wake {
@@ -179,7 +185,7 @@ func (p *pushQueue) takeLocked() (earlier [][]byte, last []byte) {
 // failed or the queue is closed. The caller must hold the client's lock.
 func (p *pushQueue) send() bool {
 	p.mu.Lock()
-	ended, empty := p.ended, len(p.queue.B) == 0 // if queue is empty, so is earlier
+	ended, empty := p.ended, len(p.queue.B) == 0 // p.earlier is empty whenever p.queue is
 	p.mu.Unlock()
 	if empty {
 		return !ended
@@ -192,7 +198,9 @@ func (p *pushQueue) send() bool {
 	for _, b := range earlier {
 		p.c.write(b, true) // if this write fails, the last write below fails too
 	}
-	handsOver := len(last) >= outputChunk // the output would copy a shorter buffer anyway
+	// Hand over only a long buffer. The output queue would copy a shorter one anyway, so that one
+	// can be reused.
+	handsOver := len(last) >= outputChunk
 	sent := p.c.write(last, handsOver)
 	if !handsOver {
 		borrow.Return(last)
@@ -213,8 +221,9 @@ func (p *pushQueue) close() {
 	}
 }
 
-// limitLocked returns the bytes that the queue may hold: the hard pub/sub limit, or the share of
-// the memory limit plus the largest message, whichever is lower.
+// limitLocked returns the bytes that the queue may hold. It is the lower of two limits: the hard
+// pubsub limit of client-output-buffer-limit, and the limit derived from maxmemory, which does not
+// count the largest message.
 func (p *pushQueue) limitLocked() int {
 	s := p.c.server
 	hard := int(min(cmp.Or(s.outputLimits.Load().PubSub.Hard, math.MaxInt), math.MaxInt))

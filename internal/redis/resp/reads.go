@@ -48,8 +48,8 @@ func (c *client) runRead(cmd *command.Command, args [][]byte) (from int) {
 	}
 }
 
-// attemptRead runs a read once. If the reply did not fit, it writes nothing, and returns the buffer
-// size that is needed as lacked.
+// attemptRead runs a read once, and returns the offset of its reply. If the reply did not fit, it
+// writes nothing, and also returns the buffer size that the reply needs.
 func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readState) (from, needed int) {
 	from = len(c.out.B)
 	hits, misses := c.session.Hits, c.session.Misses
@@ -60,8 +60,8 @@ func (c *client) attemptRead(cmd *command.Command, args [][]byte, state readStat
 		needed = c.out.Wanted
 	}
 	c.out.Wanted = 0
-	// Under the shared lock, a multi-key read may have seen two different points in time. If so,
-	// run it again under the exclusive lock.
+	// Under the shared lock, a key may expire in the middle of a multi-key read, which then mixes
+	// two points in time. If that may have happened, run it again under the exclusive lock.
 	overtaken := needed == 0 && cmd.UsesSeveralKeys(args) && c.session.Sharing() && c.session.ExpiredSinceNow()
 	if overtaken || needed > 0 {
 		c.out.Truncate(from)
@@ -109,7 +109,8 @@ func (c *client) awaitReplyBuffer(size int) ([]byte, error) {
 	if !granted {
 		return nil, wire.ErrNoBufferMemory
 	}
-	if c.server.isLarge(size) { // The reservation may wait for the garbage collector.
+	// Leave the event loop, because reserving this much may wait for the garbage collector.
+	if c.server.isLarge(size) {
 		c.session.MayWait()
 	}
 	if err := c.session.Reserve(size); err != nil {

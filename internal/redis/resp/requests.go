@@ -27,8 +27,8 @@ type requestBatch struct {
 
 const maxBatch = keyspace.MaxSeries
 
-// command returns the command of the request that is ahead positions after the current one, or nil
-// if there is none.
+// command returns the command of a request in the batch, or nil if there is none. An offset of 0 is
+// the current request, 1 the next, and so on.
 func (b *requestBatch) command(offset int) *command.Command {
 	if offset >= len(b.pending) {
 		return nil
@@ -47,7 +47,8 @@ func (b *requestBatch) readKeys(yield func(key []byte) bool) {
 
 // serveInGoroutine reads and answers requests with blocking I/O, outside an event loop. It returns
 // false when the connection ends or the server stops. If pause is not nil, it is called after each
-// turn; when it returns true, serveInGoroutine returns true and leaves the connection open.
+// round of replies; when it returns true, serveInGoroutine returns true and leaves the connection
+// open.
 func (c *client) serveInGoroutine(pause func() bool) (open bool) {
 	defer c.interruptAtStop()()
 
@@ -119,8 +120,8 @@ func (c *client) serveTurn() (open bool) {
 	if !deferred {
 		c.flushLast()
 	}
-	// Waiting for a commit took the client out of the loop that would have sent its forwarded
-	// commands, so send them here.
+	// If waiting for a commit took the client out of its event loop, the loop will not send its
+	// forwarded commands, so send them here.
 	if c.sender.Pending() && !c.session.InLoop() {
 		c.sender.Flush()
 		c.flushLast()
@@ -160,8 +161,9 @@ func (c *client) runBatch() (more bool) {
 	if c.session.InLoop() {
 		c.loopHandler.conn.FlushIfMany()
 	}
-	// Requests were postponed for a restart, but the error's reply would have to follow their
-	// replies. Close the connection instead of parking it.
+	// The batch ended in a parse error, but its earlier requests were saved for the next process.
+	// The error's reply would have to follow theirs, so close the connection instead of handing it
+	// over.
 	if err != nil && c.restart.state != nil {
 		c.restart.state = nil
 		return false
@@ -210,8 +212,8 @@ func (c *client) runRequest(args [][]byte) {
 		c.stopwatch.resume()
 	}
 	c.restart.resumedDeadline = 0
-	// At shutdown, leave the remaining requests to the next process, or stop once the time for them
-	// has run out.
+	// At a restart, leave the remaining requests to the next process. At any shutdown, close the
+	// connection once stopExecuteTimeout has passed.
 	if c.mustPark() {
 		c.postponeRemaining()
 	}
@@ -243,7 +245,8 @@ func (c *client) readBatch() (more bool, err error) {
 		}
 		c.noteKey(cmd, args)
 	}
-	// Warm the keys together so that their memory accesses overlap. A single key gains nothing.
+	// Prefetch the keys into the CPU cache together, so that their memory accesses overlap. A
+	// single key gains nothing.
 	if len(b.keys) > 1 {
 		c.session.Database().Base.Warm(b.keys)
 	}

@@ -17,10 +17,11 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// At a restart, the server parks its clients between two requests instead of closing them. A
-// request that is waiting and has had no effect yet is put back into the client's input, together
-// with the requests after it. A parked client still receives messages until HandOver passes it to
-// the next process. restart_resume.go implements the next process's side.
+// At a restart, the server parks its clients: it stops serving each one between two requests, and
+// keeps its connection open. A request that is waiting and has had no effect yet is put back into
+// the client's input, together with the requests after it. A parked client still receives messages
+// until HandOver passes it to the next process. restart_resume.go implements the next process's
+// side.
 
 // A Handover holds the client state and connections that a server passes to the next process at a
 // restart.
@@ -30,16 +31,17 @@ type Handover struct {
 }
 
 const (
-	// parkedBuffers limits the total buffers of parked clients when there is no memory limit,
-	// because the buffers are copied several times. Clients with at most unchargedSize bytes are
-	// not counted.
+	// parkedBuffers limits the total size of the client buffers that are passed to the next
+	// process, when there is no memory limit. They are copied several times on the way. Clients
+	// with at most unchargedSize bytes are not counted.
 	parkedBuffers = 64 << 20
 	// parkedWaitTime is how long WAIT may continue at a restart. It cannot be resumed, because the
 	// next process would not know which writes it waits for.
 	parkedWaitTime = time.Second
 )
 
-// parking holds the clients that wait for HandOver.
+// parking holds the clients whose connections are kept open at a restart, until HandOver passes
+// them on.
 type parking struct {
 	enabled atomic.Bool
 	bytes   atomic.Int64 // the total size of the parked clients' buffers
@@ -51,14 +53,16 @@ type parking struct {
 
 // restartState holds what a client needs to survive a restart of the server.
 type restartState struct {
-	// the name in Config.Listeners; "" if the connection cannot survive a restart
+	// listener is the name of the client's listener in Config.Listeners, or "" if the connection
+	// cannot survive a restart.
 	listener string
 	parked   atomic.Bool
 
 	// client.mu guards these fields.
 	state *handover.Client // set after the client's last request in this process; nil if it will not be kept
 	wait  *command.Request // the client's most recent blocking command
-	// when that command times out, in Unix milliseconds; 0 if it has no timeout
+	// deadline is when the command in wait times out, in Unix milliseconds, or 0 if it has no
+	// timeout.
 	deadline int64
 	// the deadline that the current request had in the previous process, or 0
 	resumedDeadline int64
@@ -67,12 +71,14 @@ type restartState struct {
 // ParkClients makes the next shutdown keep the connections of Config.Listeners open for HandOver.
 func (s *Server) ParkClients() { s.parking.enabled.Store(true) }
 
-// mayPark reports whether the client will be parked rather than closed at shutdown.
+// mayPark reports whether the client's connection will be kept open for the next process, rather
+// than closed at shutdown.
 func (c *client) mayPark() bool {
 	return c.server.parking.enabled.Load() && c.restart.listener != ""
 }
 
-// mustPark reports whether the server is shutting down and the client is to be parked.
+// mustPark reports whether the server is shutting down, and the client's connection is to be kept
+// for the next process.
 func (c *client) mustPark() bool { return c.mayPark() && c.server.stopping() }
 
 // postponeRequest leaves the current request, and the rest of its batch, to the next process if the
@@ -86,12 +92,12 @@ func (c *client) postponeRequest() bool {
 	return true
 }
 
-// postponeWait leaves an interrupted blocking read to the next process, together with its deadline,
-// if the client must be parked.
+// postponeWait saves an interrupted blocking read and its deadline for the next process, if the
+// server is restarting.
 //
-// A read that was blocked on another host is still pending in the sender. It is kept only if it is
-// the only pending command and its batch has finished, because otherwise the current request may
-// have been pending too.
+// A forwarded read that blocked is still pending in c.sender. It is saved only if it is the only
+// pending command and its batch has finished. Otherwise it is unknown whether the batch's current
+// request was already forwarded too.
 func (c *client) postponeWait() {
 	handedBack := c.sender.Pending()
 	if handedBack && !(c.sender.OnePending() && len(c.batch.pending) == 0) {
@@ -117,9 +123,9 @@ func (c *client) postponeRemaining() {
 	}
 }
 
-// postponeBatch saves the client's state and the unexecuted requests of its batch, and stops
-// serving the client. done is the number of requests, from the current one on, that are already
-// finished.
+// postponeBatch saves the client's state and the unexecuted requests of its batch for the next
+// process, and stops serving the client. The argument is 1 if the current request has finished, and
+// 0 if it must be saved too.
 func (c *client) postponeBatch(done int) {
 	state := c.snapshot()
 	for i := done; i < len(c.batch.pending); i++ {
@@ -200,8 +206,8 @@ func (c *client) snapshot() *handover.Client {
 			state.Transaction.Queued = append(state.Transaction.Queued, q.Args)
 		}
 	}
-	// Changes are not watched across the restart, so the next EXEC must fail. One key is enough for
-	// that.
+	// Changes are not watched across the restart, so the next EXEC must fail. Saving one watched
+	// key is enough: the next process marks it as changed.
 	for key := range c.tx.watched.All() {
 		name, _ := keyspace.ClientKey(key.Name)
 		state.Watches, state.WatchedKey = true, []byte(name)
@@ -219,8 +225,8 @@ func (c *client) park() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	k, p := &c.restart, &c.server.parking
-	// If closing is set, either postponeBatch has saved the state, or the connection is really
-	// ending.
+	// Save the state, unless c.closing is set. In that case either postponeBatch has already saved
+	// it, or the connection is really ending and k.state stays nil.
 	if !c.closing {
 		k.state = c.snapshot()
 	}

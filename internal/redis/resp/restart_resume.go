@@ -18,9 +18,9 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// This file resumes the connections that the previous process parked at a restart (restart_park.go). Each
-// client's state is checked against the current users, listeners and databases, and a connection
-// that fails the check is closed.
+// This file resumes the connections that the previous process kept open at a restart
+// (restart_park.go). Each client's state is checked against the current users, listeners and
+// databases, and a connection that fails the check is closed.
 
 // collectMissedTimeout is how long resumed subscribers wait for the peers to report the messages
 // missed during the restart.
@@ -55,8 +55,8 @@ func (s *Server) resume(ctx context.Context) {
 		}
 	}
 	s.log.Info("RESP clients resumed", "clients", len(subscribers)+len(others), "closed", len(h.Clients)-len(subscribers)-len(others))
-	// Changes during the restart were not reported, and a BCAST client relies on hearing of each
-	// one.
+	// Clear the clients' caches again. Changes during the restart were not reported, and a BCAST
+	// client relies on hearing of each one.
 	s.tracking.invalidateAll()
 	for _, c := range others {
 		c.serveResumed()
@@ -71,7 +71,9 @@ func (s *Server) resume(ctx context.Context) {
 // returns nil.
 func (s *Server) restoreClient(ctx context.Context, state *handover.Client, conn net.Conn) *client {
 	addr, listens := s.listenerAddress(state.Listener)
-	abandoned := state.Blocked && rawsock.HungUp(conn) // An item popped for a disconnected client would be lost.
+	// Do not resume the blocked pop of a client that has disconnected, because its item would be
+	// lost.
+	abandoned := state.Blocked && rawsock.HungUp(conn)
 	if !listens || abandoned {
 		closeConnection(conn)
 		return nil
@@ -246,7 +248,9 @@ func (s *Server) resumeSubscribers(state *handover.State, subscribers []*client)
 		missed, known = s.config.Bus.CollectMissed(ctx, cache.NodeID(state.Node), peers)
 		cancel()
 	}
-	notifies := strings.ContainsAny(*s.classes.Load(), "KE") // No process sent keyspace notifications during the restart.
+	// If keyspace notifications are on, their subscribers have missed some: no process generated
+	// them during the restart.
+	notifies := strings.ContainsAny(*s.classes.Load(), "KE")
 	closed := 0
 	for _, c := range subscribers {
 		own := &c.subscriptions

@@ -36,16 +36,19 @@ type Server struct {
 	router  *forward.Router
 	// where to forward commands for the primary; nil without Config.Replicator
 	primary forward.Target
-	// connections accepted before this time may have waited in the backlog during awaitUsers
-	backlogUntil   time.Time
-	primaryChanges atomic.Uint64 // see reconcileNotifier
+	// Connections accepted before backlogUntil may have waited in the listen backlog during a slow
+	// startup; see backlogTime.
+	backlogUntil time.Time
+	// on a light host, the number of primary changes that reconcileNotifier has handled
+	primaryChanges atomic.Uint64
 	longReply      chan struct{} // a semaphore: one relayed read at a time may fetch a long reply
 	loops          *eventloop.Group
 
 	served  sync.WaitGroup  // the goroutines of clients that were not added to an event loop
 	stopped context.Context // cancelled when no more requests are to be read
 	stop    context.CancelCauseFunc
-	// shutdown began stopExecuteTimeout ago, so no more requests are executed
+	// overdue is set stopExecuteTimeout after the shutdown began. No more requests are executed
+	// then.
 	overdue atomic.Bool
 	parking parking
 	// waitsEnded interrupts WAIT. It is cancelled together with stopped or, at a restart,
@@ -68,7 +71,7 @@ type Server struct {
 	broker       broker
 	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
 
-	paused      atomic.Pointer[pause] // nil: no pause
+	paused      atomic.Pointer[pause] // the active CLIENT PAUSE, or nil
 	subscribers subscribers
 	users       userTable
 	tracking    tracking
@@ -83,7 +86,7 @@ type Server struct {
 	monitors   monitors
 	port       atomic.Int64             // the port of the first TCP listener, or 0
 	countError func(text string)        // counts.noteError, stored to avoid an allocation per client
-	unread     atomic.Int64             // bytes pending for all clients together
+	unread     atomic.Int64             // bytes of output that clients have not read yet, in total
 	statsReset atomic.Pointer[baseline] // nil before the first CONFIG RESETSTAT
 	waiting    atomic.Int64             // the number of clients that are blocked, paused or waiting for a load
 	infoCache  infoCache
@@ -192,8 +195,8 @@ func (s *Server) handleEvents(r *keyspace.Region, events []cache.Event) {
 }
 
 // Run serves the clients of the listeners until ctx is cancelled. It then closes the listeners,
-// delivers the outstanding replies, and returns when all connections are closed or parked. It may
-// be called only once.
+// delivers the outstanding replies, and returns when all connections are closed or kept for the
+// next process. It may be called only once.
 func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	defer s.settings.unwatch()
 	if mesh := s.config.Mesh; mesh != nil {
@@ -239,8 +242,8 @@ func (s *Server) Run(ctx context.Context, listeners ...net.Listener) error {
 	}
 	accepting.Wait()
 	s.drain(cancel)
-	// Wait for running commands. A forwarded script must get its reply, or the next primary would
-	// run it again.
+	// Wait for running commands. A script that another host forwarded must get its reply, or that
+	// host would send it again to the next primary.
 	s.space.WithCommandLock(func() {})
 	s.broker.drain()
 	s.finishParking()

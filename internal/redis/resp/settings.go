@@ -27,7 +27,8 @@ type settings struct {
 	// held while a setting is applied, so that concurrent changes take effect in the order they are
 	// stored
 	changing sync.Mutex
-	// the result of reportedOptions at startup, before the cluster's values were applied
+	// own holds this host's values, as CONFIG GET showed them before the cluster's values were
+	// applied.
 	own     map[string]string
 	unwatch func()
 }
@@ -63,8 +64,9 @@ func (s *Server) openSettings() {
 	s.settings.unwatch = s.config.Shared.Watch(s.followSettings)
 }
 
-// isApplied reports whether the server stores and applies a setting's value itself. For example,
-// the password belongs to the user table, and maxmemory to the node.
+// isApplied reports whether the server stores and applies a setting's value itself. That is false,
+// for example, for requirepass, which the user table handles, and for maxmemory, which the node
+// handles.
 func isApplied(row *setting.Setting) bool {
 	return row != nil && row.Scope != setting.Start && !row.Published && row != setting.RequirePass && row != setting.MaxMemory
 }
@@ -206,8 +208,8 @@ func (c *client) setOptions(pairs [][]byte) error {
 	return nil
 }
 
-// evictionSettings returns the eviction settings that the node applies, which have no defaults. It
-// returns nil without Config.Eviction.
+// evictionSettings returns the eviction settings in force on the node, or nil without
+// Config.Eviction. The server has no defaults of its own for them.
 func (s *Server) evictionSettings() map[string]cache.Setting {
 	if s.config.Eviction == nil {
 		return nil

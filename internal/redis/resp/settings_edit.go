@@ -13,8 +13,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Clients change the cluster's settings and users under the lock of package shared. A transaction
-// cannot wait while it runs, so it takes the lock before EXEC.
+// Clients change the cluster's settings and users under a cluster-wide lock (shared.Lock). A
+// transaction cannot wait while it runs, so it takes the lock before EXEC.
 
 // editTimeout limits how long a change of settings waits for a primary, or for a host with a
 // stalled disk.
@@ -62,8 +62,8 @@ func (c *clientAccess) applyEdit(l *shared.Lock, change settingsEdit) error {
 	}
 	c.editsUsers.Store(true)
 	err = l.Put(entries...)
-	// If the client was revoked, keep the flag set, so that a later sweep does not close it before
-	// the reply.
+	// If the change revoked this client's own access, leave editsUsers set, so that sweepClients
+	// does not close the connection before the reply is sent.
 	c.editsUsers.Store(c.client.killed.Load())
 	c.client.closing = c.client.closing || c.client.killed.Load()
 	return err

@@ -57,7 +57,8 @@ func (s *Server) takeEffect(row *setting.Setting, v setting.Value) {
 
 func (s *Server) configureReplicator(o *replication.Replicator, row *setting.Setting, v setting.Value) {
 	switch row {
-	case setting.AppendFsync: // "no" is treated as "everysec", which costs clients nothing.
+	// "no" is treated as "everysec", which does not slow clients down either.
+	case setting.AppendFsync:
 		o.Syncs.SyncAlways(v.Text == "always")
 	case setting.LastCopyDelay:
 		o.Lead.SetLastReplicaDelay(time.Duration(v.Number) * time.Millisecond)

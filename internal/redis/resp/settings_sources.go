@@ -163,7 +163,8 @@ func (s *Server) storedAs(name string) (names []string, err error) {
 		}
 		return names, nil
 	case row == nil:
-	// Also remove the value published from a host's flag, since that host may be gone.
+	// Also remove the value that a host's flag has set for the whole cluster, since that host may
+	// be gone.
 	case row.Published:
 		return []string{shared.ConfigPrefix + name, shared.FlagPrefix + name}, nil
 	case row.Scope == setting.Cluster:

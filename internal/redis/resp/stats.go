@@ -21,7 +21,7 @@ type serverCounters struct {
 
 	stats    []commandStats                     // one for each command, and one for unknown commands
 	commands map[*command.Command]*commandStats // points into stats; the nil key counts unknown commands
-	errors   map[string]*atomic.Int64           // by code, and otherError
+	errors   map[string]*atomic.Int64           // error replies by code; codes not in errorCodes count as otherError
 }
 
 // errorCodes lists the error codes (the first word of an error reply) that have their own counter.
@@ -93,7 +93,7 @@ func (t *clientCounters) statsOf(n *serverCounters, cmd *command.Command) *comma
 	return n.commands[cmd]
 }
 
-// noteReply counts a command as failed if its reply, which begins at from, is an error.
+// noteReply counts a command as failed if its reply, which begins at the given offset, is an error.
 func (t *clientCounters) noteReply(n *serverCounters, cmd *command.Command, replies []byte, offset int) {
 	if offset < len(replies) && replies[offset] == '-' {
 		t.statsOf(n, cmd).failed.Add(1)
@@ -198,11 +198,11 @@ func (s *Server) resetStats() {
 // rates holds the per-second rates over the last housekeeping interval.
 type rates struct {
 	commands, in, out rate
-	updated           time.Duration // only housekeeping uses it
+	updated           time.Duration // the server's uptime at the last update; used only by the housekeeper
 }
 
 type rate struct {
-	total     int64 // only housekeeping uses it
+	total     int64 // the counter's value at the last update; used only by the housekeeper
 	perSecond atomic.Int64
 }
 

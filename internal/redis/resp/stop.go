@@ -21,7 +21,7 @@ const (
 	stopDeliverTimeout = 10 * time.Second
 	// lingerTime is how long a client must send nothing before its socket is closed at shutdown.
 	lingerTime = 200 * time.Millisecond
-	// maxLinger limits the wait for silence, for a client that keeps sending.
+	// maxLinger limits how long shutdown waits for a client to stop sending.
 	maxLinger = 2 * time.Second
 )
 
@@ -30,9 +30,9 @@ var errStopping = errors.New("the service is stopping")
 // longAgo is a deadline in the past, used to interrupt a blocked read or write.
 var longAgo = time.Unix(1, 0)
 
-// drain closes or parks all connections, and returns when that is done. The listeners must already
-// be closed. Every command that was executed is answered, unless its client does not read. cancel
-// cancels the commands of all clients.
+// drain closes all connections, or keeps them for the next process at a restart, and returns when
+// that is done. The listeners must already be closed. Every command that was executed is answered,
+// unless its client does not read. The argument cancels the commands of all clients.
 func (s *Server) drain(cancel context.CancelFunc) {
 	s.awaitStopGrace()
 	// Set two deadlines: the first stops executing requests, and the second closes the remaining
@@ -54,7 +54,8 @@ func (s *Server) drain(cancel context.CancelFunc) {
 	} else {
 		s.endWaits(errStopping)
 	}
-	// A client that will be parked need not read its output first; the next process sends it.
+	// A client that the next process takes over need not read its output first; that process sends
+	// it.
 	for _, c := range s.allClients() {
 		if c.mayPark() {
 			c.output.removeLimit()
@@ -65,9 +66,9 @@ func (s *Server) drain(cancel context.CancelFunc) {
 	s.space.SendHeld()
 }
 
-// awaitStopGrace keeps serving for Config.StopGrace, or until only clients that will be parked are
-// left. A client that has just connected has not sent its request yet, and would see a closed
-// connection as a failure.
+// awaitStopGrace keeps serving for Config.StopGrace, because a client that has just connected has
+// not sent its request yet, and would see a closed connection as a failure. It returns early if the
+// next process takes over all remaining clients.
 func (s *Server) awaitStopGrace() {
 	closes := func(c *client) bool { return !c.mayPark() }
 	for end := time.Now().Add(s.config.StopGrace); time.Now().Before(end) && slices.ContainsFunc(s.allClients(), closes); {

@@ -16,10 +16,10 @@ import (
 // is not counted.
 type stopwatch struct {
 	c     *client
-	began time.Duration // the start of the lap, as a Server.uptime
-	runs  []commandRun  // the requests of the lap
-	// remote is set if the lap includes requests sent to another host. The lap then ends when their
-	// replies arrive.
+	began time.Duration // the start of the current measurement (lap), as a Server.uptime
+	runs  []commandRun  // the requests that the current measurement covers
+	// remote is set if the current measurement includes requests sent to another host. It then ends
+	// when their replies arrive.
 	remote    bool
 	waitBegan time.Duration
 }
@@ -37,7 +37,7 @@ const preciseBelow = time.Millisecond
 
 func (s *Server) uptime() time.Duration { return time.Since(s.started) }
 
-// start begins a lap, unless one is under way.
+// start begins timing, unless earlier requests are still being timed.
 func (w *stopwatch) start() {
 	if len(w.runs) == 0 {
 		w.began = w.c.server.uptime()
@@ -55,8 +55,9 @@ func (w *stopwatch) add(cmd *command.Command, args [][]byte, count int) {
 	w.runs = append(w.runs, commandRun{cmd, int64(count), args})
 }
 
-// ran records count requests that were executed or forwarded. It ends the lap, unless the next
-// request can share the lap or replies from another host are outstanding.
+// ran records that count requests were executed or forwarded. It then reads the clock and records
+// their time, unless the next request repeats the same fast command or replies from another host
+// are outstanding.
 func (w *stopwatch) ran(cmd *command.Command, args [][]byte, count int, next *command.Command) {
 	w.add(cmd, args, count)
 	if w.c.sender.Pending() {
@@ -68,14 +69,15 @@ func (w *stopwatch) ran(cmd *command.Command, args [][]byte, count int, next *co
 	}
 }
 
-// answered ends a lap that includes forwarded requests, once their replies have arrived.
+// answered records the time of forwarded requests, once their replies have arrived.
 func (w *stopwatch) answered() {
 	if w.remote && !w.c.sender.Pending() {
 		w.lap()
 	}
 }
 
-// lap records the time of the requests so far, and starts the next lap.
+// lap divides the elapsed time equally among the requests since the last lap, records it, and
+// starts timing anew.
 func (w *stopwatch) lap() {
 	if len(w.runs) == 0 {
 		return
@@ -102,8 +104,9 @@ func (w *stopwatch) lap() {
 	w.remote = false
 }
 
-// report logs a slow lap under one of its requests: the first that is not a fast command, or else
-// the last. For a transaction it chooses among the queued commands, never EXEC itself.
+// report logs requests that were timed together and were slow. It logs only one of them: the first
+// that is not a fast command, or else the last. For a transaction it chooses among the queued
+// commands, never EXEC itself.
 func (w *stopwatch) report(took time.Duration) {
 	var suspect *commandRun
 	for i := range w.runs {
@@ -127,8 +130,8 @@ func (w *stopwatch) pause() { w.waitBegan = w.c.server.uptime() }
 
 func (w *stopwatch) resume() { w.c.session.Waited += w.c.server.uptime() - w.waitBegan }
 
-// forwardsQueued shows a transaction's commands to MONITOR and adds them to the lap. It is called
-// before the transaction is sent to another host.
+// forwardsQueued shows a transaction's commands to MONITOR, and adds them to the requests being
+// timed. It is called before the transaction is sent to another host.
 func (w *stopwatch) forwardsQueued(queued []command.Request) {
 	for _, q := range queued {
 		w.c.server.monitors.show(w.c, q.Command, q.Args)

@@ -13,15 +13,16 @@ import (
 
 // The limits of one client's prefixes.
 const (
-	maxPrefixes    = 1 << 10 // each change is compared with all of them
-	maxPrefixBytes = 1 << 20 // a single prefix may be as long as an argument
+	maxPrefixes = 1 << 10 // limits their number, because each change is compared with all of them
+	// limits their total size, because one prefix may be as long as any argument
+	maxPrefixBytes = 1 << 20
 )
 
 // A trackState holds a client's CLIENT TRACKING options. All fields are zero unless on is set.
 type trackState struct {
 	on bool
 	trackMode
-	prefixes      []string // only with broadcast
+	prefixes      []string // the key prefixes of BCAST mode
 	optIn, optOut bool     // never both, and not with broadcast
 
 	// excepted is set if CLIENT CACHING has reversed the default of optIn or optOut for the next

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Limits for all clients together. Each is multiplied by tracking-table-max-keys.
+// Limits for all clients together. The actual limit is the constant times tracking-table-max-keys.
 const (
 	trackedBytes = 256 // bytes of key names
 	trackedPairs = 4   // pairs of a key and a client that has read it
@@ -77,14 +77,16 @@ func (t *tracking) noteReads(c *client, cmd *command.Command, args [][]byte) {
 	}
 	for arg := range cmd.Keys.In(args) {
 		key := c.session.Key(arg)
-		// Handle earlier events first, so that no older change invalidates this read.
+		// Handle queued events first, so that a change made before this read does not invalidate it
+		// needlessly.
 		t.server.space.Settle(key.Region)
 		t.addReader(key, c.id)
 	}
 }
 
-// trackPastRead tracks a key that the primary has already read for the client. A change since that
-// read found no reader to notify, so the key is invalidated at once if it has changed.
+// trackPastRead tracks a key that the primary has already read for the client. The key was not
+// tracked between that read and now, so a change in between sent no invalidation. If there was such
+// a change, trackPastRead sends one now.
 func (c boundPath) trackPastRead(key keyspace.Key, changed func() bool) {
 	if !c.client.track.on || !c.client.track.cachesNextRead() {
 		return
@@ -102,8 +104,9 @@ func (c boundPath) trackPastRead(key keyspace.Key, changed func() bool) {
 	}
 }
 
-// invalidateBlockedRead invalidates the keys of a blocking read after its reply. Invalidations
-// pushed during the wait went out ahead of the reply, so the client must not keep the reply cached.
+// invalidateBlockedRead invalidates the keys of a blocking read after its reply. An invalidation
+// pushed during the wait went out ahead of the reply and ended the key's tracking, so the client
+// must not keep the reply cached.
 func (c *client) invalidateBlockedRead(cmd *command.Command, args [][]byte) {
 	if !c.track.on || !cmd.Has(command.ReadOnly) {
 		return
@@ -256,7 +259,8 @@ func (t *tracking) invalidateChanged(r *keyspace.Region, events []cache.Event) {
 		switch {
 		case e.Kind == cache.Missed, removed && e.Op == cache.RemoveAll, removed && e.Op == cache.RemoveTag:
 			t.invalidateAllLocked()
-		case removed && e.Op == cache.RemoveGroup: // RESP clients cannot address groups.
+		// Ignore the removal of a JCS group, whose members Redis clients cannot read.
+		case removed && e.Op == cache.RemoveGroup:
 		case removed && cache.IsPrefix(name):
 			t.invalidatePrefixLocked(r, name)
 		default:

@@ -11,12 +11,12 @@ import (
 	"lateral/internal/redis/keyspace"
 )
 
-// A light host does not follow the log, so its regions produce no events. For client-side caching,
-// the primary announces the changed keys to it instead.
+// A light host does not receive the primary's log, so its regions produce no change events. For
+// client-side caching, the primary announces the changed keys to it instead.
 
-// announcements remembers the keys that the primary has most recently announced as changed. The
-// keys that a script read are known only from its reply, and the announcement of a later change may
-// arrive before that reply.
+// announcements remembers the keys that the primary has most recently announced as changed. A light
+// host learns which keys a script read only from the script's reply. A change announced just before
+// that reply must still invalidate them.
 type announcements struct {
 	count  atomic.Uint64
 	recent []announcement // a ring buffer indexed by count; nil before the first announcement
@@ -27,8 +27,9 @@ type announcement struct {
 	caller uint64
 }
 
-// recentAnnouncements is the size of the ring. It exceeds the number of writes during a script's
-// usual round trip. If more writes happen, the script's keys are treated as changed.
+// recentAnnouncements is how many announced changes are remembered. It exceeds the number of writes
+// during a script's usual round trip. If more writes happen, the script's keys are treated as
+// changed.
 const recentAnnouncements = 1 << 12
 
 func (a *announcements) add(next announcement) {
@@ -56,8 +57,9 @@ func (t *tracking) announce(region, name, note string) {
 		return
 	}
 	t.announced.add(announcement{xxh3.HashString(name), caller})
-	// Keep tracking the key for a NOLOOP client that made this change. Its reads are recorded
-	// before its pipeline is sent, so a read in that pipeline may come after the write.
+	// If a NOLOOP client made this change, keep tracking the key for it. Keys are tracked before a
+	// pipeline is forwarded, so in SET k, GET k the announcement of the SET would otherwise cancel
+	// the tracking for the GET.
 	writer := slices.IndexFunc(t.readers[key], func(id uint64) bool { return t.clients[id].ignores(caller) })
 	readers := t.readers[key]
 	t.invalidateKeyLocked(key, caller)
@@ -67,8 +69,8 @@ func (t *tracking) announce(region, name, note string) {
 	t.broadcastLocked(name, caller)
 }
 
-// announcedSince reports whether key may have changed after announcement number count, in a way
-// that client c must be told about.
+// announcedSince reports whether the primary may have announced a change of key after the given
+// number of announcements. It ignores the client's own changes if it uses NOLOOP.
 func (t *tracking) announcedSince(since uint64, key keyspace.Key, c *client) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

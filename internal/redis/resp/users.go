@@ -34,7 +34,7 @@ type Logins struct {
 // is configured.
 type Passwords struct {
 	Default, Reader *acl.Password
-	OfFile          bool // Default was read from a file, and so may change
+	OfFile          bool // the default user's password was read from a file, and so may change
 }
 
 // users returns the users that this host's configuration defines, including the built-in users.
@@ -86,7 +86,8 @@ const (
 	accessPrefix    = shared.AccessPrefix
 	userPrefix      = accessPrefix + "user/"
 	passwordSetting = shared.Password
-	// present after ACL LOAD; the users in the hosts' files, except default, are then ignored
+	// loadedSetting is present after ACL LOAD. The users in the hosts' own files, except default,
+	// are then ignored.
 	loadedSetting = userPrefix
 )
 
@@ -117,7 +118,7 @@ type userTable struct {
 	byName     atomic.Pointer[map[string]*principal] // each map is immutable, and is replaced as a whole
 	owner      *principal                            // the unrestricted identity of trusted clients
 	digest     atomic.Pointer[string]
-	unswept    atomic.Bool // see sweepAgain
+	unswept    atomic.Bool // the rules have changed, so sweepAgain must check the clients once more
 	denials    acl.Log
 	lockoutLog logLimiter
 
@@ -182,8 +183,8 @@ func (t *userTable) follow(c shared.Change) {
 	t.unswept.Store(true)
 }
 
-// sweepAgain repeats the sweep once after a change of rules, to catch clients that subscribed or
-// blocked during the first sweep.
+// sweepAgain checks all clients against the ACL rules a second time after a change of rules. It
+// catches clients that subscribed or blocked during the first check.
 func (t *userTable) sweepAgain() {
 	due := t.unswept.Swap(false)
 	if due {
@@ -192,7 +193,8 @@ func (t *userTable) sweepAgain() {
 }
 
 // rebuild recomputes the users from the shared settings and this host's configuration. Existing
-// principals are updated in place, and the principals of removed users are marked as deleted.
+// users are updated in place, so that logged-in clients see the new rules. Removed users are marked
+// as deleted.
 func (t *userTable) rebuild() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

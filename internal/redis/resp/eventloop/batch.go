@@ -7,21 +7,22 @@ import (
 	"time"
 )
 
-// Waking the goroutines that send to peers costs as much as two SETs, and each frame costs a peer
-// as much as ten. Writes are therefore sent in batches. Normally a batch holds the writes of one
-// poll. If writes are so frequent that a short delay does not matter, it holds all writes within
-// batchTime.
+// Waking the goroutines that send to peers costs as much CPU time as two SETs, and receiving a
+// frame costs a peer as much as ten SETs. Writes are therefore sent in batches. Normally a batch
+// holds the writes of one poll. If writes are so frequent that a short delay does not matter, it
+// holds all writes within batchTime.
 const (
 	// batchTime is how long a write may wait for more writes to join its batch.
 	batchTime = 500 * time.Microsecond
-	// frequentWrites is the number of writes per batchTime from which writes are delayed. A single
-	// client that waits for each reply stays below it, so its writes are sent at once.
+	// frequentWrites is the rate, in writes per batchTime, at or above which writes are delayed for
+	// batching. A single client that waits for each reply stays below it, so its writes are sent at
+	// once.
 	frequentWrites = 16
 	// maxBatchWrites is the number of writes at which a batch is sent even during a turn, so that a
 	// peer can apply them while the next writes are executed.
 	maxBatchWrites = 512
-	// maxBatchRequests is the number of FlushAfterPoll calls at which the requests for other hosts
-	// are sent, without waiting for the end of the poll.
+	// maxBatchRequests is how many requests for other hosts the loop collects before it sends them,
+	// even if more connections are ready.
 	maxBatchRequests = 20
 )
 
@@ -76,7 +77,7 @@ func (b *flushBatch) flushBetweenTurns(resume func()) (relieved bool) {
 // A writeRate measures how frequent writes are.
 type writeRate struct {
 	flushed  time.Time // when writes were last sent
-	frequent bool      // the last period had frequentWrites per batchTime, or more
+	frequent bool      // the last period had at least frequentWrites writes per batchTime
 	since    time.Time // the start of the current period
 	count    int       // the number of writes in the current period
 }
@@ -89,7 +90,7 @@ func (p *writeRate) note(now time.Time, writes int) {
 	if period < batchTime {
 		return
 	}
-	period = min(period, time.Minute) // so that the product does not overflow
+	period = min(period, time.Minute) // cap the period, so that the multiplication below cannot overflow
 	p.frequent = int64(p.count)*int64(batchTime) >= frequentWrites*int64(period)
 	p.since = now
 	p.count = 0

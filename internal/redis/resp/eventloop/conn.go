@@ -21,14 +21,15 @@ type Conn struct {
 
 	loop     *loop // set by Group.Add
 	detached bool  // the goroutine of the current Turn no longer runs the loop
-	rejoins  bool  // see Rejoin
+	rejoins  bool  // Rejoin was called during the current Turn
 }
 
 // Detach takes the connection out of its loop, and starts a new goroutine to continue the loop. The
 // calling goroutine may then block; it serves only this connection until Turn returns.
 func (c *Conn) Detach() {
 	l := c.loop
-	l.flush() // the caller may be about to wait for the result of buffered data
+	// flush first, because the caller may be about to wait for a reply to buffered data
+	l.flush()
 	l.remove(c)
 	c.detached = true
 	l.start()
@@ -58,23 +59,23 @@ func (c *Conn) Dismiss() {
 	c.loop.group.running.Go(c.Handler.Dismiss)
 }
 
-// Pause stops the connection's turns until Resume or Wake. If the socket is closed, there may be
-// one more turn.
+// Pause stops calling the connection's Handler until Resume or Wake. If the socket is closed, there
+// may be one more call.
 func (c *Conn) Pause() { c.loop.poller.modify(c.FD, never) }
 
-// Resume restores the default: the connection gets a turn whenever it is readable.
+// Resume restores the default: Handler.Turn is called whenever the socket is readable.
 func (c *Conn) Resume() { c.loop.poller.modify(c.FD, readable) }
 
-// Wake requests a turn without new input. Until Resume, the connection gets a turn whenever it is
-// writable or readable.
+// Wake makes the loop call Handler.Turn even without new input. Until Resume, it is called whenever
+// the socket is writable or readable.
 func (c *Conn) Wake() { c.loop.poller.modify(c.FD, readableOrWritable) }
 
 // Defer records one write that f has buffered. The loop flushes f soon, together with the writes of
 // other turns.
 func (c *Conn) Defer(f Flusher) { c.loop.writes.add(f) }
 
-// FlushAfterPoll makes the loop flush f once the connections that are currently ready have had
-// their turn.
+// FlushAfterPoll makes the loop flush f once it has served the connections that are currently
+// ready.
 func (c *Conn) FlushAfterPoll(f Flusher) { c.loop.requests.add(f) }
 
 // Flush immediately flushes everything that the loop has deferred.

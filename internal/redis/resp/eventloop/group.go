@@ -12,7 +12,8 @@ import (
 // A Group is the set of event loops of one server. Its methods may be called concurrently.
 type Group struct {
 	log *slog.Logger
-	// the loops' goroutines, and the goroutines of detached or dismissed connections
+	// running counts the loops' goroutines, and the goroutines of detached or dismissed
+	// connections.
 	running sync.WaitGroup
 
 	mu     sync.Mutex // guards the fields below; taken before loop.mu

@@ -17,8 +17,8 @@ type loop struct {
 	group  *Group
 	poller *poller
 
-	writes      flushBatch // see Conn.Defer
-	requests    flushBatch // see Conn.FlushAfterPoll
+	writes      flushBatch // buffered writes for peers; see Conn.Defer
+	requests    flushBatch // buffered requests for other hosts; see Conn.FlushAfterPoll
 	rate        writeRate
 	deadlineSet bool // the poller has a deadline for flushing the buffered writes
 
@@ -30,9 +30,9 @@ type loop struct {
 // so that other goroutines can run, such as the senders to peers.
 const yieldEvery = 16
 
-// start runs the loop in a new goroutine. If that goroutine blocks in a LoopFlusher and is
-// replaced, its successor inherits its count in Group.running, so that Close does not wait for a
-// stalled disk.
+// start runs the loop in a new goroutine. If that goroutine blocks in a LoopFlusher, another
+// goroutine takes over the loop. Group.running then counts the new goroutine instead of the blocked
+// one, so that Close does not wait for a stalled disk.
 func (l *loop) start() {
 	l.group.running.Add(1)
 	go l.resume()
@@ -74,9 +74,9 @@ func (l *loop) run(resume func()) (relieved bool) {
 	}
 }
 
-// serveReady gives a turn to each remaining connection of the last poll. It returns early with more
-// set if the batch of requests is full. If detached is true, another goroutine has taken over the
-// loop.
+// serveReady calls the Handler of each connection that is left from the last poll. If the batch of
+// requests fills up first, it returns with more set. If detached is true, another goroutine has
+// taken over the loop.
 func (l *loop) serveReady() (more, detached bool) {
 	for l.requests.count < maxBatchRequests {
 		fd, ok := l.poller.next()

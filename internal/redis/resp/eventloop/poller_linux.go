@@ -16,8 +16,9 @@ import (
 // A poller is an epoll instance. Go's runtime poller watches it, so waiting for it does not block a
 // thread.
 type poller struct {
-	inner int // watches the sockets
-	outer int // watches only inner; see setMuted
+	inner int // the epoll instance that watches the sockets
+	// a second epoll instance that watches only inner, and that Go's runtime polls; see setMuted
+	outer int
 	file  *os.File
 	raw   syscall.RawConn         // the raw connection of file, which owns outer
 	try   func(uintptr) (ok bool) // p.poll, stored to avoid an allocation per wait
@@ -91,8 +92,8 @@ func (p *poller) wait() error {
 func (p *poller) busyPolls() int { return p.busy }
 
 // poll checks which sockets are ready, without blocking. If it returns false, the runtime parks the
-// goroutine until a socket is ready. Spinning for 64 polls before parking does not make unpipelined
-// clients faster.
+// goroutine until a socket is ready. It does not spin first: spinning for 64 polls does not make
+// unpipelined clients faster.
 func (p *poller) poll(uintptr) bool {
 	n, err := rawsock.EpollReady(p.inner, p.events[:])
 	if err != nil { // interrupted by a signal
@@ -108,16 +109,16 @@ func (p *poller) poll(uintptr) bool {
 	p.busy = 0
 	if p.muted {
 		p.setMuted(false)
-		// Poll again, because the kernel need not report events that arrived just before the
-		// unmuting.
+		// Poll again, because the kernel need not tell the runtime about events that arrived while
+		// the poller was muted.
 		return true
 	}
 	rawsock.BusyPoll(p.inner)
 	return false
 }
 
-// muteFrom is the number of ready sockets or consecutive polls from which muting is worth its two
-// system calls.
+// muteFrom is the load, in ready sockets plus consecutive non-empty polls, at which hiding the loop
+// from Go's runtime poller (setMuted) is worth its two system calls.
 const muteFrom = 8
 
 // setMuted hides a busy loop from Go's runtime poller. Otherwise each request would wake an idle
@@ -131,7 +132,7 @@ func (p *poller) setMuted(muted bool) {
 	if muted {
 		event.Events = 0
 	}
-	// cannot fail: it allocates nothing, and both descriptors are open during a poll
+	// This cannot fail: it allocates nothing, and both descriptors are open during a poll.
 	unix.EpollCtl(p.outer, unix.EPOLL_CTL_MOD, p.inner, &event)
 }
 

@@ -45,7 +45,7 @@ type State struct {
 // A Script is an entry of the script cache used by EVALSHA. It must survive a restart, because
 // client libraries send a script only once per connection.
 type Script struct {
-	Change string // a command.ScriptChange
+	Change string // how to apply Source to the cache; a command.ScriptChange
 	Source []byte
 }
 
@@ -71,7 +71,8 @@ type Client struct {
 	Tracking      *Tracking                   `json:",omitempty"`
 	Transaction   *Transaction                `json:",omitempty"`
 	Watches       bool                        `json:",omitempty"`
-	WatchedKey    []byte                      `json:",omitempty"` // one of the watched keys, which is enough to make EXEC fail
+	// one of the watched keys; the next process marks it as changed, so that EXEC fails
+	WatchedKey []byte `json:",omitempty"`
 
 	Input  []byte `json:",omitempty"` // requests that have not been executed; the last may be incomplete
 	Output []byte `json:",omitempty"` // replies and messages that the socket has not accepted yet
