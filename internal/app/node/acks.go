@@ -12,12 +12,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Await waits until a write of the application has the acknowledgements that want asks for. Peers
-// hold written values only in replicated regions, so in other regions it fails if want requires a
-// peer to hold the write. began is a lower bound for the time of the write, in ms (see
+// Await waits until an application's write has the acknowledgements given by want. Only replicated
+// regions store values on peers. In any other region, Await therefore fails if want requires a peer
+// to hold the write. began is a lower bound for the time of the write, in ms (see
 // mesh.Write.Began).
 func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, began int64) error {
-	// In a strict region, a removal is done only when no peer serves the old value any more.
+	// A strict region allows no stale reads, so a removal is complete only when no peer serves the
+	// old value any more.
 	if m.cached.Strict != nil && removes(op) && want != cache.NoAcks {
 		return m.cached.Strict.Settle(ctx)
 	}
@@ -42,8 +43,9 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 		return m.awaitReplicas(ctx, least)
 	}
 	for _, e := range m.endpoints {
-		// The change is already in the log, perhaps followed by others. Waiting for the whole log
-		// costs almost nothing more, because acknowledgements are cumulative.
+		// The write is already in the mesh's change log, but its position is not known here. Wait
+		// for the end of the log instead. That costs almost nothing more, because acknowledgements
+		// are cumulative.
 		w := mesh.Write{Region: m.Region.Name(), Change: e.mesh.Logged(), Want: want, Began: began, Timeout: m.cached.AckTimeout}
 		if err := e.mesh.Supervisor().WaitWrite(ctx, w); err != nil {
 			return err
@@ -52,15 +54,17 @@ func (m *memoryEngine) Await(ctx context.Context, op cache.Op, want cache.Acks, 
 	return nil
 }
 
-// ackedByReplicas reports whether a wait for want acknowledgements is left to the database's
-// replicator. If the database has too few replicas and also has merging peers, the wait goes to the
-// mesh, because only the mesh counts those peers.
+// ackedByReplicas reports whether the database's replicator, rather than the mesh, should wait for
+// the given number of acknowledgements. The mesh is used for a database only if there are too few
+// replicas, and there are also peers outside the primary's log (see hasMergingPeer), which only the
+// mesh can count.
 func (m *memoryEngine) ackedByReplicas(want int) bool {
 	return m.replicator != nil && (want <= m.replicator.Replicas() || !m.hasMergingPeer())
 }
 
-// leastReplicas converts want into a minimum number of replicas. A committed write is already on
-// every in-sync replica, so AllAcks only requires that there is at least one.
+// leastReplicas converts an Acks setting into the minimum number of replicas that must hold a
+// write. A committed write is already on every in-sync replica, so AllAcks only requires that there
+// is at least one.
 func leastReplicas(want cache.Acks) int {
 	if want == cache.AllAcks {
 		return 1
@@ -113,8 +117,8 @@ func (m *memoryEngine) Tell() {
 	}
 }
 
-// Unwritable reports when fewer replicas are connected than the region's Acks setting requires, so
-// that every write would fail. Otherwise it returns "".
+// Unwritable returns an explanation if fewer replicas are connected than the region's Acks setting
+// requires, so that every write would fail. Otherwise it returns "".
 func (m *memoryEngine) Unwritable() string {
 	if !m.cached.Session || m.cached.Acks == cache.LinkedAcks || m.cached.Observed != "" {
 		return ""

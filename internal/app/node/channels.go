@@ -72,8 +72,8 @@ func (c *Channels) Publish(channel, message string) int {
 	return len(told)
 }
 
-// publishToRemaining sends a message to the connected nodes that are not in told yet, and adds them
-// to told.
+// publishToRemaining sends a message to each connected node that has not been sent it yet. The map
+// sentTo records those that have, each with the link that was used, and is updated.
 func (c *Channels) publishToRemaining(channel, message string, told map[cache.NodeID]*mesh.Link) {
 	for _, e := range c.n.endpoints {
 		e.mesh.Publish(channel, message, told)
@@ -154,8 +154,8 @@ func (c *Channels) collectAnswers(ctx context.Context, question string, in <-cha
 			if len(in) > 0 {
 				continue
 			}
-			// Give the node a moment to reconnect, and then ask every connected node that is not in
-			// told.
+			// Give the node a moment to reconnect. Then send the question to it again, and to any
+			// node that has connected since.
 			maxWait -= awaitRelink(ctx, told[awaited[0]], maxWait)
 			delete(told, awaited[0])
 			c.publishToRemaining(channelAsk, question, told)

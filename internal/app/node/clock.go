@@ -23,13 +23,14 @@ func (n *Node) Instant() int64 { return n.local.Limiter.Budget.Instant(n.local.N
 // Ahead returns by how many ms Now is ahead of the machine's clock.
 func (n *Node) Ahead() int64 { return n.local.Ahead() }
 
-// offsetNote is the note in the data files that stores the offset of the cluster's shared clock
-// from the machine's clock, in ms.
+// offsetNote names an entry in the metadata of the data files (see persistNotes). The entry stores
+// the offset of the cluster's shared clock from the machine's clock, in ms.
 const offsetNote = "clock"
 
-// commonAhead returns by how many ms the node's clock is ahead of real time, for converting the
-// times that clients on different hosts compare. It is 0 if a peer's machine clock agrees with the
-// shared clock, and otherwise the offset from this machine's clock.
+// commonAhead returns by how many ms the cluster's shared clock is ahead of real time. It is used
+// to convert times that clients on different hosts compare. Normally this machine's clock is taken
+// as real time. If a peer's machine clock agrees with the shared clock, the shared clock is trusted
+// instead, and the result is 0.
 func (n *Node) commonAhead() int64 {
 	ahead := n.local.Ahead()
 	if ahead != 0 && n.local.Time.IsDetached() && n.orderedEndpoint().mesh.MemberList().ConfirmsClock() {
@@ -38,8 +39,9 @@ func (n *Node) commonAhead() int64 {
 	return ahead
 }
 
-// receiveClock handles a peer's clock reading (mesh.Config.HeardClock). It rewinds future stamps at
-// once, before the link can make this node the primary.
+// receiveClock handles the clock reading that a peer has sent (mesh.Config.HeardClock). The reading
+// may show that this node's stamps are in the future. They are corrected at once, because the new
+// link may make this node the primary, and a primary cannot correct its stamps (see mayRewind).
 func (n *Node) receiveClock(ms int64) {
 	n.local.Time.Steady.Heard(ms)
 	if n.local.Time.IsDetached() {
@@ -47,8 +49,9 @@ func (n *Node) receiveClock(ms int64) {
 	}
 }
 
-// followClock adjusts the shared clock to the primary's time, allowing for the round trip and for
-// how long the message was unread. It implements replication.Host.PrimaryClock.
+// followClock adjusts the cluster's shared clock to ms, the time that the primary has sent. It
+// allows for the link's round-trip time, and for the time that the message waited before it was
+// read (unread). It implements replication.Host.PrimaryClock.
 func (e *endpoint) followClock(ms int64, unread time.Duration) {
 	trip := e.mesh.MemberList().LastTrip(e.replicator.View().Epoch().Process)
 	e.n.local.Time.Follow(time.UnixMilli(ms), trip+unread)

@@ -17,8 +17,9 @@ import (
 // the node rewinds: it rewrites the affected elements with current stamps. It then joins as a new
 // member, because what it told its peers about the times of its writes is no longer true.
 
-// rewindMargin is added to MaxClockSkew. Stamps that are ahead by less than the sum need no rewind:
-// they come from a member whose clock is slightly ahead, or will be accepted soon.
+// rewindMargin is added to MaxClockSkew to decide whether stamps are too far in the future. Stamps
+// that are ahead by less than the sum are left alone: either they come from a member whose clock is
+// slightly ahead, or time will soon catch up with them.
 const rewindMargin = 1500 * time.Millisecond
 
 // maxStampLead returns how far stamps must be ahead for members to refuse this node, or 0 if no
@@ -32,9 +33,11 @@ func (n *Node) maxStampLead() (d time.Duration) {
 	return d
 }
 
-// mayRewind reports whether stamps, which are ahead by the given number of ms, are too far ahead of
-// a clock that is known to be correct. Stamps in the replication log are never rewritten, so the
-// clock cannot be moved back before them.
+// mayRewind reports whether this node should replace stamps that are aheadMillis in the future.
+// That requires that they are too far ahead, and that the clock is known to be correct.
+//
+// Stamps in the replication log are never rewritten. So the active primary does not rewind, and
+// neither does a host whose databases hold stamps that are far in the future.
 func (n *Node) mayRewind(now, by int64) bool {
 	if o := n.Replicator(); o != nil && o.HasView() && (o.IsActivePrimary() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
 		return false
@@ -55,13 +58,15 @@ func (n *Node) rewind() {
 	if !n.mayRewind(now, by) {
 		return
 	}
-	// With only databases, nothing needs to be rewritten or withdrawn from the mesh.
+	// Databases keep their stamps. If the node has no other regions, it only needs to reset the
+	// clock that assigns new stamps.
 	if n.local.Time.IsDetached() && n.isAllOrdered() {
 		n.restartStamps(now)
 		return
 	}
 	limit, count := cache.StampAt(now, 0).Time, 0
-	// The stable time may be in the future too. Record what follows from it before it is withdrawn.
+	// The stable time (up to which every member has all changes) may be in the future too, and is
+	// withdrawn below. First let each region save the state that it derives from that time.
 	for _, m := range n.regions.memoryEngines() {
 		m.Region.MergeIfBuilt().RecordStable()
 	}
@@ -84,7 +89,8 @@ func (n *Node) rewind() {
 	// Restart the clock slightly after now. That reserves a range of stamps for the elements that
 	// were taken out, so that new writes get later stamps.
 	n.restartStamps(now + int64(2+2*count>>16))
-	take() // collect what was written before the clock was restarted
+	// collect the elements written between the first take and the clock's restart
+	take()
 	at := cache.StampAt(now, n.local.Clock.Node)
 	for m, els := range taken {
 		n.rewrite(m, els, now, &at)
@@ -99,8 +105,8 @@ func (n *Node) isAllOrdered() bool {
 	return !slices.ContainsFunc(n.regions.memoryEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
 
-// restartStamps resets the clock that assigns stamps to now, but not to before the newest stamp in
-// a database.
+// restartStamps moves the clock that assigns stamps back to the given time, in ms. The clock stays
+// ahead of the newest stamp in any database.
 func (n *Node) restartStamps(now int64) {
 	n.local.Clock.Restart(now)
 	if o := n.Replicator(); o != nil && o.HasView() {
@@ -108,11 +114,12 @@ func (n *Node) restartStamps(now int64) {
 	}
 }
 
-// rewrite puts elements that were taken out of a region back in, with consecutive stamps after at.
-// It advances at.
+// rewrite stores elements again that rewind has taken out of a region. Each element gets the next
+// stamp after *at, and *at is advanced to the last stamp used.
 func (n *Node) rewrite(m *memoryEngine, els []cache.Element, now int64, at *cache.Stamp) {
 	if m.Mode().Invalidated() {
-		return // the application loads the values again
+		// an invalidated region only caches, so the application can load the values again
+		return
 	}
 	for _, e := range els {
 		at.Time++

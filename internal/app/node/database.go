@@ -25,10 +25,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Writes to a database, and to a local region without tiers, go to a db.DB. A region.RegionAdapter
-// shares the same table. The adapter passes the DB's changes on to the tiers, and handles the
-// writes that package db does not support: changes from merging peers, values that stay on this
-// node, and the flat hashes and versioned removals of the Go API.
+// Writes to a database, and to a local region without tiers, go to a db.DB. The code for cache
+// regions shares the DB's table through a region.RegionAdapter. The adapter passes the DB's changes
+// on to the tiers, and handles the writes that package db does not support:
+//
+//   - changes from peers that do not follow the primary's log (see hasMergingPeer)
+//   - values that are not replicated, and stay on this node
+//   - hashes in the form of the Go API (cache.FormHash), and removals that carry a version
 
 // configureTable adjusts the table configuration of a database so that the primary's log controls
 // expiry and eviction. It leaves other regions unchanged, and implements
@@ -48,8 +51,9 @@ func (m *memoryEngine) configureTable(name string, c *store.Config) {
 	if !c.HasCopies {
 		c.Order = localdb.EvictionOrder{Set: &m.n.dbs}
 	}
-	// Wrap the hooks that the region adapter has installed. Expiry goes through the DB, unless
-	// there is a merging peer and no backing tier.
+	// Wrap the hooks that the region adapter has installed. The DB handles expiry. The exception is
+	// a database without a backing tier that is shared with a peer outside the primary's log (see
+	// hasMergingPeer).
 	ofRegionAdapter := c.Hooks
 	c.Hooks.LogTime, c.Hooks.Chosen = m.replicator.Ticks.LogTime, nil
 	c.Hooks.Expire = func(now int64, key string, hash uint64, fields int) {
@@ -60,8 +64,8 @@ func (m *memoryEngine) configureTable(name string, c *store.Config) {
 		}
 	}
 	c.Hooks.Evicted = func(rec store.Record) (leavesMarker bool) {
-		// Invalidate the key on light hosts. Once it is only in a tier, it would expire without
-		// notice to the clients that have cached it.
+		// Tell the light hosts to drop the evicted key. Once the key is only in a tier, it would
+		// expire without notice to the clients that have cached it.
 		if rec.State == cache.Live {
 			m.replicator.Grants.Announce(name, rec.Key, "")
 		}
@@ -87,15 +91,18 @@ func (m *memoryEngine) openDatabase(files *persist.Journal) {
 	m.db = db.New(c)
 }
 
-// hasMergingPeer reports whether this database is shared with a merging peer: a Java node, or a
-// node that has the region in another mode. Merging peers cannot apply the effect records of the
-// primary's log, and their own writes bypass that log. While there is one, writes go through the
-// region adapter instead of the DB.
+// hasMergingPeer reports whether this database is shared with a merging peer, that is, a peer that
+// merges changes instead of following the primary's log. This is a Java node, or a node that has
+// the region in another mode.
+//
+// Such a peer cannot apply log records that describe only the effect of a command, and its own
+// writes bypass the log. While there is one, writes go through the region adapter instead of the
+// DB.
 func (m *memoryEngine) hasMergingPeer() bool { return m.mergingPeer.Load() != nil }
 
-// updateMergingPeer looks for a merging peer of this database and records its name, which
-// determines whether the DB or the region adapter handles writes. It is called when the region is
-// opened, and whenever its peers may have changed.
+// updateMergingPeer looks for a peer that shares this database without following the primary's log,
+// and records the peer's name for hasMergingPeer. It is called when the region is opened, and
+// whenever the region's peers may have changed.
 func (m *memoryEngine) updateMergingPeer() {
 	if m.replicator == nil {
 		return
@@ -127,14 +134,16 @@ func (n *Node) anyMergingPeer() bool {
 	return slices.ContainsFunc(n.regions.memoryEngines(), (*memoryEngine).hasMergingPeer)
 }
 
-// isForDatabase reports whether a command goes to the db.DB rather than to the region adapter.
+// isForDatabase reports whether db.DB handles a command. If not, the code for cache regions does
+// (region.Region).
 func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
 	own := c.Origin == cache.Application || (c.Origin == cache.LocalOnly && m.replicator == nil)
 	switch {
 	case m.db == nil, !own, !store.Writes(c.Op), c.Op == cache.Merge, c.Op == cache.Take:
 		return false
 	case c.Op == cache.Expire:
-	// The DB does not support writes with a given stamp, flat hashes or versioned removals.
+	// The DB does not support writes that bring their own stamp, hashes in the form of the Go API,
+	// or removals that carry a version.
 	case !c.Stamp.IsZero(), c.Value.Form == cache.FormHash, c.Op == cache.Remove && c.Value.Bytes != "":
 		return false
 	// The DB does not support values that stay on this node.
@@ -144,9 +153,9 @@ func (m *memoryEngine) isForDatabase(c *cache.Command) bool {
 	return !m.hasMergingPeer() || (m.db.HasAllKeys() && m.tooLargeForPeers(c))
 }
 
-// tooLargeForPeers reports whether a write affects a value that is too large for any merging peer
-// to hold. The DB handles these writes even while there is a merging peer, so that the key stays
-// writable.
+// tooLargeForPeers reports whether a write affects a value larger than cache.MaxValue. Peers
+// outside the primary's log (see hasMergingPeer) cannot hold such a value anyway. The DB therefore
+// handles the write even while such a peer is connected, so that the key stays writable.
 func (m *memoryEngine) tooLargeForPeers(c *cache.Command) bool {
 	if edit, ok := c.Value.Held.(*collection.Edit); ok {
 		return edit.ResultSize()+edit.Freed() > cache.MaxValue
@@ -184,8 +193,8 @@ func (m *memoryEngine) Check(c cache.Command) error {
 	return m.explainLimit(&c, m.Region.Check(c))
 }
 
-// explainLimit extends an ErrTooLarge error with the reason, if the size limit comes from this
-// region's tiers or merging peers and would not apply to another region.
+// explainLimit adds the reason to an ErrTooLarge error, if the size limit is specific to this
+// region. The limit is lower in a region that has tiers, or peers outside the primary's log.
 func (m *memoryEngine) explainLimit(c *cache.Command, err error) error {
 	switch {
 	case !errors.Is(err, cache.ErrTooLarge) || store.Check(&cache.Command{Op: c.Op, Key: c.Key, Attr: c.Attr, Pattern: c.Pattern}) != nil:
@@ -204,13 +213,14 @@ func (m *memoryEngine) applyFromLog(now int64, c *replica.Change) error {
 		return err
 	}
 	e := &c.Element
-	// A mark is a control record, and changes no key.
+	// A mark is a control record in the log, and changes no key.
 	if changelog.IsMark(&c.Change) {
 		return m.localDB.FollowPosition(e.Value.Bytes)
 	}
-	// Collections, versioned removals and, while there is a merging peer, all other changes go to
-	// the region adapter. Eviction notices and effects are the exception: only the DB can apply
-	// them.
+	// Choose who applies the change. The region adapter applies collections and removals that carry
+	// a version, and all other changes too while there is a peer outside the primary's log. Only
+	// the DB understands eviction notices and records of a command's effect, so those always go to
+	// the DB.
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
 	ofRegionAdapter := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.hasMergingPeer()
 	if !ofRegionAdapter || isNotice || changelog.IsEffect(&c.Change) {
@@ -225,8 +235,9 @@ func (m *memoryEngine) applyFromLog(now int64, c *replica.Change) error {
 	return err
 }
 
-// admitsDelta reports whether a put may be applied. It refuses only a collection delta that a
-// replica cannot merge (see db.DB.AdmitsDelta). It implements region.Settings.Admits.
+// admitsDelta reports whether a put may be applied. It refuses only a partial update (delta) of a
+// collection that this replica cannot merge into its own copy; see db.DB.AdmitsDelta. It implements
+// region.Settings.Admits.
 func (m *memoryEngine) admitsDelta(c *cache.Command, found bool) bool {
 	isDelta := c.Origin == cache.FromLateral && store.IsCollection(&c.Value)
 	return !isDelta || !m.isReplica() || m.db.AdmitsDelta(m.n.local.Now(), c, found)
@@ -271,8 +282,8 @@ type databaseLog struct {
 	m          *memoryEngine
 }
 
-// Append adds a change to the replication log. If there are merging peers, it also adds the change
-// to the mesh's log, which those peers read.
+// Append adds a change to the replication log. Peers that do not follow that log (see
+// hasMergingPeer) read the mesh's change log, so while there are any, it adds the change there too.
 func (l databaseLog) Append(c *cache.Change, record string) {
 	l.m.n.dbs.ObserveStamp(&c.Element)
 	l.Replicator.Executor.Append(c, record)

@@ -67,12 +67,12 @@ func (e *endpoint) mayCreate(name string) bool {
 	case name == "" || len(name) > cache.MaxRegion:
 		return false
 	case strings.HasPrefix(name, ccf.DatabasePrefix):
-		// This node does not serve that Redis database. With the size limit and TTL of jcs.default,
-		// the region would be a poor replica.
+		// The name is that of a Redis database that this node does not serve. A region created for
+		// it would get the size limit and TTL of jcs.default, and so would lose keys.
 		return false
 	}
-	// If peers hold the region as exact, an additional replica would keep the change to Mode=exact
-	// from finishing.
+	// Do not create a region that peers have with Mode=exact. While the cluster changes a region to
+	// that mode, a new replica in another mode would keep the change from finishing.
 	return !e.mesh.Holders(name).Exact
 }
 
@@ -131,10 +131,11 @@ func (d meshDirectory) Rename(id cache.NodeID) {
 func (d meshDirectory) Bind(addr string, id cache.NodeID)     { d.Discoverer.Bind(addr, id) }
 func (d meshDirectory) Unreachable(addr string, reason error) { d.Refresh() }
 
-// unidentified returns a configured address that regions must still wait for, or "". It implements
-// repair.Config.Unidentified. Until the first link is up, the inviting host counts even if it
-// refuses connections: it may be restarting, while other hosts that this node cannot know about
-// keep serving the data.
+// unidentified returns a configured peer address that regions must wait for before they serve
+// clients, or "" if there is none. It implements repair.Config.Unidentified.
+//
+// Until the first link is up, the inviting host is awaited even if it refuses connections. It may
+// be restarting, while other hosts that this node cannot know about keep serving the data.
 func (e *endpoint) unidentified() string {
 	for _, address := range e.hosts.Required() {
 		if e.mesh.Dialer().DialOutcome(address) == mesh.OutcomeUnknown {
@@ -159,8 +160,9 @@ func (e *endpoint) keyCount() (sum int64) {
 	return sum
 }
 
-// MemberAddresses returns the addresses of the members that discovery knows. Each member is listed
-// under both names that a stored record may use: host/service, and its repair.TwinName.
+// MemberAddresses returns the addresses of the members that discovery knows, by member name. The
+// data files may record a member under either of two names, so each is listed twice: as
+// host/service, and under a name that includes its address (repair.TwinName).
 func (e *endpoint) MemberAddresses() map[string][]string {
 	known := map[string][]string{}
 	for _, peer := range e.Net.Discoverer.Members() {

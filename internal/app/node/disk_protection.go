@@ -72,8 +72,9 @@ func (m *memoryEngine) isDiskFull() bool {
 	return m.diskProtection() != disk.ProtectNone && slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.Full() })
 }
 
-// diskTimeout is how long one write waits for a backlogged disk. It is well below the lease time,
-// because the goroutines that read from links may be the ones that wait.
+// diskTimeout is how long one write waits for a backlogged disk. The waiting goroutine may be one
+// that reads from a link, and lease messages queue up behind it. The timeout is therefore well
+// below the lease time.
 const diskTimeout = 100 * time.Millisecond
 
 // pinnedHook returns isPinned, or nil for a region without a disk, so that its evictions skip the call.

@@ -16,7 +16,8 @@ import (
 type diskWarning struct {
 	text  string
 	cause cache.Cause
-	// the warning ends when this directory is removed; if nil, it lasts until the process exits
+	// If dir is set, the warning disappears when that directory is removed. Otherwise it lasts
+	// until the process exits.
 	dir *asideDir
 }
 
@@ -46,7 +47,8 @@ func (w diskWarning) addTo(st *cache.PersistenceStatus) {
 type asideDir struct {
 	fs   vfs.FS
 	path string
-	// the directory has existed; accessed only by the goroutine that set checking
+	// seen is set once a check has found the directory. Only the goroutine that runs check accesses
+	// it.
 	seen bool
 
 	checking, removed atomic.Bool

@@ -95,8 +95,8 @@ func (e *endpoint) handoverShares() (out []mesh.Share) {
 
 func (e *endpoint) handOver() (left []undrainedRegion) {
 	shares := e.handoverShares()
-	// List the engines after the shares, so that the list includes a region that was created in
-	// between.
+	// List the engines only now, so that every region in shares is included, even one that was
+	// created a moment ago.
 	replicas := e.boundEngines()
 	for _, s := range e.mesh.Supervisor().Handover(e.n.local.Life, shares, e.c.DrainTimeout) {
 		i := slices.IndexFunc(replicas, func(m *memoryEngine) bool { return m.Region.Name() == s.Region })

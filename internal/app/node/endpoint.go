@@ -164,7 +164,8 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 		mc.Other, mc.Followed = e.Java.Serve, func() bool { return e.Java.Links.HasPeers() }
 	}
 	if c.ListenOnly {
-		mc.Listener, mc.Receive = nil, false // the listener of the JCS protocol accepts the connections
+		// a listen-only endpoint accepts connections only through the JCS protocol
+		mc.Listener, mc.Receive = nil, false
 	}
 	if e.isLightPeer() {
 		mc.LightPeer, mc.Receive = true, false

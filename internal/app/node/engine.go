@@ -39,12 +39,14 @@ type engine interface {
 
 // A reader handles the reads that Region.Read and Region.Get cannot answer from memory.
 type reader interface {
-	// Asks reports whether a miss in memory is looked up elsewhere, so that Find may succeed.
+	// Asks reports whether the region looks in its tiers or peers after a miss in memory. If not,
+	// there is no need to call Find.
 	Asks() bool
 	// Find looks for a key in the region's tiers and peers, after a miss in memory.
 	Find(ctx context.Context, key string) (cache.Element, bool, error)
-	// Current reads a key so that the result reflects the write identified by the token in ctx. If
-	// asked is false, Current has done nothing, and an ordinary get is sufficient.
+	// Current reads a key with read-your-writes consistency: the result reflects the write
+	// identified by the token in ctx. If the result asked is false, Current has done nothing, and
+	// an ordinary get is sufficient.
 	Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error)
 	// Load looks for a key in the region's tiers and peers, and loads the value from its source if
 	// it is not found.
@@ -55,8 +57,8 @@ type reader interface {
 	Peek(now int64, key string) (cache.Element, bool)
 	// Len counts the elements in this node's memory.
 	Len() int
-	// Scan returns about n keys from this node's memory, starting at the cursor from, and the next
-	// cursor.
+	// Scan returns about n keys from this node's memory, and the next cursor. The second argument
+	// is the cursor at which to start.
 	Scan(now int64, from uint64, n int) (keys []string, next uint64)
 	// ScanAll returns about n keys from memory and the disk tiers, and the next cursor.
 	ScanAll(now int64, from uint64, n int) (keys []string, next uint64)
@@ -73,13 +75,13 @@ type reader interface {
 // A writer changes the region, and waits for other nodes to acknowledge the changes.
 type writer interface {
 	// Execute runs a command, which may also be a read. If await is set, it first waits until the
-	// region is loaded. The wait is part of Execute because a wrapper would have to copy the reply
-	// once more.
+	// region is loaded. That wait is not in a separate wrapper function, because a wrapper would
+	// cost another copy of the reply.
 	Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error)
 	// PutText is the fast path for a put that needs no waiting. If it returns false, the caller
 	// must use Region.Do.
 	PutText(key, value string) bool
-	// Writable reports whether Region.Do would accept a write of the application.
+	// Writable reports whether Region.Do would accept a write from the application.
 	Writable() bool
 	// CheckWrite returns the error with which Region.DoLoaded would refuse a write.
 	CheckWrite(c cache.Command) error
@@ -87,8 +89,8 @@ type writer interface {
 	// cheap enough to call for every command. Region.Do calls it, but callers of Region.DoLoaded
 	// must call it themselves.
 	CheckMemory() error
-	// Outdated returns the name of a member whose release is too old to hold the extensions of
-	// package collection, or "". It is cheap enough to call for every command.
+	// Outdated returns the name of a member whose release is too old to store hash field TTLs and
+	// stream consumer groups, or "" if there is none. It is cheap enough to call for every command.
 	Outdated() string
 	// SetMerger sets the function that merges concurrent writes to one key.
 	SetMerger(merge.Merger)
@@ -107,16 +109,18 @@ type writer interface {
 	// stop is called. It fails in the same cases as CheckAtomic.
 	Changes(key string) (changed <-chan struct{}, stop func(), err error)
 
-	// Strict reports whether the region serves from memory only while it holds leases, so that
-	// removals wait for peers.
+	// Strict reports whether the region guarantees that reads are never stale. Such a region serves
+	// from memory only while it holds leases from its peers, and its removals wait for those peers.
 	Strict() bool
-	// Awaits reports whether AwaitSince may have to wait.
+	// Awaits reports whether writes to this region may have to wait for acknowledgements. If not,
+	// there is no need to call AwaitSince.
 	Awaits() bool
 	// AwaitSince waits until this node's writes have the acknowledgements that the region's
-	// settings require. It does not wait for large values written before began, a result of
-	// Node.Now.
+	// settings require. The argument is a result of Node.Now. Large values that were written before
+	// that time are not waited for.
 	AwaitSince(ctx context.Context, began int64) error
-	// Acked waits until want peers hold this node's writes, or ctx ends, and returns how many do.
+	// Acked waits until the given number of peers hold this node's writes, or until ctx ends. It
+	// returns how many peers hold them.
 	Acked(ctx context.Context, want int) int
 	// Tell sends peers the writes that were buffered because cache.Command.More was set.
 	Tell()
@@ -149,8 +153,8 @@ type loader interface {
 
 // An inspector reports on the region to operators, watchers and package history.
 type inspector interface {
-	// Status returns the region's part of the node's status, without the information that the links
-	// hold.
+	// Status returns the region's part of the node's status. Node.regionStatus adds the sync
+	// statistics and the readiness.
 	Status() cache.RegionStatus
 	// Counters returns the cheap part of Status, omitting what must be computed from all links.
 	Counters() cache.RegionStatus
@@ -178,9 +182,10 @@ type inspector interface {
 	// NewSnapshot prepares a snapshot of the region. caveat describes which keys it may be missing,
 	// if any.
 	NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error)
-	// Watch returns a watcher whose queue holds at most room events.
+	// Watch returns a watcher of the region's events. The argument is the capacity of its queue.
 	Watch(room int) *store.Watcher
-	// Fronted records that a listener serves the region. The listener then logs evictions itself.
+	// Fronted records that a client listener, such as the Redis server, serves the region. The
+	// listener then logs evictions itself.
 	Fronted()
 
 	// Explain and Verify implement Node.Explain and Node.Verify for this region.

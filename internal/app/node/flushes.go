@@ -15,7 +15,8 @@ import (
 // This file connects the node to package flushed, which keeps the data of flushed databases for
 // recovery, and to package archive.
 
-// openFlushes opens the keeper of flushed data. It returns nil if the node has no Redis databases.
+// openFlushes opens the flushed.Keeper, which keeps the data that FLUSHDB or FLUSHALL removes, so
+// that it can be restored. It returns nil if the node has no Redis databases.
 func (n *Node) openFlushes() persist.Keeper {
 	if len(n.local.CCF.Databases) == 0 {
 		return nil
@@ -39,8 +40,8 @@ func (n *Node) keepFlushed() retention.Flushed {
 	return setting
 }
 
-// describeFlush describes a flush that is about to remove all keys of the region. kept reports
-// whether the keeper of flushed data handles this region.
+// describeFlush describes a flush that is about to remove all keys of the region. The result kept
+// reports whether this region's flushed data is saved for recovery (see flushed.Keeper).
 func (m *memoryEngine) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
 	f = flushed.Flush{Region: m.Region.Name(), Database: m.n.dbs.DatabaseOf(m.Region.Name()), Replicated: m.Mode().Replicated(),
 		Keys: keys, Bytes: bytes, Tiered: m.localDB.HasTiers()}
@@ -66,8 +67,9 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 		return note
 	}
 	inFullSync := m.replicator != nil && m.n.persistence.store.InFullSync()
-	// Report no keys to keep in these cases: a full sync is replacing the data, an import saves the
-	// old keys itself, or the region has a tier, whose keys are not in the files.
+	// A key count of 0 tells the keeper not to save the flushed data. That applies if a full sync
+	// is replacing the data, if an import is running (it saves the old keys itself), or if the
+	// region has a tier, whose keys are not in the data files.
 	if inFullSync || m.WhyImporting() != "" || f.Tiered {
 		f.Keys = 0
 	}
@@ -79,8 +81,8 @@ func (m *memoryEngine) beginFlush(keys int, bytes int64) (end func(cache.Stamp))
 	}
 }
 
-// replayFlush is called before a flush from the data files is replayed, so that the keeper of
-// flushed data learns of it.
+// replayFlush is called at startup, before a flush recorded in the data files is replayed. It tells
+// the flushed.Keeper, which may still have to save the flushed data for recovery.
 func (m *memoryEngine) replayFlush(stamp cache.Stamp) {
 	if f, kept := m.describeFlush(m.Region.Len(), m.Region.Dataset().Bytes(false)); kept && !f.Tiered {
 		f.Stamp = stamp

@@ -72,8 +72,9 @@ func (m historySource) Endpoints() (out []history.Endpoint) {
 		}
 		v := e.mesh.Vitals()
 		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Holding: v.Holding, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
-		// With only databases, the list of hosts shows which hosts are behind, so the mesh's stable
-		// time does not matter.
+		// The mesh's stable time (up to which every member has all changes) shows whether a member
+		// is behind. Databases use their list of hosts for that, so if there are only databases,
+		// report no stable time.
 		if e.hasOnlyDatabases() {
 			h.Stable = cache.StableStatus{Known: true}
 		}
@@ -87,8 +88,8 @@ func (m historySource) Endpoints() (out []history.Endpoint) {
 	return out
 }
 
-// hasOnlyDatabases reports whether all of the endpoint's regions are databases with a view, so that
-// none depends on the progress of mesh members.
+// hasOnlyDatabases reports whether the cluster has a view, and all of the endpoint's regions are
+// databases.
 func (e *endpoint) hasOnlyDatabases() bool {
 	return e.replicator != nil && e.replicator.HasView() && !slices.ContainsFunc(e.boundEngines(), func(m *memoryEngine) bool { return m.replicator == nil })
 }
@@ -142,7 +143,7 @@ func (m *memoryEngine) Counters() cache.RegionStatus {
 	return st
 }
 
-// Checksum returns the first 64 bits of the region's summary, or "" if the region is not
+// Checksum returns the first 64 bits of a hash of the region's contents, or "" if the region is not
 // replicated.
 func (m *memoryEngine) Checksum() string {
 	if m.cached.Digest == nil {

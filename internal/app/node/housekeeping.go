@@ -27,8 +27,8 @@ func (rs *regions) housekeep(ctx context.Context) error {
 		case <-tick.C:
 		}
 		now := rs.n.local.Now()
-		// Right after a pause, the node has not yet noticed which links it has lost, so it does not
-		// count as awake.
+		// Record that the process was running. Skip that right after a pause, such as a suspended
+		// VM, because the node has not yet noticed which links it has lost.
 		if now-last < stallThreshold.Milliseconds() {
 			rs.n.local.Awake.Store(now)
 		}
@@ -89,7 +89,8 @@ func (m *memoryEngine) logFlush() {
 // shrinkIfDue removes expired elements if the shrink interval has passed, or if many elements have
 // expired.
 func (m *memoryEngine) shrinkIfDue(now time.Time) {
-	// Keys that expired while this host was down can be removed as soon as the log's time is known.
+	// Keys may have expired while this host was down. A replica expires keys by the primary's time,
+	// so remove them as soon as the log has delivered that time.
 	if m.expiryDue && m.replicator.Ticks.LogTime(now.UnixMilli()) > 0 {
 		m.expiryDue = false
 		m.nextShrink.Store(0)
@@ -120,8 +121,8 @@ func (rs *regions) expire(ctx context.Context) error {
 		}
 		for watched := true; watched && ctx.Err() == nil; {
 			watched = false
-			// This pass does not count toward the pause: its cost depends on the number of expired
-			// fields, so a longer pause would save nothing.
+			// Expire hash fields first. The time that this takes does not lengthen the pause below:
+			// it depends on the number of expired fields, so a longer pause would save nothing.
 			for _, m := range rs.memoryEngines() {
 				watched = m.Region.Table().ExpireFields(rs.n.local.Now(), -1) || watched
 			}

@@ -56,8 +56,8 @@ func (m *memoryEngine) Pace(ctx context.Context) {
 	}
 }
 
-// SettleImport gives the peers time to receive the imported keys, and returns a new version time
-// from this node's clock.
+// SettleImport gives the peers time to receive the imported keys. It returns the time part of a new
+// stamp from this node's clock, which is later than that of every write made on this node so far.
 func (m *memoryEngine) SettleImport(ctx context.Context) (version uint64, err error) {
 	m.cached.AwaitPeers(ctx, ingest.Settle)
 	return m.n.local.Clock.Next(m.n.local.Now()).Time, nil
@@ -96,8 +96,8 @@ func (n *Node) openHolds() {
 	n.holds = bulk.NewHolds(bulk.Config{Ask: ask, Hold: n.holdRegions, Report: n.reportCapacity})
 }
 
-// importedRegions returns the regions among names that an import affects on this node. remote is
-// set if the import runs on another node, and so cannot affect local regions.
+// importedRegions returns those of the named regions that an import affects on this node. remote is
+// set if the import runs on another node. Such an import does not affect regions with Mode=local.
 func (n *Node) importedRegions(names []string, remote bool) (regions []*Region) {
 	for _, name := range names {
 		if !n.HasRegion(name) && !n.onDemand(name) {
@@ -117,8 +117,9 @@ func (n *Node) importedRegions(names []string, remote bool) (regions []*Region) 
 // holdRegions closes the named regions to clients for an import, and reopens all others.
 func (n *Node) holdRegions(names []string, remote bool) {
 	if o := n.Replicator(); o != nil && len(names) == 0 {
-		// Do not reopen in the middle of a group of changes: a region has no import marker while it
-		// is being cleared.
+		// The import has ended, but this host may be in the middle of applying an atomic group of
+		// changes that clears a region. The marker key that keeps clients out is absent at that
+		// point, so wait for the end of the group.
 		o.Executor.AwaitGroupBoundary()
 	}
 	held := n.importedRegions(names, remote)
@@ -136,8 +137,8 @@ func abandonedImport(e engine) string {
 	return ""
 }
 
-// loadedFor reports whether the region may serve the caller with this context. The import itself is
-// admitted if the import is the only reason why the region is closed.
+// loadedFor reports whether the region may serve a caller with the given context. A region that is
+// closed to clients only because of an import still serves the import itself.
 func loadedFor(ctx context.Context, e engine) bool {
 	if e.LoadedNow() {
 		return true
@@ -174,8 +175,9 @@ func (n *Node) reportCapacity(names []string, remote bool) bulk.Report {
 // Bulk returns the interface through which an import writes to this node.
 func (n *Node) Bulk() bulk.Node { return &n.importer }
 
-// SettleImport returns a new version time after an import. It asks the primary, because the
-// primary's clock assigns the versions of a database.
+// SettleImport waits for the imported keys to be replicated, and returns the time part of a new
+// stamp. The primary assigns all stamps of a database, so it gets the stamp by sending the primary
+// an empty batch.
 func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err error) {
 	x.cached.AwaitPeers(ctx, ingest.Settle) // for the peers that have the region with Mode=replicate
 	receipts := make(chan commands.Receipt, 1)
@@ -187,8 +189,9 @@ func (x orderedEngine) SettleImport(ctx context.Context) (version uint64, err er
 	return receipt.Time, receipt.Err
 }
 
-// prepareBatch opens a region for an import batch that has reached the primary. It implements
-// ingest.Writer.Prepare.
+// prepareBatch opens a region for an import batch that has reached the primary. ok is false if this
+// node cannot write to the region, and paces reports whether the import must be slowed down for the
+// region's peers or tiers. It implements ingest.Writer.Prepare.
 func (n *Node) prepareBatch(region string) (paces, ok bool) {
 	m := n.orderedEndpoint().engineForRequest(region)
 	return m != nil && (m.replicator == nil || m.Region.Asks()), m != nil

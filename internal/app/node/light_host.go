@@ -10,8 +10,8 @@ import (
 )
 
 // On a light host, the table of a database holds only the keys that the primary has allowed it to
-// cache, and the region never counts as loaded. When a key leaves the table, its grant is returned
-// to the primary. None of these changes produces an event.
+// cache, and the region never counts as loaded. When a key leaves the table, the host tells the
+// primary that it no longer caches the key. None of these changes is reported to watchers.
 
 func (m *memoryEngine) isLight() bool { return m.replicator != nil && m.endpoints[0].c.Light }
 
@@ -33,8 +33,9 @@ func (e *endpoint) isLightPeer() bool {
 	return !slices.ContainsFunc(slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand), merges)
 }
 
-// hub returns the process through which a light peer reaches the other hosts, which is the primary.
-// It returns 0 if this node is not a light peer.
+// hub returns the ID of the primary's process if this node is a light host without links to other
+// light hosts (see isLightPeer). Such a node reaches them through the primary. For any other node,
+// hub returns 0.
 func (n *Node) hub() cache.NodeID {
 	e := n.orderedEndpoint()
 	if e == nil || !e.mesh.Config().LightPeer {
@@ -43,7 +44,7 @@ func (n *Node) hub() cache.NodeID {
 	return e.replicator.View().Epoch().Process
 }
 
-// mayGrant reports whether light hosts may cache keys. They may not while there is a merging peer,
-// because its writes bypass the log and would not invalidate their caches. It implements
-// replication.Host.MayGrant.
+// mayGrant reports whether light hosts may cache keys. They may not while a peer writes to a
+// database outside the primary's log (see hasMergingPeer), because those writes would not
+// invalidate their caches. It implements replication.Host.MayGrant.
 func (e *endpoint) mayGrant() bool { return !e.n.anyMergingPeer() }

@@ -21,9 +21,9 @@ import (
 // LoadTimeout bounds how long a command waits for its region to be loaded.
 const LoadTimeout = 4 * time.Second
 
-// failoverTimeout replaces LoadTimeout on a host that has lost its lease or is reading its files.
-// It is longer than the default of TakeoverAfter, so that clients see a failover as a delay rather
-// than an error.
+// failoverTimeout replaces LoadTimeout on a host that has lost its lease or is reading its data
+// files. It is longer than the default wait before a failover (TakeoverAfter), so that clients see
+// a failover as a delay rather than an error.
 const failoverTimeout = 35 * time.Second
 
 // loadPoll is how often a waiting command rechecks the region, since LoadSignal does not signal
@@ -90,9 +90,9 @@ func loadingError(e engine) error {
 	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.WhyLoading(), e.WhyImporting(), "it is catching up"))
 }
 
-// whyPartitioned returns the reason why a recently started node may be partitioned from its
-// cluster, or "". A node in this state knows no peer to wait for, but must not serve its empty
-// memory as if it were the cluster's data.
+// whyPartitioned explains why a recently started node may be partitioned from its cluster, or
+// returns "". Such a node has found no peer to load data from. It must still not serve clients,
+// which would mistake its empty memory for the cluster's data.
 func (n *Node) whyPartitioned() string {
 	if time.Since(n.local.Started) >= endpoints.UnresolvedPeersWait {
 		return ""
@@ -140,9 +140,9 @@ func (m *memoryEngine) whyStarting() string {
 	return m.n.whyPartitioned()
 }
 
-// LoadSignal returns a channel that is closed when the first serving flag that is off may have been
-// turned on. If all flags are on, it returns the replicator's change signal, or nil for a cache
-// region.
+// LoadSignal returns a channel that is closed when the region may have become loaded. If the mesh
+// of an endpoint does not let the region serve clients yet, the channel comes from the first such
+// endpoint. Otherwise it signals changes of the replicator, or is nil for a cache region.
 func (m *memoryEngine) LoadSignal() <-chan struct{} {
 	for i, g := range m.servingFlags {
 		if g.Until() <= m.n.local.Now() {
@@ -202,8 +202,8 @@ func (n *Node) Progress() (sum uint64) {
 			sum += e.replicator.Transferred()
 		}
 	}
-	// Count writes to the data files only during shutdown. Before that, they would hide a sync that
-	// is stuck.
+	// Count writes to the data files only during shutdown. Before that, ordinary disk writes would
+	// look like progress even if the sync from a peer is stuck.
 	if store := n.persistence.store; store != nil && n.local.Closed.Load() {
 		sum += store.Progress()
 	}

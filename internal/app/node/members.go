@@ -82,12 +82,16 @@ func (n *Node) forgetMember(member string) (gone []cache.SilentMember) {
 	return gone
 }
 
-// beforeLink is called after a link's handshake, before the link is used.
+// beforeLink is called after a link's handshake, before the link is used. It lets each region
+// decide whether it can still trust the elements in its disk tiers.
 //
 // From this point on, the files of the disk tiers cannot be trusted after a crash, because the peer
-// may remove elements while this node is down. The peer may also have purged tombstones that are
-// newer than this node's previous run. In that case, restored elements cannot be distinguished from
-// removed ones. A peer that was connected before has kept the tombstones that this node is missing.
+// may remove elements while this node is down.
+//
+// Elements restored from the previous run may be invalid too. If the peer has purged tombstones
+// that are newer than that run, this node cannot tell which of the elements were removed. That does
+// not apply to a peer that was connected before, because it has kept the tombstones that this node
+// is missing.
 func (e *endpoint) beforeLink(forgot map[string]mesh.Forgotten, meeting mesh.LinkHistory) {
 	e.Net.Linkings.Add(1)
 	e.n.local.Linkings.Add(1)
@@ -108,14 +112,14 @@ func (e *endpoint) rejoined(id cache.NodeID, was mesh.Absence) {
 	meshDirectory{e.Net.Discoverer, e}.Rename(id)
 }
 
-// followsViewLog reports whether the region is a database that is replicated through the log of a
-// view, so that this node must not change the data on its own.
+// followsViewLog reports whether the region is a database whose contents are controlled by the
+// primary's log. This node must then not change the data on its own.
 func (m *memoryEngine) followsViewLog() bool {
 	return m.replicator != nil && m.endpoints[0].mesh.Released(m)
 }
 
-// ListsAllMembers reports whether the databases' list of hosts is the only member list that matters
-// for the endpoint's data files, that is, there is a view and no persistent cache region.
+// ListsAllMembers reports whether the databases' list of hosts covers every peer that may have
+// relevant data files. That is so once there is a view, unless a cache region is persistent too.
 func (e *endpoint) ListsAllMembers() bool {
 	merges := func(m *memoryEngine) bool { return m.persists && m.replicator == nil }
 	return e.replicator != nil && e.replicator.HasView() && !slices.ContainsFunc(e.boundEngines(), merges)
@@ -129,8 +133,8 @@ func (e *endpoint) storedMembers() []repair.StoredMember {
 	return e.Repairer.Members()
 }
 
-// ForgetHost removes a host from the mesh's members, if the endpoint has only databases. With
-// regions of other modes, that is left to an operator, because the host's process may still be
+// ForgetHost removes a host from the mesh's members, if the endpoint has only databases. If there
+// are regions of other modes, an operator must do that, because the host's process may still be
 // serving those regions.
 func (e *endpoint) ForgetHost(name string) {
 	unordered := func(m *memoryEngine) bool { return m.replicator == nil }

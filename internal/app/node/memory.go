@@ -38,22 +38,30 @@ type memoryEngine struct {
 	Region  *region.Region
 
 	// These fields do not change after openMemory.
-	n            *Node
-	endpoints    []*endpoint         // not empty unless the region is local
-	servingFlags []*mesh.ServingFlag // one for each endpoint in a replicated region, and otherwise empty
+	n         *Node
+	endpoints []*endpoint // not empty unless the region is local
+	// servingFlags say whether the mesh lets the region serve clients. A replicated region has one
+	// for each endpoint, and other regions have none.
+	servingFlags []*mesh.ServingFlag
 	shrinkEvery  time.Duration
 	persists     bool                    // the region is stored in the data files
 	replicator   *replication.Replicator // nil unless the region is a database; see orderedEngine
-	db           *db.DB                  // nil for a cache region; see database.go
-	tx           *db.Tx                  // nil unless transactions write to db in place
+	// db handles the writes of a database, or of a region without any auxiliary. It is nil in other
+	// regions. See database.go.
+	db *db.DB
+	// tx lets readers detect a transaction that is changing keys in place. It is set only for a
+	// database without tiers.
+	tx *db.Tx
 
-	mergingPeer   atomic.Pointer[string] // the name of a merging peer, or nil; see hasMergingPeer
-	mergingPeerMu sync.Mutex             // serializes updates of mergingPeer
+	// mergingPeer is the name of a peer that shares this database without following the primary's
+	// log, or nil. See hasMergingPeer.
+	mergingPeer   atomic.Pointer[string]
+	mergingPeerMu sync.Mutex // serializes updates of mergingPeer
 	// forJava is set if the region is sent to the Java nodes that the configuration lists. A Redis
 	// database is sent only if the cache.ccf declares it, or once a Java node has used it.
 	forJava atomic.Bool
 
-	protection atomic.Uint32 // a disk.Protection
+	protection atomic.Uint32 // which keys the disk tier must not drop, as a disk.Protection
 	diskLoss   diskLoss
 
 	starting     atomic.Bool                // clients are refused until whyStarting returns ""
@@ -61,8 +69,9 @@ type memoryEngine struct {
 	nextShrink   atomic.Int64               // when expired elements are next removed, in ms of Node.Now
 	lastFlush    atomic.Pointer[flushEvent] // the latest flush, until it has been logged
 
-	// These fields are used only by housekeeping.
-	expiryDue bool // restored keys may have expired, and are removed once the log's time is known
+	// expiryDue is set after a database was restored from disk, until the keys that expired during
+	// the downtime can be removed. After the restore, only housekeeping uses it.
+	expiryDue bool
 }
 
 // removes reports whether an operation promises the application that the previous value is no
@@ -92,8 +101,8 @@ func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool)
 			return rep, fmt.Errorf("%s in %s: %w", c.Op, textfmt.Region(m.Region.Name()), err)
 		}
 	}
-	// Two kinds of command have their own path: a Take, and a Get with a token, which must see the
-	// write that the token identifies.
+	// Two kinds of command have their own path: a Take, which reads and removes a key atomically,
+	// and a Get with a read-your-writes token, which must see the write that the token identifies.
 	if c.Op == cache.Take {
 		e, found, err := m.cached.Take(ctx, &c)
 		return cache.Reply{Found: found, Element: e, Stamp: e.Stamp}, err
@@ -110,8 +119,8 @@ func (m *memoryEngine) Execute(ctx context.Context, c cache.Command, await bool)
 	}
 	reads := c.Op == cache.Get || c.Op == cache.Touch
 	now := m.n.local.Now()
-	// The caller may have fixed an earlier time for the command. The TTL then counts from that
-	// time, but the write's version still uses the current time.
+	// The caller may have fixed an earlier time for the command, in c.Now. The TTL then counts from
+	// that time, but the write's stamp still uses the current time.
 	if c.Now != 0 && c.Now < now {
 		m.n.local.Clock.Reached(now)
 		if !m.isForDatabase(&c) { // a database counts the TTL from c.Now itself
@@ -188,9 +197,9 @@ func (m *memoryEngine) Writable() bool {
 	return !m.n.local.Closed.Load() && m.cached.Observed == "" && !m.handingOver()
 }
 
-// Outdated returns the name of a peer whose release is too old for the region's values, or "". It
-// ignores the peers of databases and of regions that are not replicated, because old peers are sent
-// no values there.
+// Outdated returns the name of a peer whose release is too old to store hash field TTLs and stream
+// consumer groups, or "". It checks only replicated cache regions, because in other regions old
+// peers are sent no values.
 func (m *memoryEngine) Outdated() string {
 	if m.cached.Digest == nil || m.replicator != nil {
 		return ""
@@ -237,12 +246,13 @@ func (m *memoryEngine) allowsDirectReads() bool {
 	return m.cached.Strict == nil && m.cached.Outage == nil
 }
 
-// Timeless reports whether reads can do without the current time. They need it if the region is
-// strict, or has outage rules, which use the time to decide whether to bypass memory.
+// Timeless reports whether reads can do without the current time. Besides expiry, the time is
+// needed to check the lease of a strict region, and to decide whether memory must be bypassed
+// during a network outage.
 func (m *memoryEngine) Timeless() bool { return m.Region.ReadsNeedNoClock() && m.allowsDirectReads() }
 
-// Mode returns the region's mode. A database needs a special case, because the underlying
-// region.Region regards it as replicated.
+// Mode returns the region's mode. The underlying region.Region does not know about databases and
+// would report one as replicated, so that case is handled here.
 func (m *memoryEngine) Mode() coherence.Mode {
 	if m.replicator != nil {
 		return coherence.Ordered
@@ -294,8 +304,9 @@ func (m *memoryEngine) Empty() bool {
 	return m.Region.Table().Size() == 0 && len(m.Region.Dataset().History.Ranges()) == 0
 }
 
-// summary returns a hash that is equal on replicas with equal contents. A database maintains a
-// digest only while it has a merging peer, and otherwise uses a fingerprint of its table.
+// summary returns a hash that is equal on replicas with equal contents. Normally this is the root
+// of the region's digest. A database maintains a digest only while it has a peer outside the
+// primary's log, and otherwise uses a fingerprint of its table.
 func (m *memoryEngine) summary() converge.Sum {
 	if m.replicator == nil || m.hasMergingPeer() {
 		return m.Digest().Root()

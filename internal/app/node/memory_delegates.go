@@ -33,8 +33,9 @@ type tableView interface {
 	Marked() bool
 }
 
-// These methods give the mesh access to the region's merge layer, which is created on first use.
-// The methods that the mesh calls for every region use Built, so that they do not create the layer.
+// These methods give the mesh access to the region's merge layer, which resolves conflicts between
+// replicas and is created on first use. The methods that the mesh calls for every region use
+// MergeIfBuilt, so that they do not create the layer.
 
 func (m *memoryEngine) Each(yield func(cache.Element) bool)     { m.Region.Merge().Each(yield) }
 func (m *memoryEngine) Shared(key string) (cache.Element, bool) { return m.Region.Merge().Shared(key) }

@@ -39,8 +39,8 @@ func (m *memoryEngine) CheckMemory() error {
 		return fmt.Errorf("%w of this database", cache.ErrMemory)
 	}
 	if b := m.localDB.Backed.Load(); b != nil && b.Stage == backing.On && !m.n.local.Limiter.Budget.OverCeiling(false) {
-		// Evict what can be evicted, but do not refuse the write: the remaining keys become
-		// evictable once the backing tier has them.
+		// With an active backing tier, evict what can be evicted, but do not refuse the write. The
+		// remaining keys become evictable as soon as they have been written to the tier.
 		m.n.local.Limiter.Budget.Admit()
 		return nil
 	}
@@ -59,10 +59,12 @@ func (m *memoryEngine) isTierFull() bool {
 
 var errOnlyPermanent = fmt.Errorf("%w of keys without a TTL (MaxObjects, MaxBytes)", cache.ErrFull)
 
-// checkCapacity returns an error if there is no memory for a put. ofApplication is false for a
-// listener, which has already called CheckMemory if the command needs memory. For a listener, the
-// put fails if the region is full of keys without a TTL, because its clients expect an error rather
-// than a key that is evicted at once.
+// checkCapacity returns an error if there is no memory for a put.
+//
+// If ofApplication is set, it calls CheckMemory. Otherwise the caller is a listener such as the
+// Redis server, which has done that already. The put then fails only if the region is full of keys
+// without a TTL, because the listener's clients expect an error rather than a key that is evicted
+// at once.
 func (m *memoryEngine) checkCapacity(c *cache.Command, ofApplication bool) error {
 	if ofApplication {
 		return m.CheckMemory()
@@ -83,7 +85,8 @@ func (n *Node) SetMaxMemory(limit int64) {
 	defer l.Setting.Unlock()
 	limit = max(limit, 0)
 	l.Limit.Store(limit)
-	// The endpoints share the part of the limit that is reserved for change logs.
+	// Divide the part of the memory limit that is reserved for change logs evenly among the
+	// endpoints.
 	for _, e := range n.endpoints {
 		size := cmp.Or(e.c.LogBytes, changelog.DefaultLimit)
 		if limit > 0 {
@@ -98,8 +101,8 @@ func (n *Node) SetMaxMemory(limit int64) {
 	l.Wake()
 }
 
-// SetMemoryOverhead charges memory that holds no elements to the data's share of the limit, up to
-// half of that share. See package lateral.
+// SetMemoryOverhead counts bytes that hold no elements, such as heap fragmentation, as if they were
+// data. The amount is capped at half of the memory that is available for data. See package lateral.
 func (n *Node) SetMemoryOverhead(bytes int64) {
 	l := &n.local.Limiter
 	bytes = min(max(bytes, 0), n.local.Limiter.DataLimit(l.Limit.Load())/2)
@@ -167,19 +170,22 @@ func (n *Node) exchangeReports() store.Pressure {
 			}
 		}
 	}
-	// Tell each region whether a peer has started to evict its keys without a TTL.
+	// Tell each region whether any peer has run so full that it evicts the region's keys without a
+	// TTL.
 	for _, m := range n.regions.memoryEngines() {
 		m.Region.Table().ReconcileOverflow(len(overflowed) > 0 && slices.Contains(overflowed, m.Region.Name()+"\n"))
 	}
 	refusals := l.Refusals.Load()
-	// Also check the refusal counter, because a burst may be over before the pressure is read.
+	// Record whether writes were refused recently. The pressure alone is not enough, because a
+	// burst may be over before it is read, so also check the counter of refusals.
 	refused := l.Reconciled.Swap(refusals) != refusals
 	if refused || max(own, highest) >= store.Refusing {
 		l.RefusedAt.Store(n.local.Now())
 	}
 	l.FullPeer.Store(full)
 	l.Peers.Store(uint32(highest))
-	// From half full on, report reads to the peers, so that their evictions take them into account.
+	// Once this node or a peer is half full, tell the peers which keys are read here, so that they
+	// do not evict keys that are popular on this node.
 	l.Budget.SendReads(max(own, highest) >= store.HalfFull)
 	return own
 }
@@ -199,8 +205,9 @@ func (n *Node) overflowed() (names string) {
 }
 
 // stopsWrites reports whether this node, with the given memory limit, must refuse writes because a
-// peer is full. Unless the peer is overfull, only a peer with a smaller limit counts. With equal
-// limits the node goes by its own pressure, which is more current than a report.
+// peer is full. That is the case if the peer is overfull, or if the peer refuses writes itself and
+// has a smaller limit. If the limits are equal, this node relies on its own pressure, which is more
+// current than the peer's report.
 func stopsWrites(peer mesh.Memory, limit int64) bool {
 	pressure := store.Pressure(peer.Pressure)
 	smaller := limit == 0 || peer.Limit < limit
@@ -216,7 +223,7 @@ func (n *Node) Memory() cache.MemoryStatus {
 	l := &n.local.Limiter
 	limit, pressure := l.Limit.Load(), l.Budget.Pressure()
 	highest := max(pressure, store.Pressure(l.Peers.Load()))
-	// a light host holds only what it reads, so the peers' pressure does not matter
+	// A light host only caches what it reads, so the peers' pressure does not matter.
 	if n.isLight() {
 		highest = pressure
 	}
@@ -331,8 +338,9 @@ func (n *Node) sendUses(ctx context.Context) {
 
 func (n *Node) applyRules() { n.applyEviction(n.regions.memoryEngines()...) }
 
-// sharesMemoryWith reports whether a peer's memory pressure may affect this node's writes. It does
-// not if the only shared regions are databases and the peer is not an in-sync replica.
+// sharesMemoryWith reports whether a peer's memory pressure may affect this node's writes. If the
+// node has an exact region or a replicated cache region, that is true for every peer. Otherwise it
+// is true only for in-sync replicas.
 func (e *endpoint) sharesMemoryWith(peer string) bool {
 	regions := &e.n.regions
 	hasExact := len(regions.all()) > len(regions.memoryEngines())

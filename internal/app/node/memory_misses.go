@@ -38,9 +38,9 @@ func (m *memoryEngine) Search(ctx context.Context, key string, peers bool) (e ca
 		if found || err != nil || generation == 0 {
 			return e, found, err
 		}
-		// The key may have moved during the search: a write brings it from the tiers into memory,
-		// and an eviction moves it back. Check memory again, and retry if the key's generation has
-		// changed.
+		// The search may have missed a key that moved meanwhile: a write brings it from the tiers
+		// into memory, and an eviction moves it back. Check memory again, and retry if the key's
+		// change counter (its generation) has advanced.
 		e, found = m.cached.Peeker(key)()
 		if found {
 			return e, true, nil
@@ -66,8 +66,9 @@ func (m *memoryEngine) Load(ctx context.Context, key string, from cached.Source)
 	return m.cached.LoadShared(ctx, key, from)
 }
 
-// loadUncached reads a value directly from its source, without caching it, if why says that the
-// region is still loading. Otherwise, or if ctx is done, it returns why.
+// loadUncached handles an error from waiting for the region. If the error says that the region is
+// still loading, it reads the value directly from its source, without caching it. For any other
+// error, or if ctx is done, it returns the error.
 func loadUncached(ctx context.Context, key string, from cached.Source, why error) (cache.Element, error) {
 	if ctx.Err() != nil || !errors.Is(why, cache.ErrLoading) {
 		return cache.Element{}, why

@@ -73,7 +73,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.cached.Outage = cached.OutageOf(c, mode, &s, m.cached.Endpoints, n.servers) // it also sets s.Quiet
+	m.cached.Outage = cached.OutageOf(c, mode, &s, m.cached.Endpoints, n.servers) // OutageOf also sets s.Quiet
 	if m.cached.Strict != nil {
 		m.cached.Outage = nil // leases already protect a strict region during an outage
 	}
@@ -113,7 +113,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 	}
 	m.localDB.Keys, m.localDB.DB = m.Region.Dataset(), m.db
 	n.tier.Give(&m.localDB)
-	n.applyEviction(m) // before a disk tier can drop any key
+	n.applyEviction(m) // must be set before a disk tier can drop any key
 	if err := m.cached.Restore(); err != nil {
 		return nil, err
 	}
@@ -188,7 +188,8 @@ func (m *memoryEngine) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode c
 			if m.replicator != nil {
 				to.Aux, to.AllowGet = orderedLog{e.Fetcher, databaseLog{m.replicator, e.mesh, m}, e.replicationLog}, false
 			}
-			// A session region always queries its peers after a miss.
+			// A session region (a replicated region whose writes wait for acknowledgements) always
+			// queries its peers after a miss.
 			if m.cached.Session && !e.c.ListenOnly {
 				to.AllowGet, to.PutOnlyMode = true, false
 			}

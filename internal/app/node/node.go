@@ -59,17 +59,18 @@ type Config struct {
 // A Node is one service's member of the cluster. Its methods may be called by
 // many goroutines at once.
 type Node struct {
-	local            local.Process
-	servers          map[string]*cached.RemoteServer // the remote tiers of the ccf, by auxiliary
-	version          string
-	loaderFailed     func(value any, stack []byte) error
-	files            []string
-	regions          regions
-	channels         Channels
-	importer         ingest.Writer
-	holds            *bulk.Holds
-	shared           *shared.Store
-	overriddenLogins atomic.Pointer[[]cache.Override] // see ReportSettings
+	local        local.Process
+	servers      map[string]*cached.RemoteServer // the remote tiers of the ccf, by auxiliary
+	version      string
+	loaderFailed func(value any, stack []byte) error
+	files        []string
+	regions      regions
+	channels     Channels
+	importer     ingest.Writer
+	holds        *bulk.Holds
+	shared       *shared.Store
+	// this host's passwords and users that have no effect; set by ReportSettings
+	overriddenLogins atomic.Pointer[[]cache.Override]
 	endpoints        []*endpoint
 	tier             tieradmin.Cluster
 	recording        historyRecorder
@@ -82,9 +83,9 @@ type Node struct {
 	rewinding   sync.Mutex // serializes calls of rewind
 	eviction    evictionflags.Eviction
 	persistence persistence
-	flushes     *flushed.Keeper // nil without Redis databases on disk
+	flushes     *flushed.Keeper // saves flushed data for recovery; nil without Redis databases on disk
 	archive     atomic.Pointer[archive.Archive]
-	access      atomic.Pointer[func() cache.ClientAccess] // see ReportAccess
+	access      atomic.Pointer[func() cache.ClientAccess] // returns the access rules of the client listeners; set by ReportAccess
 
 	stop context.CancelFunc
 	err  error // why the node has stopped; valid once local.Done is closed

@@ -47,7 +47,8 @@ func (n *Node) orderedEndpoint() *endpoint {
 // isOrdered reports whether the endpoint has a database or may create one.
 func (e *endpoint) isOrdered() bool { return len(e.orderedConfigs()) > 0 }
 
-// orderedLog is the auxiliary through which the region adapter's writes reach the replication log.
+// An orderedLog passes the writes that bypass db.DB on to the replication log. The region.Region
+// sends its writes to it as it would to any other auxiliary.
 type orderedLog struct {
 	*fetch.Fetcher
 	log     databaseLog
@@ -62,7 +63,8 @@ func (l orderedLog) Note(c cache.Change) { l.log.Append(&c, "") }
 
 func (x orderedEngine) Execute(ctx context.Context, c cache.Command, await bool) (cache.Reply, error) {
 	m := x.memoryEngine
-	// The caller holds the command lock and commits its writes itself, so run the command locally.
+	// If ctx says so, the caller already holds the command lock and commits its writes itself. The
+	// command then runs locally.
 	if replication.Entered(ctx) {
 		return m.Execute(ctx, c, await)
 	}
@@ -106,7 +108,7 @@ func (x orderedEngine) Validate(c cache.Command) error {
 		return fmt.Errorf("%w: %s in %s", cache.ErrStopping, c.Op, textfmt.Region(x.Region.Name()))
 	}
 	if c.Op == cache.Take {
-		// validate it like a put, because it applies to one key and never to a prefix
+		// Validate a Take like a put, because it applies to one key and never to a prefix.
 		c.Op = cache.Put
 	}
 	return x.memoryEngine.Validate(c)
@@ -126,8 +128,9 @@ func (x orderedEngine) CheckAtomic() error { return nil }
 // memory.
 const lockPollInterval = 5 * time.Millisecond
 
-// Changes returns a channel that signals whenever the key is found to be absent. It polls, so that
-// writes to other keys pay nothing for it.
+// Changes returns a channel that signals whenever the key is found to be absent, which for a lock
+// means that it is free. It polls instead of hooking into writes, so that writes are not slowed
+// down.
 func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func(), err error) {
 	free := make(chan struct{})
 	ctx, stop := context.WithCancel(x.n.local.Life)
@@ -146,8 +149,9 @@ func (x orderedEngine) Changes(key string) (changed <-chan struct{}, stop func()
 	return free, stop, nil
 }
 
-// Unwritable returns the replicator's current problem, or "". It omits obstacles and a missing
-// admission to the cluster, which a health condition reports once for all regions.
+// Unwritable returns the reason why the replicator cannot accept writes, or "". It omits problems
+// that keep the whole host from serving, such as not being admitted to the cluster. The health
+// checks report those once, rather than for each region.
 func (x orderedEngine) Unwritable() string {
 	st := x.replicator.Status()
 	if st.Obstacle != "" || x.n.orderedEndpoint().hosts.IsUnadmitted() {
@@ -185,7 +189,7 @@ const maxRereads = 3
 
 // read runs a read command so that its result contains only committed writes.
 func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
-	if c.Origin != cache.Application { // the command is explicitly about this node's data
+	if c.Origin != cache.Application { // other origins, such as LocalOnly, ask for this node's own data
 		return x.readHere(ctx, c, await)
 	}
 	for range maxRereads {
@@ -193,7 +197,8 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 			if err := x.n.awaitLoaded(replication.WithRelay(ctx), x, x.replicator); err != nil {
 				return cache.Reply{}, err
 			}
-			// The wait also ends when the host can relay commands without being loaded.
+			// awaitLoaded also returns when the region is not loaded, but commands can be relayed
+			// to the primary.
 			if !x.LoadedNow() {
 				return commands.Forward(ctx, x.replicator, x.Region.Name(), &c)
 			}
@@ -213,12 +218,12 @@ func (x orderedEngine) read(ctx context.Context, c cache.Command, await bool) (r
 	return cache.Reply{}, fmt.Errorf("%w: %w", loadingError(x), cmp.Or(context.Cause(ctx), errors.New("a write of the key has not been committed")))
 }
 
-// readHere runs a command on this node's data, without seeing a partly applied group of changes or
-// transaction.
+// readHere runs a command on this node's data. It does not see a partly applied transaction, or a
+// partly applied atomic group of changes from the log.
 func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool) (rep cache.Reply, err error) {
 	x.replicator.Executor.AwaitGroupBoundary()
-	// Skip the isolation for a write that stays on this node, and for a command that may wait for
-	// loading, which must not happen under the command lock.
+	// readIsolated may take the command lock. Do not use it for a write that stays on this node, or
+	// for a command that may wait for the region to load, which must not happen under that lock.
 	if store.Writes(c.Op) || await {
 		return x.memoryEngine.Execute(ctx, c, await)
 	}
@@ -230,8 +235,8 @@ func (x orderedEngine) readHere(ctx context.Context, c cache.Command, await bool
 	return rep, err
 }
 
-// ticketOf returns the ticket that a read must pass to AwaitRead, or 0 if it cannot have seen an
-// uncommitted write.
+// ticketOf checks whether a read may have seen an uncommitted write. If so, it returns the value to
+// pass to AwaitRead in order to wait for the commit. Otherwise it returns 0.
 func (x orderedEngine) ticketOf(read *cache.Command) uint64 {
 	if read.Op == cache.Get || read.Op == cache.Touch {
 		return x.replicator.Reads.Uncommitted(read.Key)

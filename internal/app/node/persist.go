@@ -27,10 +27,11 @@ type persistence struct {
 	store    *persist.Store // nil unless a region has Persist
 	found    bool           // data files existed at startup
 	warnings []diskWarning  // warnings from startup
-	mark     string         // the last log position recorded in the files; see replication.Restored
-	// afterMark is set if the files contain changes to a database after mark.
+	mark     string         // the last position of the replication log recorded in the files
+	// afterMark is set if the files contain changes to a database that are newer than the position
+	// in mark.
 	afterMark     bool
-	newestOrdered uint64 // version time of the last change to a database in the files
+	newestOrdered uint64 // the time part of the newest stamp of a database in the files
 	unused        bool   // the files contain regions that were not restored
 	damaged       bool
 
@@ -57,8 +58,9 @@ func (n *Node) openPersistence(maxMemory int64) {
 	n.persistence = persistence{store: store, found: store.HasFiles()}
 }
 
-// Atomic returns the function to call before and after a group of writes that must reach the disk
-// together, or nil if nothing is persistent. For databases, the replicator makes these calls.
+// Atomic returns a function that brackets a group of writes that must reach the disk together: it
+// is called with true before the group, and with false afterwards. The result is nil if nothing is
+// persistent. For databases, the replicator makes these calls.
 func (n *Node) Atomic() func(open bool) {
 	if n.persistence.store == nil {
 		return nil
@@ -72,9 +74,10 @@ func (m *memoryEngine) Persists() bool { return m.persists }
 // CanFullSync implements repair.PersistentRegion.
 func (m *memoryEngine) CanFullSync() bool { return m.persists && len(m.endpoints) == 1 }
 
-// SetFilesAside has the data files replaced and moved to a backup directory, because the host was
-// down for longer than tombstones are kept. end is the time of the last write to the files. It
-// implements repair.PersistentRegion.
+// SetFilesAside arranges for the data files to be moved to a backup directory and replaced. It is
+// called if the host was down for longer than tombstones are kept, so that the files may contain
+// deleted keys. end is the time of the last write to the files. It implements
+// repair.PersistentRegion.
 func (m *memoryEngine) SetFilesAside(end time.Time) {
 	p := &m.n.persistence
 	dir := p.store.Supersede()
@@ -106,8 +109,8 @@ func (n *Node) persistBytes() (sum int64) {
 	return sum
 }
 
-// A snapshotOutput writes a snapshot of the data files. It holds the command lock during each step,
-// to exclude transactions, which write in place.
+// A snapshotOutput writes a snapshot of the data files. It holds the command lock between Begin and
+// End, so that the snapshot cannot see a transaction that has changed only some of its keys.
 type snapshotOutput struct {
 	*persist.Snapshot
 	commandLock *cmdlock.Lock // nil if the node has no databases
@@ -132,8 +135,9 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 	if o := n.Replicator(); o != nil {
 		to.commandLock = o.CommandLock()
 	}
-	// The snapshot may see the destination of a copy before the copy, and its source after a later
-	// write, so that the log could not repeat the copy. The pass tracks these destinations.
+	// Track the COPY commands that run during the snapshot. The snapshot may read a destination
+	// before the COPY, and the source after a later write. Replaying the COPY from the log would
+	// then give the wrong value.
 	pass := n.dbs.Copies.Begin()
 	defer pass.Close()
 	for _, m := range n.persistentEngines() {
@@ -144,7 +148,8 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 			return err
 		}
 	}
-	// Close the pass under the command lock, and export the tracked destinations again.
+	// Stop tracking, under the command lock, and export the destinations of those COPY commands
+	// again.
 	to.Begin("")
 	again := pass.Close()
 	to.End()
@@ -163,7 +168,8 @@ func (n *Node) snapshot(s *persist.Snapshot) error {
 	return nil
 }
 
-// stable returns the version time up to which the members of all endpoints have every change.
+// stable returns the stamp time up to which every member, on all endpoints, has received all
+// changes.
 func (n *Node) stable() (least uint64) {
 	for i, e := range n.endpoints {
 		if s := e.mesh.Stable(); i == 0 || s < least {
@@ -173,10 +179,12 @@ func (n *Node) stable() (least uint64) {
 	return least
 }
 
-// Notes are named values that are stored along with the records in the data files. A note's name is
-// one of these prefixes, followed by the endpoint and, for a coverage, the region. A coverage is
-// split into an earlier and a recent note, so that each block has to repeat only the few writers
-// that are active.
+// Notes are named metadata values that are stored along with the records in the data files. A
+// note's name is one of these prefixes, followed by the endpoint and, for some notes, the region.
+//
+// Each region stores its coverage, a version vector of the writes that it has received. The vector
+// is split into an earlier and a recent note, so that each block of the files has to repeat only
+// the few writers that are active.
 const (
 	membersNote = "members\x00"
 	earlierNote = "earlier\x00"
@@ -188,14 +196,15 @@ const (
 // not look like the files of a node that was down.
 const dayNote = "day"
 
-// persistNotes returns the current notes: the date, the clock offset, and each endpoint's members
-// and coverages.
+// persistNotes returns the metadata to store in the data files: the date, the clock offset, and for
+// each endpoint its members and the version vectors of its regions.
 func (n *Node) persistNotes() map[string]string {
 	notes := map[string]string{dayNote: n.local.Wall().UTC().Format(time.DateOnly)}
 	if n.local.Time.IsDetached() {
 		notes[offsetNote] = strconv.FormatInt(n.local.Time.Offset().Milliseconds(), 10)
 	}
-	// A writer goes into the recent note if its coverage reaches into the current hour.
+	// Each version vector is split in two. Writers whose entry is from the current hour go into the
+	// recent note, and all others into the earlier note.
 	boundary := cache.StampAt(n.local.Wall().Truncate(time.Hour).UnixMilli(), 0).Time
 	for _, e := range n.endpoints {
 		members, _ := json.Marshal(e.Repairer.Members())
@@ -211,7 +220,8 @@ func (n *Node) persistNotes() map[string]string {
 			notes[earlierNote+e.name+"\x00"+region] = string(earlier.Append(nil))
 			notes[recentNote+e.name+"\x00"+region] = string(recent.Append(nil))
 			if settings.Mode == ccf.ModeOrdered {
-				continue // the primary's log decides which of its writes survive a crash
+				// a database needs no crash note: the primary's log decides which writes survive
+				continue
 			}
 			if text, needed := e.Repairer.CrashNote(region); needed {
 				notes[crashNote+e.name+"\x00"+region] = text
@@ -231,8 +241,8 @@ func (n *Node) closePersistence() error {
 	for _, m := range n.persistentEngines() {
 		m.Region.SendAllDeferred()
 		if m.cached.Digest == nil && !m.cached.Attr.Eternal && m.cached.Attr.MaxIdle > 0 {
-			// The log of a local region does not record access times, which MaxIdle needs, so write
-			// a snapshot.
+			// With MaxIdle, expiry depends on access times. The log of a local region does not
+			// record them, but a snapshot does, so write one.
 			store.Compact()
 		}
 	}

@@ -85,7 +85,8 @@ func (n *Node) loadFiles() error {
 	}
 	n.warnOfFiles(&loaded)
 	p.damaged = len(loaded.Damage) > 0
-	// Only after a crash can the files contain a flush whose data can still be saved for recovery.
+	// Replayed flushes matter only after a crash, which may have interrupted saving their data for
+	// recovery. Discard them after a clean stop, or if the files are damaged.
 	if n.flushes != nil && (loaded.Clean || p.damaged) {
 		n.flushes.DropReplayed()
 	}
@@ -98,8 +99,8 @@ func (n *Node) loadFiles() error {
 		n.startFiles(loaded.Holes)
 		return nil
 	}
-	// Give the repair protocol the stored members and coverages, and then finish the restore of
-	// each region.
+	// Tell the repair protocol which members and version vectors the files have recorded. Then
+	// finish the restore of each region.
 	for _, e := range n.endpoints {
 		e.Repairer.Restore(e.storedRepairState(&loaded))
 	}
@@ -182,7 +183,8 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	}
 }
 
-// storedRepairState decodes the endpoint's members, coverages and crashes from the notes in the data files.
+// storedRepairState decodes what the repair protocol has saved in the metadata of the data files:
+// the endpoint's members, and each region's version vector and crash note.
 func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 	s := repair.Stored{End: loaded.End, Coverages: map[string]converge.Coverage{}, CrashNotes: map[string]string{}}
 	s.LastRun = repair.LastRun{Node: loaded.NotesOwner, End: loaded.NotesEnd, Clean: loaded.NotesClean}
@@ -191,15 +193,16 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 		if member.Until == 0 {
 			s.LastRun.Linked = append(s.LastRun.Linked, member.Node)
 		}
-		// The notes are older than the files' last write, so the link that they show as up belonged
-		// to an earlier process. It ended with the notes.
+		// Until is 0 for a member that was linked when the metadata was written. If the files were
+		// written later than that, the link belonged to an earlier process, so treat it as having
+		// ended at the time of the metadata.
 		if member.Until == 0 && !loaded.NotesEnd.Equal(loaded.End) {
 			s.Members[i].Until = loaded.NotesEnd.UnixMilli()
 		}
 	}
 	for name := range loaded.Notes {
-		// A region that has become empty has no records. Open it anyway, because it must still
-		// reject the elements that it has removed.
+		// A region that has become empty has no records, so the load has not opened it. Open it
+		// here, because it must still reject stale copies of the elements that it has removed.
 		if region, ok := strings.CutPrefix(name, recentNote+e.name+"\x00"); ok {
 			e.n.openPersistent(region)
 		}
@@ -213,7 +216,8 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 			part := converge.ReadCoverage(&valuecodec.Reader{Rest: loaded.Notes[prefix+e.name+"\x00"+m.Region.Name()]})
 			all.Merge(&part)
 		}
-		// If records are missing, the stored coverage claims more than the files contain.
+		// If records are missing, the stored version vector lists writes that the files do not
+		// contain, so discard it.
 		if loaded.Holes {
 			all = converge.Coverage{}
 		}
@@ -245,8 +249,8 @@ func (n *Node) setFilesAside() {
 	n.local.Log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)
 }
 
-// startFiles starts writing to the data files after they have been read. holes reports that records
-// were missing from them.
+// startFiles starts writing to the data files after they have been read. holes is set if records
+// were missing from the middle of the files.
 func (n *Node) startFiles(holes bool) {
 	for _, m := range n.persistentEngines() {
 		if b := m.localDB.Backing(); b != nil && holes {

@@ -37,17 +37,18 @@ type Region struct {
 }
 
 // Read is the fast path of a get. It reads a key from memory, if all of the engine's checks allow
-// that. If ok is false, it has done nothing. Unless result is final, the caller continues with
-// Lookup.
+// that. If ok is false, it has done nothing. If it did not produce an answer, the caller passes
+// result and ok on to Lookup.
 func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string, held any, result store.Lookup, ok bool) {
 	m := r.hits
 	if m == nil || !m.LoadedNow() {
 		return "", nil, store.UseGet, false
 	}
-	if m.cached.Digest != nil && cached.HasToken(ctx) { // memory may be older than the token's write
+	// a read-your-writes token may refer to a write that is not in memory yet
+	if m.cached.Digest != nil && cached.HasToken(ctx) {
 		return "", nil, store.UseGet, false
 	}
-	// Get handles this case, because the lease must be checked after the read
+	// A strict region must check its lease after the read, so leave it to Get.
 	if m.cached.Strict != nil {
 		return "", nil, store.UseGet, true
 	}
@@ -66,14 +67,15 @@ func (r *Region) Read(ctx context.Context, now int64, key string) (bytes string,
 	return bytes, held, result, true
 }
 
-// Lookup finishes a get that Read could not answer. result and checked are the last two results of
-// Read.
+// Lookup finishes a get that Read could not answer. The caller passes on the last two results of
+// Read as the parameters result and checked.
 func (r *Region) Lookup(ctx context.Context, now func() int64, key string, result store.Lookup,
 	checked bool) (e cache.Element, found bool, err error) {
 	if !checked && r.replicator() != nil {
 		return r.lookupOrdered(ctx, key)
 	}
-	// Read has not done its checks, so wait for the region to load, and honor a token in ctx.
+	// If Read gave up before its checks, do them here: wait for the region to load, and honor a
+	// read-your-writes token in ctx.
 	if !checked {
 		if err := r.AwaitLoaded(ctx); err != nil {
 			return e, false, err
@@ -139,7 +141,8 @@ func (r *Region) Removals(key string) uint64 {
 	return r.hits.Region.Removals(key)
 }
 
-// Generation returns the key's generation (see region.Region.Generation), or 0 in an exact region.
+// Generation returns a counter that increases with each change of the key, whether or not the key
+// is in memory. It is 0 in a region without tiers, and in an exact region.
 func (r *Region) Generation(key string) uint64 {
 	if r.hits == nil {
 		return 0
@@ -159,8 +162,8 @@ func (r *Region) DoLoaded(ctx context.Context, c *cache.Command) (cache.Reply, e
 	return r.Execute(ctx, *c, false)
 }
 
-// AwaitLoaded returns nil once the region may answer clients. It fails with cache.ErrLoading
-// and the reason after LoadTimeout, or when ctx ends.
+// AwaitLoaded returns nil once the region may answer clients. It fails when ctx ends, or after
+// LoadTimeout (longer during a failover). The error is normally cache.ErrLoading with the reason.
 func (r *Region) AwaitLoaded(ctx context.Context) error {
 	return r.n.awaitLoaded(ctx, r.engine, r.replicator())
 }
@@ -216,7 +219,7 @@ func (r *Region) Handle() Handle { return Handle{r} }
 // OfStore returns the region of a lateral.Store.
 func OfStore(s interface{ region() *Region }) *Region { return s.region() }
 
-// An NodeHandle is embedded in lateral.Node. It gives this module access to the Node without adding
+// A NodeHandle is embedded in lateral.Node. It gives this module access to the Node without adding
 // to the public API.
 type NodeHandle struct{ n *Node }
 
@@ -261,8 +264,8 @@ func (r *Region) replicator() *replication.Replicator {
 }
 
 // replica returns the engine to which an endpoint applies its peers' changes, or nil if it ignores
-// them. For an exact region, this is the temporary replica, which is needed when a peer has the
-// region in another mode.
+// them. An exact region gets such changes only from a peer that has the region in another mode, and
+// keeps them in a temporary replica.
 func (r *Region) replica(e *endpoint) *memoryEngine {
 	if r.hits != nil && slices.Contains(r.hits.endpoints, e) {
 		return r.hits

@@ -83,7 +83,8 @@ func (m *memoryEngine) ApplyLogged(now int64, changes []replica.Change) error {
 }
 
 // HoldsOnlyTheLog reports whether the region's memory is determined entirely by the replication
-// log. That is not so if keys move to tiers, or if Java nodes or other merging peers may write.
+// log. That is not so if keys move to tiers, or if Java nodes or other peers may write outside the
+// log.
 func (m *memoryEngine) HoldsOnlyTheLog() bool {
 	otherWriters := m.endpoints[0].Java != nil || m.hasMergingPeer()
 	return !m.localDB.HasTiers() && !otherWriters
@@ -134,15 +135,15 @@ func (e *endpoint) FullSyncDone() {
 	}
 }
 
-// AddOrdered adds the writes of the replication log to coverage, and reports whether this host has
-// all of them.
+// AddOrdered adds the writes of the replication log to the given version vector, and reports
+// whether this host has all of those writes.
 func (m *memoryEngine) AddOrdered(coverage *converge.Coverage) (whole bool) {
 	return m.replicator != nil && m.replicator.HasView() && m.n.dbs.Coverage.AddTo(coverage)
 }
 
 // MayKeepFetched reports whether a value fetched from a remote tier may be stored in memory. The
-// log does not record fetches, so storing the value would make hosts differ. That is not allowed on
-// a replica, nor while a backing tier is being switched on or off.
+// replication log does not record fetches, so other hosts would not have the value. Storing it is
+// therefore not allowed on a replica, nor while a backing tier is being switched on or off.
 func (m *memoryEngine) MayKeepFetched() bool {
 	b := m.localDB.Backed.Load()
 	return !m.isReplica() && (b == nil || b.Stage == backing.On)
@@ -153,7 +154,7 @@ func (m *memoryEngine) MayKeepFetched() bool {
 // to go to the tier.
 const removalsKeptFor = time.Minute
 
-// orderedStable returns the version time up to which the database no longer needs tombstones. It
+// orderedStable returns the stamp time up to which the database's tombstones may be purged. It
 // implements region.Settings.Stable.
 func (m *memoryEngine) orderedStable() uint64 {
 	stable := m.endpoints[0].orderedStable(m.hasMergingPeer())

@@ -92,8 +92,8 @@ func (rs *regions) create(c *ccf.Region) (*Region, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A replicated region starts closed to clients, because an empty replica does not hold the
-	// cluster's data.
+	// A replicated region starts closed to clients, because it is empty until it has loaded the
+	// data of its peers.
 	m.starting.Store(m.cached.Digest != nil)
 	next.memories = withSorted(next.memories, m)
 	r := &Region{engine: m, n: rs.n, hits: m}
@@ -140,7 +140,8 @@ func (n *Node) Region(name string) (*Region, error) { return n.regions.get(name)
 // HasRegion reports whether a region has been created.
 func (n *Node) HasRegion(name string) bool { return n.regions.lookup(name) != nil }
 
-// onDemand reports whether a region is one of ccf.Config.OnDemand.
+// onDemand reports whether a region is configured, but created only on first use
+// (ccf.Config.OnDemand).
 func (n *Node) onDemand(name string) bool {
 	return slices.ContainsFunc(n.local.CCF.OnDemand, func(r ccf.Region) bool { return r.Name == name })
 }
@@ -166,7 +167,8 @@ func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 	return r.Do(ctx, &c)
 }
 
-// WatchRegion returns a watcher of a region, whose queue holds at most room events.
+// WatchRegion returns a watcher of the named region. room is the capacity of the watcher's event
+// queue.
 func (n *Node) WatchRegion(name string, room int) (*store.Watcher, error) {
 	if room < 1 || room > store.MaxWatch {
 		return nil, fmt.Errorf("watch region %s: room for %d events; it has to be 1 to %d", name, room, store.MaxWatch)

@@ -55,8 +55,9 @@ func (n *Node) openReplicator() error {
 		CommonAhead: n.commonAhead, PrimaryClock: e.followClock, Leads: n.local.Time.SetPrimary,
 	}
 	h.MayGrant, h.PeerRoom, h.WorkRoom = e.mayGrant, n.dbs.SetPeerRoom, n.local.Limiter.Budget.OwnWorkMemory
-	// Without a heap keeper, the node is embedded in an application. That may load a value at any
-	// time, and a loaded value stays on this node without going through the log.
+	// Only lateral run manages the heap, so without that the node is embedded in an application.
+	// The application may store a loaded value at any time, on this node only and bypassing the
+	// log. Tell the replicator to expect such values.
 	if n.local.Limiter.Heap == nil {
 		e.replicator.NoteOwnValue()
 	}
@@ -114,8 +115,8 @@ func (n *Node) startReplicator() {
 			Newest: p.newestOrdered, Backlog: n.dbs.TakeBacklog()}
 		n.dbs.SplitBrains.Incomplete.Store(p.damaged || (p.found && e.lostAtRestart()))
 	}
-	// Without a view the node does not connect before it has read its files, so the endpoint is not
-	// running yet, and LostView can be set without a lock.
+	// Setting LostView needs no lock here. A node without a view does not connect before it has
+	// read its files, so the endpoint is not running yet.
 	if e.orderedFiles() != nil && !e.replicator.HasView() {
 		e.hosts.LostView = (e.hadRecord || p.mark != "") && len(e.hosts.StartMembership().Peers) > 0
 	}
@@ -130,8 +131,9 @@ func (e *endpoint) lostAtRestart() bool {
 	return volatile || slices.ContainsFunc(e.orderedRegions(), func(m *memoryEngine) bool { return m.Evicted() != 0 || len(m.cached.Disks) > 0 })
 }
 
-// orderedStable returns the version time up to which the endpoint's databases no longer need
-// tombstones. With merging peers, the mesh's stable time must have passed as well.
+// orderedStable returns the stamp time up to which the tombstones of the endpoint's databases may
+// be purged. merges is set if there are peers outside the primary's log. Those peers must have
+// received the removals too, which the mesh tracks.
 func (e *endpoint) orderedStable(merges bool) uint64 {
 	switch {
 	case !e.replicator.HasView():

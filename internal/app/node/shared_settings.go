@@ -58,7 +58,8 @@ func (n *Node) awaitCurrentHosts(ctx context.Context) error {
 	return e.replicator.Calls.Barrier(ctx)
 }
 
-// askForLock sends a settings request to the primary. It returns nil, nil if there is no view.
+// askForLock sends a request about the shared settings to the primary, and returns the reply. It
+// returns nil, nil if the cluster has no view yet.
 func (n *Node) askForLock(ctx context.Context, request []byte) ([]byte, error) {
 	o := n.Replicator()
 	if o == nil || !o.HasView() {
@@ -80,8 +81,9 @@ func (n *Node) confirmShared(ctx context.Context) error {
 	return n.awaitCurrentHosts(ctx) // an in-sync replica may have no direct link to this host
 }
 
-// runSharedSettings runs until ctx ends. It settles this host's proposed settings, and saves the
-// changes that no caller is waiting for. A failed save is retried every second.
+// runSharedSettings runs until ctx ends. It decides whether the settings that this host had before
+// joining are kept (see settleProposals), and saves the changes that no caller is waiting for. A
+// failed save is retried every second.
 func (n *Node) runSharedSettings(ctx context.Context) {
 	changed, stop := n.shared.Changes()
 	defer stop()
@@ -156,9 +158,9 @@ func (n *Node) awaitsFounding() bool {
 	return obstacle == cache.ObstacleFounding
 }
 
-// settleProposals adopts this host's proposed settings if it took part in founding the cluster, and
-// otherwise withdraws them. If the host has no view yet, it returns a channel that signals when to
-// try again.
+// settleProposals decides about the settings that this host had before it joined. They become the
+// cluster's settings if the host took part in founding the cluster, and are withdrawn otherwise. If
+// the host has no view yet, the returned channel signals when to try again.
 func (n *Node) settleProposals() (again <-chan struct{}) {
 	e := n.orderedEndpoint()
 	if brought, _ := n.shared.ProposedSettings(); len(brought) == 0 || e == nil {
@@ -180,8 +182,9 @@ func (n *Node) settleProposals() (again <-chan struct{}) {
 	return nil
 }
 
-// logReplaced warns once about each proposed setting that the cluster's settings have replaced.
-// reported lists the earlier warnings, and the result is the updated list.
+// logReplaced warns about each setting that this host had before it joined, and that the cluster's
+// settings have replaced. It skips the names in its argument, which were logged earlier, and
+// returns that list with the new names added.
 func (n *Node) logReplaced(reported []string) []string {
 	_, replaced := n.shared.ProposedSettings()
 	replaced = slices.DeleteFunc(replaced, func(name string) bool { return slices.Contains(reported, name) })

@@ -41,8 +41,8 @@ func (m *memoryEngine) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, c
 
 func (m *memoryEngine) newTierSpool() *snapshots.Spool {
 	s := snapshots.NewSpool(m.n.local.StateDir, m.n.local.Limiter.Limit.Load(), m.n.local.Limiter.Budget)
-	// Spool even the largest values. Values read from the tier are not shared with the cache, and
-	// would not all fit in memory.
+	// Write even the largest values to the spool file. Each value read from the tier is a new copy,
+	// rather than a reference into the cache, and they would not all fit in memory.
 	s.Longest = 2 * cache.MaxValue
 	return s
 }

@@ -74,9 +74,10 @@ func (m *memoryEngine) isRestoring() bool { return m.replicator != nil && m.repl
 
 var errRelink = errors.New("this host has read its files, and links anew")
 
-// relink closes all links if their handshakes must be repeated now that the files have been read.
-// Hosts that start together agree on the time during the handshake, and a merging peer has not been
-// told about the regions yet.
+// relink is called once the data files have been read. It closes all links, so that their
+// handshakes are repeated, in two cases. One is that the clock is not synchronized yet, because
+// hosts that start together agree on the time during the handshake. The other is that there is a
+// peer outside the primary's log, which has not been told about the regions yet.
 func (e *endpoint) relink() {
 	if e.n.local.Time.Synced() && !e.n.anyMergingPeer() {
 		return

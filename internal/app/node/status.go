@@ -94,8 +94,8 @@ func (e *endpoint) needsMulticast(regions []*memoryEngine) bool {
 	if len(e.c.TcpServers) > 0 || len(e.c.DnsPeers) > 0 || len(e.c.InvitedBy) > 0 {
 		return false
 	}
-	// The host that invited the others has no InvitedBy setting, and can be recognized only by its
-	// secret.
+	// The host that invited the others needs no multicast either. It has no InvitedBy setting, so
+	// it is recognized by having databases and a secret.
 	if e.replicator != nil && e.c.Secured() {
 		return false
 	}

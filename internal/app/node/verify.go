@@ -90,7 +90,8 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	if e.Java == nil || m.cached.Digest == nil {
 		return v
 	}
-	// Java nodes have no stamps to compare, so their presence turns Equal into Unknown.
+	// Java nodes have no stamps, so their data cannot be compared. If one is linked, the verdict
+	// Equal becomes Unknown.
 	links, _ := e.Java.Links.Status()
 	for _, l := range links {
 		v.Members = append(v.Members, cache.VerifyMember{Name: partyText(l.To), ID: l.PeerID, Why: "a Java node: it has no stamps"})
