@@ -21,9 +21,10 @@ import (
 type Host struct {
 	Name, Service string
 	Node          cache.NodeID
-	FS            vfs.FS          // the file system of DataDir; also used for the free space of Config.Dir
-	DataDir       string          // "" without a state directory
-	Flushes       *flushed.Keeper // nil unless the node keeps data on disk
+	// the file system that holds DataDir; also asked for the free space in Config.Dir
+	FS      vfs.FS
+	DataDir string          // "" without a state directory
+	Flushes *flushed.Keeper // nil unless the node keeps data on disk
 
 	Now         func() time.Time
 	Ahead       func() int64 // ms by which the regions' clock is ahead of Now

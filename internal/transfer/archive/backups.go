@@ -23,7 +23,8 @@ const (
 	// externalFile records the last backup that lateral backup wrote outside the archive.
 	externalFile = "last-external.json"
 
-	// A failed backup is retried after a pause that doubles from firstPause up to longestPause.
+	// A failed backup is retried after a pause that doubles from firstPause up to longestPause. The
+	// pause never exceeds the backup interval.
 	firstPause, longestPause = 10 * time.Second, 30 * time.Minute
 	// A running backup is overdue once it has taken as long as the backup interval, clamped to
 	// these bounds.
@@ -212,9 +213,10 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 	return p.record(), nil
 }
 
-// pruneBackups deletes the oldest regular backups until keep are left. It never deletes made, the
-// backup that was just written, or the latest backup that contains keys. So empty backups after a
-// flush cannot push out the last useful one.
+// pruneBackups deletes the oldest regular backups until only the number given by keep are left. It
+// never deletes justWritten, the name of the backup that has just been made. It also keeps the
+// latest backup that contains keys, so that empty backups after a flush cannot push out the last
+// useful one.
 func (a *Archive) pruneBackups(made string, keep int) {
 	kept, hasKeys := 0, false
 	if made != "" {

@@ -53,9 +53,10 @@ type Summary struct {
 // directory, which consist of snapshot and log files.
 type Point struct {
 	Summary
-	Regions []string         `json:"regions,omitempty"` // the regions that restoring it replaces; nil means all
-	Dir     string           `json:"dir,omitempty"`
-	Files   map[string]int64 `json:"files,omitempty"` // the number of bytes needed from each file in Dir
+	Regions []string `json:"regions,omitempty"` // the regions that restoring it replaces; nil means all
+	Dir     string   `json:"dir,omitempty"`
+	// by file name in Dir: how many bytes from the start of the file belong to this point
+	Files   map[string]int64 `json:"files,omitempty"`
 	Flushes []flushed.Flush  `json:"flushes,omitempty"`
 
 	fs vfs.FS

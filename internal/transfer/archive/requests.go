@@ -48,8 +48,8 @@ type Listing struct {
 }
 
 const (
-	// readSize is the size of a Read reply. It is small, so that it delays other traffic on a link
-	// only briefly.
+	// readSize is the maximum size of a Read reply. It is small, so that it delays other traffic on
+	// a link only briefly.
 	readSize = 256 << 10
 	// flushTimeout is how long List waits for the latest flush to reach the disk.
 	flushTimeout = 3 * time.Second

@@ -86,12 +86,14 @@ func (a *Archive) undoPoints() []Point {
 	return points
 }
 
-// UndoShortage returns how many more bytes of free disk space are needed to keep an undo point
-// through a restore. The restore writes written bytes to the log, and changes the data size by
-// growth. Older undo points count as free space, because they would be deleted first.
+// UndoShortage returns how many more bytes of free disk space a restore needs in order to keep its
+// undo point, the saved copy of the data that it replaces. logBytes is how much the restore writes
+// to the log, and growth is the change in the data's size. Older undo points count as free space,
+// because they would be deleted first.
 func (a *Archive) UndoShortage(written, growth int64) int64 {
 	free, err := a.c.FS.Free(a.c.Dir)
-	if err != nil { // pruneUndo also deletes nothing in this case
+	// if the free space is unknown, pruneUndo deletes nothing, so the undo point is safe
+	if err != nil {
 		return 0
 	}
 	for _, p := range a.undoPoints() {
@@ -119,14 +121,15 @@ func (a *Archive) pruneUndo() {
 	}
 	points := a.undoPoints()
 	a.hasUndo = len(points) > 0
-	// Points of unfinished loads have no expiry time, and are never deleted.
+	// The undo point of a load that is still running, or was interrupted, has no expiry time, and
+	// is never deleted.
 	points = slices.DeleteFunc(points, func(p Point) bool { return p.Expires.IsZero() })
 	free, err := a.c.FS.Free(a.c.Dir)
 	if err != nil {
 		return
 	}
-	// Compute the space that would be free without any undo points, and hand it out in order of
-	// rank.
+	// Compute the space that would be free without any undo points, and give it to the most
+	// valuable points first.
 	for _, p := range points {
 		free += p.Bytes
 	}
@@ -150,8 +153,9 @@ func (a *Archive) pruneUndo() {
 	}
 }
 
-// leftByFlushes returns how much of the size limit of keep-flushed is not used by flushes. A file
-// that several flushes share is counted once.
+// leftByFlushes returns how many bytes remain for undo points within the size limit of the
+// keep-flushed setting, after subtracting the data kept from flushes. A file that several flushes
+// share is counted once.
 func (a *Archive) leftByFlushes() int64 {
 	setting := a.c.KeepFlushed()
 	if setting.For == 0 {

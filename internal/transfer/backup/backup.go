@@ -52,7 +52,8 @@ type Source func(ctx context.Context, region string) (_ DatabaseSnapshot, caveat
 type Options struct {
 	Version            rdb.Version // 0 selects the lowest version that can hold the data
 	DropFieldLifetimes bool
-	// the database for keys with a mapped prefix, which clients see in every database
+	// PrefixDatabase is the database in which to write keys whose prefix is mapped to a region.
+	// Clients see such keys in every database, but the file needs them only once.
 	PrefixDatabase int
 }
 
@@ -75,10 +76,11 @@ type Snapshot struct {
 }
 
 type regionSnapshot struct {
-	region    *keyspace.Region
-	snapshot  DatabaseSnapshot
-	clock     command.Clock
-	databases []int // the databases whose base region this is
+	region   *keyspace.Region
+	snapshot DatabaseSnapshot
+	clock    command.Clock
+	// the databases that store their keys in this region, except for keys with a mapped prefix
+	databases []int
 }
 
 // Take makes a snapshot, which the caller must close. The caller must not hold the command lock.
@@ -291,8 +293,8 @@ func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 	return plan, err
 }
 
-// Write writes the RDB file. plan must be the result of Plan for the same options. Repeated calls
-// write the same number of bytes.
+// Write writes the RDB file in the version plan.Version. plan is normally the result of Plan for
+// the same options. Repeated calls write the same number of bytes.
 func (s *Snapshot) Write(ctx context.Context, to io.Writer, o Options, plan Summary) error {
 	w := rdb.NewWriter(to, plan.Version, s.taken)
 	for _, name := range slices.Sorted(maps.Keys(s.Aux)) {

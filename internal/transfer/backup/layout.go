@@ -10,8 +10,9 @@ import (
 // A Layout describes which regions a node stores keys in, and their limits. An import checks its
 // data against it.
 type Layout struct {
-	Databases map[int]string    `json:"databases"` // the base region of each open database
-	Prefixes  []Prefix          `json:"prefixes"`  // longest first
+	// for each open database, the region that stores its keys unless one of Prefixes matches
+	Databases map[int]string    `json:"databases"`
+	Prefixes  []Prefix          `json:"prefixes"` // longest first
 	Regions   map[string]Region `json:"regions"`
 
 	LoadsFiles bool `json:"loads_files"` // the node supports LATERAL.IMPORT and LATERAL.CHANGED

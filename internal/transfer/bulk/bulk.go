@@ -23,11 +23,12 @@ import (
 	"lateral/cache"
 )
 
-// A Node is the interface through which an import uses the node that it runs on. Its writes bypass
-// holds and markers.
+// A Node is the interface through which an import uses the node that it runs on. Its writes succeed
+// even while the import keeps clients out of the regions.
 type Node interface {
 	Holds() *Holds
-	// Marked reports whether a region has a marker.
+	// Marked reports whether a region contains the marker key, which shows that an import is
+	// unfinished.
 	Marked(region string) bool
 	// CheckWritable fails if a region takes no writes now.
 	CheckWritable(region string) error
@@ -35,16 +36,17 @@ type Node interface {
 	// replace. It fails if the region would reject p. It consumes p's value, which must not be
 	// written afterwards.
 	Measure(p *Put) (size, replaced Size, err error)
-	// Begin clears the regions in cleared, and writes markers to the regions in marked. All changes
-	// to databases happen in one step.
+	// Begin starts an import. It clears the regions listed in cleared, and writes the marker key of
+	// an unfinished import to the databases listed in marked. All changes to databases happen in
+	// one step.
 	Begin(ctx context.Context, cleared, marked []string) error
 	// Write stores one or more elements, all in the same region, which must not be an exact region.
-	// The result arrives on the channel once peers and tiers can accept more writes.
+	// It may block while peers and tiers catch up. The channel receives the result of the write.
 	Write(ctx context.Context, puts []Put) <-chan error
 	// Settle waits until the linked nodes have received the writes to the regions. For each region
 	// it returns a version timestamp that lies after these writes and before any later write.
 	Settle(ctx context.Context, regions []string) (map[string]uint64, error)
-	// Unmark removes the markers of some regions.
+	// Unmark removes the marker key from the regions, to show that the import is complete.
 	Unmark(ctx context.Context, regions []string) error
 }
 
@@ -53,7 +55,8 @@ type Put struct {
 	Region, Key string
 	Value       cache.Value
 	Expires     int64 // Unix milliseconds; 0 applies the region's default TTL
-	// replaces Value for a piece of a large value; only for databases without a tier
+	// Part, if not nil, is one piece of a large value, and is used instead of Value. Only databases
+	// without a tier accept parts.
 	Part *Part
 }
 
@@ -62,9 +65,11 @@ type Part struct {
 	Payload        string // in the format of DUMP
 	Offset, Length int    // for a string: the offset of this piece, and the total length
 	Ahead          int64  // ms by which the region's clock is ahead of the payload's times
-	// not the first part: it adds to the key, and is dropped if the key has expired or been evicted
+	// Later is true for every part but the first. Such a part adds to the key, and is dropped if
+	// the key has expired or been evicted.
 	Later bool
-	// write the part even if the key is missing, because all earlier hash fields may have expired
+	// Creates makes a later part recreate a missing key. It is set if the earlier parts held only
+	// hash fields with a TTL, which may all have expired.
 	Creates bool
 
 	// Measured is scratch space for Node.Measure. All parts of a value must share the same pointer.
@@ -84,8 +89,9 @@ func (s *Size) Add(part Size) {
 	*s = Size{s.Keys + part.Keys, s.Bytes + part.Bytes, s.Memory + part.Memory, s.Evictable + part.Evictable}
 }
 
-// Grow adds the growth caused by writing an element of the given size over one of size replaced. An
-// element that shrinks counts as zero growth, because it may be written last.
+// Grow adds to s the growth caused by overwriting an element. size and replaced are the sizes of
+// the new and the old element. An element that shrinks counts as zero growth, because it may be
+// written last, and then frees no space for the others.
 func (s *Size) Grow(size, replaced Size) {
 	more := max(size.Memory-replaced.Memory, 0)
 	s.Keys += size.Keys - replaced.Keys
@@ -112,9 +118,10 @@ type Usage struct {
 	MaxKeys  int64  `json:"max_keys"`  // < 0: no limit
 	MaxBytes int64  `json:"max_bytes"` // 0: no limit
 	Tiered   bool   `json:"tiered"`    // a disk or remote tier stores what does not fit in memory
-	Remote   bool   `json:"remote"`    // the region has a remote tier
+	Remote   bool   `json:"remote"`    // the region has a remote tier other than a backing tier
 	Lost     uint64 `json:"lost"`      // number of evicted elements that no tier has kept
-	Marked   bool   `json:"marked"`    // the region has a marker, which Size leaves out
+	// the region contains the marker key of an unfinished import, which Size does not count
+	Marked bool `json:"marked"`
 
 	// Limit is the database's own memory limit (maxmemory-dbN), or 0. Each key counts against it
 	// with its Bytes plus KeyOverhead.
@@ -124,7 +131,8 @@ type Usage struct {
 
 type exemption struct{}
 
-// Exempt returns a context whose calls do not wait for a hold or a marker.
+// Exempt returns a context for an import's own calls, which may access regions that the import has
+// closed to clients.
 func Exempt(ctx context.Context) context.Context { return context.WithValue(ctx, exemption{}, true) }
 
 // IsExempt reports whether a context derives from a result of Exempt.

@@ -51,11 +51,13 @@ func (p *Plan) Check(reports []Report) error {
 	return nil
 }
 
-// markerBytes is an upper bound for what a marker counts against MaxBytes.
+// markerBytes is an upper bound for the size of the key that marks an unfinished import, as counted
+// against MaxBytes.
 const markerBytes = 32
 
-// Markable returns the regions that can safely hold a marker. They must have no tier, and capacity
-// for one more key, so that the marker neither evicts a key nor is evicted.
+// Markable returns the regions that can safely store the key that marks an unfinished import. They
+// must have no tier, and capacity for one more key, so that the marker neither evicts a key nor is
+// evicted.
 func (p *Plan) Markable(reports []Report) []string {
 	return slices.DeleteFunc(p.Regions(), func(region string) bool {
 		growth := p.Growth[region]
@@ -120,8 +122,9 @@ func (p *Plan) checkOwnLimit(r *Report, region string) error {
 // the limit, and must still be restorable.
 func (p *Plan) allowedOvershoot(limit int64) int64 { return limit/128 + min(p.Largest, limit/16) }
 
-// limitOf returns the memory limit to check against. If the import replaces all data, the current
-// heap overhead is disregarded.
+// limitOf returns the memory limit to check against. A node lowers its limit by its current heap
+// overhead (Report.Overhead). If the import replaces all data, the limit without that reduction
+// applies.
 func (p *Plan) limitOf(r *Report) int64 {
 	if p.replacesAll(r) {
 		return r.wholeLimit()
@@ -206,8 +209,9 @@ func findEvictions(before, now []Report, expected func(region string, earlier, u
 	return nil
 }
 
-// fillsDatabase reports whether a database's evictions are explained by the overshoot that
-// checkOwnLimit has allowed.
+// fillsDatabase reports whether a database is expected to evict keys, because the imported data
+// alone is slightly over its limit. checkOwnLimit allows this, so that the backup of a full
+// database can be restored.
 func (p *Plan) fillsDatabase(region string, before, now Usage) bool {
 	counted, replaced := p.countedAfter(region, before)
 	return replaced && before.Limit > 0 && counted > before.Limit && now.Limit >= before.Limit

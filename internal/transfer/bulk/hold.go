@@ -16,10 +16,11 @@ import (
 )
 
 const (
-	// LeaseTime is how long a hold lasts after its last renewal.
+	// LeaseTime is how long a node keeps blocking clients after the import last renewed its hold.
 	LeaseTime = 15 * time.Second
-	// renewInterval is the time between renewals. It also determines how soon a newly linked node
-	// is held, and how soon a lack of memory is noticed.
+	// renewInterval is how often an import renews its hold on the other nodes. Each renewal also
+	// blocks the clients of newly linked nodes, and collects memory reports, so it determines how
+	// soon a lack of memory is noticed.
 	renewInterval = 250 * time.Millisecond
 	// replyTimeout bounds the wait for the replies of other nodes.
 	replyTimeout = 10 * time.Second
@@ -43,7 +44,8 @@ type Holds struct {
 
 	mu    sync.Mutex // guards the fields below, and is held during Config.Hold
 	owner uint64     // ID of the current hold's owner, or 0
-	// the last owner to release; stops a delayed renewal from taking the hold again
+	// released is the ID of the last owner that released its hold. A delayed renewal from that
+	// owner is ignored.
 	released uint64
 	until    time.Time
 	drain    func()

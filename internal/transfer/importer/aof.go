@@ -318,7 +318,7 @@ func (r *aofReplay) ask(requests [][]string) ([]respclient.Reply, error) {
 // restoreDeadlines subtracts expiryShift from the expiry times of all keys and hash fields on the
 // target.
 func (r *aofReplay) restoreDeadlines() error {
-	if err := r.target.checkEvictions(); err != nil { // also refreshes the list of databases
+	if err := r.target.checkEvictions(); err != nil { // this also reloads the list of databases that the loop below uses
 		return err
 	}
 	for _, database := range slices.Sorted(maps.Keys(r.target.layout.Databases)) {

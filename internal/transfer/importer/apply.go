@@ -31,8 +31,9 @@ type sentUnit struct {
 	probes      []versionProbe
 }
 
-// applyUnits applies units to the target in batches. A batch ends where repaired keys have to be
-// stored, and before a unit with one of the specials, such as FLUSHDB.
+// applyUnits applies commands and transactions from the source to the target, in batches. A batch
+// ends at the offset where keys that were copied again must be stored. It also ends before a
+// command that needs special handling, such as FLUSHDB.
 func (f *streamApplier) applyUnits(ctx context.Context, units []streamUnit) error {
 	for len(units) > 0 {
 		// Store the repaired keys at exactly the offset at which they were read.
@@ -78,7 +79,8 @@ func (u *streamUnit) special() bool {
 	return slices.ContainsFunc(u.writes, func(w streamWrite) bool { return specials[w.name] != nil })
 }
 
-// applySpecial applies the writes of a unit one by one.
+// applySpecial applies a command or transaction that cannot be forwarded unchanged, such as
+// FLUSHDB. It applies the writes one by one.
 func (f *streamApplier) applySpecial(ctx context.Context, u *streamUnit) error {
 	for i := range u.writes {
 		var err error
@@ -171,8 +173,9 @@ func (f *streamApplier) prepareBatch(ctx context.Context, units []streamUnit) (b
 			}
 			f.guard(ctx, &s, u.end, written)
 			out.writes = append(out.writes, s)
-			// A unit of guarded removals is not sent as a transaction, which could be rejected if
-			// it spans two regions.
+			// Removals that are sent as checking scripts (see guard) do not need MULTI. If a
+			// transaction has only such removals, it is sent without MULTI, which the target could
+			// reject for spanning two regions.
 			if s.guardScript != nil {
 				continue
 			}
@@ -259,8 +262,8 @@ func (f *streamApplier) askForKeys(ctx context.Context, w *streamWrite) (keys []
 }
 
 // recordOutcome processes the target's reply to a write. It updates the expiry times, and marks the
-// keys as stale if they may now differ from the source. The source and the target both ran the
-// write between the Unix millisecond times before and after.
+// keys as stale if they may now differ from the source. Both the source and the target ran the
+// write between earliest and latest, in Unix milliseconds.
 func (f *streamApplier) recordOutcome(s *sentWrite, before, after int64) error {
 	f.result.Commands++
 	if len(s.keys) == 0 {
@@ -269,8 +272,8 @@ func (f *streamApplier) recordOutcome(s *sentWrite, before, after int64) error {
 	if s.name != "DEL" && s.name != "UNLINK" && s.name != "HDEL" { // these may come from expiry, and not from a client
 		f.result.LastWrite = time.Now()
 	}
-	// Do not leave a failed guarded removal to a repair, which would remove the key even if an
-	// application has renewed it.
+	// If the script that conditionally removes an expired key has failed, fail the import. Copying
+	// the key again instead would remove it even if an application has renewed it.
 	if s.guardScript != nil && s.refusal != nil && s.refusedName == s.name {
 		return fmt.Errorf("the service refuses to remove %v: %w", s.keys[0], s.refusal)
 	}

@@ -61,9 +61,9 @@ func (d *deadlines) setField(p dbKey, name string, at int64) {
 	d.fields[p.hash()][strings.Clone(name)] = at
 }
 
-// passed reports whether, by the time now, the target may have expired the key or a hash field that
-// w mentions. It also reports true if all the key's expiring fields are past, because a hash
-// disappears with its last field, and its own TTL is then lost.
+// passed reports whether the target may have expired data that w depends on by the time now. That
+// is so if the key has expired, or a hash field that w mentions. It is also so if all fields with a
+// TTL have expired, because a hash disappears with its last field, and its own TTL is then lost.
 func (d *deadlines) passed(p dbKey, w *streamWrite, now int64) bool {
 	at, expires := d.keys[p.hash()]
 	if expires && at <= now {

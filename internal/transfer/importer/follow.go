@@ -27,9 +27,12 @@ type streamApplier struct {
 	// by then have been repaired.
 	goalOffset int64
 	goalTime   time.Time // zero if there is no current goal
-	goalMark   int       // staleKeys.mark when goalOffset was applied; -1 before that
-	caughtUpAt time.Time // goalTime of the last goal that was reached
-	since      time.Time // the source ran all unapplied writes after this time
+	// the result of staleKeys.mark when goalOffset was applied, which identifies the keys to repair
+	// first; -1 before that
+	goalMark   int
+	caughtUpAt time.Time // the target has all writes that the source had accepted by this time
+	// a lower bound for the time at which the source ran any write that is not applied yet
+	since time.Time
 }
 
 // startOverRemedy is the advice for an import that has failed after applications may have started
@@ -72,8 +75,9 @@ func (f *streamApplier) run(ctx context.Context, l *replicationLink, existing Po
 	if next == nil {
 		return nil, err
 	}
-	// After a backlog overrun, start again only if clearing the target cannot destroy keys that the
-	// source does not have.
+	// If the source has overrun its backlog, the target must be cleared and copied again. That is
+	// safe only if it holds no other keys: none kept by --merge, and none that applications wrote
+	// after it caught up.
 	_, overrun := errors.AsType[resync](err)
 	if overrun && f.config.Existing != Merge && !f.caughtUp && ctx.Err() == nil {
 		f.note("the source has overrun its backlog (repl-backlog-size), so everything is copied again")
@@ -106,8 +110,7 @@ func (f *streamApplier) start(ctx context.Context, l *replicationLink, existing 
 
 const (
 	tick = 100 * time.Millisecond
-	// caughtUpWindow is how long the import counts as caught up after the time of its last reached
-	// goal.
+	// caughtUpWindow is how far the target may be behind the source and still count as caught up.
 	caughtUpWindow = 3 * time.Second
 	// drainTime is how long the final drain may go without progress.
 	drainTime = 10 * time.Second

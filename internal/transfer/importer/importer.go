@@ -24,7 +24,7 @@ type Policy uint8
 const (
 	Refuse Policy = iota // the databases that get keys must be empty
 	Merge                // keys of the same name are replaced
-	Flush                // all databases are cleared first
+	Flush                // all databases, or those in Config.Scope, are cleared first
 )
 
 // Config configures an import.
@@ -32,7 +32,7 @@ type Config struct {
 	Target   net.Conn // to the service; the import closes it
 	Existing Policy
 	Evict    bool           // allows evicting keys that have a TTL if memory is short
-	Scope    *restore.Scope // nil unless it is a restore
+	Scope    *restore.Scope // limits a restore to some regions; nil for an ordinary import
 	Settings *Settings      // nil skips the comparison of settings and users
 	TempDir  string         // "" means the system's temporary directory
 
@@ -106,7 +106,8 @@ type importJob struct {
 	versions  versions
 	source    sourceState
 	settings  *profile.Plan // the settings changes still to be applied, or nil
-	// CaughtUp has been reported, so applications may be writing to the target
+	// caughtUp is true once the CaughtUp phase has been reported. Applications may be writing to
+	// the target from then on.
 	caughtUp bool
 	result   Result
 

@@ -37,7 +37,8 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 	if err == nil {
 		err = j.target.readLayout()
 	}
-	// with a scope, the service checks this, since it knows the affected regions
+	// For a restore, leave the check for existing keys to the service, which knows the regions in
+	// scope.
 	if err == nil && existing == Refuse && j.config.Scope == nil {
 		err = c.checkEmpty()
 	}

@@ -9,8 +9,8 @@ type partOrigins map[sharedPart]int
 
 type sharedPart struct{ region, prefix string }
 
-// claim records that p's database uses p's part, and returns an error if another database already
-// does. A nil map accepts everything.
+// claim records that p's database writes to the region and mapped prefix that store the key p. It
+// returns an error if another database already writes there. A nil map accepts everything.
 func (o partOrigins) claim(t *target, p dbKey) error {
 	if o == nil {
 		return nil

@@ -32,8 +32,9 @@ func (l *pipeline) probe(p dbKey, into *respclient.Reply) {
 	l.into[len(l.into)-1] = into
 }
 
-// addUnit queues the writes of a unit, with version probes before and after them. It returns the
-// index range of the requests for the writes.
+// addUnit queues the writes of a command or transaction. Before and after them it queues
+// LATERAL.CHANGED requests, which read the keys' versions. It returns the range of l.requests that
+// holds the writes.
 func (l *pipeline) addUnit(u *sentUnit) (span [2]int) {
 	for i := range u.probes {
 		if p := &u.probes[i]; !p.replaced {

@@ -41,7 +41,9 @@ const sourceClockError, deadlineError = 1000, 10
 type sourceState struct {
 	ahead int64 // ms by which the source's clock is ahead of this host's
 
-	evicted      string // the source's evicted_keys counter at the offset sampled
+	// the source's evicted_keys counter when it was last read, at the replication offset in the
+	// next field
+	evicted      string
 	sampled      int64
 	evictingUpTo int64 // removals up to this offset may be evictions
 
@@ -98,7 +100,8 @@ func (f *streamApplier) guardFields(p dbKey, names []string) []string {
 // mayHaveEvicted reports whether a removal at the given stream offset may be an eviction, because
 // the source's eviction counter changed around that offset.
 func (f *streamApplier) mayHaveEvicted(ctx context.Context, offset int64) bool {
-	if !f.target.layout.LoadsFiles { // such a service has no versions, so the script would skip every removal
+	// an old service has no key versions, so the checking script would never remove the key
+	if !f.target.layout.LoadsFiles {
 		return false
 	}
 	if offset > f.source.sampled {

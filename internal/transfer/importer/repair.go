@@ -24,8 +24,9 @@ type staleKeys struct {
 	taken     int            // total number of keys ever fetched
 	stored    int            // total number of keys ever stored
 
-	// fetched holds the values of the current round's keys as of offset, which the import has not
-	// passed yet. A nil entry means that the key did not exist. The map is nil between rounds.
+	// fetched holds the values that were read from the source for the current round. They are valid
+	// at the replication offset in the next field, which the import has not passed yet. A nil entry
+	// means that the key did not exist. The map is nil between rounds.
 	fetched map[dbKey]*rdb.Entry
 	offset  int64
 }
@@ -47,9 +48,10 @@ func (s *staleKeys) add(keys []dbKey) {
 	}
 }
 
-// touch reports whether any of a write's keys is stale. If so, all its keys become stale, and are
-// queued unless the current round already has them all. Keys that are written together thus end up
-// in the same round.
+// touch is called with the keys of a write, and reports whether any of them is stale. If so, the
+// write may have spread wrong data to the other keys, so touch queues them all to be copied again,
+// unless they have all been fetched already. Keys that are written together are thus copied
+// together.
 func (s *staleKeys) touch(keys []dbKey) (stale bool) {
 	covered := 0
 	for _, p := range keys {
@@ -64,8 +66,8 @@ func (s *staleKeys) touch(keys []dbKey) (stale bool) {
 	return stale || covered > 0
 }
 
-// dueBefore reports whether the current round must be stored before applying the unit that ends at
-// offset end.
+// dueBefore reports whether the fetched keys must be stored before applying the command or
+// transaction that ends at the given replication offset.
 func (s *staleKeys) dueBefore(end int64) bool { return s.fetched != nil && s.offset < end }
 
 // mark returns a token for the keys that are stale at this moment. repaired reports whether all of

@@ -32,8 +32,8 @@ const (
 
 func (s *Source) failed(err error) error { return fmt.Errorf("%s: %w", s.Address, err) }
 
-// dial connects and authenticates. The connection is closed when ctx is canceled, unless the caller
-// has called keep.
+// dial connects and authenticates. Canceling ctx closes the connection, until the caller calls the
+// returned function keep.
 func (s *Source) dial(ctx context.Context, timeout time.Duration) (_ *respclient.Conn, keep func() bool, err error) {
 	dialer := &net.Dialer{Timeout: dialTimeout}
 	dial := dialer.DialContext
@@ -80,8 +80,8 @@ type replicationLink struct {
 // errNoReplica is wrapped if the source permanently rejects PSYNC.
 var errNoReplica = errors.New("the server allows no replica")
 
-// replicate connects as a replica, and asks for the writes after offset in the stream with the
-// replication ID history. If history is "", it asks for a full sync.
+// replicate connects to the source as a replica. It asks for the writes after offset in the stream
+// identified by replID, or for a full sync if replID is "".
 func (s *Source) replicate(ctx context.Context, history string, offset int64) (*replicationLink, error) {
 	conn, keep, err := s.dial(ctx, sourceTimeout)
 	if err != nil {
@@ -177,7 +177,7 @@ func copyUpToMark(from *respclient.Reader, mark []byte, to io.Writer, progress f
 		arrived, _ := from.Peek(from.Buffered())
 		data, _, found := bytes.Cut(arrived, mark)
 		if !found {
-			data = arrived[:len(arrived)-markSize+1] // the remaining bytes may be the start of the delimiter
+			data = arrived[:len(arrived)-markSize+1] // hold back the last bytes, which may be the start of the delimiter
 		}
 		if _, err := to.Write(data); err != nil {
 			return err

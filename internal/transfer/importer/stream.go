@@ -43,7 +43,8 @@ type replicationStream struct {
 	connected atomic.Bool
 	replID    atomic.Value // string: the replication ID of the latest link
 	received  atomic.Int64 // the offset received so far
-	// the offset acknowledged to the source, so that WAIT there covers the target
+	// applied is the offset up to which the target has the writes. It is acknowledged to the
+	// source, so that WAIT on the source also waits for the target.
 	applied atomic.Int64
 
 	source  *Source
@@ -58,7 +59,7 @@ type resync struct{ *replicationLink }
 
 func (resync) Error() string { return "the source cannot continue" }
 
-// waitingUnits bounds the units in memory.
+// waitingUnits limits how many parsed commands and transactions wait in memory.
 const waitingUnits = batchCommands
 
 // newStream starts receiving writes on l, whose snapshot has already been read. It takes ownership
@@ -167,8 +168,8 @@ func (s *replicationStream) redial(ctx context.Context, l *replicationLink) (*re
 	return nil, ctx.Err()
 }
 
-// parse reads units from the spool, which starts at the given replication offset, and sends them to
-// s.units.
+// parse reads commands and transactions from the spool file, and sends them to s.units. offset is
+// the replication offset at which the file starts.
 func (s *replicationStream) parse(ctx context.Context, offset int64, database int) error {
 	p := unitParser{in: respclient.NewReader(s.backlog), database: database}
 	for {

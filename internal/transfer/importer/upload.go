@@ -29,7 +29,8 @@ func (j *importJob) upload(ctx context.Context, file *io.SectionReader, existing
 	if j.deadlines == nil {
 		return nil
 	}
-	clear(j.target.lost) // the service has already checked the evictions during the load
+	// count evictions afresh, because the service has already checked those during the load
+	clear(j.target.lost)
 	return j.target.readLayout()
 }
 

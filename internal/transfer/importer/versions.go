@@ -28,8 +28,9 @@ func (f *streamApplier) versionOf(p dbKey) string {
 	return max(f.versions.keys[p.hash()], f.versions.loaded[region])
 }
 
-// A versionProbe holds a key's replies to LATERAL.CHANGED before and after a unit. before is not
-// requested, and stays null, if the unit replaces the key.
+// A versionProbe holds a key's version (the reply to LATERAL.CHANGED) before and after a command or
+// transaction. If the command replaces the key, the earlier version is not requested, and stays
+// null.
 type versionProbe struct {
 	dbKey
 	replaced      bool
@@ -42,8 +43,8 @@ func (s *sentWrite) replaces() bool {
 	return s.guardScript == nil && s.name != "HDEL" && s.ignoresOldValue()
 }
 
-// probesOf returns one probe for each distinct key of a unit, or nil if the service is too old to
-// report versions.
+// probesOf returns one versionProbe for each distinct key of the writes, or nil if the service is
+// too old to report versions.
 func (t *target) probesOf(writes []sentWrite) (probes []versionProbe) {
 	if !t.layout.LoadsFiles {
 		return nil

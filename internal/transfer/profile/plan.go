@@ -121,8 +121,8 @@ func comparedForm(name, value string) string {
 	return value
 }
 
-// compareUser adds the differences of one user to the plan. here is nil if the cluster does not
-// have the user.
+// compareUser adds the differences of one user to the plan. rules are the user's ACL rules on the
+// source. clusterUser is nil if the cluster does not have the user.
 func (p *Plan) compareUser(name string, rules []string, here *acl.User, passwordIsOwn bool) {
 	there, err := acl.Parser{Catalog: p.cluster.Catalog}.New(name, rules...)
 	if err != nil {
@@ -140,8 +140,8 @@ func (p *Plan) compareUser(name string, rules []string, here *acl.User, password
 	}
 }
 
-// compareLogins returns the ACL rules that give the user here the flags and passwords of the
-// source's user there. It returns nil if they match or must be kept.
+// compareLogins returns the ACL rules that give clusterUser the flags and passwords of sourceUser.
+// It returns nil if they already match, or if the cluster's passwords must be kept.
 func (p *Plan) compareLogins(there, here *acl.User, passwordIsOwn bool) (rules []string) {
 	samePasswords := slices.Equal(slices.Sorted(slices.Values(there.Hashes(""))), slices.Sorted(slices.Values(here.Hashes(""))))
 	if samePasswords && loginText(there) == loginText(here) {
@@ -173,8 +173,8 @@ func loginText(u *acl.User) string {
 	return "cannot log in"
 }
 
-// comparePermissions returns the ACL rules that give the user here the command, key and channel
-// permissions of the source's user there.
+// comparePermissions returns the ACL rules that give clusterUser the command, key and channel
+// permissions of sourceUser.
 func (p *Plan) comparePermissions(there, here *acl.User) (rules []string) {
 	if there.Permissions() == here.Permissions() {
 		return nil

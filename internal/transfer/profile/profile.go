@@ -24,11 +24,11 @@ type Profile struct {
 	// reported but never copied.
 	Others map[string]string
 	// MaxMemory is a running server's maxmemory in bytes, or 0. Databases lists the numbers of its
-	// non-empty databases.
+	// non-empty databases, or just "0" if all are empty.
 	MaxMemory int64
 	Databases []string
-	// Partial means that the cluster will also hold other keys, so MaxMemory would be too low for
-	// it.
+	// Partial is true if the cluster will also hold keys from elsewhere, such as other shards, so
+	// that MaxMemory would be too low a limit for the cluster.
 	Partial bool
 	// Unread describes the parts that the server refused to show, with the reasons.
 	Unread []string

@@ -50,7 +50,8 @@ func ReadServer(send Pipeline) (Profile, error) {
 	if info.Field("aof_enabled") != "1" { // appendfsync has no effect without an append-only file
 		delete(p.Settings, "appendfsync")
 	}
-	// Redis 6 has a different default, which its users' rules already reflect
+	// Do not report acl-pubsub-default for Redis 6. Its default differs from Lateral's, but the
+	// users' rules already reflect it.
 	if strings.HasPrefix(info.Field("redis_version"), "6.") {
 		delete(p.Others, "acl-pubsub-default")
 	}

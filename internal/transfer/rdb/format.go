@@ -106,7 +106,7 @@ const (
 // The opcodes of a file.
 const (
 	opFirst       = 240 // bytes from here up are opcodes, not value types
-	opKeyMetadata = 243 // in Valkey: a slot that is being imported
+	opKeyMetadata = 243 // in Valkey, this opcode instead marks a slot that is being imported
 	opSlotInfo    = 244
 	opFunction    = 245
 	opFunctionOld = 246
@@ -140,7 +140,8 @@ const (
 
 const memberCost = 25
 
-// Every error about the input wraps one of these.
+// The errors for a value or file that cannot be decoded wrap one of these. See also ErrAppendOnly
+// and ErrPayload.
 var (
 	ErrDamaged     = errors.New("damaged")
 	ErrUnsupported = errors.New("not supported")

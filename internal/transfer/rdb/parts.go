@@ -76,8 +76,8 @@ func (in *decoder) longCompressed(packedSize, size uint64) string {
 var errStopped = errors.New("the reader of the parts has stopped")
 
 // OpenPayload validates and decodes a DUMP payload. A large value is not kept in memory. Its Parts
-// iterator decodes the payload again on each use. most limits the size of what is decoded in one
-// piece, and the length of a string.
+// iterator decodes the payload again on each use. maxBytes limits the size of what is decoded in
+// one piece, and the length of a string.
 func OpenPayload(payload []byte, most int) (Value, error) {
 	start, err := openPayload(payload, most)
 	if err != nil {

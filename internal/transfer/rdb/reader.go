@@ -44,9 +44,9 @@ func (in *decoder) note(text string) {
 // checksum and returns io.EOF. Any other error includes its position in the file.
 func (r *Reader) Next() (Entry, error) { return r.NextInParts(nil, nil) }
 
-// NextInParts reads the next key in bounded memory, however large the key is. It passes every part
-// but the last to part, and returns the last. whole, if not nil, is called with the key before its
-// value is read, and returns true if the value must not be split. Errors are reported as by Next.
+// NextInParts reads the next key in bounded memory, however large the key is. It calls onPart with
+// every part of the value but the last, and returns the last. If keepWhole is not nil, it is called
+// before the value is read, and returns true to prevent splitting. Errors are reported as by Next.
 func (r *Reader) NextInParts(whole func(*Entry) bool, part func(*Entry) error) (Entry, error) {
 	in := &r.in
 	if in.version == 0 {
@@ -292,8 +292,8 @@ func (in decoder) onlyValue(part func(*Value) error) (Value, error) {
 	return v, nil
 }
 
-// DecodePayload decodes a DUMP payload in one piece. It fails if the value exceeds most bytes. The
-// value shares no memory with payload.
+// DecodePayload decodes a DUMP payload in one piece. It fails if the value is larger than maxBytes.
+// The value shares no memory with payload.
 func DecodePayload(payload []byte, most int) (Value, error) {
 	in, err := openPayload(payload, most)
 	if err != nil {

@@ -49,6 +49,7 @@ type streamBuilder struct {
 	streamSummary
 }
 
+// stream reads a stream value: its nodes, its counters, and then its consumer groups.
 func (in *decoder) stream(encoding byte) *StreamValue {
 	s := &streamBuilder{}
 	in.repeat(func() { in.streamNode(s) })
@@ -83,7 +84,7 @@ func (in *decoder) streamNode(s *streamBuilder) {
 		return
 	}
 	base := ID{binary.BigEndian.Uint64(key), binary.BigEndian.Uint64(key[8:])}
-	// Read the head.
+	// Read the node's head: the entry counts, the shared field names, and a terminating 0.
 	live := r.number()
 	r.number() // deleted entries
 	names := in.words(r, r.number())
@@ -149,8 +150,8 @@ func (in *decoder) addEntry(s *streamBuilder, e StreamEntry) {
 	s.add(e.ID)
 }
 
-// readUpTo returns the Group.Read that Redis assumes for a group at id when the encoding has no
-// counters. It treats the current entries as all that were ever added.
+// readUpTo estimates how many entries a group has read if its last delivered ID is id. Old
+// encodings do not store this count. Like Redis, it assumes that no entry was ever deleted.
 func (s *streamBuilder) readUpTo(id ID) int64 {
 	switch {
 	case s.entries == 0, id.Compare(s.first) < 0:

@@ -73,9 +73,11 @@ type Status struct {
 	Expired int      `json:"expired"` // keys skipped because they had expired
 	Notes   []string `json:"notes,omitempty"`
 
-	Changed  bool              `json:"changed"`            // the cluster no longer has the old data
-	Versions map[string]uint64 `json:"versions,omitempty"` // the result of bulk.Node.Settle
-	Undo     string            `json:"undo,omitempty"`     // the restore point that has the old data
+	Changed bool `json:"changed"` // the cluster no longer has the old data
+	// by region: a version timestamp between the import's writes and any later write; see
+	// bulk.Node.Settle
+	Versions map[string]uint64 `json:"versions,omitempty"`
+	Undo     string            `json:"undo,omitempty"` // the restore point that has the old data
 	Error    string            `json:"error,omitempty"`
 	Remedy   string            `json:"remedy,omitempty"`
 }
@@ -84,7 +86,7 @@ type Status struct {
 type Job struct {
 	config  Config
 	options Options
-	chosen  []*keyspace.Region // the base regions of Scope.Databases
+	chosen  []*keyspace.Region // the regions that store the databases listed in Scope.Databases
 	plan    bulk.Plan
 	hold    *bulk.Hold
 
@@ -168,8 +170,8 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 	return j.replace(ctx, file)
 }
 
-// prepare measures the file and acquires the hold. It checks the capacity first, so that clients
-// are not blocked for a file that clearly does not fit.
+// prepare measures the file, and then blocks the clients of the affected regions on all nodes. It
+// checks the capacity first, so that clients are not blocked for a file that clearly does not fit.
 func (j *Job) prepare(ctx context.Context, file io.ReaderAt) error {
 	if err := j.measure(ctx, file); err != nil {
 		return err
@@ -237,8 +239,8 @@ func (j *Job) check(reports []bulk.Report) error {
 	return j.plan.Check(reports)
 }
 
-// anyRegionHad reports whether property was true on this node for any region of the plan when the
-// hold began.
+// anyRegionHad reports whether any region that the import writes to satisfied property, on this
+// node, when the import began to block clients.
 func (j *Job) anyRegionHad(property func(bulk.Usage) bool) bool {
 	own := j.hold.First.Reports[0]
 	return slices.ContainsFunc(j.plan.Regions(), func(region string) bool { return property(own.Regions[region]) })

@@ -71,9 +71,9 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) er
 	return failure
 }
 
-// cutMembers splits off as many members of a large key's part as one write should carry, and leaves
-// the others in rest. Each member may fall into a different leaf of the collection, and a write
-// copies every leaf that it touches.
+// cutMembers splits a limited number of members off one part of a large key, and leaves the others
+// in rest. The limit bounds the memory of one write: each member may fall into a different leaf of
+// the collection's tree, and a write copies every leaf that it touches.
 func cutMembers(rest *rdb.Entry) (first rdb.Entry, more bool) {
 	const most = 512
 	first = *rest
@@ -187,9 +187,9 @@ func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 	return j.completePlan(ctx)
 }
 
-// completePlan adds the regions that receive no keys, but will be cleared or still have the marker
-// of an earlier import. It waits until every region of the plan has loaded its data, and checks
-// that it is writable.
+// completePlan adds to the plan the regions that receive no keys, but will be cleared, or are still
+// marked by an interrupted import. It waits until every region of the plan has loaded its data, and
+// checks that it is writable.
 func (j *Job) completePlan(ctx context.Context) error {
 	j.config.Space.OpenUsed()
 	for _, r := range j.config.Space.Regions() {
@@ -269,8 +269,8 @@ func (j *Job) load(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, verif
 	if err := w.await(0); err != nil {
 		return err
 	}
-	// Remove the markers only after all nodes have the writes, and fresh reports confirm that they
-	// fitted.
+	// Remove the keys that mark the import as unfinished only after all nodes have the writes, and
+	// fresh memory reports confirm that the data fitted.
 	versions, err := node.Settle(ctx, regions)
 	if err != nil {
 		return err
@@ -299,8 +299,8 @@ type writeBatch struct {
 }
 
 // A batch is small, so that it delays the clients of other regions only briefly. Several batches
-// are in flight, so that peers can apply some while the next is written. Together they fit in the
-// smallest change log.
+// are in flight, so that peers can apply some while the next is written. Together they fit in a
+// change log of the smallest size.
 const batchKeys, batchBytes, maxBatchesInFlight = 512, 128 << 10, 4
 
 func (w *batchWriter) add(ctx context.Context, r *fileRecord) error {
@@ -354,7 +354,7 @@ func (w *batchWriter) flush(ctx context.Context, b *writeBatch) error {
 	return w.await(maxBatchesInFlight)
 }
 
-// await waits until no more than most batches are in flight, or one has failed.
+// await waits until at most maxInFlight batches are in flight, or one has failed.
 func (w *batchWriter) await(most int) (err error) {
 	for len(w.inFlight) > most && err == nil {
 		err = <-w.inFlight[0]

@@ -100,8 +100,9 @@ func (j *Job) confirmUndo() {
 	}
 }
 
-// keepPrevious makes a restore point from the saved file, before the first change. If that fails, a
-// restore is aborted, whereas an import continues with a note.
+// keepPrevious turns the file with the saved keys into a restore point, so that the load can be
+// undone later. It runs before the first change. If it fails, a restore is aborted, whereas an
+// ordinary import continues with a note.
 func (j *Job) keepPrevious() (discard func(), err error) {
 	if j.config.Archive == nil || !j.needsSave() {
 		return func() {}, nil

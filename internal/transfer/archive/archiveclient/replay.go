@@ -106,7 +106,8 @@ func (r *flushReplay) writePass(ctx context.Context, inShare func(key string) bo
 	err := r.read(ctx, func(name string) persist.Target {
 		return persist.TargetFunc(func(kind byte, c *cache.Change) (err error) {
 			own := name == r.flush.Region && inShare(c.Element.Key)
-			// Range removals apply to every pass.
+			// Skip records that this pass does not need. Removals of key ranges are always needed,
+			// because they may affect any key.
 			if !own && kind != journal.Range && !r.sources[regionKey{name, c.Element.Key}] {
 				return nil
 			}
@@ -123,7 +124,8 @@ func (r *flushReplay) writePass(ctx context.Context, inShare func(key string) bo
 	if err != nil || rebuilt == nil {
 		return err
 	}
-	// Write only this pass's keys, and not the sources that were rebuilt for them.
+	// Write only this pass's keys. Skip the keys that were rebuilt only because a COPY or RENAME
+	// reads them.
 	rebuilt.Table.Each(func(rec store.Record) bool {
 		_, named := jcs.ClientKey(rec.Key)
 		if rec.State == cache.Live && named && inShare(rec.Key) {

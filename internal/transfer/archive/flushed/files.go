@@ -85,7 +85,8 @@ func (k *Keeper) link(files func() (persist.Chain, error)) (persist.Chain, error
 		if size, _ := vfs.Size(k.c.FS, path); size >= p.Size {
 			continue
 		}
-		// copying the data directory may have turned the link into an outdated copy
+		// Replace a file that is too short. If the data directory was copied, the hard link has
+		// become a separate file that no longer grows with the log.
 		k.c.FS.Remove(path)
 		if err := k.c.FS.Link(filepath.Join(k.c.DataDir, p.Name), path); err != nil {
 			return chain, err
@@ -134,7 +135,8 @@ func (k *Keeper) costs(files func() (persist.Chain, error)) (map[string]int64, e
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	present, _ := files() // after an error, more links count as using space
+	// if this fails, links to files in use are counted too, which only overestimates
+	present, _ := files()
 	costs := map[string]int64{}
 	for _, name := range names {
 		costs[name], err = vfs.Size(k.c.FS, k.path(name))
@@ -148,8 +150,8 @@ func (k *Keeper) costs(files func() (persist.Chain, error)) (map[string]int64, e
 	return costs, nil
 }
 
-// fit keeps as many states as fit in room bytes, in order of rank. A file that several states share
-// is charged once.
+// fit keeps as many flushed states as fit in maxBytes of disk space, most valuable first. A file
+// that several states share is charged once.
 func (k *Keeper) fit(costs map[string]int64, room int64) {
 	k.stored.filterByRank(func(s *State) bool {
 		links := s.Links()

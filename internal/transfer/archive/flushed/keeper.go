@@ -45,11 +45,11 @@ type Keeper struct {
 	inProgress int
 	grouping   flushGrouper
 	noted      flushIndex
-	count      uint64 // number of flushes noted so far
-	handled    uint64 // number of noted flushes that have been stored or discarded
+	count      uint64 // number of flushes that End has recorded
+	handled    uint64 // number of recorded flushes that have been stored or discarded
 	// listed is a copy of stored.States that can be read without waiting for the disk.
 	listed  []State
-	lost    State // the latest state that was discarded before it expired
+	lost    State // the latest flushed data that was discarded before it expired, for Loss
 	whyLost string
 
 	// These fields are used only by the goroutine that writes the log.
@@ -121,7 +121,8 @@ func (k *Keeper) End(f Flush) {
 		return
 	}
 	k.noted.Counts[f.Region]++
-	// Bound the memory for noted flushes whenever a new state begins.
+	// Limit the list of flushes that wait for the log writer. Do so only at the first flush of a
+	// command, so that a FLUSHALL is not ranked while it is incomplete.
 	if len(k.noted.States) >= maxNoted && k.grouping.first == f.Stamp {
 		k.noted.enforceLimits()
 	}

@@ -16,8 +16,8 @@ import (
 	"lateral/internal/storage/persist"
 )
 
-// LoggedPrefix is prepended to a region's name in the data files if the host has the region only
-// because it appears in the primary's log.
+// LoggedPrefix is prepended to a region's name in the data files if the host has not opened the
+// region itself, and stores it only because the primary's log contains it.
 const LoggedPrefix = "\x00"
 
 // A Flush describes the flush of one region.
@@ -136,8 +136,9 @@ func (x *flushIndex) filterByRank(keep func(*State) bool) {
 // states of other databases.
 const maxStates, maxStatesPerSet = 32, 5
 
-// enforceLimits applies maxStates and maxStatesPerSet. Within each set of databases, one place is
-// reserved for the set's newest state. Up to half of maxStates is reserved for these newest states.
+// enforceLimits drops the least valuable states until at most maxStates remain in total, and at
+// most maxStatesPerSet for each set of flushed databases. Each set's newest state gets a reserved
+// place, but these reservations take up at most half of maxStates.
 func (x *flushIndex) enforceLimits() {
 	latest, earlier, total := map[string]*State{}, map[string]int{}, 0
 	for i := range x.States {

@@ -84,7 +84,8 @@ func ParseFlushed(text string) (Flushed, error) {
 // from an unset shell variable, and turning a setting off can delete data.
 func isOff(text string) bool { return slices.Contains([]string{Off, "no", "0"}, strings.ToLower(text)) }
 
-// parseDuration returns 0 unless the text is a duration within the range.
+// parseDuration parses a Go duration, or a number of days such as "7d". It returns 0 if the text is
+// invalid, or not between one second and maxPeriod.
 func parseDuration(text string) time.Duration {
 	d, _ := time.ParseDuration(text)
 	if number, inDays := strings.CutSuffix(text, "d"); inDays {
@@ -97,8 +98,8 @@ func parseDuration(text string) time.Duration {
 	return d
 }
 
-// Reserve returns the disk space to keep free on a host with data bytes of data. The log can grow
-// to the size of the data, and a new snapshot is then written in addition.
+// Reserve returns the disk space to keep free on a host whose data takes dataBytes. The log can
+// grow to the size of the data, and a new snapshot is then written in addition.
 func Reserve(data int64) int64 { return 2*data + 128<<20 }
 
 // MinReserve returns the minimum disk space to keep free. It is enough for the next snapshot, and

@@ -54,9 +54,9 @@ func (w *Writer) write(ctx context.Context, r Region, c *cache.Command, p *bulk.
 	return err
 }
 
-// preparePart fills in c's value from a part, and reports whether c still has to be executed. A
-// later part of a string is written here directly, and a later part of a missing key may be
-// dropped.
+// preparePart sets c's value from one part of a large value, and reports whether the caller must
+// execute c. It returns false for the later parts of a string, which it appends itself. It also
+// returns false if the key has disappeared since the previous part, unless p.Creates is set.
 func (w *Writer) preparePart(r Region, c *cache.Command, p *bulk.Part) (due bool, err error) {
 	part, err := decodePart(p)
 	if err != nil {
@@ -71,7 +71,7 @@ func (w *Writer) preparePart(r Region, c *cache.Command, p *bulk.Part) (due bool
 	}
 	if part.Kind == rdb.String {
 		c.Value.Bytes = part.Text
-		if c.Attr != nil { // fix the start of the TTL, or each part would renew it
+		if c.Attr != nil { // pin the start of the TTL, or writing each later part would restart it
 			c.Attr.LifeFrom = cache.StampAt(c.Now, 0).Time
 		}
 		return true, nil

@@ -56,15 +56,16 @@ type Target interface {
 	// blocked, or "".
 	SetHeld(held bool)
 	WhyImporting() string
-	// Marked and Evictable forward to the store.Table methods of the same names.
+	// Marked reports whether the region contains the marker key of an unfinished import. Evictable
+	// returns how many bytes of its memory may be evicted.
 	Marked() bool
 	Evictable() int64
 	// MaxBytes returns the region's size limit, and OwnLimit the memory limit in its eviction.Rule.
 	// Both return 0 for no limit.
 	MaxBytes() int64
 	OwnLimit() int64
-	// SizeOf measures a value returned by store.Stored, and fails if it is too large for one write.
-	// ownLife is passed to store.EntryWeight.
+	// SizeOf measures a value in the form that store.Stored returns, and fails if it is too large
+	// for one write. ownLife is true if the element has its own TTL rather than the region's.
 	SizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error)
 	// Pace waits until peers and tiers can take more writes.
 	Pace(ctx context.Context)
@@ -102,7 +103,8 @@ func (w *Writer) paceAllocations(p *bulk.Put) {
 		size = edit.Weight()
 	}
 	if p.Part != nil {
-		size = max(len(p.Part.Payload), rdb.PartSize) // even a short part copies as many leaves as a full one
+		// even a short part makes the collection copy as many tree leaves as a full part
+		size = max(len(p.Part.Payload), rdb.PartSize)
 	}
 	w.Process.Limiter.Budget.Allocated(copies * size)
 	w.Process.Limiter.Budget.Pace()
@@ -172,7 +174,9 @@ func (w *Writer) writeLocally(ctx context.Context, b commands.Batch) error {
 		r := w.Region(b[i].Region)
 		c := w.commandOf(r, &b[i])
 		c.More = i+1 < len(b) && b[i+1].Region == c.Region
-		w.Process.Limiter.Budget.Admit() // may evict; a lack of memory is detected from the reports
+		// evict if necessary, but write anyway; the import checks the nodes' memory reports
+		// separately
+		w.Process.Limiter.Budget.Admit()
 		if err := w.write(ctx, r, &c, b[i].Part); err != nil {
 			r.Tell()
 			return fmt.Errorf("%s, key %.100q: %w", textfmt.Region(c.Region), c.Key, err)
@@ -194,8 +198,8 @@ func (w *Writer) commandOf(r Region, write *commands.BatchWrite) cache.Command {
 	return c
 }
 
-// batchFor returns a batch with a copy of c for each of the named regions. If ordered is true it
-// includes only databases, and otherwise only the other regions.
+// batchFor returns a batch that runs c in some of the named regions: in the databases if ordered is
+// true, and otherwise in the cache regions.
 func (w *Writer) batchFor(names []string, ordered bool, c cache.Command) (b commands.Batch) {
 	for _, c.Region = range names {
 		if w.isOrdered(c.Region) == ordered {
@@ -216,7 +220,8 @@ func (w *Writer) Begin(ctx context.Context, cleared, marked []string) error {
 }
 
 func (w *Writer) Unmark(ctx context.Context, names []string) error {
-	// this replica may not have received the markers yet
+	// A replica without a lease may not have received the import's marker keys yet. It therefore
+	// removes them from all databases, not only from those in which it sees one.
 	behind := w.Replicator != nil && w.Replicator.Follows() && !w.Replicator.Reads.HasLease()
 	marked := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !behind && !w.Marked(name) })
 	return <-w.start(ctx, w.batchFor(marked, true, cache.Command{Op: cache.Remove, Key: store.ImportMarker}))

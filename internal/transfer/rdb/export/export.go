@@ -20,8 +20,8 @@ var exportedKinds = [...]rdb.Kind{
 	collection.Stream:    rdb.Stream,
 }
 
-// Shifted converts the time t to another clock by adding by. It leaves unchanged the values that
-// mean "no time": zero, negative and extremely large ones.
+// Shifted converts the time t to another clock by adding offset. It leaves unchanged the values
+// that mean "no time": zero, negative and extremely large ones.
 func Shifted(t, by int64) int64 {
 	if t <= 0 || t > math.MaxInt64/2 {
 		return t
@@ -30,8 +30,8 @@ func Shifted(t, by int64) int64 {
 }
 
 // Collection converts a collection to an rdb.Value that shares its strings. A large collection is
-// yielded in parts. list determines the order of the members. ahead is how many milliseconds the
-// region's clock is ahead of the file's.
+// yielded in parts. The function membersOf determines the order of the members. ahead is how many
+// milliseconds the region's clock is ahead of the file's.
 func Collection(all *collection.Collection, list func(*collection.Collection) iter.Seq[collection.Member], ahead int64) rdb.Value {
 	out := rdb.Value{Kind: exportedKinds[all.Kind()]}
 	if out.Kind == rdb.Stream {
