@@ -217,9 +217,9 @@ func (a *Archive) backUp(ctx context.Context, kind Kind) (Record, error) {
 // never deletes justWritten, the name of the backup that has just been made. It also keeps the
 // latest backup that contains keys, so that empty backups after a flush cannot push out the last
 // useful one.
-func (a *Archive) pruneBackups(made string, keep int) {
+func (a *Archive) pruneBackups(justWritten string, keep int) {
 	kept, hasKeys := 0, false
-	if made != "" {
+	if justWritten != "" {
 		kept++
 	}
 	for _, p := range a.backupFiles() {
@@ -228,7 +228,7 @@ func (a *Archive) pruneBackups(made string, keep int) {
 		}
 		lastWithKeys := !hasKeys && (p.Keys == nil || *p.Keys > 0)
 		hasKeys = hasKeys || lastWithKeys
-		if p.Name == made { // it may not sort first if the clock was set back
+		if p.Name == justWritten { // it may not sort first if the clock was set back
 			continue
 		}
 		kept++

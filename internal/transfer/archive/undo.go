@@ -90,7 +90,7 @@ func (a *Archive) undoPoints() []Point {
 // undo point, the saved copy of the data that it replaces. logBytes is how much the restore writes
 // to the log, and growth is the change in the data's size. Older undo points count as free space,
 // because they would be deleted first.
-func (a *Archive) UndoShortage(written, growth int64) int64 {
+func (a *Archive) UndoShortage(logBytes, growth int64) int64 {
 	free, err := a.c.FS.Free(a.c.Dir)
 	// if the free space is unknown, pruneUndo deletes nothing, so the undo point is safe
 	if err != nil {
@@ -101,7 +101,7 @@ func (a *Archive) UndoShortage(written, growth int64) int64 {
 			free += p.Bytes
 		}
 	}
-	return max(written+retention.MinReserve(max(a.c.Bytes()+growth, 0))-free, 0)
+	return max(logBytes+retention.MinReserve(max(a.c.Bytes()+growth, 0))-free, 0)
 }
 
 // CanUndo prunes the undo points, and reports whether the named one has been kept. Call it after a

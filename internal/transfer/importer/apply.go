@@ -264,7 +264,7 @@ func (f *streamApplier) askForKeys(ctx context.Context, w *streamWrite) (keys []
 // recordOutcome processes the target's reply to a write. It updates the expiry times, and marks the
 // keys as stale if they may now differ from the source. Both the source and the target ran the
 // write between earliest and latest, in Unix milliseconds.
-func (f *streamApplier) recordOutcome(s *sentWrite, before, after int64) error {
+func (f *streamApplier) recordOutcome(s *sentWrite, earliest, latest int64) error {
 	f.result.Commands++
 	if len(s.keys) == 0 {
 		return f.recordKeylessOutcome(s)
@@ -279,9 +279,9 @@ func (f *streamApplier) recordOutcome(s *sentWrite, before, after int64) error {
 	}
 	// The write came too late if its result depends on a key that the target may already have
 	// expired.
-	late := !s.ignoresOldValue() && slices.ContainsFunc(s.keys, func(p dbKey) bool { return f.deadlines.passed(p, s.streamWrite, after) })
+	late := !s.ignoresOldValue() && slices.ContainsFunc(s.keys, func(p dbKey) bool { return f.deadlines.passed(p, s.streamWrite, latest) })
 	if s.refusal == nil {
-		f.deadlines.apply(s.streamWrite, s.keys, before)
+		f.deadlines.apply(s.streamWrite, s.keys, earliest)
 	}
 	switch {
 	case f.stale.touch(s.keys):

@@ -82,21 +82,21 @@ var errNoReplica = errors.New("the server allows no replica")
 
 // replicate connects to the source as a replica. It asks for the writes after offset in the stream
 // identified by replID, or for a full sync if replID is "".
-func (s *Source) replicate(ctx context.Context, history string, offset int64) (*replicationLink, error) {
+func (s *Source) replicate(ctx context.Context, replID string, offset int64) (*replicationLink, error) {
 	conn, keep, err := s.dial(ctx, sourceTimeout)
 	if err != nil {
 		return nil, err
 	}
 	defer keep()
 	request := []string{"PSYNC", "?", "-1"}
-	if history != "" {
-		request = []string{"PSYNC", history, strconv.FormatInt(offset+1, 10)}
+	if replID != "" {
+		request = []string{"PSYNC", replID, strconv.FormatInt(offset+1, 10)}
 	}
 	// Ignore errors from REPLCONF. PSYNC will either fail too, or work without it.
 	conn.Do("REPLCONF", "capa", "eof", "capa", "psync2")
 	// Without a version, Valkey 9 assumes that this replica cannot load hash field TTLs.
 	conn.Do("REPLCONF", "version", "9.0.0")
-	l := &replicationLink{conn: conn, replID: history, offset: offset, requestedAt: time.Now()}
+	l := &replicationLink{conn: conn, replID: replID, offset: offset, requestedAt: time.Now()}
 	reply, err := conn.Do(request...)
 	if err == nil {
 		err = l.accept(strings.Fields(reply.Text))

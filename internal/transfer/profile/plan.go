@@ -123,18 +123,18 @@ func comparedForm(name, value string) string {
 
 // compareUser adds the differences of one user to the plan. rules are the user's ACL rules on the
 // source. clusterUser is nil if the cluster does not have the user.
-func (p *Plan) compareUser(name string, rules []string, here *acl.User, passwordIsOwn bool) {
-	there, err := acl.Parser{Catalog: p.cluster.Catalog}.New(name, rules...)
+func (p *Plan) compareUser(name string, rules []string, clusterUser *acl.User, passwordIsOwn bool) {
+	sourceUser, err := acl.Parser{Catalog: p.cluster.Catalog}.New(name, rules...)
 	if err != nil {
 		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not take the source's user %.64s: %v", name, err))
 		return
 	}
-	if here == nil {
-		p.differs("user %s %s in the source, and is missing here", name, loginText(there))
-		p.users = append(p.users, slices.Concat([]string{name, "reset", "resetchannels"}, there.Rules()))
+	if clusterUser == nil {
+		p.differs("user %s %s in the source, and is missing here", name, loginText(sourceUser))
+		p.users = append(p.users, slices.Concat([]string{name, "reset", "resetchannels"}, sourceUser.Rules()))
 		return
 	}
-	changes := slices.Concat(p.compareLogins(there, here, passwordIsOwn), p.comparePermissions(there, here))
+	changes := slices.Concat(p.compareLogins(sourceUser, clusterUser, passwordIsOwn), p.comparePermissions(sourceUser, clusterUser))
 	if len(changes) > 0 {
 		p.users = append(p.users, append([]string{name}, changes...))
 	}
@@ -142,23 +142,23 @@ func (p *Plan) compareUser(name string, rules []string, here *acl.User, password
 
 // compareLogins returns the ACL rules that give clusterUser the flags and passwords of sourceUser.
 // It returns nil if they already match, or if the cluster's passwords must be kept.
-func (p *Plan) compareLogins(there, here *acl.User, passwordIsOwn bool) (rules []string) {
-	samePasswords := slices.Equal(slices.Sorted(slices.Values(there.Hashes(""))), slices.Sorted(slices.Values(here.Hashes(""))))
-	if samePasswords && loginText(there) == loginText(here) {
+func (p *Plan) compareLogins(sourceUser, clusterUser *acl.User, passwordIsOwn bool) (rules []string) {
+	samePasswords := slices.Equal(slices.Sorted(slices.Values(sourceUser.Hashes(""))), slices.Sorted(slices.Values(clusterUser.Hashes(""))))
+	if samePasswords && loginText(sourceUser) == loginText(clusterUser) {
 		return nil
 	}
-	difference := fmt.Sprintf("user %s %s in the source, and %s here", there.Name, loginText(there), loginText(here))
-	if loginText(there) == loginText(here) {
-		difference = fmt.Sprintf("user %s has another password in the source", there.Name)
+	difference := fmt.Sprintf("user %s %s in the source, and %s here", sourceUser.Name, loginText(sourceUser), loginText(clusterUser))
+	if loginText(sourceUser) == loginText(clusterUser) {
+		difference = fmt.Sprintf("user %s has another password in the source", sourceUser.Name)
 	}
 	switch {
-	case there.NeedsNoPassword():
+	case sourceUser.NeedsNoPassword():
 		p.differs("%s; that stays, so give the applications a password of this cluster", difference)
-	case here.Name == acl.Default && len(here.Passwords) > 0 && passwordIsOwn:
+	case clusterUser.Name == acl.Default && len(clusterUser.Passwords) > 0 && passwordIsOwn:
 		p.differs("%s; the password here stays, because this host's flags or files set it", difference)
 	default:
 		p.differs("%s", difference)
-		return slices.Concat([]string{"resetpass"}, there.Flags(), there.Hashes("#"))
+		return slices.Concat([]string{"resetpass"}, sourceUser.Flags(), sourceUser.Hashes("#"))
 	}
 	return nil
 }
@@ -175,12 +175,12 @@ func loginText(u *acl.User) string {
 
 // comparePermissions returns the ACL rules that give clusterUser the command, key and channel
 // permissions of sourceUser.
-func (p *Plan) comparePermissions(there, here *acl.User) (rules []string) {
-	if there.Permissions() == here.Permissions() {
+func (p *Plan) comparePermissions(sourceUser, clusterUser *acl.User) (rules []string) {
+	if sourceUser.Permissions() == clusterUser.Permissions() {
 		return nil
 	}
-	rules = acl.Decode(there.Permissions())
-	p.differs("user %s has the rules %.300q in the source, and %.300q here", there.Name, strings.Join(rules, " "), strings.Join(acl.Decode(here.Permissions()), " "))
+	rules = acl.Decode(sourceUser.Permissions())
+	p.differs("user %s has the rules %.300q in the source, and %.300q here", sourceUser.Name, strings.Join(rules, " "), strings.Join(acl.Decode(clusterUser.Permissions()), " "))
 	return slices.Concat([]string{"resetkeys", "resetchannels", "clearselectors"}, rules)
 }
 

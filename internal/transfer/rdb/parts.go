@@ -78,8 +78,8 @@ var errStopped = errors.New("the reader of the parts has stopped")
 // OpenPayload validates and decodes a DUMP payload. A large value is not kept in memory. Its Parts
 // iterator decodes the payload again on each use. maxBytes limits the size of what is decoded in
 // one piece, and the length of a string.
-func OpenPayload(payload []byte, most int) (Value, error) {
-	start, err := openPayload(payload, most)
+func OpenPayload(payload []byte, maxBytes int) (Value, error) {
+	start, err := openPayload(payload, maxBytes)
 	if err != nil {
 		return Value{}, err
 	}

@@ -47,7 +47,7 @@ func (r *Reader) Next() (Entry, error) { return r.NextInParts(nil, nil) }
 // NextInParts reads the next key in bounded memory, however large the key is. It calls onPart with
 // every part of the value but the last, and returns the last. If keepWhole is not nil, it is called
 // before the value is read, and returns true to prevent splitting. Errors are reported as by Next.
-func (r *Reader) NextInParts(whole func(*Entry) bool, part func(*Entry) error) (Entry, error) {
+func (r *Reader) NextInParts(keepWhole func(*Entry) bool, onPart func(*Entry) error) (Entry, error) {
 	in := &r.in
 	if in.version == 0 {
 		r.header()
@@ -65,7 +65,7 @@ func (r *Reader) NextInParts(whole func(*Entry) bool, part func(*Entry) error) (
 			r.opcode(op)
 		default:
 			e := Entry{Database: r.database, Key: in.text(), Expires: expires}
-			r.readValue(op, &e, whole, part)
+			r.readValue(op, &e, keepWhole, onPart)
 			if in.err != nil {
 				return Entry{}, fmt.Errorf("key %.100q of database %d, at byte %d: %w", e.Key, e.Database, in.offset(), in.err)
 			}
@@ -266,12 +266,12 @@ var ErrPayload = errors.New("the version or the checksum of the payload is wrong
 const trailerSize = 2 + 8
 
 // openPayload verifies the trailer of a DUMP payload, and returns a decoder for the rest.
-func openPayload(payload []byte, most int) (decoder, error) {
+func openPayload(payload []byte, maxBytes int) (decoder, error) {
 	size := len(payload) - trailerSize
 	if size < 0 {
 		return decoder{}, ErrPayload
 	}
-	in := decoder{buf: payload[:size], maxSize: most, version: Version(binary.LittleEndian.Uint16(payload[size:]))}
+	in := decoder{buf: payload[:size], maxSize: maxBytes, version: Version(binary.LittleEndian.Uint16(payload[size:]))}
 	if !in.version.known() || binary.LittleEndian.Uint64(payload[size+2:]) != updateSum(0, payload[:size+2]) {
 		return decoder{}, ErrPayload
 	}
@@ -294,8 +294,8 @@ func (in decoder) onlyValue(part func(*Value) error) (Value, error) {
 
 // DecodePayload decodes a DUMP payload in one piece. It fails if the value is larger than maxBytes.
 // The value shares no memory with payload.
-func DecodePayload(payload []byte, most int) (Value, error) {
-	in, err := openPayload(payload, most)
+func DecodePayload(payload []byte, maxBytes int) (Value, error) {
+	in, err := openPayload(payload, maxBytes)
 	if err != nil {
 		return Value{}, err
 	}

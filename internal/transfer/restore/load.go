@@ -355,8 +355,8 @@ func (w *batchWriter) flush(ctx context.Context, b *writeBatch) error {
 }
 
 // await waits until at most maxInFlight batches are in flight, or one has failed.
-func (w *batchWriter) await(most int) (err error) {
-	for len(w.inFlight) > most && err == nil {
+func (w *batchWriter) await(maxInFlight int) (err error) {
+	for len(w.inFlight) > maxInFlight && err == nil {
 		err = <-w.inFlight[0]
 		w.inFlight = w.inFlight[1:]
 	}

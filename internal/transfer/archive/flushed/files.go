@@ -152,7 +152,7 @@ func (k *Keeper) costs(files func() (persist.Chain, error)) (map[string]int64, e
 
 // fit keeps as many flushed states as fit in maxBytes of disk space, most valuable first. A file
 // that several states share is charged once.
-func (k *Keeper) fit(costs map[string]int64, room int64) {
+func (k *Keeper) fit(costs map[string]int64, maxBytes int64) {
 	k.stored.filterByRank(func(s *State) bool {
 		links := s.Links()
 		var need int64
@@ -163,12 +163,12 @@ func (k *Keeper) fit(costs map[string]int64, room int64) {
 			}
 			need += cost
 		}
-		if need > room {
-			k.c.Log.Warn("a flush can no longer be undone, for lack of disk space", "name", s.Name, "bytes", need, "room", room)
-			k.noteLoss(s, fmt.Sprintf("it takes %s, and the free disk space and %s allow %s", textfmt.Bytes(need), retention.FlushedName, textfmt.Bytes(room)))
+		if need > maxBytes {
+			k.c.Log.Warn("a flush can no longer be undone, for lack of disk space", "name", s.Name, "bytes", need, "room", maxBytes)
+			k.noteLoss(s, fmt.Sprintf("it takes %s, and the free disk space and %s allow %s", textfmt.Bytes(need), retention.FlushedName, textfmt.Bytes(maxBytes)))
 			return false
 		}
-		room -= need
+		maxBytes -= need
 		for name := range links {
 			costs[name] = 0
 		}

@@ -100,7 +100,7 @@ func parseDuration(text string) time.Duration {
 
 // Reserve returns the disk space to keep free on a host whose data takes dataBytes. The log can
 // grow to the size of the data, and a new snapshot is then written in addition.
-func Reserve(data int64) int64 { return 2*data + 128<<20 }
+func Reserve(dataBytes int64) int64 { return 2*dataBytes + 128<<20 }
 
 // MinReserve returns the minimum disk space to keep free. It is enough for the next snapshot, and
 // for the log to grow until the file that uses the remaining space is deleted.

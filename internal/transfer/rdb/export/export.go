@@ -22,28 +22,28 @@ var exportedKinds = [...]rdb.Kind{
 
 // Shifted converts the time t to another clock by adding offset. It leaves unchanged the values
 // that mean "no time": zero, negative and extremely large ones.
-func Shifted(t, by int64) int64 {
+func Shifted(t, offset int64) int64 {
 	if t <= 0 || t > math.MaxInt64/2 {
 		return t
 	}
-	return max(t+by, 1)
+	return max(t+offset, 1)
 }
 
 // Collection converts a collection to an rdb.Value that shares its strings. A large collection is
 // yielded in parts. The function membersOf determines the order of the members. ahead is how many
 // milliseconds the region's clock is ahead of the file's.
-func Collection(all *collection.Collection, list func(*collection.Collection) iter.Seq[collection.Member], ahead int64) rdb.Value {
+func Collection(all *collection.Collection, membersOf func(*collection.Collection) iter.Seq[collection.Member], ahead int64) rdb.Value {
 	out := rdb.Value{Kind: exportedKinds[all.Kind()]}
 	if out.Kind == rdb.Stream {
 		out.Stream, out.Parts = exportStream(all, ahead), entryParts(all)
 		return out
 	}
 	if all.Size() > rdb.PartSize {
-		out.Parts = memberParts(all.Kind(), list(all), ahead)
+		out.Parts = memberParts(all.Kind(), membersOf(all), ahead)
 		return out
 	}
 	out.Members = make([]rdb.Member, 0, all.Len())
-	for m := range list(all) {
+	for m := range membersOf(all) {
 		out.Members = append(out.Members, exportMember(all.Kind(), m, ahead))
 	}
 	return out
