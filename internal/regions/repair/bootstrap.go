@@ -48,7 +48,7 @@ type bootstraps struct {
 	filled map[string]bool             // regions that were bootstrapped or compared
 }
 
-// A regionBootstrap is the bootstrap of one region.
+// A regionBootstrap tracks the chunks of one region's initial bulk copy.
 type regionBootstrap struct {
 	todo      []converge.Range         // chunks not assigned to a peer
 	transfers map[*link]*chunkTransfer // chunks being sent
@@ -128,7 +128,8 @@ func (f *bootstraps) finishChunk(l *link, region string, whole bool) {
 	case len(a.todo) == 0:
 		f.filled[region] = true
 		delete(f.active, region)
-	case !whole: // no other peer is sending: the next link to ask starts over
+	// no other peer is sending, so cancel the bootstrap; the next link to ask starts a new one
+	case !whole:
 		delete(f.active, region)
 	}
 }
@@ -201,7 +202,9 @@ func (s *syncer) bootstrap(r mesh.Region) (bootstrapAction, error) {
 		return actionCompare, nil
 	}
 	if s.rp.hasBetterDonor(r.Name(), s.l.peer) {
-		s.rp.bootstraps.finishChunk(s.l, r.Name(), false) // it may have been about to request another chunk
+		// give up this link's place among the senders, which it may have reserved for its next
+		// chunk
+		s.rp.bootstraps.finishChunk(s.l, r.Name(), false)
 		return actionWait, nil
 	}
 	_, _, before := s.rp.bootstraps.percent(r.Name())
@@ -250,15 +253,15 @@ func (s *syncer) finishChunk(whole bool) {
 func (s *syncer) receiveShare(o *outgoingSync, sc *mesh.Payload) error {
 	of := sc.Uvarint64()
 	s.rp.bootstraps.progress(s.l, o.r.Name(), of, 0)
-	if s.l.process.Version < mesh.HealthVersion { // newer peers report that they have the region in a loaded frame
+	if s.l.process.Version < mesh.HealthVersion { // newer peers announce their copy of the region in a separate frame
 		s.rp.NoteDonor(o.r.Name(), s.l.Link.Member())
 	}
 	return sc.Err()
 }
 
-// receiveLater handles a peer's reply that it is empty or is itself being bootstrapped. A request
-// for a chunk is given up. A comparison abandons the round, which restarts after the peer has
-// completed a round of its own.
+// receiveLater handles a peer's reply that its region is empty or still being copied. If this node
+// had requested a chunk, it leaves the chunk to other peers. If it had requested a comparison, it
+// abandons the round, and restarts after the peer has completed a round of its own.
 func (s *syncer) receiveLater(o *outgoingSync) error {
 	if o.filling {
 		s.finishChunk(false)

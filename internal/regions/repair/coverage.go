@@ -105,9 +105,12 @@ type lossCounts struct{ gaps, drops uint64 }
 type peerCoverages struct {
 	regions map[string]*peerCoverage // the latest coverage
 	first   map[string]*peerCoverage // the first coverage, sent before anything was merged
-	related map[string]bool          // the result of Repairer.continuesFiles for the first coverage
-	shrunk  map[string]bool          // true if a later coverage has lacked writes that the first one included
-	// the loss counts before the last round that delivered all of the peer's own writes
+	// true if the peer's data shares a history with this node's files; see Repairer.continuesFiles
+	related map[string]bool
+	// true if the peer has stopped claiming some writes since its first coverage, as after dropping
+	// data
+	shrunk map[string]bool
+	// this node's data losses that the last complete round with the peer has made up for
 	bases map[string]lossCounts
 }
 
@@ -142,9 +145,10 @@ func (rp *Repairer) Follow(member *mesh.Member) {
 	}
 }
 
-// isFollowedLocked reports whether the position in the peer's log may count toward a region's
-// coverage. It may not if the region has dropped elements since the last round. If the peer evicts
-// and keeps no files, it also may not after changes in the log were skipped.
+// isFollowedLocked reports whether applying the peer's log up to some write implies that the region
+// has received all earlier writes of the peer. That no longer holds if the region has dropped
+// elements since the last round. For a peer that evicts and keeps no files, it also no longer holds
+// if changes in the log have been skipped since.
 func (p *peer) isFollowedLocked(region string, now lossCounts) bool {
 	theirs, compared := p.coverages.regions[region], p.coverages.bases[region]
 	if theirs == nil {
@@ -363,7 +367,8 @@ func (rp *Repairer) inherit(region string, theirs *peerCoverage) {
 	defer cs.mu.Unlock()
 	own, gained := cs.ofLocked(region), theirs.Clone()
 	if theirs.basis.drops != cs.drops[region] {
-		// the region has dropped elements since, perhaps including some that the round delivered
+		// the region has dropped elements since the round began, perhaps including some that the
+		// round delivered
 		return
 	}
 	if theirs.lossy && persists {
@@ -399,7 +404,8 @@ func (p *peer) isUnmerged() bool {
 			return true
 		}
 	}
-	// Before this node's first round, it is enough that either side keeps files.
+	// Before this node has completed any round with the member, assume unmerged data if the member
+	// has restored data, or if either side keeps files.
 	for _, theirs := range p.coverages.regions {
 		if state.Compared == nil && (theirs.Restored || state.Persists || p.rp.c.Persists) {
 			return true
@@ -408,9 +414,9 @@ func (p *peer) isUnmerged() bool {
 	return false
 }
 
-// ExpectOldData marks all regions as if they had been restored from files. Whenever this node first
-// meets a peer, it then rejects elements that it has removed. Peers adopt the mark with the
-// coverage, and do the same.
+// ExpectOldData marks all regions as if they had been restored from files. This node then rejects
+// the elements that it has removed whenever it first meets a peer. The mark spreads to peers when
+// they sync with this node, and they do the same.
 func (rp *Repairer) ExpectOldData() {
 	regions := rp.c.Regions()
 	rp.coverages.mu.Lock()

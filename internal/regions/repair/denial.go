@@ -47,8 +47,9 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	if merged || theirs == nil || !ok {
 		return nil
 	}
-	// Denials are needed only if old data may be around. Check the peer's Restored flag rather than
-	// whether it keeps files, because it may pass on data that a third node has restored.
+	// Removed elements can come back only from restored data, so skip the check if neither side has
+	// any. Test the peer's Restored flag rather than whether the peer keeps files, because a peer
+	// without files may pass on data that a third node has restored.
 	if !latest.Restored && !persistent.Persists() && !l.rp.expectsOldData(name) {
 		return nil
 	}
@@ -85,9 +86,10 @@ func (d *denier) completeUntil(first, latest *peerCoverage) int64 {
 	return until
 }
 
-// limitToRestored restricts the denials of a node that is joining a running cluster to the writes
-// in its own files. Any coverage that the node has gained since came from that cluster, and may be
-// too high: a concurrent write can hide a collection from a sync.
+// limitToRestored applies to a node that is joining a running cluster. It lets the node reject a
+// peer's element as removed only if the node's own files had received that write. The node's later
+// record of received writes came from the cluster, and may claim too much, because a concurrent
+// write can hide a collection from a sync.
 func (d *denier) limitToRestored(theirs *peerCoverage) {
 	if !theirs.loading || !theirs.isWhole() {
 		return

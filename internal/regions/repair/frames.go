@@ -7,28 +7,30 @@ import (
 	"lateral/internal/cluster/mesh"
 )
 
-// The frames, in the notation of package mesh:
+// The frames of the sync protocol, in the notation of package mesh. "sync" and "round" stand for
+// the number of the sync or round that a frame belongs to.
 //
-//	11 root      uvarint number of the sync; text region; 2 × uvarint: buckets from, up to; byte level and uint64 salt of the requested sketch; 2 × uint64: sum of the sender's digest there
+//	11 root      uvarint sync; text region; 2 × uvarint: bucket range [from, to); byte level and uint64 salt of the requested sketch; 2 × uint64: the sender's checksum of the range
 //	12 same      uvarint sync
 //	13 cells     uvarint sync; byte level; 3 << level × uint64: the sender's sketch
 //	14 on        uvarint sync: requests one more frame of keys
 //	15 keys      uvarint sync; (text key, uint64 time and uint64 node of the version) …
 //	16 want      uvarint sync; texts: keys
 //	17 elements  text region; records, whose region number is ignored
-//	18 next      uvarint sync: end of the keys, or of the elements for one want
-//	19 which     uvarint sync; uint64 …: words of the receiver's sketch that the sender's lacks
-//	22 round     uvarint number of the round; uint64 number of the sender's next change: the sender starts comparing all regions
-//	23 end       uvarint round: all regions are compared, and all wanted elements were sent
-//	24 ended     uvarint round: they are merged
-//	33 fill      uvarint number of a sync; text region; 2 × uvarint: buckets from, up to: requests all elements in them
+//	18 next      uvarint sync: ends the keys, the elements for one want frame, or a bootstrap chunk
+//	19 which     uvarint sync; uint64 …: hashes of elements that the receiver has and the sender lacks
+//	22 round     uvarint round; uint64 number of the sender's next change: the sender starts comparing all regions
+//	23 end       uvarint round: all regions have been compared, and the sender has sent its elements
+//	24 ended     uvarint round: those elements have been merged
+//	33 fill      uvarint sync; text region; 2 × uvarint: bucket range [from, to): requests all elements in the range
 //	34 share     uvarint sync; uvarint number of elements that follow
 //	35 later     uvarint sync: the sender is itself being bootstrapped, or is empty
-//	51 coverage  text region; byte (1: it answers clients, and is complete; 2: it has evicted, and keeps no files;
-//	             4: a merge may have hidden elements from the receiver's current sync, which earlier releases ignore);
-//	             uint64 time of the newest write in the sender's files while it lacks those of others, else 0;
-//	             text: JSON of the members that it waits for or misses (name, until, missing), or empty;
-//	             byte (1: some of its data was restored); uint64 time of the newest evicted version; (uint64 time, uint64 writer) …: it has had all writes up to these
+//	51 coverage  text region; byte flags (1: the region serves clients, and is complete; 2: it has evicted, and keeps no files;
+//	             4: a merge may have hidden elements from the receiver's current sync; earlier releases ignore this flag);
+//	             uint64 time of the newest write in the sender's files while it lacks other members' files, else 0;
+//	             text: JSON list of the members whose files the sender lacks (name, until, missing), or empty;
+//	             byte (1: some data was restored from files); uint64 time of the newest evicted version;
+//	             (uint64 time, uint64 writer) …: the sender has received each writer's changes up to that time
 const (
 	frameRoot     mesh.FrameType = 11                 // asker: checksum of a range of a region
 	frameSame     mesh.FrameType = 12                 // answerer: the checksums are equal

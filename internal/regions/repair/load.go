@@ -143,9 +143,9 @@ func (rp *Repairer) unlinkedPeer(region string, age time.Duration) string {
 	return unidentified
 }
 
-// awaitDonor waits for the return of a peer that was the region's only source of a full copy. It
-// returns the reason for the wait. After a timeout it marks the region as incomplete, and returns
-// "".
+// awaitDonor handles a region that has lost its only source of a full copy. It returns a
+// description of the wait for that peer's return. After a timeout it marks the region as
+// incomplete, and returns "".
 func (rp *Repairer) awaitDonor(region string, d *regionLoad, now time.Time) string {
 	d.donorLost = cmp.Or(d.donorLost, now)
 	// Even a peer whose process has exited gets time to restart, because it may have the region on

@@ -109,7 +109,7 @@ func (l *link) recognizeSelf(list []StoredMember) []StoredMember {
 func (rp *Repairer) storedName() string { return rp.c.Host + "/" + rp.c.Service }
 
 // Restore passes the Repairer the state that the node has read from its files. It must be called
-// once, before any link is up, unless all of the node's regions are databases.
+// only once. No link may be up yet, unless all of the node's regions are databases.
 func (rp *Repairer) Restore(s Stored) {
 	rp.restartWait.restore(&s, rp.storedName())
 	rp.coverages.mu.Lock()
@@ -354,7 +354,8 @@ func (rp *Repairer) awaitsFiles(region string, now time.Time) string {
 		if !whole {
 			rp.markMissingLocked(names)
 		}
-		// keep waiting for other regions, because the peer may have only some of them
+		// End the node's wait only when every restored region is done, because the peer may have
+		// only some of the regions.
 		if len(u.running) == len(u.files().Coverages) {
 			clear(u.awaited)
 		}

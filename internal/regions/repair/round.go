@@ -132,8 +132,9 @@ func (s *syncer) handleRound(t mesh.FrameType, sc *mesh.Payload) error {
 			return fmt.Errorf("%w: the end of round %d, which has not begun", mesh.ErrProtocol, n)
 		}
 		p := s.l.peer
-		// The peer's replay of its log delivers only removals. A round that began before the end of
-		// the replay may not have delivered the rest, so it does not count as a complete sync.
+		// When the peer replays old changes from its log, it sends only the removals, and leaves
+		// the rest to a round. Count this round as a complete sync only if it began after the last
+		// replayed change.
 		if s.peerRound.next >= p.Member.State().Replayed {
 			s.rp.frontier.Synced(p.Member.ID(), s.peerRound.front)
 		}

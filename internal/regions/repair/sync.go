@@ -143,9 +143,9 @@ const (
 	// window is how many frames of keys or wants may be unanswered: enough to keep the link
 	// busy.
 	window = 4
-	// maxSyncWaiting and maxSyncBytes limit the number and size of the queued sync frames. A
-	// correct peer stays below both. As asker it sends one root or which frame and a window of
-	// wants. As answerer it sends one sketch and a window of keys, with their next frames.
+	// maxSyncWaiting and maxSyncBytes limit the number and size of the sync frames queued from a
+	// peer. A correct peer stays below both, because for each of the link's two syncs it sends at
+	// most one large frame, and a window of smaller frames, before it waits for an answer.
 	maxSyncWaiting = 4 * window
 	maxSyncBytes   = 2 * mesh.MaxSketchFrame // one sketch or list of hashes for each role
 )

@@ -41,8 +41,8 @@ type outgoingSync struct {
 	pendingWants   int                    // want frames not answered yet
 
 	began time.Time // when the sync began, according to mesh.Config.Now
-	// number of differing hashes whose key has not been found, as when the element has changed
-	// since the sketch
+	// number of differing elements whose key is unknown, for example because they changed during
+	// the sync
 	unfound int
 	// true if the local search missed elements while this node was merging elements from a peer
 	hiddenByMerge bool
@@ -53,9 +53,9 @@ type outgoingSync struct {
 // nextLevel returns the next larger sketch level, or 0 if there is none. Tests replace it.
 var nextLevel = converge.NextLevel
 
-// maxEqualSketches limits the retries when the checksums differ but the sketches show no
-// difference. The usual cause is a change that was being applied at that moment. The last retry
-// uses a new salt, in case hashes have collided.
+// maxEqualSketches limits the retries when the regions' checksums differ, but their sketches
+// (summaries of the elements' hashes) do not. The usual cause is a change that was being applied at
+// that moment. The last retry uses a new salt, in case hashes have collided.
 const maxEqualSketches = 3
 
 // compare starts a sync of the range p by sending its checksum to the peer.
@@ -216,8 +216,9 @@ func (s *syncer) receiveNext(o *outgoingSync) error {
 	if !first {
 		o.pendingWants--
 	}
-	// Some differing elements changed before their keys could be looked up. Make up for them where
-	// the change log will not.
+	// Some differing elements changed before their keys could be looked up. If they are
+	// collections, the change log will not deliver them in full, so transfer all recently written
+	// collections.
 	if first && o.unfound > 0 && s.mayHaveMissedChanges() {
 		o.addBusyCollections(o.began.Add(-s.rp.c.LinkTimeout))
 	}

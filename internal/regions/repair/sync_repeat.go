@@ -40,8 +40,8 @@ func (s *syncer) repeatIfMerging(o *outgoingSync) {
 		return
 	}
 	hiddenByMerge := (o.hiddenByMerge || s.l.peerWasMerging.Load()) && s.l.mayDeny(name)
-	// If both replicas may have writes that the other lacks, repeat their first syncs whatever hid
-	// the elements, because a missed collection member may exist on only one side. This also covers
+	// If each replica may have writes that the other lacks, repeat the sync even if no merge was
+	// noticed, because a missed collection member may exist on only one side. This also covers
 	// peers of earlier releases, which do not report their merges.
 	diverged := s.l.peer.isUnmerged() && s.rp.hasDiverged(o.r, theirs)
 	if hiddenByMerge || diverged {

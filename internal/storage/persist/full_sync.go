@@ -106,9 +106,9 @@ func (q *queue) stage() fullSyncStage {
 	return q.fullSync
 }
 
-// maySnapshot reports whether a new log and snapshot may be started. That requires that no full
-// sync is filling the databases, and that the records from before the last full sync boundary
-// (q.barrier) are synced or dropped, so that they stay out of the new log.
+// maySnapshot reports whether a new log and snapshot may be started. They may not while a full sync
+// is filling the databases. They also may not until the records queued before the start or end of
+// the last full sync are synced or dropped, because those records must stay out of the new log.
 func (q *queue) maySnapshot() (stage fullSyncStage, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

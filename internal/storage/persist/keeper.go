@@ -94,7 +94,7 @@ func (w *writer) chain() (Chain, error) {
 // reflect the current content of the databases.
 func (s *Store) InFullSync() bool { return s.queue.stage() != noFullSync }
 
-// IsDataFile reports whether a name is that of a snapshot, a log or a tail.
+// IsDataFile reports whether name is the file name of a snapshot, a log or a tail file.
 func IsDataFile(name string) bool { return dataFile.MatchString(name) }
 
 var dataFile = regexp.MustCompile(`^(\d{8,}\.(log|snapshot)|[01]\.tail)$`)

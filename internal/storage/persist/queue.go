@@ -55,14 +55,15 @@ type queue struct {
 	held   [][]byte    // chunks that the writer has taken but not yet synced
 	synced streamPoint // the position up to which the log is synced, where held begins
 	end    streamPoint // the position after the last queued record
-	// true if a restart would load a block of the current stream, which the tail files can then
-	// continue
+	// true once the files that a restart would load include a block written since Start or the last
+	// overflow; tail files are usable only from then on
 	anchored bool
 	// spare holds empty chunks for reuse.
 	spare [][]byte
 	// chunks before this offset must not be reused, because the tail may be reading them
 	lent int64
-	// queued bytes due to large writes, which overflows treats more leniently
+	// number of queued bytes that belong to large writes, which get an extra allowance; see
+	// queue.overflows
 	large     int
 	accepting bool        // false before Start, and from an overflow until the next log is created
 	dropped   time.Time   // when the oldest dropped record was queued; zero while accepting
@@ -73,12 +74,13 @@ type queue struct {
 	progress chan struct{} // closed by anchor to wake callers of Sync; nil if none is waiting
 	cutBatch recordBatch   // the records that offerCut has cut for the waiting take
 
-	// the databases' latest mark; during a full sync, end keeps the earlier mark
+	// the databases' latest replication position; during a full sync, q.end keeps the position from
+	// before it
 	latest   markState
 	fullSync fullSyncStage
 	// closed when the result of a full sync is on disk; nil outside a full sync
 	saved chan struct{}
-	// number of events that must be synced before the next log may be created
+	// number of records and marks that must be synced before the next log may be created
 	barrier uint64
 }
 
@@ -242,7 +244,7 @@ func (q *queue) dropLocked(since time.Time) {
 }
 
 // continueFrom sets the mark (replication position) that was loaded from the files. It also updates
-// opened, because an empty transaction may be open during the load.
+// q.opened, because an empty transaction may be open during the load.
 func (q *queue) continueFrom(m markState) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -389,8 +391,9 @@ func (q *queue) syncedPoint() streamPoint {
 	return q.synced
 }
 
-// anchor records that a restart would load a block of the current stream, and wakes the callers of
-// Sync. It is called after each such block, and after a snapshot is committed.
+// anchor records that the files that a restart would load are continuous with the queue, and wakes
+// the callers of Sync. It is called after a block is written to such a log, and after a snapshot is
+// committed.
 func (q *queue) anchor() {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -41,9 +41,10 @@ type tail struct {
 	mu      sync.Mutex // guards this group
 	changed sync.Cond
 	stopped bool
-	// the event count (see streamPoint) up to which the tail's goroutine should write
-	wanted  uint64
-	handled uint64 // the event count up to which writing has succeeded or been given up
+	// the tail's goroutine should write until this many records and marks are stored
+	wanted uint64
+	// number of records and marks that have been written, or whose write has been given up
+	handled uint64
 	// when the write in progress counts as stalled; zero while the files are not in use
 	deadline time.Time
 	alarmed  bool // true while a timer is set to wake the waiters at the deadline
@@ -63,7 +64,7 @@ type tail struct {
 
 type tailFile struct {
 	*file         // nil until it is needed
-	events uint64 // the event count at the end of the file's last block
+	events uint64 // number of records and marks up to the end of the file's last block
 	// size on disk; if file is nil, the size of the file that a killed process left behind
 	length int64
 }
@@ -81,8 +82,9 @@ func (s *Store) WriteOut() { s.tail.await(s.queue.unsyncedEvents(), false) }
 // goroutine cannot take over.
 func (s *Store) WriteOutHere() { s.tail.await(s.queue.unsyncedEvents(), true) }
 
-// await blocks until the tail files hold the given number of events, or the disk has stalled or
-// failed. If here is true, the caller does the write itself, unless the disk is stalled.
+// await blocks until the tail files hold the given number of events (records and marks), or the
+// disk has stalled or failed. If the argument here is true, the calling goroutine does the write,
+// unless the disk is stalled.
 func (t *tail) await(events uint64, here bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -180,8 +182,8 @@ func (t *tail) useFiles(use func() (events uint64)) {
 	t.changed.Broadcast()
 }
 
-// write copies the new unsynced records to a tail file. It returns the event count up to which
-// callers may stop waiting, even if the write failed.
+// write copies the new unsynced records to a tail file. It returns the number of records and marks
+// that callers need not wait for any longer, even if the write failed.
 func (t *tail) write() (events uint64) {
 	q := &t.store.queue
 	// do not retry at once after a failure, because each attempt copies all unsynced records
@@ -279,7 +281,7 @@ type tailExcerpt struct {
 	pieces [][]byte
 	buf    []byte // backs the pieces that were copied
 	end    streamPoint
-	synced uint64 // the event count up to which the log is synced
+	synced uint64 // number of records and marks that the log has synced
 }
 
 // excerpt returns the records of completed transactions that are unsynced and come after the given
@@ -316,8 +318,9 @@ func (q *queue) excerpt(after streamPoint, buf []byte) (x tailExcerpt, due bool)
 	return x, true
 }
 
-// unsyncedEvents returns the event count at the end of the last completed transaction. It returns 0
-// if the log has synced that far, or has no block yet that a tail file could continue.
+// unsyncedEvents returns the number of records and marks up to the end of the last completed
+// transaction. It returns 0 if the log has synced that far, or has no block yet that a tail file
+// could continue.
 func (q *queue) unsyncedEvents() uint64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -146,7 +146,8 @@ func (w *writer) nextBlock(last bool) *pendingBlock {
 	}
 	stable := w.c.Stable()
 	queued, _ = w.queue.oldest()
-	// note their age before the records leave the queue, or Status would report them as durable
+	// record the age of the queued records before taking them, or Status would report them as
+	// durable
 	earlier := w.noteUnsynced(queued)
 	b := new(pendingBlock)
 	b.records, b.all = w.queue.take()
@@ -159,7 +160,8 @@ func (w *writer) nextBlock(last bool) *pendingBlock {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	// correct the age: records of an open transaction have stayed in the queue
+	// correct the recorded age, in case the records belong to an open transaction and have stayed
+	// in the queue
 	w.unsynced = cmp.Or(earlier, b.records.since)
 	return b
 }
