@@ -28,9 +28,11 @@ func (v *service) inherit() (err error) {
 	return err
 }
 
-// adoptSockets turns activated sockets into listeners, assigns each to an API, and closes the
-// files. A socket belongs to the flag that has its address. Any other socket is added to --http if
-// its name is "http", and otherwise to --resp. After Resolve the flags hold the sockets' actual
+// adoptSockets turns the sockets from systemd's socket activation into listeners, assigns each to
+// an API, and closes the files.
+//
+// A socket belongs to the flag that has its address. Any other socket is added to --http if its
+// name is "http", and otherwise to --resp. After Resolve the flags thus hold the sockets' actual
 // addresses, which determine whether a password is required.
 func (o *Options) adoptSockets(files []*os.File) (inheritedListeners, error) {
 	all := inheritedListeners{}
@@ -57,8 +59,8 @@ func (o *Options) adoptSockets(files []*os.File) (inheritedListeners, error) {
 }
 
 // matchFlag reports whether one of a flag's values refers to the socket, and replaces that value
-// with the socket's address. A URL is not replaced, because it carries more than an address.
-// Resolve handles it later.
+// with the socket's address. A URL is not replaced, because it may also carry a password and the
+// choice of TLS. Resolve handles it later.
 func matchFlag(flag string, values []string, socket net.Addr) bool {
 	i := slices.IndexFunc(values, func(value string) bool {
 		a, err := parseAddress(flag, value)

@@ -26,9 +26,10 @@ const loopback = "127.0.0.1"
 type address struct {
 	origin  string // the flag or configuration line that set the address, for messages
 	target  string // HOST:PORT, or a path with a slash
-	network string // tcp; tcp4 or tcp6 for all addresses of one family; unix
+	network string // "tcp" or "unix"; "tcp4" or "tcp6" for all addresses of one IP family
 	tls     tlsUse
-	// set by bind or port; without a password, protected mode applies instead of a startup error
+	// fromBind is set if the address comes from the directives bind and port. A public address
+	// without a password then runs in Redis's protected mode, instead of being a startup error.
 	fromBind bool
 	password *redisconf.Password // the password given in a URL, or nil
 }
@@ -196,7 +197,7 @@ func probeHost(host string) error {
 }
 
 // listenProblem explains why a TCP listener could not be opened. If the port is in use, it tries to
-// identify the process that holds it. other is the flag that selects another port.
+// identify the process that holds it. The advice suggests portFlag for choosing another port.
 func listenProblem(a address, err error, why, other string) error {
 	p := &console.Problem{Saw: a.String() + ": " + err.Error(), Why: why, Do: "choose another port with " + other, Err: err}
 	at, invalid := net.ResolveTCPAddr(a.network, a.target)

@@ -18,8 +18,9 @@ import (
 )
 
 // besideOffset is added to each TcpListenerPort under --beside, which runs the service alongside a
-// Java process that uses the same files. The offset is fixed so that a firewall can allow the
-// ports, and so that restarts leave no dead addresses in JCS 1.3, which never forgets a peer.
+// Java process that uses the same files. The offset is fixed, so that a firewall can allow the
+// ports. Also, JCS 1.3 never forgets a peer, and would collect dead addresses if the port changed
+// with each restart.
 const besideOffset = 100
 
 // prepareBeside checks the options for --beside, and gives the service a default name. A service
@@ -48,8 +49,8 @@ func besideKeys(files []string) map[string]string {
 			continue
 		}
 		keys[prefix+"TcpListenerPort"] = strconv.Itoa(l.TcpListenerPort + besideOffset)
-		// Without discovery, the file lists every process except the local Java process, so add its
-		// address.
+		// Without discovery, peers are found through TcpServers. The file was written for the local
+		// Java process and so does not list that process. Add its address.
 		if !l.UdpDiscoveryEnabled {
 			own := net.JoinHostPort(cmp.Or(l.TcpListenerHost, "127.0.0.1"), strconv.Itoa(l.TcpListenerPort))
 			keys[prefix+"TcpServers"] = strings.Join(append(l.TcpServers, own), ",")
@@ -64,7 +65,8 @@ func (v *service) takenPortProblem(err error) error {
 	if v.options.Beside {
 		return &console.Problem{Saw: err.Error(), Err: err, Do: "choose another port with -D jcs.auxiliary.NAME.attributes.TcpListenerPort=PORT"}
 	}
-	// JCS has no secret, so files with a secret are not for a Java process
+	// JCS does not support a cluster secret, so files that set one are not shared with a Java
+	// process.
 	if len(v.plan.Files) == 0 || isAuthenticated(v.config) {
 		return err
 	}
@@ -79,8 +81,9 @@ func (v *service) takenPortProblem(err error) error {
 		Do: "if a Java process runs with these files, join its cluster on other ports: lateral run --beside " + strings.Join(paths, " --config ")}
 }
 
-// resolve wraps lateral.Node.Resolve. The purpose of a --beside service is to reach Java processes,
-// so it also reports when a removal would reach none.
+// resolve wraps lateral.Node.Resolve, which finds the stored keys that match a key as a user has
+// typed it. A service started with --beside exists to reach Java processes, so it also warns if no
+// Java node would receive the change.
 func (v *service) resolve(ctx context.Context, c cache.Command) (cache.Resolution, error) {
 	res, err := v.node.Resolve(ctx, c)
 	if v.options.Beside && res.Java == 0 && c.Origin != cache.LocalOnly && c.Op != cache.RemoveTag {

@@ -29,7 +29,8 @@ func (o *Options) configDirs() (dirs []string) {
 	if files, _ := ccffiles.Default(); len(files) > 0 {
 		dirs = append(dirs, filepath.Dir(files[0]))
 	}
-	// If the user has a configuration directory, the system-wide files belong to another service.
+	// If the user has a configuration directory, use it. The system-wide files then belong to
+	// another service.
 	if user := ccffiles.UserDir(); user != "" && len(dirs) == 0 && exists(user) {
 		return []string{user}
 	}
@@ -79,7 +80,7 @@ func (o *Options) noteIgnoredFiles(p *Plan) {
 	}
 	for _, dir := range o.searched {
 		if len(o.Config) == 0 && !isOwnDir(dir) && len(o.RedisFiles) > 0 && !o.foundRedisFile {
-			// this is the working directory, and the user has chosen a file explicitly
+			// Skip the working directory if the user has chosen a redis.conf explicitly.
 			continue
 		}
 		entries, _ := os.ReadDir(dir)
@@ -100,8 +101,9 @@ func (o *Options) noteIgnoredFiles(p *Plan) {
 	}
 }
 
-// checkShadowing returns an error if a ./cache.ccf without a secret would override an installed
-// configuration that has one, and so open that cluster's data unprotected.
+// checkShadowing returns an error if a ./cache.ccf without a secret would take the place of an
+// installed configuration that has one. The service would then serve that cluster's data without
+// authentication.
 func (o *Options) checkShadowing(p *Plan) error {
 	if len(o.Config) > 0 || o.Service != DefaultName || o.StateDir != "" || isAuthenticated(p.Config) {
 		return nil

@@ -35,7 +35,8 @@ func newDashboard(n *lateral.Node, service, dir string) *web.Dashboard {
 			}
 			return v
 		},
-		// Use the internal watcher, because lateral.Node.WatchRegion would encode each collection.
+		// Use the node's internal watcher. The public lateral.Node.WatchRegion would encode the
+		// whole value of each collection that changes.
 		Watch: func(region string, room int) (cache.Watcher, error) {
 			return node.OfNode(n).WatchRegion(region, room)
 		},
@@ -114,8 +115,8 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			s := e.Security
 			where := r.Nouns.Name(n.Host+"/"+n.Service+" "+e.Endpoint) + ": "
 			switch {
-			case e.ListenOnly: // connections to it cannot change the cluster
-			case e.Standalone: // it has no port
+			case e.ListenOnly: // needs no secret, because its peers cannot change the cluster
+			case e.Standalone: // needs no secret, because it has no port for peers
 			case s.Open != "":
 				seen[r.Nouns.Endpoint(e.Endpoint)+": "+s.Open] = true
 				out = append(out, web.Warning{Kind: web.WarnSecret, Text: where + s.Open})
@@ -124,7 +125,9 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			}
 		}
 	}
-	ids := map[string]string{} // problem IDs by text, for the notes that contain a counter
+	// A note that contains a counter changes its text, and needs a stable ID. This maps the text to
+	// the ID.
+	ids := map[string]string{}
 	for _, p := range r.Problems {
 		switch p.Code {
 		case health.Remark:
@@ -134,7 +137,8 @@ func warnings(r *inspect.Report, nodes []cache.Status) []web.Warning {
 			ids[p.Text] = p.ID()
 		}
 	}
-	// Add the remaining notes, except for good news, which is no warning.
+	// Add the remaining notes. Purely informational ones are not warnings, so mark them as seen
+	// first.
 	for _, n := range r.InformationalNotes() {
 		seen[n] = true
 	}

@@ -91,8 +91,8 @@ var columns = map[collection.Kind][]string{
 	collection.Stream:    {"ID", "Fields"},
 }
 
-// contentsOf describes a value for the key browser: its type and its first rows members. For a
-// stream, it shows the latest entries instead.
+// contentsOf describes a value for the dashboard's key browser: its type, and up to maxRows of its
+// members. These are the first members, or for a stream the latest entries.
 func contentsOf(v cache.Value, rows int) web.Contents {
 	kind := collection.KindOf(&v)
 	switch {
@@ -108,7 +108,7 @@ func contentsOf(v cache.Value, rows int) web.Contents {
 	}
 	out.Members = c.Len()
 	from, to := 0, min(rows, c.Len())
-	// A stream's entries are its last members.
+	// A stream stores its metadata first and its entries last, so take the rows from the end.
 	if kind == collection.Stream {
 		out.Members = c.Entries()
 		from, to = c.Len()-min(rows, c.Entries()), c.Len()

@@ -41,7 +41,8 @@ type linkEnd struct {
 	cache.Party
 	known bool // the endpoint has been connected at some time
 	alive bool // its service answered the status request
-	// another endpoint of its process is connected, but this endpoint was not discovered
+	// processLinked is set if this endpoint was not discovered, although another endpoint of the
+	// same process is connected.
 	processLinked bool
 	links         int // number of its links that are up
 }

@@ -49,7 +49,7 @@ func collectionTree(v cache.Value) string {
 	if err != nil {
 		return "not readable: " + err.Error()
 	}
-	// A stream's entries are its last members.
+	// A stream stores its metadata before its entries. Skip the metadata.
 	first := 0
 	if c.Kind() == collection.Stream {
 		first = c.Len() - c.Entries()

@@ -40,9 +40,11 @@ func trimProgram() {
 	}
 }
 
-// programMappings returns the mappings that trimProgram releases. On first use, it also splits them
-// into stripes by giving every second stripe different madvise advice. A page fault normally maps
-// 64 KiB to 2 MiB around its page, but never reaches beyond its stripe.
+// programMappings returns the memory mappings that trimProgram releases.
+//
+// A page fault normally maps in 64 KiB to 2 MiB around its page, which would soon undo the release,
+// but it never reaches beyond its own mapping. On first use, the function therefore has the kernel
+// split the mappings into small stripes, by giving every second stripe different madvise advice.
 var programMappings = sync.OnceValue(func() []mapping {
 	smaps, _ := os.ReadFile("/proc/self/smaps")
 	all := cleanMappings(string(smaps))
@@ -79,7 +81,7 @@ func cleanMappings(smaps string) (clean []mapping) {
 	return clean
 }
 
-// disableHugePages keeps the kernel from filling the holes that the runtime has returned, as it
-// does if transparent_hugepage is "always". The runtime would not notice, and the process could
-// grow by half. Redis does the same.
+// disableHugePages turns off transparent huge pages for this process, as Redis does. With
+// transparent_hugepage set to "always", the kernel would make pages resident again that the Go
+// runtime has returned. The runtime would not notice, and the process could grow by half.
 func disableHugePages() { unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0) }

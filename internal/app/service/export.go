@@ -169,7 +169,7 @@ func writeDatabases(ctx context.Context, n *lateral.Node, plan databases.Plan, t
 	if err != nil {
 		return summary, err
 	}
-	// Report the regions with data that are not Redis databases.
+	// Add a note for each region that has data but is left out, because it is not a Redis database.
 	for _, r := range n.Status().Regions {
 		mapped := slices.ContainsFunc(plan.Mapped, func(m keyspace.Mapping) bool { return m.Region == r.Region })
 		if r.Elements > 0 && !mapped && !strings.HasPrefix(r.Region, ccf.DatabasePrefix) {

@@ -29,12 +29,12 @@ type openFault struct {
 
 // update logs what has changed since the last call.
 func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault) {
-	// Move the current faults to a new map. The faults that remain in before have ended.
+	// Move the faults that are still present to a new map. Those left in the old map have ended.
 	before := f.open
 	f.open = map[cache.Fault]*openFault{}
 	for _, fault := range faults {
 		text := fault.Text
-		if !isMissingHost(fault) { // only the text shows which host is missing
+		if !isMissingHost(fault) { // keep the text in the key, because only it shows which host is missing
 			fault.Text = ""
 		}
 		if f.open[fault] != nil {
@@ -52,8 +52,8 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 			log.Warn("settings differ", "difference", text)
 			o.logged = text
 		case fault.Kind == cache.FaultDisk && now.Sub(o.since) >= diskReminder:
-			// This is only a reminder. The node has logged the start of the fault, unless its disk
-			// hangs.
+			// This is only a reminder. The node has already logged the start of the fault, unless
+			// its disk hangs.
 			log.Error("the data is still not safe on disk", "because", text)
 			o.since = now
 		case fault.Kind == cache.FaultUnwritable && now.Sub(o.since) >= faultGrace:

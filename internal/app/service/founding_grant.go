@@ -9,9 +9,9 @@ import (
 	"lateral/internal/db/membership"
 )
 
-// originOf determines from marker comments how the configuration files came about. For
-// membership.Granted, it also returns the grant file, which allows this host to found a new
-// cluster.
+// originOf reports whether lateral invite, join or leave has written the configuration files. It
+// recognizes the comments that those commands insert. For membership.Granted, it also returns the
+// path of the grant file, a marker that allows this host to found a new cluster once.
 func originOf(files []string) (origin membership.Origin, grant string) {
 	for _, name := range files {
 		data, _ := os.ReadFile(name) // the plan has just read it
@@ -30,11 +30,13 @@ func originOf(files []string) (origin membership.Origin, grant string) {
 	return membership.Unmanaged, ""
 }
 
-// consumeGrant deletes or empties the grant file, so that it cannot be used twice. It is called
-// once the node has recorded the right to found a cluster in its data directory.
+// consumeGrant deletes or empties the grant file, the marker that allows this host to found a new
+// cluster, so that it cannot be used twice. It is called once the node has recorded that right in
+// its data directory.
 func (v *service) consumeGrant(file string) {
 	err := os.Remove(file)
-	// the packaged systemd units may write to this file, but not to its directory
+	// The packaged systemd units may write to this file but not to its directory, so fall back to
+	// emptying it.
 	if err != nil {
 		err = os.Truncate(file, 0)
 	}

@@ -29,11 +29,13 @@ type heapKeeper struct {
 	node   atomic.Pointer[lateral.Node] // nil while the data files are read, when nothing may be evicted
 
 	collected chan heapState // the measurement after the latest collection; has a buffer of one
-	// requests a full defragmentation; the channel sent is closed when it is done
+	// urgent carries requests for a full defragmentation. Each request is a channel, which is
+	// closed when the work is done.
 	urgent  chan chan struct{}
 	stopped chan struct{}
 
-	// the largest recently announced allocation, in bytes; decays with each tick
+	// largest is the size in bytes of the largest recent allocation passed to expectAllocation. It
+	// decays every second.
 	largest  atomic.Int64
 	throttle throttle
 	defrag   defragmenter
@@ -41,11 +43,11 @@ type heapKeeper struct {
 	mu       sync.Mutex // guards the fields below, and is held to replace the plan
 	limit    int64
 	last     heapState // the measurement after the last collection
-	lastData int64     // bytes of data at that time
+	lastData int64     // bytes of data at the time of that measurement
 	overhead int64     // the value last passed to Node.SetMemoryOverhead
 	mapping  addressSpace
 	share    cgroupShare
-	nonData  [lastingTicks]int64 // bytes in use other than data at the latest ticks, newest first
+	nonData  [lastingTicks]int64 // bytes in use other than data, one sample per second, newest first
 }
 
 // lastingTicks is how many seconds memory must stay in use to count as long-lived, rather than as
@@ -138,7 +140,8 @@ func (k *heapKeeper) afterCollection() {
 		debug.SetGCPercent(min(p.gcPercent(h.live, k.largest.Load()), k.mapping.gcPercent(p, h.live)))
 	}
 	k.applyLocked()
-	trimProgramAbove(p.limit - p.limit/32) // the executable's pages can fill their reserve between two ticks
+	// do not wait for the next tick: the executable's resident pages can grow quickly
+	trimProgramAbove(p.limit - p.limit/32)
 	k.collected <- h
 	// The next collection frees this new object, which runs afterCollection again.
 	runtime.AddCleanup(new(*byte), (*heapKeeper).afterCollection, k)
@@ -167,8 +170,8 @@ func (k *heapKeeper) run() {
 	}
 }
 
-// reconcile updates the plan, and is called once a second. It reports whether the heap is larger
-// than usual, or is taking memory away from the data.
+// reconcile updates the plan, and is called once a second. It reports whether the heap is swollen:
+// larger than under ordinary load, or taking memory away from the data.
 func (k *heapKeeper) reconcile() (swollen bool) {
 	// Read this before locking, because the kernel may take milliseconds for a large cgroup.
 	left := k.bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers)
@@ -177,8 +180,8 @@ func (k *heapKeeper) reconcile() (swollen bool) {
 	k.share.note(left)
 	copy(k.nonData[1:], k.nonData[:])
 	k.nonData[0] = k.last.tables + max(k.last.live-k.lastData, 0) + k.defrag.immovable.Load()
-	// Do not let the estimate rise during a long script or a series of large commands, whose memory
-	// would look long-lived.
+	// nonData estimates long-lived memory. Do not let it rise during a long script or a series of
+	// large commands, because their working memory would be mistaken for that.
 	if k.budget.FrozenFor() >= time.Second || k.plan.Load().isLarge(k.largest.Load()) {
 		k.nonData[0] = min(k.nonData[0], k.nonData[1])
 	}
@@ -197,9 +200,9 @@ type idleCollector struct {
 	mostUsed    int64 // peak bytes of data since memory was last returned to the system
 }
 
-// tick reports whether to collect: when the data has shrunk by more than half, or while the heap is
-// swollen. In the second case the pauses double, because the heap may be large for a lasting
-// reason.
+// tick is called once a second, and reports whether to force a collection. One is due when the data
+// has shrunk by more than half. Collections are also forced while the heap is larger than usual
+// (swollen), with pauses that double, because the heap may be large for a lasting reason.
 func (c *idleCollector) tick(collections, used int64, swollen bool) (due bool) {
 	const leastLoss = 16 << 20
 	c.quiet++

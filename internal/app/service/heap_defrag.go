@@ -17,20 +17,21 @@ import (
 // be called only from the heapKeeper's goroutine.
 type defragmenter struct {
 	budget *store.Budget
-	// no regular pass before this time, so that passes take at most half of the time
+	// restUntil is the earliest time for the next regular pass. The pause limits passes to half of
+	// the time.
 	restUntil time.Time
 
 	active    atomic.Bool
 	immovable atomic.Int64 // bytes of gaps that the last pass could not close
 }
 
-// A pass over all keys is worthwhile if the gaps amount to at least 1/gapsPart of the live heap,
-// and at least minGaps bytes.
+// A defragmentation pass visits all keys. It is worthwhile if the unused space within pages (the
+// gaps) is at least 1/gapsPart of the live heap, and at least minGaps bytes.
 const gapsPart, minGaps = 48, 2 << 20
 
-// Unless a pass is thorough, it leaves gaps of 1/garbageGapsPart of the values for garbage to fill.
-// A cache that reuses the memory of evicted keys produces less garbage than that, and needs whole
-// pages for the rest.
+// An ordinary defragmentation pass leaves some unused space within pages, 1/garbageGapsPart of the
+// values, which short-lived garbage is expected to fill. If a GC cycle allocates less than that, as
+// in a cache that reuses the memory of evicted keys, a thorough pass frees that space too.
 const garbageGapsPart = 16
 
 func (d *defragmenter) pass(thorough bool) (worthwhile bool) {
@@ -40,14 +41,15 @@ func (d *defragmenter) pass(thorough bool) (worthwhile bool) {
 }
 
 // hasWithheldValues reports whether a transaction is holding many removed values for a rollback. A
-// pass would mistake them for gaps.
+// defragmentation pass would mistake their memory for unused space.
 func (d *defragmenter) hasWithheldValues() bool { return d.budget.Withheld() > minGaps }
 
-// closeGaps runs one pass if there are enough gaps. It is called after each garbage collection.
+// closeGaps runs one defragmentation pass if there is enough unused space within pages. It is
+// called after each garbage collection.
 func (d *defragmenter) closeGaps(h heapState, p *heapPlan) {
 	d.immovable.Store(min(d.immovable.Load(), h.gaps))
 	few := h.lastingGaps()-d.immovable.Load() < max(h.live/gapsPart, minGaps)
-	// The rest period applies only while the gaps cause no memory pressure.
+	// Pause between passes, unless the fragmentation is causing memory pressure.
 	rests := time.Now().Before(d.restUntil) && p.softLimit(h, h.lastingGaps()) == p.usual && !p.isNearlyMapped(h)
 	if few || rests || d.hasWithheldValues() {
 		return
@@ -60,8 +62,8 @@ func (d *defragmenter) closeGaps(h heapState, p *heapPlan) {
 	d.restUntil = time.Now().Add(time.Since(began))
 }
 
-// closeAllGaps frees as many pages as possible. One pass moves a bounded part of the values, so it
-// may run several.
+// closeAllGaps defragments the heap to free as many pages as possible. One pass moves only a part
+// of the values, so it may run several passes.
 func (d *defragmenter) closeAllGaps() {
 	const mostPasses = 3
 	for range mostPasses {

@@ -18,9 +18,9 @@ import (
 type heapPlan struct {
 	limit   int64 // maxmemory, capped at what the system allows; 0 means no limit
 	data    int64 // the part of limit that is available for keys
-	usual   int64 // the size under ordinary load
+	usual   int64 // the target size under ordinary load
 	ceiling int64 // the size that no command may exceed
-	// how much a resource limit (ulimit) lets the runtime map; 0 means no limit
+	// mappable is how much a resource limit (ulimit) lets the runtime map. 0 means no limit.
 	mappable int64
 }
 
@@ -40,30 +40,31 @@ func (p *heapPlan) leastGarbage() int64 { return p.limit / 32 }
 // a minimum, because a collection costs the same however little it frees.
 func (p *heapPlan) usualGarbage() int64 { return max(p.leastGarbage(), 6<<20) }
 
-// leastKeptLimit is the smallest maxmemory within which a full host can stay while running at a
-// reasonable speed.
+// leastKeptLimit is the smallest maxmemory that the process tries to stay within when it is full.
+// Below that, it could not do so at a reasonable speed.
 const leastKeptLimit = 64 << 20
 
-// aimedPercent is the percentage of its memory limit at which the runtime aims to finish a
-// collection.
+// aimedPercent describes the Go runtime: it aims to finish each collection when the heap reaches
+// this percentage of the runtime's memory limit.
 const aimedPercent = 97
 
 // runtimeLimit returns the memory limit to give the Go runtime after a collection. largest is the
 // size of the largest recent allocation.
 func (p *heapPlan) runtimeLimit(h heapState, largest int64) int64 {
-	const copies = 3 // a large value exists as a message, as a record and as data
+	// a large value may exist three times: as a message, as a log record and as stored data
+	const copies = 3
 	further := copies * largest
-	// Let the heap grow past the gaps, except under a resource limit, where that would use up
-	// address space permanently.
+	// Allow extra memory for fragmentation. Under a resource limit (ulimit) do not, because memory
+	// that is mapped once counts against that limit permanently.
 	if p.mappable == 0 {
 		further += h.lastingGaps()
 	}
 	return min(p.softLimit(h, further), p.ordinaryLimit(h, largest))
 }
 
-// softLimit returns a runtime limit that exceeds the usual size only as far as the live heap plus
-// further bytes require. The allowance for garbage grows with that excess, so a command that keeps
-// growing causes few collections.
+// softLimit returns a memory limit for the Go runtime. This is p.usual, unless the live heap plus
+// extraBytes and some garbage need more. The allowance for garbage grows with the excess over
+// p.usual, so a command that keeps growing causes few collections.
 func (p *heapPlan) softLimit(h heapState, further int64) int64 {
 	if p.limit == 0 {
 		return math.MaxInt64
@@ -73,12 +74,13 @@ func (p *heapPlan) softLimit(h heapState, further int64) int64 {
 	return max(goal/aimedPercent*100, p.usual)
 }
 
-// ordinaryLimit returns a cap for softLimit that keeps the process at maxmemory. There is no cap
-// after an allocation by a large command, or for a very small limit.
+// ordinaryLimit returns an upper bound for the runtime's memory limit that keeps the process at
+// maxmemory. There is no bound after an allocation by a large command, or if maxmemory is very
+// small.
 //
-// A process accumulates a few MiB of buffers and gaps over time, and under a small limit they must
-// come out of the allowance for garbage. The cap rises when the heap itself is well beyond
-// maxmemory, because more collections would not shrink it.
+// A process accumulates a few MiB of buffers and fragmentation over time. Under a small limit, the
+// bound makes up for them by allowing less garbage. It rises when the heap itself is well beyond
+// maxmemory, because more collections would not shrink the heap.
 func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
 	if p.limit < leastKeptLimit || p.isLarge(largest) {
 		return math.MaxInt64
@@ -88,14 +90,17 @@ func (p *heapPlan) ordinaryLimit(h heapState, largest int64) int64 {
 	return max(goal/aimedPercent*100, p.limit)
 }
 
-// headroom returns how much memory commands may use on a full host. lasting is the long-lived
-// memory that is not data: idle clients, logs, the runtime's tables, and gaps that cannot be
-// closed. If that leaves too little for the collector, as it can in a container, overhead is the
-// amount by which the data must shrink. Otherwise overhead is 0.
+// headroom returns how much working memory commands may use on a full host. The argument is the
+// long-lived memory that is not data: idle clients, logs, the runtime's tables, and fragmentation
+// that cannot be removed.
+//
+// The second result is normally 0. If too little memory is left for the garbage collector, as can
+// happen in a container, it is the number of bytes by which the data must shrink.
 func (p *heapPlan) headroom(lasting int64) (headroom, overhead int64) {
 	left, least := p.maxInUse()-p.data-lasting, p.limit/16
 	headroom = max(left, least, 1)
-	// the plan leaves a tenth of a resource limit unused, and garbage may use that
+	// Under a resource limit (ulimit), the data need not shrink to leave space for garbage. The
+	// plan leaves a tenth of that limit unused, and garbage can go there.
 	if p.mappable > 0 {
 		least = 0
 	}
@@ -108,9 +113,9 @@ func (p *heapPlan) headroom(lasting int64) (headroom, overhead int64) {
 // default, a service that holds a few MiB would collect dozens of times a second under load. The
 // result is capped, because GOGC also scales the minimum heap size of 4 MiB.
 //
-// If the limit leaves less than smallReserve in addition to the keys, ordinary load accumulates
-// only usualGarbage. Small long-lived objects get scattered over as many pages as the garbage
-// occupies, and a full host needs those pages.
+// If maxmemory leaves less than smallReserve in addition to the keys, only usualGarbage may
+// accumulate under ordinary load. More garbage would scatter small long-lived objects over more
+// pages, and a full host needs those pages.
 func (p *heapPlan) gcPercent(live, largest int64) int {
 	garbage := max(64<<20, live)
 	tight := p.limit >= leastKeptLimit && p.limit-p.data < smallReserve
@@ -138,7 +143,7 @@ type heapState struct {
 	tables   int64 // everything outside the heap: the runtime's tables and the stacks
 	live     int64 // live heap as of the last collection
 	goal     int64 // the size of the heap at which the next collection should end
-	soft     int64 // the runtime's limit
+	soft     int64 // the runtime's soft memory limit (debug.SetMemoryLimit)
 
 	collections, allocated int64 // totals since the process started
 
@@ -147,8 +152,8 @@ type heapState struct {
 
 func (h *heapState) inUse() int64 { return h.mapped - h.free }
 
-// lastingGaps returns the gaps minus those that the last cycle's garbage may have left, which the
-// next writes will fill.
+// lastingGaps estimates the unused space within pages that will stay unused. It subtracts what the
+// last GC cycle allocated, because the space left by that garbage is refilled by the next writes.
 func (h *heapState) lastingGaps() int64 { return max(h.gaps-h.cycle, 0) }
 
 // readHeap measures the runtime's memory without stopping the world.

@@ -23,8 +23,8 @@ type throttle struct {
 	failedAt atomic.Int64 // heapState.allocated when Throttle last failed to free enough memory
 }
 
-// The throttle's waits add up to less than a lease, because the goroutine that waits may be the
-// reader of a link.
+// The throttle's waits add up to less than the duration of a lease. The waiting goroutine may be
+// the reader of a link, and a longer wait would delay lease renewals until the lease expires.
 const (
 	shortThrottle  = 50 * time.Millisecond
 	longThrottle   = 200 * time.Millisecond
@@ -35,9 +35,12 @@ const (
 )
 
 // longestWait returns the longest time that an allocating goroutine should wait in the given heap
-// state. It is 0 unless the heap is beyond its goal or its limit. Each cycle allows a small amount
-// of allocation, so that a service with a full heap still makes progress. tiedUp means that other
-// work is about to release memory that a collection cannot free.
+// state.
+//
+// The wait is long if the heap is beyond its GC goal or its limit. Each GC cycle first allows a
+// small amount of allocation, so that a service with a full heap still makes progress. The wait is
+// short if memory is tight and tiedUp is set, which means that other work is about to release
+// memory that a collection cannot free. Otherwise it is 0.
 func (b *throttle) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Duration {
 	const leastPart, leastBytes = 256, 512 << 10
 	b.mu.Lock()
@@ -61,8 +64,9 @@ func (b *throttle) longestWait(h heapState, p *heapPlan, tiedUp bool) time.Durat
 func (k *heapKeeper) Throttle(size int64, by store.Step) {
 	k.expectAllocation(size)
 	p, h := k.plan.Load(), readHeap()
-	// The pages of the executable that startup has touched, beyond programReserve. A full sync can
-	// fill the heap while they are still resident.
+	// startPages estimates how much of the executable startup has made resident, beyond
+	// programReserve. A full sync can fill the heap before those pages are released, so release
+	// them here if memory gets tight.
 	const startPages = 24 << 20
 	if h.resident > p.usual-startPages {
 		trimProgramAbove(p.limit + p.limit/toleratedExcess)
@@ -109,7 +113,7 @@ func (k *heapKeeper) makeSpace(size int64, maxWait time.Duration) bool {
 	trimProgram()
 	debug.FreeOSMemory()
 	h := readHeap()
-	// Defragment only if closing all gaps would be enough.
+	// Defragment only if reclaiming all unused space within pages would be enough.
 	if !p.hasSpaceAfterGC(h, size) && h.inUse()-h.gaps+size <= p.maxInUse() {
 		k.awaitDefragmentation(maxWait)
 		h = readHeap()
@@ -130,8 +134,8 @@ func (k *heapKeeper) awaitDefragmentation(maxWait time.Duration) {
 	}
 }
 
-// hasSpace reports whether size bytes fit, even if they can reuse none of the pages that are
-// currently resident.
+// hasSpace reports whether size bytes fit without a collection. It assumes the worst case, in which
+// the allocation reuses none of the pages that are already resident.
 func (p *heapPlan) hasSpace(h heapState, size int64) bool {
 	return h.resident+size <= p.ceiling && p.hasRun(h, size, p.usual)
 }

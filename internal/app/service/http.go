@@ -113,7 +113,7 @@ func (v *service) serveHTTP(ctx context.Context, lns httpSockets, activated *act
 			return f.ServeTCP(activated.ctx, ln, in, v.log)
 		})
 	}
-	context.AfterFunc(ctx, activated.stop) // stop those listeners too if another listener fails
+	context.AfterFunc(ctx, activated.stop) // stop the listeners from systemd too if another listener fails
 	return g.Wait()
 }
 

@@ -26,8 +26,10 @@ func StoredKeys(ctx context.Context, dir string) int {
 func HasStayedAlone(dir, cluster string) bool { return membership.HasStayedAlone(dir, cluster) }
 
 // CheckJoin returns an error if a host that has keys is about to join a cluster that is or may be
-// empty. The user most likely meant to join in the other direction. answering lists the cluster's
-// addresses that have responded, and force is the name of the flag that overrides the check.
+// empty. The user most likely meant to join in the other direction.
+//
+// The parameter answering lists the cluster's addresses that have responded. force is the name of
+// the flag that overrides the check, for the error message.
 func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string, ownKeys func() int, force string) error {
 	state := "does not answer, and may be empty"
 	if len(answering) > 0 {

@@ -93,8 +93,8 @@ func (v *service) logDropped(lines uint64) {
 
 var errLevel = errors.New("not a log level")
 
-// ParseLevel parses the name of a log level. what names the source of the word, for the error
-// message.
+// ParseLevel parses the name of a log level. The first argument says where the name came from, such
+// as "--log-level", for the error message.
 func ParseLevel(what, word string) (l slog.Level, err error) {
 	if l.UnmarshalText([]byte(word)) != nil {
 		return l, &console.Problem{Saw: fmt.Sprintf("%s %.40q", what, word), Do: "choose debug, info, warn or error", Err: errLevel}

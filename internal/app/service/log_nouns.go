@@ -22,8 +22,8 @@ func NounsOf(c *ccf.Config) textfmt.Nouns {
 	return textfmt.Redis
 }
 
-// redisFields lists the log fields whose key is a JCS term or whose value is a name to shorten,
-// with the key to show to a Redis user.
+// redisFields maps the key of a log field to the key that is shown to a Redis user. The values of
+// these fields are shortened too, which is why some keys map to themselves.
 var redisFields = map[string]string{
 	"region": "database", "regions": "databases", "elements": "keys", "node": "host", "nodes": "hosts", "member": "host",
 	"host": "host", "peer": "peer", "from": "from", "lacking": "lacking", "written_by": "written_by",

@@ -22,18 +22,19 @@ import (
 // two collections.
 const (
 	dataPercent  = 84
-	dataReserve  = 18 << 20 // subtracted from dataPercent of the limit
-	smallReserve = 32 << 20 // what a small limit needs in addition to the data
+	dataReserve  = 18 << 20 // bytes subtracted from the share that dataPercent gives
+	smallReserve = 32 << 20 // bytes of a small limit that are set aside for things other than data
 
 	// programReserve is the memory that a process uses outside the Go runtime: the resident part of
-	// the executable. A small limit may be exceeded by 1/toleratedExcess to cover it, or nothing
-	// would be left for garbage.
+	// the executable. With a small memory limit, that would leave nothing for garbage, so the
+	// process may exceed the limit by the fraction 1/toleratedExcess.
 	programReserve, toleratedExcess = 12 << 20, 16
-	// systemReserve plus 1/systemPart of a system limit is left unused, because that limit also
-	// counts page tables, socket buffers, and file pages that have not been written yet.
+	// Part of a system limit is left unused: systemReserve bytes plus the fraction 1/systemPart.
+	// Such a limit also counts page tables, socket buffers, and file pages that have not been
+	// written yet.
 	systemReserve, systemPart = 12 << 20, 48
-	// Only cappedPercent of a resource limit (ulimit) is used, because it also counts the free
-	// pages between the used ones.
+	// Only cappedPercent of a resource limit (ulimit) is used, because that limit also counts the
+	// free pages that lie between pages in use.
 	cappedPercent = 90
 	// A large command may grow the process to burstFactor times the memory limit, plus burstBytes.
 	burstFactor, burstBytes = 3, 256 << 20
@@ -43,8 +44,9 @@ const (
 // limits.
 type memoryBounds []sysinfo.MemoryBound
 
-// usable returns the largest memory limit that fits within a bound. Reserved mappings are
-// subtracted only as far as they exceed the tenth of the bound that a limit leaves unused anyway.
+// usable returns the largest memory limit that fits within a system bound. Address space that the
+// process has already reserved (b.Reserved) reduces it. A tenth of the bound is left unused anyway,
+// so only the reservations beyond that tenth are subtracted.
 func usable(b sysinfo.MemoryBound) int64 { return b.Bytes - max(b.Reserved-b.Bytes/10, 0) }
 
 // tightest returns the bound that is reached first, or the zero value if there is none.
@@ -119,8 +121,8 @@ func (all memoryBounds) choose(flag string, c *ccf.Config) (limit int64, from st
 	return limit, from, nil
 }
 
-// mappable returns how many more bytes the resource limits let the process map, or 0 if there are
-// no such limits.
+// mappable returns how many bytes the resource limits (ulimit) leave for the Go runtime to map,
+// after the address space that is already reserved. It returns 0 if there are no such limits.
 func (all memoryBounds) mappable() (least int64) {
 	for _, b := range all {
 		room := max(b.Bytes-b.Reserved, 1)
@@ -138,9 +140,11 @@ func (all memoryBounds) nearResourceLimit(limit int64) bool {
 	return room > 0 && room/2 < limit
 }
 
-// withSafetyMargin keeps a limit a tenth below the bound at which the system kills the process, so
-// that commands have working memory. A limit above the bound is only clamped, without that margin,
-// because the data files of an earlier release may hold that many keys.
+// withSafetyMargin lowers a memory limit to 90% of the bound at which the system kills the process,
+// so that commands have working memory.
+//
+// A limit that exceeds the bound is only lowered to the bound itself, without a margin. The data
+// files of an earlier release may hold that many keys.
 func (all memoryBounds) withSafetyMargin(limit int64) int64 {
 	if bound := usable(all.tightest()); limit <= bound {
 		return min(limit, bound-bound/10)
@@ -166,16 +170,18 @@ func (all memoryBounds) dataLimit(limit int64) int64 {
 	return max(min(limit/100*dataPercent-dataReserve, limit-smallReserve), least)
 }
 
-// plan returns the heap sizes for a memory limit. machine is the RAM that this process currently
-// has or can get, and share is the memory that other processes leave free in its cgroups.
+// plan returns the heap sizes for a memory limit. machineRAM is the RAM that this process currently
+// has or can get. cgroupBytes is the most that it can use in its cgroups, given what other
+// processes use there.
 func (all memoryBounds) plan(limit, machine, share int64) heapPlan {
 	if limit == 0 {
 		return heapPlan{usual: math.MaxInt64, ceiling: math.MaxInt64}
 	}
 	p := heapPlan{limit: min(all.clamp(limit), math.MaxInt64/(2*burstFactor)), data: all.dataLimit(limit), mappable: all.mappable()}
 	allowed := burstFactor*p.limit + burstBytes
-	// Leave half of the free RAM to the application on the same machine. The lower bound keeps that
-	// application from forcing this process to evict.
+	// A large command may use only half of the RAM beyond the limit; the rest is left to an
+	// application on the same machine. A minimum always applies, so that the application cannot
+	// force this process to evict keys.
 	allowed = min(allowed, p.limit+max((machine-p.limit)/2, p.limit/8+2*systemReserve))
 	if bound := usable(all.tightest()); bound > 0 {
 		allowed = min(allowed, max(min(bound, share), ccf.MinMemory))
@@ -228,8 +234,9 @@ func (v *service) warnOfResourceLimits() {
 // memoryLimit implements resp.MemoryLimit for a service.
 type memoryLimit struct{ v *service }
 
-// Status returns the node's memory status. Near a resource limit it lowers the limit for client
-// buffers, because a resource limit also counts the holes between them.
+// Status returns the node's memory status. If maxmemory is close to a resource limit (ulimit), it
+// reports a lower limit for client buffers, because the free space between those buffers counts
+// against the resource limit too.
 func (m memoryLimit) Status() cache.MemoryStatus {
 	st := m.v.node.Memory()
 	st.ClientLimit = limits.ClientLimit(m.v.bounds.clamp(st.Limit))

@@ -99,8 +99,8 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil || (len(o.Resp) == 0 && !p.Server) {
 		return p, err
 	}
-	// Map the Redis databases to regions. A server makes them persistent, which changes the
-	// reported directives.
+	// Map the Redis databases to regions. A server makes these regions persistent. The directives
+	// report that setting, so they are computed again.
 	p.databases, err = databases.NewPlan(p.Config, o.RespMap)
 	if p.Server {
 		p.Config.PersistDatabases()
@@ -152,8 +152,8 @@ func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Opt
 	}
 	for _, a := range ccffiles.Endpoints(c) {
 		prefix := "jcs.auxiliary." + a.Name + ".attributes."
-		// A file in the short syntax is standalone only as long as no endpoint key is set, so make
-		// that explicit.
+		// A file in the short syntax is standalone only as long as no endpoint key is set. The
+		// overrides below set such keys, so state Standalone explicitly.
 		if a.Lateral.Standalone {
 			overrides[prefix+"Standalone"] = "true"
 		}

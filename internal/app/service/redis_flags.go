@@ -28,9 +28,10 @@ import (
 )
 
 // redisFlagOptions are the flags that lateral run accepts in the style of redis-server. They are
-// processed like lines of a redis.conf. Most settings need no field, because their flag arrives as
-// a RedisLine. For those that have a field, an empty value counts as not given. Their help texts
-// are in package setting.
+// processed like lines of a redis.conf, and their help texts are in package setting.
+//
+// Most settings need no field here, because their flag is rewritten to --redis-line before parsing.
+// For those that have a field, an empty value counts as not given.
 type redisFlagOptions struct {
 	Port            string
 	Bind            []string `sep:"none"`
@@ -54,8 +55,8 @@ type redisFlags struct {
 	password       *redisconf.Password // nil if there is none, or if it is in RespPasswordFile
 	respAddresses  []address           // parsed from Resp; empty if Resp has the default address
 	httpAddresses  []address           // parsed from HTTP
-	searched       []string            // the configuration directories
-	foundRedisFile bool                // the redis.conf was found in one of the searched directories
+	searched       []string            // the directories that were searched for a redis.conf
+	foundRedisFile bool                // the redis.conf was found automatically, rather than named by the user
 	redisData      string              // the Redis data file that this start loads, or ""
 	activated      []net.Addr          // addresses of the sockets passed by systemd
 }
@@ -215,7 +216,8 @@ func (o *Options) applyStorage() error {
 		o.addFinding(ccf.Warning, "dir", "the service has data in its default state directory, and stays there", "to move, give --dir")
 	case s.HasFlag("dir"), mayCreateIn(s.Dir), o.hasDataIn(s.Dir):
 		o.StateDir = s.Dir
-	// for example, the directory of a packaged Redis belongs to the redis user
+	// This happens, for example, with the directory of a packaged Redis, which belongs to the redis
+	// user.
 	default:
 		o.addFinding(ccf.Warning, "dir", "this user cannot write to "+s.Dir+", so the default state directory is used", "name another with --dir")
 	}
@@ -292,7 +294,7 @@ func (o *Options) finishRedisFlags(p *Plan) error {
 	for _, f := range o.UnusedVariables {
 		if f.Severity == ccf.Note {
 			o.findings = append(o.findings, f)
-		} else { // the node keeps showing this warning, since the variable may be a misspelled password or limit
+		} else { // keep this warning in the status, since the variable may be a misspelled password or limit
 			p.Config.Findings = append(p.Config.Findings, f)
 		}
 	}

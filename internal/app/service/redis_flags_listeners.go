@@ -33,8 +33,8 @@ func (o *Options) applyListeners() error {
 	if o.redis.TLS.Port != 0 {
 		o.RespCert, o.RespKey = cmp.Or(o.RespCert, o.redis.TLS.CertFile), cmp.Or(o.RespKey, o.redis.TLS.KeyFile)
 	}
-	// A redis.conf, port or bind decides about the TCP port, so the default address must not be
-	// added.
+	// A redis.conf, or a port or bind directive, determines the TCP port. The default address must
+	// then not be added.
 	o.NoDefaultPort = o.NoDefaultPort || len(o.RedisFiles) > 0 || o.redis.Has("port") || o.redis.Has("bind")
 	o.respAddresses = o.finalizeAddresses(append(named, others...), o.HasPassword() || o.redis.Unprotected)
 	o.noteExposure()
@@ -96,8 +96,8 @@ func twoPasswords(one, other string) error {
 }
 
 // redisAddresses returns the listeners defined by the directives port, tls-port, bind and
-// unixsocket. named holds the addresses from --resp. A TCP address there overrides the ports of a
-// redis.conf, but not the ports given as flags.
+// unixsocket. Its argument holds the addresses from --resp. A TCP address in --resp overrides the
+// ports of a redis.conf, but not the ports given as flags.
 func (o *Options) redisAddresses(named []address) (list []address, err error) {
 	s := o.redis
 	if s.UnixSocket != "" {
@@ -160,10 +160,13 @@ func (o *Options) bindAddresses(hosts []redisconf.Address, port int, use tlsUse)
 	return list
 }
 
-// bindsAll reports whether to listen on all addresses although there is no bind directive, because
-// Redis would serve other hosts with the same settings. A password has this effect only if it was
-// given in the Redis way. A password from Lateral's own flags or variables, or from a redis.conf
-// that was found automatically, does not.
+// bindsAll reports whether to listen on all addresses although there is no bind directive. That is
+// done where Redis would serve other hosts with the same settings: if protected mode is off, or if
+// there is a password.
+//
+// The password counts only if it comes from a redis-server flag, or from a redis.conf that the user
+// has named. One from Lateral's own flags or variables, or from a redis.conf that was found
+// automatically, does not.
 func (o *Options) bindsAll() bool {
 	s := o.redis
 	if s.Has("bind") || len(o.activated) > 0 {

@@ -131,7 +131,8 @@ func (v *service) whyNoRestart(next *Plan) string {
 	return ""
 }
 
-// newFindings returns the findings in now that are not in old, ignoring line numbers.
+// newFindings returns the findings of the second list that are not in the first, ignoring line
+// numbers.
 func newFindings(old, now []ccf.Finding) []ccf.Finding {
 	return slices.DeleteFunc(slices.Clone(now), func(f ccf.Finding) bool {
 		return slices.ContainsFunc(old, func(o ccf.Finding) bool { return o.File == f.File && o.Key == f.Key && o.Saw == f.Saw })
@@ -164,12 +165,13 @@ func diffSettings(old, now []ccf.Setting) (out []settingChange) {
 	for _, s := range old {
 		was[s.Key] = s
 	}
-	seen := map[string]int{} // index in out by source line; -1 if that line is unchanged
+	// maps a file position to its index in out, or to -1 if that line is unchanged
+	seen := map[string]int{}
 	for _, s := range now {
 		o, ok := was[s.Key]
 		delete(was, s.Key)
-		// A source line that was seen before means that this setting is inherited. Count it toward
-		// that line's change.
+		// If an earlier setting came from the same line of the file, this setting inherits its
+		// value from that line. Count it toward that line's change instead of listing it.
 		if i, heir := seen[s.Source]; heir && s.Source != byDefault {
 			if i >= 0 && o.Value != s.Value {
 				out[i].inherited++
@@ -188,7 +190,8 @@ func diffSettings(old, now []ccf.Setting) (out []settingChange) {
 		seen[s.Source] = len(out)
 		out = append(out, settingChange{key: s.Key, at: s.Source, was: o.Value, is: s.Value})
 	}
-	// The keys that remain in was have been removed.
+	// The loop above has deleted every current key from the map, so the keys that are left have
+	// been removed from the files.
 	for _, s := range old {
 		if _, gone := was[s.Key]; gone && s.Source != byDefault && !inherits(s, old) {
 			out = append(out, settingChange{key: s.Key, at: s.Source + " before", was: s.Value, is: absent})

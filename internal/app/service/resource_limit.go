@@ -19,21 +19,23 @@ import (
 type addressSpace struct {
 	unusable int64
 
-	// These values are from the last collection.
-	mapped, small int64 // small is the total bytes allocated for objects up to smallObject
-	stored        int64 // see store.Budget.Stored
+	// These values were measured at the last collection, in bytes.
+	mapped, small int64 // small is the total allocated for objects up to smallObject
+	stored        int64 // the total that writes have stored; see store.Budget.Stored
 }
 
 const (
-	// Gaps of up to 1/toleratedPart of the memory limit are covered by the allowance for garbage.
+	// Unused space within pages is tolerated up to 1/toleratedPart of the memory limit, because the
+	// allowance for garbage covers it.
 	toleratedPart = 32
 	// smallObject is the size up to which the runtime puts objects into any single free page.
 	smallObject = 1 << 10
-	// strandedPerGap estimates how many bytes of free pages each byte of gaps keeps from being part
-	// of a long run.
+	// Partly used pages split the free pages into pieces that are too short for large values.
+	// strandedPerGap estimates how many bytes of free pages become unusable in this way, for each
+	// unused byte within a page.
 	strandedPerGap = 4
-	// lastReserve is the last two growth steps below the resource limit. A heap that grows into
-	// them is short of contiguous pages, even if it has no gaps.
+	// lastReserve is a margin of two growthSteps below the resource limit. A heap that grows into
+	// this margin is short of contiguous pages, even if all pages in use are full.
 	lastReserve = 8 << 20
 	// growthStep is the smallest amount by which the runtime extends the heap.
 	growthStep = 4 << 20
@@ -44,13 +46,16 @@ type mappedHeap struct {
 	gaps, free       int64
 	mapped, mappable int64
 	grown            bool // the heap was extended in the last cycle
-	// at least about a quarter of the last cycle's bytes went to objects above smallObject
+	// needsRuns is set if large objects, which need contiguous pages, made up about a quarter or
+	// more of the bytes allocated in the last cycle.
 	needsRuns bool
 }
 
-// reconcile updates the estimate after a collection. The estimate rises only while ordinary writes
-// are storing values, because neither the gaps that a deletion leaves nor the buffers of a command
-// should cause evictions. largest is the size of the largest recent allocation.
+// reconcile updates the estimate after a collection. largest is the size of the largest recent
+// allocation.
+//
+// A higher estimate causes evictions. It therefore rises only while ordinary writes are storing
+// values, and not because of the space that deletions leave or the buffers of a large command.
 func (a *addressSpace) reconcile(p *heapPlan, h heapState, b *store.Budget, largest int64) {
 	if p.mappable == 0 {
 		a.unusable = 0
@@ -59,7 +64,8 @@ func (a *addressSpace) reconcile(p *heapPlan, h heapState, b *store.Budget, larg
 	small := smallBytes()
 	next := nextUnusable(a.unusable, p.limit, mappedHeap{gaps: h.gaps, free: h.free, mapped: h.mapped, mappable: p.mappable,
 		grown: h.mapped >= a.mapped+growthStep, needsRuns: small-a.small < h.cycle/4*3})
-	const storedPart = 16 // writes count as storing if they keep 1/16 of a cycle's allocations
+	// the estimate may rise only if writes stored 1/16 or more of the cycle's allocations
+	const storedPart = 16
 	stored := b.Stored()
 	if stored-a.stored < h.cycle/storedPart || p.isLarge(largest) {
 		next = min(next, a.unusable)
@@ -67,8 +73,9 @@ func (a *addressSpace) reconcile(p *heapPlan, h heapState, b *store.Budget, larg
 	*a = addressSpace{next, h.mapped, small, stored}
 }
 
-// gcPercent returns a GOGC value that limits the garbage of one cycle to a part of the free address
-// space, because large buffers do not fit into the holes that small garbage leaves.
+// gcPercent returns a GOGC value that limits the garbage of one cycle to a fifth of the free
+// address space. Small garbage leaves holes that are too short for large buffers, so it must not
+// spread over all of that space.
 func (a *addressSpace) gcPercent(p *heapPlan, live int64) int {
 	const part, least = 5, 3
 	if p.mappable == 0 {
@@ -79,13 +86,14 @@ func (a *addressSpace) gcPercent(p *heapPlan, live int64) int {
 }
 
 // isNearlyMapped reports whether the heap has mapped more than three quarters of a resource limit.
-// Gaps must then be closed at once, because any memory mapped in their place stays mapped.
+// The heap must then be defragmented at once. Otherwise it would grow, and memory that is mapped
+// once stays mapped.
 func (p *heapPlan) isNearlyMapped(h heapState) bool {
 	return p.mappable > 0 && h.mapped > p.mappable/4*3
 }
 
-// hasRun reports whether an object of the given size will find enough contiguous pages, either
-// within the heap or by extending the heap up to bound.
+// hasRun reports whether an object of the given size will find enough contiguous free pages. They
+// may be within the heap, or come from growing the heap to at most bound bytes.
 func (p *heapPlan) hasRun(h heapState, size, bound int64) bool {
 	if p.mappable == 0 || size <= store.MinWorkMemory {
 		return true
@@ -93,8 +101,8 @@ func (p *heapPlan) hasRun(h heapState, size, bound int64) bool {
 	return h.mapped+size <= bound || longestHole() >= size
 }
 
-// nextUnusable returns the new estimate of the memory that a resource limit takes away from the
-// data. Without pressure the estimate decays, so that the data can grow again.
+// nextUnusable returns the new estimate of the memory that fragmentation takes away from the data
+// under a resource limit. Without pressure the estimate decays, so that the data can grow again.
 func nextUnusable(unusable, limit int64, h mappedHeap) int64 {
 	excess := max(h.gaps-limit/toleratedPart, 0)
 	if h.mapped > h.mappable/4*3 {
@@ -108,22 +116,24 @@ func nextUnusable(unusable, limit int64, h mappedHeap) int64 {
 // grow.
 func overheadNearBound(overhead, limit, excess int64, h mappedHeap) int64 {
 	next := overhead - overhead/8
-	// Decay slowly. If the data grows back before there are runs of free pages, the heap grows
-	// permanently.
+	// Let the estimate decay only slowly. If the data grows back before there are enough contiguous
+	// free pages, the heap has to grow, and it never shrinks.
 	if h.needsRuns && h.gaps > limit/toleratedPart/2 {
 		next = overhead - overhead/64
 	}
 	lastOfBound := h.mapped > h.mappable-h.mappable/16
-	gapsPileUp := excess > limit/toleratedPart && h.free < 2*h.gaps // free pages are turning into gaps that nothing fills
+	gapsPileUp := excess > limit/toleratedPart && h.free < 2*h.gaps // free pages are turning into partly used pages
 	if !h.grown && !lastOfBound && !gapsPileUp {
 		return next
 	}
 	if !h.needsRuns {
 		return max(next, excess)
 	}
-	// Large objects also cannot use the free pages that are stranded between gaps.
+	// Large objects also cannot use short stretches of free pages that lie between partly used
+	// pages.
 	stranded := strandedPerGap * max(excess, h.mapped+lastReserve-h.mappable)
-	if h.grown && h.mapped > h.mappable-h.mappable/8 { // the heap has grown past its plan, so no free page was of use
+	// the heap grew although it is near the limit, so none of its free pages was usable
+	if h.grown && h.mapped > h.mappable-h.mappable/8 {
 		stranded = h.free
 	}
 	return max(next, excess+min(h.free, stranded))

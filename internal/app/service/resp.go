@@ -28,8 +28,8 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// stopGrace is the time at shutdown in which a client that connects for each request can finish the
-// request that it has begun.
+// stopGrace is how long clients get at shutdown to finish a request. It is meant for clients that
+// open a new connection for each request.
 const stopGrace = 250 * time.Millisecond
 
 // A respServer is a handle to the running RESP API.
@@ -85,8 +85,8 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 		files.followPasswords(ctx, e.passwords, api.SetPasswords, v.log)
 		return nil
 	})
-	// Only the client listeners wait for the import of Redis data, which itself uses the private
-	// socket.
+	// Make the client listeners wait until Redis's data files are imported. The private socket must
+	// not wait, because the import connects through it.
 	v.holdForRedisData(ctx, g, lns[:len(e.lns)])
 	g.Go(func() error { return api.Run(ctx, lns...) })
 	go func() {
@@ -112,9 +112,9 @@ func (v *service) prepareRESP() (err error) {
 	return err
 }
 
-// listenRESP opens the listeners for Redis clients, and returns their names by address
-// (resp.Config.Listeners). TLS listeners are left out of the result, because TLS session keys
-// cannot be passed to the next process.
+// listenRESP opens the listeners for Redis clients. It returns the name of each listener by address
+// (resp.Config.Listeners), which is used to pass its connections to the next process on a restart.
+// TLS listeners are left out, because TLS session keys cannot be passed on.
 func (v *service) listenRESP() (names map[string]string, err error) {
 	e := v.clients
 	names = map[string]string{}
@@ -214,8 +214,8 @@ func sameNotifications(a, b string) bool {
 	return first == second
 }
 
-// saveNotifications writes the classes that CONFIG SET has chosen to their
-// file.
+// saveNotifications stores the value of notify-keyspace-events that CONFIG SET has chosen, so that
+// it survives a restart.
 func (v *service) saveNotifications(classes string) {
 	path := v.notificationsFile()
 	err := os.WriteFile(path+"~", []byte(classes+"\n"), 0o600)
@@ -230,7 +230,7 @@ func (v *service) saveNotifications(classes string) {
 // warnSmallRegions warns about mapped regions whose MaxObjects is no larger than the JCS default,
 // because RESP clients do not expect their keys to be evicted that soon.
 func (v *service) warnSmallRegions(m keyspace.Map) {
-	const few = 100 // the default
+	const few = 100 // the default of MaxObjects
 	seen := map[string]bool{}
 	for _, x := range m {
 		if seen[x.Region] {

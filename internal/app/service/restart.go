@@ -37,14 +37,15 @@ func watchRestartSignal() restartSignal {
 
 // received reports whether the restart signal has arrived, and stops watching for it.
 func (r restartSignal) received() bool {
-	// also waits for the delivery of a signal that another channel has already received
+	// Stop also waits until a signal that is in the middle of being delivered has reached the
+	// channel.
 	signal.Stop(r)
 	return len(r) > 0
 }
 
-// prepareStop must be called before the RESP API stops. For a restart, it has the clients'
-// connections kept open. The returned function must be called after the node has stopped, and
-// passes the connections to systemd.
+// prepareStop must be called before the RESP API stops. For a restart, it tells the server to keep
+// the clients' connections open. The returned function must be called after the node has stopped,
+// and passes the connections to systemd.
 func (v *service) prepareStop(restarts bool) (finish func()) {
 	api := v.resp.Load()
 	if !restarts || api == nil {
@@ -98,7 +99,7 @@ func (v *service) resumedClients() resp.Handover {
 		return resp.Handover{}
 	}
 	defer bundle.Close()
-	if v.loadsRedisData.Load() { // they would see partly imported data
+	if v.loadsRedisData.Load() { // resumed clients would see partly imported data
 		return resp.Handover{}
 	}
 	h, err := loadClients(bundle)

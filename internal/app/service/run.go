@@ -107,8 +107,8 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	stopLog()
 	logging.Wait()
 
-	// Keep serving clients while peers finish loading, since the clients have no other host to go
-	// to.
+	// If peers are still loading data that only this node has, keep serving until they finish.
+	// Until then, clients have no other host to go to.
 	v.node.AwaitSuccessors(serveCtx)
 
 	// Stop the clients first, then the node, and the remaining HTTP listeners last.
@@ -170,7 +170,8 @@ func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error)
 	}
 	v.adoptLimit(v.plan.MaxMemory, v.plan.MemorySource)
 	v.warnOfResourceLimits()
-	v.config.MaxMemory = nil // otherwise the node would prefer it to --maxmemory 0
+	// the plan has chosen the limit; with --maxmemory 0 the node would fall back to this one
+	v.config.MaxMemory = nil
 	var regions []string
 	for _, r := range v.config.Regions {
 		regions = append(regions, r.Name)
@@ -208,7 +209,8 @@ func (o *Options) open(queue *logQueue) (v *service, lns httpSockets, err error)
 		lns.view.Close()
 		return nil, lns, err
 	}
-	// The heap keeper may cause evictions only after the data files have been read.
+	// Giving the heap keeper the node lets it cause evictions, so wait until the data files have
+	// been read.
 	go func() {
 		<-v.filesRead
 		v.heap.node.Store(v.node)
@@ -291,7 +293,8 @@ func (v *service) wait(ctx context.Context, hup <-chan os.Signal, http chan erro
 		case <-v.node.Done():
 			return nil // Close returns the reason
 		case err := <-http:
-			http <- nil // run receives from this channel again
+			// put a value back, because run receives from this channel again at shutdown
+			http <- nil
 			return fmt.Errorf("the HTTP API of service %s failed: %w", v.options.Service, err)
 		case err := <-resp:
 			if _, explained := errors.AsType[*console.Problem](err); explained {

@@ -42,10 +42,11 @@ const packagedStateDirs = "/var/lib/lateral"
 // secrets that it has replaced, so a record from another cluster has no effect.
 func (o *Options) RotatedSecrets(endpoint string, configured []secret.Secret) []secret.Secret {
 	name := cmp.Or(o.Service, DefaultName)
-	own, _ := o.dirForData() // "" for a user without a home directory, which then has no record
+	own, _ := o.dirForData() // "" without a home directory, in which case there is no record
 	for _, dir := range []string{own, filepath.Join(packagedStateDirs, name)} {
 		record, err := endpoints.ReadRotation(vfs.OS{}, endpoints.SecretFile(dir, name, endpoint))
-		// an unreadable record belongs to another user, or is reported at startup
+		// Ignore an unreadable record. It belongs to another user, or the service reports it at
+		// startup.
 		if err == nil {
 			configured = record.ForInvitations(configured)
 		}

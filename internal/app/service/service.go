@@ -50,7 +50,7 @@ type Options struct {
 
 	UnusedVariables []ccf.Finding `kong:"-"` // environment variables that have Lateral's prefix but no effect
 
-	NoDefaultPort bool `kong:"-"` // a server does not open the default port for Redis clients
+	NoDefaultPort bool `kong:"-"` // if set, port 6379 is not opened by default
 
 	RuntimeDir    string           `kong:"-"` // directory of the sockets
 	OwnRuntimeDir bool             `kong:"-"` // RuntimeDir is not the default
@@ -117,7 +117,7 @@ type service struct {
 	clientTLS   *tls.Config  // nil without a certificate
 	databases   databases.Plan
 	resp        atomic.Pointer[resp.Server]
-	// the service is stopping in order to restart with new configuration files
+	// restarts is set if the service is stopping in order to restart with new configuration files.
 	restarts       bool
 	stopping       atomic.Bool // shutdown has begun, though clients may still be served
 	loadsRedisData atomic.Bool

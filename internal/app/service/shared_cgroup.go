@@ -14,8 +14,8 @@ import (
 // time.
 
 // ignoredUse returns how much of a cgroup's memory other processes may use without affecting the
-// plan. The reserve below the limit covers that much, for example a shell, a readiness probe, or
-// the inaccuracy of the kernel's counters on a large machine.
+// heap plan. The plan's reserve below the limit covers that much. It allows for a shell, a
+// readiness probe, or the inaccuracy of the kernel's counters on a large machine.
 func ignoredUse(b sysinfo.MemoryBound) int64 { return 8<<20 + b.Bytes/256 }
 
 // leftByOthers returns the most memory that this process can use in the cgroups that it shares with
@@ -31,14 +31,15 @@ func (all memoryBounds) leftByOthers(usedByOthers func(sysinfo.MemoryBound) int6
 	return left
 }
 
-// A cgroupShare holds the recent results of leftByOthers, one per second. The plan uses their
-// minimum. It thus yields to a growing application at once, but takes memory back only after that
-// has been free for a while, since a worker that has just exited is soon replaced.
+// A cgroupShare tracks how much memory the other processes in the cgroup leave for this one, with
+// one sample per second. The heap plan uses the minimum of the recent samples. It thus yields to a
+// growing application at once, but takes memory back only after it has been free for a while, since
+// a worker that has just exited is soon replaced.
 type cgroupShare struct{ recent []int64 }
 
 func (s *cgroupShare) note(left int64) {
 	s.recent = append(s.recent[max(len(s.recent)-lastingTicks+1, 0):], left)
 }
 
-// least returns the minimum of the recent results. note must have been called at least once.
+// least returns the smallest recent sample. There must be at least one.
 func (s *cgroupShare) least() int64 { return slices.Min(s.recent) }

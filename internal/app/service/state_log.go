@@ -28,8 +28,9 @@ func (v *service) unreadyReasons(st *cache.Status) []cache.Reason {
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why
 	}
-	// Consider only links, not faults. Otherwise a setting could never be changed one host at a
-	// time.
+	// Consider only missing links, and not faults such as differing settings. Otherwise a host that
+	// restarts with a changed setting would never become ready, and settings could not be changed
+	// one host at a time.
 	links := health.Of(*st).Links()
 	err := lateral.Incomplete(links, v.options.ReadyNodes)
 	if err == nil {
@@ -113,7 +114,7 @@ func (c *stateLog) update(now time.Time, st *cache.Status, m cache.MeshStatus, w
 			continue
 		}
 		c.regions[r.Region] = true
-		if r.Incomplete == "" { // otherwise the node has logged an error
+		if r.Incomplete == "" { // the node has already logged an error for an incomplete region
 			c.log.Info(textfmt.NounsFor(r.Region).Region()+" filled", "region", r.Region, "elements", r.Elements)
 		}
 	}

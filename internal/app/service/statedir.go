@@ -34,8 +34,8 @@ func (v *service) stateDir() (string, error) {
 	if slices.ContainsFunc(ccffiles.Endpoints(v.config), func(a ccf.Auxiliary) bool { return a.Lateral.Light }) {
 		return v.options.dirIfWritable(), nil
 	}
-	// An exact region that may be a pair of nodes needs its members recorded on disk to resume
-	// after a crash.
+	// An exact region with only two members needs them recorded on disk to resume after a crash.
+	// That may apply if Founders is 2 or unset.
 	recordsMembers := func(r ccf.Region) bool {
 		return coherence.Mode(r.Mode).Consensus() && (r.Founders == 0 || r.Founders == 2)
 	}
@@ -72,10 +72,10 @@ func (o *Options) dirWithData() string {
 }
 
 // dirForData returns the state directory for persistent data, without creating it. It does not fall
-// back to the runtime directory, which would not survive a reboot, and a service whose directory
-// changes starts empty.
+// back to the runtime directory if there is none: that directory would not survive a reboot, and a
+// service starts empty whenever its directory changes.
 func (o Options) dirForData() (string, error) {
-	if filepath.Clean(o.RuntimeDir) == web.SystemDir { // the default directory counts as the default even if a flag names it
+	if filepath.Clean(o.RuntimeDir) == web.SystemDir { // naming the default runtime directory in a flag changes nothing
 		o.OwnRuntimeDir = false
 	}
 	if dir := o.namedStateDir(); dir != "" {
@@ -132,9 +132,9 @@ func (o *Options) namedStateDir() string {
 	return dir
 }
 
-// userStateDir returns the default state directory under XDG_STATE_HOME or the home directory. This
-// applies to root too, because the packaged service could not read files that root had created in
-// /var/lib/lateral.
+// userStateDir returns the default state directory under XDG_STATE_HOME or the home directory. Root
+// gets this default too, rather than /var/lib/lateral, because the packaged service could not read
+// files that root had created there.
 func (o *Options) userStateDir(homeDir func() (string, error)) (string, error) {
 	base := os.Getenv("XDG_STATE_HOME")
 	if !filepath.IsAbs(base) {

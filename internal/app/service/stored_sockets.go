@@ -26,8 +26,8 @@ import (
 // A new process empties the store first. If it then fails to start, the sockets close when it
 // exits, so no client is left waiting for a service that systemd restarts over and over.
 
-// The names of descriptors in the store. Future releases must keep removing every name with
-// storedPrefix.
+// These are the names of descriptors in systemd's store. Future releases must keep removing every
+// name that starts with storedPrefix.
 const (
 	storedPrefix   = "lateral-stored-"
 	listenerPrefix = storedPrefix + "listener-"

@@ -58,7 +58,8 @@ type notifier struct {
 	failure   string    // the error of the last send, so that it is logged only once
 }
 
-// notifySystemd starts a notifier, if systemd has asked for notifications. notify does not block.
+// notifySystemd starts a notifier, if systemd has asked for notifications. It returns a function
+// that reports an event without blocking, and a function that stops the notifier.
 func (v *service) notifySystemd(inspect func() serviceCondition) (notify func(lifecycleEvent), end func()) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return func(lifecycleEvent) {}, func() {}
@@ -91,7 +92,8 @@ func (n *notifier) start() (notify func(lifecycleEvent), end func()) {
 	notify = func(e lifecycleEvent) {
 		select {
 		case n.events <- e:
-		default: // the queue is full, so run must be stuck
+		// drop the event: the queue is full, so the notifier's goroutine must be stuck
+		default:
 		}
 	}
 	return notify, func() {

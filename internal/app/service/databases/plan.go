@@ -24,8 +24,8 @@ import (
 
 const defaultDatabases = 16 // as in Redis
 
-// A Plan maps each Redis database and key prefix to a region. The regions in OnDemand, by database
-// number, are created on first use.
+// A Plan maps each Redis database and key prefix to a region. OnDemand maps database numbers to the
+// regions that are created only on first use.
 type Plan struct {
 	Mapped   keyspace.Map
 	OnDemand map[int]string
@@ -50,8 +50,9 @@ func NewPlan(c *ccf.Config, flag string) (d Plan, err error) {
 	d.OnDemand = map[int]string{}
 	settings := c.DatabaseRegion(regions...)
 	count, _ := strconv.Atoi(c.Directives["databases"].Value)
-	// Give each remaining database its own region. There are always at least 16, because fewer
-	// would hide keys that another host has written.
+	// Give each remaining database its own region. There are always at least 16 databases, even if
+	// this host is configured with fewer, because another host may have written keys to the higher
+	// ones.
 	for index := range max(count, defaultDatabases) {
 		if slices.ContainsFunc(d.Mapped, func(m keyspace.Mapping) bool { return m.Prefix == "" && m.Database == index }) {
 			continue
@@ -117,7 +118,7 @@ func (d Plan) Of(region string) (names []string) {
 }
 
 // ServerConfig returns the configuration that connects a Redis server to a node's databases. The
-// caller must add Open and Memory, through which it can measure accesses.
+// fields Open and Memory are left for the caller to set, so that it can measure accesses.
 func (d Plan) ServerConfig(n *lateral.Node) resp.Config {
 	inner := node.OfNode(n)
 	region := func(name string) *node.Region {
