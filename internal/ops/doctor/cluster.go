@@ -55,8 +55,8 @@ func nounsOf(surveys ...cache.Survey) textfmt.Nouns {
 }
 
 // mergeSurveys combines the surveys of each cluster and group into one, and sorts its members. If a
-// member appears in several surveys, an actual report replaces a "could not be asked" entry, and
-// the report of the surveying member itself replaces any other.
+// member appears in several surveys, the best entry is kept. The entry from the member's own survey
+// is best, and an entry that says "could not be asked" is worst.
 func mergeSurveys(surveys []cache.Survey) (out []cache.Survey) {
 	for _, s := range surveys {
 		i := slices.IndexFunc(out, func(o cache.Survey) bool { return o.Cluster == s.Cluster && o.Group == s.Group })
@@ -111,11 +111,12 @@ func memberLabel(m *cache.Surveyed) string {
 	return textfmt.Host(m.Host + "/" + m.Service)
 }
 
-// heardOn returns the interfaces on which b received multicast packets from a. ok reports whether
-// an empty result really means that packets from a do not reach b.
+// heardOn returns the interfaces on which member b received multicast packets from member a. ok
+// reports whether an empty result really means that packets from a do not reach b.
 //
-// A member that could not be asked sends packets only in reply to packets that it receives. If no
-// other host heard such a member, it may not have sent anything, so ok is false.
+// A member that the survey could not query sends test packets only in reply to packets that it
+// receives. If a is such a member and no other host heard it, a may not have sent anything, so ok
+// is false.
 func (g *groupView) heardOn(b, a *cache.Surveyed) (on []string, ok bool) {
 	for _, h := range b.Heard {
 		if h.ID == a.ID && !slices.Contains(on, h.Interface) {
@@ -191,8 +192,9 @@ func (g *groupView) portOf(m *cache.Surveyed) string {
 	return port
 }
 
-// serviceStopped reports whether m's host is up but its service is not running: m could not be
-// asked, and a connection to it was refused. That explains any other loss to or from m.
+// serviceStopped reports whether m's host is up but its service is not running: the survey could
+// not query m, and a connection to m was refused. A stopped service explains any other loss to or
+// from m.
 func (g *groupView) serviceStopped(m *cache.Surveyed) bool {
 	return m.Asked == "" && slices.ContainsFunc(g.Members, func(o cache.Surveyed) bool {
 		_, down := dialResults(&o, m)
@@ -200,8 +202,8 @@ func (g *groupView) serviceStopped(m *cache.Surveyed) bool {
 	})
 }
 
-// hideIfStopped marks f as a consequence of the members check if the service of any member in about
-// has stopped, and returns f.
+// hideIfStopped returns f, marked as hidden if the service of one of the given members has stopped.
+// The members check already reports a stopped service, and f is only a consequence.
 func (g *groupView) hideIfStopped(f Finding, about ...*cache.Surveyed) Finding {
 	for _, m := range about {
 		if g.serviceStopped(m) {

@@ -28,7 +28,8 @@ const minOtherClocks = 2
 // the majority. With only two hosts it cannot tell which clock is wrong, and reports the pair.
 func (g *groupView) clockFindings() (all []Finding) {
 	wrong := map[*cache.Surveyed]bool{}
-	// hosts and host pairs already reported; the services of a host share a clock
+	// told holds the hosts and pairs of hosts already reported. It is keyed by host, because the
+	// services of a host share a clock.
 	told := map[string]bool{}
 	// First report the hosts that differ from the majority.
 	for i := range g.Members {
@@ -53,8 +54,8 @@ func (g *groupView) clockFindings() (all []Finding) {
 			}
 			known++
 			worst = max(worst, d.Abs())
-			// Only a positive skew is reported. If a is the host that is ahead, b's measurement
-			// reports the pair.
+			// Report only a positive d, which means that b is ahead of a. If a is ahead instead,
+			// the iteration with a and b swapped reports the pair.
 			if d > clockSkewWarning && !wrong[a] && !wrong[b] && !told[a.Host+" "+b.Host] {
 				told[a.Host+" "+b.Host] = true
 				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v that of %s", b.Host, health.AheadOf(d), a.Host), "the one that is wrong"))
@@ -106,7 +107,8 @@ func (g *groupView) clockOffset(m *cache.Surveyed) (time.Duration, int) {
 	return middle, len(by)
 }
 
-// clockCell returns the table cell that shows how far to's clock is ahead of from's.
+// clockCell returns the table cell that shows how far the second member's clock is ahead of the
+// first member's.
 func (g *groupView) clockCell(from, to *cache.Surveyed) string {
 	d, ok := from.Skew[to.ID]
 	switch {

@@ -59,8 +59,8 @@ func (g *groupView) multicastFindings() []Finding {
 			Why: "hosts find each other only where they are listed, or were known before",
 			Do:  "on each host: lateral doctor. If all is well there, the switch or virtual network between them does not pass multicast (IGMP snooping without a querier, a cloud network):\nlist hosts in TcpServers or DnsPeers in its place"})
 	}
-	// Blame individual members where possible, which needs more paths than the two of a single
-	// pair. said records the members that were blamed.
+	// Blame individual members where possible. That needs more than two paths, because with a
+	// single pair of members either one could be at fault.
 	said := map[*cache.Surveyed]bool{}
 	if len(far) > 2 {
 		all = append(all, g.unheardMembers(far, said)...)
@@ -84,8 +84,8 @@ func (g *groupView) multicastFindings() []Finding {
 	return all
 }
 
-// unheardMembers returns a failure for each member that no other host hears, and adds those members
-// to said.
+// unheardMembers returns a failure for each member whose multicast packets reach no other host, and
+// adds those members to the set blamed.
 func (g *groupView) unheardMembers(far []multicastPath, said map[*cache.Surveyed]bool) (all []Finding) {
 	for i := range g.Members {
 		a := &g.Members[i]
@@ -101,8 +101,9 @@ func (g *groupView) unheardMembers(far []multicastPath, said map[*cache.Surveyed
 	return all
 }
 
-// deafMembers returns a failure for each member that hears no other host, and adds those members to
-// said. Senders that are already in said do not count as evidence.
+// deafMembers returns a failure for each member that receives multicast packets from no other host,
+// and adds those members to the set blamed. A member is skipped if all its senders are already in
+// that set, because the senders then explain the silence.
 func (g *groupView) deafMembers(far []multicastPath, said map[*cache.Surveyed]bool) (all []Finding) {
 	for i := range g.Members {
 		b := &g.Members[i]
@@ -124,8 +125,8 @@ func (g *groupView) deafMembers(far []multicastPath, said map[*cache.Surveyed]bo
 	return all
 }
 
-// lostPathFinding returns the warning for the lost multicast path p. far holds all paths, and shows
-// whether the reverse direction works.
+// lostPathFinding returns the warning for the lost multicast path p. It searches allPaths for the
+// reverse direction, to say whether that works.
 func (g *groupView) lostPathFinding(p multicastPath, far []multicastPath) Finding {
 	back := "the other direction is not known"
 	for _, q := range far {

@@ -25,8 +25,9 @@ func faultFinding(fault cache.Fault, member string) Finding {
 	return f
 }
 
-// addFaults appends the faults that the members report to all, the findings about region modes.
-// Every member reports the same difference in settings, so such a fault is listed only once.
+// addFaults appends the faults that the members report to the given findings, which are about
+// region modes. Every member reports the same difference in settings, so such a fault is listed
+// only once.
 func (g *groupView) addFaults(all []Finding) []Finding {
 	listed := map[cache.Fault]bool{}
 	for i := range g.Members {
@@ -34,8 +35,9 @@ func (g *groupView) addFaults(all []Finding) []Finding {
 		for _, fault := range m.Faults {
 			f := faultFinding(fault, m.Host+"/"+m.Service)
 			f.Check = checkRegions
-			// fault becomes the key for removing duplicates. A settings fault is the same on every
-			// host, whereas any other fault is listed once per host.
+			// Adjust fault.Text, so that fault can serve as the map key that removes duplicates.
+			// Without its text, a settings fault is the same on every host, and is listed once. Any
+			// other fault gets its host's name, and is listed once per host.
 			if fault.Kind == cache.FaultSettings {
 				fault.Text = ""
 			} else {

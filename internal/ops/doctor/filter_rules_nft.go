@@ -108,8 +108,8 @@ func nftRule(exprs []map[string]json.RawMessage) filterRule {
 		}
 	}
 	if hasExpr(exprs, "vmap") {
-		// The map's verdict is unknown. The rule matches only "maybe", so this action keeps a later
-		// drop from being reported as certain.
+		// The verdict of a named map is unknown, so the rule's condition is matchMaybe. Treat it as
+		// possibly accepting the packet, so that a later drop rule is not reported as certain.
 		r.action = "accept"
 	}
 	return r
@@ -171,7 +171,8 @@ func nftMatch(text json.RawMessage) func(k probePacket) ruleMatch {
 		return func(k probePacket) ruleMatch { return not(matchIf(nftContains(m.Right, "", int(k.port)))) }
 	case slices.Contains(transports, m.Left.Payload.Protocol):
 		return func(k probePacket) ruleMatch { return min(matchMaybe, matchIf(m.Left.Payload.Protocol == k.proto)) }
-	// These fields exist only in IPv4 and only in IPv6 respectively, so a match is never certain.
+	// The field "protocol" exists only in IPv4, and "nexthdr" only in IPv6. The packet could be of
+	// either version, so a match is never certain.
 	case m.Left.Payload.Field == "protocol" || m.Left.Payload.Field == "nexthdr":
 		return func(k probePacket) ruleMatch { return min(matchMaybe, not(matchIf(nftContains(m.Right, k.proto, -1)))) }
 	}

@@ -127,14 +127,14 @@ func (s *hostChecker) checkInterface(name string) Finding {
 	return f
 }
 
-// useMainInterface returns the commands that replace the missing interface gone with this machine's
-// main interface in the configuration.
+// useMainInterface returns the commands that change the configuration from the interface oldName,
+// which does not exist, to this machine's main interface.
 func (s *hostChecker) useMainInterface(gone string) (commands []string) {
 	return s.replaceInterface(gone, s.mainInterface())
 }
 
-// replaceInterface returns the commands that replace the interface gone with best in the
-// configuration. It changes only groups that list gone as their sole interface.
+// replaceInterface returns the commands that change the configuration from the interface oldName to
+// newName. It changes only the groups that list oldName as their sole interface.
 func (s *hostChecker) replaceInterface(gone, best string) (commands []string) {
 	for _, g := range s.Groups {
 		if best == "" || g.Set == nil || !slices.Equal(g.Interfaces, []string{gone}) {

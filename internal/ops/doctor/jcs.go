@@ -40,7 +40,8 @@ type JavaNode struct {
 	// Wanted is true if the node should have dialled the service, because they share a region and
 	// the service listens.
 	Wanted bool
-	// In: the node has dialled the service; Out: the service has dialled the node
+	// In is true if the Java node has dialled the service, and Out if the service has dialled the
+	// Java node.
 	In, Out bool
 	Down    string // why the service has no connection to the node
 }

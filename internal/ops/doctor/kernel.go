@@ -31,7 +31,8 @@ func (s *hostChecker) checkRPFilter(context.Context) []Finding {
 	return all
 }
 
-// checkRPFilterOn checks the reverse path filter of the interface dev, whose addresses are own.
+// checkRPFilterOn checks the reverse path filter of the interface dev. The slice holds that
+// interface's addresses.
 func (s *hostChecker) checkRPFilterOn(dev string, own []netip.Prefix) Finding {
 	name, here := s.interfaceSysctl("ipv4", dev, "rp_filter")
 	_, everywhere := s.interfaceSysctl("ipv4", "all", "rp_filter")

@@ -65,11 +65,11 @@ type WritableDir struct {
 	Need uint64 // required free space in bytes
 }
 
-// enoughInodes is the number of files that a service creates in a Place, plus a margin.
+// enoughInodes is the number of files that a service creates in a WritableDir, plus a margin.
 const enoughInodes = 16
 
-// checkDiskSpace checks that each Place is on a file system that is not read-only, and has enough
-// free bytes and inodes.
+// checkDiskSpace checks that each directory that services write to is on a writable file system
+// with enough free bytes and inodes.
 func (s *hostChecker) checkDiskSpace(context.Context) []Finding {
 	var all []Finding
 	for _, p := range s.WritableDirs {

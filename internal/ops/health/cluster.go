@@ -63,9 +63,9 @@ func (c *Cluster) Mesh() cache.MeshStatus {
 	return st
 }
 
-// isFaultOrNote reports whether c belongs in the faults or notes of a MeshStatus. Unless they are
-// faults, conditions that concern a service rather than its mesh are excluded; lateral mesh lists
-// them separately, at the end.
+// isFaultOrNote reports whether c belongs in the faults or notes of a MeshStatus. All faults do. Of
+// the other conditions that lateral mesh shows, those that make a service unready or set Unsettled
+// do not, because lateral mesh lists them separately, at the end.
 func isFaultOrNote(c *Condition) bool {
 	return c.Fault || (c.ShownIn(InMesh) && c.Unready == "" && !c.Unsettled)
 }
@@ -112,9 +112,10 @@ func Unready(st *cache.Status) (list []string) {
 	return list
 }
 
-// BriefStatusSuffices reports whether Reasons needs only the fields that cache.Status.Reasons
-// reads. If so, a readiness check can avoid building a full status, which takes the lock of every
-// region and link. That matters because programs poll for readiness.
+// BriefStatusSuffices reports whether readiness can be decided from a partial status, which holds
+// only the fields that cache.Status.Reasons reads. If so, a readiness check can avoid building a
+// full status, which takes the lock of every region and link. That matters because programs poll
+// for readiness.
 func BriefStatusSuffices() bool {
 	return !slices.ContainsFunc(Conditions, func(c *Condition) bool { return c.Unready != "" && !c.brief })
 }

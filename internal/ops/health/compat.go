@@ -20,9 +20,10 @@ const NoOrderedMode = "an earlier release, which has no Mode=ordered"
 // 513e499.
 func lacksOrderedMode(s cache.Setting) bool { return s.Where == NoOrderedMode }
 
-// releasedAdvisesRecovery reports whether the text of an exact region's problem advises a recovery.
-// It is needed for the status of releases 513e499 and c582e3b, which has no Advice field. Their
-// protocols 7 and 8 also pass the reason why a group cannot be founded between members as text.
+// releasedAdvisesRecovery reports whether the text of an exact region's problem advises running
+// lateral recover. The text must be inspected because the status of releases 513e499 and c582e3b
+// has no Advice field. Their members (protocols 7 and 8) also send each other only a text to say
+// why a Raft group cannot be founded.
 func releasedAdvisesRecovery(problem string) bool {
 	return strings.Contains(problem, "recover the region")
 }
@@ -49,12 +50,13 @@ func refusedForClock(reason string) (finding string, ok bool) {
 	return finding, ok
 }
 
-// TooOld and TooOldByTwo end the reason for a missing link to a peer that is too old to share the
-// databases. The reason is sent as text of at most 200 bytes, because the old peer shows it to its
-// own operator.
+// TooOld and TooOldByTwo are the last part of the message that explains why a peer is refused as
+// too old to share the databases. The whole message has at most 200 bytes. It is sent as text,
+// because the old peer shows it to its own operator.
 const (
-	TooOld      = tooOldFor + "upgrade through 173fc03f" + orStopAll              // for release 7ef80dee
-	TooOldByTwo = tooOldFor + "upgrade through 7ef80dee and 173fc03f" + orStopAll // for release c582e3b and earlier
+	TooOld = tooOldFor + "upgrade through 173fc03f" + orStopAll // for a peer that runs release 7ef80dee
+	// for a peer that runs release c582e3b or earlier
+	TooOldByTwo = tooOldFor + "upgrade through 7ef80dee and 173fc03f" + orStopAll
 )
 
 const (
@@ -63,9 +65,10 @@ const (
 	withoutFiles = "; back up first if a build keeps its keys only in memory, as 513e499 does"
 )
 
-// upgradeRemedy returns the upgrade instructions if p is a missing link or a missing host that was
-// refused for being too old. Otherwise it returns "". The instructions are taken from the reason's
-// text, because a host of release 173fc03f lists different releases there.
+// upgradeRemedy returns the upgrade instructions if p is about a peer that was refused for being
+// too old. Otherwise it returns "". It copies the instructions from the text of the refusal instead
+// of using this build's own, because a host of release 173fc03f lists different releases in that
+// text.
 func (p *Problem) upgradeRemedy() string {
 	if p.Code != Down && p.Code != HostMissing {
 		return ""
@@ -100,8 +103,8 @@ func (s *Status) adviseUpgrade() {
 	if len(refused) == 0 {
 		return
 	}
-	// A host that waits for the refused peer must not be advised to take over, which would cause a
-	// split brain.
+	// A host that waits for the refused peer is normally advised to run lateral takeover. The peer
+	// is still running, so that would cause a split brain. Advise the upgrade instead.
 	for i, p := range s.Problems {
 		if slices.Contains(waitingForHostsCodes, p.Code) {
 			s.Problems[i].Remedy = remedy

@@ -18,7 +18,7 @@ type Condition struct {
 	// metric label, and in messages between peers.
 	Code     string
 	Level    Level
-	Topic    string // the overview tile that shows the condition
+	Topic    string // the dashboard tile that shows the condition, such as TopicMesh
 	Headline string // two or three words for that tile
 
 	// Sentence says what is wrong, Why what the consequence is, and Remedy what to do. They are
@@ -61,8 +61,8 @@ type Condition struct {
 	// Advisory is true if the cluster still counts as healthy with this condition. Any other
 	// condition above OK makes lateral status fail.
 	Advisory bool
-	// Grace is how long a sampled state counts as merely advisory, because a busy host can cause
-	// the state briefly.
+	// Grace is how long a sampled state must last before it makes the cluster unhealthy. Until then
+	// it is only a warning, because a busy host can cause the state briefly.
 	Grace time.Duration
 	// Relative is true if the condition depends on the observer, as a missing link does. Each host
 	// detects it for itself, and leaves it out of its Report.
@@ -73,8 +73,8 @@ type Condition struct {
 	// Fault is true if the condition makes the mesh incomplete. Code then becomes the Kind of the
 	// cache.Fault.
 	Fault bool
-	// Unsettled is true if the condition makes lateral mesh fail although it is not a Fault.
-	// Scripts wait for that command to pass before they stop a host.
+	// Unsettled is true if the condition makes the command lateral mesh fail even though Fault is
+	// false. Scripts wait for that command to pass before they stop a host.
 	Unsettled bool
 
 	// Delay is how long the condition must last before its Prometheus alert fires. All other
@@ -91,9 +91,11 @@ type Condition struct {
 	// rely on; a new condition needs neither.
 	Only, Lenient Outputs
 
-	// obstacle is true if the condition explains why all databases of its node are unready.
+	// obstacle is true if the condition is a reason why its node serves no database, such as the
+	// lack of a quorum; see cache.OrderStatus.Obstacle.
 	obstacle bool
-	// brief is true if Find reads only what cache.Status.Reasons reads. See BriefStatusSuffices.
+	// brief is true if Find needs only the few status fields that a readiness check collects. See
+	// BriefStatusSuffices.
 	brief bool
 }
 
@@ -102,13 +104,14 @@ type Level int
 
 // The levels.
 const (
-	OK Level = iota // worth knowing
+	OK Level = iota // not a problem, but worth knowing
 	Warning
 	Failure
 )
 
-// Outputs is a set of the places that show conditions. A Status, the health metric and the JSON of
-// lateral mesh are not among them, because they include every condition.
+// Outputs is a set of the commands and views that show conditions, for Condition.Only and
+// Condition.Lenient. A Status, the health metric and the JSON of lateral mesh have no bit here,
+// because conditions cannot be hidden from them.
 type Outputs uint8
 
 // The outputs.

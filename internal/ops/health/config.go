@@ -64,9 +64,10 @@ func remedyForDifference(name string) string {
 	return ""
 }
 
-// remedyForOverride returns a remedy without "lateral config unset" for settings where that command
-// is risky: it might leave another host without a password, or leave an ephemeral host's flag
-// unused. For other settings it returns "".
+// remedyForOverride returns the remedy for a flag that the cluster's value overrides, if the usual
+// advice "lateral config unset" is risky for the setting. That command might leave another host
+// without a password, or leave an ephemeral host's flag unused. For other settings it returns "",
+// so that the usual remedy applies.
 func remedyForOverride(name string) string {
 	if row := setting.Lookup(name); row != nil && (row.Published || row == setting.RequirePass) {
 		return "remove or change it in the flags or redis.conf of that host, and restart it. Or give the cluster that value:\n    lateral config set {arg} -"

@@ -18,7 +18,8 @@ func Evaluate(n *cache.Status, reports ...Report) Status {
 	cluster := Of(*n)
 	s := Status{Now: n.Now.UTC(), Hosts: hostsOf(n, reports), Databases: databasesOf(n), Problems: []Problem{}, Warnings: []Problem{}}
 	s.Survives = survivalOf(n, s.Hosts, reports...)
-	// Relative conditions are not part of any report, so detect them from n's own status.
+	// Relative conditions, such as a missing host, depend on the observer. Reports leave them out,
+	// so detect them from n's own status. Missing links are added separately below.
 	var seen Report
 	for _, p := range cluster.Select(func(c *Condition) bool { return c.Relative && c.Code != Down }) {
 		seen.Add(p, 0)
@@ -49,13 +50,14 @@ func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
 	for _, m := range links.Missing {
 		a, b := processName(m.From), processName(m.To)
 		p := Problem{Subject: b, Details: []string{m.Reason}}
-		// If one end is already reported as a missing host, the link only adds its reason to that
-		// problem.
+		// If one end is already reported as a missing host, do not report the link too. Its reason
+		// becomes the detail of that problem.
 		host := slices.IndexFunc(r.Problems, func(p Problem) bool {
 			return p.Code == HostMissing && (p.isAbout(m.From) || p.isAbout(m.To))
 		})
 		switch {
-		case b == unknownMembers: // reported by the Apart condition
+		// The endpoint cannot join the cluster at all, which the Apart condition reports.
+		case b == unknownMembers:
 			continue
 		case host >= 0:
 			r.Problems[host].Details = p.Details
@@ -97,8 +99,8 @@ func reportedBy(host string, list []Problem) []Problem {
 	return list
 }
 
-// mergeProblems appends more to list. A problem that is already in list is not repeated; its Hosts
-// are combined instead.
+// mergeProblems appends the problems in more to list. If a problem is already in list, only its
+// Hosts are added to the existing entry.
 func mergeProblems(list, more []Problem) []Problem {
 	for _, p := range more {
 		if i := slices.IndexFunc(list, p.isSame); i >= 0 {
@@ -174,9 +176,11 @@ func (s *Status) shortenNames(nouns textfmt.Nouns) {
 	}
 }
 
-// Require adds an Incomplete problem if the mesh is not complete and s has no other problem, and
-// then updates the verdict. This covers a problem in another service on the same host, which a
-// service cannot see unless the two are linked.
+// Require marks s as unhealthy if the mesh is not complete. It adds an Incomplete problem unless s
+// already has a problem, and then updates Healthy and Summary.
+//
+// The mesh can be incomplete without a problem in s if the cause is in another service on the same
+// host. A service cannot see such a cause unless the two services are linked.
 func (s *Status) Require(complete bool) {
 	if !complete && len(s.Problems) == 0 {
 		s.Problems = append(s.Problems, Lookup(Incomplete).Describe(Problem{}))
@@ -201,15 +205,17 @@ func (s *Status) summarize() {
 	}
 }
 
-// Join merges the statuses of all services on a host into one, and adds the problems in more.
+// Join merges the statuses of all services on a host into one. The result also includes any
+// problems given as further arguments.
 func Join(all []Status, more ...Problem) Status {
 	s := Status{Hosts: []Host{}, Databases: []Database{}, Survives: Survival{Text: []string{}}, Problems: mergeProblems([]Problem{}, more), Warnings: []Problem{}}
 	for i, part := range all {
 		if i == 0 {
 			s.Now, s.Survives = part.Now, part.Survives
 		}
-		// Look for duplicates only among the hosts of earlier parts, because two hosts in one part
-		// may have the same name. Prefer the entry that comes from the host itself.
+		// Look for duplicates only among the hosts from earlier services, because one service may
+		// list two different hosts with the same name. Of two duplicates, prefer the entry that
+		// comes from the host itself.
 		known := len(s.Hosts)
 		for _, h := range part.Hosts {
 			at := slices.IndexFunc(s.Hosts[:known], func(o Host) bool { return o.Name == h.Name })

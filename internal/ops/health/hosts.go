@@ -141,8 +141,8 @@ func hostsMatching(match func(cache.HostStatus) bool) Finder {
 				continue
 			}
 			for _, h := range slices.Concat(n.Order.Hosts, n.Order.LightHosts) {
-				// If the node has an Obstacle, that is reported separately and explains the node's
-				// own state.
+				// If the node itself is not serving (Obstacle is set), another condition already
+				// reports why. Do not report the node a second time as missing or behind.
 				explained := h.Self && n.Order.Obstacle != ""
 				if match(h) && !seen[h.ID] && !explained {
 					seen[h.ID] = true
@@ -153,8 +153,8 @@ func hostsMatching(match func(cache.HostStatus) bool) Finder {
 	}
 }
 
-// obstacleIs returns a Finder that reports the nodes whose replication status has the given
-// Obstacle.
+// obstacleIs returns a Finder that reports each node that does not serve its databases for the
+// given reason, such as cache.ObstacleRemoved.
 func obstacleIs(obstacle string) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		if n.Order != nil && n.Order.Obstacle == obstacle {

@@ -108,8 +108,9 @@ func countJava(nodes []cache.Status) (most int) {
 					announced[j.ID] = true
 				}
 			}
-			// Count outgoing connections by number and by ID, and incoming connections by the ID in
-			// their messages.
+			// Count in three ways: the outgoing connections (dialled), the distinct IDs of the
+			// dialled nodes (announced), and the distinct IDs in the messages on incoming
+			// connections (writers).
 			dialled := 0
 			for _, l := range e.Links {
 				switch {

@@ -143,8 +143,8 @@ func LinksUp(m cache.MeshStatus) string {
 	return fmt.Sprintf("%d of %d links are up", m.Present, m.Expected)
 }
 
-// unreachableServices returns the names of up to maxMissing stale members that have no working link
-// at all.
+// unreachableServices returns the names of the members that have stopped announcing themselves and
+// have no working link at all. It returns at most maxMissing names.
 func unreachableServices(running []cache.Status, v cache.MeshStatus) (names []string) {
 	for _, st := range running {
 		for _, e := range st.Endpoints {

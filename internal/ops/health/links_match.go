@@ -40,8 +40,9 @@ func matchLinks(nodes []cache.Status) cache.MeshStatus {
 	return v.checkAllPairs()
 }
 
-// unknownMembers is a placeholder for the far end of a missing link. It is used for an endpoint
-// that cannot join the cluster (see cache.EndpointStatus.Apart).
+// unknownMembers is the address shown for the far end of a missing link if an endpoint cannot join
+// the cluster at all, so that there is no particular member to blame. See
+// cache.EndpointStatus.Apart.
 const unknownMembers = "others"
 
 // A memberPair holds two endpoint IDs, the smaller first.
@@ -60,25 +61,26 @@ func pairOf(a, b string) memberPair {
 type linkMatcher struct {
 	members   map[string]cache.Member    // keyed by memberKey
 	groups    map[string][]string        // "cluster|group" → keys of its members
-	rows      map[string]cache.Row       // the latest row of each member
-	ups       map[string]map[string]bool // member → set of the IDs in its row's Up
+	rows      map[string]cache.Row       // member → its latest report of which of its links are up or down
+	ups       map[string]map[string]bool // member → the IDs of the members that it reports a working link to
 	links     map[memberPair]cache.LinkStatus
-	troubles  map[memberPair]string // the link's Trouble, as reported by either end
+	troubles  map[memberPair]string // why a link is unhealthy, as reported by either end
 	processes map[string]bool
 	// checked holds the pairs that have already been checked.
 	checked  map[memberPair]bool
 	siblings map[string][]cache.Sibling // linked member → the other endpoints of its process
 	java     []cache.LinkStatus         // links to Java nodes
 	asked    map[string]bool            // members that were queried directly
-	apart    []cache.MissingLink        // see cache.EndpointStatus.Apart
+	apart    []cache.MissingLink        // one placeholder link for each endpoint that cannot join the cluster
 	st       cache.MeshStatus
 }
 
 func memberKey(m cache.Member) string { return cmp.Or(m.ID, m.Addr, m.Node+"/"+m.Endpoint) }
 
-// expectSiblings adds the other endpoints of linked processes as members, if they are configured
-// for one of the known groups but have not appeared in it. Without them the mesh would wrongly look
-// complete.
+// expectSiblings adds members that should exist but that discovery has not found. A linked process
+// lists its other endpoints (its siblings). If a sibling is configured for one of the known groups
+// but is not a member there, it is added, so that its links count as missing. Otherwise the mesh
+// would wrongly look complete.
 func (v *linkMatcher) expectSiblings() {
 	for id, siblings := range v.siblings {
 		of := v.members[id]
@@ -97,7 +99,8 @@ func (v *linkMatcher) expectSiblings() {
 	}
 }
 
-// addEndpoint records the members, rows and links that one endpoint reports.
+// addEndpoint records what one endpoint reports: the members that it knows, the link states that
+// those members have announced, and its own links.
 func (v *linkMatcher) addEndpoint(e cache.EndpointStatus) {
 	group := e.Cluster + "|" + e.Group
 	if e.Group == "" {
@@ -122,8 +125,9 @@ func (v *linkMatcher) addEndpoint(e cache.EndpointStatus) {
 		}
 	}
 	for _, r := range e.Matrix {
-		// Prefer a node's own row even to a newer copy from another node, because only the own row
-		// is consistent with the links and siblings in that node's status.
+		// Each row lists the links of one member, and nodes also hold copies of other members'
+		// rows. Prefer the row that comes from the member itself, even to a newer copy, because
+		// only that row is consistent with the rest of the member's status.
 		own := r.ID == e.ID
 		old, known := v.rows[r.ID]
 		newer := !known || old.Heard.Before(r.Heard)
@@ -150,9 +154,10 @@ func (v *linkMatcher) addEndpoint(e cache.EndpointStatus) {
 	}
 }
 
-// staticGroup chooses the group for an endpoint that has only static peer lists. The endpoint joins
-// a group that already contains one of its members, and any static groups that it connects are
-// merged into that group. If there is no such group, it gets a new one.
+// staticGroup chooses the group for an endpoint that uses static peer lists instead of discovery.
+// If a group already contains one of the endpoint's members, the endpoint joins that group. Any
+// other static group that contains one of its members is merged into the chosen group. If no group
+// contains a member, the endpoint gets a new group.
 func (v *linkMatcher) staticGroup(e cache.EndpointStatus) string {
 	const static = "static|"
 	var met []string
@@ -236,12 +241,15 @@ func (v *linkMatcher) checkPair(a, b cache.Member) {
 		v.st.Missing = append(v.st.Missing, cache.MissingLink{From: MemberParty(a), To: MemberParty(b), Reason: trouble})
 		return
 	}
-	// One end's report is enough, unless the other end's row is known and omits the link.
+	// The link is up if one end reports it, unless the other end has also reported its links and
+	// omits this link.
 	denied := (aKnown && !aSays) || (bKnown && !bSays)
 	if !denied && (aSays || bSays) {
 		v.st.Present++
 		l, ok := v.links[pairOf(a.ID, b.ID)]
-		if !ok { // a link between two other hosts is known only from their rows
+		// Neither end was queried, so the link is known only from what its ends have announced to
+		// others.
+		if !ok {
 			l = cache.LinkStatus{From: MemberParty(a), To: MemberParty(b), PeerID: b.ID, Protocol: "mesh", Regions: []string{}}
 		}
 		v.st.Links = append(v.st.Links, l)

@@ -46,15 +46,16 @@ var memoryConditions = []*Condition{
 
 func refusesWrites(m *cache.MemoryStatus) bool { return m.Refusing || m.RefusedLately }
 
-// isUnexpectedlyFull reports whether a node is at its memory limit without being configured as a
-// cache, for which that is normal. It returns false if the node refuses writes, which is a separate
-// condition.
+// isUnexpectedlyFull reports whether a node is at its memory limit although it is not configured as
+// a cache. For a cache, full memory is normal. It returns false if the node refuses writes, which
+// is a separate condition.
 func isUnexpectedlyFull(n *cache.Status) bool {
 	makesRoom := func(r cache.RegionStatus) bool { return HasEvictingPolicy(&r) && r.Elements > 0 }
 	m := &n.Memory
 	if lacksReplica(n) && m.Used() < m.DataLimit/2 {
-		// Here m.Full describes a peer, and only a host with a replica can tell whether there are
-		// keys to evict.
+		// This witness or light host is far below its own limit, so m.Full is set because a peer is
+		// full. Leave the report to the hosts with a replica, which can tell whether there are keys
+		// to evict.
 		return false
 	}
 	return m.Full && !refusesWrites(m) && !isCache(m) && !slices.ContainsFunc(n.Regions, makesRoom)
@@ -81,8 +82,9 @@ func MemoryUse(m *cache.MemoryStatus) string {
 		textfmt.Bytes(m.Used()), textfmt.Bytes(m.DataLimit), textfmt.Bytes(m.Limit))
 }
 
-// LargestRegions lists the largest regions with their sizes. It adds the tombstones if they take a
-// tenth or more of the memory in use.
+// LargestRegions lists up to maxFillers of the largest regions with their sizes, omitting any
+// region with less than 1% of the memory in use. It adds the tombstones if they take a tenth or
+// more of that memory.
 func LargestRegions(m *cache.MemoryStatus) string {
 	var parts []string
 	for _, r := range m.Regions[:min(len(m.Regions), maxFillers)] {

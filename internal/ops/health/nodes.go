@@ -85,8 +85,8 @@ var nodeConditions = []*Condition{
 	},
 }
 
-// reasonsNamed returns a Finder that reports the readiness reasons with the given name, as
-// cache.Status.Reasons derives them.
+// reasonsNamed returns a Finder that reports the nodes that are unready for one kind of reason,
+// such as cache.ReasonStopping. It takes the reasons from cache.Status.Reasons.
 func reasonsNamed(name string) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		for _, r := range n.Reasons() {
@@ -97,8 +97,8 @@ func reasonsNamed(name string) Finder {
 	})
 }
 
-// findTooFew reports if fewer than c.Wanted nodes are known, or if enough are known but too many of
-// them have no peer.
+// findTooFew reports a problem if fewer than c.Wanted nodes are known. Nodes that have no peer at
+// all do not count towards that number if the mesh otherwise looks complete.
 func findTooFew(c *Cluster, report func(Problem)) {
 	links, node := c.Links(), NounsOf(c.Nodes...).Node()
 	links.Nodes += links.JavaNodes

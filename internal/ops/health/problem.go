@@ -19,7 +19,8 @@ type Problem struct {
 	Host    string `json:"host,omitempty"` // Host and Service identify the node that has the problem
 	Service string `json:"service,omitempty"`
 	Region  string `json:"region,omitempty"`
-	// a setting's name, or anything else that distinguishes problems with one subject
+	// Key distinguishes problems that have the same code and subject. It is, for example, the name
+	// of a setting.
 	Key     string `json:"key,omitempty"`
 	Subject string `json:"subject,omitempty"` // defaults to the region, or else the node
 	Value   string `json:"-"`
@@ -33,7 +34,7 @@ type Problem struct {
 
 	// The following fields are for lateral doctor, which reports on a single host.
 	LocalText string   `json:"-"` // Text without the host's name
-	About     []string `json:"-"` // see doctor.Finding.About
+	About     []string `json:"-"` // the hosts or addresses concerned; see doctor.Finding.About
 	Elsewhere bool     `json:"-"` // the problem can be fixed only on another host
 }
 

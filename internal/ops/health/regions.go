@@ -96,7 +96,9 @@ var regionConditions = []*Condition{
 		Why:         evictionWhy,
 		Remedy:      evictionRemedy,
 		RedisRemedy: evictionRedisRemedy,
-		Sampled:     true, Linger: time.Minute, // a full region evicts only when it is written to
+		// Linger is long, because a full region evicts only when it is written to, which may be
+		// rare.
+		Sampled: true, Linger: time.Minute,
 		Delay: 15 * time.Minute, Alert: Alert{"LateralReplicaFull", `rate(lateral_region_evictions_total[15m]) > 0 and on (instance, region) lateral_region_info{mode=~"replicate|ordered",policy!~"(allkeys|volatile)-.*"}`,
 			"{{ $labels.region }} of {{ $labels.instance }} is over capacity",
 			"Keys, such as sessions, are evicted before they expire. lateral status has the remedy."},
@@ -162,7 +164,9 @@ func findUnwritable(n *cache.Status, report func(Problem)) {
 		p := Problem{Region: r.Region, Subject: r.Region, Value: r.Unwritable}
 		if x := r.Exact; x != nil {
 			p.Value = cmp.Or(p.Value, x.Problem) // older releases report only x.Problem
-			if x.Joining {                       // a joining member is just unready; its group works
+			// Skip a member that is still joining its Raft group. It is merely unready, and the
+			// group itself works.
+			if x.Joining {
 				continue
 			}
 			p.Text = refusalText(r.Region, n.Service, p.Value)

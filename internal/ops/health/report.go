@@ -32,11 +32,12 @@ func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 	for i := range n.Regions {
 		r.Host.Keys += n.Regions[i].Elements
 	}
-	// Each host detects relative conditions for itself, and the brief conditions are added from
-	// reasons below.
+	// Leave out two kinds of conditions. Relative conditions depend on the observer, so each host
+	// detects them for itself. The conditions that make the node unready (brief) are added from the
+	// reasons argument below.
 	for _, p := range Of(*n).Select(func(c *Condition) bool { return !c.Relative && !c.brief }) {
-		// All databases report this same problem. Clear the subject, so that the reports are merged
-		// into one.
+		// If replication blocks all writes, every database reports this same problem. Clear the
+		// subject, so that the problems are merged into one.
 		if p.Code == cache.FaultUnwritable && n.Order != nil && p.Value == n.Order.Problem {
 			p.Subject, p.Region, p.Text, p.Why = "", "", p.Value, "no database takes writes"
 		}
@@ -59,9 +60,9 @@ func HasCode(list []Problem, code string) bool {
 	return slices.ContainsFunc(list, func(p Problem) bool { return p.Code == code })
 }
 
-// Add files p, which has existed for the duration lasted, under Problems or Warnings. It ignores a
-// problem of level OK. This is the only place that decides which conditions make a cluster
-// unhealthy.
+// Add appends p to r.Problems, or to r.Warnings if its condition is advisory or still within its
+// grace period. lasted is how long the problem has existed. A problem of level OK is ignored. This
+// is the only place that decides which conditions make a cluster unhealthy.
 func (r *Report) Add(p Problem, lasted time.Duration) {
 	switch c := p.Condition(); {
 	case p.Level == OK:
@@ -81,8 +82,8 @@ func (r *Report) addReason(n *cache.Status, reason cache.Reason) {
 	if slices.ContainsFunc(r.Problems, func(p Problem) bool { return p.Text == text || p.LocalText == reason.Why }) {
 		return
 	}
-	// If an obstacle already explains why the databases are unready, the reason becomes a detail of
-	// that problem.
+	// If a problem such as the lack of a quorum already explains why the databases are unready, the
+	// reason becomes a detail of that problem.
 	for i := range r.Problems {
 		if p := &r.Problems[i]; p.Condition().obstacle && reason.Name == cache.ReasonRegion {
 			p.Details = []string{reason.Why}

@@ -180,8 +180,9 @@ func findUnequalPersist(st *cache.Status, report func(Problem)) {
 	}
 }
 
-// findSmallPeer reports the replicated regions from which this node has evicted keys, and which a
-// peer persists but this node does not.
+// findSmallPeer reports the replicated regions of which this node holds only a partial copy,
+// without files, while a peer keeps the region on disk. The copy counts as partial if this node has
+// evicted keys from it.
 func findSmallPeer(st *cache.Status, report func(Problem)) {
 	keptElsewhere := map[string]bool{}
 	for _, e := range st.Endpoints {

@@ -26,13 +26,17 @@ type Status struct {
 
 // A Host describes one Lateral process in the cluster.
 type Host struct {
-	// includes /SERVICE, except for the default service with only Redis databases
+	// Name is the host's name. It ends in /SERVICE, except for the default service with only Redis
+	// databases.
 	Name    string `json:"name"`
 	Address string `json:"address,omitempty"`
 	Self    bool   `json:"self,omitempty"`
-	// primary, copy (a replica), witness or light; peer if not in a member list
-	Role  string `json:"role"`
-	State string `json:"state"` // ready, unready, behind, missing, refused, or linked if it sends no report
+	// Role is primary, copy (a replica), witness or light. It is peer for a host that is not in a
+	// member list.
+	Role string `json:"role"`
+	// State is ready, unready, behind, missing or refused. It is linked for a connected host that
+	// has sent no report.
+	State string `json:"state"`
 
 	// The other fields are known only if the host has reported.
 	Reported    bool   `json:"reported"`

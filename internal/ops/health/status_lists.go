@@ -83,9 +83,9 @@ func listedHosts(n *cache.Status) (hosts []Host) {
 	return hosts
 }
 
-// withReport combines h, the cluster's view of a host, with own, the host's report about itself.
-// The cluster's view determines the address and role, and also the state unless it is just
-// StateLinked.
+// withReport combines two descriptions of a host: h, from the member list and the links, and own,
+// from the host's report about itself. The address and role come from h. The state comes from h
+// too, unless h only says StateLinked.
 func (h Host) withReport(own Host) Host {
 	own.Address, own.Self, own.Role = h.Address, h.Self, h.Role
 	if h.State != StateLinked {

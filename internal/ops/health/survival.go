@@ -23,8 +23,9 @@ func lacksSavedHosts(r Report) bool {
 // determines the result.
 func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	s := Survival{Hosts: math.MaxInt, Split: true}
-	// Only release c582e3b has a primary but no member list. Its ordered regions merge writes, so
-	// they count as replicated regions below.
+	// listed is true if the databases follow the failover rules of a member list. That is not so in
+	// release c582e3b, the only release that has a primary but no member list. Its databases merge
+	// concurrent writes, so they count as replicated regions below.
 	listed := n.Order != nil && (len(n.Order.Hosts) > 0 || n.Order.Primary == "")
 	if listed {
 		s.limitTo(databaseSurvival(n.Order))
@@ -62,7 +63,8 @@ func survivalOf(n *cache.Status, hosts []Host, reports ...Report) Survival {
 	case listed && !votesOf(n.Order).canStoreMajority():
 		s.Restart = false
 		s.Text = append(s.Text, "After a restart of all hosts, clients wait for lateral takeover: too few hosts can store a vote.")
-	// A host whose saved member list is outdated might start serving alone after the restart.
+	// One of at most two voters cannot save the member list. After a restart, that host would read
+	// an outdated list, and might start serving alone.
 	case listed && votesOf(n.Order).all <= 2 && slices.ContainsFunc(reports, lacksSavedHosts):
 		s.Restart = false
 		s.Text = append(s.Text, "A restart of all hosts may lose writes: one of them cannot write the list of hosts.")
@@ -82,8 +84,8 @@ func (s *Survival) limitTo(o Survival) {
 	}
 }
 
-// voteCounts counts the voters in the member list: all of them, the missing voters, and the present
-// voters that cannot store a vote.
+// voteCounts counts the voters in the member list: all voters, the missing voters, and the present
+// voters that cannot write their vote to disk (unstored).
 type voteCounts struct{ all, missing, unstored int }
 
 func votesOf(o *cache.OrderStatus) (v voteCounts) {
@@ -106,8 +108,8 @@ func votesOf(o *cache.OrderStatus) (v voteCounts) {
 // quorum is already lost.
 func (v voteCounts) spare() int { return v.all - v.missing - v.unstored - v.all/2 - 1 }
 
-// canStoreMajority returns false if some voters cannot store a vote and there is no quorum without
-// them.
+// canStoreMajority returns false if some voters cannot write their vote to disk, and the remaining
+// voters are not a quorum.
 func (v voteCounts) canStoreMajority() bool { return v.unstored == 0 || v.spare() >= 0 }
 
 // primaryOf returns the name of this host's primary, or "" if the host has no working primary.
@@ -134,7 +136,8 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 			}
 		}
 	}
-	// without a member list, the host does not know the takeover time
+	// A partition loses no writes if no host takes over automatically (TakeoverAfter is 0). A host
+	// that has no member list yet does not know that setting, and so promises nothing.
 	s := Survival{Split: o.TakeoverAfter == 0 && len(o.Hosts) > 0}
 	var text string
 	switch spare := min(heirs, votes.spare()); {
@@ -148,7 +151,8 @@ func databaseSurvival(o *cache.OrderStatus) Survival {
 		s.Hosts, text = spare, "It survives the loss of any "+textfmt.Count(spare, "host")+", with every answered write."
 	case votes.all > 2 && heirs > 0:
 		text = "The data survives the loss of a host, but the majority does not: clients would wait for lateral takeover."
-	// Two hosts fail over by a takeover. An ephemeral replica has no vote, and does not take over.
+	// With two hosts, the replica takes over automatically after TakeoverAfter. That requires both
+	// hosts to be voters: an ephemeral replica has no vote, and never takes over.
 	case o.TakeoverAfter > 0 && heirs > 0 && votes.all-votes.missing > 1:
 		s.Hosts, text = 1, fmt.Sprintf("It survives the loss of either host. If %s falls silent, clients wait for %v.", primary, o.TakeoverAfter)
 	default:

@@ -112,8 +112,9 @@ var tierConditions = []*Condition{
 	},
 }
 
-// findInBacking returns a Finder that calls describe for the backing tiers of a node's databases.
-// It reports only the first non-empty description for each node, instead of one per database.
+// findInBacking returns a Finder that calls describe for each backing tier, which is a Valkey
+// server or cluster that stores the keys of a node's databases. It reports only the first non-empty
+// description for each node, instead of one per database.
 func findInBacking(describe func(*cache.RemoteStatus) string) Finder {
 	return EachNode(func(n *cache.Status, report func(Problem)) {
 		for _, r := range n.Regions {

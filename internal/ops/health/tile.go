@@ -14,7 +14,7 @@ const (
 	TopicSpeed     = "speed"
 )
 
-// A Tile shows the state of one topic on the overview page.
+// A Tile is a box on the dashboard's overview page that shows the state of one topic.
 type Tile struct {
 	Topic    string `json:"topic"`
 	Title    string `json:"title"`
@@ -23,12 +23,12 @@ type Tile struct {
 	Detail   string `json:"detail"`
 }
 
-// A Summary is the overall state of all services on a host. Unlike the tiles, it also covers nodes
-// that record no samples.
+// A Summary is the overall state of all services on a host. It also covers nodes that record no
+// history, which the dashboard's tiles would otherwise miss.
 type Summary struct{ Complete, SettingsDiffer, Standalone bool }
 
-// With returns t adjusted for s, so that a tile does not show OK while the host's summary shows a
-// problem. It also labels the mesh tile of a standalone host.
+// With returns the tile t, changed to show a problem if t is OK but the host's summary s has a
+// problem of t's topic. For a standalone host, it changes the text of the mesh tile to say so.
 func (t Tile) With(s Summary) Tile {
 	switch {
 	case t.Level != OK:

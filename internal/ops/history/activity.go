@@ -22,7 +22,7 @@ type Activity struct {
 // Traffic describes either the reads or the writes during a one-second sample. A write counts on
 // the host that executes it, and not on the replicas.
 type Traffic struct {
-	Rate float64   `json:"rate"`           // per second, of all keys
+	Rate float64   `json:"rate"`           // accesses per second, summed over all keys
 	Keys []BusyKey `json:"keys,omitempty"` // the busiest first
 }
 
@@ -50,8 +50,9 @@ const (
 	// maxBusyKeys is how many keys each host reports. It is more than are shown, because the
 	// busiest key of the cluster may be far from the top on every single host.
 	maxBusyKeys = 4 * maxRanked
-	// minSightings is how often a key must occur in a subsampled list before it counts as busy
-	// rather than as chance.
+	// minSightings is how often a key must occur in a sample to count as busy. It applies if only a
+	// fraction of the accesses was recorded, because a rarely used key can then appear in the
+	// sample by chance.
 	minSightings = 4
 	// maxRate caps the rates that peers report, so that their sums stay finite.
 	maxRate = 1e12
@@ -101,8 +102,9 @@ func (m *Monitor) sampleTraffic(ctx context.Context, regions []Region) (*traffic
 	return &s, ctx.Err()
 }
 
-// addRegionSample stops a region's sampler and adds its result to t. Each key that stop returns
-// represents weight accesses.
+// addRegionSample calls stop to end the sampling of a region, and adds the result to t. stop
+// returns the sampled keys and a weight, which is the number of accesses that each sampled key
+// represents.
 func (t *Traffic) addRegionSample(region string, stop func() (keys []string, weight int), began time.Time) {
 	keys, weight := stop()
 	each := float64(weight) / time.Since(began).Seconds()

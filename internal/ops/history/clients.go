@@ -22,7 +22,7 @@ const (
 )
 
 // ShareClients registers the function that lists this host's clients and slow commands for the
-// dashboards of all hosts. most is the maximum number of rows in each list.
+// dashboards of all hosts. The function's argument is the maximum number of rows in each list.
 func (m *Monitor) ShareClients(list func(most int) any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -32,14 +32,15 @@ const (
 // A request is the JSON message with which one member queries another. Unknown fields are ignored.
 type request struct {
 	LiveStatus bool     `json:"pulse,omitempty"`
-	Load       bool     `json:"load,omitempty"`   // only together with LiveStatus
-	Report     bool     `json:"report,omitempty"` // only together with LiveStatus
+	Load       bool     `json:"load,omitempty"`   // also asks for the member's Load; ignored without LiveStatus
+	Report     bool     `json:"report,omitempty"` // also asks for the member's health.Report; ignored without LiveStatus
 	Checksums  bool     `json:"checksums,omitempty"`
 	Query      *query   `json:"query,omitempty"`
 	Inquiry    *inquiry `json:"inquiry,omitempty"` // takes precedence over the fields above
 
-	// OnwardFrom, if set, is the light peer that sent the request. The receiver, its hub, forwards
-	// the request to the other light peers instead of answering it.
+	// OnwardFrom, if set, is the light host that sent the request. Light hosts have no links to
+	// each other, so the receiver (a full host) forwards the request to the other light hosts
+	// instead of answering it.
 	OnwardFrom cache.NodeID `json:"onward_from,omitempty"`
 }
 
@@ -58,7 +59,7 @@ type query struct {
 	From    int64    `json:"from"` // Unix time
 	Step    int64    `json:"step"`
 	Points  int      `json:"points"`
-	Metrics []metric `json:"metrics,omitempty"` // empty: all
+	Metrics []metric `json:"metrics,omitempty"` // the metrics to return; empty means all
 	Member  string   `json:"member,omitempty"`
 	Region  string   `json:"region,omitempty"`
 }
@@ -74,7 +75,8 @@ var allMetrics = []metric{metricUp, metricGets, metricHits, metricWrites, metric
 // A historyReport is one member's series and events, in reply to a query.
 type historyReport struct {
 	Member string `json:"member"`
-	// for a copy held by another member, the Unix time at which it ends; otherwise 0
+	// Copy is 0 if the member reports its own history. If the report comes from a backup that
+	// another member keeps, Copy is the Unix time at which that backup ends.
 	Copy   int64             `json:"copy,omitempty"`
 	Series map[string][]byte `json:"series"` // "metric label" → little-endian float32s
 	Events []Finding         `json:"events,omitempty"`
@@ -245,8 +247,8 @@ func (p peer) ask(ctx context.Context, r request) (a peerAnswer) {
 	if p.stalled {
 		return peerAnswer{err: errNoAnswer}
 	}
-	// Sampling or scanning keys takes longer than other requests, and a hub needs extra time to
-	// forward.
+	// Sampling or scanning keys takes longer than other requests. A request that the peer must
+	// forward to light hosts also gets extra time.
 	timeout := askTimeout
 	if r.Inquiry != nil && r.Inquiry.Topic != topicClients {
 		timeout = inquiryTimeout

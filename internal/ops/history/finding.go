@@ -70,9 +70,9 @@ func remedy(code, subject string) string {
 // round-trip time of a busy LAN, and above one TCP retransmission.
 const slowAfter = 250 * time.Millisecond
 
-// behindHeartbeats is how many heartbeat intervals old the stable time may be before a member
-// counts as behind. The stable time is the point up to which all members have confirmed changes.
-// Members report their progress with heartbeats, so an age of up to three intervals is normal.
+// behindHeartbeats is the number of heartbeat intervals after which an unconfirmed change makes a
+// member count as behind. Members confirm changes only with their heartbeats, so a delay of up to
+// three intervals is normal.
 const behindHeartbeats = 6
 
 // linkFindings returns the problems of this node's own links. name is the node's name.
@@ -83,7 +83,8 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 			out = append(out, sampledFinding(health.Down, l.Peer, "", l.Down))
 		case l.Excluded != "":
 			out = append(out, sampledFinding(health.Excluded, l.Peer, "", l.Excluded))
-		// This node is itself overloaded, so its measurements would blame healthy peers.
+		// This node is itself overloaded, so its measurements of silence and delay would blame
+		// healthy peers. Report nothing about the peer.
 		case e.Holding != "", e.Stalls:
 		case e.stalled(l):
 			out = append(out, sampledFinding(health.Stalled, l.Peer, "", ""))
@@ -98,8 +99,9 @@ func linkFindings(name string, endpoints []Endpoint) (out []Finding) {
 		if e.Apart != "" {
 			out = append(out, sampledFinding(health.Apart, name, "", e.Apart))
 		}
-		// Blame the member that holds back the stable time only if it is not linked. A linked
-		// member may just be waiting for a third member, and reports that itself.
+		// Holder is the member that is furthest behind in confirming changes. Blame it only if
+		// there is no link to it. A linked member may just be waiting for a third member, and then
+		// reports that third member itself.
 		if s := e.Stable; s.Holder != "" && !s.Linked && s.Millis > behindHeartbeats*e.Heartbeat.Milliseconds() {
 			member := s.Holder
 			if dot := strings.LastIndexByte(member, '.'); strings.Contains(member[:dot+1], "/") {

@@ -28,10 +28,13 @@ type Health struct {
 
 // A liveStatus is the current state of one member, as the member reports it to its peers.
 type liveStatus struct {
-	Findings    []Finding     `json:"findings,omitempty"`
-	Delay       time.Duration `json:"delay,omitempty"`  // the delay of its slowest link
-	Behind      time.Duration `json:"behind,omitempty"` // the age of its stable time; older releases display this
-	Unconfirmed bool          `json:"unconfirmed,omitempty"`
+	Findings []Finding     `json:"findings,omitempty"`
+	Delay    time.Duration `json:"delay,omitempty"` // the delay of its slowest link
+	// Behind is the age of the point up to which all members have confirmed changes. It is sent for
+	// older releases, which display it.
+	Behind time.Duration `json:"behind,omitempty"`
+	// Unconfirmed is set if a link is down, or some member has not confirmed changes in time.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // A peerLiveStatus is a peer's latest answer to a live status request. It is guarded by Monitor.mu.
@@ -69,17 +72,20 @@ func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 	for _, f := range append(linkFindings(m.name, endpoints), m.replicas.findings()...) {
 		p.Findings = append(p.Findings, m.journal.observe(now, f))
 	}
-	// A state (a condition without Linger) is current only if the latest sample found it.
+	// Add the sampled conditions that describe an ongoing state, such as a region that refuses
+	// commands. They have no Linger, and are current only if the latest sample found them.
 	for _, f := range m.recorder.findings {
 		if f.Kind != kindLeft && health.Lookup(f.Kind).Linger == 0 {
 			p.Findings = append(p.Findings, m.journal.observe(now, f))
 		}
 	}
-	// An event (a condition with Linger) stays current for a while after it happened, so take it
-	// from the journal.
+	// Add the conditions that describe a brief event, such as an eviction. They stay current for
+	// their Linger time after they happened, so take them from the journal.
 	for _, f := range m.journal {
 		if f.Kind == health.Colliding && m.recorder.regions[f.Subject].collisions == 0 {
-			continue // the collision predates a restart, which may have changed the mode
+			// The region's collision counter is zero, so the collision happened before a restart,
+			// which may have changed the region's mode.
+			continue
 		}
 		if f.ongoing(now) && health.Lookup(f.Kind).Linger > 0 {
 			p.Findings = append(p.Findings, f)
@@ -118,8 +124,9 @@ func (m *Monitor) pollLiveStatuses(ctx context.Context) {
 
 var liveStatusRequest = request{LiveStatus: true, Load: true, Report: true}
 
-// knownLiveStatuses returns the latest answers of the linked peers, followed by the answers that
-// the hub relayed from other light peers. The caller must hold m.mu.
+// knownLiveStatuses returns the latest answers of the linked peers. On a light host, these are
+// followed by the answers of the other light hosts, which a full host has relayed. The caller must
+// hold m.mu.
 func (m *Monitor) knownLiveStatuses() (list []*peerLiveStatus) {
 	for _, id := range slices.Sorted(maps.Keys(m.liveStatuses)) {
 		list = append(list, m.liveStatuses[id])
@@ -139,7 +146,8 @@ func (m *Monitor) askLiveStatuses(ctx context.Context) {
 	before := m.liveStatuses
 	m.liveStatuses = make(map[cache.NodeID]*peerLiveStatus, len(peers))
 	interval := liveStatusEvery + time.Duration(m.clusterSize(peers)-1)*liveStatusPerPeer
-	// On a light peer, one request to the hub covers all other light peers.
+	// Light hosts have no links to each other. On a light host, a single request through a full
+	// host fetches the status of all other light hosts.
 	if age := time.Since(m.relayed.at); !m.relayed.inFlight && age >= interval {
 		if age > 2*askTimeout {
 			m.relayed.list = nil
@@ -150,8 +158,8 @@ func (m *Monitor) askLiveStatuses(ctx context.Context) {
 	for _, p := range peers {
 		s := cmp.Or(before[p.Node], &peerLiveStatus{name: p.Peer})
 		m.liveStatuses[p.Node] = s
-		// Ask a peer without history only rarely. For any other peer, discard an answer that is too
-		// old to be shown as current.
+		// A peer that records no history cannot answer, so ask it again only rarely. For any other
+		// peer, discard an answer that is too old to be shown as current.
 		pause := interval
 		if keepsNoHistory(s.err) {
 			pause = backupEvery
@@ -202,6 +210,7 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	var reports []health.Report
 	m.mu.Lock()
 	m.lastHealthCall = time.Now()
+	// Merge the peers' latest answers into this node's own state.
 	for _, p := range m.knownLiveStatuses() {
 		absent.add(p.name, p.err)
 		reports = append(reports, p.reportOf(p.name))
@@ -210,6 +219,7 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	}
 	replicas := m.replicas
 	m.mu.Unlock()
+	// Evaluate the reports, and add the problems that no sample has revealed to the findings.
 	st := m.nodeStatus()
 	verdict, nouns := m.evaluate(&st, sum, reports), health.NounsOf(st)
 	sum.Findings = withProblems(mergeFindings(findings, nouns), &verdict)

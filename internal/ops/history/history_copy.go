@@ -23,8 +23,8 @@ type historyCopy struct {
 	journal journal
 }
 
-// backUp updates this node's copy of the next member's history. It skips members that record no
-// history.
+// backUp updates this node's copy of the history of the next member in name order. It skips members
+// that record no history.
 func (m *Monitor) backUp(ctx context.Context) {
 	peers := slices.DeleteFunc(m.peers(), func(p peer) bool { return p.Peer == m.name })
 	next := max(slices.IndexFunc(peers, func(p peer) bool { return p.Peer > m.name }), 0)
@@ -40,6 +40,7 @@ func (m *Monitor) backUp(ctx context.Context) {
 // the caller should try again later.
 func (m *Monitor) restore(ctx context.Context) bool {
 	peers := m.peers()
+	// Ask all peers for a single data point, only to learn which peer has the newest copy.
 	probe := &query{From: m.source.Now().Unix() - day, Step: 1, Points: 1, Metrics: []metric{metricUp}, Member: m.name}
 	newest, holder, answered := int64(0), -1, len(peers) > 0
 	for i, a := range askAll(ctx, peers, request{Query: probe}) {
@@ -57,7 +58,7 @@ func (m *Monitor) restore(ctx context.Context) bool {
 }
 
 // copyFrom fetches from p the part of member's history that the local copy lacks. It requests the
-// last hour at the higher resolution, and the time before that at the lower resolution.
+// last hour in steps of 10 seconds, and the time before that in steps of 4 minutes.
 func (m *Monitor) copyFrom(ctx context.Context, p peer, member string) error {
 	now := m.source.Now().Unix() - settleSeconds
 	low, high := coarse[1].step, coarse[0].step

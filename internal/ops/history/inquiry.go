@@ -22,8 +22,10 @@ import (
 type inquiry struct {
 	Topic inquiryTopic `json:"topic"`
 
-	Service string   `json:"service"`           // the asking node's service
-	Ordered bool     `json:"ordered,omitempty"` // the asking node has databases, which all hosts of a cluster share
+	Service string `json:"service"` // the asking node's service
+	// Ordered is set if the asking node has databases. All hosts of a cluster share the databases,
+	// so that node may see all of them, even those not listed in Regions.
+	Ordered bool     `json:"ordered,omitempty"`
 	Regions []string `json:"regions,omitempty"` // the asking node's regions
 	Region  string   `json:"region,omitempty"`  // restricts the answer to one region; "" means all
 
@@ -47,8 +49,8 @@ type inquiryResult struct {
 }
 
 const (
-	// inquiryTimeout is long enough for a sample that must wait for another sample, or for a scan
-	// of the keys.
+	// inquiryTimeout limits the time to answer an inquiry. It is long enough for a scan of the
+	// keys, or for sampling key accesses after waiting for an earlier sampling to end.
 	inquiryTimeout = 5 * time.Second
 	// maxKey is the length in bytes to which keys are truncated, so that an answer fits in one
 	// frame.
@@ -73,7 +75,8 @@ func (m *Monitor) newInquiry(t inquiryTopic, st *cache.Status, region string) *i
 	return q
 }
 
-// regionsFor returns the regions of this node that q may see and asks about.
+// regionsFor returns the regions of this node that the answer to q covers. They are the regions
+// that the asking node serves too, narrowed to q.Region if that is set.
 func (m *Monitor) regionsFor(q *inquiry) (covered []Region) {
 	for _, r := range m.source.Regions() {
 		if q.Region != "" && q.Region != r.Name() {
@@ -151,8 +154,8 @@ func (m *Monitor) gather(ctx context.Context, st *cache.Status, q *inquiry) (par
 	return parts, absent.notes(), err
 }
 
-// unlinked returns the known members that are not in asked, because there is no link to them. It
-// leaves out witnesses, which have no clients.
+// unlinked returns the known members that could not be queried because there is no link to them.
+// queried lists the peers that were queried. Witnesses are left out, because they have no clients.
 func (m *Monitor) unlinked(st *cache.Status, asked []peer) absences {
 	var names []string
 	for _, l := range links(m.source.Endpoints()) {

@@ -12,25 +12,26 @@ import (
 	"lateral/cache"
 )
 
-// Light peers have no links to each other (see package mesh). A light peer therefore queries the
-// other light peers with a single request to its hub, a full host that forwards the request and
-// relays the answers.
+// Light hosts (called light peers in package mesh) have no links to each other. A light host
+// therefore queries the other light hosts with a single request to its hub, a full host that
+// forwards the request and relays the answers.
 
 const (
-	// otherLightPeers is the name under which all other light peers are reported as missing if the
-	// hub does not answer.
+	// otherLightPeers stands in for the names of all other light hosts in the list of missing
+	// answers, if the full host that should relay their answers does not respond.
 	otherLightPeers = "the other light hosts"
-	// maxRelayedBytes limits the total size of the relayed answers, so that the hub's response fits
-	// in one frame.
+	// maxRelayedBytes limits the total size of the answers that a full host relays to a light host,
+	// so that the response fits in one frame.
 	maxRelayedBytes = 3 << 20
-	// relaySlack is how much longer a light peer waits for its hub than the hub waits for the other
-	// light peers.
+	// relaySlack is the extra time that a light host waits for a forwarded request. It lets the
+	// forwarding host time out first, and still return the answers that it has.
 	relaySlack = 500 * time.Millisecond
 )
 
 var errAnswerTooLarge = errors.New("its answer does not fit beside those of the others; ask a host with all keys")
 
-// A relayedAnswer is one light peer's answer, as the hub passes it on.
+// A relayedAnswer is one light host's answer, as a full host relays it to the light host that
+// asked.
 type relayedAnswer struct {
 	Peer     string          `json:"peer"`
 	Node     cache.NodeID    `json:"node"`
@@ -39,15 +40,16 @@ type relayedAnswer struct {
 	Overdue  bool            `json:"overdue,omitempty"`
 }
 
-// askLightPeers runs on the hub. It forwards r to all linked light peers except the sender, and
-// returns their answers.
+// askLightPeers runs on a full host, on behalf of the light host that sent r. It forwards r to all
+// other linked light hosts, and returns their answers.
 func (m *Monitor) askLightPeers(ctx context.Context, r request) (out []relayedAnswer) {
 	lightPeers := slices.DeleteFunc(m.peers(), func(p peer) bool { return !p.LightPeer || p.Node == r.OnwardFrom })
 	r.OnwardFrom = 0
 	room := maxRelayedBytes
 	for i, a := range askAll(ctx, lightPeers, r) {
 		o := relayedAnswer{Peer: lightPeers[i].Peer, Node: lightPeers[i].Node, Overdue: a.overdue}
-		// The sender has no link to this light peer, and so does not know its address.
+		// The light host that asked has no link to the light host that answered, and so does not
+		// know its address.
 		if a.Report != nil {
 			a.Report.Host.Address = lightPeers[i].Address
 		}
@@ -77,8 +79,9 @@ func (o *relayedAnswer) decode() (a peerAnswer) {
 	return a
 }
 
-// askViaHub sends r through the hub to the light peers that are not in linked, and returns them
-// with their answers. It returns nothing if this node has no hub.
+// askViaHub queries the light hosts that this light host has no link to. It sends r to this node's
+// hub, the full host that forwards such requests, and returns those light hosts with their answers.
+// linked lists this node's direct peers. It returns nothing if none of them is a hub.
 func (m *Monitor) askViaHub(ctx context.Context, linked []peer, r request) (peers []peer, answers []peerAnswer) {
 	hub := slices.IndexFunc(linked, func(p peer) bool { return p.HubOf != 0 })
 	if hub < 0 {
@@ -98,8 +101,8 @@ func (m *Monitor) askViaHub(ctx context.Context, linked []peer, r request) (peer
 	return peers, answers
 }
 
-// askCluster sends r to the linked peers and, if this node is a light peer, to the other light
-// peers through its hub. It returns all peers that were asked, and their answers in the same order.
+// askCluster sends r to the linked peers. On a light host, it also has a full host forward r to the
+// other light hosts. It returns all peers that were asked, and their answers in the same order.
 func (m *Monitor) askCluster(ctx context.Context, linked []peer, r request) ([]peer, []peerAnswer) {
 	direct := make(chan []peerAnswer, 1)
 	go func() { direct <- askAll(ctx, linked, r) }()
@@ -107,14 +110,14 @@ func (m *Monitor) askCluster(ctx context.Context, linked []peer, r request) ([]p
 	return slices.Concat(linked, peers), append(<-direct, answers...)
 }
 
-// clusterSize counts this node, its linked peers, and the light peers that the last request through
-// the hub reached.
+// clusterSize counts this node, its linked peers, and the light hosts that the last forwarded
+// request reached; see askViaHub.
 func (m *Monitor) clusterSize(linked []peer) int {
 	return 1 + len(linked) + int(m.indirectPeers.Load())
 }
 
-// askLiveStatusesViaHub fetches the live status of the other light peers through the hub, and
-// stores it in m.relayed.
+// askLiveStatusesViaHub has a full host fetch the live status of the other light hosts, and stores
+// the answers in m.relayed.
 func (m *Monitor) askLiveStatusesViaHub(ctx context.Context, linked []peer) {
 	peers, answers := m.askViaHub(ctx, linked, liveStatusRequest)
 	m.mu.Lock()
@@ -125,7 +128,7 @@ func (m *Monitor) askLiveStatusesViaHub(ctx context.Context, linked []peer) {
 	}
 }
 
-// relayedLiveStatuses holds the latest live status of the other light peers.
+// relayedLiveStatuses holds, on a light host, the latest live status of the other light hosts.
 type relayedLiveStatuses struct {
 	list     []*peerLiveStatus
 	at       time.Time

@@ -15,7 +15,7 @@ type Load struct {
 
 	Process   int64 `json:"process"`    // bytes that the Go runtime holds
 	Limit     int64 `json:"limit"`      // the memory limit of the process; 0 means no limit
-	Data      int64 `json:"data"`       // the bytes that count against DataLimit
+	Data      int64 `json:"data"`       // the size of the data in bytes, as it counts against DataLimit
 	DataLimit int64 `json:"data_limit"` // the size at which writes evict keys or are refused
 	Full      bool  `json:"full,omitempty"`
 	Refusing  bool  `json:"refusing,omitempty"`
@@ -28,10 +28,14 @@ type Load struct {
 	Ordered bool `json:"ordered,omitempty"` // the node has databases (ordered regions)
 	Primary bool `json:"primary,omitempty"`
 
-	Persists     bool     `json:"persists,omitempty"`
-	DiskBytes    int64    `json:"disk_bytes,omitempty"`
-	DiskProblems []string `json:"disk_problems,omitempty"` // a power failure would lose more than it should
-	DiskWarnings []string `json:"disk_warnings,omitempty"` // not everything could be restored at startup
+	Persists  bool  `json:"persists,omitempty"`
+	DiskBytes int64 `json:"disk_bytes,omitempty"`
+	// DiskProblems describes the disk faults because of which a power failure would lose more
+	// writes than it should.
+	DiskProblems []string `json:"disk_problems,omitempty"`
+	// DiskWarnings holds the warnings about the node's files, for example that some could not be
+	// restored at startup.
+	DiskWarnings []string `json:"disk_warnings,omitempty"`
 
 	// Delays maps the name of each linked peer to the delay of its link.
 	Delays map[string]time.Duration `json:"delays,omitempty"`
@@ -90,7 +94,7 @@ func (m *Monitor) delays() map[string]time.Duration {
 	return byPeer
 }
 
-// operations returns Load.Operations as of the last sample.
+// operations returns the requests per second in the last sample, as defined by Load.Operations.
 func (r *recorder) operations() (perSecond float32) {
 	for k, v := range r.values {
 		inProgram := len(r.apis) == 0 && (k.metric == metricGets || k.metric == metricWrites)

@@ -39,7 +39,8 @@ type Region interface {
 	// yield.
 	Footprints(yield func(Footprint) bool)
 	// SampleReads and SampleWrites start sampling the region's key accesses; see
-	// store.Sampler.Start. Each key that stop returns represents weight accesses.
+	// store.Sampler.Start. The stop function returns the sampled keys and a weight, which is the
+	// number of accesses that each sampled key represents.
 	SampleReads() (stop func() (keys []string, weight int))
 	SampleWrites() (stop func() (keys []string, weight int))
 }
@@ -68,10 +69,12 @@ type Link struct {
 	Excluded string
 	Ask      func(ctx context.Context, request []byte) ([]byte, error)
 
-	// The following fields let light peers query each other through their hub; see light_peers.go.
-	LightPeer bool   // the peer is a light peer
+	// Light hosts have no links to each other. The following fields let them query each other
+	// through a full host, called their hub; see light_peers.go.
+	LightPeer bool   // the peer is a light host
 	Address   string // the peer's address
-	// this node's ID, if this node is a light peer and the peer is its hub; otherwise 0
+	// HubOf is this node's own ID if this node is a light host and the peer forwards its requests.
+	// Otherwise it is 0.
 	HubOf cache.NodeID
 }
 
@@ -101,11 +104,11 @@ type Monitor struct {
 	source Source
 
 	latency       [buckets]atomic.Uint64
-	indirectPeers atomic.Int64 // light peers reached through the hub; see clusterSize
-	// The next five channels are semaphores of capacity 1. querying is held during a Timeline query
-	// of all members, because a link serves only a few requests at once.
+	indirectPeers atomic.Int64 // the number of light hosts that the last forwarded request reached
+	// The next five channels are semaphores of capacity 1. querying is held while Timeline queries
+	// all members. Queries take turns because a link serves only a few requests at once.
 	querying   chan struct{}
-	inquiring  chan struct{} // held during an inquiry, for the same reason
+	inquiring  chan struct{} // held while all members are asked about their keys or clients
 	scanning   chan struct{} // held while this node's keys are scanned
 	sampling   chan struct{} // held while this node's key accesses are sampled
 	evaluating chan struct{} // held during Status and ClusterStatus
@@ -127,11 +130,11 @@ type Monitor struct {
 	reasons        func(*cache.Status) []cache.Reason
 	lastRefresh    time.Time // the last call of refreshLiveStatuses
 	replicas       replicaComparison
-	clients        func() (n int, served bool) // may be nil
-	cachedLoad     *Load                       // see load
+	clients        func() (n int, served bool) // counts the connected clients; may be nil
+	cachedLoad     *Load                       // the latest result of load, which is reused for loadAge
 	cachedLoadAt   time.Time
 
-	listClients func(most int) any // may be nil
+	listClients func(most int) any // the function registered with ShareClients; may be nil
 }
 
 // New returns a monitor for the node called name (host/service). Call Run to start recording.

@@ -31,9 +31,11 @@ type recorder struct {
 	partition   cache.Partition // the latest partition in which this node's writes were discarded
 	primary     string          // the latest primary that this node has known
 
-	seconds  float32 // the length of the interval
-	values   map[seriesKey]float32
-	findings []Finding // excludes link findings, which liveStatus computes afresh
+	seconds float32 // the length of the current sampling interval
+	values  map[seriesKey]float32
+	// findings holds the problems that the latest sample found. Problems of links are not included,
+	// because liveStatus checks the links on every call.
+	findings []Finding
 }
 
 type linkID struct {
@@ -45,7 +47,8 @@ type regionTotals struct {
 	gets, hits, writes, evicted, dropped, skewed, unstored, conflicts, collisions, tierErrors uint64
 
 	refusing bool // the exact region refuses commands
-	// the exact region has at some time been able to survive the loss of a host
+	// robust is set once the exact region has been able to survive the loss of a host, and stays
+	// set.
 	robust  bool
 	fragile bool // the exact region works, but can no longer survive the loss of a host
 }
@@ -127,8 +130,8 @@ func (r *recorder) rate(k seriesKey, total, before uint64) float32 {
 	return v
 }
 
-// counter records the current total of a counter, and adds and returns its rate since the previous
-// sample.
+// counter stores total as the current value of a cumulative counter. It adds the counter's rate per
+// second since the previous sample to the series k, and returns that rate.
 func (r *recorder) counter(k seriesKey, total uint64) float32 {
 	before := r.totals[k]
 	r.totals[k] = total
@@ -178,8 +181,8 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 	if is.fragile && was.fragile {
 		found(health.Fragile, "", "")
 	}
-	// Each kind of loss adds to the region's "lost" series. Eviction is reported only if the
-	// operator has not made the region a cache.
+	// Each kind of loss adds to the region's "lost" series. Evictions are reported as a problem
+	// only if the operator has not chosen an evicting policy, such as allkeys-lru, for the region.
 	evicts := r.rate(seriesKey{metricLost, name}, is.evicted, was.evicted) > 0
 	if evicts && !health.HasEvictingPolicy(st) {
 		holds := fmt.Sprintf("it holds %d keys", st.Elements)
@@ -187,7 +190,9 @@ func (r *recorder) recordRegion(st *cache.RegionStatus) {
 			holds += fmt.Sprintf(" (MaxObjects=%d)", st.MaxObjects)
 		}
 		f := sampledFinding(health.Evicting, name, "", holds+" in "+Bytes.Format(float64(st.Bytes)))
-		if !coherence.Mode(st.Mode).Replicated() { // harmless, because the element can be reloaded from its source
+		// A region that is not replicated only caches data from another source. An evicted element
+		// can be reloaded, so the eviction is harmless.
+		if !coherence.Mode(st.Mode).Replicated() {
 			f.Level = health.OK
 		}
 		r.findings = append(r.findings, f)
@@ -280,10 +285,11 @@ func (r *recorder) recordMesh(endpoints []Endpoint) {
 	r.times, r.peers = times, peers
 }
 
-// unconfirmed estimates the age of the oldest change that a peer may lack. While all links are
-// healthy, it is the largest link delay. Otherwise it is the age of the stable time, the point up
-// to which all members have confirmed changes. That age is too coarse for healthy links, because it
-// advances only with heartbeats.
+// unconfirmed estimates the age of the oldest change that a peer may lack.
+//
+// While all links are healthy, the result is the largest link delay. Otherwise it is the age of
+// e.Stable, the point up to which all members have confirmed changes. That age is too coarse for
+// healthy links, because it advances only with heartbeats.
 func (e *Endpoint) unconfirmed() (age time.Duration) {
 	stable := time.Duration(e.Stable.Millis) * time.Millisecond
 	if stable > behindHeartbeats*e.Heartbeat {

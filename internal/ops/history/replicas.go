@@ -22,8 +22,10 @@ type regionComparison struct {
 	sums     string // the checksums of all members, concatenated
 	verdict  cache.Sameness
 	verified time.Time
-	checked  bool // verdict comes from a key-by-key verification with these same sums
-	keys     int  // the number of keys that differ
+	// checked is set if verdict comes from a key-by-key verification, and the checksums have not
+	// changed since.
+	checked bool
+	keys    int // the number of keys that differ
 }
 
 func (m *Monitor) checksums() map[string]string {
@@ -63,8 +65,9 @@ func (m *Monitor) compareReplicas(ctx context.Context) {
 					}
 				}
 			}
-			// Carry the previous verdict over if nothing has changed or a difference was proven,
-			// and verify the region if that verdict is not confirmed for these checksums.
+			// Unequal checksums keep the previous verdict if they are unchanged since the last
+			// round, or if a difference has already been proven. In both cases, verify the region
+			// key by key, unless that was already done for these checksums.
 			unequal, unchanged := c.verdict == cache.Unknown, c.sums == was.sums
 			if unequal && (unchanged || was.verdict == cache.Different) {
 				c.verdict, c.keys, c.checked = was.verdict, was.keys, was.checked && unchanged
@@ -73,7 +76,9 @@ func (m *Monitor) compareReplicas(ctx context.Context) {
 					m.verify(ctx, region, &c)
 				}
 			}
-			if c.sums != own { // otherwise no other member has the region
+			// Keep the result only if some other member has the region, and so has appended its
+			// checksum.
+			if c.sums != own {
 				result[region] = c
 			}
 		}

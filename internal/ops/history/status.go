@@ -19,16 +19,18 @@ import (
 const monitorPeriod = 6 * time.Minute
 
 // Status queries the linked peers and returns the cluster's health. It is meant for monitoring
-// systems, which poll every host. On a light peer it leaves out the other light peers, because the
-// hub's load would otherwise grow with the square of their number.
+// systems, which poll every host.
+//
+// On a light host, it leaves out the other light hosts. A full host would have to relay those
+// requests, and its load would grow with the square of the number of light hosts.
 func (m *Monitor) Status(ctx context.Context) (health.Status, error) {
 	return m.status(ctx, func(ctx context.Context, peers []peer, r request) ([]peer, []peerAnswer) {
 		return peers, askAll(ctx, peers, r)
 	})
 }
 
-// ClusterStatus queries all hosts, including light peers that are reachable only through the hub,
-// and returns the cluster's health. It is meant for an operator's request.
+// ClusterStatus queries all hosts and returns the cluster's health. That includes the light hosts
+// that are reachable only through a full host. It is meant for an operator's request.
 func (m *Monitor) ClusterStatus(ctx context.Context) (health.Status, error) {
 	return m.status(ctx, m.askCluster)
 }
@@ -81,8 +83,8 @@ func (m *Monitor) healthReport(st *cache.Status, p liveStatus) health.Report {
 		r.Host.Clients, _ = clients()
 	}
 	for _, f := range p.Findings {
-		// Conditions with a Find function are already in r, taken from the status, which is more
-		// recent than the samples.
+		// Add only the conditions that a status cannot reveal, which have no Find function.
+		// ReportOf has evaluated the status, and the status is more recent than the samples.
 		if health.Lookup(f.Kind).Find == nil {
 			f.addTo(&r)
 		}
@@ -121,8 +123,8 @@ func (a *peerAnswer) reportOf(peer string) (r health.Report) {
 	return r
 }
 
-// withProblems appends a finding for each problem in s whose code is not among findings yet, so
-// that no tile shows OK while the status has a problem of its topic.
+// withProblems appends a finding for each problem in s whose code is not among findings yet.
+// Otherwise a tile of the dashboard could show OK while s has a problem that belongs to that tile.
 func withProblems(findings []Finding, s *health.Status) []Finding {
 	sampled := findings
 	for _, p := range s.Problems {

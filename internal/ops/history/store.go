@@ -10,18 +10,18 @@ type metric string
 // Counters are stored as rates per second, durations in seconds.
 const (
 	metricUp        metric = "up"        // 1 while the member was recording
-	metricGets      metric = "gets"      // by region
-	metricHits      metric = "hits"      // by region
+	metricGets      metric = "gets"      // reads, by region
+	metricHits      metric = "hits"      // reads that were hits, by region
 	metricWrites    metric = "writes"    // by region
 	metricLost      metric = "lost"      // by region: evicted or dropped elements
-	metricSize      metric = "size"      // by region
+	metricSize      metric = "size"      // bytes of data, by region
 	metricRequests  metric = "requests"  // by API
 	metricLatency   metric = "latency"   // request latency, by histogram bucket
 	metricRoundTrip metric = "roundtrip" // replication latency, by histogram bucket
-	metricDelay     metric = "delay"     // by peer
+	metricDelay     metric = "delay"     // the delay of the link, by peer
 	metricDown      metric = "down"      // by peer: 1 if a link to it is missing or stalled
-	metricBehind    metric = "behind"    // see Endpoint.unconfirmed
-	metricFaults    metric = "faults"    // by kind
+	metricBehind    metric = "behind"    // the age of the oldest change that a peer may lack
+	metricFaults    metric = "faults"    // errors and conflicts, by kind
 	metricProcess   metric = "process"   // bytes that the Go runtime holds
 	metricSent      metric = "sent"      // bytes to peers
 )
@@ -56,7 +56,8 @@ const otherLabel = "(other)"
 // day is the retention in seconds.
 const day = 24 * 60 * 60
 
-// A resolution describes a ring buffer: it has slots slots, each of which covers step seconds.
+// A resolution describes the size of a ring buffer: its number of slots, and the seconds that each
+// slot covers (step).
 type resolution struct{ step, slots int64 }
 
 // The sets of resolutions at which a series can be kept. fine covers 15 minutes, an hour and a day,
@@ -110,11 +111,14 @@ func (r *ring) aggregate(from, to int64, peak bool) (v float32) {
 	return v
 }
 
-// A seriesStore holds one day of a member's time series in bounded memory. Except for peak metrics,
-// a slot holds the integral of the value over time, and a read divides it by the seconds that were
-// recorded. A zero value therefore needs neither a series nor an update.
+// A seriesStore holds one day of a member's time series in bounded memory.
+//
+// A slot holds the sum of each value multiplied by the seconds that it lasted. A read divides that
+// sum by the seconds recorded in the slot, which gives the mean. A zero value adds nothing to the
+// sum, so it needs neither a series nor an update. Metrics that show peaks (see usesPeak) store the
+// maximum instead.
 type seriesStore struct {
-	maxFine   int // how many labels of each metric get the fine resolutions
+	maxFine   int // how many labels of each metric are also kept at one-second resolution
 	maxSeries int // beyond this many series, new labels are counted under otherLabel
 
 	end int64 // the Unix time at which the latest sample ends
@@ -168,8 +172,9 @@ func (s *seriesStore) rings(k seriesKey) []ring {
 	if rings := s.series[k]; rings != nil {
 		return rings
 	}
-	// Always admit the first labels of a metric, so that a large number of regions cannot keep a
-	// failing peer from getting its own series.
+	// The first maxFine labels of each metric always get a series of their own, even if the store
+	// is full. Otherwise the series of many regions could fill the store, and leave no series for a
+	// failing peer.
 	first := s.labels[k.metric] < s.maxFine || k.metric.histogram()
 	if !first && len(s.series) >= s.maxSeries && k.label != otherLabel {
 		return s.rings(seriesKey{k.metric, otherLabel})

@@ -61,7 +61,8 @@ func (t seriesTable) trim(m metric, n int) {
 	}
 }
 
-// fillFrom copies the values of earlier into t at the points where t's member was not recording.
+// fillFrom fills the gaps in t from an older table of the same member. At each point where t has no
+// recording, it copies the values from the table earlier.
 func (t seriesTable) fillFrom(earlier seriesTable, points int) {
 	recorded := t.total(metricUp, points)
 	for k, values := range earlier {

@@ -18,9 +18,9 @@ import (
 type Selection struct {
 	Span     int64  // seconds, from MinSpan to MaxSpan
 	End      int64  // Unix time; 0 is now
-	Member   string // "" is all
-	Region   string // "" is all
-	Overview bool   // only the charts of the first page
+	Member   string // the member to show; "" means all
+	Region   string // the region to show; "" means all
+	Overview bool   // include only the charts of the dashboard's overview page
 }
 
 // Limits of Selection.Span.
@@ -113,8 +113,9 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	for i, a := range answers {
 		reports, missing[peers[i].Peer] = append(reports, a.Reports...), a.err
 	}
-	// Sort the members' own reports first, and then the copies from newest to oldest. A copy is
-	// used only if no earlier report covers its member.
+	// Several reports may cover the same member: its own, and backups that other members keep. Sort
+	// the members' own reports first, and then the backups from newest to oldest. The loop below
+	// uses a backup only if no earlier report covers its member.
 	slices.SortStableFunc(reports, func(a, b historyReport) int {
 		return cmp.Compare(cmp.Or(b.Copy, math.MaxInt64), cmp.Or(a.Copy, math.MaxInt64))
 	})

@@ -14,11 +14,13 @@ import (
 
 // Usage describes which keys use the memory of one node. Each list has the largest entries first.
 type Usage struct {
-	Host  string   `json:"-"` // display name of the node that was scanned
-	Notes []string `json:"-"` // explains why a node without all keys was scanned, if so
+	Host string `json:"-"` // display name of the node that was scanned
+	// Notes is set if no host with all keys answered, and the result covers only this node's keys.
+	Notes []string `json:"-"`
 
 	Total Amount `json:"total"`
-	// keys scanned; if there are more, everything but Largest is extrapolated
+	// Scanned is the number of keys that were examined. If the node has more keys, all figures
+	// except Largest are extrapolated.
 	Scanned  int64      `json:"scanned"`
 	Regions  []Category `json:"regions"`
 	Types    []Category `json:"types"`
@@ -77,7 +79,8 @@ const (
 	maxRanked  = 15      // entries per list
 	maxScanned = 1 << 20 // keys, over all regions
 	minScanned = 1000    // keys per region
-	maxSources = 3       // peers that are asked in turn for their Usage
+	// the most peers that are asked in turn for their Usage, including the primary
+	maxSources = 3
 )
 
 // lacksKeys reports whether a node does not hold a full replica of its databases, because it is a
@@ -163,7 +166,7 @@ func (m *Monitor) scan(ctx context.Context, regions []Region) (*Usage, error) {
 	return u.bounded(), ctx.Err()
 }
 
-// addRegion scans up to limit of a region's keys, adds the extrapolated totals to u, and returns
+// addRegion scans at most limit keys of a region, adds the extrapolated totals to u, and returns
 // the region's top-level prefixes. keys is the region's key count. The scan proceeds shard by
 // shard, and a key's hash determines its shard, so the first keys are a representative sample.
 func (u *Usage) addRegion(ctx context.Context, r Region, keys, limit int64) []outlineBranch {

@@ -14,9 +14,13 @@ import (
 type Prefix struct {
 	Amount
 	Region string `json:"region"`
-	Text   []byte `json:"text"`  // a star stands for many small parts, such as the IDs in user:*:cart
-	Exact  int    `json:"exact"` // the length of Text before the first such star
-	Depth  int    `json:"depth"`
+	// Text is the key prefix. A * in it is a wildcard for many rarely used name segments, such as
+	// the IDs in user:*:cart.
+	Text []byte `json:"text"`
+	// Exact is the length of Text up to its first wildcard, or the whole length if it has no
+	// wildcard.
+	Exact int `json:"exact"`
+	Depth int `json:"depth"`
 }
 
 // A prefixTree sums up memory usage by key prefix. Keys are split into parts at separators, so that
@@ -29,14 +33,14 @@ type prefixTree struct {
 
 type prefixNode struct {
 	Amount
-	children map[string]*prefixNode // keyed by part
-	folded   bool                   // some children have been folded into a star
-	newParts int                    // unknown parts seen since the first fold
+	children map[string]*prefixNode // keyed by the next part of the key, such as "user:"
+	folded   bool                   // some children have been merged into a wildcard child; see fold
+	newParts int                    // parts without a child that were seen since the first fold
 }
 
-// The two stars. anyFolder replaces a part that ends in a colon, and the rest of the key is still
-// split into parts. anyRest replaces the whole rest of the key, because other separators also occur
-// inside random IDs.
+// The two wildcard parts, called stars. anyFolder replaces a part that ends in a colon, and the
+// rest of the key is still split into parts. anyRest replaces the whole rest of the key. It is used
+// for all other parts, because separators such as "_" and "/" also occur inside random IDs.
 const (
 	anyFolder = "*:"
 	anyRest   = "*"
@@ -44,17 +48,18 @@ const (
 
 const (
 	maxChildren  = 256 // per node
-	keptChildren = 64  // the children that remain after a fold
+	keptChildren = 64  // the children that remain after the rest are merged into wildcards
 	maxNodes     = 50_000
 	maxDepth     = 10
 	maxPart      = 128 // bytes
-	// A folded node admits only one in admitEvery new parts, plus any part whose key is admitEvery
-	// times larger than the node's average. A part that many keys share is therefore admitted soon,
-	// while unique IDs cause few allocations.
+	// Once a node has had too many children, only one in admitEvery new parts gets a child of its
+	// own. A part that many keys share therefore gets a child soon, while unique IDs cause few
+	// allocations. The exception is a key that is admitEvery times larger than the node's average
+	// key, whose part always gets a child.
 	admitEvery = 16
 
 	maxPrefixes = 300 // lines of the outline
-	maxBranches = 12  // children per line, not counting stars
+	maxBranches = 12  // children per line of the outline, not counting wildcards
 	// If a line has more than maxBranches children, a child is shown only if it has at least
 	// 1/minShare of the line's bytes.
 	minShare = 100
@@ -103,8 +108,9 @@ func (t *prefixTree) add(key string, a Amount) {
 	}
 }
 
-// admits reports whether a new part gets its own child under n. If so, and n has too many children,
-// it folds n first.
+// admits reports whether a part that n has no child for should get a child of its own, instead of
+// being counted under a wildcard. If so, and n already has maxChildren children, admits first
+// merges the small children into wildcards.
 func (t *prefixTree) admits(n *prefixNode, part string, a Amount) bool {
 	if len(part) > maxPart {
 		return false
@@ -145,8 +151,8 @@ func (n *prefixNode) parts() []string {
 	})
 }
 
-// fold merges n's small children into its stars. It keeps the largest keep children, as far as they
-// have at least least bytes.
+// fold merges n's small children into its wildcard children. A child stays separate only if it is
+// among the maxKept largest children, and has at least minBytes bytes.
 func (t *prefixTree) fold(n *prefixNode, keep int, least int64) {
 	n.folded = true
 	for i, part := range slices.DeleteFunc(n.parts(), isStar) {
@@ -168,7 +174,8 @@ func (t *prefixTree) move(n, parent *prefixNode, part string) {
 	if to != nil {
 		to.add(n.Amount)
 	}
-	// anyRest has no children, so the nodes below n are discarded.
+	// The wildcard anyRest stands for the whole rest of a key and has no children, so the nodes
+	// below n are discarded.
 	if part == anyRest {
 		to = nil
 	}
@@ -184,7 +191,9 @@ func (t *prefixTree) move(n, parent *prefixNode, part string) {
 type outlineBranch struct {
 	node   *prefixNode
 	region string
-	factor float64 // scales the scanned keys up to all keys of the region
+	// factor is the region's number of keys divided by the number that were scanned. It
+	// extrapolates the scanned amounts to the whole region.
+	factor float64
 
 	text     string
 	exact    int
@@ -201,10 +210,12 @@ func (b outlineBranch) descend(part string) outlineBranch {
 	return b
 }
 
-// parts returns the parts of b's children that deserve a line, after folding the rest into stars.
+// parts returns the key parts of b's children, largest first. If there are more than maxBranches
+// children, it first merges the small children into wildcards.
 func (b outlineBranch) parts() []string {
 	if len(b.node.children) > maxBranches {
-		new(prefixTree).fold(b.node, maxBranches, b.node.Bytes/minShare) // a throwaway tree, since the node count no longer matters
+		// fold needs a tree only to count its nodes, and that count no longer matters here.
+		new(prefixTree).fold(b.node, maxBranches, b.node.Bytes/minShare)
 	}
 	return b.node.parts()
 }

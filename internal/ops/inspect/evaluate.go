@@ -45,7 +45,8 @@ func (a *Answer) verdict(ctx context.Context) (health.Status, error) {
 	}
 	defer a.Client.Close()
 	verdict, err := a.Client.Cluster(ctx)
-	// An older release lacks this route, so evaluate its status here instead.
+	// An older release does not have this HTTP route, so evaluate the service's status locally
+	// instead.
 	if errors.Is(err, web.ErrRequest) {
 		return health.Evaluate(&a.Status, health.ReportOf(&a.Status, health.Reasons(&a.Status))), nil
 	}
@@ -60,8 +61,9 @@ func (a *Answer) verdict(ctx context.Context) (health.Status, error) {
 // settings lasts until the last host has restarted.
 func (r *Report) Settled() bool {
 	loading := func(p health.Problem) bool { return p.Code == health.Loading }
-	// Status is newer than the rest of the report. Keep waiting, so that the printed report does
-	// not show a host as still loading.
+	// r.Problems was collected before r.Status. If it still shows a host as loading, keep waiting
+	// even if r.Status is healthy. Otherwise the final printed report would show that host as
+	// loading.
 	if !r.changing && slices.ContainsFunc(r.Problems, loading) {
 		return false
 	}

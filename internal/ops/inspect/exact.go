@@ -13,7 +13,9 @@ func rolesNote(x *health.Exact) string { return "exact region " + x.Region + ": 
 func (r *Report) InformationalNotes() (notes []string) {
 	for _, x := range r.Exact {
 		notes = append(notes, rolesNote(&x))
-		if x.Problem == "" { // a region that survives no failure gets a separate warning
+		// Without a Problem, the summary only says which failures the region survives. That needs
+		// no action, because a region that survives no failure gets a separate warning.
+		if x.Problem == "" {
 			notes = append(notes, x.Summary())
 		}
 	}
@@ -24,7 +26,8 @@ func (r *Report) InformationalNotes() (notes []string) {
 func (r *Report) addExact(nodes []cache.Status) {
 	r.Exact = health.ExactRegions(nodes)
 	for _, x := range r.Exact {
-		if x.Problem == "" || x.Joining { // otherwise the problem is already reported as a fault
+		// Skip the summary of a region that refuses commands, which is already reported as a fault.
+		if x.Problem == "" || x.Joining {
 			r.Notes = append(r.Notes, x.Summary())
 		}
 		if x.Pending != "" {

@@ -20,9 +20,10 @@ func justStarted(nodes []cache.Status) bool {
 	return slices.ContainsFunc(nodes, func(n cache.Status) bool { return n.Now.Sub(n.Started) < rollingChangeWindow })
 }
 
-// AllowChange marks the report as complete if a service has just started, and the only faults are
-// expected during a rolling change of settings. Those are settings that differ between hosts, and
-// faults of a region whose mode differs between hosts. The faults stay in the report.
+// AllowChange marks the report as complete if a rolling change of settings appears to be in
+// progress. That is the case if a service has just started, and every fault is expected during such
+// a change. Expected faults are settings that differ between hosts, and any fault of a region whose
+// mode differs between hosts. The faults stay in the report.
 func (r *Report) AllowChange() {
 	if len(r.Faults) == 0 || !r.linksComplete || r.unsettled || !r.restarted {
 		return

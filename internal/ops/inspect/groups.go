@@ -28,8 +28,9 @@ type Group struct {
 // groupReports partitions the nodes' endpoints into groups, and counts the links of each group
 // separately.
 func groupReports(nodes []cache.Status) []Group {
-	// name identifies a group. Its part field separates endpoints that share a cluster and group
-	// but not a mesh: each listen-only endpoint, and each set of statically listed peers.
+	// A name identifies a group. Endpoints with the same cluster and discovery group do not always
+	// form one mesh, so the field part tells them apart: it is different for each listen-only
+	// endpoint, and for each connected set of statically listed peers.
 	type name struct{ cluster, group, part string }
 	meshes := staticMeshes(nodes)
 	of := func(e *cache.EndpointStatus) name {
@@ -96,5 +97,6 @@ func PartyKey(p cache.Party) string {
 	return fmt.Sprintf("%s|%s|%s|%d|%s", p.Host, p.Service, p.Endpoint, p.PID, p.Addr)
 }
 
-// MemberKey is the PartyKey of a member.
+// MemberKey returns a string that identifies a member's endpoint. It equals the PartyKey of the
+// same endpoint in a link.
 func MemberKey(m cache.Member) string { return PartyKey(health.MemberParty(m)) }

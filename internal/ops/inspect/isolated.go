@@ -37,9 +37,9 @@ func countIsolated(nodes []cache.Status) (n int) {
 	return n
 }
 
-// expectIsolated returns a copy of nodes in which each isolated endpoint without discovery expects
-// a link to the endpoints of the same name in the other services. Otherwise a typo in a peer list
-// would look like a complete mesh with no links.
+// expectIsolated returns a copy of nodes with additional expected links. An endpoint that has no
+// discovery and knows no peer is expected to link to the endpoints of the same name in the other
+// services. Otherwise a typo in a peer list would look like a complete mesh with no links.
 func expectIsolated(nodes []cache.Status) []cache.Status {
 	const why = "neither lists the other, and discovery is off: see TcpServers and lateral config check; separate clusters need different values of ClusterName"
 	out := slices.Clone(nodes)
@@ -91,8 +91,8 @@ func staticMeshes(nodes []cache.Status) map[string]string {
 			if e.Group != "" || e.ListenOnly {
 				continue
 			}
-			// Give all of e's members e's label, and then relabel everything that shared a label
-			// with one of them.
+			// Label all of e's members with e.ID. If a member already had another label, e connects
+			// two sets, so relabel the rest of that set too.
 			joined := map[string]bool{}
 			for _, m := range e.Members {
 				key := cmp.Or(m.ID, m.Addr)

@@ -65,7 +65,9 @@ func Print(s *console.Screen, r *Report) {
 		s.Table("  ", t)
 	}
 	s.Printf("\n")
-	if s.Nouns == textfmt.JCS { // databases do not wait for the stable time
+	// Show how far all peers have received changes only to JCS users. Redis databases do not depend
+	// on that point in time.
+	if s.Nouns == textfmt.JCS {
 		printReplicated(s, r)
 	}
 	if !r.allStandalone {

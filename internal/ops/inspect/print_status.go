@@ -155,8 +155,8 @@ func databaseTable(list []health.Database) *console.Table {
 		plain = plain && isNumbered(d) && health.IsPlainDatabase(d.Region, d.Mode)
 		oneService = oneService && d.Service == list[0].Service
 	}
-	// needless covers the first four columns. Drop them from right to left, so that the indexes
-	// stay valid.
+	// needless says, for each of the first four columns, whether to drop it. Drop columns from
+	// right to left, so that the indexes stay valid.
 	needless := []bool{oneService, !slices.ContainsFunc(list, isNumbered), plain, plain}
 	for column, drop := range slices.Backward(needless) {
 		if drop {

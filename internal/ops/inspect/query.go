@@ -81,8 +81,8 @@ func (p *Locator) Services(name string) ([]*web.Client, error) {
 const packagedFlags = "/usr/share/lateral/flags"
 
 // NoService returns the error for a host on which no service was found. system is the socket
-// directory of system services. If the user searched their own directory and system exists, the
-// error points out that only root and the services' user can open the sockets there.
+// directory of system services. If that directory exists, but the search covered only the user's
+// own default directory, the error advises running the command as root.
 func (p *Locator) NoService(system string) error {
 	out := &console.Problem{Saw: "no service runs: there is no live socket in " + p.Dir(), Err: ErrNoService,
 		Why: "commands reach a service through its socket there, as the service's user or root",
@@ -169,8 +169,8 @@ func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error
 		if a.Err != nil {
 			return Answer{}, "", a.Err
 		}
-		// An explicitly chosen service need not have the region yet, because it can create it from
-		// jcs.default.
+		// A service chosen with --service need not have the region yet, because it can create the
+		// region from the jcs.default settings.
 		if _, found := RegionOf(&a.Status, name); found || o.Service != "" {
 			has, picked = append(has, a.Client), a
 		}

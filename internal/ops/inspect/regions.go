@@ -38,8 +38,8 @@ func describeCounters(counters []eventCounter) (parts []string) {
 	return parts
 }
 
-// DiskTrouble returns the DiskEvents of all of a region's disk tiers, except the count of restored
-// elements, which is not a problem.
+// DiskTrouble describes the faults and error counters of all of a region's disk tiers. It leaves
+// out the count of restored elements, which is not a problem.
 func DiskTrouble(r *cache.RegionStatus) (parts []string) {
 	for _, d := range r.Disks {
 		d.Restored = 0
@@ -72,12 +72,14 @@ func RemoteEvents(d cache.RemoteStatus) (parts []string) {
 	if d.Refuses != "" {
 		parts = append(parts, "the server refuses writes, which are queued: "+d.Refuses)
 	}
-	gaps := max(d.Gaps, 1) - 1 // the first gap is just the initial connection
+	// Gaps counts the reconnections after which invalidations may have been missed. Subtract the
+	// initial connection, which is counted too.
+	gaps := max(d.Gaps, 1) - 1
 	return append(parts, describeCounters([]eventCounter{{d.Lost, "values not written"}, {d.Wiped, "times cleared on the server by a queue overflow"},
 		{d.Odd, "odd answers"}, {gaps, "gaps"}})...)
 }
 
-// RemoteTrouble lists the events of all remote tiers of a region.
+// RemoteTrouble describes the faults and error counters of all of a region's remote tiers.
 func RemoteTrouble(r *cache.RegionStatus) (parts []string) {
 	for _, d := range r.Remotes {
 		for _, p := range RemoteEvents(d) {
@@ -109,7 +111,8 @@ func remoteTiers(st cache.Status) (notes []string) {
 	return notes
 }
 
-// RegionEvents describes the rare events that a region has counted since startup.
+// RegionEvents describes the rare events that a region has counted since startup, such as
+// concurrent overwrites and syncs with peers.
 func RegionEvents(x cache.Stats) (parts []string) {
 	for _, c := range []struct {
 		n         uint64
@@ -132,8 +135,9 @@ func RegionEvents(x cache.Stats) (parts []string) {
 	return parts
 }
 
-// Remarkable reports whether a region has had any rare events other than syncs and gaps. Those two
-// are ignored because they affect all regions of a link alike.
+// Remarkable reports whether a region has had any rare event that is specific to it. It ignores
+// syncs with peers, and the count of interruptions in which changes may have been missed (Gaps),
+// because both affect all regions of a link alike.
 func Remarkable(r *cache.RegionStatus) bool {
 	for _, d := range r.Remotes {
 		d.Gaps = 0

@@ -23,7 +23,7 @@ type Report struct {
 	Wanted      int            `json:"nodes_wanted,omitempty"` // the minimum number of nodes, from --nodes
 	Services    []Service      `json:"services"`               // the services that were queried
 	Groups      []Group        `json:"groups"`
-	Replicated  []Replicated   `json:"seen"` // one for each endpoint on this host
+	Replicated  []Replicated   `json:"seen"` // how far replication has progressed, for each endpoint on this host
 	Exact       []health.Exact `json:"exact,omitempty"`
 	Replication []Replication  `json:"order,omitempty"` // one for each service that has databases
 
@@ -35,7 +35,7 @@ type Report struct {
 
 	answers       []Answer
 	changing      bool // AllowChange has accepted the faults as part of a rolling change
-	unsettled     bool // there is a problem whose health.Condition is Unsettled
+	unsettled     bool // some problem makes lateral mesh fail; see health.Condition.Unsettled
 	linksComplete bool // no link, node or answer is missing
 	restarted     bool // a service has started recently; see justStarted
 	unready       bool // at least one service is not ready
@@ -107,8 +107,9 @@ func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
 	return r, nodes
 }
 
-// addProblem adds p to the report, and applies the effects of its condition that MeshStatus does
-// not cover.
+// addProblem adds p to the report. If p makes a service unready, or makes lateral mesh fail without
+// being a fault, addProblem also updates the report's state and notes, because MeshStatus does not
+// cover those problems.
 func (r *Report) addProblem(p health.Problem) {
 	r.Problems = append(r.Problems, p)
 	c := p.Condition()
@@ -133,7 +134,7 @@ func (r *Report) Summary() string {
 	if r.Complete {
 		word = "complete"
 	}
-	// there are no links to count, because links to Java nodes are not counted
+	// Only Java nodes are connected. Links to them are not counted, so omit "0 of 0 links".
 	if r.Expected == 0 && r.JavaNodes > 0 {
 		return fmt.Sprintf("mesh %s: %s%s", word, r.nodesText(), r.faultsText())
 	}
@@ -205,8 +206,8 @@ func (r *Report) nodesText() string {
 	return text
 }
 
-// Replicated holds the stable time of an endpoint on this host: the time up to which all members
-// have received all changes.
+// Replicated says how far replication has progressed for an endpoint on this host. Stable is the
+// time up to which all members have received all changes.
 type Replicated struct {
 	Name   string             `json:"name"`
 	Stable cache.StableStatus `json:"stable"`

@@ -39,9 +39,10 @@ func StableText(s cache.StableStatus) string {
 	return fmt.Sprintf("replicated to all peers up to %s ago (slowest: %s)", msText(s.Millis), s.Holder)
 }
 
-// ProgressText describes the stable time for display next to the lag of links. It says "no peer is
-// behind" while the stable time has its usual age of a few seconds, which would seem to contradict
-// a lag of zero. Otherwise it returns StableText.
+// ProgressText describes the time up to which all members have received all changes, for display
+// next to the lag of links. Even on healthy links that time is a few seconds old, which would seem
+// to contradict a lag of zero. In that case the text is "no peer is behind", and otherwise it is
+// the result of StableText.
 func ProgressText(s cache.StableStatus) string {
 	if s.Holder != "" && s.Known && s.Linked && s.Millis < usualProgressAge.Milliseconds() {
 		return "no peer is behind"
@@ -72,8 +73,8 @@ func RoundTripText(s cache.Spread) string {
 const usualProgressAge = 3 * time.Second
 
 // BehindText formats an upper bound on how far a peer is behind, from the peer's own progress
-// report. It returns "" while another member is unreachable, because the report then reflects that
-// member rather than the peer.
+// report. It returns "" while another member is unreachable. The peer's reported progress then
+// stalls because of the unreachable member, and says nothing about the peer.
 func BehindText(l cache.LinkStatus, s cache.StableStatus) string {
 	switch {
 	case l.Protocol != "mesh", l.Behind.Millis < 0:

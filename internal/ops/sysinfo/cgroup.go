@@ -90,8 +90,8 @@ func (m cgroupMount) ancestry(root fs.FS, group string) (groups []cgroup) {
 	}
 	for below = path.Clean("/" + below); ; below = path.Dir(below) {
 		dir := strings.TrimPrefix(path.Join(m.dir, below), "/")
-		// Skip directories that do not exist: in a container, the group's path may be the host's,
-		// while only its last directory is mounted.
+		// Skip directories that do not exist. A container may report the group's full path on the
+		// host, although only the last directory of that path is mounted in the container.
 		if _, err := fs.Stat(root, dir); err == nil {
 			groups = append(groups, cgroup{dir: dir, own: len(groups) == 0})
 		}
@@ -141,7 +141,7 @@ func cpuQuota(root fs.FS) (least float64) {
 	return least
 }
 
-// readText returns "" for a file that cannot be read.
+// readText returns the contents of a file, or "" if the file cannot be read.
 func readText(root fs.FS, name string) string {
 	b, _ := fs.ReadFile(root, name)
 	return string(b)

@@ -22,8 +22,9 @@ func (b MemoryBound) usedByOthers(root fs.FS) int64 {
 	if !isCgroup {
 		return 0
 	}
-	// This process may grow or shrink while the group's figure is read. Taking its larger size keeps its own memory
-	// from being attributed to others.
+	// This process may grow or shrink while the cgroup's usage is read. Measure the process before
+	// and after, and subtract the larger size, so that none of its memory is attributed to other
+	// processes.
 	before := ownAnonymousMemory(root)
 	used := unreclaimableMemory(root, path.Dir(file))
 	own := max(before, ownAnonymousMemory(root))
@@ -36,12 +37,13 @@ func ownAnonymousMemory(root fs.FS) int64 {
 
 // unreclaimableMemory returns the memory of the cgroup in dir that the kernel cannot reclaim. It
 // takes all figures from one read of memory.stat. Subtracting the page cache from memory.current
-// would go wrong whenever a large file is deleted between the two reads.
+// would need two reads, and would go wrong if a large file were deleted between them. If
+// memory.stat lacks the figures, it returns all of memory.current.
 func unreclaimableMemory(root fs.FS, dir string) int64 {
 	stat := readText(root, path.Join(dir, "memory.stat"))
 	for _, names := range [][2]string{
-		{"anon", "shmem"},            // version 2, where every figure includes the groups below
-		{"total_rss", "total_shmem"}, // version 1, where only the totals do
+		{"anon", "shmem"},            // cgroup v2, whose figures include the descendant groups
+		{"total_rss", "total_shmem"}, // cgroup v1, where only the total_ figures include the descendants
 	} {
 		if anonymous := valueOf(stat, names[0]); anonymous != "" {
 			return parsePositive(anonymous) + parsePositive(valueOf(stat, names[1]))

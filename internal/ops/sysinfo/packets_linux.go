@@ -20,7 +20,7 @@ const (
 	tcpTimestampSize = 12 // RFC 7323, section 3; the only option that data packets normally carry
 )
 
-// ackPollInterval is how often Delivered checks whether a packet was acknowledged.
+// ackPollInterval is how often awaitAck checks whether a packet was acknowledged.
 const ackPollInterval = 2 * time.Millisecond
 
 // MaxPacketSize returns the size in bytes of the largest packet that a TCP connection currently sends.

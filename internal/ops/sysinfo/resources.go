@@ -11,10 +11,10 @@ import (
 // A MemoryBound is an amount of memory that this process cannot exceed.
 type MemoryBound struct {
 	Source string // the file or resource limit that sets it, or SourceRAM
-	Bytes  int64  // above 0
+	Bytes  int64  // the limit, which is always positive
 	Shared bool   // other processes count against the bound too
-	// Reserved is the part of Bytes that is used up by mappings with no memory behind them. Such
-	// mappings count only against resource limits.
+	// Reserved is the part of Bytes that is already taken by address space that is mapped but has
+	// no physical memory. Such mappings count only against ulimit -d and ulimit -v.
 	Reserved int64
 }
 
