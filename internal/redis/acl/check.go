@@ -16,8 +16,8 @@ import (
 // A Reason says what kind of access was denied. Its values are sent over the network.
 type Reason uint8
 
-// The reasons for a denial. If several selectors deny a request, the reason that is latest in this
-// list is reported.
+// The reasons for a denial. If a user's selectors deny a request for different reasons, the reason
+// with the highest value is reported.
 const (
 	allowed Reason = iota
 	Command

@@ -60,8 +60,8 @@ func parseDatabase(arg []byte) (int64, error) {
 	return n, err
 }
 
-// parseCount parses a number of members. It returns the error otherwise if the argument is not an
-// integer or is below least. The result is capped at math.MaxInt32, since no collection is larger.
+// parseCount parses a number of members. It returns errInvalid if the argument is not an integer,
+// or is less than minCount. The result is capped at math.MaxInt32, since no collection is larger.
 func parseCount(arg []byte, least int64, otherwise error) (int, error) {
 	n, ok := wire.ParseInt(arg)
 	if !ok || n < least {

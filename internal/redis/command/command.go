@@ -35,10 +35,10 @@ type Command struct {
 
 	// The other fields are optional.
 
-	// Reserved returns the name of the lateral subcommand, such as "lateral backup", for which a
-	// request is reserved, or "" if any client may send the request. A reserved request is accepted
-	// only on the socket of the service's own user. This protects requests that bypass ACL rules,
-	// such as a request for all keys.
+	// Reserved restricts some requests to Lateral's own command-line tools. It returns the tool
+	// that may send the request, such as "lateral backup", or "" if any client may send it. A
+	// reserved request is accepted only on the socket of the service's own user. This protects
+	// requests that bypass ACL rules, such as a request for all keys.
 	Reserved func(args [][]byte) (tool string)
 	// Overwrites reports whether a request ignores the current values of its keys. Such keys are
 	// not fetched from tiers or peers first, so a plain SET, such as one that creates a web
@@ -50,8 +50,8 @@ type Command struct {
 	// SlowIf reports whether a particular request must be treated as Slow although the command
 	// lacks that flag.
 	SlowIf func(args [][]byte) bool
-	// Member returns the collection member that a request will look up, so that a Series can
-	// prefetch it.
+	// Member returns the collection member that a request will look up. When consecutive requests
+	// for one key run together (see Series), their members are prefetched.
 	Member func(args [][]byte) []byte
 	// ParseWait parses a Blocking command without running it. now is the current time in
 	// milliseconds.
@@ -66,12 +66,13 @@ type Command struct {
 
 	// NewTable sets the rest.
 
-	// Keyless is the row that the server has added for subcommands that take no key, such as MEMORY
-	// STATS. It is nil for most commands.
+	// Keyless is a second entry of the same name, which the server adds to handle the subcommands
+	// that take no key, such as MEMORY STATS. It is nil for most commands.
 	Keyless   *Command
-	lowerName string   // the name as it appears in errors and in COMMAND
-	admin     bool     // the command is listed in adminCommands
-	parent    *Command // the container, if this row describes a subcommand
+	lowerName string // the name as it appears in errors and in COMMAND
+	admin     bool   // the command is listed in adminCommands
+	// the command that this subcommand belongs to; nil for a top-level command
+	parent *Command
 }
 
 // A Flag describes how a command is run. Flags that also exist in Redis have the same names here.
@@ -82,7 +83,7 @@ type Flag uint64
 const (
 	ReadOnly     Flag = 1 << iota // reads data; a client with key tracking may cache the result
 	Write                         // may change data
-	Watches                       // records the versions of its keys
+	Watches                       // records the versions of its keys, as WATCH does
 	MayReplicate                  // has an effect on other nodes, though it writes no data
 	Atomic                        // is atomic over several keys, so it holds the command lock exclusively
 	Script                        // runs a script, which takes the command lock itself
@@ -92,12 +93,12 @@ const (
 	// A Series command touches data only through one Edit of its first argument, so consecutive
 	// requests for one key can run together; see Session.RunSeries.
 	Series
-	Stepwise       // passes its members to Session.EditEach
+	Stepwise       // applies a long list of members in batches, with Session.EditEach
 	OtherDatabases // may use regions of a database that is not selected
 	Indirect       // reads keys whose names it computes, as SORT does
 	Accumulates    // counts or appends, so it is not idempotent
-	Stores         // only stores strings, as a transaction that fills a cache does
-	Flushes        // empties databases, so its client is logged
+	Stores         // does nothing but store string values, as SET does
+	Flushes        // empties databases; the server logs which client sent it
 	Linearizable   // is never served from the local replica of an exact region
 	// A DenyOOM command may need more memory, so it is refused at the memory limit. Unlike in
 	// Redis, commands that only move data do not have this flag.
@@ -115,11 +116,13 @@ const (
 	Executes         // runs the queued commands
 	Selects          // selects the database given by its first argument
 	Negotiates       // switches to the protocol version given by its first argument
-	Probe            // used by clients as a health check, so it waits for the database
-	Container        // has subcommands, which the first word of Usage lists
-	Configures       // has subcommands that change settings or users
-	Connection       // needs the client's connection, so it cannot be forwarded
-	Fast             // takes constant or logarithmic time; set by NewTable
+	// A Probe command, such as PING, is used by clients as a health check. It touches no data, but
+	// it waits for the selected database, so that its reply shows whether the database is usable.
+	Probe
+	Container  // has subcommands, which the first word of Usage lists
+	Configures // has subcommands that change settings or users
+	Connection // needs the client's connection, so it cannot be forwarded
+	Fast       // takes constant or logarithmic time; set by NewTable
 )
 
 // Has reports whether the command has at least one of the given flags.
@@ -205,8 +208,8 @@ type Keys struct {
 	// Find returns the positions of the first and last key, for keys whose positions depend on
 	// other arguments. first is 0 if there are no such keys.
 	Find func(args [][]byte) (first, last int)
-	// Usual is the position that COMMAND INFO reports for a command with Find: the position of the
-	// only key in most requests. It is 0 if there is no such position.
+	// Usual is the key position that COMMAND INFO reports for a command whose keys are located by
+	// Find. It is the position of the only key in most requests, or 0 if there is no such position.
 	Usual int
 }
 
@@ -269,8 +272,8 @@ func eachInRange(args [][]byte, first, last, step int, yield func([]byte) bool) 
 	return true
 }
 
-// JoinsSeries reports whether a request may join a series of edits to key; see Session.RunSeries.
-// The command must have the flag Series.
+// JoinsSeries reports whether a request may run together with the preceding requests that edit key,
+// under one shard lock; see Session.RunSeries. The command must have the flag Series.
 func (cmd *Command) JoinsSeries(args [][]byte, key []byte) bool {
 	if !cmd.AcceptsArgCount(len(args)) || len(args) > keyspace.MaxSeries { // a long request would hold the shard lock for too long
 		return false

@@ -22,9 +22,10 @@ const errSameKey = wire.Error("ERR source and destination objects are the same")
 
 // A keyTransfer describes how RENAME, MOVE or COPY transfers a value from one key to another.
 type keyTransfer struct {
-	// to is the keyspace event of the destination.
+	// to is the name of the keyspace event for the destination key, such as "rename_to".
 	to string
-	// from is the keyspace event of the removed source, or "" if the source is kept.
+	// from is the name of the keyspace event for the removed source key, or "" if the source is
+	// kept.
 	from string
 
 	needsSource bool // a missing source is an error
@@ -43,8 +44,8 @@ func (t keyTransfer) apply(ks *keyspace.Session, v *keyspace.Value, from, to key
 	if t.from == "" {
 		stored = len(v.Raw().Bytes)
 	}
-	// Reserve memory even for a move: a string is stored together with its key, so it is copied,
-	// and it may also be written to disk.
+	// Reserve memory even for a move. A string is stored in one allocation with its key, so a new
+	// key needs a copy of the string. The string may also be written to disk.
 	if err := ks.ReserveToStore(len(v.Raw().Bytes)+stored, stored); err != nil {
 		return err
 	}

@@ -58,8 +58,8 @@ func increment(ks *keyspace.Session, w *wire.Writer, key []byte, n int64) error 
 	return err
 }
 
-// addInt adds n to the integer in old. A missing value counts as 0. If old is not an integer,
-// addInt returns the error notNumber.
+// addInt adds n to the integer in old. A missing value counts as 0. It returns errNotNumber if old
+// is not an integer.
 func addInt(old string, found bool, n int64, notNumber error) (int64, error) {
 	if !found {
 		return n, nil
@@ -104,8 +104,8 @@ const (
 	// floatPrecision is the mantissa size, in bits, of C's long double on x86, which Redis uses for
 	// INCRBYFLOAT.
 	floatPrecision = 64
-	// maxFloatLength is the longest floating-point number that Redis parses, in characters. Clients
-	// send 1e308 with all its digits.
+	// maxFloatLength is the longest floating-point number that Redis parses, in characters. It must
+	// be large, because clients send a number such as 1e308 with all its digits.
 	maxFloatLength = 5<<10 - 1
 	// maxExponent limits the decimal exponent, because each digit of the result costs memory. A
 	// long double allows up to 4932.
@@ -143,8 +143,8 @@ func parseOldFloat(old string, found bool, notNumber error) (*big.Float, error) 
 	return f, nil
 }
 
-// parseIncrement parses the argument of INCRBYFLOAT or HINCRBYFLOAT. It returns the error infinite
-// if the argument is an infinity.
+// parseIncrement parses the argument of INCRBYFLOAT or HINCRBYFLOAT. It returns errInfinite if the
+// argument is an infinity.
 func parseIncrement(arg []byte, infinite error) (*big.Float, error) {
 	if n, ok := parseFloat(text(arg)); ok {
 		return n, nil
@@ -155,7 +155,7 @@ func parseIncrement(arg []byte, infinite error) (*big.Float, error) {
 	return nil, errFloat
 }
 
-// formatFloat writes a sum as Redis does: up to 17 digits after the point, no trailing zeros.
+// formatFloat formats a sum as Redis does: up to 17 digits after the point, no trailing zeros.
 func formatFloat(f *big.Float) string {
 	s := strings.TrimSuffix(strings.TrimRight(f.Text('f', 17), "0"), ".")
 	if s == "-0" || s == "" {

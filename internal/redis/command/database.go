@@ -55,8 +55,8 @@ func writeImmutableStrings(w *wire.Writer, words []string) {
 		size += wire.BulkSize(len(word))
 	}
 	if !w.WouldStream(size) {
-		// Announce the size, so that the buffer grows only once. A refusal is reported later, when
-		// the buffer grows.
+		// Tell the writer the size in advance, so that its buffer grows only once. The error can be
+		// ignored: if the reply is too large, that is reported when the buffer grows.
 		w.Allows(size)
 		w.Bulks(words)
 		return

@@ -169,8 +169,9 @@ type keySpec struct {
 	// index is the position of the first key, or of the key count. It is 0 if only COMMAND GETKEYS
 	// can find the keys.
 	index int
-	// counted means that the argument at index is the number of keys. Otherwise the keys run up to
-	// last, which is relative to index, or to the end of the request if negative.
+	// counted means that the argument at index is the number of keys. Otherwise the field last
+	// gives the position of the last key. That position is relative to index, or counts from the
+	// end of the request if it is negative.
 	counted    bool
 	last, step int
 }

@@ -84,8 +84,8 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, err error) {
 	return o, err
 }
 
-// checkUpTo checks that an argument is an integer from 0 to most. It returns the error otherwise if
-// the integer is out of range.
+// checkUpTo checks that an argument is an integer from 0 to limit. It returns errOutOfRange for an
+// integer outside that range.
 func checkUpTo(arg []byte, most int64, otherwise wire.Error) error {
 	n, err := ParseInt(arg)
 	if n < 0 || n > most {
@@ -94,8 +94,9 @@ func checkUpTo(arg []byte, most int64, otherwise wire.Error) error {
 	return err
 }
 
-// These are the copies of a value that exist during RESTORE. A string exists in decoded and in
-// stored form. A collection also exists as an edit and as its operations.
+// stringCopies and collectionCopies are how many copies of a value exist at once during RESTORE. A
+// string exists in decoded and in stored form. A collection also exists as a pending edit, and as
+// the encoded operations of that edit.
 const stringCopies, collectionCopies = 2, 4
 
 // A restoreRequest holds the decoded arguments of RESTORE.

@@ -75,13 +75,16 @@ func helpOrRefuse(cmd *Command, w *wire.Writer, args [][]byte) {
 }
 
 // isLateralRefusal reports whether err is a failure that Redis might not have had for the same
-// command. Applications do not expect such a failure between two writes, so it discards the
-// enclosing transaction; see keyspace.Transaction.
+// command, such as a missing quorum. Applications do not expect a transaction to stop halfway for
+// such a reason. The caller therefore discards all writes of the enclosing transaction; see
+// keyspace.Transaction.
 func isLateralRefusal(err error) bool {
 	if _, ofRedis := err.(wire.Error); ofRedis {
 		return err == errTooLong || err == keyspace.ErrLoading || err == keyspace.ErrNoReplicas
 	}
-	return !errors.Is(err, cache.ErrMemory) // as in Redis, the memory limit is checked before the first write
+	// Reaching maxmemory is not specific to Lateral: as in Redis, that limit is checked before the
+	// first write.
+	return !errors.Is(err, cache.ErrMemory)
 }
 
 // discardedReply returns the error reply for a transaction or script whose writes were discarded.

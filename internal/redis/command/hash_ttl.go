@@ -62,9 +62,10 @@ type fieldExpiry struct {
 const maxFieldDeadline = export.MaxFieldDeadline
 
 // clockOffset returns how many milliseconds the region's clock is ahead of the client's. It returns
-// 0 for an offset small enough to be jitter of an exact region's clock. Replies in seconds are
-// rounded up, so even 1 ms of jitter would turn the time that a client has set into the next
-// second.
+// 0 for a small offset, which may be mere jitter of an exact region's clock.
+//
+// Jitter must be ignored because replies in seconds are rounded up. If a client sets an expiry time
+// of 100 s, an offset of just 1 ms could make HEXPIRETIME report 101.
 func clockOffset(r keyspace.RegionAt) int64 {
 	const jitter = 250 // ms
 	if ahead := r.Ahead(); max(ahead, -ahead) > jitter {
@@ -210,9 +211,10 @@ func persistField(e *collection.Edit, name string) int8 {
 	return fieldChanged
 }
 
-// wrongTypeOr returns the error for a hash write with invalid arguments: WRONGTYPE if the key holds
-// another type, which Redis checks first, and otherwise invalid. The type is checked with an empty
-// edit, because a command in a Series must not read.
+// wrongTypeOr returns the error for a hash write with invalid arguments. Redis checks the key's
+// type first, so the result is WRONGTYPE if the key holds another type, and errInvalid otherwise.
+// The type is checked with an empty edit instead of a read, because a command with the flag Series
+// may access its key only through Edit.
 func wrongTypeOr(ks *keyspace.Session, key []byte, invalid error) error {
 	return cmp.Or(ks.Edit(key, collection.Hash, "", func(*collection.Edit) error { return nil }), invalid)
 }

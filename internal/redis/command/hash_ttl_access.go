@@ -33,7 +33,8 @@ type fieldRequest struct {
 	hasExpiry     bool
 	keepOrPersist bool // KEEPTTL (HSETEX) or PERSIST (HGETEX) was given
 
-	// onKey is set by NX and XX, which come from Valkey; onFields is set by FNX and FXX.
+	// onKey is the condition on whether the key exists, from Valkey's options NX and XX. onFields
+	// is the condition on whether the fields exist, from FNX and FXX.
 	onKey, onFields presence
 }
 

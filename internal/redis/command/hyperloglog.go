@@ -87,7 +87,9 @@ func editDense(ks *keyspace.Session, key []byte, edit func(sketch []byte) (chang
 			}
 			return changed
 		},
-		Frequent: true, // about one in three of the first 100,000 elements changes the sketch
+		// Sketches change often: about one in three of the first 100,000 elements changes a
+		// register.
+		Frequent: true,
 	})
 	if err == nil && !dense {
 		return false, errNotDense

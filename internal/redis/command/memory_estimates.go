@@ -18,8 +18,8 @@ const (
 	keyBytes    = 16  // a key in the result of KEYS
 )
 
-// reserveEvery is the number of short items after which a result of unknown length renews its
-// memory reservation.
+// reserveEvery applies to results of unknown length, such as that of KEYS. After each reserveEvery
+// items, the command reserves memory for the result so far.
 const reserveEvery = 1 << 16
 
 // storedBytes estimates the memory needed to store count members whose names and values total size
@@ -36,7 +36,8 @@ func storedBytes(kind collection.Kind, count, size int) int {
 // estimateTextBytes estimates the total size of the names and values of count members, from the
 // average member size of the collection.
 func estimateTextBytes(all *collection.Collection, count int) int {
-	const overhead = 25 // see collection.MaxBytes
+	// the bytes that Collection.Size adds per member; see collection.MaxBytes
+	const overhead = 25
 	return max(all.Size()/max(all.Len(), 1)-overhead+1, 0) * count
 }
 
@@ -128,16 +129,25 @@ func (cmd *Command) EstimateMemory(args [][]byte) (bytes, stored int) {
 	// Estimate the temporary memory.
 	switch {
 	case !cmd.Has(Write):
-		bytes = size // the message to the primary, or the reply of a local read
+		// A read needs memory for the message to the primary, or for the reply if it runs locally.
+		bytes = size
 	case cmd.Has(Stepwise) && words > keyspace.LongEdit+mostOptions:
-		bytes = size + wordFraming*words // one record, shared by the log and the disk queue
-	case cmd.Has(Stores) && keyspace.SharesValue(int64(size/keys)): // large values are referenced by the records, not copied
+		// A long edit is applied in batches, so only its log record takes memory. The change log
+		// and the disk queue share that record.
+		bytes = size + wordFraming*words
+	// The change log and the disk queue refer to large values instead of copying them, so nothing
+	// extra is needed.
+	case cmd.Has(Stores) && keyspace.SharesValue(int64(size/keys)):
 	case !cmd.Has(DenyOOM) && keys == 1 && !cmd.Has(Script):
-		bytes = size + listedBytes*words // the edit holds one change per removed member
+		bytes = size + listedBytes*words // A command such as HDEL holds one pending change per removed member.
 	case !cmd.Has(DenyOOM):
-		bytes = size + recordFraming*keys // the freed data makes up for further copies of the records
+		// A command such as DEL needs one log record per key. The data that it frees makes up for
+		// further copies of the records.
+		bytes = size + recordFraming*keys
 	default:
-		bytes = 2 * (size + recordFraming*keys) // an edit and its record, or short records for both log and disk
+		// Any other write exists twice: as a pending edit and its log record, or as records in both
+		// the change log and the disk queue.
+		bytes = 2 * (size + recordFraming*keys)
 	}
 	// Estimate the memory that remains in use as data.
 	switch {

@@ -115,7 +115,9 @@ func popMany(ks *keyspace.Session, w *wire.Writer, e *collection.Edit, end colle
 	if e.Defer(count) {
 		return poppedMembers{}, nil
 	}
-	if !e.IsPlain() { // this kind of edit records a separate change for each member
+	// In a region that merges concurrent writes, members have versions, and the edit records a
+	// separate change for each member. That needs extra memory.
+	if !e.IsPlain() {
 		if err := reserveForPops(ks, e.Base(), count); err != nil {
 			return poppedMembers{}, err
 		}
@@ -142,8 +144,8 @@ func (p poppedMembers) check(w *wire.Writer, kind collection.Kind) error {
 			size += wire.BulkSize(len(m.Name))
 		}
 	}
-	// A single member only has to be able to reach the client, so that a host without free memory
-	// can still be drained.
+	// For a single member, check only that the reply is small enough to be delivered, and not
+	// whether this host has free memory. Clients can then still drain a queue on a full host.
 	if p.count == 1 {
 		return w.Deliverable(size)
 	}
@@ -242,8 +244,9 @@ func (p popEnd) runOneOnSorted(ks *keyspace.Session, w *wire.Writer, key []byte)
 	return nil
 }
 
-// readOrBlock tries the read on each of its keys in turn. If no key has data, it blocks the client
-// where that is allowed. handled is false if the caller must reply with null.
+// readOrBlock tries the read r on each of its keys in turn. If no key has data, it blocks the
+// client if the command and its context allow blocking. handled is false if there was no data and
+// the client was not blocked; the caller must then reply with null.
 func readOrBlock(ks *keyspace.Session, w *wire.Writer, r keyspace.Read) (handled bool, err error) {
 	for _, key := range r.Keys {
 		answered, err := r.Try(ks, w, key)

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// This file holds the metadata that Redis publishes about its commands and that the rows do not
-// contain. ACL rules depend on it. Commands are listed by name, so that each list can be compared
-// with the output of COMMAND on a real server.
+// This file holds the metadata that Redis publishes about its commands, and that the entries of the
+// command table do not contain. ACL rules depend on it. Commands are listed by name, so that each
+// list can be compared with the output of COMMAND on a real server.
 
 // A nameList is a list of lower-case names separated by white space.
 type nameList string
@@ -144,8 +144,8 @@ var redactions = map[string]func(args [][]byte) (from int){
 	"lateral.config": redactConfig,
 }
 
-// afterWord returns the position after the first argument in args[from:] that is one of words, or
-// len(args) if there is none.
+// afterWord searches args[from:] for any of the given words, ignoring case. It returns the position
+// after the first match, or len(args) if there is none.
 func afterWord(args [][]byte, from int, words nameList) int {
 	for i := from; i < len(args); i++ {
 		if words.has(strings.ToLower(text(prefix(args[i], maxEcho)))) {

@@ -7,8 +7,8 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Regions adds to used the regions that a request may read or write in the given session, and
-// returns the result.
+// Regions returns the set used, extended by the regions that a request may read or write in the
+// given session.
 func (cmd *Command) Regions(used keyspace.Regions, ks *keyspace.Session, args [][]byte) keyspace.Regions {
 	keyless, forwarded := true, false
 	for key := range cmd.Keys.In(args) {
@@ -57,7 +57,9 @@ func withComputedKeys(used keyspace.Regions, db *keyspace.Database, keyless bool
 		used = used.With(db.Base)
 	}
 	for _, r := range db.Regions {
-		if !r.Forwarded { // an exact region is reachable only if a key argument is in it
+		// Skip exact regions. A script or pattern can reach such a region only if one of the
+		// request's key arguments is in it.
+		if !r.Forwarded {
 			used = used.With(r)
 		}
 	}

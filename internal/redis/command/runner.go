@@ -14,8 +14,9 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// A Runner runs commands in one session. It is not safe for concurrent use. Its owner must take the
-// command lock, and must handle the keyspace.Waiter that a blocking command leaves in the session.
+// A Runner runs commands in one session. It is not safe for concurrent use. The caller must take
+// the command lock. A blocking command that has to wait leaves a keyspace.Waiter in the session,
+// which the caller must handle.
 type Runner struct {
 	Session     *keyspace.Session
 	Table       *Table
@@ -86,7 +87,8 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 	if refusal := w.EndReply(); err == nil {
 		err = refusal
 	}
-	// The request will be run again, so drop its reply and its statistics.
+	// The command needed a key that is not in memory. The caller will fetch the key and run the
+	// request again, so drop this attempt's reply and statistics.
 	if r.Session.Missed() && !r.Session.InScript() {
 		w.Truncate(from)
 		r.Session.Hits, r.Session.Misses = hits, misses
@@ -96,8 +98,9 @@ func (r *Runner) Run(cmd *Command, w *wire.Writer, args [][]byte) {
 		w.Truncate(from)
 		r.failCommand(cmd, w, args, err)
 		if !r.Session.Transaction().Active() {
-			// Do not wait for acknowledgements. A failure of that wait would replace this error,
-			// and would suggest that something was written.
+			// Do not wait for replicas to acknowledge a failed command. If that wait failed, its
+			// error would replace the command's error, and would suggest that something was
+			// written.
 			keyspace.TakeAcks(r.Session)
 		}
 	}
@@ -121,8 +124,8 @@ func (r *Runner) requireWritable(cmd *Command, args [][]byte) {
 func (r *Runner) failCommand(cmd *Command, w *wire.Writer, args [][]byte, err error) {
 	switch named, isNamed := err.(namedError); {
 	case err == keyspace.ErrDeclined:
-	// There is no memory for the reply. The owner of the writer's wire.Room retries the command, or
-	// writes an error.
+	// There is no memory for the reply. Write nothing here: the code that set the writer's memory
+	// allowance (wire.Room) retries the command or writes an error.
 	case err == wire.ErrNoBufferMemory:
 		r.Session.Transaction().Refuse(err)
 	case err == ErrSubcommand:
@@ -171,7 +174,7 @@ func Aborted(why error) wire.Error {
 }
 
 // RunQueued runs the commands of a transaction, and writes their replies as an array. It calls
-// before ahead of each command.
+// beforeEach before it runs each command.
 func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request)) error {
 	from, tx := len(w.B), r.Session.Transaction()
 	w.Refused = nil

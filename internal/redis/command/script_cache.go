@@ -23,14 +23,14 @@ const (
 // Scripts caches the scripts that clients of any node have sent, keyed by the SHA-1 of their
 // source. The zero value is an empty cache. Its methods may be called concurrently.
 type Scripts struct {
-	// Private makes EVALSHA find only the script of the last call to Borrow. The executor of
-	// forwarded commands sets it, because its clients must see the script cache of the host that
-	// they are connected to.
+	// Private makes EVALSHA find only the script that the last call to Borrow selected. It is set
+	// for forwarded commands, because a client must see the script cache of the host that it is
+	// connected to, and not that of the host that runs the command.
 	Private bool
 	// Limit returns the total size in bytes above which SCRIPT LOAD is refused. It may be nil.
 	Limit func() int
 
-	borrowed *storedScript // see Borrow
+	borrowed *storedScript // the script that the last call to Borrow selected
 
 	mu sync.Mutex // guards the fields below; no other lock is taken under it
 	// loaded holds the scripts from SCRIPT LOAD, and cached holds the scripts from EVAL.
@@ -81,9 +81,10 @@ func (s *Scripts) find(sum []byte) *storedScript {
 // Has reports whether a script with the given hash is available.
 func (s *Scripts) Has(sum []byte) bool { return s.find(sum) != nil }
 
-// Borrow selects the script that a Private cache offers to the next command. It looks for the hash
-// in the node's cache, and then in s. If it returns false, no script is offered. Borrow is not
-// synchronized, so only one goroutine at a time may use a Private cache.
+// Borrow selects the only script that the next command can find in a Private cache. It looks for
+// the hash sum in the node-wide cache first, and then in s. If it returns false, the next command
+// finds no script. Borrow is not synchronized, so only one goroutine at a time may use a Private
+// cache.
 func (s *Scripts) Borrow(sum []byte, node *Scripts) (found bool) {
 	s.borrowed = node.find(sum)
 	if s.borrowed == nil && sum != nil {
@@ -175,9 +176,9 @@ func (r *Runner) shareScript(change ScriptChange, source string) {
 	}
 }
 
-// store adds a script to the cache, and reports whether the cache changed. SCRIPT LOAD moves a
-// script from the cached set to the loaded set, and fails if the loaded set would exceed limit
-// bytes.
+// store adds a script to the cache, and reports whether the cache changed. A script from EVAL goes
+// to s.cached, where it may evict others. A script from SCRIPT LOAD goes to s.loaded, and is
+// removed from s.cached. That fails if s.loaded would grow beyond limit bytes.
 func (s *Scripts) store(sum string, sc *storedScript, how ScriptChange, limit int) (changed bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -48,8 +48,8 @@ func rememberLoaded(r *Runner, args [][]byte) [][]byte {
 	return args
 }
 
-// withScriptText returns a ForForwarding function that rewrites EVALSHA to the command name (EVAL
-// or EVAL_RO), with the script's source in place of its hash.
+// withScriptText returns a ForForwarding function that turns EVALSHA into EVAL, or EVALSHA_RO into
+// EVAL_RO, by replacing the hash with the script's source. name is the resulting command.
 func withScriptText(name string) func(*Runner, [][]byte) [][]byte {
 	word := []byte(name)
 	return func(r *Runner, args [][]byte) [][]byte {
@@ -147,9 +147,11 @@ func (e eval) run(r *Runner, w *wire.Writer, sc *script.Script, keys, argv [][]b
 	})
 }
 
-// checkFlags checks a script whose shebang line allows writes, before the script starts. It refuses
-// the script in a read-only command, if there are too few replicas, or at the memory limit unless
-// the script has allow-oom.
+// checkFlags runs before a script whose shebang line allows writes. It refuses the script in these
+// cases:
+//   - The command is EVAL_RO or EVALSHA_RO.
+//   - There are too few replicas.
+//   - Memory is at its limit, and the script does not have the flag allow-oom.
 func (e eval) checkFlags(ks *keyspace.Session, flags script.Flags) error {
 	if !flags.Declared || flags.ReadOnly {
 		return nil
@@ -251,8 +253,8 @@ func (h *scriptHost) Call(args [][]byte) []byte {
 	return h.reply.B
 }
 
-// admitReply reserves memory for the reply to a script's command. One copy is enough, because the
-// reply does not leave this host.
+// admitReply reserves memory for the reply to a script's command. Only the script reads that reply,
+// so no memory is needed for the further copies that sending it would take.
 func (h *scriptHost) admitReply(size int) error { return h.runner.Session.Reserve(size) }
 
 // admit returns an error if the script may not run the command. cmd is nil for an unknown command.
@@ -288,7 +290,9 @@ func (h *scriptHost) admit(cmd *Command, args [][]byte) error {
 		}
 	}
 	if cmd.Has(Write) && !cmd.Has(DenyOOM) && !h.declared {
-		ks.AllowOOM = true // stays set for the rest of the script
+		// As in Redis, a script that has written is not stopped for lack of memory. A write such as
+		// DEL passes at the limit, so AllowOOM stays set for the rest of the script.
+		ks.AllowOOM = true
 	}
 	if cmd.Has(Write) && !h.wrote {
 		h.wrote = true

@@ -102,8 +102,9 @@ func eachOfIntersection(sets []*collection.Collection, yield func(collection.Mem
 }
 
 func eachOfDifference(sets []*collection.Collection, yield func(collection.Member) bool) {
-	// With many sets, collect the names of the sets that are smaller than the first in a map. Look
-	// members up directly in the remaining sets.
+	// With many sets, one map lookup is faster than a lookup in each set. Put the names of the sets
+	// that are smaller than the first set into a map, and look members up directly only in the
+	// remaining sets.
 	inSmaller := map[string]bool{}
 	var larger []*collection.Collection
 	for _, set := range sets[1:] {

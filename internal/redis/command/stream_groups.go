@@ -136,7 +136,8 @@ func createGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		if stream.Len() == 0 {
 			e.SetStreamState(collection.StreamState{})
 		}
-		e.ClearGroup(name) // a merge may have left parts of an earlier group with this name
+		// Merging the writes of two nodes may have left parts of an earlier group with this name.
+		e.ClearGroup(name)
 		e.SetGroup(collection.Group{Name: name, LastDelivered: id, EntriesRead: options.entriesRead})
 		return nil
 	})
@@ -277,7 +278,9 @@ func parseXSetID(args [][]byte) (s collection.StreamState, err error) {
 }
 
 func runXSetID(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	if err := ks.Key(args[1]).Region.CheckGroups(); err != nil { // a node running an earlier release would drop the counters
+	// Refuse XSETID while a node runs an earlier release, which would drop the stream's counters
+	// that the command sets.
+	if err := ks.Key(args[1]).Region.CheckGroups(); err != nil {
 		return err
 	}
 	wanted, err := parseXSetID(args)

@@ -33,7 +33,7 @@ func findGroupStreams(args [][]byte) (first, last int) {
 
 // An xreadGroup holds the parsed arguments of XREADGROUP. Its byte slices point into the request.
 type xreadGroup struct {
-	read            keyspace.Read // Try and Ready are not set
+	read            keyspace.Read // the keys and blocking options, without the functions Try and Ready
 	ids             [][]byte      // one for each key
 	group, consumer []byte
 	count           int64 // the most entries per stream; always positive
@@ -218,8 +218,9 @@ func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *w
 	}
 	b.size = entriesSize(b.entries)
 	err := w.Deliverable(b.size)
-	// A reply with a single entry only has to be able to reach the client. Other replies are
-	// subject to the usual size limit.
+	// For a single entry from a single stream, check only that the reply is small enough to be
+	// delivered, so that clients can still drain a stream on a full host. Any other reply is
+	// subject to the usual size and memory limits.
 	if len(b.entries) > 1 || len(x.read.Keys) > 1 {
 		err = w.Allows(earlier + b.size)
 	}

@@ -167,7 +167,7 @@ func findStreams(args [][]byte) (first, last int) {
 
 // An xread holds the parsed arguments of XREAD.
 type xread struct {
-	read  keyspace.Read // Try is not set
+	read  keyspace.Read // the keys and blocking options; its Try function is not set by parsing
 	ids   [][]byte      // one per key; this slice aliases the request's arguments
 	count int64         // the most entries per stream; 0 or less means all
 }
@@ -210,9 +210,10 @@ func waitOfXRead(_ int64, args [][]byte) (keyspace.Read, error) {
 	return x.read, err
 }
 
-// resolve returns each stream, and the ID after which to read it. It replaces "$" in the request
-// with the stream's last ID. A forwarded command is repeated while it blocks, and would otherwise
-// skip the entries added in the meantime.
+// resolve returns each stream, and the ID after which to read it. It also replaces "$" in the
+// request's arguments with the stream's current last ID. A forwarded command is sent again while it
+// blocks. With "$" still in it, each repetition would skip the entries added since the previous
+// one.
 func (x *xread) resolve(ks *keyspace.Session) (streams []*collection.Collection, after []collection.ID, err error) {
 	streams, after = make([]*collection.Collection, len(x.ids)), make([]collection.ID, len(x.ids))
 	for i, key := range x.read.Keys {

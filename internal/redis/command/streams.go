@@ -116,7 +116,9 @@ func (t *trimOptions) trim(e *collection.Edit, added int) int {
 	}
 	stream := e.Base()
 	entries := stream.Entries()
-	first := stream.Len() - entries // the members before the entries store the last ID and the groups
+	// first is the rank of the oldest entry. The collection's members before it hold the stream's
+	// last ID and its consumer groups.
+	first := stream.Len() - entries
 	overLength := int64(entries+added) - t.maxLen
 	n := max(overLength, 0)
 	if t.minID != (collection.ID{}) {

@@ -78,8 +78,9 @@ func NewTable(ofServer map[string][]Command) *Table {
 	return t
 }
 
-// mergeRows combines the server's rows and this package's rows for one group. A server row with the
-// same name as a data command becomes that command's Keyless row.
+// mergeRows combines the server's commands and this package's commands for one group. If both
+// define a command, such as MEMORY, the server's entry handles the subcommands without a key, and
+// is stored in Command.Keyless.
 func mergeRows(ofServer, ofData []Command) []Command {
 	ofData = slices.Clone(ofData)
 	var own []Command

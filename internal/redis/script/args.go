@@ -101,9 +101,9 @@ func optInt(l *state, i, otherwise int) int {
 	return checkInt(l, i)
 }
 
-// optPosition returns argument i as a 1-based position in a string of length size, with otherwise
-// as the default. A negative position counts from the end. The result is clamped to the range from
-// 0 to size+1.
+// optPosition returns argument i as a 1-based position in a string of length size, or
+// defaultPosition if the argument is absent. A negative position counts from the end. The result is
+// clamped to the range from 0 to size+1.
 func optPosition(l *state, i, otherwise, size int) int {
 	position := int64(otherwise)
 	if !l.arg(i).isNil() {

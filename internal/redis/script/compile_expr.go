@@ -68,10 +68,11 @@ func (c *compiler) expression(e ast.Expr) expression {
 	panic(fmt.Sprintf("an expression of an unknown kind: %T", e))
 }
 
-// An operand is an expression that is evaluated before other operands of the same operation. Lua
-// reads a local variable only when the operation runs, so in n + f(), n has the value that f has
-// assigned to it. To match that, call evaluate in source order, and current just before the
-// operation.
+// An operand is an expression that is evaluated before other operands of the same operation.
+//
+// Lua reads a local variable only when the operation runs. For example, in n + f(), the sum uses
+// the value that f has assigned to the local n. To match that, call the method evaluate in source
+// order, and the method current just before the operation.
 type operand struct {
 	other expression // the compiled expression; nil if the operand is the local in slot
 	slot  int
@@ -93,8 +94,9 @@ func (o operand) evaluate(l *state) value {
 	return o.other(l)
 }
 
-// current returns the operand's value at the time of the operation: the local's present value, or
-// else evaluated.
+// current returns the operand's value at the time of the operation. For a local, that is its
+// present value. For any other operand, it is the argument, which must be the earlier result of
+// evaluate.
 func (o operand) current(l *state, evaluated value) value {
 	if o.other == nil {
 		return l.stack[l.base+o.slot]

@@ -39,8 +39,8 @@ var jsonFuncs = map[string]nativeFunc{
 	},
 }
 
-// arrayShape returns the largest integer key of a table (most) and its number of keys (n). ok
-// reports whether all keys are positive integers.
+// arrayShape returns the largest integer key of a table, and its number of keys. ok reports whether
+// all keys are positive integers.
 func arrayShape(t *table) (most, n int, ok bool) {
 	ok = true
 	for k := range t.all {
@@ -292,7 +292,9 @@ func (d *jsonDecoder) text() (string, error) {
 	for ; d.at < len(d.s) && d.s[d.at] != '\\'; d.at++ {
 		if d.s[d.at] == '"' {
 			d.at++
-			if d.l.meter.heavy { // copy, because a substring would keep the whole input in memory
+			// A run whose memory is being measured copies the string, because a substring would
+			// keep the whole input in memory.
+			if d.l.meter.heavy {
 				d.l.account(d.at - from)
 				return strings.Clone(d.s[from : d.at-1]), nil
 			}

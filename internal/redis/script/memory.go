@@ -23,8 +23,9 @@ type Heap interface {
 var maxMemory uint64 = 384 << 20
 
 const (
-	// heldFactor multiplies the bytes that Host.Poll reports, because that figure is an estimate
-	// and garbage grows with the heap.
+	// heldFactor scales the bytes that the host holds for a script (see Host.Poll), before they are
+	// added to the script's heap limit. The factor is needed because that figure is only an
+	// estimate, and because garbage grows with the heap.
 	heldFactor      = 4
 	largeAllocation = 1 << 20
 )
@@ -54,19 +55,21 @@ func (l *state) becomeHeavy(used, goal uint64) {
 	l.captured.stop()
 	l.meter.heavy, l.meter.heapLimit = true, max(used, goal)+maxMemory
 	switch limit := softLimit(); {
-	// The Heap decides, but only after the process has grown by largeAllocation. A small script
-	// must not fail because others have used up the memory.
+	// With a Heap, the run asks the Heap for memory, but only after the process has grown by
+	// largeAllocation. That way a small script does not fail because others have used up the
+	// memory.
 	case l.run.Heap != nil:
 		l.meter.heapLimit = used + largeAllocation
-	// There is no Heap, as in an exact region. The runtime's soft limit is then the only indication
-	// of how much memory the system has.
+	// The caller has set no Heap, for example because the script runs in an exact region. The Go
+	// runtime's soft memory limit is then the only indication of how much memory the system has.
 	case limit < math.MaxInt64:
 		const excessPart, roomPercent = 64, 80
 		l.meter.heapLimit = max(max(used, goal)+limit/excessPart, limit/100*roomPercent)
 	}
 }
 
-// checkHeap aborts the run if the heap is too large, or would be after allocating more bytes.
+// checkHeap aborts the run if the heap is too large, or would be too large after allocating
+// extraBytes.
 func (l *state) checkHeap(more uint64) {
 	m := &l.meter
 	used, goal := readMemory()
@@ -125,8 +128,9 @@ func (l *state) checkTableGrowth(t *table, key value) {
 	}
 }
 
-// checkStackGrowth checks the memory limit when calls nest deeper than at any earlier check. Go
-// grows a full stack by copying it to a larger allocation.
+// checkStackGrowth checks the memory limit when calls nest deeper than at any earlier check. Lua
+// calls recurse on the goroutine's stack, and Go grows a full stack by copying it, which is one
+// large allocation.
 func (l *state) checkStackGrowth(depth int) {
 	const levelBytes, between = 256, 1024
 	l.meter.deepest = depth + between

@@ -24,11 +24,15 @@ var (
 )
 
 const (
-	stepsBetween   = 16               // steps between two readings of the clock
-	longText       = 256              // the string length from which a comparison or hash counts as a step
-	heapCheckBytes = 4 << 20          // bytes allocated between two measurements of the heap
-	lightBytes     = 256 << 10        // a run becomes heavy after allocating this many bytes
-	lightTime      = time.Millisecond // a run also becomes heavy after running for this long
+	stepsBetween = 16 // units of work between two readings of the clock
+	// longText is the string length in bytes from which comparing or hashing a string counts as a
+	// unit of work; see step.
+	longText       = 256
+	heapCheckBytes = 4 << 20 // bytes allocated between two measurements of the heap
+	// A run's heap use is measured only once it has allocated lightBytes, or has run for lightTime.
+	// Such a run is called heavy.
+	lightBytes = 256 << 10
+	lightTime  = time.Millisecond
 	// After slowAfter, the run starts to call Host.Poll. heapEvery is the interval between
 	// measurements of the heap.
 	slowAfter = 10 * time.Millisecond
@@ -43,9 +47,10 @@ type meter struct {
 
 	begun     time.Time
 	timeLimit time.Duration // the time limit; 0 means no limit
-	held      uint64        // the last result of Host.Poll
-	steps     int           // steps since the clock was last read
-	bytes     int           // bytes allocated since the heap was last measured
+	// the bytes that the host holds for the script, as Host.Poll last reported
+	held  uint64
+	steps int // steps since the clock was last read
+	bytes int // bytes allocated since the heap was last measured
 
 	// heavy is set once the run has used enough time or memory for the heap to be measured. A
 	// measurement takes longer than most scripts do, so light runs skip it.
@@ -116,8 +121,8 @@ func (l *state) poll(took time.Duration) {
 	}
 }
 
-// account counts a step that allocates n bytes. After enough bytes, it forces a measurement of the
-// heap.
+// account counts one unit of work that allocates n bytes. After enough bytes, it forces a
+// measurement of the heap.
 func (l *state) account(n int) {
 	m := &l.meter
 	m.bytes += n

@@ -28,9 +28,9 @@ var packFuncs = map[string]nativeFunc{
 	"unpack_limit": func(l *state) int { return unpack(l, checkInt(l, 2), optInt(l, 3, 0), true) },
 }
 
-// unpack decodes up to most values from the first argument, starting at offset from, and pushes
-// them. If place is set, the first result is the offset after the decoded values, or -1 at the end
-// of the input.
+// unpack decodes at most maxValues values from the first argument, starting at offset from, and
+// pushes them. If withOffset is set, the first result is the offset after the decoded values, or -1
+// at the end of the input.
 func unpack(l *state, most, from int, place bool) int {
 	s := checkString(l, 1)
 	if most < 0 || from < 0 || from > len(s) {
@@ -58,9 +58,10 @@ func unpack(l *state, most, from int, place bool) int {
 // nil.
 const maxPack = 16
 
-// appendPackHeader appends the header of a string, array or map of length n. A length up to most is
-// stored in the type byte fix. wide holds the type bytes for 8-, 16- and 32-bit lengths, with 0 for
-// an 8-bit form that does not exist.
+// appendPackHeader appends the MessagePack header of a string, array or map of length n. A length
+// up to maxFixLength is stored in the low bits of the type byte, whose base value is fix. wide
+// holds the type bytes for 8-, 16- and 32-bit lengths, with 0 for an 8-bit form that does not
+// exist.
 func appendPackHeader(b []byte, fix byte, most int, wide [3]byte, n int) []byte {
 	switch {
 	case n <= most:

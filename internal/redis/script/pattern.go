@@ -339,7 +339,8 @@ func (m *matcher) capture(i, s, e int) value {
 	return m.l.substringValue(m.s[m.captures[i].from : m.captures[i].from+m.captures[i].size])
 }
 
-// push pushes the captures, or the whole match if there are none and whole is set.
+// push pushes the captures, and returns their number. If the pattern has no captures and
+// orWholeMatch is set, it pushes the whole match instead.
 func (m *matcher) push(s, e int, whole bool) int {
 	n := len(m.captures)
 	if n == 0 && whole {
@@ -369,7 +370,7 @@ func (m *matcher) next(s int) (from, to int) {
 	return -1, -1
 }
 
-// find implements string.find if places is set, and string.match otherwise.
+// find implements string.find if withPositions is set, and string.match otherwise.
 func find(l *state, places bool) int {
 	m := matcher{l: l, s: checkString(l, 1), p: checkString(l, 2)}
 	from := min(max(optPosition(l, 3, 1, len(m.s))-1, 0), len(m.s))

@@ -101,7 +101,7 @@ func (r *Run) checkCommand(l *state) int {
 // raise raises a Redis error, which is a table of the form {err=text}.
 func raise(l *state, text string) { l.throw(taggedTable(l, "err", str(text))) }
 
-// call implements redis.call if fails is set, and redis.pcall otherwise. redis.call raises a
+// call implements redis.call if raiseErrors is set, and redis.pcall otherwise. redis.call raises a
 // command's error, while redis.pcall returns the error as a table.
 func (r *Run) call(l *state, fails bool) int {
 	n := l.argCount()

@@ -67,7 +67,9 @@ type Run struct {
 	resp3  bool         // the script has selected RESP3 with redis.setresp
 	random rand48
 
-	refusal   error                 // the limit that raised an error, even if the script caught the error
+	// refusal is the error of the limit that the script exceeded. It is kept even if the script
+	// caught the error.
+	refusal   error
 	cancelled atomic.Pointer[error] // the reason passed to Cancel
 }
 
@@ -85,8 +87,8 @@ func (r *Run) Prepare(s *Script, host Host, keys, argv [][]byte) *Run {
 // Cancel makes the script abort soon with the given error. It may be called concurrently.
 func (r *Run) Cancel(why error) { r.cancelled.Store(&why) }
 
-// Do runs the script, and writes its result or error to w. most is the time limit; 0 means no
-// limit. Call Do once per Prepare.
+// Do runs the script, and writes its result or error to w. A timeLimit of 0 means no limit. Call Do
+// once per Prepare.
 func (r *Run) Do(w *wire.Writer, most time.Duration) {
 	l := r.state
 	l.meter.start(most)
@@ -118,8 +120,9 @@ func (r *Run) Do(w *wire.Writer, most time.Duration) {
 	l.release()
 }
 
-// Refusal returns the error that aborted the run or failed a part of it, if Redis would not have
-// had that error. Otherwise it returns nil.
+// Refusal returns the error that aborted the run, or that a limit of Lateral raised even if the
+// script caught it. It returns nil if the script succeeded, or failed only with an ordinary Lua or
+// Redis error.
 func (r *Run) Refusal() error { return r.refusal }
 
 // errorReply returns the error reply for a script that ended with an uncaught Lua error.

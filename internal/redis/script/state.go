@@ -21,8 +21,9 @@ type state struct {
 	stack []value
 	top   int
 	activation
-	frames    []frame
-	nesting   int // the sum of site.level over the calls in progress; see maxNesting
+	frames []frame
+	// the total depth of the blocks and expressions around all calls in progress; see maxNesting
+	nesting   int
 	protected int // protected calls in progress
 	// open holds the open upvalues by stack slot, with nil for a slot that is not captured.
 	open []*upvalue
@@ -47,8 +48,8 @@ var states = sync.Pool{New: func() any { return newState() }}
 
 func newState() *state { return &state{environment: newEnvironment()} }
 
-// release returns the state to the pool after a run. It drops the state instead if the run was
-// heavy, grew the stack too far, or modified the globals or libraries.
+// release returns the state to the pool after a run. It drops the state instead if the run used
+// much time or memory, grew the stack too far, or modified the globals or libraries.
 func (l *state) release() {
 	if l.meter.heavy || len(l.stack) > keptStack || cap(l.frames) > keptStack || l.environment.changed() {
 		return
@@ -104,8 +105,8 @@ func (r *recycler[T]) reclaim() []*T {
 	return used
 }
 
-// stop ends recycling, and leaves all objects to the garbage collector. Otherwise an object that
-// the script has dropped could keep a lot of memory alive.
+// stop ends recycling, and leaves all objects to the garbage collector. Otherwise the recycler
+// would keep alive a table that the script has dropped, and everything that the table refers to.
 func (r *recycler[T]) stop() { *r = recycler[T]{stopped: true} }
 
 func (l *state) newTable(items, entries int) *table { return l.tables.get().init(items, entries) }
@@ -117,8 +118,9 @@ const (
 	shortText = 256
 )
 
-// newString returns a Lua string with a copy of b. A heavy run does not use shared blocks, because
-// each string that it keeps could keep a whole block alive.
+// newString returns a Lua string with a copy of b. Short strings are packed into shared blocks to
+// save allocations. A run whose memory is being measured (meter.heavy) does not use the blocks,
+// because each string that it keeps could keep a whole block alive.
 func (l *state) newString(b []byte) value {
 	if len(b) > shortText || l.meter.heavy {
 		return str(string(b))
@@ -132,8 +134,9 @@ func (l *state) newString(b []byte) value {
 	return str(l.texts.String()[from:])
 }
 
-// substringValue returns a Lua string for s, which is part of a larger string. A heavy run copies a
-// short s, so that s does not keep the larger string alive.
+// substringValue returns a Lua string for s, which is part of a larger string. A run whose memory
+// is being measured (meter.heavy) copies a short s, so that s does not keep the larger string
+// alive.
 func (l *state) substringValue(s string) value {
 	if l.meter.heavy && len(s) <= shortText {
 		return str(strings.Clone(s))

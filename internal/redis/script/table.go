@@ -182,14 +182,14 @@ func (t *table) addToIndex(position int) {
 func (t *table) rehash(key value) {
 	t.dropRemoved()
 	spare := 0
-	// Removed entries were dropped, so keys are being added and removed. Leave spare entries, to
-	// amortize the cost of the next rehash.
+	// If dropRemoved freed any entries, the script is both adding and removing keys. Leave spare
+	// entries, so that the next few additions do not each cause another rehash.
 	if t.entries.len() < int(t.hashSize) {
 		spare = t.entries.len()/2 + t.array.len()/64
 	}
 	size := t.bestArraySize(key)
-	// Do not shrink the array part below an emptied slot at which a traversal has stopped, so that
-	// the traversal can continue; see dropRemoved.
+	// A pairs loop may have just set its current array slot to nil. Do not shrink the array part
+	// below that slot, because next must still find it to continue the loop.
 	if visited := -int(t.cursor); visited > size && !t.hasSlot(visited) {
 		size = max(size, int(t.arraySize))
 	}
@@ -200,19 +200,21 @@ func (t *table) rehash(key value) {
 	t.sizeHash(t.entries.len() + spare)
 }
 
-// growth estimates how many bytes setting key would allocate at once, by forcing a rehash.
+// growth estimates how many bytes would be allocated at once if storing key made the table rehash.
+// It returns 0 if no rehash is needed.
 func (t *table) growth(key value) int {
 	if t.entries.len() < int(t.hashSize) || t.inArray(key) || t.find(key) >= 0 {
 		return 0
 	}
-	const indexBytes = 16 // for each entry, after doubling
+	// the size of the hash index per existing entry, once the index has doubled
+	const indexBytes = 16
 	moved := min(max(t.bestArraySize(key)-t.array.len(), 0), 2*t.entries.len())
 	return indexBytes*t.entries.len() + slotSize*moved
 }
 
-// dropRemoved compacts the hash part by dropping removed entries. It keeps the entry at which a
-// traversal has stopped, so that a loop can replace the current key with another key. Lua 5.1
-// leaves that undefined; whether it works there depends on the hashes of the keys.
+// dropRemoved compacts the hash part by dropping removed entries. It keeps the entry that next last
+// returned, so that a pairs loop can remove its current key, add another key, and still continue.
+// Lua 5.1 leaves that undefined; whether it works there depends on the hashes of the keys.
 func (t *table) dropRemoved() {
 	kept, visited := 0, int(t.cursor)-1
 	t.cursor = min(t.cursor, 0)
@@ -235,7 +237,7 @@ func (t *table) inArray(key value) bool {
 }
 
 // bestArraySize returns the largest power of two for which more than half of the array slots would
-// be in use, counting the key added. It returns 0 if there is no such size.
+// be in use after newKey is added. It returns 0 if there is no such size.
 func (t *table) bestArraySize(added value) (size int) {
 	var byPower [arrayBits + 1]int32 // byPower[p] counts the keys that first fit in an array of size 2^p
 	total := 0
@@ -313,8 +315,8 @@ func (t *table) sizeHash(entries int) {
 	}
 }
 
-// setItems stores a batch of a constructor's positional items, at the indexes that follow before.
-// It grows the array part to hold all of them.
+// setItems stores a batch of a table constructor's positional items, starting at index offset+1. It
+// grows the array part to hold all of them.
 func (t *table) setItems(before int, items []value) {
 	if last := before + len(items); last > int(t.arraySize) {
 		t.array.reserve(last)

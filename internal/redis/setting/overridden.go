@@ -12,8 +12,8 @@ import (
 
 // Overridden returns the host's own flags and configuration lines that have no effect, because the
 // cluster uses a different value. own holds the host's settings, and chosen holds the values in
-// force for the cluster. requirepass is skipped: the server compares passwords, since it knows
-// their hashes.
+// force for the cluster. It skips requirepass, which only the Redis server can compare, because the
+// server holds the password hashes.
 func Overridden(own, chosen map[string]cache.Setting) (list []cache.Override) {
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		s := Lookup(name)

@@ -37,8 +37,9 @@ type Setting struct {
 
 	// Harmless means that clients get the same replies even if hosts have different values.
 	Harmless bool
-	// Published means that a flag given on one host applies to all hosts, because replicas must
-	// evict the same keys. The node applies such a setting, rather than the Redis server.
+	// Published means that a flag given on one host applies to all hosts. This is used for eviction
+	// settings, because all replicas must evict the same keys. Such a setting is applied by the
+	// node, and not by the Redis server.
 	Published bool
 
 	index   int
