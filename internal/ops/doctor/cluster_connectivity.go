@@ -61,15 +61,15 @@ func (g *groupView) multicastFindings() []Finding {
 	}
 	// Blame individual members where possible. That needs more than two paths, because with a
 	// single pair of members either one could be at fault.
-	said := map[*cache.Surveyed]bool{}
+	blamed := map[*cache.Surveyed]bool{}
 	if len(far) > 2 {
-		all = append(all, g.unheardMembers(far, said)...)
-		all = append(all, g.deafMembers(far, said)...)
+		all = append(all, g.unheardMembers(far, blamed)...)
+		all = append(all, g.deafMembers(far, blamed)...)
 	}
 	// Report the remaining lost paths one by one.
 	n := 0
 	for _, p := range far {
-		if p.lost && !said[p.from] && !said[p.to] {
+		if p.lost && !blamed[p.from] && !blamed[p.to] {
 			if n++; n <= maxPairs {
 				all = append(all, g.lostPathFinding(p, far))
 			}
@@ -86,14 +86,14 @@ func (g *groupView) multicastFindings() []Finding {
 
 // unheardMembers returns a failure for each member whose multicast packets reach no other host, and
 // adds those members to the set blamed.
-func (g *groupView) unheardMembers(far []multicastPath, said map[*cache.Surveyed]bool) (all []Finding) {
+func (g *groupView) unheardMembers(far []multicastPath, blamed map[*cache.Surveyed]bool) (all []Finding) {
 	for i := range g.Members {
 		a := &g.Members[i]
 		heard := slices.ContainsFunc(far, func(p multicastPath) bool { return p.from == a && !p.lost })
 		if heard || !slices.ContainsFunc(far, func(p multicastPath) bool { return p.from == a }) {
 			continue
 		}
-		said[a] = true
+		blamed[a] = true
 		all = append(all, g.hideIfStopped(Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("no other host hears %s", memberLabel(a)),
 			Why: "its packets do not leave " + a.Host + ": no route, another interface, or its own packet filter; else its switch port drops them",
 			Do:  "on " + a.Host + ": lateral doctor"}, a))
@@ -104,20 +104,20 @@ func (g *groupView) unheardMembers(far []multicastPath, said map[*cache.Surveyed
 // deafMembers returns a failure for each member that receives multicast packets from no other host,
 // and adds those members to the set blamed. A member is skipped if all its senders are already in
 // that set, because the senders then explain the silence.
-func (g *groupView) deafMembers(far []multicastPath, said map[*cache.Surveyed]bool) (all []Finding) {
+func (g *groupView) deafMembers(far []multicastPath, blamed map[*cache.Surveyed]bool) (all []Finding) {
 	for i := range g.Members {
 		b := &g.Members[i]
 		hears := slices.ContainsFunc(far, func(p multicastPath) bool { return p.to == b && !p.lost })
-		others := slices.ContainsFunc(far, func(p multicastPath) bool { return p.to == b && !said[p.from] })
+		others := slices.ContainsFunc(far, func(p multicastPath) bool { return p.to == b && !blamed[p.from] })
 		if hears || !others {
 			continue
 		}
-		if said[b] {
+		if blamed[b] {
 			all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: memberLabel(b) + " hears no other host either",
 				Why: "it uses another interface or network than the others, or its link is broken", Do: "on " + b.Host + ": lateral doctor"})
 			continue
 		}
-		said[b] = true
+		blamed[b] = true
 		all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("%s hears no other host", memberLabel(b)),
 			Why: "packets come to " + b.Host + " and are dropped there (packet filter, rp_filter), or its switch port does not get them (IGMP snooping)",
 			Do:  "on " + b.Host + ": lateral doctor"})
@@ -127,9 +127,9 @@ func (g *groupView) deafMembers(far []multicastPath, said map[*cache.Surveyed]bo
 
 // lostPathFinding returns the warning for the lost multicast path p. It searches allPaths for the
 // reverse direction, to say whether that works.
-func (g *groupView) lostPathFinding(p multicastPath, far []multicastPath) Finding {
+func (g *groupView) lostPathFinding(p multicastPath, allPaths []multicastPath) Finding {
 	back := "the other direction is not known"
-	for _, q := range far {
+	for _, q := range allPaths {
 		if q.from == p.to && q.to == p.from {
 			back = "the other direction works"
 			if q.lost {
@@ -138,7 +138,7 @@ func (g *groupView) lostPathFinding(p multicastPath, far []multicastPath) Findin
 		}
 	}
 	why := "both hear and are heard by others, so something between these two drops"
-	if len(far) < 3 { // only these two members were compared
+	if len(allPaths) < 3 { // only these two members were compared
 		why = "something between the two drops"
 	}
 	f := Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s by multicast; %s", memberLabel(p.to), memberLabel(p.from), back),

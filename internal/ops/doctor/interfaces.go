@@ -129,18 +129,18 @@ func (s *hostChecker) checkInterface(name string) Finding {
 
 // useMainInterface returns the commands that change the configuration from the interface oldName,
 // which does not exist, to this machine's main interface.
-func (s *hostChecker) useMainInterface(gone string) (commands []string) {
-	return s.replaceInterface(gone, s.mainInterface())
+func (s *hostChecker) useMainInterface(oldName string) (commands []string) {
+	return s.replaceInterface(oldName, s.mainInterface())
 }
 
 // replaceInterface returns the commands that change the configuration from the interface oldName to
 // newName. It changes only the groups that list oldName as their sole interface.
-func (s *hostChecker) replaceInterface(gone, best string) (commands []string) {
+func (s *hostChecker) replaceInterface(oldName, newName string) (commands []string) {
 	for _, g := range s.Groups {
-		if best == "" || g.Set == nil || !slices.Equal(g.Interfaces, []string{gone}) {
+		if newName == "" || g.Set == nil || !slices.Equal(g.Interfaces, []string{oldName}) {
 			continue
 		}
-		if c := g.Set("Interface", best); c != "" && !slices.Contains(commands, c) {
+		if c := g.Set("Interface", newName); c != "" && !slices.Contains(commands, c) {
 			commands = append(commands, c)
 		}
 	}

@@ -156,7 +156,7 @@ func (m *Monitor) gather(ctx context.Context, st *cache.Status, q *inquiry) (par
 
 // unlinked returns the known members that could not be queried because there is no link to them.
 // queried lists the peers that were queried. Witnesses are left out, because they have no clients.
-func (m *Monitor) unlinked(st *cache.Status, asked []peer) absences {
+func (m *Monitor) unlinked(st *cache.Status, queried []peer) absences {
 	var names []string
 	for _, l := range links(m.source.Endpoints()) {
 		names = append(names, l.Peer)
@@ -168,7 +168,7 @@ func (m *Monitor) unlinked(st *cache.Status, asked []peer) absences {
 	}
 	absent := absences{}
 	for _, name := range names {
-		isAsked := slices.ContainsFunc(asked, func(p peer) bool { return p.Peer == name })
+		isAsked := slices.ContainsFunc(queried, func(p peer) bool { return p.Peer == name })
 		if name != m.name && !isAsked && !memberListEntry(st, name).Witness {
 			absent.add(name, errNoLink)
 		}

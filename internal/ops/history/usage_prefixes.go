@@ -153,10 +153,10 @@ func (n *prefixNode) parts() []string {
 
 // fold merges n's small children into its wildcard children. A child stays separate only if it is
 // among the maxKept largest children, and has at least minBytes bytes.
-func (t *prefixTree) fold(n *prefixNode, keep int, least int64) {
+func (t *prefixTree) fold(n *prefixNode, maxKept int, minBytes int64) {
 	n.folded = true
 	for i, part := range slices.DeleteFunc(n.parts(), isStar) {
-		if c := n.children[part]; i >= keep || c.Bytes < least {
+		if c := n.children[part]; i >= maxKept || c.Bytes < minBytes {
 			delete(n.children, part)
 			t.move(c, n, starFor(part))
 		}

@@ -62,10 +62,10 @@ func parseDatabase(arg []byte) (int64, error) {
 
 // parseCount parses a number of members. It returns errInvalid if the argument is not an integer,
 // or is less than minCount. The result is capped at math.MaxInt32, since no collection is larger.
-func parseCount(arg []byte, least int64, otherwise error) (int, error) {
+func parseCount(arg []byte, minCount int64, errInvalid error) (int, error) {
 	n, ok := wire.ParseInt(arg)
-	if !ok || n < least {
-		return 0, otherwise
+	if !ok || n < minCount {
+		return 0, errInvalid
 	}
 	return int(min(n, math.MaxInt32)), nil
 }

@@ -60,13 +60,13 @@ func increment(ks *keyspace.Session, w *wire.Writer, key []byte, n int64) error 
 
 // addInt adds n to the integer in old. A missing value counts as 0. It returns errNotNumber if old
 // is not an integer.
-func addInt(old string, found bool, n int64, notNumber error) (int64, error) {
+func addInt(old string, found bool, n int64, errNotNumber error) (int64, error) {
 	if !found {
 		return n, nil
 	}
 	base, ok := wire.ParseInt([]byte(old))
 	if !ok {
-		return 0, notNumber
+		return 0, errNotNumber
 	}
 	if overflows(base, n) {
 		return 0, wire.Error("ERR increment or decrement would overflow")
@@ -145,12 +145,12 @@ func parseOldFloat(old string, found bool, notNumber error) (*big.Float, error) 
 
 // parseIncrement parses the argument of INCRBYFLOAT or HINCRBYFLOAT. It returns errInfinite if the
 // argument is an infinity.
-func parseIncrement(arg []byte, infinite error) (*big.Float, error) {
+func parseIncrement(arg []byte, errInfinite error) (*big.Float, error) {
 	if n, ok := parseFloat(text(arg)); ok {
 		return n, nil
 	}
 	if f, err := strconv.ParseFloat(text(prefix(arg, 16)), 64); err == nil && math.IsInf(f, 0) {
-		return nil, infinite
+		return nil, errInfinite
 	}
 	return nil, errFloat
 }

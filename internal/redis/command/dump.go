@@ -86,10 +86,10 @@ func parseRestoreOptions(args [][]byte) (o restoreOptions, err error) {
 
 // checkUpTo checks that an argument is an integer from 0 to limit. It returns errOutOfRange for an
 // integer outside that range.
-func checkUpTo(arg []byte, most int64, otherwise wire.Error) error {
+func checkUpTo(arg []byte, limit int64, errOutOfRange wire.Error) error {
 	n, err := ParseInt(arg)
-	if n < 0 || n > most {
-		return otherwise
+	if n < 0 || n > limit {
+		return errOutOfRange
 	}
 	return err
 }

@@ -215,8 +215,8 @@ func persistField(e *collection.Edit, name string) int8 {
 // type first, so the result is WRONGTYPE if the key holds another type, and errInvalid otherwise.
 // The type is checked with an empty edit instead of a read, because a command with the flag Series
 // may access its key only through Edit.
-func wrongTypeOr(ks *keyspace.Session, key []byte, invalid error) error {
-	return cmp.Or(ks.Edit(key, collection.Hash, "", func(*collection.Edit) error { return nil }), invalid)
+func wrongTypeOr(ks *keyspace.Session, key []byte, errInvalid error) error {
+	return cmp.Or(ks.Edit(key, collection.Hash, "", func(*collection.Edit) error { return nil }), errInvalid)
 }
 
 const (

@@ -175,12 +175,12 @@ func Aborted(why error) wire.Error {
 
 // RunQueued runs the commands of a transaction, and writes their replies as an array. It calls
 // beforeEach before it runs each command.
-func (r *Runner) RunQueued(w *wire.Writer, queued []Request, before func(Request)) error {
+func (r *Runner) RunQueued(w *wire.Writer, queued []Request, beforeEach func(Request)) error {
 	from, tx := len(w.B), r.Session.Transaction()
 	w.Refused = nil
 	w.Array(len(queued))
 	for _, q := range queued {
-		before(q)
+		beforeEach(q)
 		if err := r.Session.SelectErr(); err != nil && q.Command.TouchesData() { // an earlier SELECT was refused
 			r.Fail(w, err)
 		} else {

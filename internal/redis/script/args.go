@@ -104,8 +104,8 @@ func optInt(l *state, i, otherwise int) int {
 // optPosition returns argument i as a 1-based position in a string of length size, or
 // defaultPosition if the argument is absent. A negative position counts from the end. The result is
 // clamped to the range from 0 to size+1.
-func optPosition(l *state, i, otherwise, size int) int {
-	position := int64(otherwise)
+func optPosition(l *state, i, defaultPosition, size int) int {
+	position := int64(defaultPosition)
 	if !l.arg(i).isNil() {
 		position = truncateToInt64(checkNumber(l, i))
 	}

@@ -41,17 +41,17 @@ var jsonFuncs = map[string]nativeFunc{
 
 // arrayShape returns the largest integer key of a table, and its number of keys. ok reports whether
 // all keys are positive integers.
-func arrayShape(t *table) (most, n int, ok bool) {
+func arrayShape(t *table) (maxKey, n int, ok bool) {
 	ok = true
 	for k := range t.all {
 		n++
 		if k.n < 1 || k.n != float64(int(k.n)) {
 			ok = false
 		} else {
-			most = max(most, int(k.n))
+			maxKey = max(maxKey, int(k.n))
 		}
 	}
-	return most, n, ok
+	return maxKey, n, ok
 }
 
 // scalarBytes is enough buffer space for an encoded number and the punctuation around it.

@@ -70,25 +70,25 @@ func (l *state) becomeHeavy(used, goal uint64) {
 
 // checkHeap aborts the run if the heap is too large, or would be too large after allocating
 // extraBytes.
-func (l *state) checkHeap(more uint64) {
+func (l *state) checkHeap(extraBytes uint64) {
 	m := &l.meter
 	used, goal := readMemory()
 	if !m.heavy {
 		l.becomeHeavy(used, goal)
 	}
 	switch most := m.heapLimit + heldFactor*m.held; {
-	case used+more <= m.heapLimit:
+	case used+extraBytes <= m.heapLimit:
 	case l.run.Heap != nil:
-		if err := l.run.Heap.Reserve(max(int(more), largeAllocation)); err != nil {
+		if err := l.run.Heap.Reserve(max(int(extraBytes), largeAllocation)); err != nil {
 			l.abort(ErrMemory)
 		}
-	case used+more > most:
+	case used+extraBytes > most:
 		// Collect garbage before giving up. Continue only if that leaves 1/32 of the limit free,
 		// because otherwise the run would spend most of its time collecting.
 		const sparePart = 32
 		l.collect()
 		used, _ = readMemory()
-		if used+more > most-most/sparePart {
+		if used+extraBytes > most-most/sparePart {
 			l.abort(ErrMemory)
 		}
 	}

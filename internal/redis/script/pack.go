@@ -31,24 +31,24 @@ var packFuncs = map[string]nativeFunc{
 // unpack decodes at most maxValues values from the first argument, starting at offset from, and
 // pushes them. If withOffset is set, the first result is the offset after the decoded values, or -1
 // at the end of the input.
-func unpack(l *state, most, from int, place bool) int {
+func unpack(l *state, maxValues, from int, withOffset bool) int {
 	s := checkString(l, 1)
-	if most < 0 || from < 0 || from > len(s) {
+	if maxValues < 0 || from < 0 || from > len(s) {
 		l.fail("Start offset %d greater than input length %d.", from, len(s))
 	}
 	u := unpacker{l: l, b: s[from:]}
 	first := l.top
-	if place {
+	if withOffset {
 		l.push(number(-1))
 	}
-	for n := 0; len(u.b) > 0 && n < most; n++ {
+	for n := 0; len(u.b) > 0 && n < maxValues; n++ {
 		v, err := u.value(0)
 		if err != nil {
 			l.fail("%v", err)
 		}
 		l.push(v)
 	}
-	if place && len(u.b) > 0 {
+	if withOffset && len(u.b) > 0 {
 		l.stack[first] = number(len(s) - len(u.b))
 	}
 	return l.top - first
@@ -62,9 +62,9 @@ const maxPack = 16
 // up to maxFixLength is stored in the low bits of the type byte, whose base value is fix. wide
 // holds the type bytes for 8-, 16- and 32-bit lengths, with 0 for an 8-bit form that does not
 // exist.
-func appendPackHeader(b []byte, fix byte, most int, wide [3]byte, n int) []byte {
+func appendPackHeader(b []byte, fix byte, maxFixLength int, wide [3]byte, n int) []byte {
 	switch {
-	case n <= most:
+	case n <= maxFixLength:
 		return append(b, fix|byte(n))
 	case n <= math.MaxUint8 && wide[0] != 0:
 		return append(b, wide[0], byte(n))

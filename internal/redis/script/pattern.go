@@ -341,9 +341,9 @@ func (m *matcher) capture(i, s, e int) value {
 
 // push pushes the captures, and returns their number. If the pattern has no captures and
 // orWholeMatch is set, it pushes the whole match instead.
-func (m *matcher) push(s, e int, whole bool) int {
+func (m *matcher) push(s, e int, orWholeMatch bool) int {
 	n := len(m.captures)
-	if n == 0 && whole {
+	if n == 0 && orWholeMatch {
 		n = 1
 	}
 	for i := range n {
@@ -371,12 +371,12 @@ func (m *matcher) next(s int) (from, to int) {
 }
 
 // find implements string.find if withPositions is set, and string.match otherwise.
-func find(l *state, places bool) int {
+func find(l *state, withPositions bool) int {
 	m := matcher{l: l, s: checkString(l, 1), p: checkString(l, 2)}
 	from := min(max(optPosition(l, 3, 1, len(m.s))-1, 0), len(m.s))
 	// Use a plain substring search if the caller asks for one, or if the pattern has no special
 	// characters.
-	if places && (l.arg(4).isTrue() || !strings.ContainsAny(m.p, "^$*+?.([%-")) {
+	if withPositions && (l.arg(4).isTrue() || !strings.ContainsAny(m.p, "^$*+?.([%-")) {
 		i := strings.Index(m.s[from:], m.p)
 		if i < 0 {
 			l.push(value{})
@@ -391,7 +391,7 @@ func find(l *state, places bool) int {
 		l.push(value{})
 		return 1
 	}
-	if !places {
+	if !withPositions {
 		return m.push(s, e, true)
 	}
 	l.push(number(s + 1))

@@ -103,17 +103,17 @@ func raise(l *state, text string) { l.throw(taggedTable(l, "err", str(text))) }
 
 // call implements redis.call if raiseErrors is set, and redis.pcall otherwise. redis.call raises a
 // command's error, while redis.pcall returns the error as a table.
-func (r *Run) call(l *state, fails bool) int {
+func (r *Run) call(l *state, raiseErrors bool) int {
 	n := l.argCount()
 	if n == 0 {
-		return refuseCall(l, fails, "ERR Please specify at least one argument for this redis lib call")
+		return refuseCall(l, raiseErrors, "ERR Please specify at least one argument for this redis lib call")
 	}
 	// Convert the arguments to strings in place, and limit their total size.
 	size := 0
 	words := l.stack[l.base:l.top]
 	for i, v := range words {
 		if !v.isText() {
-			return refuseCall(l, fails, "ERR Lua redis lib command arguments must be strings or integers")
+			return refuseCall(l, raiseErrors, "ERR Lua redis lib command arguments must be strings or integers")
 		}
 		if v.isNumber() {
 			words[i] = l.commandWord(v.n)
@@ -127,7 +127,7 @@ func (r *Run) call(l *state, fails bool) int {
 	if err != nil {
 		l.fail("%v", err)
 	}
-	if t := v.table(); t != nil && fails && !t.field("err").isNil() {
+	if t := v.table(); t != nil && raiseErrors && !t.field("err").isNil() {
 		l.throw(v)
 	}
 	l.push(v)
@@ -136,8 +136,8 @@ func (r *Run) call(l *state, fails bool) int {
 
 // refuseCall reports invalid arguments: it raises the error for redis.call, and returns the error
 // as a table for redis.pcall.
-func refuseCall(l *state, fails bool, text string) int {
-	if fails {
+func refuseCall(l *state, raiseErrors bool, text string) int {
+	if raiseErrors {
 		raise(l, text)
 	}
 	return result(l, taggedTable(l, "err", str(text)))

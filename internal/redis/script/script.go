@@ -89,9 +89,9 @@ func (r *Run) Cancel(why error) { r.cancelled.Store(&why) }
 
 // Do runs the script, and writes its result or error to w. A timeLimit of 0 means no limit. Call Do
 // once per Prepare.
-func (r *Run) Do(w *wire.Writer, most time.Duration) {
+func (r *Run) Do(w *wire.Writer, timeLimit time.Duration) {
 	l := r.state
-	l.meter.start(most)
+	l.meter.start(timeLimit)
 	thrown := l.protect(l.newClosure(r.s.proto), 0)
 	// Writing the result can exceed a limit too. In that case, drop the partial reply.
 	if thrown == nil {

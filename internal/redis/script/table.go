@@ -238,7 +238,7 @@ func (t *table) inArray(key value) bool {
 
 // bestArraySize returns the largest power of two for which more than half of the array slots would
 // be in use after newKey is added. It returns 0 if there is no such size.
-func (t *table) bestArraySize(added value) (size int) {
+func (t *table) bestArraySize(newKey value) (size int) {
 	var byPower [arrayBits + 1]int32 // byPower[p] counts the keys that first fit in an array of size 2^p
 	total := 0
 	count := func(key int) {
@@ -247,7 +247,7 @@ func (t *table) bestArraySize(added value) (size int) {
 			total++
 		}
 	}
-	count(arrayKey(added))
+	count(arrayKey(newKey))
 	for i := range t.array.len() {
 		if !t.array.at(i).isNil() {
 			count(i + 1)
@@ -317,14 +317,14 @@ func (t *table) sizeHash(entries int) {
 
 // setItems stores a batch of a table constructor's positional items, starting at index offset+1. It
 // grows the array part to hold all of them.
-func (t *table) setItems(before int, items []value) {
-	if last := before + len(items); last > int(t.arraySize) {
+func (t *table) setItems(offset int, items []value) {
+	if last := offset + len(items); last > int(t.arraySize) {
 		t.array.reserve(last)
 		t.sizeArray(last)
 		t.sizeHash(int(t.hashSize))
 	}
 	for i, v := range items {
-		t.setItem(before+i+1, v)
+		t.setItem(offset+i+1, v)
 	}
 }
 
