@@ -103,7 +103,7 @@ func Sets(paths []string) ([]Set, error) {
 		for _, d := range subs {
 			if sub := In(filepath.Join(p, d.Name())); d.IsDir() && len(sub) > 0 {
 				add(d.Name(), sub...)
-				// Setting files only records that something was found, for the check below.
+				// This assignment only records that something was found, for the check below.
 				files = sub
 			}
 		}

@@ -42,8 +42,8 @@ func (c *acknowledgeCmd) Run(ctx context.Context, s *console.Streams) error {
 	var outcomes []string
 	for _, client := range clients {
 		defer client.Close()
-		// Read the tier's alert first, because Acknowledge clears the alert and returns only
-		// partitions.
+		// Read the alert about keys lost in the backing tier first. Acknowledge clears that alert
+		// too, but returns only the network partitions.
 		if st, err := client.Status(ctx); err == nil && st.Order != nil && st.Order.TierLoss != "" {
 			outcomes = append(outcomes, "the tier has lost keys: "+st.Order.TierLoss)
 		}

@@ -167,8 +167,8 @@ func (c *backupCmd) downloadBackup(conn *respclient.Conn, s *console.Streams) (r
 	return r, err
 }
 
-// replaceFile atomically replaces the file at path with the output of write. It refuses to replace
-// anything but a regular file, such as a device or a pipe.
+// replaceFile atomically replaces the file at path with what the callback writes. It refuses if the
+// path exists but is not a regular file, for example a device or a pipe.
 func replaceFile(path string, write func(io.Writer) error) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
 		return &console.Problem{Saw: path + " is not a regular file", Do: "name a file, or - for standard output"}
@@ -208,8 +208,8 @@ func (r *backupResult) copyAndVerify(to io.Writer, from io.Reader, meter *progre
 	}
 }
 
-// A stickyErrorWriter remembers its first write error. It is used behind an io.TeeReader, whose
-// reader may drop the error once it has received enough bytes.
+// A stickyErrorWriter remembers its first write error. An io.TeeReader reports a write error as a
+// read error, which the reading side may ignore once it has enough bytes.
 type stickyErrorWriter struct {
 	io.Writer
 	err error

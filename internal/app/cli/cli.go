@@ -140,8 +140,8 @@ func Main(now func() time.Time) int {
 	var cli commands
 	cli.Run.Now, cli.Doctor.Parse = now, RunOptions
 	s := console.Streams{In: os.Stdin, Out: console.NewScreen(os.Stdout), Err: console.NewScreen(os.Stderr)}
-	// Take over the sockets that a previous process left with systemd. This happens before the
-	// flags are parsed, because invalid flags end the process early.
+	// Remove the sockets of a previous process from systemd's store, so that they close when this
+	// process exits. Do that before parsing the flags, because invalid flags end the process early.
 	if err := service.EmptyStore(); err != nil {
 		s.Err.Printf("systemd still holds the sockets of the last process: %v\n", err)
 	}
@@ -166,7 +166,8 @@ func Main(now func() time.Time) int {
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// Call Run directly instead of through kong, for the reason given at parse.
+	// Call Run directly. Kong's own dispatch uses reflection that would add 12 MB to the
+	// executable; see parse.
 	err = line.Selected().Target.Addr().Interface().(command).Run(ctx, &s)
 	stop()
 	return s.Finish(err)

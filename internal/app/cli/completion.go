@@ -41,8 +41,9 @@ func (c *completionCmd) Run(_ context.Context, s *console.Streams) error {
 // lateral complete is a candidate, a tab and a description; the line ":files" asks the shell to
 // complete file names.
 //
-// A generator of static scripts, such as king, would need a shell command in a struct tag for every
-// value that comes from running services, such as region names.
+// A library that generates static scripts from the kong model, such as king, is not used. It would
+// need a shell command in a struct tag for every value that comes from running services, such as
+// region names.
 var completionScripts = map[string]string{
 	// bash splits --flag=value into three words, and replaces only the last one by a
 	// candidate; lateral complete takes that into account.
@@ -248,8 +249,8 @@ func (t *partialLine) findFlag(name string) *kong.Flag {
 	return nil
 }
 
-// flagCandidates returns the flags that begin with start, except for flags that were already given
-// and cannot be repeated.
+// flagCandidates returns the flags that begin with the typed prefix, except for flags that were
+// already given and cannot be repeated.
 func (t *partialLine) flagCandidates(start string) (out []string) {
 	for _, f := range t.availableFlags() {
 		name := "--" + f.Name
@@ -274,8 +275,9 @@ func (t *partialLine) commandCandidates(start string) (out []string) {
 	return out
 }
 
-// valueCandidates returns the known values of a flag or argument that begin with start: enum
-// values, file names, services or regions. Each candidate is prefixed with before.
+// valueCandidates returns the known values of a flag or argument that begin with the typed prefix:
+// enum values, file names, services or regions. flagPart, such as "--log=", is prepended to each
+// candidate.
 func (t *partialLine) valueCandidates(v *kong.Value, before, start string) (out []string) {
 	var list []string
 	kind := v.Name

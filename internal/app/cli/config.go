@@ -133,9 +133,9 @@ func lintServices(list []preflight.Service) lintReport {
 	return l
 }
 
-// checkSecrets verifies the cluster secret files of services whose flags are unknown; package
-// preflight checks the other services. A missing or unreadable file is only a warning, because the
-// check may run on another host or as another user.
+// checkSecrets verifies the cluster secret files of the services that were given only as files,
+// without flags. Package preflight has already checked the others. A missing or unreadable file is
+// only a warning, because the check may run on another host or as another user.
 func checkSecrets(services []preflight.Service) (list []ccf.Finding) {
 	seen := map[string]bool{"": true}
 	for _, v := range services {
@@ -205,8 +205,8 @@ Examples:
 }
 
 func (c *showCmd) Run(ctx context.Context, s *console.Streams) error {
-	// A configuration may come with an error. What could be read is printed first, and the error is
-	// returned last.
+	// If the files have errors, configuration still returns what it could read. Print that first,
+	// and return the error last.
 	cfg, err := c.configuration(ctx, s)
 	if cfg == nil {
 		return err

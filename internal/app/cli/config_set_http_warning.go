@@ -10,8 +10,8 @@ import (
 	"lateral/internal/ops/inspect"
 )
 
-// warnOpenHTTP warns about HTTP ports on any host that give access without the password which has
-// just been set.
+// warnOpenHTTP is called after the Redis password has been set. It warns about each HTTP port in
+// the cluster that still gives access to the data without authentication.
 func (r *runningService) warnOpenHTTP(ctx context.Context, s *console.Streams) {
 	problems, err := r.problems(ctx)
 	if err != nil {

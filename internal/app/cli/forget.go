@@ -118,7 +118,8 @@ func (c *forgetCmd) show(out *console.Screen, list []unreachablePeer) {
 		t.Add(x.Service, x.Endpoint, textfmt.Host(x.Name), x.ID, text)
 	}
 	hasOwnNames := func(x unreachablePeer) bool { return textfmt.Host(x.Name) == x.Name }
-	// Hide the endpoint column if all peers use the default endpoint.
+	// Hide the endpoint column if all peers use the default service and endpoint names, which
+	// textfmt.Host strips.
 	if !slices.ContainsFunc(list, hasOwnNames) {
 		t.Drop(1)
 	}

@@ -72,7 +72,7 @@ func printTree(s *console.Screen, v cache.Value) error {
 	return err
 }
 
-// printValue prints the value in a reply, as text if possible and as the stored bytes if raw is
+// printValue prints the value in a reply. It decodes the value to text if possible, unless raw is
 // set. It returns console.No if the key was not found.
 func printValue(o *inspect.Selector, s *console.Streams, rep *cache.Reply, raw bool) error {
 	if !rep.Found {

@@ -28,9 +28,9 @@ var flagAliases = []struct{ flag, usual string }{
 // rareFlags lists the flags of lateral run that a cluster of Redis databases does not need.
 var rareFlags = []string{"define", "busy-poll", "ready-nodes", "resp-map", "ephemeral", "image-defaults"}
 
-// helpPrinter returns a help printer that omits flagAliases and rareFlags from the help of lateral
-// run, unless all is set. The flags are hidden only while the help is printed, so the manual page
-// and shell completion still include them.
+// helpPrinter returns a printer for --help. Unless its argument is true, the printer omits
+// flagAliases and rareFlags from the help of lateral run. It hides those flags only when it runs,
+// so the manual page and shell completion still include them.
 func helpPrinter(all bool) kong.HelpPrinter {
 	return func(options kong.HelpOptions, c *kong.Context) error {
 		command := c.Selected()

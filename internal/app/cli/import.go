@@ -265,8 +265,8 @@ func (c *importCmd) tlsConfig() (*tls.Config, error) {
 	return config, nil
 }
 
-// importProblem adds the consequence and a remedy to an import error. changed is whether the
-// cluster's data was already modified.
+// importProblem adds the consequence and a remedy to an import error. The second argument says
+// whether the import had already modified the cluster's data.
 func importProblem(err error, changed bool) error {
 	if p, ok := errors.AsType[*console.Problem](err); ok {
 		return p

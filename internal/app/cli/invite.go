@@ -181,9 +181,10 @@ func (c *inviteCmd) ownAddresses(m *localMember) ([]string, error) {
 	return c.addresses(m.port(), cmp.Or(l.AdvertiseHost, boundHost(l.TcpListenerHost)))
 }
 
-// withPermanentHosts returns own plus one address of every other host that is not ephemeral, so
-// that the invitation still works when this host is gone. If the node reports no host list, the
-// addresses from this host's own invitation are used instead.
+// withPermanentHosts returns this host's addresses, given as the argument, plus one address of
+// every other host that is not ephemeral. The invitation then still works when this host is gone.
+// If the node reports no list of hosts, the addresses from the invitation that this host joined
+// with are added instead.
 func (m *localMember) withPermanentHosts(own []string) []string {
 	others := m.endpoint.Lateral.InvitedBy
 	if o := m.status.Order; o != nil && len(o.Hosts) > 0 {

@@ -84,7 +84,7 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 
 // needsNoPeer reports whether join can succeed although the node has no link to a peer. One host of
 // a new cluster has to be the first, and a repeated join must not fail because the other hosts are
-// down. named is whether the invitation lists this host.
+// down. isListed says whether the invitation lists this host.
 func needsNoPeer(st *cache.Status, named bool) bool {
 	if st.Order == nil {
 		return named && st.Node != ""
@@ -146,8 +146,8 @@ func (c *joinCmd) readInvitation(ctx context.Context, s *console.Streams) (invit
 func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitation, peers []invitation.Setting) (answered bool, err error) {
 	m.meshPort = cmp.Or(m.meshPort, v.Port())
 	answering, unreached := m.withoutOwnAddresses(v).Reach(ctx)
-	// A refusal normally means that the invitation is wrong. It is expected when a wrong invitation
-	// is being replaced, because one host has to get the corrected invitation while the others
+	// If a host rejects the secret, the invitation is normally wrong. The exception is when this
+	// invitation corrects an earlier wrong one: some host has to get it first, while the others
 	// still use the old one.
 	isCorrection := m.clusterRemoved && !c.Light && (m.isListedIn(v) || isUnfounded(&m.status))
 	if errors.Is(unreached, invitation.ErrRefused) && !isCorrection {
@@ -159,9 +159,9 @@ func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitat
 	}
 	settings := append(peers, c.role().Settings()...)
 	if len(answering) == 0 {
-		// No host answered, so require two hosts to found the cluster. A cluster's first invitation
-		// lists only its first host. If that host is reinstalled and given the invitation, it must
-		// not found the cluster again while the others are down.
+		// No host answered, so do not let this host found the cluster alone. It may be the
+		// cluster's first host, reinstalled, and given the original invitation that lists no other
+		// host. It must not found the cluster again while the others are down.
 		settings = append(settings, invitation.Setting{Key: "FoundingHosts", Value: "2"})
 	}
 	// Read the stored settings before the files change, to tell the user which settings a light
@@ -230,8 +230,9 @@ func (c *joinCmd) checkDirection(ctx context.Context, m *localMember, v invitati
 func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invitation) (answered bool, err error) {
 	settings, removed := c.roleChange(m)
 	dropsKeys := len(settings) > 0 && !c.Ephemeral && m.storedKeyCount(ctx) > 0
-	// A host that rejoins as a new host can take any role. Otherwise a role can only be added, and
-	// only while the server is stopped and no keys would be lost.
+	// Check whether the role may change. A host that rejoins as a new host can take any role.
+	// Otherwise a role such as --witness can only be added, and only while the server is stopped
+	// and no keys would be lost.
 	switch {
 	case needsReset(&m.status):
 	case len(removed) > 0:

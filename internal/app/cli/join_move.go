@@ -69,8 +69,8 @@ func (m *localMember) hasNothingToLose(ctx context.Context) bool {
 	case m.node != nil:
 		return isUnfounded(&m.status) && m.keyCount() == 0
 	}
-	// The server is not running, so check its files. The first start consumes the grant file, so a
-	// grant that is still there shows that the server has not started since invite or join.
+	// The server is not running, so check its files. invite and join write a grant file, which the
+	// first start deletes or empties. If it still has content, the server has not started since.
 	grant, _ := os.ReadFile(invitation.GrantFile(m.path))
 	dir := m.defaultDataDir()
 	isNew := len(grant) > 0 || (dir != "" && service.HasStayedAlone(dir, m.clusterName()))
@@ -79,8 +79,10 @@ func (m *localMember) hasNothingToLose(ctx context.Context) bool {
 
 // mayMove reports whether the host should discard its cluster settings and join as a new host. That
 // requires that the settings differ from the request, and that nothing is lost without the
-// operator's consent. The keys of a reinstalled host are treated like those of a standalone host:
-// checkDirection protects them.
+// operator's consent.
+//
+// A reinstalled host may move even if it has keys. As for a standalone host, checkDirection then
+// refuses to replace them with an empty cluster.
 func (c *joinCmd) mayMove(ctx context.Context, m *localMember, v invitation.Invitation, k clusterRelation) bool {
 	if k != inSameCluster {
 		return m.hasNothingToLose(ctx) || (m.isAlone() && (c.Force || m.keyCount() == 0 || obstacleOf(&m.status) == cache.ObstacleReinstalled))
@@ -109,7 +111,8 @@ func (c *joinCmd) move(ctx context.Context, m *localMember, v invitation.Invitat
 	if m.writtenByJoin("TcpListenerPort") && (portOfInvitation || c.MeshPort != 0) {
 		keys = append(keys, "TcpListenerPort")
 	}
-	// Remove the requested role too. join writes it again among the new lines.
+	// Also remove the keys of the requested role, because c.join writes them again among the new
+	// lines.
 	for _, s := range c.role().Settings() {
 		keys = append(keys, s.Key)
 	}
@@ -122,8 +125,8 @@ func (c *joinCmd) move(ctx context.Context, m *localMember, v invitation.Invitat
 }
 
 // adoptSecret writes the invitation's secret on a host that has missed a change of its cluster's
-// secret. The host keeps its data. Another host must answer and have keys, which shows that the
-// secret does not come from a reinstalled host.
+// secret. The host keeps its data. Another host must accept the secret and have keys. Otherwise the
+// secret might come from a reinstalled host that has started a new, empty cluster.
 func (c *joinCmd) adoptSecret(ctx context.Context, m *localMember, v invitation.Invitation) error {
 	if l := m.endpoint.Lateral; l.ClusterSecret != "" {
 		return &console.Problem{Saw: l.Where["ClusterSecret"].String() + " has the secret of this host", Do: "put the new one there, and restart the server"}

@@ -16,9 +16,11 @@ import (
 // linkTimeout is how long join waits for the first link.
 const linkTimeout = 10 * time.Second
 
-// awaitPeers waits for the node to link with a peer, and prints the outcome of the join. It returns
-// console.No if there is no link and needsNone reports false. If answered is set, another host is
-// known to be running, so awaitPeers waits for the link even if none is required.
+// awaitPeers waits for the node to link with a peer, and prints the outcome of the join.
+//
+// The callback canDoWithoutPeer reports whether the join can succeed without a link. If it cannot,
+// and there is no link, awaitPeers returns console.No. If peerIsUp is set, another host is known to
+// be running, so awaitPeers waits for the link even if none is required.
 func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, answered bool, needsNone func(*cache.Status) bool) error {
 	st := new(cache.Status)
 	m.awaitStatus(ctx, linkTimeout, func(now *cache.Status) bool {
@@ -56,9 +58,9 @@ func isEntering(st *cache.Status) bool {
 	return st.Order != nil && (st.Order.View == 0 || (st.Order.Brought != nil && st.Order.Brought.Pending))
 }
 
-// awaitEntry waits until a linked node has entered its cluster, and returns its status. It returns
-// earlier if the node reports an obstacle for longer than obstacleTimeout, such as waiting for more
-// hosts.
+// awaitEntry waits until a linked node has been admitted to its cluster, and returns its status. It
+// returns earlier if the node keeps reporting for obstacleTimeout that it cannot serve, for example
+// because it waits for more hosts.
 func (m *localMember) awaitEntry(ctx context.Context, st *cache.Status) *cache.Status {
 	unhindered := time.Now()
 	m.awaitStatus(ctx, linkTimeout, func(now *cache.Status) bool {

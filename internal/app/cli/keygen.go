@@ -71,7 +71,8 @@ func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 		return chownToServiceUser(c.File)
 	}
 	user := secret.Me()
-	// The file belongs to the service's user and keeps that owner, so root accepts any owner.
+	// The file must normally belong to the current user. Root may edit the file of the service's
+	// user, and the owner stays the same.
 	if user == 0 {
 		user = secret.Owner
 	}

@@ -67,8 +67,8 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	if last && unfit != nil {
 		return &console.Problem{Saw: "this is the last host, and " + unfit.Error(), Do: "start it without the cluster's settings; it keeps the data"}
 	}
-	// --force works only if the files can be changed. Otherwise nothing would keep the host out of
-	// the cluster.
+	// With --force, the host leaves without the cluster's agreement, and only its changed files
+	// keep it from rejoining. So ignore the flag if the files cannot be changed.
 	c.Force = c.Force && unfit == nil
 	if !last {
 		if err := c.leave(ctx, s, node); err != nil {

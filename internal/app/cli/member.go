@@ -41,10 +41,11 @@ type localMember struct {
 	path     string       // the cache.ccf, which may not exist yet
 	sources  []ccf.Source // file contents; sources[0] belongs to path
 	endpoint ccf.Auxiliary
-	// customized is set if the files have settings that a file written by lateral join would lack.
+	// customized is set if the files have settings beyond those that lateral join writes.
 	customized bool
-	// impliesMode is set if the file uses only short keys and no explicit Mode. Once fully
-	// qualified keys are added, the short keys apply only if Mode is written out.
+	// impliesMode is set if the file uses only the short syntax, without the jcs. prefixes, and has
+	// no Mode line. Once fully qualified keys are added, the short keys apply only if Mode is
+	// written out, so setText adds that line.
 	impliesMode    bool
 	packaged       bool // path belongs to the packaged lateral.service
 	explicitConfig bool // path was chosen with --config
@@ -248,14 +249,16 @@ func (m *localMember) configuredSecrets() ([]secret.Secret, error) {
 	return list, err
 }
 
-// addClusterSettings appends the settings that the files lack for the invitation's cluster, and
-// writes the secret if there is none. Existing lines are not changed. If the cluster is new to the
-// files, it also writes the grant file, which allows the next start to found the cluster.
+// addClusterSettings appends the settings for the invitation's cluster that the files do not have
+// yet, and writes the secret if there is none. Existing lines are not changed. If the cluster is
+// new to the files, it also writes the grant file, a marker that allows the next start to found the
+// cluster.
 func (m *localMember) addClusterSettings(v invitation.Invitation, peers []invitation.Setting) (changed bool, err error) {
 	entered := strings.Contains(m.text(), invitation.EnteredComment)
 	l := m.endpoint.Lateral
-	// Refuse if the files have no secret but the running server is linked with peers, because the
-	// new settings would be overridden or would disconnect it.
+	// Refuse if the files have no secret but the running server is linked with peers. Either the
+	// server gets its cluster from flags, which would override the new settings, or it runs without
+	// a secret, and the new one would disconnect it.
 	neverSecured := !l.Secured() && !m.clusterRemoved
 	if neverSecured && hasSecret(&m.status) && len(peersOf(&m.status)) > 0 {
 		return false, &console.Problem{Saw: "the server has its cluster from its flags or variables, and not from " + m.path,

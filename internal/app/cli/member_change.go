@@ -126,8 +126,8 @@ func (m *localMember) apply(ctx context.Context, s *console.Streams, write func(
 func (m *localMember) activateUnit(ctx context.Context, s *console.Streams) error {
 	ran := m.node != nil
 	verb, message := "restart", "Restarting"
-	// No node answers and nothing has changed. The server may still be loading its data, so do not
-	// interrupt it with a restart.
+	// If no node answers and nothing has changed, use start rather than restart. The server may
+	// still be loading its data, and must not be interrupted.
 	if !ran && m.change.isEmpty() {
 		verb, message = "start", "Starting"
 	}
@@ -238,8 +238,8 @@ func (m *localMember) isPortTaken(address string, port int) bool {
 	isOwn := func(p sysinfo.Process) bool {
 		return p.PID == m.status.PID || (m.underSystemd() && (p.PID == 1 || isOfPackagedUnit(p.PID)))
 	}
-	// A hidden owner counts as another program, except under systemd, where even root may be unable
-	// to inspect the unit's process.
+	// A socket whose process cannot be inspected counts as another program's. That does not apply
+	// under systemd, where even root may be unable to inspect the unit's own process.
 	hidden := errors.Is(err, sysinfo.ErrHidden) && !m.underSystemd()
 	return (len(owners) > 0 || hidden) && !slices.ContainsFunc(owners, isOwn)
 }

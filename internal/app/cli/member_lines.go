@@ -21,7 +21,7 @@ const leftComment = invitation.LeftComment + "\n"
 // invitationKeys are the keys that determine which cluster a host belongs to.
 var invitationKeys = []string{"ClusterName", "ClusterSecretFile", "ClusterSecret", "AllowUnauthenticatedPeers", "InvitedBy", "DnsPeers"}
 
-// clusterKeys have no meaning outside a cluster.
+// clusterKeys are the ccf keys that have no meaning outside a cluster.
 var clusterKeys = slices.Concat(invitationKeys, []string{"TcpServers", "Witness", "Light", "Ephemeral", "FoundingHosts"})
 
 // writtenByJoin reports whether a key was written by invite or join. That is assumed for every key
@@ -60,8 +60,9 @@ func (m *localMember) textWithout(keys ...string) string {
 	return strings.Join(lines, "")
 }
 
-// setText sets the content of the cache.ccf to text followed by lines, and parses the result. lines
-// must use fully qualified keys. The file keeps its style of line ending.
+// setText sets the content of the cache.ccf to its first argument followed by the second, and
+// parses the result. The appended lines must use fully qualified keys. The file keeps its style of
+// line ending.
 func (m *localMember) setText(text, lines string) error {
 	if m.impliesMode {
 		lines = "\nMode=ordered\n" + lines
@@ -82,8 +83,8 @@ func (m *localMember) makeStandalone() error {
 	return m.removeClusterSettings("\n"+leftComment+m.settingLine("Standalone", "true"), slices.Concat(clusterKeys, keys))
 }
 
-// removeClusterSettings removes keys, which must include invitationKeys, and appends lines. It
-// fails if another file still sets the cluster's name or secret.
+// removeClusterSettings removes the given keys, which must include invitationKeys, and appends the
+// given lines. It fails if another file still sets the cluster's name or secret.
 func (m *localMember) removeClusterSettings(lines string, keys []string) error {
 	text := strings.ReplaceAll(m.textWithout(keys...), clusterComment, "")
 	if err := m.setText(text, lines); err != nil {
@@ -104,7 +105,8 @@ func (m *localMember) undoLeave() error {
 	return m.setText(strings.ReplaceAll(m.textWithout("Standalone"), leftComment, ""), "")
 }
 
-// replaceSettings writes settings in place of their current lines, and deletes the keys in removed.
+// replaceSettings deletes the current lines of the given settings and of the removed keys, and
+// appends the settings with their new values.
 func (m *localMember) replaceSettings(settings []invitation.Setting, removed []string) error {
 	keys := slices.Clone(removed)
 	lines := ""

@@ -142,8 +142,8 @@ func hasSecret(st *cache.Status) bool {
 	return slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Security.Secrets) > 0 })
 }
 
-// obstacleTimeout is how long a newly started node gets to find the other hosts. If it reports an
-// obstacle for longer, commands stop waiting for it.
+// obstacleTimeout is how long a newly started node gets to find the other hosts. If it reports for
+// longer that it cannot serve its databases, commands stop waiting for it.
 const obstacleTimeout = 3 * time.Second
 
 // readyTimeout is how long a command waits for a running node to become ready.
@@ -160,8 +160,8 @@ func (m *localMember) startUnit(ctx context.Context, verb string) error {
 	go func() { restarted <- systemctl(restartCtx, packagedUnit, verb) }()
 	poll := time.NewTicker(200 * time.Millisecond)
 	defer poll.Stop()
-	// Poll the new node while systemctl blocks. absent is the last time at which no new node
-	// answered, and unhindered is the last time at which no obstacle was reported.
+	// Poll the new node while systemctl blocks. Stop if it has reported a reason why it cannot
+	// serve for obstacleTimeout, or has been running for readyTimeout.
 	old := m.status.Node
 	absent, unhindered := time.Now(), time.Now()
 	for time.Since(unhindered) < obstacleTimeout && time.Since(absent) < readyTimeout {
@@ -244,8 +244,8 @@ func (m *localMember) restartInPlace(ctx context.Context) (restarted bool, err e
 	return true, nil
 }
 
-// awaitStatus polls the node's status until wanted accepts it, and reports false on timeout. While
-// the node does not answer, wanted gets a zero status.
+// awaitStatus polls the node's status until the callback accepts it, and reports false on timeout.
+// While the node does not answer, the callback gets a zero status.
 func (m *localMember) awaitStatus(ctx context.Context, maxWait time.Duration, wanted func(*cache.Status) bool) (*cache.Status, bool) {
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()

@@ -72,16 +72,16 @@ func (c *meshCmd) passes(r *inspect.Report) bool {
 	return r.Healthy
 }
 
-// surveyAll asks the local services, or only the named service, about the mesh. wanted is the
-// minimum number of nodes.
+// surveyAll asks the local services, or only the named service, about the mesh. minNodes is the
+// number of nodes that a complete mesh must have at least.
 func surveyAll(ctx context.Context, p *inspect.Locator, service string, wanted int) (*inspect.Report, error) {
 	return surveyUntilStable(func() ([]*web.Client, error) { return p.Services(service) },
 		func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, wanted) })
 }
 
-// surveyUntilStable surveys the services that list returns. If the mesh looks complete but the set
-// of services has changed meanwhile, it repeats the survey, because a new service may know of
-// missing links.
+// surveyUntilStable lists the services and surveys them, using the two callbacks. If the mesh looks
+// complete but the set of services has changed meanwhile, it repeats the survey, because a new
+// service may know of missing links.
 func surveyUntilStable(list func() ([]*web.Client, error), ask func([]*web.Client) *inspect.Report) (*inspect.Report, error) {
 	cs, err := list()
 	for err == nil {

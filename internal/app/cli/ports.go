@@ -79,8 +79,8 @@ func (c *portsCmd) Run(_ context.Context, s *console.Streams) error {
 		t.Add(u.Service, u.Endpoint, u.Protocol, u.Address, u.Port, u.Use, u.At)
 	}
 	if !slices.ContainsFunc(list, func(v preflight.Service) bool { return service.NounsOf(v.Config) == textfmt.JCS }) {
-		// Redis users do not know endpoints. Rename the column but keep it, because scripts count
-		// the columns.
+		// Redis users do not know the term endpoint. Rename the column rather than dropping it,
+		// because scripts rely on the position of the columns.
 		t.Head[1] = "listener"
 		for i, u := range uses {
 			if clientUses[u.Endpoint] == "" {

@@ -67,7 +67,7 @@ func (c *putCmd) Run(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "--tag: " + err.Error(), Do: "use at most 16 tags of 1 to 255 bytes", Err: err}
 	}
 	if c.MaxLife > 0 || c.MaxIdle > 0 || tags != "" {
-		// a zero duration selects the region's default
+		// A zero duration selects the region's default.
 		cmd.Attr = &cache.Attributes{MaxLife: c.MaxLife, MaxIdle: c.MaxIdle, Tags: tags}
 	}
 	if cmd.Acks, err = parseAcks(c.Acks); err != nil {

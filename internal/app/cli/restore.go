@@ -117,8 +117,8 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 	case c.Delete:
 		return c.delete(s, client, &matches[0])
 	}
-	// Only a prefix matched. Print the notes of the listing, because the restore point that the
-	// user meant may be missing from the list.
+	// Only a prefix matched, so the user may have meant another restore point that is missing from
+	// the list. Print the list's notes, which say what may be missing.
 	if c.Name != matches[0].Name {
 		for _, text := range notes {
 			view.note(text)
@@ -227,8 +227,9 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 	return c.report(s, e, "wrote "+e.Name+" to "+c.To+loadAdvice(e))
 }
 
-// loadAdvice returns a hint with the flags needed to restore the exported file of e, or "" if e has
-// all data. Without those flags, restoring a partial file would remove all other keys.
+// loadAdvice returns a hint with the flags needed to restore the file that --to has written for a
+// restore point. It returns "" if the restore point covers all data. Without those flags, restoring
+// a partial file would remove all other keys.
 func loadAdvice(e *archiveclient.Entry) string {
 	var flags string
 	for _, index := range e.Databases {
@@ -272,16 +273,17 @@ func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *
 		return err
 	}
 	policy := importer.Flush
-	// lateral status shows the paths of partition files, so users may pass one here. Such a file
-	// has only the keys changed during the partition, and must be merged.
+	// The file may hold the writes that were discarded after a network partition, since lateral
+	// status shows those paths. Such a file has only the keys changed during the partition, and
+	// must be merged.
 	if strings.HasPrefix(filepath.Base(c.Name), string(archive.Partition)+"-") {
 		policy = importer.Merge
 	}
 	return c.load(ctx, s, view, file, policy, nil)
 }
 
-// load imports an RDB file into the cluster and prints the result. policy decides what happens to
-// the existing keys, unless --merge or --replace overrides it.
+// load imports an RDB file into the cluster and prints the result. The given policy decides what
+// happens to the existing keys, unless --merge or --replace overrides it.
 func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importView, file *os.File, policy importer.Policy, regions []string) error {
 	if c.Merge {
 		policy = importer.Merge

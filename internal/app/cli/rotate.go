@@ -85,7 +85,7 @@ func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
 	} else {
 		s.Err.Printf("The old secret has ended, and so have all earlier invitations.\n")
 	}
-	// A server of release 173fc03f does not report these hosts.
+	// The list is empty if the server is of release 173fc03f, which does not report it.
 	if len(r.Reached) > 0 {
 		s.Err.Printf("These hosts have the new secret %s: %s.\n", r.Fingerprint, console.Escape(strings.Join(textfmt.Redis.Names(r.Reached), ", ")))
 	}

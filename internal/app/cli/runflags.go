@@ -204,7 +204,8 @@ func declareSettings(run *kong.Node) {
 			f.Name, f.Flag = row.Name, f
 			run.Flags = append(run.Flags, f)
 		}
-		// A flag in another help group has its own syntax, and keeps its own help text.
+		// A flag that is listed in another section of the help is one of Lateral's own, with its
+		// own syntax. It keeps its help text.
 		if f.Group.Key != line.Group.Key {
 			continue
 		}
@@ -295,7 +296,7 @@ func directiveVariables(run *kong.Node, origins, env map[string]string) (lines [
 		if value == "" {
 			continue
 		}
-		// An empty variable counts as unset, so an empty value is written as two quotes.
+		// An empty variable counts as unset, so users write "" to give an empty value.
 		if value == `""` {
 			value = ""
 		}

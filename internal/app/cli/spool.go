@@ -19,10 +19,11 @@ import (
 
 // lateral import and lateral restore keep data in temporary spool files until it is loaded.
 
-// spoolDir returns the directory for spool files: given (--temp-dir) if it is set, and normally ""
-// for the system's temporary directory. In most containers that directory is small and counts
-// towards the memory limit. If it is in memory, the state directory of a running service is used
-// instead.
+// spoolDir returns the directory for temporary spool files. This is the value of --temp-dir if it
+// is set, and otherwise normally "", which selects the system's temporary directory.
+//
+// If the system's directory is in memory, it is usually small and counts towards the memory limit,
+// as in a container. The state directory of a running service is then used instead.
 func spoolDir(ctx context.Context, given string, services *inspect.Selector) (dir string) {
 	if given != "" || !sysinfo.InMemory(os.TempDir()) {
 		return given

@@ -146,7 +146,7 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	if len(t.Rows) > 0 {
 		s.Table("    ", t)
 	}
-	// This line shows the slowest peer that cache regions wait for. It does not apply to Redis
+	// Show how far the slowest peer is behind, which matters for cache regions but not for Redis
 	// databases.
 	if s.Nouns == textfmt.JCS {
 		s.Printf("    %s\n", inspect.StableText(e.Stable))
@@ -219,8 +219,8 @@ var lossNames = map[string]string{
 // maxLosses limits the rows printed for each kind of loss. The JSON output is not limited.
 const maxLosses = 20
 
-// printLosses prints the changes that a bridge has relayed between JCS generations, and the changes
-// that could not be exchanged with Java nodes.
+// printLosses prints the changes that this node has relayed between Java nodes of different JCS
+// versions, and the changes that could not be exchanged with Java nodes.
 func printLosses(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	if len(e.Relayed) > 0 {
 		var ways []string
@@ -327,7 +327,7 @@ func printRemotes(s *console.Screen, regions []cache.RegionStatus) {
 	printSection(s, "Remote tiers", t)
 }
 
-// printEvents prints the rare events of each region.
+// printEvents prints the staleness and the rare events of each region that has any.
 func printEvents(s *console.Screen, regions []cache.RegionStatus) {
 	t := &console.Table{Head: []string{s.Nouns.Region(), "max staleness", "current", "events"}}
 	for _, r := range regions {

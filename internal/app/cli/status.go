@@ -49,8 +49,9 @@ func (c *statusCmd) Run(ctx context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.NoUnless(r.Status.Healthy))
 }
 
-// awaitReport calls ask until it returns a good report or wait has elapsed, and returns the last
-// report. It shows progress meanwhile. If wait is zero, ask is called once.
+// awaitReport polls for a report until the callback ask says that it is good, and returns the last
+// report. It shows progress meanwhile, and gives up after maxWait. If maxWait is zero, it polls
+// once.
 func awaitReport(ctx context.Context, s *console.Streams, wait time.Duration,
 	ask func(context.Context) (r *inspect.Report, good bool, err error), progress func(*inspect.Report) string,
 ) (*inspect.Report, error) {

@@ -96,8 +96,8 @@ func processOf(answer inspect.Answer) (int, error) {
 }
 
 // systemctlStop returns the systemctl command that stops the process, or "" if the process is not
-// the main process of a systemd unit. Being in a unit's cgroup is not enough, because so is any
-// process started from a terminal or by cron.
+// the main process of a systemd unit. Being in a unit's cgroup is not enough, because that is also
+// true of any process started from a terminal or by cron.
 func systemctlStop(proc fs.FS, pid int) string {
 	id := strconv.Itoa(pid)
 	groups, _ := fs.ReadFile(proc, id+"/cgroup")

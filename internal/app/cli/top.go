@@ -192,8 +192,8 @@ func (t *topView) paint(now, before *topSample) {
 }
 
 // rawKeys switches the terminal to raw mode, so that key presses are delivered immediately and not
-// echoed. keys is nil if in is not a terminal. The reading goroutine cannot be interrupted, and
-// runs until the program exits.
+// echoed. The returned channel is nil if the input is not a terminal. The reading goroutine cannot
+// be interrupted, and runs until the program exits.
 func rawKeys(in io.Reader) (keys <-chan byte, restore func()) {
 	f, ok := in.(*os.File)
 	if !ok || !term.IsTerminal(int(f.Fd())) {

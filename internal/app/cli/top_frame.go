@@ -59,7 +59,7 @@ type topFrame struct {
 	sortColumn    topColumn
 	colours       bool
 	width, height int // of the window; 0 for no limit
-	// keys is whether to show the help line for the keyboard.
+	// keys is set if the help line for the keyboard is shown.
 	keys  bool
 	nouns textfmt.Nouns
 }

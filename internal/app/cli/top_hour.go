@@ -64,7 +64,7 @@ var levelCells = map[health.Level]console.Cell{
 // each, followed by the worst finding and the latest events.
 func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	h := now.overview
-	// A short window needs all its lines for the regions.
+	// Omit the overview in a low window, which needs all its lines for the regions.
 	if h == nil || f.height > 0 && f.height < 20 {
 		return
 	}

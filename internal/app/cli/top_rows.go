@@ -46,8 +46,8 @@ func rowsOf(now, before *topSample) (rows []topRow) {
 	return rows
 }
 
-// previousStatus returns the status of node n in the sample before, or an empty status if the
-// service has restarted since.
+// previousStatus returns a node's status in the previous sample, or an empty status if the service
+// has restarted since.
 func previousStatus(before *topSample, n cache.Status) cache.Status {
 	if before != nil {
 		for _, o := range before.nodes {
@@ -59,7 +59,8 @@ func previousStatus(before *topSample, n cache.Status) cache.Status {
 	return cache.Status{}
 }
 
-// computeRates sets the rates from the counters was, which were sampled d earlier.
+// computeRates sets the row's rates by comparing its counters with earlier ones, which were sampled
+// d ago.
 func (r *topRow) computeRates(was *cache.Stats, d time.Duration) {
 	if d <= 0 {
 		return
@@ -116,7 +117,8 @@ func columnForKey(key byte) (topColumn, bool) {
 	return columns[i], true
 }
 
-// sortRows sorts rows by this column in descending order, with unknown values last.
+// sortRows sorts rows by this column's value in descending order, with unknown values last. Ties,
+// and columns without a numeric value, are sorted by region name.
 func (c *topColumn) sortRows(rows []topRow) {
 	slices.SortStableFunc(rows, func(a, b topRow) int {
 		by := 0

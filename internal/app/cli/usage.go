@@ -114,7 +114,7 @@ func validWords(c *kong.Context) (list []string) {
 	return append(list, subcommands(cmp.Or(c.Selected(), c.Model.Node))...)
 }
 
-// suggest returns the word in known that the user probably meant, or "".
+// suggest returns the known word that the user probably meant, or "".
 func suggest(word string, known []string) string {
 	for _, w := range foreignSynonyms[word] {
 		for _, k := range known {

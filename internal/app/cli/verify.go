@@ -97,7 +97,8 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 		printDisputes(s, r)
 		return
 	}
-	// A member with a Why did not take part in the comparison.
+	// Count the members that took part in the comparison. For the others, the field Why holds the
+	// reason.
 	asked := 0
 	for _, m := range r.Members {
 		if m.Why == "" {

@@ -67,8 +67,8 @@ func printExplanation(s *console.Screen, x *cache.Explanation) {
 			access = ageText(h.Clock-h.Accessed) + " ago"
 		}
 		state := string(h.State)
-		// A removal that covers many keys, such as a clear of the region, may be newer than the
-		// key's own version.
+		// Mention a removal that covers many keys, such as a clear of the region, if it is newer
+		// than the key's own version.
 		if h.FloorAt.Compare(h.Stamp) > 0 {
 			state += ", under " + h.Floor
 		}

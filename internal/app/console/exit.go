@@ -45,7 +45,7 @@ func Exit(status int) error {
 	return ExitStatus(status)
 }
 
-// NoUnless returns nil if yes is true, and No otherwise.
+// NoUnless returns nil if its argument is true, and otherwise the exit status No.
 func NoUnless(yes bool) error {
 	if yes {
 		return nil

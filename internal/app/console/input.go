@@ -53,8 +53,8 @@ func (s *Streams) ReadLine(ctx context.Context, prompt string) (string, error) {
 	return s.ask(ctx, prompt, func() ([]byte, error) { return bufio.NewReader(s.In).ReadBytes('\n') })
 }
 
-// ask prints the prompt and returns the line from read. A terminal read cannot be interrupted, so
-// it runs in a goroutine that is abandoned if ctx is cancelled.
+// ask prints the prompt, and returns the line that the callback reads. A terminal read cannot be
+// interrupted, so it runs in a goroutine that is abandoned if ctx is cancelled.
 func (s *Streams) ask(ctx context.Context, prompt string, read func() ([]byte, error)) (string, error) {
 	s.Err.Printf("%s: ", prompt)
 	var line []byte

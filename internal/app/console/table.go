@@ -124,7 +124,7 @@ func (t *Table) Drop(i int) {
 	}
 }
 
-// Narrow shortens the widest column by over characters, but leaves it at least one character wide.
+// Narrow shortens the widest column by n characters, but leaves it at least one character wide.
 func (t *Table) Narrow(over int) {
 	widest := 0
 	for i := range t.Head {

@@ -48,7 +48,7 @@ func EscapeLines(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// Shorten truncates text to room characters. If anything is cut off, the last character is an
+// Shorten truncates text to maxChars characters. If anything is cut off, the last character is an
 // ellipsis.
 func Shorten(text string, room int) string {
 	if utf8.RuneCountInString(text) <= room {

@@ -18,8 +18,8 @@ import (
 // The known directives are the settings in package setting, plus the remaining directives of Redis
 // 6 to 8 and Valkey 9, which are listed here.
 var (
-	// singleValued lists directives with one value, which decides whether the line is accepted,
-	// refused or reported as unused.
+	// singleValued lists the directives that take one value, where that value decides whether the
+	// line is accepted, refused or reported as having no effect.
 	singleValued = strings.Fields(`appenddirname appendfilename cluster-enabled dbfilename daemonize enable-debug-command
 		enable-module-command enable-protected-configs include sanitize-dump-payload
 		tls-auth-clients-user tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file
@@ -93,8 +93,8 @@ var choices = map[string]string{
 // set validates and stores the value of a directive that package setting defines.
 func (r *reader) set(row *setting.Setting, l Line) error {
 	text := strings.Join(l.Args, " ")
-	// The tracking table always has a limit, so a request for none, or for more than the maximum,
-	// has no effect.
+	// Lateral always limits the table for client-side caching. A tracking-table-max-keys of 0
+	// (unlimited), or above the maximum, therefore has no effect.
 	if row == setting.TrackedKeys && isUnlimited(text) {
 		return errUnused
 	}
@@ -127,8 +127,8 @@ func isUnlimited(trackedKeys string) bool {
 	return err == nil && (n == 0 || n > setting.MaxTrackedKeys)
 }
 
-// applyNonSetting applies a directive that package setting does not define. Some directives are
-// only validated here, because finish later reads their last line.
+// applyNonSetting applies a directive that is not among the settings of package setting. Some
+// directives are only validated here, and reader.finish applies their last line later.
 func (r *reader) applyNonSetting(l Line) (err error) {
 	value := l.Args[0]
 	if allowed := strings.Fields(choices[l.Name]); len(allowed) > 0 {

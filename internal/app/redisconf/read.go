@@ -59,7 +59,7 @@ type reader struct {
 	userLines []Line
 }
 
-// Load reads the files and then the flags, so flags take precedence. If texts has an entry for a
+// Load reads the files and then the flags, so flags take precedence. If the map has an entry for a
 // path, that content is used instead of reading the file. A returned error is a ccf.Errors.
 func Load(files []string, flags []Line, texts map[string][]byte) (*Settings, error) {
 	r := &reader{glob: filepath.Glob, read: func(path string) ([]byte, error) {
@@ -110,8 +110,8 @@ func ReadFile(path string) ([]byte, error) {
 	return data, err
 }
 
-// readLines parses a file, and calls use for each directive. Syntax errors are recorded in r, and
-// do not stop the reading.
+// readLines parses a file, and passes each directive to the callback. Syntax errors are recorded in
+// r, and do not stop the reading.
 func (r *reader) readLines(path string, use func(Line)) error {
 	r.files++
 	if slices.Contains(r.open, filepath.Clean(path)) {
@@ -300,8 +300,9 @@ func recognize(path string, data []byte) (bool, error) {
 	return keys == 0 && directives > 0, nil
 }
 
-// securityDirectives lists the access restrictions that mark a file as a redis.conf even if they
-// are written as NAME=VALUE, unless the file uses the name as a ccf variable.
+// securityDirectives lists the directives that restrict access. They must never be silently
+// ignored, so they mark a file as a redis.conf even if they are written as NAME=VALUE. The
+// exception is a file that uses the name as a ccf ${variable}.
 var securityDirectives = []string{"requirepass", "aclfile", "rename-command", "protected-mode", "tls-port", "tls-auth-clients", "unixsocketperm"}
 
 // isAssignment reports whether a line is NAME=VALUE or NAME: VALUE, as in a ccf.

@@ -14,7 +14,8 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// A Password is the SHA-256 hash of a password. A configuration file may contain only the hash.
+// A Password is the SHA-256 hash of a password. Only the hash is kept, since an ACL rule may give
+// no more than that.
 type Password = [sha256.Size]byte
 
 // TLS holds the settings for the TLS port. All fields are zero if tls-port is 0.
@@ -34,8 +35,8 @@ var clientAuth = map[string]tls.ClientAuthType{
 	"yes": tls.RequireAndVerifyClientCert, "optional": tls.VerifyClientCertIfGiven, "no": tls.NoClientCert,
 }
 
-// finishTLS derives r.TLS from the tls-* directives. As in Redis, they do not apply to clients
-// without tls-port.
+// finishTLS derives r.TLS from the tls-* directives. As in Redis, clients get no TLS unless
+// tls-port is set.
 func (r *reader) finishTLS() {
 	r.TLS.Port = int(r.Get(setting.TLSPort).Number)
 	if r.TLS.Port == 0 {

@@ -38,8 +38,9 @@ type Settings struct {
 	AOF        []string // paths of Redis's AOF manifest, and of Redis 6's single AOF
 	AppendOnly bool
 	Persist    bool // snapshots or the append-only file are on
-	Volatile   bool // save turns snapshots off, and the append-only file is off
-	MaxMemory  int64
+	// the save directive turns snapshots off, and the append-only file is off too
+	Volatile  bool
+	MaxMemory int64
 
 	Unprotected bool // protected-mode no
 
@@ -217,8 +218,8 @@ func (r *reader) refuseRoles() {
 		r.fail(r.last["cluster-enabled"], errorWithRemedy("this is no Redis Cluster: every host answers for every key",
 			"remove it, add hosts with lateral invite, and connect without cluster mode"))
 	}
-	// Refuse only the flag, because a script that passes it would wait forever for the command to
-	// return.
+	// Refuse daemonize only as a flag, because a script that passes it would wait forever for the
+	// command to return. In a file it is reported as having no effect.
 	if r.is("daemonize", "yes") && r.HasFlag("daemonize") {
 		r.fail(r.last["daemonize"], errorWithRemedy("lateral run stays in the foreground",
 			"start it with systemctl start lateral, or end the command with &; lateral stop stops it"))

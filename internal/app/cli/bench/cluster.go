@@ -237,7 +237,7 @@ func (b *cluster) close() error {
 	return os.RemoveAll(b.dir)
 }
 
-// padded returns head followed by filler, to make a value of size bytes.
+// padded returns its first argument followed by filler, to make a value of size bytes.
 func padded(head string, size int) string {
 	return head + " " + strings.Repeat("x", max(0, size-len(head)-1))
 }

@@ -143,7 +143,7 @@ func (b *measurement) compare(ctx context.Context, run *throughputRun, last []ma
 }
 
 // awaitArrival polls a member until a put has reached it. It returns false if that has not happened
-// by the deadline giveUp.
+// by the deadline.
 func (b *measurement) awaitArrival(ctx context.Context, at *web.Client, key, value string, giveUp time.Time) (bool, error) {
 	for {
 		ok, err := b.cluster.arrived(ctx, at, key, value)
@@ -166,8 +166,8 @@ func (b *measurement) propagation(ctx context.Context) error {
 	next := time.Now()
 	for i := 0; time.Now().Before(until); i++ {
 		key, value := c.key("p", i%b.Keys), padded("p"+strconv.Itoa(i), b.Size)
-		// In an invalidated region a put shows only as the removal of an old value, so give each
-		// peer one first.
+		// In an invalidated region, a peer sees a put only as the removal of its old value. Store
+		// an old value on each peer first.
 		if c.mode.Invalidated() {
 			for _, p := range peers {
 				if err := c.putLocal(ctx, p, key, "old"); err != nil {
@@ -195,8 +195,9 @@ func (b *measurement) propagation(ctx context.Context) error {
 	return nil
 }
 
-// timeOnePut performs one put. seen holds, in ascending order, the time that the put took to reach
-// each peer; peers that timed out are omitted. returned is the duration of the put itself.
+// timeOnePut performs one put. The first result holds the time that the put took to reach each
+// peer, in ascending order, without the peers that timed out. The second is the duration of the put
+// call itself.
 func (b *measurement) timeOnePut(ctx context.Context, writer *web.Client, peers []*web.Client, key, value string) (seen []time.Duration, returned time.Duration, err error) {
 	began := time.Now()
 	at, errs := make([]time.Duration, len(peers)), make([]error, len(peers))

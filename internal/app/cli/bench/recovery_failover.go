@@ -94,8 +94,8 @@ func (b *cluster) digest(ctx context.Context, at *web.Client) string {
 	return ""
 }
 
-// linkedTo reports whether the service at has a link to the named service. It returns true if at
-// does not answer.
+// linkedTo reports whether the client's service has a link to the named service. It returns true if
+// the status request fails.
 func linkedTo(ctx context.Context, at *web.Client, service string) bool {
 	st, err := at.Status(ctx)
 	if err != nil {

@@ -20,7 +20,7 @@ type report struct {
 	Machine     string          `json:"machine"`
 	Began       time.Time       `json:"began"`
 	Own         bool            `json:"own_cluster"`
-	Services    []string        `json:"services"` // writes go to the first
+	Services    []string        `json:"services"` // service names; writes go to the first
 	Region      string          `json:"region"`
 	Mode        string          `json:"mode"`
 	Size        int             `json:"value_bytes"`

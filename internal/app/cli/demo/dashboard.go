@@ -49,7 +49,7 @@ func serveDashboard(nodes []*loopback.Proc) (url string, stop func(), err error)
 }
 
 // showShop serves the dashboard, and runs a simulated shop client against each Redis port, until
-// stop is called. more holds further clients to run.
+// stop is called. Any functions passed as the last arguments run as additional clients.
 func showShop(ctx context.Context, nodes []*loopback.Proc, ports []int, more ...func(context.Context)) (url string, stop func(), err error) {
 	url, stopDashboard, err := serveDashboard(nodes)
 	if err != nil {

@@ -102,7 +102,8 @@ func (d *demo) linked(r *inspect.Report) bool {
 	return r.Complete && r.Expected == allLinks && len(r.Services) == len(d.Procs)
 }
 
-// await polls the mesh until reached accepts the report. It fails immediately if a node has exited.
+// await polls the mesh until the callback accepts the report. It fails immediately if a node has
+// exited.
 func (d *demo) await(ctx context.Context, reached func(*inspect.Report) bool) (r *inspect.Report, t time.Duration, ok bool) {
 	t, ok = loopback.PollUntil(ctx, loopback.FormTimeout, 10*time.Millisecond, func() bool {
 		r = d.Report(ctx)

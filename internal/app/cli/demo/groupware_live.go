@@ -20,8 +20,8 @@ import (
 const (
 	// portsTried bounds the search for the two Redis ports.
 	portsTried = 100
-	// downTime is how long killed nodes stay down if standard input is closed, so that the user
-	// cannot press Enter.
+	// downTime is how long killed nodes stay down before they are restarted automatically. It
+	// applies only if standard input is closed, when the user cannot press Enter.
 	downTime = 20 * time.Second
 	// checkEvery is the time between two checks for nodes that were killed from outside.
 	checkEvery = 200 * time.Millisecond
@@ -62,7 +62,7 @@ func assignPorts(nodes []*loopback.Proc, first int) ([]int, error) {
 
 func redisAddr(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
-// freePorts returns up to n ports from first on that are free on loopback.
+// freePorts returns up to n ports that are free on loopback, searching upward from the given port.
 func freePorts(first, n int) (free []int) {
 	for port := max(first, 1); port <= min(first+portsTried, math.MaxUint16) && len(free) < n; port++ {
 		// Try to connect first. On BSD, listening on loopback succeeds even if a server listens on
@@ -79,8 +79,8 @@ func freePorts(first, n int) (free []int) {
 	return free
 }
 
-// readLines returns a channel that delivers the lines of in, and is closed at the end of the input.
-// The reading goroutine cannot be interrupted, and may run until the program exits.
+// readLines returns a channel that delivers the lines of a reader, and is closed at the end of the
+// input. The reading goroutine cannot be interrupted, and may run until the program exits.
 func readLines(in io.Reader) <-chan string {
 	allowBackground()
 	each := make(chan string)
@@ -170,8 +170,8 @@ func (l *liveDemo) toggle(ctx context.Context) error {
 	return l.check(ctx)
 }
 
-// check reports nodes that have exited. If there is no input to press Enter on, it restarts them
-// after downTime.
+// check reports nodes that have exited. If standard input is closed, it also restarts them after
+// downTime.
 func (l *liveDemo) check(ctx context.Context) error {
 	if down := l.stopped(); !slices.Equal(down, l.down) {
 		l.down, l.downSince = down, time.Now()

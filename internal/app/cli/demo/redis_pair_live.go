@@ -72,8 +72,8 @@ func (p *redisPair) handleInput(line string) error {
 	return nil
 }
 
-// reportChanges prints a line for each host whose state has changed. reported holds the last
-// printed state of each host.
+// reportChanges prints a line for each host whose state has changed. The slice holds the last
+// printed state of each host, and is updated.
 func (p *redisPair) reportChanges(ctx context.Context, reported []string) {
 	for host := range reported {
 		st, own, err := p.status(ctx, host)

@@ -17,7 +17,8 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// The sizes of the simulated data. They stay below the limits of the stock files, so nothing is evicted.
+// These are the sizes of the simulated data. They stay below the limits in Open-Xchange's stock
+// cache.ccf files, so nothing is evicted.
 const (
 	visitors = 300
 	products = 80

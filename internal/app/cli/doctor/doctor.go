@@ -231,7 +231,8 @@ func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []
 	l := a.Lateral
 	runs := slices.ContainsFunc(running, func(st cache.Status) bool { return st.Service == service })
 	lists := [][]string{l.TcpServers, l.DnsPeers}
-	// The inviting hosts are needed only to establish the first link.
+	// The addresses from the invitation are needed only to establish the first link, so check them
+	// only while there is none.
 	if !hasLinks(running, service) {
 		lists = append(lists, l.InvitedBy)
 	}
@@ -259,8 +260,8 @@ func addAuxiliary(o *doctor.Options, service string, a ccf.Auxiliary, running []
 }
 
 // runningFiles returns the absolute paths of each running service's files. If a service was started
-// with relative paths and its working directory is not accessible, its files cannot be checked, and
-// unseen gets a warning.
+// with relative paths and its working directory is not accessible, its files cannot be checked. The
+// second result then has a warning about it.
 func runningFiles(running []cache.Status) (out []ccffiles.Set, unseen []doctor.Finding) {
 	for _, st := range running {
 		files := slices.Clone(st.Files)

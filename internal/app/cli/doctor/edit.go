@@ -34,7 +34,7 @@ func lineAt(p ccf.Pos) (string, bool) {
 }
 
 // keyAt returns the full key that the line at p sets, spelled as in the file. It returns "" if the
-// line does not set attribute or cannot be edited safely.
+// line does not set the given attribute, or cannot be edited safely.
 func keyAt(p ccf.Pos, attribute string) string {
 	line, ok := lineAt(p)
 	key, _, eq := strings.Cut(strings.TrimSpace(line), "=")
@@ -109,9 +109,10 @@ func joinClusterCommand(services []ccf.Service, group, cluster string) string {
 	return strings.Join(all, " && ")
 }
 
-// setBelow returns a command that sets a subkey of the key declared at where, such as
-// elementattributes.IsLateral for jcs.region.User. The command edits the file with the declaration.
-// The result is "" if the value or the line cannot be handled safely.
+// setBelow returns a command that sets a subkey of a declared key, such as
+// elementattributes.IsLateral for jcs.region.User. The command edits the file at the given
+// position, which holds the declaration. The result is "" if the value or the line cannot be
+// handled safely.
 func setBelow(declared string, where ccf.Pos, setting, value string) string {
 	line, ok := lineAt(where)
 	before, _, eq := strings.Cut(line, "=")

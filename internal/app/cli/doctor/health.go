@@ -31,7 +31,8 @@ func findingsOf(check string, running ...cache.Status) (out []doctor.Finding) {
 	return out
 }
 
-// minConditionSeconds is how long a sampled condition must have lasted to be reported.
+// minConditionSeconds is how long a condition from a service's health history must have lasted to
+// be reported.
 const minConditionSeconds = 10
 
 // health returns the check for the health conditions that belong to no other check. It includes the
@@ -70,11 +71,12 @@ func persistentFindings(all []history.Finding) (out []doctor.Finding) {
 	return out
 }
 
-// relevant reports whether a sampled finding should be shown: it is harmful, or has lasted long
-// enough.
+// relevant reports whether a finding from a service's health history should be shown: it is
+// harmful, or has lasted long enough.
 func relevant(f *history.Finding) bool {
 	c := health.Lookup(f.Kind)
-	// A condition with a Find function is derived from the status, and so is listed already.
+	// Skip a condition that has a Find function. It can be derived from the current status, so the
+	// other checks report it already.
 	if c.Find != nil || !c.ShownIn(health.InDoctor) {
 		return false
 	}

@@ -91,13 +91,14 @@ func addLinkState(d *doctor.JavaNode, service string, e *cache.EndpointStatus, n
 		}
 	}
 	d.Down = e.JavaDown[n.Addr]
-	// Expect the Java node to connect only if it shares a region with the endpoint, or if an
-	// observer fails to reach it.
+	// Expect a connection from the Java node only if it shares a region with the endpoint, or if
+	// the endpoint is listen-only and fails to reach the node.
 	d.Wanted = d.Wanted && (shared || e.ListenOnly && d.Down != "")
 }
 
-// addressSeenBy returns the address at which the node to reaches an endpoint. If the endpoint
-// listens on all addresses, this is the source address of packets sent to that node.
+// addressSeenBy returns the address at which a Java node can reach an endpoint, given the
+// endpoint's listen address and the node's IP address. If the endpoint listens on all addresses,
+// the result uses the source address of packets sent to that node.
 func addressSeenBy(listens string, to netip.Addr) netip.AddrPort {
 	a, err := netip.ParseAddrPort(listens)
 	if err != nil || !a.Addr().IsUnspecified() {

@@ -28,7 +28,7 @@ import (
 )
 
 // findNeighbours returns a function that lists the other nodes on the network. It uses the status
-// of the running services, or multicast discovery for up to most if none is running.
+// of the running services. If none is running, it uses multicast discovery for up to maxWait.
 func findNeighbours(running []cache.Status, services []ccf.Service, most time.Duration) func(context.Context) ([]doctor.Neighbour, error) {
 	if len(running) > 0 {
 		return func(context.Context) ([]doctor.Neighbour, error) { return knownMembers(running, services), nil }

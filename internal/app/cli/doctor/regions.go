@@ -26,8 +26,8 @@ func regionSettingsMatch(running []cache.Status, services []ccf.Service) doctor.
 		out := modeMismatches(running, services)
 		for _, p := range problems("regions", running...) {
 			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, p.Region) })
-			// Skip a problem that another problem explains, and merge a mode problem into the
-			// existing finding for its region.
+			// Skip a problem that is caused by another problem. If a problem is about a region's
+			// mode, and modeMismatches has already reported that region, add it to that finding.
 			switch {
 			case p.Because != "":
 			case p.Key == health.ModeKey && i >= 0 && !p.Elsewhere:
@@ -92,7 +92,7 @@ func modeMismatches(running []cache.Status, services []ccf.Service) (out []docto
 	return out
 }
 
-// modeMismatchFinding returns the finding for a region whose mode is mine here and theirs on the
+// modeMismatchFinding returns the finding for a region that has localMode here and peerMode on the
 // listed peers. The suggested command adopts the peers' setting, even though the peers may be the
 // side that is wrong.
 func modeMismatchFinding(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {

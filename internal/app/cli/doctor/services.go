@@ -14,9 +14,10 @@ import (
 	"lateral/internal/ops/doctor"
 )
 
-// services returns the services to check. These are the services of --config if it is given,
-// otherwise the running services and the enabled but stopped units, otherwise the services that
-// would start here. unseen reports running services whose files could not be located.
+// services returns the services to check. These are the services of --config if it is given.
+// Otherwise they are the running services plus the enabled but stopped units or, if nothing is
+// running, the services that would start here. The second result has a finding for each running
+// service whose files could not be located.
 func (c *Cmd) services(running []cache.Status) (list []preflight.Service, unseen []doctor.Finding, err error) {
 	finder := preflight.Finder{Parse: c.Parse, Properties: c.Properties, Locator: c.Locator}
 	if len(c.Config) > 0 {

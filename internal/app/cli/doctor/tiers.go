@@ -57,8 +57,8 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 		f := doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s free", what, console.Bytes(int64(free))),
 			Why: fmt.Sprintf("a region may take %s there (three times MaxDiskBytes); on a full disk its file is discarded repeatedly", console.Bytes(3*d.MaxBytes)),
 			Do:  "see what fills it: du -xah " + textfmt.ShellQuote(dir) + " | sort -h | tail\nor set MaxDiskBytes to at most a third of the free space"}
-		// Suggest a quarter of the free space. A region may take three times its limit, which still
-		// leaves a quarter free.
+		// Suggest a MaxDiskBytes of a quarter of the free space. A region's file may grow to three
+		// times that limit, which still leaves a quarter free.
 		if fits := free / 4 >> 20; fits > 0 {
 			if c := setBelow("jcs.auxiliary."+a.Name, a.Where, "attributes.MaxDiskBytes", fmt.Sprintf("%dM", fits)); c != "" {
 				f.Run = []string{c}

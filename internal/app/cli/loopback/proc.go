@@ -21,7 +21,7 @@ import (
 type Host struct {
 	Name       string
 	Addr       string
-	portOffset int // added to the ports of the stock files
+	portOffset int // added to the ports in Open-Xchange's stock cache.ccf files
 	Dir        string
 	Runtime    string
 }
@@ -133,8 +133,8 @@ const (
 	ReachTimeout = 5 * time.Second
 )
 
-// PollUntil calls f every pause until f returns true or limit has elapsed. It returns the elapsed time,
-// and whether f succeeded.
+// PollUntil calls f once per interval until it returns true or the timeout has elapsed. It returns
+// the elapsed time, and whether f succeeded.
 func PollUntil(ctx context.Context, limit, pause time.Duration, f func() bool) (took time.Duration, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

@@ -29,7 +29,7 @@ type Site struct {
 	keep     bool
 	Cluster  string
 	Hosts    []*Host
-	Procs    []*Proc      // with New: two per host, groupware first
+	Procs    []*Proc      // New creates two per host: groupware, then admindaemon
 	portLock net.Listener // listens on lockPort
 	notes    []string
 
@@ -114,12 +114,14 @@ func assignable(addr string) bool {
 	return err == nil
 }
 
-// lockPort serves as a lock: a site listens on it for as long as the site uses the stock ports with
-// the same offset. Otherwise two sites that start at the same time could find the same ports free.
+// lockPort serves as a lock on a set of ports. A site listens on it, shifted by the same offset as
+// its other ports, until the site is closed. Otherwise two sites that start at the same time could
+// find the same ports free.
 const lockPort = 57460
 
-// reservePorts takes lockPort if all ports are free at the offset shift. Otherwise it returns the
-// first address that is in use, with the error.
+// reservePorts checks whether all of the site's ports are free when they are shifted by the given
+// amount, and if so locks them through lockPort. Otherwise it returns the first address that is in
+// use, with the error.
 func (s *Site) reservePorts(shift int) (busy string, err error) {
 	try := func(h *Host, port int) (net.Listener, error) {
 		busy = net.JoinHostPort(h.Addr, strconv.Itoa(port+h.portOffset+shift))

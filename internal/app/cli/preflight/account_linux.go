@@ -33,8 +33,8 @@ func (a *Account) Do(f func()) error {
 			return
 		}
 		f()
-		// Switch back to root. If this is the main thread, Go does not terminate it, and /proc/self
-		// would show the wrong user.
+		// Switch back to root. Go terminates a locked thread when its goroutine exits, except for
+		// the main thread. If this is that thread, /proc/self would keep showing the wrong user.
 		done <- setOnThread(unix.SYS_SETRESUID, 0)
 	}()
 	return <-done

@@ -29,8 +29,7 @@ func parseEnvironment(text string) (variables map[string]string, skipped []int) 
 			rest = rest[len(line):]
 		default:
 			var value string
-			// A value can span several lines, so parse it from the remaining text and not from
-			// line.
+			// A value can span several lines, so parse it from all the remaining text.
 			value, rest = cutValue(rest[len(name)+1:])
 			name = strings.TrimRight(name, blanks)
 			if variableName.MatchString(name) {
@@ -90,8 +89,8 @@ func cutDoubleQuoted(text string) (value, rest string) {
 	return string(out), ""
 }
 
-// cutPlain parses unquoted text up to the end of the line. A backslash continues the line, and
-// quotes have no special meaning.
+// cutPlain parses unquoted text up to the end of the line. A backslash escapes the next character
+// or continues the line, and quotes have no special meaning.
 func cutPlain(text string) (value, rest string) {
 	var out []byte
 	kept := 0 // the length without trailing blanks

@@ -27,7 +27,7 @@ type launchSpec struct {
 	account *Account     // nil means the current user
 	unit    *systemdUnit // nil unless systemd starts the service
 
-	redisTexts map[string][]byte // see service.Options.RedisTexts
+	redisTexts map[string][]byte // contents of redis.conf files that were already read, by path
 }
 
 // runAs calls f with the service's environment, working directory and user, and restores them
@@ -81,8 +81,9 @@ func (f Finder) resolve(s launchSpec) Service {
 	return v
 }
 
-// inspect fills in v. It returns the error that the service would exit with, unless that error is
-// already among the findings of v or v.Config.
+// inspect resolves the service's flags and files, checks its permissions, and stores the results in
+// v. It returns the error that the service would exit with, unless that error is already among the
+// findings of v or v.Config.
 func (f Finder) inspect(s launchSpec, v *Service) error {
 	// Check access to the unit's directory first, because the service would mistake an inaccessible
 	// directory for an empty one.

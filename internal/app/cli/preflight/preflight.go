@@ -93,7 +93,7 @@ func (f Finder) Default() []Service {
 func (f Finder) Packaged() Service { return f.resolveUnit(defaultUnit()) }
 
 // Named returns the services for the given files and directories, followed by one service for each
-// set in more.
+// additional set of files.
 func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 	var list []Service
 	var others []string
@@ -118,8 +118,8 @@ func (f Finder) Named(paths []string, more ...ccffiles.Set) ([]Service, error) {
 	for _, set := range sets {
 		dir := filepath.Dir(set.Files[0])
 		u, ok := unitIn(dir)
-		// If the set is the whole directory of a unit, check it as that unit, with its flags and
-		// user.
+		// If the files are all the ccf files in a systemd unit's directory, check them as that
+		// unit, with its flags and user.
 		if ok && len(set.Files) == len(ccffiles.In(dir)) && !slices.ContainsFunc(set.Files, hasRedisLines) {
 			list = append(list, f.resolveUnit(u))
 		} else {
@@ -137,7 +137,7 @@ func hasFiles(dir string) bool {
 	return err == nil
 }
 
-// Stopped returns the enabled packaged services that are not in running.
+// Stopped returns the packaged services that are enabled, but not among the given running services.
 func (f Finder) Stopped(running []Service) []Service {
 	if !f.packaged() {
 		return nil
@@ -159,9 +159,11 @@ func hasRedisLines(path string) bool {
 }
 
 // resolveRedisConf returns the service for a set of files that includes a redis.conf, which takes
-// the place of flags. If the package is installed and the redis.conf is the only file, the result
-// is lateral.service as it would run with a copy of that file. The service's user then does not
-// need to be able to read the original.
+// the place of flags.
+//
+// If the package is installed and the redis.conf is the only file, the result shows how
+// lateral.service would run with a copy of that file. It then does not matter whether the service's
+// user can read the original.
 func (f Finder) resolveRedisConf(set ccffiles.Set) Service {
 	s := launchSpec{env: Variables(os.Environ())}
 	forUnit := f.packaged() && len(set.Files) == 1

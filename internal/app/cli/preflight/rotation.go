@@ -9,7 +9,7 @@ import (
 )
 
 // RotatedSecrets returns the secrets that an endpoint of the stopped services would start with.
-// These differ from configured if a service's state directory records a rotation.
+// These differ from the configured secrets if a service's state directory records a rotation.
 func RotatedSecrets(services []ccf.Service, endpoint string, configured []secret.Secret) []secret.Secret {
 	for _, s := range services {
 		configured = (&service.Options{Service: s.Name}).RotatedSecrets(endpoint, configured)
