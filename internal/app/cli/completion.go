@@ -251,11 +251,11 @@ func (t *partialLine) findFlag(name string) *kong.Flag {
 
 // flagCandidates returns the flags that begin with the typed prefix, except for flags that were
 // already given and cannot be repeated.
-func (t *partialLine) flagCandidates(start string) (out []string) {
+func (t *partialLine) flagCandidates(prefix string) (out []string) {
 	for _, f := range t.availableFlags() {
 		name := "--" + f.Name
 		given := slices.ContainsFunc(t.words[:len(t.words)-1], func(w string) bool { return w == name || strings.HasPrefix(w, name+"=") })
-		if given && !f.IsCumulative() || !strings.HasPrefix(name, start) {
+		if given && !f.IsCumulative() || !strings.HasPrefix(name, prefix) {
 			continue
 		}
 		if !f.IsBool() {
@@ -278,7 +278,7 @@ func (t *partialLine) commandCandidates(start string) (out []string) {
 // valueCandidates returns the known values of a flag or argument that begin with the typed prefix:
 // enum values, file names, services or regions. flagPart, such as "--log=", is prepended to each
 // candidate.
-func (t *partialLine) valueCandidates(v *kong.Value, before, start string) (out []string) {
+func (t *partialLine) valueCandidates(v *kong.Value, flagPart, prefix string) (out []string) {
 	var list []string
 	kind := v.Name
 	if v.Flag != nil && (v.Flag.PlaceHolder == "FILE" || v.Flag.PlaceHolder == "DIR") {
@@ -297,8 +297,8 @@ func (t *partialLine) valueCandidates(v *kong.Value, before, start string) (out 
 		_, list = t.localNames()
 	}
 	for _, w := range list {
-		if w != "" && strings.HasPrefix(w, start) {
-			out = append(out, formatCandidate(before+w, ""))
+		if w != "" && strings.HasPrefix(w, prefix) {
+			out = append(out, formatCandidate(flagPart+w, ""))
 		}
 	}
 	return out

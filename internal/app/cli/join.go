@@ -85,9 +85,9 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 // needsNoPeer reports whether join can succeed although the node has no link to a peer. One host of
 // a new cluster has to be the first, and a repeated join must not fail because the other hosts are
 // down. isListed says whether the invitation lists this host.
-func needsNoPeer(st *cache.Status, named bool) bool {
+func needsNoPeer(st *cache.Status, isListed bool) bool {
 	if st.Order == nil {
-		return named && st.Node != ""
+		return isListed && st.Node != ""
 	}
 	serves := st.Order.IsPrimary && st.Order.Obstacle == ""
 	return serves || st.Order.Obstacle == cache.ObstacleFounding

@@ -21,11 +21,11 @@ const linkTimeout = 10 * time.Second
 // The callback canDoWithoutPeer reports whether the join can succeed without a link. If it cannot,
 // and there is no link, awaitPeers returns console.No. If peerIsUp is set, another host is known to
 // be running, so awaitPeers waits for the link even if none is required.
-func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, answered bool, needsNone func(*cache.Status) bool) error {
+func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, peerIsUp bool, canDoWithoutPeer func(*cache.Status) bool) error {
 	st := new(cache.Status)
 	m.awaitStatus(ctx, linkTimeout, func(now *cache.Status) bool {
 		st = now
-		return len(peersOf(st)) > 0 || (needsNone(st) && !answered)
+		return len(peersOf(st)) > 0 || (canDoWithoutPeer(st) && !peerIsUp)
 	})
 	// A link does not yet mean that the node was admitted. Wait for that too, to report what
 	// happened to the host's settings.
@@ -40,7 +40,7 @@ func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, answere
 		s.Out.Printf("%s is linked with %s, but serves nothing yet: %s\n", st.Host, strings.Join(peersOf(st), ", "), console.Escape(st.Order.Problem))
 	case len(peersOf(st)) > 0:
 		s.Out.Printf("%s is linked with %s\n", st.Host, strings.Join(peersOf(st), ", "))
-	case !needsNone(st):
+	case !canDoWithoutPeer(st):
 		s.Err.Problem(&console.Problem{Saw: "the server has not reached its cluster", Why: "it keeps trying; lateral status says what it waits for",
 			Do: "start the server on another host, and allow its TCP port (by default 7462) between the hosts; lateral doctor finds other causes"})
 		return console.No

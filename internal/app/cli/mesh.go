@@ -74,9 +74,9 @@ func (c *meshCmd) passes(r *inspect.Report) bool {
 
 // surveyAll asks the local services, or only the named service, about the mesh. minNodes is the
 // number of nodes that a complete mesh must have at least.
-func surveyAll(ctx context.Context, p *inspect.Locator, service string, wanted int) (*inspect.Report, error) {
+func surveyAll(ctx context.Context, p *inspect.Locator, service string, minNodes int) (*inspect.Report, error) {
 	return surveyUntilStable(func() ([]*web.Client, error) { return p.Services(service) },
-		func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, wanted) })
+		func(cs []*web.Client) *inspect.Report { return inspect.Survey(ctx, cs, minNodes) })
 }
 
 // surveyUntilStable lists the services and surveys them, using the two callbacks. If the mesh looks

@@ -52,16 +52,16 @@ func (c *statusCmd) Run(ctx context.Context, s *console.Streams) error {
 // awaitReport polls for a report until the callback ask says that it is good, and returns the last
 // report. It shows progress meanwhile, and gives up after maxWait. If maxWait is zero, it polls
 // once.
-func awaitReport(ctx context.Context, s *console.Streams, wait time.Duration,
+func awaitReport(ctx context.Context, s *console.Streams, maxWait time.Duration,
 	ask func(context.Context) (r *inspect.Report, good bool, err error), progress func(*inspect.Report) string,
 ) (*inspect.Report, error) {
 	p := &console.Progress{Screen: s.Err}
 	defer p.End()
-	over := time.After(wait)
+	over := time.After(maxWait)
 	for {
 		r, good, err := ask(ctx)
 		switch {
-		case wait <= 0:
+		case maxWait <= 0:
 			return r, err
 		// The service may be about to start, so keep waiting.
 		case errors.Is(err, inspect.ErrNoService):

@@ -125,14 +125,14 @@ func (t *Table) Drop(i int) {
 }
 
 // Narrow shortens the widest column by n characters, but leaves it at least one character wide.
-func (t *Table) Narrow(over int) {
+func (t *Table) Narrow(n int) {
 	widest := 0
 	for i := range t.Head {
 		if t.columnWidth(i) > t.columnWidth(widest) {
 			widest = i
 		}
 	}
-	room := max(t.columnWidth(widest)-over, 1)
+	room := max(t.columnWidth(widest)-n, 1)
 	t.Head[widest] = Shorten(t.Head[widest], room)
 	for _, r := range t.Rows {
 		r[widest].Text = Shorten(r[widest].Text, room)

@@ -50,9 +50,9 @@ func EscapeLines(text string) string {
 
 // Shorten truncates text to maxChars characters. If anything is cut off, the last character is an
 // ellipsis.
-func Shorten(text string, room int) string {
-	if utf8.RuneCountInString(text) <= room {
+func Shorten(text string, maxChars int) string {
+	if utf8.RuneCountInString(text) <= maxChars {
 		return text
 	}
-	return string([]rune(text)[:room-1]) + "…"
+	return string([]rune(text)[:maxChars-1]) + "…"
 }

@@ -74,9 +74,9 @@ func (c *Channels) Publish(channel, message string) int {
 
 // publishToRemaining sends a message to each connected node that has not been sent it yet. The map
 // sentTo records those that have, each with the link that was used, and is updated.
-func (c *Channels) publishToRemaining(channel, message string, told map[cache.NodeID]*mesh.Link) {
+func (c *Channels) publishToRemaining(channel, message string, sentTo map[cache.NodeID]*mesh.Link) {
 	for _, e := range c.n.endpoints {
-		e.mesh.Publish(channel, message, told)
+		e.mesh.Publish(channel, message, sentTo)
 	}
 }
 

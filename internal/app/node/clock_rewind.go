@@ -38,15 +38,15 @@ func (n *Node) maxStampLead() (d time.Duration) {
 //
 // Stamps in the replication log are never rewritten. So the active primary does not rewind, and
 // neither does a host whose databases hold stamps that are far in the future.
-func (n *Node) mayRewind(now, by int64) bool {
+func (n *Node) mayRewind(now, aheadMillis int64) bool {
 	if o := n.Replicator(); o != nil && o.HasView() && (o.IsActivePrimary() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
 		return false
 	}
 	if n.local.Time.IsDetached() {
-		return by > max(n.maxStampLead(), rewindMargin).Milliseconds()
+		return aheadMillis > max(n.maxStampLead(), rewindMargin).Milliseconds()
 	}
 	far := n.maxStampLead()
-	return far != 0 && by > far.Milliseconds() && slices.ContainsFunc(n.endpoints, func(e *endpoint) bool { return e.mesh.ClockAgreed() })
+	return far != 0 && aheadMillis > far.Milliseconds() && slices.ContainsFunc(n.endpoints, func(e *endpoint) bool { return e.mesh.ClockAgreed() })
 }
 
 // rewind replaces the stamps that are in the future, if mayRewind allows it.

@@ -198,8 +198,8 @@ func probeHost(host string) error {
 
 // listenProblem explains why a TCP listener could not be opened. If the port is in use, it tries to
 // identify the process that holds it. The advice suggests portFlag for choosing another port.
-func listenProblem(a address, err error, why, other string) error {
-	p := &console.Problem{Saw: a.String() + ": " + err.Error(), Why: why, Do: "choose another port with " + other, Err: err}
+func listenProblem(a address, err error, why, portFlag string) error {
+	p := &console.Problem{Saw: a.String() + ": " + err.Error(), Why: why, Do: "choose another port with " + portFlag, Err: err}
 	at, invalid := net.ResolveTCPAddr(a.network, a.target)
 	if invalid != nil || !errors.Is(err, syscall.EADDRINUSE) {
 		return p

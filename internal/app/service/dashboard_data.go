@@ -93,7 +93,7 @@ var columns = map[collection.Kind][]string{
 
 // contentsOf describes a value for the dashboard's key browser: its type, and up to maxRows of its
 // members. These are the first members, or for a stream the latest entries.
-func contentsOf(v cache.Value, rows int) web.Contents {
+func contentsOf(v cache.Value, maxRows int) web.Contents {
 	kind := collection.KindOf(&v)
 	switch {
 	case v.Form == cache.FormJava:
@@ -107,13 +107,13 @@ func contentsOf(v cache.Value, rows int) web.Contents {
 		return out
 	}
 	out.Members = c.Len()
-	from, to := 0, min(rows, c.Len())
+	from, to := 0, min(maxRows, c.Len())
 	// A stream stores its metadata first and its entries last, so take the rows from the end.
 	if kind == collection.Stream {
 		out.Members = c.Entries()
-		from, to = c.Len()-min(rows, c.Entries()), c.Len()
+		from, to = c.Len()-min(maxRows, c.Entries()), c.Len()
 	}
-	if rows == 0 {
+	if maxRows == 0 {
 		return out
 	}
 	out.Columns = columns[kind]

@@ -65,11 +65,11 @@ func (p *heapPlan) runtimeLimit(h heapState, largest int64) int64 {
 // softLimit returns a memory limit for the Go runtime. This is p.usual, unless the live heap plus
 // extraBytes and some garbage need more. The allowance for garbage grows with the excess over
 // p.usual, so a command that keeps growing causes few collections.
-func (p *heapPlan) softLimit(h heapState, further int64) int64 {
+func (p *heapPlan) softLimit(h heapState, extraBytes int64) int64 {
 	if p.limit == 0 {
 		return math.MaxInt64
 	}
-	needed := h.live + h.tables + further
+	needed := h.live + h.tables + extraBytes
 	goal := min(needed+p.usualGarbage()+max(needed-p.usual, 0)/2, p.maxInUse())
 	return max(goal/aimedPercent*100, p.usual)
 }

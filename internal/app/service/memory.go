@@ -173,7 +173,7 @@ func (all memoryBounds) dataLimit(limit int64) int64 {
 // plan returns the heap sizes for a memory limit. machineRAM is the RAM that this process currently
 // has or can get. cgroupBytes is the most that it can use in its cgroups, given what other
 // processes use there.
-func (all memoryBounds) plan(limit, machine, share int64) heapPlan {
+func (all memoryBounds) plan(limit, machineRAM, cgroupBytes int64) heapPlan {
 	if limit == 0 {
 		return heapPlan{usual: math.MaxInt64, ceiling: math.MaxInt64}
 	}
@@ -182,9 +182,9 @@ func (all memoryBounds) plan(limit, machine, share int64) heapPlan {
 	// A large command may use only half of the RAM beyond the limit; the rest is left to an
 	// application on the same machine. A minimum always applies, so that the application cannot
 	// force this process to evict keys.
-	allowed = min(allowed, p.limit+max((machine-p.limit)/2, p.limit/8+2*systemReserve))
+	allowed = min(allowed, p.limit+max((machineRAM-p.limit)/2, p.limit/8+2*systemReserve))
 	if bound := usable(all.tightest()); bound > 0 {
-		allowed = min(allowed, max(min(bound, share), ccf.MinMemory))
+		allowed = min(allowed, max(min(bound, cgroupBytes), ccf.MinMemory))
 	}
 	p.ceiling = allowed - min(systemReserve+allowed/systemPart, allowed/6)
 	if p.mappable > 0 {

@@ -144,10 +144,10 @@ func (b *measurement) compare(ctx context.Context, run *throughputRun, last []ma
 
 // awaitArrival polls a member until a put has reached it. It returns false if that has not happened
 // by the deadline.
-func (b *measurement) awaitArrival(ctx context.Context, at *web.Client, key, value string, giveUp time.Time) (bool, error) {
+func (b *measurement) awaitArrival(ctx context.Context, at *web.Client, key, value string, deadline time.Time) (bool, error) {
 	for {
 		ok, err := b.cluster.arrived(ctx, at, key, value)
-		if ok || err != nil || time.Now().After(giveUp) {
+		if ok || err != nil || time.Now().After(deadline) {
 			return ok, err
 		}
 		time.Sleep(50 * time.Microsecond)

@@ -29,11 +29,13 @@ import (
 
 // findNeighbours returns a function that lists the other nodes on the network. It uses the status
 // of the running services. If none is running, it uses multicast discovery for up to maxWait.
-func findNeighbours(running []cache.Status, services []ccf.Service, most time.Duration) func(context.Context) ([]doctor.Neighbour, error) {
+func findNeighbours(running []cache.Status, services []ccf.Service, maxWait time.Duration) func(context.Context) ([]doctor.Neighbour, error) {
 	if len(running) > 0 {
 		return func(context.Context) ([]doctor.Neighbour, error) { return knownMembers(running, services), nil }
 	}
-	return func(ctx context.Context) ([]doctor.Neighbour, error) { return discoverNeighbours(ctx, services, most) }
+	return func(ctx context.Context) ([]doctor.Neighbour, error) {
+		return discoverNeighbours(ctx, services, maxWait)
+	}
 }
 
 // knownMembers returns the members that running services have discovered by
@@ -81,8 +83,8 @@ const (
 // discoverNeighbours discovers the members of each multicast group. Members answer the first
 // request within 50 ms, and three more requests follow within 1.5 s. The doctor does not join the
 // cluster, because members ignore an endpoint that accepts no connections.
-func discoverNeighbours(ctx context.Context, services []ccf.Service, most time.Duration) ([]doctor.Neighbour, error) {
-	ctx, cancel := context.WithTimeout(ctx, most)
+func discoverNeighbours(ctx context.Context, services []ccf.Service, maxWait time.Duration) ([]doctor.Neighbour, error) {
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	g, ctx := errgroup.WithContext(ctx)
 	defer g.Wait()
 	defer cancel()

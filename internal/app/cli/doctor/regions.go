@@ -95,9 +95,9 @@ func modeMismatches(running []cache.Status, services []ccf.Service) (out []docto
 // modeMismatchFinding returns the finding for a region that has localMode here and peerMode on the
 // listed peers. The suggested command adopts the peers' setting, even though the peers may be the
 // side that is wrong.
-func modeMismatchFinding(service, region, mine, theirs string, who []string, services []ccf.Service) doctor.Finding {
+func modeMismatchFinding(service, region, localMode, peerMode string, who []string, services []ccf.Service) doctor.Finding {
 	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
-		Saw: fmt.Sprintf("%s is %s in %s, and %s in %s", textfmt.Region(region), mine, service, theirs, strings.Join(who, ", ")),
+		Saw: fmt.Sprintf("%s is %s in %s, and %s in %s", textfmt.Region(region), localMode, service, peerMode, strings.Join(who, ", ")),
 		Why: "hosts treat it differently, so copies can be wrong",
 		Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary), and restart the services whose files changed"}
 	for _, v := range services {
@@ -105,8 +105,8 @@ func modeMismatchFinding(service, region, mine, theirs string, who []string, ser
 			if v.Name != service || r.Name != region {
 				continue
 			}
-			if r.Attr.Lateral != (coherence.Mode(theirs).Replicated()) {
-				if c := setBelow("jcs.region."+r.Name, r.Where, "elementattributes.IsLateral", fmt.Sprint(coherence.Mode(theirs).Replicated())); c != "" {
+			if r.Attr.Lateral != (coherence.Mode(peerMode).Replicated()) {
+				if c := setBelow("jcs.region."+r.Name, r.Where, "elementattributes.IsLateral", fmt.Sprint(coherence.Mode(peerMode).Replicated())); c != "" {
 					f.Run = []string{c}
 					f.Do = "the command adopts the peers' setting; check that it is the right one: " + f.Do
 				}

@@ -135,11 +135,11 @@ const (
 
 // PollUntil calls f once per interval until it returns true or the timeout has elapsed. It returns
 // the elapsed time, and whether f succeeded.
-func PollUntil(ctx context.Context, limit, pause time.Duration, f func() bool) (took time.Duration, ok bool) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func PollUntil(ctx context.Context, timeout, interval time.Duration, f func() bool) (took time.Duration, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	began := time.Now()
-	tick := time.NewTicker(pause)
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for !f() {
 		select {
