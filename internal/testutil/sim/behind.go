@@ -10,12 +10,12 @@ import (
 	"strconv"
 )
 
-// Several members behind one address: nodes in containers, whose host masquerades what they
-// dial. They have addresses of their own, which only their host and its other containers
+// This file simulates nodes in containers, which dial out through their host's address (NAT). A
+// container also has its own address, which only its host and the other containers on that host can
 // reach.
 
-// containers puts some nodes into containers, before anything else happens. The first node
-// stays outside: it may be the only one that all list.
+// containers moves some nodes into containers at the start of the plan. Node 1 stays outside,
+// because it may be the only peer that the other nodes list.
 func (m *maker) containers() {
 	for range 1 + m.IntN(2) {
 		n := 2 + m.IntN(m.p.Nodes-1)
@@ -29,7 +29,7 @@ func (m *maker) containers() {
 // contained is the address of a node in a container.
 func contained(n int) netip.Addr { return netip.AddrFrom4([4]byte{172, 17, 0, byte(n)}) }
 
-// contain moves a host that has no node yet behind another.
+// contain turns host n into a container on the given host. No node may have started on n yet.
 func (c *cluster) contain(n, host int) {
 	h := &c.hosts[n]
 	h.addr = contained(n)
@@ -37,7 +37,7 @@ func (c *cluster) contain(n, host int) {
 	c.net.Masquerade(h.addr, c.hosts[host].addr)
 }
 
-// outer is the host in whose container a node is, or the node's own.
+// outer returns the host that runs node n's container, or n if the node is not in a container.
 func (p *Plan) outer(n int) int {
 	for _, s := range p.Steps {
 		if s.Verb == "behind" && s.node(0) == n {
@@ -57,8 +57,8 @@ func (p *Plan) reach(a, b int) bool {
 	return p.outer(a) == a || p.outer(b) == b || p.outer(a) == p.outer(b)
 }
 
-// parted reports whether any two nodes cannot reach each other at all: what they write
-// travels by way of a third, when that compares what it holds with each of them.
+// hasUnreachablePair reports whether there are two nodes of which neither can dial the other. Their
+// writes reach each other only when a third node compares its contents with each of them.
 func (p *Plan) parted() bool {
 	for a := range p.Nodes {
 		for b := range a {

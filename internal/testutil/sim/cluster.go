@@ -26,80 +26,82 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// A cluster is what a plan happens to.
+// A cluster holds the simulated network, hosts and recorded history of one run of a plan.
 type cluster struct {
 	p     *Plan
 	net   *memnet.Net
 	began time.Time
 	hosts [MaxNodes + 1]host // by number, from 1
-	lives []*life            // every incarnation that ever was
+	lives []*life            // every incarnation started so far
 	log   *slog.Logger
 
-	owner  atomic.Int32                  // host of the floating address; 0: each in turn
-	turn   atomic.Int32                  // of the hosts that have it in turn, the last one
-	linked map[memnet.Link]time.Duration // since when a connection was seen
-	met    map[[2]int]time.Duration      // two lives by number, the larger first: when they had had one for long enough to be linked
+	owner  atomic.Int32                  // host that owns the floating address; 0 means round robin
+	turn   atomic.Int32                  // round-robin counter, used while owner is 0
+	linked map[memnet.Link]time.Duration // when each established connection was first seen
+	// met records when two incarnations were first seen to be linked. The key holds their numbers,
+	// the larger first.
+	met map[[2]int]time.Duration
 
 	rolling atomic.Int32 // rolling restarts under way
 
-	mu      sync.Mutex // guards what follows, and what lives have seen
-	started int        // lives, including those that are being opened
+	mu      sync.Mutex // guards the fields below, and incarnation.seen
+	started int        // number of incarnations, including any still being opened
 	ops     []*Op
 	source  source
-	broken  []string       // what is wrong, in words
-	events  []string       // see count
-	working sync.WaitGroup // nodes that end
-	acting  sync.WaitGroup // applications
+	broken  []string       // violations found so far
+	events  []string       // events for the statistics; see cluster.count
+	working sync.WaitGroup // goroutines that shut nodes down
+	acting  sync.WaitGroup // clients and other background goroutines
 	trace   trace
 	ordered orderedRun
 	power   powerRun
 	tier    tierRun
-	dir     string // of all disks; "": there are none
+	dir     string // temporary directory for real disk files; "" if unused
 }
 
-// A host is a machine on which incarnations follow each other.
+// A host is a simulated machine. It runs one incarnation of a node at a time.
 type host struct {
 	addr netip.Addr
 	slow atomic.Int64 // ns before each read
 	skew atomic.Int64 // ns that its wall clock is ahead
-	now  *life        // who runs there; nil: nobody
+	now  *life        // the running incarnation, or nil
 
-	idle   atomic.Int64               // until when its clients send nothing
-	harmed [MaxNodes + 1]atomic.Int64 // when its link with each host was last in trouble
+	idle   atomic.Int64               // plan time (ns) until which its clients send nothing
+	harmed [MaxNodes + 1]atomic.Int64 // per peer, plan time (ns) of the link's last fault
 
 	invitedBy []string // the addresses in its invitation, in flavour survival
 
-	files string // where the node's disk is; "": it has none yet
-	kept  []kept // what that has to have at the next start
+	files string // directory of the node's real disk files; "" if none
+	kept  []kept // what these files must contain at the next start
 }
 
-// A life is one incarnation of a node.
+// An incarnation is one run of a node's process, from its start until it stops or crashes.
 type life struct {
-	number int // of all lives, from 0
+	number int // unique within the run, from 0
 	host   int
 	node   *lateral.Node
-	member string // id of its endpoint when it began: another one since it has joined again
+	member string // endpoint ID at the start; rejoining changes the ID
 	out    *outlet
 	stop   context.CancelFunc
 	began  time.Duration
-	ended  time.Duration // 0: it lives
+	ended  time.Duration // when termination began; 0 while running
 	how    string        // crash, exit, stop
-	left   time.Duration // stop: when that was done
-	gone   chan struct{} // closed then
-	closed error         // … with this result
-	handed bool          // … which was nil
+	left   time.Duration // when Node.Close returned; 0 before
+	gone   chan struct{} // closed after Node.Close has returned
+	closed error         // result of Node.Close
+	handed bool          // the node was stopped, and Node.Close returned nil
 	seen   map[string]*sight
 	ready  atomic.Bool // it was seen to be ready
 
-	successors int // of a node that has handed over: how many others it could count on
+	successors int // after a clean stop, the peers that could take its data
 
-	restored *life // whose disk it found
+	restored *life // the earlier incarnation whose disk files it started with
 
 	// With ordered regions.
 	stopRESP func()
-	pauses   atomic.Int32 // that are under way
+	pauses   atomic.Int32 // number of pauses in progress
 	leaving  atomic.Bool  // a step has begun to end it
-	closing  atomic.Int64 // stop: when it began to hang up on its clients
+	closing  atomic.Int64 // plan time (ns) when a stop began to disconnect clients
 
 	power powerLife
 }
@@ -108,7 +110,7 @@ func (h *host) wallClock() time.Time {
 	return time.Now().Add(time.Duration(h.skew.Load()))
 }
 
-// id is that of its endpoint now.
+// id returns the current ID of the node's endpoint.
 func (l *life) id() string { return l.node.Status().Endpoints[0].ID }
 
 func (l *life) wasReady() bool {
@@ -118,8 +120,8 @@ func (l *life) wasReady() bool {
 	return l.ready.Load()
 }
 
-// lost reports whether the life may have ended since a time, and with it what
-// it held. A node that shuts down takes part until it has said goodbye.
+// lost reports whether the incarnation may have terminated, and lost its data, at or after since. A
+// stopping node counts as a member until its shutdown has finished.
 func (l *life) lost(since time.Duration) bool {
 	if l.how == "stop" {
 		return l.left == 0 || l.left >= since
@@ -129,7 +131,7 @@ func (l *life) lost(since time.Duration) bool {
 
 func (l *life) String() string { return fmt.Sprintf("h%d.%d", l.host, l.number) }
 
-// story says when the life began and how it ended.
+// story describes when the incarnation started and how it terminated.
 func (l *life) story() string {
 	if l.ended == 0 {
 		return fmt.Sprintf("%s began at %v", l, l.began)
@@ -163,14 +165,14 @@ func newCluster(p *Plan, log *slog.Logger) *cluster {
 	return c
 }
 
-// floating is an address that hosts have in turn, as keepalived moves one, or at once, as
-// those behind a load balancer do.
+// floating is a virtual IP address. It either moves between hosts, as with keepalived, or leads to
+// all hosts in turn, as with a load balancer.
 var floating = netip.AddrFrom4([4]byte{10, 0, 0, 100})
 
 // now is the time since the plan began.
 func (c *cluster) now() time.Duration { return time.Since(c.began) }
 
-// alive returns who lives, in order of hosts.
+// alive returns the running incarnations, ordered by host number.
 func (c *cluster) alive() (out []*life) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -182,15 +184,15 @@ func (c *cluster) alive() (out []*life) {
 	return out
 }
 
-// at returns who lives on a host, nil if nobody does.
+// at returns the incarnation that runs on host n, or nil.
 func (c *cluster) at(n int) *life {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.hosts[n].now
 }
 
-// startSoon starts a node when the port is free: one that stops keeps it until
-// it has handed over what it has.
+// startSoon starts a node on host n. If the previous node is still shutting down and holds the port
+// or the files, the start waits for it in the background.
 func (c *cluster) startSoon(n int) error {
 	c.mu.Lock()
 	var last *life
@@ -199,7 +201,8 @@ func (c *cluster) startSoon(n int) error {
 			last = l
 		}
 	}
-	busy := last != nil && last.left == 0 && (last.how == "stop" || c.hosts[n].files != "") // or its files are open still
+	// A stopping node still holds its port, and a node with a disk still has its files open.
+	busy := last != nil && last.left == 0 && (last.how == "stop" || c.hosts[n].files != "")
 	c.mu.Unlock()
 	if !busy {
 		return c.start(n)
@@ -207,7 +210,7 @@ func (c *cluster) startSoon(n int) error {
 	c.acting.Go(func() {
 		<-last.gone
 		if c.at(n) != nil {
-			return // another start of the same node waited, too
+			return // another waiting start got there first
 		}
 		if err := c.start(n); err != nil {
 			c.breaks("start %d: %v", n, err)
@@ -251,6 +254,8 @@ func (c *cluster) start(n int) error {
 		c.power.disks[n].SetLoadDelay(c.p.Set.Load)
 		ctx = node.WithLinkFirst(limits.WithHeap(ctx, serviceHeap{}), func() {})
 	}
+	// Goroutines that the node starts belong to its simulated process, so that they can be paused
+	// together.
 	defer enterProcess(enterProcess(l.process()))
 	l.node, err = lateral.Open(membership.WithOrigin(ctx, c.originOf(n)), config)
 	if err != nil {
@@ -263,6 +268,8 @@ func (c *cluster) start(n int) error {
 			return errors.Join(err, l.node.Close())
 		}
 	}
+	// The simulated clients are not part of the node's process. They start last, once the
+	// incarnation is registered.
 	enterProcess(0)
 	if c.p.isOrdered() && !c.p.isWitness(n) {
 		defer c.race(l)
@@ -291,8 +298,8 @@ func (c *cluster) originOf(host int) membership.Origin {
 	return membership.Granted
 }
 
-// end has the node of a host leave the way that how says. It does not wait: a
-// node that says goodbye takes its time.
+// end terminates the node on host n; how is "crash", "exit" or "stop". It does not wait for the
+// shutdown, which takes time for a clean stop.
 func (c *cluster) end(n int, how string) {
 	h := &c.hosts[n]
 	l := c.at(n)
@@ -303,6 +310,8 @@ func (c *cluster) end(n int, how string) {
 	c.mu.Lock()
 	h.now, l.how, l.ended = nil, how, c.now()
 	c.mu.Unlock()
+	// A killed process must send nothing more, so cut it off from the network before closing the
+	// node.
 	switch how {
 	case "crash":
 		l.out.dead.Store(true)
@@ -313,6 +322,7 @@ func (c *cluster) end(n int, how string) {
 		l.out.host.Exit()
 		l.stop()
 	}
+	// Resume a killed process that is paused, so that its goroutines can exit.
 	l.addPauses(0)
 	if l.stopRESP != nil {
 		c.working.Go(l.stopRESP)
@@ -346,8 +356,8 @@ func (c *cluster) links() map[[2]int]int {
 // meetTime is how long a connection lasts before its two ends count as linked.
 const meetTime = time.Second
 
-// notice notes who is linked with whom. A connection on which nobody has been
-// heard, as who probes a silent address makes them, is no link.
+// recordLinks records which incarnations are linked. A connection whose peer has not answered, such
+// as a probe of an unresponsive address, does not count.
 func (c *cluster) notice() {
 	now := map[memnet.Link]time.Duration{}
 	for _, l := range c.net.Established() {
@@ -371,15 +381,15 @@ func (c *cluster) notice() {
 	c.linked = now
 }
 
-// hadMet reports whether two lives had been linked by some time.
+// hadMet reports whether a and b had been linked at or before the given time.
 func (c *cluster) hadMet(a, b *life, by time.Duration) bool {
 	at, ok := c.met[[2]int{max(a.number, b.number), min(a.number, b.number)}]
 	return ok && at <= by
 }
 
-// ready reports whether the clients of sessions may be sent to a node: it has
-// a link to each that lives, and has had the time to say hello on them. It
-// need not have been given anything: a miss asks the peers.
+// ready reports whether session clients may be sent to l. The node needs a link to every running
+// node, and enough time for the handshakes. It need not have received any data, because a miss is
+// looked up on the peers.
 func (c *cluster) ready(l *life) bool {
 	links := c.links()
 	for _, o := range c.alive() {
@@ -390,7 +400,7 @@ func (c *cluster) ready(l *life) bool {
 	return true
 }
 
-// close ends everything.
+// close kills all nodes, and releases the simulated tier and the temporary files.
 func (c *cluster) close() {
 	c.net.HealAll()
 	for _, l := range c.alive() {
@@ -405,7 +415,7 @@ func (c *cluster) close() {
 	}
 }
 
-// replicated reports whether values of the region travel.
+// replicated reports whether the region sends values to its peers, rather than only invalidations.
 func replicated(region string) bool { return region != "Inv" && region != "Str" }
 
 // keyOf reads a key as stories write it: "g/name" is in group g.
@@ -416,8 +426,8 @@ func keyOf(text string) string {
 	return text
 }
 
-// covers reports whether a removal of what is a key, a prefix or a group ("g/")
-// in the words of stories means a key.
+// covers reports whether removing what also removes key. what is a key, a prefix ("p:"), a group
+// ("g/"), or "" for all keys.
 func covers(what, key string) bool {
 	switch {
 	case what == "":
@@ -430,7 +440,8 @@ func covers(what, key string) bool {
 
 func (p *Plan) has(region string) bool { return slices.Contains(p.Set.Regions, region) }
 
-// A serviceHeap makes a node one without an application in its process. It measures nothing.
+// A serviceHeap gives a node the data limit of a standalone service, which shares its process with
+// no application. It does not measure the real heap.
 type serviceHeap struct{}
 
 func (serviceHeap) DataLimit(limit int64) int64 { return limits.DataShare(limit) }

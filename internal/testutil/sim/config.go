@@ -14,8 +14,8 @@ import (
 	"lateral/internal/cluster/invitation"
 )
 
-// ccfText has a region of each kind; what a plan sets is filled in afterwards,
-// which takes a hundredth of the time of reading it anew.
+// ccfText defines one region of each kind. A plan's settings are applied to the parsed result,
+// which is a hundred times faster than parsing the text for each node.
 const ccfText = `jcs.default=
 jcs.auxiliary.LTCP=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory
 jcs.auxiliary.LTCP.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes
@@ -68,7 +68,7 @@ var baseConfig = sync.OnceValues(func() (*ccf.Config, error) {
 	return ccf.Parse(ccf.Source{Name: "sim.ccf", Data: []byte(ccfText)})
 })
 
-// config is what node n is opened from.
+// config returns the configuration for the node on host n.
 func (c *cluster) config(n int) (*ccf.Config, error) {
 	keys := map[string]string{}
 	if c.p.isWitness(n) {
@@ -94,7 +94,8 @@ func (c *cluster) config(n int) (*ccf.Config, error) {
 	return c.p.listedConfig(n, func(host int) bool { return c.at(host) != nil })
 }
 
-// listedConfig is that of a node that lists its peers. runs reports whether a host has a node.
+// listedConfig returns the configuration for node n in a cluster with static peer lists. runs
+// reports whether a node is running on a host.
 func (p *Plan) listedConfig(n int, runs func(host int) bool) (*ccf.Config, error) {
 	base, err := baseConfig()
 	if p.onDisk(n) {
@@ -106,6 +107,7 @@ func (p *Plan) listedConfig(n int, runs func(host int) bool) (*ccf.Config, error
 	if err != nil {
 		return nil, err
 	}
+	// The base configuration is shared between nodes, so change only copies of it.
 	s, c := &p.Set, *base
 	lateral := slices.IndexFunc(base.Auxiliaries, func(a ccf.Auxiliary) bool { return a.Lateral != nil })
 	l := *base.Auxiliaries[lateral].Lateral
@@ -116,7 +118,9 @@ func (p *Plan) listedConfig(n int, runs func(host int) bool) (*ccf.Config, error
 		case i == n, s.Discovered && !runs(i):
 		case outside && (i == 1 || !s.OneSeed):
 			l.TcpServers = append(l.TcpServers, fmt.Sprintf("10.0.0.%d:57462", i))
-		case !outside && p.outer(i) == p.outer(n) && p.outer(n) != n: // they may have no other member in common
+		// Containers on the same host list each other, because they may have no other peer in
+		// common.
+		case !outside && p.outer(i) == p.outer(n) && p.outer(n) != n:
 			l.TcpServers = append(l.TcpServers, contained(i).String()+":57462")
 		}
 	}
@@ -124,7 +128,7 @@ func (p *Plan) listedConfig(n int, runs func(host int) bool) (*ccf.Config, error
 		l.TcpServers = append(l.TcpServers, floating.String()+":57462")
 	}
 	if !p.isOrdered() {
-		l.MaxClockSkew = 0 // clocks are off, and replicas agree all the same
+		l.MaxClockSkew = 0 // replicas must converge even with wrong clocks
 	}
 	l.Witness = p.isWitness(n)
 	l.HeartbeatInterval, l.LinkTimeout, l.AnnounceInterval, l.MemberTimeout = s.Heartbeat, s.LinkTimeout, s.Member/3, s.Member

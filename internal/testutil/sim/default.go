@@ -14,14 +14,15 @@ import (
 	"lateral/internal/cluster/invitation"
 )
 
-// Plans for the cluster that lateral invite and lateral join make. Host 1 has invited the others.
+// This file generates plans for the cluster that lateral invite and lateral join create. Host 1 has
+// invited the other hosts.
 
 const defaultFlavour = "default"
 
 const (
 	// defaultMemory stands for the limit that a service derives from the host's RAM.
 	defaultMemory = 4 << 30
-	// maxLead bounds how far the readings of a clock advance it beyond the virtual time.
+	// maxLead bounds how far a ticking clock may run ahead of virtual time.
 	maxLead = 5 * time.Millisecond
 	// maxSkew bounds how far the clock of a host is ahead.
 	maxSkew = 30 * time.Millisecond
@@ -31,20 +32,21 @@ func (p *Plan) isDefault() bool {
 	return p.Flavour == defaultFlavour || p.Flavour == lightFlavour || p.hasTier()
 }
 
-// isInvited reports whether the hosts are what lateral invite and lateral join make.
+// isInvited reports whether the hosts are configured as by lateral invite and lateral join.
 func (p *Plan) isInvited() bool { return p.isDefault() || p.isSurvival() }
 
 func (p *Plan) hasStateDir() bool {
 	return p.persists() || p.isInvited() || (p.isOrdered() && !p.Set.Stateless)
 }
 
-// defaultAddr is reserved for documentation, because an invited node skips the addresses of the real machine.
+// defaultAddr returns a host's address in a range reserved for documentation. It must differ from
+// the real machine's addresses, which an invited node skips.
 func defaultAddr(host int) netip.Addr { return netip.AddrFrom4([4]byte{198, 51, 100, byte(host)}) }
 
 var defaultInvitation = invitation.New("sim", []string{netip.AddrPortFrom(defaultAddr(1), invitation.DefaultPort).String()})
 
-// DefaultConfig returns the settings of the host that has invited, or of one that has joined, with the
-// databases 0 and 1. A test of package cli compares them with what the commands and lateral run make.
+// DefaultConfig returns the configuration of the inviting host, or of a joined host, with databases
+// 0 and 1. A test in package cli compares it with the configuration that the real commands produce.
 func DefaultConfig(joined bool) (*ccf.Config, error) {
 	return invitedConfig(defaultInviters(joined), nil)
 }
@@ -56,7 +58,8 @@ func defaultInviters(joined bool) []string {
 	return nil
 }
 
-// invitedConfig returns the settings of a host whose invitation has some addresses, with further keys.
+// invitedConfig returns the configuration of a host whose invitation lists the given addresses.
+// more holds additional ccf keys.
 func invitedConfig(addresses []string, more map[string]string) (*ccf.Config, error) {
 	v := defaultInvitation
 	v.Addresses = addresses
@@ -73,8 +76,8 @@ func invitedConfig(addresses []string, more map[string]string) (*ccf.Config, err
 	return c, nil
 }
 
-// ticking returns a clock that advances with each reading. Virtual time stands still while a command
-// computes, so without it no TTL could end within a script.
+// ticking returns a clock that advances by tick on each reading. Virtual time does not advance
+// while a command computes, so with a plain clock no TTL could expire during a script.
 func ticking(clock func() time.Time, tick time.Duration) func() time.Time {
 	var mu sync.Mutex
 	var last int64
@@ -87,7 +90,8 @@ func ticking(clock func() time.Time, tick time.Duration) func() time.Time {
 	}
 }
 
-// clockError is by how much a node's time in milliseconds may be ahead of the virtual time.
+// clockError returns how far a node's clock, at millisecond precision, may be ahead of virtual
+// time.
 func (p *Plan) clockError() time.Duration {
 	most := time.Millisecond
 	if p.Set.Tick > 0 {
@@ -99,8 +103,8 @@ func (p *Plan) clockError() time.Duration {
 	return most
 }
 
-// clockLag is by how much it may be behind. A follower whose clock differs takes the primary's time, which it can
-// know only within a round trip.
+// clockLag returns how far a node's clock may be behind virtual time. A replica with a skewed clock
+// adopts the primary's time, which it knows only to within a round trip.
 func (p *Plan) clockLag() time.Duration {
 	if p.does("skew") {
 		return time.Millisecond + 2*maxDelay

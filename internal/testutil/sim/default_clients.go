@@ -16,7 +16,8 @@ import (
 	"lateral/internal/db/replication"
 )
 
-// What the applications of a default cluster use beside the objects of ordered_clients.go:
+// The clients of a default cluster use these objects, in addition to the objects in
+// ordered_clients.go:
 //
 //	bank     a string, a score and a field whose sum is 0. The field's hash is renamed to and fro.
 //	jobs     the lists waiting, active and done, through which LMOVE, BLMOVE and a script move each job
@@ -24,7 +25,8 @@ import (
 //	limiter  a counter that gets a TTL of a few milliseconds when it is created
 //	own      keys of one client, which it renames, renews just before they expire, or lets expire
 
-// atomically sends commands as a transaction or as a script. Either replies with the replies of all.
+// atomically sends commands as a transaction or as a script, chosen at random. In both cases the
+// reply contains the replies of all commands.
 func (a *application) atomically(o *call, commands ...string) *call {
 	if a.IntN(2) == 0 {
 		return a.send(o, transaction(commands...)...)
@@ -130,7 +132,7 @@ func (a *application) readEvent(waits time.Duration) {
 	}
 }
 
-// claimed returns the job that a claim has got, or "".
+// claimed returns the job that a claim call received, or "".
 func (o *call) claimed() string {
 	if !o.answered() || o.reply == "nil" {
 		return ""
@@ -149,15 +151,18 @@ func (a *application) writeImpatiently() {
 		if !o.abandoned {
 			return
 		}
-		// A process that stands still finds the command before it finds the end of the connection, as Redis would.
+		// A paused process reads the command before it notices the closed connection, as Redis
+		// would. The command may then run, so pauses are excluded.
 		o.unreachable = vacant != 0 && a.c.endedPrimary() == vacant && ran && a.life.pauses.Load() == 0
 	}
 }
 
-// endedPrimary returns the process that all nodes take for the primary, if that has ended, and otherwise 0.
+// endedPrimary returns the process that all nodes regard as the primary, if that process has
+// terminated. Otherwise it returns 0.
 func (c *cluster) endedPrimary() (ended cache.NodeID) {
 	c.mu.Lock()
-	running := slices.DeleteFunc(slices.Clone(c.lives), func(l *life) bool { return l.out.dead.Load() }) // also those that stop
+	// includes nodes that are shutting down
+	running := slices.DeleteFunc(slices.Clone(c.lives), func(l *life) bool { return l.out.dead.Load() })
 	c.mu.Unlock()
 	for _, l := range running {
 		process, _ := l.primary()

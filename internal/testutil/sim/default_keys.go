@@ -11,9 +11,11 @@ import (
 	"time"
 )
 
-// Keys with TTLs. All but the limiter have one client, which therefore knows each reply.
+// This file has the workloads for keys with TTLs. Every key except the limiter is used by a single
+// client, which can therefore predict each reply.
 
-// A tally is a type of value as a counter. Both commands take a key, and reply with the count.
+// A counterCommands uses one Redis data type as a counter. Both commands take a key, and reply with
+// the count.
 type tally struct{ add, get string }
 
 var tallies = []tally{
@@ -24,21 +26,23 @@ var tallies = []tally{
 	{"RPUSH %s x", "LLEN %s"},
 }
 
-// A fact is what every host has to answer to some reads, from a call on and for good.
+// An expectedReply is the reply that every host must give to reads, from the end of the call in
+// field after until the end of the run.
 type fact struct {
 	after *call
 	reads []string
 	want  string
 }
 
-// expireAt returns the command by which a key ends at a time of the plan.
+// expireAt returns a command that makes key expire at the given plan time.
 func (c *cluster) expireAt(key string, at time.Duration) string {
 	return fmt.Sprint("PEXPIREAT ", key, " ", c.began.Add(at).UnixMilli())
 }
 
-// lasting returns the fact that a key has a count, and ends at longLife.
+// expectCount returns the expectation that key has the given count, and expires at plan time
+// longLife.
 func (c *cluster) lasting(after *call, t tally, key string, count int) fact {
-	if c.p.does("clock") { // a date then depends on whose clock names it
+	if c.p.does("clock") { // with stepped clocks, the absolute expiry time depends on the host
 		return fact{after, []string{fmt.Sprintf(t.get, key)}, fmt.Sprint(count)}
 	}
 	return fact{after, []string{fmt.Sprintf(t.get, key), "PEXPIRETIME " + key}, fmt.Sprint(count, " ", c.began.Add(longLife).UnixMilli())}
@@ -46,8 +50,8 @@ func (c *cluster) lasting(after *call, t tally, key string, count int) fact {
 
 func absent(after *call, key string) fact { return fact{after, []string{"EXISTS " + key}, "0"} }
 
-// establish checks a fact on all hosts that serve, before a refill could repair one.
-// checkOrdered checks it again at the end.
+// establish verifies an expected reply on all serving hosts at once, before a full sync could hide
+// a wrong replica. It also records the expectation, which checkOrdered verifies again at the end.
 func (a *application) establish(f fact) {
 	c := a.c
 	c.mu.Lock()
@@ -78,7 +82,8 @@ func (a *application) verify(f fact) {
 
 func ownWrite() *call { return &call{object: "own", kind: update} }
 
-// rename moves a key over one of any type, whose short TTL must not apply to it.
+// rename renames a key onto an existing key of a random type, and checks that the replaced key's
+// short TTL does not carry over.
 func (a *application) rename(id string) {
 	c, from, to := a.c, "from"+id, "to"+id
 	moved, replaced := tallies[a.IntN(len(tallies))], tallies[a.IntN(len(tallies))]
@@ -99,7 +104,7 @@ func (a *application) useTTL() {
 		a.usePage()
 		return
 	}
-	if a.IntN(3) > 0 && !a.c.p.does("clock") { // to aim at the end of a TTL, it has to know the time
+	if a.IntN(3) > 0 && !a.c.p.does("clock") { // renewing at the moment of expiry requires correct clocks
 		a.renew("brief" + a.unique())
 		return
 	}
@@ -110,19 +115,21 @@ func (a *application) useTTL() {
 	}
 }
 
-// renew writes a key and prolongs it around the end of its TTL, as sessions and rate limits do.
+// renew creates a key with a short TTL, and extends the TTL at about the moment of expiry, as
+// session stores and rate limiters do.
 func (a *application) renew(key string) {
 	c, t := a.c, tallies[a.IntN(len(tallies))]
 	add, prolong := fmt.Sprintf(t.add, key), c.expireAt(key, longLife)
 	end := c.now().Truncate(time.Millisecond) + time.Duration(50+a.IntN(50))*time.Millisecond
 	over := end + c.p.clockLag()
 	created := a.atomically(ownWrite(), add, c.expireAt(key, end))
-	if !created.answered() || created.ended+c.p.clockError() >= end { // too late to aim at its end
+	if !created.answered() || created.ended+c.p.clockError() >= end { // too late to aim at the moment of expiry
 		return
 	}
-	if c.p.isLight(a.life.host) { // so that it holds the key at its end
+	if c.p.isLight(a.life.host) { // make the light host cache the key before it expires
 		a.send(&call{object: "own", kind: read}, "EXISTS "+key)
 	}
+	// Sometimes let the key expire instead of renewing it.
 	if a.IntN(6) == 0 {
 		time.Sleep(over + time.Millisecond - c.now())
 		a.establish(absent(created, key))
@@ -138,6 +145,8 @@ func (a *application) renew(key string) {
 	if !o.answered() {
 		return
 	}
+	// The reply is the count followed by the result of PEXPIREAT. "2 0" means that the key expired
+	// between the two commands, which is impossible in a transaction or script.
 	mayLive, mayHaveEnded := o.began <= over, o.ended >= end-c.p.clockError()
 	possible := map[string]bool{"2 1": mayLive, "1 1": mayHaveEnded, "2 0": mayLive && mayHaveEnded && !whole}
 	switch {

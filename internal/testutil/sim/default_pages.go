@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// A full cache. Each page is an object of the judge of linearizability. It may vanish at any time, but then for all hosts,
-// and no earlier value may return.
+// This file has the workload for a full cache. Each page is checked separately for linearizability.
+// A page may be evicted at any time, but then on all hosts, and no earlier value may reappear.
 
 const (
-	pageSize      = 15 << 10 // light hosts keep such a value after any read
+	pageSize      = 15 << 10 // small enough for light hosts to cache after any read
 	fillersAtOnce = 4
 	pageCount     = 16
-	pageHead      = 16 // the bytes that tell values apart
+	pageHead      = 16 // length of the prefix that identifies a value
 )
 
 var fillScript = fmt.Sprintf(`EVAL "for i = 1, ARGV[2] do local k = ARGV[1] .. ':' .. i redis.call('SETRANGE', k, %d, 'x') `+

@@ -17,12 +17,12 @@ import (
 	"lateral/ccf"
 )
 
-// Disks are real files in a temporary folder, as bbolt maps them into memory. A process
-// that is killed leaves what it had written: its folder is renamed at that instant, and
-// what the node does to its files while its goroutines end does not count.
+// The disks in this file are real files in a temporary directory, because bbolt maps them into
+// memory. To simulate a kill, the node's directory is renamed at that instant, and the next
+// incarnation starts from the renamed directory.
 
-// diskConfig is baseConfig with a disk below the regions whose values are replicated. Rep
-// writes every put there, Top what memory has no room for.
+// diskConfig is baseConfig plus a disk cache for the regions Rep and Top. Rep writes every put to
+// the disk, and Top only the elements that do not fit in memory.
 var diskConfig = sync.OnceValues(func() (*ccf.Config, error) {
 	const disk = "org.apache.jcs.auxiliary.disk.indexed.IndexedDiskCache"
 	text := strings.NewReplacer("Rep=LTCP", "Rep=DC,LTCP", "Top=LTCP", "Top=DC,LTCP").Replace(ccfText) +
@@ -31,8 +31,8 @@ var diskConfig = sync.OnceValues(func() (*ccf.Config, error) {
 	return ccf.Parse(ccf.Source{Name: "sim.ccf", Data: []byte(text)})
 })
 
-// disks draws nodes with disks that end, and come back soon or when removals are
-// forgotten. In some plans the whole cluster ends, one node after the other.
+// disks generates a plan in which nodes with disks terminate, and return either soon or after
+// tombstones have been purged. In some plans all nodes terminate, one after the other.
 func (m *maker) disks() {
 	region, keys := "Rep", fewKeys
 	if m.chance(30) {
@@ -53,7 +53,7 @@ func (m *maker) disks() {
 	}
 	began := m.span
 	m.span += m.between(0, 20*time.Second)
-	for range 5 + m.IntN(20) { // beside those that are away, and after they are back
+	for range 5 + m.IntN(20) { // write while nodes are down, and after they return
 		m.write(m.between(began, m.span), m.node(), region, keys[m.IntN(len(keys))])
 	}
 	for range 3 {
@@ -61,7 +61,7 @@ func (m *maker) disks() {
 	}
 }
 
-// away ends a node, which comes back later, perhaps without what was on its disk.
+// away adds steps that terminate node n and restart it later, sometimes with a wiped disk.
 func (m *maker) away(at time.Duration, n int) {
 	m.add(at, []string{"crash", "exit", "stop", "stop"}[m.IntN(4)], n)
 	back := at + m.between(50*time.Millisecond, 3*time.Second)
@@ -74,7 +74,8 @@ func (m *maker) away(at time.Duration, n int) {
 	m.add(back, "start", n)
 }
 
-// allEnd ends all nodes in some order. They come back in another.
+// allEnd adds steps that terminate all nodes in a random order, and restart them in another random
+// order.
 func (m *maker) allEnd() {
 	at := m.span
 	for _, n := range m.Perm(m.p.Nodes) {
@@ -111,14 +112,16 @@ func withDisk(cfg *ccf.Config, files string) {
 	}
 }
 
-// kept is what the disk of a host has to have when the next life begins.
+// A diskExpectation lists the elements of a region that a host's disk must contain when the next
+// incarnation starts.
 type kept struct {
 	life   *life
 	region string
 	held   []cache.Element
 }
 
-// leaveDisk is called when the node of a host is about to end.
+// leaveDisk records what the disk must contain at the next start, just before the host's node
+// terminates. If the node is killed, leaveDisk also renames its directory.
 func (c *cluster) leaveDisk(h *host, l *life, how string) {
 	h.kept = nil
 	if h.files == "" {
@@ -154,9 +157,9 @@ func (c *cluster) settled(l *life, region string) (out []cache.Element) {
 	return out
 }
 
-// last reports whether a node is certain to know that it is the last of its cluster: all
-// others have said goodbye to all, or are silent for so long that they are forgotten. What
-// it knows is on its disk a second later, or when it stops.
+// knowsItIsLast reports whether l must know that it is the last node of its cluster. That is so if
+// every other node has announced its shutdown, or has been unresponsive for long enough to be
+// forgotten. The node saves this knowledge on its disk within a second, or when it stops.
 func (c *cluster) last(l *life, how string) bool {
 	slack := 2*c.p.delay() + 100*time.Millisecond
 	if how != "stop" {
@@ -195,7 +198,8 @@ func (p *Plan) onDisk(n int) bool {
 	return slices.ContainsFunc(p.Steps, func(s Step) bool { return s.Verb == "disk" && s.node(0) == n })
 }
 
-// tiers returns what a node holds of a region in memory, and what its disk has beside that.
+// tiers returns the elements of a region that a node holds in memory, and the elements that are
+// only on its disk.
 func (c *cluster) tiers(l *life, region string) (memory, disk []cache.Element) {
 	all := c.listed(l, region)
 	if region != "Top" || !c.p.onDisk(l.host) {
@@ -212,9 +216,9 @@ func (c *cluster) tiers(l *life, region string) (memory, disk []cache.Element) {
 	return memory, disk
 }
 
-// doubted reports whether a value that was found on a disk may have been dropped: another
-// node has removed something of the region after the life that had left it, and may have
-// forgotten what.
+// doubted reports whether a node may legitimately have dropped a value that it restored from disk.
+// That is so if another node removed anything in the region at about or after the time the disk's
+// writer terminated, since the cluster may have forgotten which keys were removed.
 func (c *cluster) doubted(region string, value cache.Stamp) bool {
 	return slices.ContainsFunc(c.lives, func(l *life) bool {
 		return l.restored != nil && value.UnixMilli() <= c.began.Add(l.restored.left).UnixMilli() && slices.ContainsFunc(c.ops, func(o *Op) bool {
@@ -223,16 +227,16 @@ func (c *cluster) doubted(region string, value cache.Stamp) bool {
 	})
 }
 
-// byDisk reports whether a value that is older than a removal can only be there because a
-// disk had it: all nodes that ran at the time of the removal had met the remover.
+// byDisk reports whether a value older than the removal can only have come from a disk, because
+// every node that ran during the removal had been linked with the removing node.
 func (c *cluster) byDisk(removal *Op) bool {
 	return len(c.p.Steps) > 0 && c.dir != "" && !slices.ContainsFunc(c.lives, func(l *life) bool {
 		return l != removal.life && l.began <= removal.ret && (l.ended == 0 || l.lost(removal.call)) && !c.hadMet(l, removal.life, removal.call)
 	})
 }
 
-// checkRestored wants a node that was the last of its cluster to have again what it held,
-// as soon as it is back, unless others have removed something meanwhile.
+// checkRestored checks that a restarted node has the elements that it held as the last node of its
+// cluster. The check is skipped if another node has run meanwhile, and so could have removed them.
 func (c *cluster) checkRestored(l *life, was []kept) {
 	for _, k := range was {
 		l.restored = k.life
@@ -251,7 +255,8 @@ func (c *cluster) checkRestored(l *life, was []kept) {
 	}
 }
 
-// othersSince reports whether any other node ran after a life had ended.
+// othersSince reports whether any node other than before and after may have run since before
+// terminated.
 func (c *cluster) othersSince(before, after *life) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,28 +17,28 @@ import (
 	"lateral/cache"
 )
 
-// An Op is what an application asked of a node, and what came of it.
+// An Op is one client operation on a cache region, together with its result.
 type Op struct {
 	Step
 	life      *life
 	call, ret time.Duration
 	done      bool // it returned while its node lived
-	ready     bool // its node had been ready before; noted only where availability is judged
+	ready     bool // the node had been ready before; set only if Plan.Available
 	err       error
 
 	stamp cache.Stamp // of what was written, or found
 	found bool
 	value string // put, or found
 
-	before sight         // of its key, when it was called
-	met    cache.Element // lock: what it found; unlock: what its node held when it removed that
+	before sight         // what the node was known to hold under the key at the call
+	met    cache.Element // lock: the conflicting element; unlock: the element removed
 
-	version uint64 // update, change: committed; load: returned
+	version uint64 // source version that was committed, or that a read returned
 }
 
 func (o *Op) region() string { return o.Args[1] }
 
-// key is what the op means: "" is everything.
+// key returns the key, prefix or group that the op applies to, or "" for all keys.
 func (o *Op) key() string {
 	if o.Verb == "clear" {
 		return ""
@@ -59,13 +59,14 @@ func (o *Op) String() string {
 	return s + ": " + o.stamp.String()
 }
 
-// source is what invalidated regions cache: the versions of keys.
+// source simulates the backend that invalidated regions cache. It maps each key to its version.
 type source map[string]uint64
 
 // changes reports whether the op is a change at the source.
 func (o *Op) changes() bool { return o.Verb == "update" || o.Verb == "change" }
 
-// act does a step of an application; it returns when that is over.
+// act runs a client step to completion, records it and checks its result. It returns nil if the
+// step's node cannot take the operation.
 func (c *cluster) act(s Step) *Op {
 	l := c.at(s.node(0))
 	if l == nil || s.session() && !c.ready(l) {
@@ -78,6 +79,7 @@ func (c *cluster) act(s Step) *Op {
 		o.before = *l.sightOf(o.region(), o.key())
 	}
 	c.mu.Unlock()
+	// Run on a copy, because checkers read the recorded op under c.mu meanwhile.
 	came := *o
 	c.do(&came)
 	c.mu.Lock()
@@ -145,7 +147,7 @@ func (c *cluster) do(o *Op) {
 	}
 }
 
-// option returns what follows a name such as "life=" in the words of a put.
+// option returns the value of an argument with a prefix such as "life=".
 func (s Step) option(name string) (value string, ok bool) {
 	for _, a := range s.Args {
 		if value, ok = strings.CutPrefix(a, name); ok {
@@ -155,7 +157,8 @@ func (s Step) option(name string) (value string, ok bool) {
 	return "", false
 }
 
-// acks returns those that a put asks for itself, or else those of its region.
+// acks returns the acknowledgements that a put step requests, or the region's setting if it
+// requests none.
 func (s Step) acks(region cache.Acks) (cache.Acks, error) {
 	if text, ok := s.option("acks="); ok && s.Verb == "put" {
 		return cache.ParseAcks(text)
@@ -163,7 +166,8 @@ func (s Step) acks(region cache.Acks) (cache.Acks, error) {
 	return region, nil
 }
 
-// lasts returns the lifetime that a step sets, 0 for one without an end.
+// lasts returns the TTL that a step sets, where 0 means no expiry. ok is false if the step sets no
+// TTL.
 func (s Step) lasts() (d time.Duration, ok bool) {
 	switch s.Verb {
 	case "touch":
@@ -186,7 +190,7 @@ func lasting(d time.Duration) *cache.Attributes {
 	return &a
 }
 
-// typed does what only the typed region can.
+// doTyped runs an update, change or load step, which need the typed Region API.
 func (c *cluster) typed(o *Op) {
 	r, err := lateral.In(o.life.node, o.region(), lateral.Text)
 	if err != nil {
@@ -233,7 +237,8 @@ func (c *cluster) typed(o *Op) {
 	o.found = o.err == nil
 }
 
-// padded makes the bytes of a value: V*n is V with n bytes behind it.
+// padded expands a step's value into the bytes to store. A value of the form V*n gets n bytes of
+// padding.
 func padded(v string) string {
 	if _, n, ok := strings.Cut(v, "*"); ok {
 		if n, err := strconv.Atoi(n); err == nil {
@@ -248,7 +253,7 @@ func unpadded(bytes string) string {
 	return v
 }
 
-// fault does a step that is not an application's.
+// fault executes any step that is not a single client operation.
 func (c *cluster) fault(s Step) error {
 	addr := func(i int) *host { return &c.hosts[s.node(i)] }
 	switch s.Verb {
@@ -310,13 +315,13 @@ func (c *cluster) fault(s Step) error {
 	return nil
 }
 
-// session reports whether a step is of the client of a session: keys of these
+// session reports whether the step belongs to a session client, whose keys are in region Ses and
 // begin with "s".
 func (s Step) session() bool {
 	return len(s.Args) > 2 && s.Args[1] == "Ses" && strings.HasPrefix(s.Args[2], "s")
 }
 
-// isOp reports whether a step is an application's.
+// isOp reports whether the step is a single client operation.
 func (s Step) isOp() bool {
 	switch s.Verb {
 	case "put", "touch", "field", "add", "drop", "remove", "clear", "get", "take", "update", "change", "load", "lock", "unlock":

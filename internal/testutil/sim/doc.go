@@ -1,147 +1,174 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sim runs whole clusters of real nodes through seeded faults and
-// judges what they did: the same root package, regions, log, mesh and
-// discovery that ship, over an in-memory network, in virtual time.
+// Package sim is Lateral's fault simulator. It runs whole clusters of real nodes in one process, on
+// an in-memory network and in virtual time, injects faults, and checks the results against the
+// product's guarantees.
 //
-// A Plan is what happens when: nodes that start, crash, come back as another
-// incarnation or leave, ways between hosts that drop silently in one direction
-// or in both, connections that break with bytes in flight, clocks that are off
-// or jump, processes that read slowly, ways that are narrow or drop large packets,
-// an address that hosts have in turn or at once, nodes in containers behind the
-// address of their host, disks that come back, rolling restarts, and in between the
-// puts, removals, loads and updates of an application, what session libraries do at
-// the Redis front, and clients that keep sending. Make draws one from a seed; a story
-// (testdata/*.story) is one written by hand, in the same words. Run carries it
-// out in a testing/synctest bubble and returns what was done and seen.
+// A Plan is a schedule of faults and client operations. The faults include crashes and restarts,
+// partitions, broken connections, slow or lossy links, wrong clocks, shared addresses and bad
+// disks. Make generates a random plan from a seed. A story (testdata/*.story) is a handwritten plan
+// with the same steps. Run executes a plan in a testing/synctest bubble, and returns the violations
+// that the checkers found.
 //
-// # What is judged
+// A flavour is a family of generated plans, with its own regions, clients and faults. A host is a
+// simulated machine, and an incarnation is one run of a node's process on a host. A stamp is the
+// version of a write.
 //
-// Of replicated regions, after everything is healed and a bounded time of
-// quiet:
+// # Reading order
 //
-//   - Convergence: all live nodes have equal digests and equal contents, and
-//     one connection joins every two of them that can reach each other. Every node
-//     is ready and serves, with no help.
-//   - No loss, no resurrection: what is held under a key is the newest of the
-//     writes that had to survive, or something newer. These are the writes of
-//     nodes that live, those that a live node was seen to hold, those that
-//     K peers had acknowledged, if no more than K nodes ended since, and all
-//     writes after which nodes only stopped, without an error and not as the last.
-//   - At any time: a node never goes back. A value that a removal known to a
-//     node covered does not reappear there, nor an older value in place of a
-//     newer one.
-//   - Lifetimes: an element ends when the last lifetime that was set for it is
-//     over, and not before. Fields of a hash are judged one by one.
-//   - Sets, sorted sets, lists and large hashes: no loss and no resurrection of any member.
-//   - Locks (SET NX PX and a script that compares and deletes): a node gives a lock
-//     to one client at a time, a release takes no lock away that its node knows to be
-//     another client's, and nothing finds a lock after its lifetime.
-//   - Disks: a node that was the last of its cluster has again what it held, as soon as
-//     it is back. What was removed or replaced comes back from no disk.
+//   - plan.go defines plans, and lists every kind of step.
+//   - make.go lists the flavours, and generates a plan from a seed.
+//   - run.go executes a plan, and waits for the cluster to converge.
+//   - cluster.go starts and terminates the simulated nodes.
+//   - check.go has the checkers for cache regions, and check_ordered.go has the checkers for
+//     databases.
 //
-// Of invalidated regions, whose values come from a source with versions:
+// # What is checked
 //
-//   - At any time: what is served is never older than a change whose
-//     invalidation was issued longer ago than LinkTimeout and StaleMax (and
-//     the way of the message); on the node that issued it, never older at all.
-//   - After the quiet time: nothing stale is held. That is where a fill
-//     without its ticket would be found.
+// Replicated regions are checked after all faults are healed and the cluster has had a bounded time
+// to settle:
 //
-// Of strict regions: what is served, and the changes at the source, are
-// linearizable by key (porcupine), whatever happens to the network.
+//   - Convergence: all running nodes have equal digests and equal contents. Every two nodes that
+//     can reach each other share one connection. Every node is ready and serves without an
+//     operator's help.
+//   - No loss, no resurrection: a key holds the newest write that had to survive, or a newer write.
+//     A write has to survive if its node still runs, or a running node was seen to hold it. It also
+//     has to survive if K peers acknowledged it and at most K nodes have terminated since, or if
+//     all later terminations were clean stops that left another node running.
+//   - At any time, a node never goes back. An older value does not replace a newer value, and a
+//     value does not reappear on a node that knows of its removal.
+//   - TTLs: an element expires when its most recently set TTL runs out, and not before. The fields
+//     of a hash are checked one by one.
+//   - Sets, sorted sets, lists and large hashes: no member is lost or resurrected.
+//   - Locks (SET NX PX and a compare-and-delete script): a node grants a lock to one client at a
+//     time. A release never removes a lock that the node knows to be another client's, and no
+//     client finds a lock after its TTL.
+//   - Disks: the last node of a cluster has its previous contents as soon as it has restarted. No
+//     disk brings back a removed or replaced value.
 //
-// Of sessions (Acks): as soon as a write returns, as many peers as asked for
-// hold it, or something newer. A value is taken (Take) once at most. What one
-// client is told who goes from node to node, while no more of them end than the
-// acknowledgements allow for, is linearizable.
+// Invalidated regions cache values from a versioned source:
 //
-// Where nothing happens but restarts in turn (flavour restarts), or the troubles of one
-// host or of one pair (flavour sick):
+//   - At any time, a node serves no value that was invalidated longer ago than LinkTimeout plus
+//     StaleMax plus the network delay. The node that issued an invalidation does not serve the old
+//     value at all.
+//   - After the cluster has settled, no node holds a stale value. This check detects a load that
+//     stores its result despite a concurrent invalidation.
 //
-//   - Availability: a healthy host that has been ready answers every command and stops
-//     without an error, and a restarted one becomes ready. Of two hosts with a bad link,
-//     one goes on. This is not judged if a host stops while another loads.
-//   - No answer from a region that is not loaded: a read sees what was written before its
-//     node started. So none is wrongly empty, and no counter falls.
-//   - With Acks=linked a read sees every write that has returned. Between a host that is
-//     sick or was left out and another, that holds after LinkTimeout and the time to
-//     reconnect, unless they have no link and no third host passes changes on. Beside two
-//     healthy hosts, a sick one misses no write at all once it has been left out for so long.
+// In strict regions, the reads and the changes at the source are linearizable per key (checked with
+// porcupine), whatever happens to the network.
 //
-// Of ordered regions, for which RESP clients and the Go API race (ordered_clients.go) on two hosts, two and a
-// witness, three or five, with disks or without state. Flavour ordered has mostly stops, kills (also of all, and of
-// one host after the other), joins, delays, CPU quotas, failovers on request, clock steps, and old, empty and cloned disks.
-// Flavour ordered-cuts has
-// mostly pauses and cuts: whole, one-way, of one link, rejecting and flapping.
+// For sessions (regions with Acks), the requested number of peers hold a write, or a newer one, as
+// soon as the write returns. Take returns a value at most once. The history of one client that
+// moves between nodes is linearizable, as long as no more nodes terminate than the acknowledgements
+// allow for.
 //
-//   - All reads and writes of counters, a lock, sessions and a queue with blocked consumers are linearizable. No
-//     transaction is seen in part, a refused command has no effect, and no two nodes serve as the primary.
-//   - The majority, or the primary of two hosts, answers every command: within a second of a stop or kill -9, and
-//     within three of any other fault. Without a fault, a read of a key that is not being written takes no time.
-//   - While the primary's own links are slow or flap, all hosts may hold their commands. Flavour survival checks the
-//     bound of 30 seconds for that.
-//   - The other hosts hold their commands, and serve within five seconds of the last fault. By then all copies are
-//     current, unless one is on probation, and no operator has helped.
-//   - If two hosts are cut for longer than TakeoverAfter, the history with more writes stays linearizable, and of
-//     the other only the log-outs remain (ordered_diverge.go).
+// Flavour restarts has only rolling restarts, and flavour sick has only the faults of one host or
+// of one pair of hosts. Both check:
 //
-// Of the cluster that lateral invite and lateral join make (flavour default, nearly half of all schedules): mostly two
-// hosts with the product's own settings, TLS and simulated disks, with and without multicast. Clocks differ a little,
-// and advance while a command runs. A host that starts may read its files slowly, and relays meanwhile. It has the same judges, and all troubles that are shorter than TakeoverAfter.
-// Its clients do more (default_clients.go, default_keys.go):
+//   - Availability: a healthy host that has been ready answers every command and stops without an
+//     error, and a restarted host becomes ready. Of two hosts with a bad link, one keeps serving.
+//     Availability is not checked if a host stops while another is loading.
+//   - No region answers before it is loaded: a read sees the writes from before its node started.
+//     So no read is wrongly empty, and no counter decreases.
+//   - With Acks=linked, a read sees every write that has returned. If the reader or the writer is
+//     faulty, or missed an acknowledgement timeout, this is required only after LinkTimeout plus
+//     the time to reconnect. It is not required if the two hosts have no link and no third host
+//     forwards their changes. In a cluster with two healthy hosts, a faulty host's reads miss no
+//     write at all once the healthy hosts have excluded it for that long.
 //
-//   - Transactions, scripts and renames move amounts between keys, whose sum stays the same in every read.
-//   - A job of a list or of a consumer group has one worker, and ends where the answered calls have brought it.
-//   - A transaction or script sees one instant, so a rate limiter never lacks its TTL.
-//   - A key ends when its TTL does. One that is renewed in its last moments, or renamed, has its value and its
-//     TTL on every host as soon as that is answered, and at the end.
-//   - In a full cache, a page may vanish, but then for all hosts, and no earlier value returns (default_pages.go).
-//   - A client that times out hangs up and repeats. What it has sent while there was no primary never runs.
+// In databases, RESP clients and the Go API compete for the same keys (ordered_clients.go). The
+// cluster has two hosts, two hosts and a witness, three hosts or five hosts, with or without disks.
+// Flavour ordered mostly has stops, kills (also of all hosts, at once or in turn), joins, delays,
+// CPU quotas, requested failovers, clock steps, and old, empty and cloned disks. Flavour
+// ordered-cuts mostly has pauses and partitions: complete, one-way, of one link, rejecting and
+// flapping.
 //
-// Flavour light adds one or two light hosts to such a cluster (light.go), with the same clients and judges. They are cut off,
-// paused, throttled, delayed and ended, also while the primary changes. Half of them evict all the time, and clients remove keys by prefix.
+//   - All reads and writes of counters, a lock, sessions and a queue with blocked consumers are
+//     linearizable. No transaction is partly visible, a refused command has no effect, and no two
+//     nodes serve as the primary.
+//   - The majority, or the primary of two hosts, answers every command: within a second of a stop
+//     or kill -9, and within three seconds of any other fault. Without a fault, a read of a key
+//     that is not being written takes no time.
+//   - While the primary's own links are slow or flapping, commands may wait on all hosts. Flavour
+//     survival checks that this lasts at most 30 seconds.
+//   - On the remaining hosts commands wait, and these hosts serve within five seconds of the last
+//     fault. By then all replicas are in sync without an operator's help, except a replica on
+//     probation for having been slow.
+//   - If two hosts are partitioned for longer than TakeoverAfter, the history with more writes
+//     stays linearizable. Only the log-outs survive from the other history (ordered_diverge.go).
 //
-// Flavour tier turns a backing tier on and off beside such a cluster (tier.go). Every host evicts at random, the tier is
-// cut off or slow, and the primary changes while the tier lacks its last writes. Valkey runs commands late or twice,
-// is full, reshards, loses replicas and data, and fails over, also while the old master still accepts writes.
-// Only a loss that the hosts report excuses a wrong answer.
+// Flavour default, the most frequent one, simulates the cluster that lateral invite and lateral
+// join create. It mostly has two hosts, with the product's own settings, TLS and simulated disks,
+// with or without multicast. Clocks differ a little, and advance while a command runs. A starting
+// host may read its files slowly, and relays commands to the primary meanwhile. The flavour uses
+// the database checkers, and all faults that are shorter than TakeoverAfter. Its clients run more
+// workloads (default_clients.go, default_keys.go):
 //
-// Of invited clusters whose circumstances are drawn independently of each other (flavour survival, survival.go): the
-// order of starts, new addresses, a DNS name, full, hanging, old and empty disks, packet loss, hosts that join, leave
-// or are removed, full memory and a password.
+//   - Transactions, scripts and renames move amounts between keys, whose sum is the same in every
+//     read.
+//   - A job in a list or a consumer group has one worker, and ends up in the stage that the
+//     acknowledged calls imply.
+//   - A transaction or script sees a single instant, so a rate limiter always has a TTL.
+//   - A key expires on time. A key that is renamed, or renewed just before it expires, has its
+//     value and TTL on every host, both when the write is acknowledged and at the end of the run.
+//   - In a full cache, a page may be evicted, but then on all hosts, and no earlier value reappears
+//     (default_pages.go).
+//   - A client that times out disconnects and retries. A command that it abandoned while there was
+//     no primary never runs.
 //
-//   - What status says that the cluster survives is made to happen: the loss of hosts, a split, or a restart of all
-//     (judge_survival.go).
-//   - A connected majority with a current copy comes to serve without an operator (judge_progress.go).
-//   - While the links of one host lose packets, are slow, flap or are blocked, a healthy majority never fails to serve for
-//     more than 30 seconds (survival_links.go).
-//   - An answered write is kept, unless no rule could have prevented its loss (judge_kept.go). No client is served
-//     without the password.
+// Flavour light adds one or two light hosts to a default cluster (light.go), with the same clients
+// and checkers. The light hosts are partitioned, paused, throttled, delayed and terminated, also
+// during failovers. Half of them evict constantly, and clients remove keys by prefix.
 //
-// Of regions with Persist on 1, 2, 3 or 5 hosts with simulated disks (flavours power and power-ordered). Hosts stop,
-// are killed or lose power, singly and all, also while they read their files, merge them or write a snapshot. They
-// stay off while removals are forgotten, and come back in any order, in time or after the others have gone on. One
-// disk may be slow, full, failing, damaged, emptied or cloned, and one host may have no files and little room. A disk may
-// also be a full thin volume, whose syncs fail. Its process then restarts and writes more, and its host reboots, which
-// loses the bytes of a failed sync unless they were written again.
-// Clients write keys, members of every type, transactions and lifetimes, and read all of it (judge_power.go):
+// Flavour tier turns a backing tier on and off in a default cluster (tier.go). Every host evicts
+// keys at random, the tier is unreachable or slow, and the primary changes before its last writes
+// have reached the tier. Valkey runs commands late or twice, fills up, reshards, loses replicas and
+// data, and fails over, also while the old master still accepts writes. A wrong answer is allowed
+// only if the hosts report a data loss.
 //
-//   - A change is kept if a node that held it has stopped cleanly, or has gone on for a second with a good disk.
-//   - A node shows every write that is kept, and undoes no such removal. That is not asked while it says that a member
-//     is missing, or after a host without its own files has started with no cluster to fill it. It is asked again
-//     once all hosts have been back, except of the removals on a host that only a small peer without files has filled.
-//   - What had reached only the disk of a host that crashed does not appear in the cluster that has gone on.
-//   - No part of a transaction is seen on a single host.
-//   - Lifetimes count the time in which hosts were off.
-//   - At the end the copies agree, and the files are current and within three times the data, plus 512 KiB
-//     and two tail files of 1 MiB.
+// Flavour survival (survival.go) combines independently chosen conditions in an invited cluster:
+// the order of starts, new addresses, a DNS name, full, hanging, old and empty disks, packet loss,
+// hosts that join, leave or are removed, full memory and a password.
 //
-// An ordered region has stricter rules in place of the first four (judge_history.go). Every read shows all that was
-// answered or shown before it, in whole transactions, and nothing that the cluster has gone on without. A write may
-// be lost only if every current copy has lost power within a second of it, has had a bad disk, or stays away
-// for longer than PersistWait.
+//   - The simulator causes a failure that lateral status claims the cluster survives: the loss of
+//     hosts, a partition, or a restart of all hosts (check_survival.go).
+//   - A connected majority with an in-sync replica starts serving without an operator
+//     (check_progress.go).
+//   - While the links of one host are lossy, slow, flapping or blocked, a healthy majority is never
+//     unavailable for more than 30 seconds (survival_links.go).
+//   - An acknowledged write survives, unless no protocol could have prevented its loss
+//     (check_kept.go). No client is served without the password.
 //
+// Flavours power and power-ordered run regions with Persist on 1, 2, 3 or 5 hosts with simulated
+// disks. Hosts stop, are killed or lose power, singly and all together, also while they read their
+// files, merge them or write a snapshot. They stay down until tombstones are purged, and return in
+// any order, before or after the other hosts have continued without them. One disk may be slow,
+// full, failing, damaged, emptied or cloned, and one host may have no files and little memory. A
+// disk may also be a full thin volume, whose syncs fail. Its process then restarts and writes more,
+// and its host reboots, which loses the bytes of a failed sync unless they were written again.
+// Clients write keys, members of every type, transactions and TTLs, and read everything back
+// (check_power.go):
+//
+//   - A change counts as durable if a node that held it has stopped cleanly, or has kept running
+//     for a second with a good disk.
+//   - A node shows every durable write, and undoes no durable removal. This is not required while
+//     the node warns that a member is missing, or after a host without its own files has started
+//     with no cluster to load from. It is required again once all hosts have been back, except for
+//     removals on a host that has loaded only from a small peer without files.
+//   - A change that reached only the disk of a crashed host does not appear in the cluster that
+//     continued without that host.
+//   - On a single host, no transaction is partly visible.
+//   - TTLs keep running while hosts are down.
+//   - At the end the replicas agree, and the files are up to date and within three times the data,
+//     plus 512 KiB and two tail files of 1 MiB.
+//
+// For a database, stricter rules replace the first four (check_history.go). Every read shows
+// everything that was acknowledged or read before it, in whole transactions, and no write that the
+// cluster has continued without. A write may be lost only if every in-sync replica has lost power
+// within a second of the write, has had a bad disk, or stays down for longer than PersistWait.
+//
+// The search for a linearization is bounded (maxSearch). A history that cannot be decided within
+// the bound counts as a failure.
 // The search for a linearization is bounded (maxSearch). A history that it cannot decide fails.
 //
 // # Exceptions
@@ -175,28 +202,26 @@
 //     brings them back, unless the others have written meanwhile."
 //   - No progress is required while a host that was handed votes is away (canGoOn), since it may be serving alone: "Hosts
 //     that you stop hand their votes over".
-//   - No progress is required of a host with an old disk or a new address (isAble), since it may have forgotten a vote or be
-//     a clone: "A host that cannot know that it has the newest data".
-//   - Calls wait while the tier is slow, get -OOM while it is full if they need memory, and are refused while it is
-//     unreachable (tierExcuses), since it has the only copy of most keys: "A write also waits for Valkey".
-//     No answer is judged after a reported loss (checkTierLoss): "If it loses keys, `lateral status` says so."
 //
-// # What a seed repeats
+// # What a seed reproduces
 //
-// The plan is a function of the seed alone. The order of goroutines, of select
-// and of maps is the Go runtime's, which draws it at random. The seeded build
-// (tag simseed, and an overlay of files of the runtime, see overlay_test.go)
-// has it drawn from the seed as well, orders nothing by address, and lets nobody
-// be preempted, in a system call neither (files are real, see disks.go): with GOMAXPROCS=1, and no garbage collection during a run, a
-// seed then repeats a run exactly, which TestSeedRepeats keeps. All tests that
-// run schedules build and use that binary, so their verdict depends on the commit alone. Only under
-// the race detector do they run in the test's own process, where a seed repeats the faults only.
+// The plan is a function of the seed alone. The order of goroutines, of select cases and of map
+// iteration normally comes from the Go runtime's own random numbers. The seeded build (tag simseed,
+// plus an overlay of runtime files, see overlay_test.go) derives that order from the seed too. It
+// orders nothing by address, and preempts no goroutine, not even in a system call (some files are
+// real, see disks.go). With GOMAXPROCS=1 and no garbage collection during a run, a seed then
+// reproduces a run exactly, as TestSeedRepeats verifies.
 //
-// # Not imitated
+// All tests that run schedules build and use that binary, so their results depend only on the
+// commit. Under the race detector, however, schedules run in the test's own process, where a seed
+// reproduces only the faults.
 //
-// Peers of older versions, and the event loops of the RESP server. Only the seeded build can pause or throttle a process.
-// Only the flavours default and survival have TLS and multicast; in the others every node lists its peers. The seeded
-// build has cheap stand-ins for the elliptic curves of TLS (overlay_test.go).
+// # Not simulated
+//
+// The simulator covers neither peers of older versions nor the event loops of the RESP server. Only
+// the seeded build can pause or throttle a process. Only invited clusters (flavours default, light,
+// tier and survival) have TLS and multicast; in the other flavours every node lists its peers. The
+// seeded build replaces the elliptic curves of TLS with cheap fakes (overlay_test.go).
 //
 // # Running it
 //
@@ -209,12 +234,12 @@
 //	LATERAL_FULL=1 go test -tags ci -run TestMutants/VoteBinds               # or one
 //	go test -tags ci -run TestStories -update                                # rewrite testdata/*.story
 //
-// The flag -flavour skips the seeds of all kinds of schedules but one (make.go), -duration ends -rounds early, and -go-on
-// passes over failures.
-// Without -from the seeds begin at 1.
+// The flag -flavour runs only the seeds of one flavour (make.go), -duration limits the time for
+// -rounds, and -go-on continues after failures. Without -from the seeds begin at 1.
 //
-// A change of Make changes what each seed means. So no test names a seed: a schedule that has failed is saved
-// as a plan in testdata/regressions. The seed in a plan draws only what clients send and the order of goroutines.
+// Changing Make changes the plan of every seed, so no test refers to a seed. A failed schedule is
+// instead saved as a plan in testdata/regressions. The seed in a saved plan drives only the random
+// choices during the run, such as client requests and the order of goroutines.
 //
 // A mutant is the program with one rule switched off (package mutant), which some schedule must
 // detect. That schedule's plan is saved in testdata/mutants, so Make may change freely. If a plan no longer

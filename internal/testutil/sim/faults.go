@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// faults draws some faults. slow is whether processes may be slow to read and
-// clocks be off: of invalidated regions no bound is promised then.
+// faults adds random faults to the plan. slow also allows slow readers and wrong clocks, under
+// which invalidated regions guarantee no bound on staleness.
 func (m *maker) faults(many int, slow bool) {
 	for range many {
 		at := m.time()
@@ -19,17 +19,17 @@ func (m *maker) faults(many int, slow bool) {
 			most = 9
 		}
 		switch m.IntN(most) {
-		case 0, 1: // two nodes
+		case 0, 1: // partition two nodes
 			a := m.node()
 			b := m.other(a)
 			m.add(at, "part", a, b)
 			m.add(at+m.lasting(), "heal", a, b)
-		case 2, 3: // one way
+		case 2, 3: // block one direction
 			a := m.node()
 			b := m.other(a)
 			m.add(at, "block", a, b)
 			m.add(at+m.lasting(), "heal", a, b)
-		case 4: // one from all others, or the cluster in two
+		case 4: // isolate one node, or split the cluster in half
 			m.split(at)
 		case 5: // data in flight is lost, perhaps again and again
 			a := m.node()
@@ -42,14 +42,14 @@ func (m *maker) faults(many int, slow bool) {
 			m.dies(at, []string{"crash", "exit"}[m.IntN(2)])
 		case 7:
 			m.dies(at, "stop")
-		case 8: // a way becomes long
+		case 8: // raise the latency in one direction
 			a := m.node()
 			m.add(at, "delay", a, m.other(a), m.between(0, 400*time.Millisecond).Round(time.Millisecond))
 		case 9:
 			n := m.node()
 			m.add(at, "slow", n, m.between(time.Millisecond, m.p.Set.LinkTimeout/4).Round(time.Millisecond))
 			m.add(at+m.lasting(), "slow", n, "0s")
-		case 10: // and jumps
+		case 10: // skew a clock, and perhaps step it again later
 			n := m.node()
 			m.add(at, "skew", n, (m.between(0, 40*time.Second) - 20*time.Second).Round(time.Millisecond))
 			if m.chance(50) {
@@ -59,7 +59,7 @@ func (m *maker) faults(many int, slow bool) {
 	}
 }
 
-// lasting is how long a fault lasts: shorter or longer than a link does.
+// lasting returns a random duration for a fault, equally often below and above LinkTimeout.
 func (m *maker) lasting() time.Duration {
 	if m.chance(50) {
 		return m.between(10*time.Millisecond, m.p.Set.LinkTimeout)
@@ -80,8 +80,8 @@ func (m *maker) split(at time.Duration) {
 	}
 }
 
-// longCut has a node cut off for so long that the others forget it, and it
-// them, while both sides go on removing and writing.
+// longCut partitions one node for longer than MemberTimeout, so that the two sides forget each
+// other. Both sides keep writing and removing keys.
 func (m *maker) longCut(region string, keys []string) {
 	s := &m.p.Set
 	s.Member = m.between(2*s.LinkTimeout, 10*time.Second).Round(time.Millisecond)
@@ -113,8 +113,8 @@ func (m *maker) bornApart() {
 	}
 }
 
-// removals are about what is forgotten too soon: somebody does not hear of a
-// removal, whoever removed is gone, and the others have forgotten it by then.
+// removals generates a plan that detects tombstones being purged too early. One node misses a
+// removal, the removing node terminates, and the remaining nodes must still remember the removal.
 func (m *maker) removals() {
 	s := &m.p.Set
 	region, keys := "Rep", fewKeys
@@ -140,8 +140,8 @@ func (m *maker) removals() {
 	}
 }
 
-// missed is a removal that one node does not hear of, by one that may end
-// before it can tell.
+// missed adds removals that one node does not receive. The removing node may terminate before it
+// can resend them.
 func (m *maker) missed(region string, keys []string) {
 	at, a := m.between(1200*time.Millisecond, m.span), m.node()
 	c := m.other(a)
@@ -172,11 +172,11 @@ func (m *maker) missed(region string, keys []string) {
 	m.add(at+m.between(1500*time.Millisecond, 3*m.p.Set.LinkTimeout), "heal", a, c)
 }
 
-// dies ends a node, and mostly starts it again.
+// dies adds a step that terminates a random node, and usually a step that restarts it.
 func (m *maker) dies(at time.Duration, how string) {
 	n := m.node()
 	if n == 1 && m.p.Set.OneSeed {
-		return // the others may have only it in common
+		return // node 1 may be the only peer that the others list
 	}
 	m.add(at, how, n)
 	if m.chance(70) {
@@ -184,7 +184,7 @@ func (m *maker) dies(at time.Duration, how string) {
 	}
 }
 
-// Faults counts what a plan has of each kind.
+// Faults counts the plan's faults by kind, and also reports its size and flavour.
 func (p *Plan) Faults() map[string]int {
 	out := map[string]int{}
 	started := map[string]bool{}
@@ -195,7 +195,7 @@ func (p *Plan) Faults() map[string]int {
 			continue
 		case kind == "slow" && s.Args[1] == "0s", (kind == "rate" || kind == "hole") && s.Args[2] == "0":
 			continue
-		case kind == "lose", kind == "split", kind == "restart": // a run counts those that status has allowed
+		case kind == "lose", kind == "split", kind == "restart": // counted during the run, and only if status claims to survive them
 			continue
 		case kind == "start":
 			kind = "restart"

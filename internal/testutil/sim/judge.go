@@ -16,10 +16,10 @@ import (
 
 func (c *cluster) ctx() context.Context { return context.Background() }
 
-// maxBroken bounds how many broken promises a run tells of: one leads to more.
+// maxBroken limits the violations that a run reports, because one violation tends to cause more.
 const maxBroken = 20
 
-// breaks notes a promise that was not kept; c.mu is not held.
+// reportViolation records a violated guarantee. The caller must not hold c.mu.
 func (c *cluster) breaks(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -32,10 +32,10 @@ func (c *cluster) breaksLocked(format string, args ...any) {
 	}
 }
 
-// A sight is what a life was last seen to hold under a key.
+// A keyObservation is what an incarnation was last seen to hold under one key.
 type sight struct {
-	live cache.Stamp // the newest value seen there
-	gone cache.Stamp // a value of this stamp was there, and later none: whatever is older stays away
+	live cache.Stamp // stamp of the newest value seen
+	gone cache.Stamp // stamp of a value that then vanished; no value up to it may return
 }
 
 func (l *life) sightOf(region, key string) *sight {
@@ -47,22 +47,24 @@ func (l *life) sightOf(region, key string) *sight {
 	return s
 }
 
-// noteLive judges a value seen on a node: it must not be older than what the
-// node was seen to hold, or to have removed, before the look began.
+// noteLive checks and records a value with stamp at that was seen on a node. The value must not be
+// older than anything the node had held or removed before the read began. c.mu must be held.
 func (c *cluster) noteLive(l *life, region, key string, at cache.Stamp, before sight, began time.Duration) {
 	if isHash(key) || isCollection(key) {
-		return // what is held is joined of several writes: see checkFields
+		return // these merge several writes; see checkFields and checkMembers
 	}
 	s := l.sightOf(region, key)
 	switch {
 	case (at.Before(before.live) || at.Compare(before.gone) <= 0) && c.forgotten(region, key, at, before):
-	case at == before.gone && c.mayHaveEnded(region, key): // it was prolonged elsewhere
-	case at == before.gone && l.restored != nil && c.doubted(region, at): // and others had it from here by then
+	case at == before.gone && c.mayHaveEnded(region, key): // another node extended the TTL
+	// dropped after a restart, then received back from a peer
+	case at == before.gone && l.restored != nil && c.doubted(region, at):
 	case at.Before(before.live):
 		c.breaksLocked("never back: %s holds %s of %s at %s, after %s", l, key, region, at, before.live)
 	case at.Compare(before.gone) <= 0:
 		c.breaksLocked("no resurrection: %s holds %s of %s at %s again, which was gone there", l, key, region, at)
 	}
+	// The node must not hold a value that one of its own completed removals covers.
 	for _, o := range c.ops {
 		if o.removes() && o.life == l && o.region() == region && o.done && o.ret != 0 && o.ret < began && covers(o.key(), key) && at.Before(o.stamp) && !c.strangers(region, key, at, o) {
 			c.breaksLocked("no resurrection: %s holds %s of %s at %s, and had removed it: %s", l, key, region, at, o)
@@ -79,7 +81,7 @@ func (c *cluster) noteAbsent(l *life, region, key string, before sight) {
 	}
 }
 
-// look notes what every node holds of replicated regions.
+// look checks and records what every running node holds in its replicated regions.
 func (c *cluster) look() {
 	for _, l := range c.alive() {
 		for _, region := range c.p.Set.Regions {
@@ -110,7 +112,7 @@ func (c *cluster) look() {
 	}
 }
 
-// checkOp judges what an application was answered; c.mu is held.
+// checkOp checks the result of a client operation. c.mu must be held.
 func (c *cluster) checkOp(o *Op) {
 	if o.err != nil || !o.done {
 		return
@@ -140,26 +142,26 @@ func (c *cluster) checkOp(o *Op) {
 	}
 }
 
-// checkAcked wants as many peers to hold a write as have acknowledged it, or
-// something newer, as soon as it returns. Who has ended since may have been one.
+// checkAcked checks, right after a write has returned, that the requested number of peers hold it
+// or a newer write. A peer that has terminated meanwhile counts as a holder.
 func (c *cluster) checkAcked(o *Op) {
 	want := c.acked(o)
 	if want == 0 || o.region() == "Top" || o.many() {
-		return // pushed out, perhaps
+		return // Top may have evicted the value already
 	}
 	if have := c.holders(o, o.call, o.ret); have < want {
 		c.breaks("acknowledged: %d of %d peers hold what was written by %s", have, want, o)
 	}
 }
 
-// checkHanded wants the sessions of a node that has shut down to be held by as
-// many others as Acks says, as far as there are any.
+// checkHandover checks that the sessions written by a cleanly stopped node are held by as many
+// peers as Acks requires, or by all its successors if there are fewer.
 func (c *cluster) checkHanded(l *life) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, key := range c.keys("Ses") {
 		o := c.newest("Ses", key, func(o *Op) bool { return o.life == l && o.ret != 0 && !o.many() })
-		if o == nil || c.mayHaveEnded("Ses", key) { // what is over is not handed over
+		if o == nil || c.mayHaveEnded("Ses", key) { // expired sessions are not handed over
 			continue
 		}
 		c.mu.Unlock()
@@ -172,8 +174,8 @@ func (c *cluster) checkHanded(l *life) {
 	}
 }
 
-// holders counts the peers that hold a write, or something newer, and those
-// that may have while they lived between two times.
+// holders counts the running peers that hold the write o or a newer write. It also counts
+// terminated peers that ran between from and to, since they may have held it.
 func (c *cluster) holders(o *Op, from, to time.Duration) (have int) {
 	var ask []*life
 	c.mu.Lock()
@@ -198,7 +200,8 @@ func (c *cluster) holders(o *Op, from, to time.Duration) (have int) {
 	return have
 }
 
-// excusedNow reports whether something has removed a put since, or may have.
+// excusedNow reports whether the put o may legitimately be missing, also counting removals that are
+// still in progress.
 func (c *cluster) excusedNow(o *Op) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -210,7 +213,7 @@ func (c *cluster) excusedNow(o *Op) bool {
 	return c.excused(o.region(), o.key(), o)
 }
 
-// checkAll judges what is held in the end.
+// checkAll runs the final checks, after the cluster has settled.
 func (c *cluster) checkAll() {
 	if c.p.isOrdered() {
 		c.checkOrdered()
@@ -278,11 +281,10 @@ func (c *cluster) checkHeld(l *life, region string) {
 	}
 }
 
-// strangers reports whether a removal was made by a node that had not met the
-// writer of the value at the time, nor expected it. That removal is forgotten
-// when all have it that the remover knew of: not promised, see
-// docs/jcs/modes.md. What capacity may have pushed out is removed, too, and
-// what was over its lifetime.
+// removerNeverMetWriter reports whether removal came from a node that had never been linked with
+// the value's writer. The value may then reappear, because a tombstone is purged once all members
+// known to the remover have it (see docs/jcs/modes.md). A put also counts as a removal if it may
+// have been evicted or have expired.
 func (c *cluster) strangers(region, key string, value cache.Stamp, removal *Op) bool {
 	if removal.puts() && !(region == "Top" && c.excused(region, key, removal)) && !c.mayHaveEnded(region, key) {
 		return false
@@ -295,8 +297,9 @@ func (c *cluster) strangers(region, key string, value cache.Stamp, removal *Op) 
 	return false
 }
 
-// forgotten reports whether what was seen under a key was removed by a stranger
-// to the writer of an older value, which may come in when the two meet.
+// forgotten reports whether an older value may legitimately replace what a node was seen to hold.
+// This happens if the newer value expired, or was removed by a node that had never met the older
+// value's writer. The older value can then arrive when the nodes connect.
 func (c *cluster) forgotten(region, key string, value cache.Stamp, before sight) bool {
 	return slices.ContainsFunc(c.ops, func(o *Op) bool {
 		if o.puts() {
@@ -323,16 +326,17 @@ func (c *cluster) checkValue(l *life, region, key string, e cache.Element, must 
 	c.breaksLocked("invented: %s holds %.20q at %s as %s of %s, which nobody wrote", l, e.Value.Bytes, e.Stamp, key, region)
 }
 
-// cameIn reports whether what had to survive may have been removed by a stranger to
-// the writer of an older value, even if that removal itself did not have to survive.
+// mayHaveResurfaced reports whether an older value may legitimately replace the write must. That is
+// so if a later removal came from a node that had never met the older value's writer, even if that
+// removal did not itself have to survive.
 func (c *cluster) cameIn(region, key string, value cache.Stamp, must *Op) bool {
 	return c.newest(region, key, func(o *Op) bool {
 		return !o.puts() && must.stamp.Before(o.stamp) && c.strangers(region, key, value, o)
 	}) != nil
 }
 
-// excused reports whether a put that had to survive may be missing: something
-// removed it, or it has no room.
+// excused reports whether a put that had to survive may legitimately be missing, because it may
+// have been removed, taken, expired or evicted.
 func (c *cluster) excused(region, key string, put *Op) bool {
 	removed := c.newest(region, key, func(o *Op) bool { return !o.puts() })
 	if removed != nil && put.stamp.Before(removed.stamp) || c.takers(region, key) || c.mayHaveEnded(region, key) {
@@ -342,7 +346,7 @@ func (c *cluster) excused(region, key string, put *Op) bool {
 		return false
 	}
 	newer := 0
-	for _, k := range c.keys(region) { // removals take no room
+	for _, k := range c.keys(region) { // count the keys with newer puts, which can evict this one
 		if o := c.newest(region, k, func(o *Op) bool { return o.puts() }); o != nil && put.stamp.Before(o.stamp) {
 			newer++
 		}
@@ -350,13 +354,13 @@ func (c *cluster) excused(region, key string, put *Op) bool {
 	return newer >= c.p.Set.Bound
 }
 
-// takers reports whether anybody tried to take a key: who was refused may have
-// removed it all the same.
+// takers reports whether any client tried to take the key. Even a take that failed may have removed
+// it.
 func (c *cluster) takers(region, key string) bool {
 	return slices.ContainsFunc(c.ops, func(o *Op) bool { return o.Verb == "take" && o.region() == region && o.key() == key })
 }
 
-// newest returns the op with the largest stamp of those that count for a key.
+// newest returns the write with the largest stamp that affects key and satisfies counts, or nil.
 func (c *cluster) newest(region, key string, counts func(*Op) bool) (best *Op) {
 	for _, o := range c.ops {
 		if o.writes() && o.region() == region && covers(o.key(), key) && (best == nil || best.stamp.Before(o.stamp)) && counts(o) {
@@ -366,7 +370,7 @@ func (c *cluster) newest(region, key string, counts func(*Op) bool) (best *Op) {
 	return best
 }
 
-// many reports whether the op means more than one key.
+// isMultiKey reports whether the op applies to a prefix, a group or the whole region.
 func (o *Op) many() bool {
 	return o.key() == "" || strings.HasSuffix(o.key(), ":") || strings.HasSuffix(o.key(), "/")
 }
@@ -375,13 +379,13 @@ func (o *Op) writes() bool {
 	return !o.stamp.IsZero() && (o.puts() || o.removes())
 }
 
-// puts reports whether the op is to store a whole value, removes whether it is to take values away.
+// puts reports whether the op stores a whole value.
 func (o *Op) puts() bool { return o.Verb == "put" || o.Verb == "lock" }
 
 func (o *Op) removes() bool { return o.Verb == "remove" || o.Verb == "clear" || o.Verb == "unlock" }
 
-// keys returns the keys that anybody wrote or removed by themselves, in the
-// words of stories.
+// keys returns the keys of a region that clients wrote or removed individually, spelled as in the
+// plan's steps.
 func (c *cluster) keys(region string) (out []string) {
 	known := map[string]bool{}
 	for _, o := range c.ops {
@@ -393,11 +397,13 @@ func (c *cluster) keys(region string) (out []string) {
 	return out
 }
 
-// sure reports whether a write had to survive.
+// mustSurvive reports whether the cluster was required to keep a write.
 func (c *cluster) sure(o *Op) bool {
+	// The writer still runs, or all nodes that terminated since have handed their data over.
 	if o.life.ended == 0 || o.done && c.handedOn(o, c.now()) {
 		return true
 	}
+	// k peers acknowledged the write, and at most k nodes that could hold it have terminated.
 	if k := c.acked(o); k > 0 {
 		ended := 0
 		for _, l := range c.lives {
@@ -409,6 +415,7 @@ func (c *cluster) sure(o *Op) bool {
 			return true
 		}
 	}
+	// The writer handed its sessions over, and at least one recipient must be left.
 	if o.life.handed && o.region() == "Ses" && o.ret != 0 {
 		ended := 0
 		for _, l := range c.lives {
@@ -420,6 +427,7 @@ func (c *cluster) sure(o *Op) bool {
 			return true
 		}
 	}
+	// A running node was seen to hold the put, or a newer value.
 	for _, l := range c.lives {
 		if l.ended == 0 && o.puts() && l.seen[o.region()+" "+o.key()] != nil && !l.sightOf(o.region(), o.key()).live.Before(o.stamp) {
 			return true
@@ -428,7 +436,7 @@ func (c *cluster) sure(o *Op) bool {
 	return false
 }
 
-// acked is how many peers are known to have had a write when it returned.
+// acked returns how many peers are known to have held a write when it returned.
 func (c *cluster) acked(o *Op) int {
 	want := cache.NoAcks
 	if o.region() == "Ses" {

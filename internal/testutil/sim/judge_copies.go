@@ -13,8 +13,8 @@ import (
 	"lateral/internal/storage/journal"
 )
 
-// A divergenceChecker reads the nodes' log for a follower that could not repeat a change. That one is refilled, so
-// no other judge would notice.
+// A divergenceChecker is a log handler that reports a violation when a replica logs that it could
+// not apply a change. The replica then gets a full sync, so no other checker would notice the bug.
 type divergenceChecker struct {
 	slog.Handler
 	c *cluster
@@ -32,7 +32,7 @@ func (j divergenceChecker) Handle(ctx context.Context, r slog.Record) error {
 	for attr := range r.Attrs {
 		err, _ := attr.Value.Any().(error)
 		if errors.Is(err, journal.ErrNoBase) || errors.Is(err, collection.ErrEncoding) {
-			go j.c.breaks("copies: at %v: %v", j.c.now(), err) // the node holds locks
+			go j.c.breaks("copies: at %v: %v", j.c.now(), err) // in a goroutine, because the logging node holds locks
 		}
 	}
 	return j.Handler.Handle(ctx, r)

@@ -11,7 +11,8 @@ import (
 	"strings"
 )
 
-// checkDefault judges the objects of default_clients.go, by the history and by what each host answers in the end.
+// checkDefault checks the objects of default_clients.go against the recorded history and each
+// host's final state.
 func (c *cluster) checkDefault() {
 	for _, l := range c.copies() {
 		a := &application{c: c, life: l}
@@ -32,7 +33,8 @@ func (c *cluster) checkDefault() {
 
 var streamID = regexp.MustCompile(`^(?:events )?(\d+)-(\d+)`)
 
-// checkStreamOrder wants the entries of the stream to be added, or delivered, in the order of the calls.
+// checkStreamOrder checks that stream IDs increase in the real-time order of the calls of kind k:
+// push for additions, claim for deliveries.
 func (c *cluster) checkStreamOrder(k kind) {
 	ids := map[*call][]int{}
 	var calls []*call
@@ -53,7 +55,8 @@ func (c *cluster) checkStreamOrder(k kind) {
 	}
 }
 
-// finalRead returns the words of a reply, which a cluster that has settled must give.
+// finalRead sends reads to a settled cluster, and returns the words of the reply. A missing answer
+// is a violation.
 func (a *application) finalRead(object string, requests ...string) []string {
 	o := a.send(&call{object: object, kind: read}, requests...)
 	if !o.answered() {
@@ -62,7 +65,8 @@ func (a *application) finalRead(object string, requests ...string) []string {
 	return strings.Fields(o.reply)
 }
 
-// wrongReply says why no Redis server could give a reply, whatever others have done, or returns "".
+// wrongReply explains why no Redis server could have given the call's reply, regardless of
+// concurrent calls. It returns "" for a plausible reply.
 func (o *call) wrongReply() string {
 	switch {
 	case !o.answered():
@@ -84,7 +88,9 @@ func (o *call) wrongReply() string {
 	return ""
 }
 
-// wrongLimit judges a TTL, some counts, and the TTL again. A write has the reply of its SET before them.
+// wrongLimit explains what is wrong with a reply of the rate limiter, or returns "". The reply
+// consists of a TTL, one or more counts, and the TTL again. For a write, the reply of SET comes
+// first.
 func (o *call) wrongLimit() string {
 	words := strings.Fields(o.reply)
 	if o.kind == update {
@@ -102,7 +108,7 @@ func (o *call) wrongLimit() string {
 	return ""
 }
 
-// A stage is how far a job has come.
+// A jobStage is a job's position in its workflow.
 type stage int
 
 const (
@@ -124,7 +130,8 @@ func (a *application) listStages() map[string][]stage {
 	return stages
 }
 
-// streamStages takes an entry for done if the group has passed it, and it is not pending.
+// streamStages returns the stage of each job in the stream. A job is done if it was delivered to
+// the consumer group and is not pending.
 func (a *application) streamStages() map[string][]stage {
 	stages := map[string][]stage{}
 	entries := a.finalRead("events", "XRANGE events - +") // an ID, a field and a job each
@@ -150,8 +157,8 @@ func (a *application) streamStages() map[string][]stage {
 	return stages
 }
 
-// checkJobs wants each job in one place: the one to which the calls have brought it. A call without an answer
-// may have moved one job by one stage.
+// checkJobs checks that each job is in exactly one stage, and that the recorded calls explain that
+// stage. A call without an answer may have advanced one job by one stage.
 func (c *cluster) checkJobs(l *life, object string, stages map[string][]stage) {
 	calls := slices.DeleteFunc(slices.Clone(c.ordered.calls), func(o *call) bool { return o.object != object || o.refused() })
 	pushes, claims, finishes := map[string]*call{}, map[string]*call{}, map[string]*call{}

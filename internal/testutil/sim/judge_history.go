@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// checkHistory judges an ordered region with Persist, whose views all belong to one history. c.mu is held.
+// checkHistory checks that all reads of a persistent database are consistent with a single history.
+// c.mu must be held.
 func (c *cluster) checkHistory() {
 	losses := c.losses()
 	for _, it := range c.power.items {
@@ -29,8 +30,8 @@ func (c *cluster) checkHistory() {
 	}
 }
 
-// losses returns the times whose writes may be gone: a current copy has ended without them in its files, and so
-// have all others. After kill -9 a good disk lacks nothing.
+// losses returns the periods whose writes may legitimately be lost, because all in-sync replicas
+// terminated without having them safely in their files. A kill -9 loses nothing on a healthy disk.
 func (c *cluster) losses() (all []period) {
 	for _, l := range c.lives {
 		stands := func(o *life) bool { return c.keeps(o, l.ended) && !c.staysAway(o, l) }
@@ -45,8 +46,9 @@ func (c *cluster) losses() (all []period) {
 	return all
 }
 
-// staysAway reports whether the cluster may have gone on without the files of a life, which has ended before it could
-// leave a failed one out: its host has returned later than PersistWait after the first.
+// staysAway reports whether the cluster may have continued without l's files. This requires that l
+// terminated before it could drop failed from the in-sync set, and that l's host returned more than
+// PersistWait after the first host did.
 func (c *cluster) staysAway(l, failed *life) bool {
 	at, listed := failed.ended, l.order().View().Host(failed.order().Self()).Current
 	rebooted := slices.ContainsFunc(c.lives, func(o *life) bool { return o.began > at && o.power.serves != 0 && o.power.serves < l.ended })
@@ -66,18 +68,19 @@ func (c *cluster) staysAway(l, failed *life) bool {
 	return false
 }
 
-// mayBeLost reports whether a loss before a view may have taken a change.
+// mayBeLost reports whether the change falls into one of the loss periods that ended before the
+// read v did.
 func (ch *change) mayBeLost(v *dataView, losses []period) bool {
 	return slices.ContainsFunc(losses, func(p period) bool { return p.from <= ch.ended && ch.began <= p.to && p.to <= v.ended })
 }
 
-// binds reports whether a view has to show a change.
+// mustAppearIn reports whether the read v is required to show the change.
 func (ch *change) binds(v *dataView, losses []period) bool {
 	return ch != nil && ch.effective && ch.ended < v.began && !ch.mayBeLost(v, losses)
 }
 
-// hasWrittenSince reports whether a process that began after a time has answered a write before a view. Until then, a copy
-// that returns with lost writes brings them back.
+// hasWrittenSince reports whether a process that started after at had acknowledged a write before
+// the read v. Until that happens, a returning replica may bring lost writes back.
 func (c *cluster) hasWrittenSince(at time.Duration, v *dataView) bool {
 	return slices.ContainsFunc(c.power.items, func(it *item) bool {
 		return it.written.effective && it.written.life.began > at && it.written.ended < v.began
@@ -85,7 +88,9 @@ func (c *cluster) hasWrittenSince(at time.Duration, v *dataView) bool {
 }
 
 func (c *cluster) checkItemOrder(it *item, losses []period) {
-	shown, missed := never, never // the ends of the first views with it, and without it for good
+	// shown is the end of the first read that had the item. missed is the end of the first read
+	// after which the item must not appear.
+	shown, missed := never, never
 	for _, v := range c.power.views {
 		found := v.partsOf(it)
 		mayBeOver, isOver := it.isOver(v, it.prolonged.binds(v, losses))

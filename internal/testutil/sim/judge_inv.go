@@ -14,9 +14,9 @@ import (
 	"lateral/cache"
 )
 
-// bound is how old what an invalidated region serves may be: a silent link is
-// noticed after LinkTimeout, and what is held is served for StaleMax more. On
-// top come the message's own way, a heartbeat and the length of a load.
+// maxStaleness returns how stale a value from an invalidated region may be. A node notices a dead
+// link after LinkTimeout, and may serve cached values for StaleMax more. The result also allows for
+// network delay, one heartbeat and the duration of a load.
 func (p *Plan) bound() time.Duration {
 	b := p.Set.LinkTimeout + p.Set.Heartbeat + 300*time.Millisecond
 	if p.Set.WhenDown != "bypass" {
@@ -31,7 +31,7 @@ func (p *Plan) bound() time.Duration {
 	return b + 2*p.delay() + 4*slow
 }
 
-// delay is the longest of any way at any time.
+// delay returns the longest one-way network delay that the plan's delay steps set.
 func (p *Plan) delay() (d time.Duration) {
 	for _, s := range p.Steps {
 		if s.Verb == "delay" {
@@ -41,7 +41,8 @@ func (p *Plan) delay() (d time.Duration) {
 	return d
 }
 
-// queueing is how long a packet may wait behind the plan's long values on the way with the least bandwidth.
+// queueing returns how long a packet may wait behind the plan's large values on the link with the
+// lowest bandwidth.
 func (p *Plan) queueing() time.Duration {
 	bytes, least := 0, math.MaxInt
 	for _, s := range p.Steps {
@@ -58,8 +59,7 @@ func (p *Plan) queueing() time.Duration {
 	return time.Duration(bytes) * time.Second / time.Duration(least)
 }
 
-// checkServed judges a value that an invalidated region answered with; c.mu is
-// held.
+// checkServed checks that a value from an invalidated region is not too stale. c.mu must be held.
 func (c *cluster) checkServed(o *Op) {
 	for _, u := range c.ops {
 		if !u.changes() || u.region() != o.region() || u.key() != o.key() || u.err != nil || !u.done || u.ret == 0 || u.version <= o.version {
@@ -74,8 +74,8 @@ func (c *cluster) checkServed(o *Op) {
 	}
 }
 
-// checkKept waits until no link is missed any more, and then wants nothing
-// that is stale to be kept by any node.
+// checkNothingStale waits until the nodes have stopped waiting for lost links, and then checks that
+// no node holds a stale value in the invalidated region.
 func (c *cluster) checkKept() {
 	wait := c.p.bound()
 	for _, l := range c.lives {
@@ -98,8 +98,8 @@ func (c *cluster) checkKept() {
 	}
 }
 
-// checkOnce wants each change of a peer to be applied once at most. A node that has joined
-// again as a new member is sent the log again, and its peers are sent its own.
+// checkOnce checks that l has applied no more invalidations than its peers issued. The check is
+// skipped if any node has rejoined under a new ID, because the logs are then sent again.
 func (c *cluster) checkOnce(l *life) {
 	if slices.ContainsFunc(c.alive(), func(l *life) bool { return l.id() != l.member }) {
 		return

@@ -15,31 +15,35 @@ import (
 	"lateral/internal/storage/persist"
 )
 
-// Which answered writes a cluster of flavour survival has to keep. The simulator follows what each host holds in
-// memory and on disk, and excuses a loss only where no rule could have prevented it.
+// This file determines which acknowledged writes a cluster of flavour survival must keep. The
+// simulator tracks what each host holds in memory and on disk, and allows a loss only if no
+// protocol could have prevented it.
 
-// noticeTime is by when the hosts have noticed a fault, and have acted on it.
+// noticeTime is how long the hosts may take to notice a fault and react to it.
 const noticeTime = pauseForSilence + time.Second
 
 // A copyState is what the simulator knows of the data of a host.
 type copyState struct {
-	holds  time.Duration   // it has the writes that were answered up to then: in memory, or while it is off in its files
-	loaded time.Duration   // the same of the files with which its present process began
-	seen   []time.Duration // when its present process was seen to be current
-	behind period          // in which its disk may not have kept up; zero if it always has
-	epoch  view.EpochID    // the last that it was seen to lead
+	// holds is the time up to which the host has all acknowledged writes: in memory, or in its
+	// files while it is down.
+	holds  time.Duration
+	loaded time.Duration   // value of holds when the current process started
+	seen   []time.Duration // times at which the current process was seen to be in sync
+	behind period          // when the disk may have lagged behind; zero if never
+	epoch  view.EpochID    // last epoch in which the host was seen to be primary
 
-	// Until it is current again:
+	// The fields below apply until the host is in sync again.
 	lacking bool          // its disk has not kept up with its last process
 	old     bool          // its disk is a backup
-	unaware bool          // its files may lack writes, and it had no chance to note that
-	maxWait time.Duration // for which an unaware host waits for the other current copies
+	unaware bool          // its files may be missing writes, and it could not record that
+	maxWait time.Duration // how long an unaware host waits for the other in-sync replicas
 }
 
-// An excuse lets the writes be lost that were answered in a period, without its beginning.
+// An allowedLoss permits the loss of the writes that were acknowledged in a period, excluding the
+// period's first instant.
 type excuse struct {
 	period
-	splitBrains bool // two hosts may serve apart; the period ends when the cluster is whole again
+	splitBrains bool // a split brain is possible; the period lasts until full recovery
 }
 
 // watch observes the hosts until the run is over.
@@ -50,7 +54,7 @@ func (s *survivalRun) watch() {
 	}
 }
 
-// observe notes what the hosts hold, and wants no two primaries.
+// observe records what the hosts hold, and checks that at most one primary serves.
 func (s *survivalRun) observe() {
 	s.state.Lock()
 	defer s.state.Unlock()
@@ -59,7 +63,9 @@ func (s *survivalRun) observe() {
 		if v := h.life.order().View(); h.life.order().IsActivePrimary() && v.Epoch() != h.epoch {
 			h.epoch = v.Epoch()
 			s.excuseNewPrimary(h, v)
-			if !s.mayCauseSplitBrain() { // the views of a history that a backup has replaced may have larger numbers
+			// After a restore from a backup, views of the replaced history may have larger numbers,
+			// so take this view regardless of its number.
+			if !s.mayCauseSplitBrain() {
 				s.newest = v
 			}
 		}
@@ -96,15 +102,17 @@ func (s *survivalRun) mayCauseSplitBrain() bool {
 	return slices.ContainsFunc(s.excuses, func(e excuse) bool { return e.splitBrains && e.to == never })
 }
 
-// endSplitBrains is called when the cluster is whole.
+// endSplitBrains closes all open loss periods. It is called when the cluster has fully recovered.
 func (s *survivalRun) endSplitBrains() {
 	for i := range s.excuses {
 		s.excuses[i].to = min(s.excuses[i].to, s.now())
 	}
 }
 
-// excuseNewPrimary allows for the three ways in which a primary may begin without a host that has more: by a
-// backup that nothing exposes, by TakeoverAfter, and by files whose gap their host cannot know of.
+// excuseNewPrimary allows a loss of writes if a new primary may legitimately start without a host
+// that has more data. There are three such cases: a host was restored from a backup and cannot
+// detect it, one of two hosts took over after TakeoverAfter, or the primary cannot know that its
+// files are missing writes.
 func (s *survivalRun) excuseNewPrimary(primary *site, v *view.View) {
 	near := s.whereLocked(func(h *site) bool { return h.life != nil && s.at(h.number) != nil && h.side == primary.side })
 	reached := s.whereLocked(func(h *site) bool {
@@ -112,7 +120,8 @@ func (s *survivalRun) excuseNewPrimary(primary *site, v *view.View) {
 			return false
 		}
 		isLate := h.life.began > primary.life.began+shortPersistWait && s.now() < h.life.began+s.p.Set.Load+pauseForExit
-		return h == primary || (!h.hasBadLinks() && !primary.hasBadLinks() && !isLate) // a late host has stayed off, and has not been heard yet
+		// a host that started late and is still loading counts as unreachable
+		return h == primary || (!h.hasBadLinks() && !primary.hasBadLinks() && !isLate)
 	})
 	age := s.now() - primary.life.began
 	switch best := mostHeld(reached); {
@@ -133,7 +142,7 @@ func mostHeld(hosts []*site) (most time.Duration) {
 	return most
 }
 
-// excuseUnheld gives up the writes that no host has any more.
+// excuseUnheld allows the loss of the acknowledged writes that no host holds any more.
 func (s *survivalRun) excuseUnheld() {
 	held := mostHeld(s.whereLocked(func(h *site) bool { return !h.left && !s.isRemoved(h) }))
 	if slices.ContainsFunc(s.writes, func(o *call) bool { return o.answered() && o.ended > held }) {
@@ -146,7 +155,8 @@ func (s *survivalRun) excuse(e excuse, why string) {
 	s.note(fmt.Sprintf("writes after %v may be lost: %s", e.from, why))
 }
 
-// noteDiskFault begins the period in which the files of a host are behind, once its disk has refused something.
+// noteDiskFault marks a host's files as lagging from the time of its disk's first failed operation,
+// if there was one.
 func (s *survivalRun) noteDiskFault(h *site) {
 	first := s.power.disks[h.number].FirstFault()
 	if first.IsZero() {
@@ -158,7 +168,8 @@ func (s *survivalRun) noteDiskFault(h *site) {
 	h.behind.to = never
 }
 
-// noteEnd reduces what a host holds to what its files are sure to have. A stop has been without an error.
+// noteEnd is called when a host's node terminates. It lowers h.holds to the writes that are
+// certainly in the host's files. how is "stop" only for a stop without an error.
 func (s *survivalRun) noteEnd(h *site, how string) {
 	s.state.Lock()
 	defer s.state.Unlock()
@@ -199,7 +210,8 @@ func (l *life) mustSyncBeforeAck() bool {
 	return !slices.ContainsFunc(v.Hosts, func(h view.Host) bool { return h.ID != v.Primary && h.Current && h.Votes })
 }
 
-// kept returns the writes that were answered before a time, and that nothing allows to be lost.
+// kept returns the writes that were acknowledged before the given time, and whose loss is not
+// allowed.
 func (s *survivalRun) kept(before time.Duration) []*call {
 	return slices.DeleteFunc(slices.Clone(s.writes), func(o *call) bool {
 		excused := slices.ContainsFunc(s.excuses, func(e excuse) bool { return e.from < o.ended && o.began <= e.to })
@@ -207,7 +219,8 @@ func (s *survivalRun) kept(before time.Duration) []*call {
 	})
 }
 
-// checkLog wants a read to have all writes that must be kept, once and in their order, and none that was refused.
+// checkLog checks a read of the list "log". The reply must contain every write that has to be kept,
+// once and in order, and no refused write.
 func (s *survivalRun) checkLog(read *call) {
 	entries := strings.Fields(read.reply)
 	for _, o := range s.writes {

@@ -18,7 +18,8 @@ import (
 	"lateral/cache"
 )
 
-// checkOrdered is called when the cluster has settled, and no application runs.
+// checkOrdered runs the final checks for databases. The cluster must have settled, and all clients
+// must have exited.
 func (c *cluster) checkOrdered() {
 	lost := c.p.hasTier() && c.checkTierLoss()
 	if lost {
@@ -50,7 +51,8 @@ func (c *cluster) checkOrdered() {
 	}
 }
 
-// compareCopies wants equal content on all current copies, whatever happens meanwhile.
+// compareCopies repeatedly checks that all in-sync replicas have equal contents, also during
+// faults.
 func (c *cluster) compareCopies() {
 	const pause = 150 * time.Millisecond
 	for round := 0; !c.ordered.over.Load(); round++ {
@@ -86,7 +88,8 @@ func (c *cluster) readAll(l *life) {
 	a.readGo()
 }
 
-// counts returns the numbers in a reply. Those of the ledger are equal, as they change together.
+// counts returns the numbers in the reply. In a reply for the ledger they must be equal, because
+// its counters change atomically.
 func (o *call) counts() (counts []int) {
 	for word := range strings.FieldsSeq(o.reply) {
 		if word != "OK" {
@@ -99,11 +102,12 @@ func (o *call) counts() (counts []int) {
 	return counts
 }
 
-// usualWrite is more than a write takes without troubles, also if it has to try several times.
+// usualWrite is an upper bound for the duration of a write without faults, including retries.
 const usualWrite = 500 * time.Millisecond
 
-// poorService says why a call has not been served as promised, or returns "". A healthy host answers after a
-// bounded pause. Any other holds a command before it refuses it, and for no longer than the episode.
+// poorService explains how a call violated the availability guarantees, or returns "". A healthy
+// host must answer after a bounded pause. A faulty host must let a command wait before refusing it,
+// but not beyond the episode (the time from a fault to recovery).
 func (c *cluster) poorService(o *call) string {
 	if o.kind == note || o.err == errDiscarded || c.tierExcuses(o) {
 		return ""
@@ -113,6 +117,8 @@ func (c *cluster) poorService(o *call) string {
 	if cutShort || hungUp {
 		return ""
 	}
+	// Add up the pauses allowed by the episodes that overlap the call. On a host that need not
+	// serve, the waiting time counts only from when recovery is due.
 	var pause time.Duration
 	from, sick := o.began, false
 	for _, e := range c.ordered.episodes {
@@ -132,9 +138,12 @@ func (c *cluster) poorService(o *call) string {
 		return "no answer on a healthy host"
 	case o.refused() && !isLoading(o.reply) && !strings.HasPrefix(o.reply, "-EXECABORT"):
 		return "an error that clients do not retry"
-	case o.refused() && o.ended-o.began < pauseForSilence && !o.deposed && !o.continues: // a deposed one has run, and is known to be undone
+	// A call on a deposed primary may be refused at once, because it has run and is known to be
+	// rolled back.
+	case o.refused() && o.ended-o.began < pauseForSilence && !o.deposed && !o.continues:
 		return "refused without a wait"
-	case o.object == "idle" && !sick && pause == 0 && took > 0 && c.p.Set.Lights == 0 && !c.p.hasTier(): // there, clients remove many keys at once
+	// With light hosts or a tier, clients remove many keys at once, which can delay even this read.
+	case o.object == "idle" && !sick && pause == 0 && took > 0 && c.p.Set.Lights == 0 && !c.p.hasTier():
 		return "a read was not local"
 	case took > limit:
 		return fmt.Sprint("it has waited for longer than ", limit)
@@ -142,11 +151,13 @@ func (c *cluster) poorService(o *call) string {
 	return ""
 }
 
-// outlastsRestart reports whether a call of a light host has lost its primary to a host that was still restarting when
-// the call began. Neither of the two hosts has seen the part of the log in which the call may have run.
+// outlastsRestart reports whether a light host's call spanned a failover to a host that was not in
+// sync when the call began. The outcome is then unknown, because neither host has seen the part of
+// the log that may contain the call.
 func (c *cluster) outlastsRestart(o *call) bool { return o.unwitnessed && c.p.isLight(o.life.host) }
 
-// checkLedger wants each entry once, at the place that its client was given.
+// checkLedger checks that each entry appears at most once in the ledger, at the position that its
+// client was told.
 func (c *cluster) checkLedger(log []string) {
 	places := map[string][]int{}
 	for i, id := range log {
@@ -159,7 +170,9 @@ func (c *cluster) checkLedger(log []string) {
 		if o.abandoned {
 			c.checkAbandoned(o, len(places[o.arg]) > 0)
 		}
-		if o.err != nil { // an open call would double the search for an order
+		// Resolve an unanswered call from the ledger, because each call with an unknown outcome
+		// doubles the linearizability search.
+		if o.err != nil {
 			o.place = append(places[o.arg], notRun)[0]
 		}
 		var want []int
@@ -172,7 +185,8 @@ func (c *cluster) checkLedger(log []string) {
 	}
 }
 
-// checkAbandoned wants no effect of a write that was given up while there was no primary.
+// checkAbandoned checks that a write had no effect if its client disconnected while there was no
+// primary.
 func (c *cluster) checkAbandoned(o *call, ran bool) {
 	if !o.unreachable {
 		return
@@ -183,8 +197,9 @@ func (c *cluster) checkAbandoned(o *call, ran bool) {
 	}
 }
 
-// mayGiveUp reports whether a blocking pop or a watched transaction may answer nil in any state. A fault allows that. So does
-// a write that may have come between WATCH and the read after it.
+// mayGiveUp reports whether a blocking pop or a watched transaction may answer nil regardless of
+// the data. This is allowed during a fault, or if another write may have run between WATCH and the
+// read that follows it.
 func (c *cluster) mayGiveUp(o *call) bool {
 	span := &call{began: cmp.Or(o.watched, o).began, ended: o.ended}
 	overlaps := func(e *episode) bool { return e.from <= span.ended && span.began <= e.to }
@@ -194,7 +209,8 @@ func (c *cluster) mayGiveUp(o *call) bool {
 	return slices.ContainsFunc(c.ordered.episodes, overlaps) || (o.watched != nil && slices.ContainsFunc(c.ordered.calls, competes))
 }
 
-// checkLinearizable wants all calls of each object to have one order. Each session is an object.
+// checkLinearizable checks that the calls on each object are linearizable. Each session key is a
+// separate object.
 func (c *cluster) checkLinearizable(final map[string]cache.Element) {
 	histories := map[string][]porcupine.Operation{}
 	for _, o := range c.ordered.calls {

@@ -15,21 +15,22 @@ import (
 )
 
 const (
-	// spreadTime is by when a change is on all nodes that serve.
+	// spreadTime is how long a change may take to reach all serving nodes.
 	spreadTime = 400 * time.Millisecond
-	// mergeTime is by when all nodes have what one of them has merged from a host that has come back.
+	// mergeTime is how long the data of a returning host may take to reach all nodes.
 	mergeTime = 3 * time.Second
 	// filesAllowance is what the files may have beyond three times the data.
 	filesAllowance = 512 << 10
-	// tailAllowance is what each of the two files may keep that hold writes until the log is synced.
+	// tailAllowance is the size allowed for each of the two tail files, which hold writes until the
+	// log is synced.
 	tailAllowance = 1 << 20
 )
 
-// noteWarnings records whether a node says that data may be missing, and ends the times of doubt once
-// all hosts have served together.
+// noteWarnings records whether a node warns that data may be missing. Once all hosts have served
+// together for mergeTime, it also closes the open periods in powerRun.blind.
 func (c *cluster) noteWarnings(l *life) {
 	if c.p.has("KeptOrd") {
-		return // no warning excuses anything there
+		return // in a database, a warning never justifies missing data
 	}
 	st := l.node.Status()
 	warns := slices.ContainsFunc(st.Persistence.Warnings, func(w string) bool { return strings.Contains(w, "missing until") })
@@ -53,7 +54,8 @@ func (c *cluster) noteWarnings(l *life) {
 	}
 }
 
-// checkPower is called when all hosts run, and agree.
+// checkPower runs the final checks for persistent regions, after the hosts have restarted and
+// converged.
 func (c *cluster) checkPower() {
 	time.Sleep(mergeTime)
 	for _, l := range c.copies() {
@@ -88,7 +90,7 @@ func (c *cluster) checkPower() {
 	}
 }
 
-// isComplete reports whether a view has to show all that has been kept.
+// isComplete reports whether the read v is required to show all durable changes.
 func (c *cluster) isComplete(v *dataView) bool {
 	if v.began > c.p.End+mergeTime {
 		return true
@@ -98,7 +100,8 @@ func (c *cluster) isComplete(v *dataView) bool {
 	return v.ready && !stranded && !blind
 }
 
-// servedThrough reports whether a node with files and nothing missing has served from well before a time until after it.
+// servedThrough reports whether some node with complete files served continuously from mergeTime
+// before at until the given duration after it.
 func (c *cluster) servedThrough(at, lasts time.Duration) bool {
 	return slices.ContainsFunc(c.lives, func(l *life) bool {
 		trusted := l.host != c.p.Set.Bystander && l.power.warned == 0
@@ -116,7 +119,7 @@ func (l *life) servesDuring(from, to time.Duration) bool {
 	return l.power.serves != 0 && l.power.serves <= from
 }
 
-// keeps reports whether what a life has held since a time outlasts it.
+// keeps reports whether data that l has held since the given time survives l's termination.
 func (c *cluster) keeps(l *life, since time.Duration) bool {
 	switch {
 	case l.power.damaged, l.host == c.p.Set.Bystander:
@@ -127,7 +130,8 @@ func (c *cluster) keeps(l *life, since time.Duration) bool {
 	return since < l.power.kept
 }
 
-// keptSince returns from when on a change has to be seen everywhere, or never. A nil change has not been tried.
+// keptSince returns the time from which a change must be visible on all nodes, or never. ch is nil
+// if no client attempted the change.
 func (c *cluster) keptSince(ch *change) time.Duration {
 	if ch == nil {
 		return never
@@ -173,7 +177,8 @@ func (c *cluster) checkItem(it *item, views []*dataView) {
 		mayBeOver, isOver := it.isOver(v, isDue(prolonged, v))
 		var why string
 		switch {
-		case found > 0 && found < len(it.parts) && c.p.Nodes == 1: // peers apply it change by change
+		// only a single host guarantees this; peers apply changes one by one
+		case found > 0 && found < len(it.parts) && c.p.Nodes == 1:
 			why = "has a part of the transaction"
 		case found < len(it.parts) && isDue(written, v) && !it.removed.mayPrecede(v) && !mayBeOver:
 			why = "has lost"
@@ -191,8 +196,9 @@ func (c *cluster) checkItem(it *item, views []*dataView) {
 	}
 }
 
-// isFilledBySmallPeer reports whether the node that made a change may have had its data from a small peer without
-// files only. It then cannot know which writes it has had, and denies none.
+// isFilledBySmallPeer reports whether the node that made a change may have loaded its data only
+// from a small peer without files. The node then cannot know which writes it once had, so it cannot
+// reject a removed value that comes back.
 func (c *cluster) isFilledBySmallPeer(ch *change) bool {
 	small := c.p.Set.Bystander != 0 && c.p.Set.Bound < 100
 	blind := slices.ContainsFunc(c.power.blind, func(b period) bool { return b.has(ch.began) })
@@ -208,7 +214,7 @@ func (v *dataView) partsOf(it *item) (found int) {
 	return found
 }
 
-// counts reports whether the counter of a host is in a range, without its end.
+// counts reports whether the read shows a host's counter with a value in [from, to).
 func (v *dataView) counts(host, from, to int) bool {
 	for number := from; number < to; number++ {
 		if v.words[counterWord(host, number)] {
@@ -218,7 +224,8 @@ func (v *dataView) counts(host, from, to int) bool {
 	return false
 }
 
-// isOver reports whether the lifetime of an item may have ended, and whether it must have.
+// isOver reports whether the item may have expired at the time of the read v, and whether it must
+// have.
 func (it *item) isOver(v *dataView, prolonged bool) (may, must bool) {
 	ttl := it.ttl
 	if ttl == 0 {
@@ -229,7 +236,9 @@ func (it *item) isOver(v *dataView, prolonged bool) (may, must bool) {
 	return may, must
 }
 
-// isOverruled reports whether a change has been on a stranded host only, which has come back to a node that went on.
+// isOverruled reports whether a change must have been discarded. That is so if the change existed
+// only on a partitioned host that then crashed, and that host returned to a cluster that had kept
+// serving.
 func (c *cluster) isOverruled(ch *change, v *dataView) bool {
 	writer := ch.life
 	if writer.power.stranded == 0 || ch.began < writer.power.stranded || v.life == writer {
@@ -249,7 +258,7 @@ func (c *cluster) isOverruled(ch *change, v *dataView) bool {
 	return c.servedThrough(back, time.Second)
 }
 
-// checkCounter wants no view to show an older value than one that has been kept.
+// checkCounter checks that no read shows a host's counter below its last durable value.
 func (c *cluster) checkCounter(host int, changes []*change, views []*dataView) {
 	for number, ch := range changes {
 		since := c.keptSince(ch)
@@ -262,7 +271,7 @@ func (c *cluster) checkCounter(host int, changes []*change, views []*dataView) {
 	}
 }
 
-// checkStop wants a node with a good disk to stop with all its data in the files.
+// checkStop checks that a node with a healthy disk had persisted all its data when it stopped.
 func (c *cluster) checkStop(l *life) {
 	sickened := slices.ContainsFunc(c.p.Steps, func(s Step) bool { return s.Verb == "sicken" && s.node(0) == l.host && s.At < l.left })
 	if l.how == "stop" && !sickened && errors.Is(l.closed, cache.ErrNotPersisted) {
@@ -270,7 +279,8 @@ func (c *cluster) checkStop(l *life) {
 	}
 }
 
-// checkFiles wants them to be current, and within bounds.
+// checkFiles checks that each node's files are up to date and not too large. It allows time for one
+// compaction.
 func (c *cluster) checkFiles() {
 	for _, l := range c.copies() {
 		why := c.filesProblem(l)

@@ -12,34 +12,39 @@ import (
 	"lateral/internal/db/replication/view"
 )
 
-// A connected majority of the listed hosts that has a current copy comes to serve without an operator. Of a view
-// the judge takes the list and the current copies. It does not take the votes, which are what it judges.
+// This file checks that a connected majority of the hosts starts serving without an operator, if it
+// includes an in-sync replica. The checker takes the member list and the in-sync set from the view.
+// It computes the majority from all listed hosts, because the assignment of votes is what is being
+// tested.
 
-// progressTime allows for the wait for missing copies, for a failover, and for links that have to be found anew.
+// progressTime is how long a majority may take to start serving. It covers the wait for missing
+// replicas, a failover, and reconnecting.
 const progressTime = shortPersistWait + pauseForSilence + 2*recovered
 
 // heavyLoss is the share of one host's packets above which the other hosts get badLinksTime instead of progressTime.
 const heavyLoss = 0.2
 
-// isAble reports whether a host can be asked to vote. A backup has forgotten its votes, and a host with a new
-// address that no name confirms may be a clone.
+// isAble reports whether a host can be expected to vote. A host restored from a backup has
+// forgotten its votes, and a host with a new address that no DNS name confirms may be a clone.
 func (h *site) isAble() bool {
 	return h.runs() && !h.hasBadLinks() && h.canStore() && !h.old && !h.moved
 }
 
-// ableOn returns the hosts of a view that are able, and on one side of the network.
+// ableOn returns the hosts in v that can vote and are on the given side of a partition.
 func (s *survivalRun) ableOn(side int, v *view.View) []*site {
 	return s.whereLocked(func(h *site) bool { return h.side == side && h.isAble() && v.Host(h.id).ID != 0 })
 }
 
-// observeVotes notes when stops may have handed the votes to a minority, and when these have grown back. The only
-// voter cannot share its vote while its disk stores nothing, since it would start alone beside the others.
+// observeVotes updates handedOver, which records that stopping hosts may have handed their votes to
+// a minority. A sole voter with a failed disk also counts: it cannot share its vote, because after
+// a restart its old files would let it serve alone.
 func (s *survivalRun) observeVotes() {
 	if s.newest == nil {
 		return
 	}
 	stopping := s.whereLocked(func(h *site) bool { return h.stopping })
-	serving := s.whereLocked(func(h *site) bool { return h.runs() && h.life.isPrimary() }) // else a ballot may still hold that view
+	// without a serving primary, a pending ballot may still hold a view with fewer voters
+	serving := s.whereLocked(func(h *site) bool { return h.runs() && h.life.isPrimary() })
 	if len(stopping) == 0 && len(serving) > 0 && len(s.newest.Voters()) == len(s.newest.Hosts) {
 		s.handedOver = false
 	}
@@ -52,12 +57,12 @@ func (s *survivalRun) observeVotes() {
 	}
 }
 
-// mustServe returns the hosts that have to come to serve as things stand, if there are any.
+// mustServe returns the hosts that are required to start serving under the current faults, or nil.
 func (s *survivalRun) mustServe() []*site {
 	s.state.Lock()
 	defer s.state.Unlock()
 	able := s.ableOn(0, s.newest)
-	var known *view.View // they may not have heard of the last change of the list
+	var known *view.View // newest view these hosts know, which may be older than s.newest
 	for _, h := range able {
 		if v := h.life.order().View(); v != nil && (known == nil || v.Number > known.Number) {
 			known = v
@@ -100,7 +105,9 @@ func (s *survivalRun) checkProgress() {
 	}
 }
 
-// checkRecovery ends all faults and starts all hosts. An operator helps only if no majority has a current copy.
+// checkRecovery heals all faults, starts all hosts, and checks that the cluster recovers. A
+// simulated operator intervenes only if recovery is not required without one, as when no majority
+// has an in-sync replica.
 func (s *survivalRun) checkRecovery() {
 	s.note("all is healed")
 	s.heal()
@@ -109,7 +116,8 @@ func (s *survivalRun) checkRecovery() {
 		s.up(h, "own", "same")
 	}
 	s.observe()
-	s.incomplete() // a removed host ends, although a disk may have forgotten its removal
+	// retire removed hosts, even if a replaced disk has forgotten the removal
+	s.incomplete()
 	due := len(s.mustServe()) > 0
 	why := s.await(progressTime, s.incomplete)
 	if why != "" && s.hadBadLinks && slices.ContainsFunc(s.alive(), (*life).knowsSlowHost) {
@@ -129,7 +137,8 @@ func (s *survivalRun) checkRecovery() {
 	s.demandService("recovery", s.running(), recovered)
 }
 
-// incomplete is degraded without the hosts that have been removed, which it ends.
+// incomplete shuts down the hosts that were removed from the cluster. It then explains why the
+// remaining hosts are not fully recovered, or returns "".
 func (s *survivalRun) incomplete() string {
 	for _, h := range s.where(func(h *site) bool { return !h.left && s.isRemoved(h) }) {
 		s.retire(h)
@@ -137,7 +146,8 @@ func (s *survivalRun) incomplete() string {
 	return s.degraded()
 }
 
-// takeOver is an operator that tries lateral takeover on each host, from that with the most data on.
+// takeOver simulates an operator running lateral takeover on each host until one succeeds, starting
+// with the host that has the newest data.
 func (s *survivalRun) takeOver() {
 	s.count("operator's takeover")
 	hosts := s.running()

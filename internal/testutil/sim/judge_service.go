@@ -13,17 +13,19 @@ import (
 	"lateral/cache"
 )
 
-// What clients may expect while hosts are restarted or sick: answers, and right ones.
+// This file checks that clients get answers, and correct ones, while hosts restart or have faults.
 
-// unserved reports whether the op has waited for its region in vain, and so has done nothing.
+// unserved reports whether the op failed because its region was still loading, and so had no
+// effect.
 func (o *Op) unserved() bool { return errors.Is(o.err, cache.ErrLoading) }
 
 func (o *Op) succeeded() bool { return o.done && o.err == nil }
 
 func (p *Plan) sick(l *life) bool { return slices.Contains(p.Sick, l.host) }
 
-// checkAvailable wants no error on a healthy host that has been ready. Of two hosts neither can
-// tell which is the sick one, so either may hold its clients back, but not both.
+// checkAvailable checks that no operation fails on a healthy host that has been ready. In a cluster
+// of two, the hosts cannot tell which of them is faulty, so either may refuse clients, but not both
+// at once.
 func (c *cluster) checkAvailable() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,8 +55,8 @@ func (c *cluster) checkOtherServes(o *Op) {
 	}
 }
 
-// checkFresh wants every read to see the writes that its node has to know. So no read is wrongly
-// empty, no counter falls, and no session outlives its log-out.
+// checkFresh checks that every read sees the writes that its node must have received. This rules
+// out wrongly empty reads, counters that decrease, and sessions that survive their log-out.
 func (c *cluster) checkFresh() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,10 +83,10 @@ func (c *cluster) removedSince(put, read *Op) bool {
 	})
 }
 
-// reconnect is how long two nodes take to have a new link on a network that lets them.
+// reconnect is how long two nodes may take to re-establish a link on a healthy network.
 const reconnect = 2 * time.Second
 
-// due reports whether a read has to see a write, or something newer.
+// due reports whether read is required to see the write w, or a newer write.
 func (c *cluster) due(w, read *Op) bool {
 	_, own := w.option("acks=")
 	if !w.succeeded() || w.ret >= read.call {
@@ -100,23 +102,25 @@ func (c *cluster) due(w, read *Op) bool {
 	}
 	overdue := read.call > w.ret+c.p.Set.LinkTimeout+reconnect
 	switch {
-	case !linked: // the load has brought it
+	// without Acks=linked, only writes from before the reader's start are required
+	case !linked:
 		return len(c.p.Sick) == 0 && w.ret < read.life.began
 	case len(c.p.Sick) == 0:
 		return prompt || overdue
 	case !c.p.sick(w.life) && !c.p.sick(read.life):
 		return true
-	case len(c.p.Sick) == 2: // a third host passes it on
+	case len(c.p.Sick) == 2: // a third host forwards the write
 		return overdue
 	}
-	// A sick host that blames the writer is overruled and left out at once, and hears of that over the same bad link.
+	// A faulty host that blames the writer for their bad link is overruled and excluded at once. It
+	// learns of its exclusion only over the same bad link, and may serve stale reads until then.
 	unaware := c.leftOut(w, w.life, read.call) || c.leftOut(w, read.life, read.call)
-	told := c.p.Nodes > 2 && prompt && !unaware // of two hosts, either may go on
+	told := c.p.Nodes > 2 && prompt && !unaware // of two hosts, either may be the one that keeps serving
 	return (overdue || told) && !c.p.cut(w.life.host, read.life.host, read.call, read.ret)
 }
 
-// leftOut reports whether a write may have returned without a peer that does not know it at some
-// time: this write or an earlier one of a node had waited for its whole timeout, not long before.
+// leftOut reports whether, at time at, a peer of node may be unaware that writes no longer wait for
+// it. That is so shortly after w, or an earlier write on node, has waited for the full AckTimeout.
 func (c *cluster) leftOut(w *Op, node *life, at time.Duration) bool {
 	return slices.ContainsFunc(c.ops, func(o *Op) bool {
 		late := o.region() == "Ses" && o.writes() && o.ret-o.call >= c.p.Set.AckTimeout
@@ -124,15 +128,16 @@ func (c *cluster) leftOut(w *Op, node *life, at time.Duration) bool {
 	})
 }
 
-// handedOn reports whether all nodes that have ended between a write and some time have stopped
-// without an error, and none of them as the last one.
+// handedOn reports whether every node that terminated between the write w and until stopped cleanly
+// and left a successor.
 func (c *cluster) handedOn(w *Op, until time.Duration) bool {
 	return !slices.ContainsFunc(c.lives, func(l *life) bool {
 		return l.lost(w.call) && l.ended <= until && l.successors == 0
 	})
 }
 
-// stayers counts the nodes that a stopping one has to know, and that outlive it; c.mu is held.
+// stayers counts the running nodes that the stopping node l must know of, and can therefore hand
+// its data to. c.mu must be held.
 func (c *cluster) stayers(l *life) (n int) {
 	for _, o := range c.lives {
 		if o == l || o.ended != 0 || !c.p.reach(o.host, l.host) {
@@ -151,7 +156,7 @@ func (c *cluster) stayers(l *life) (n int) {
 // unready says why a node does not serve; "" if all do.
 func (c *cluster) unready(nodes []*life) string {
 	if len(nodes) == 1 && nodes[0].host == 1 && c.p.Set.OneSeed && c.p.Set.Floating {
-		return "" // its only listed peer may be itself, which counts as a wrong configuration
+		return "" // its only listed peer may be itself, which counts as a misconfiguration
 	}
 	for _, l := range nodes {
 		if err := l.node.Ready(); err != nil {

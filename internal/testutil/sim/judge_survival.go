@@ -13,17 +13,18 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// The sentence of lateral status on what the cluster survives is judged by making that happen.
+// lateral status reports which failures the cluster survives. This file checks that claim by
+// causing the failure.
 
-// A promise is what one host has said.
+// A survivalClaim is one host's statement of which failures the cluster survives.
 type promise struct {
 	health.Survival
 	by    *site
-	waits time.Duration // that it has announced for a takeover
+	waits time.Duration // the takeover delay that the host announced
 }
 
-// ask returns the promises of all hosts, once they have had the time to notice the faults so far. There are
-// none while the history may have two branches.
+// collectClaims returns the claims of all running hosts, after giving them time to notice the
+// faults so far. It returns nil while a split brain is possible.
 func (s *survivalRun) ask() (promises []promise) {
 	s.awaitStops()
 	s.repairLinks()
@@ -62,7 +63,9 @@ func isLinked(st *cache.Status, h *site) bool {
 	return false
 }
 
-// awaitNotice also cures the disks that have refused nothing for long enough, as no host can know of these.
+// awaitNotice waits until the hosts must have noticed all faults. It repairs a faulty disk on which
+// no operation has failed yet, or only very recently, because no host can be expected to know of
+// that fault.
 func (s *survivalRun) awaitNotice() {
 	troubled := s.where(func(h *site) bool { return h.runs() && h.trouble != "" })
 	if len(troubled) > 0 {
@@ -79,7 +82,7 @@ func (s *survivalRun) awaitNotice() {
 	s.observe()
 }
 
-// boldest returns the promise that a function rates highest, unless it rates none above 0.
+// boldest returns the claim with the highest rating. found is false if no rating is above 0.
 func boldest(promises []promise, rate func(promise) int) (best promise, found bool) {
 	for _, p := range promises {
 		if rate(p) > rate(best) {
@@ -96,12 +99,14 @@ func rating(claimed bool) int {
 	return 0
 }
 
-// holdTo makes the writes binding that have been kept up to a time.
+// holdTo requires the writes that had to be kept up to the given time to survive, whatever losses
+// are allowed later.
 func (s *survivalRun) holdTo(before time.Duration) {
 	s.change(func() { s.promised = s.kept(before) })
 }
 
-// tryLoss ends as many hosts at once as a host says that the cluster survives. The others have to go on.
+// tryLoss terminates, all at once, as many hosts as any host claims the cluster can lose. The
+// remaining hosts must keep serving.
 func (s *survivalRun) tryLoss(first *site, how string) {
 	p, found := boldest(s.ask(), func(p promise) int { return p.Hosts })
 	if !found {
@@ -128,16 +133,19 @@ func (s *survivalRun) tryLoss(first *site, how string) {
 	s.demandService(check, rest, p.waits+pauseForSilence+recovered)
 }
 
-// trySplit parts the hosts in two, and has clients write on both sides. A host has said that no write is lost by that.
+// trySplit partitions the cluster while clients write on both sides, provided that a host claims
+// that a partition loses no writes.
 func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 	_, found := boldest(s.ask(), func(p promise) int { return rating(p.Split) })
-	unexposed := s.where(func(h *site) bool { return h.runs() && h.old }) // no host can know that it is a backup
+	unexposed := s.where(func(h *site) bool { return h.runs() && h.old }) // no host can detect a restore from a backup
 	if !found || len(unexposed) > 0 {
 		return
 	}
 	s.count("judged split")
 	hosts := s.running()
-	if slices.ContainsFunc(hosts, func(h *site) bool { return len(h.seen) > 0 }) { // else a loss may be due to the outage before it
+	// If no process has been in sync yet, a loss may be due to the preceding outage rather than the
+	// partition.
+	if slices.ContainsFunc(hosts, func(h *site) bool { return len(h.seen) > 0 }) {
 		s.holdTo(s.now())
 	}
 	s.rewire(func() {
@@ -161,9 +169,10 @@ func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 	s.checkProgress()
 }
 
-// tryRestart ends all hosts and starts them in any order, while clients write wherever they can. A host has said
-// that the data outlasts that. Hosts that are split off from it end first, since one of them could take over
-// meanwhile, and the split would then cost the writes.
+// tryRestart terminates all hosts and restarts them in a random order while clients write, provided
+// that a host claims that the data survives this. Hosts that are partitioned from the claiming host
+// terminate first. Otherwise one of them could take over meanwhile, and the partition would cause
+// the loss.
 func (s *survivalRun) tryRestart(how string, apart time.Duration, address string) {
 	p, found := boldest(s.ask(), func(p promise) int { return rating(p.Restart) })
 	if !found {
@@ -190,7 +199,8 @@ func (s *survivalRun) tryRestart(how string, apart time.Duration, address string
 	}
 }
 
-// count adds to the statistics of a series, which show how often a judge had something to demand.
+// count records an event for the statistics over many runs, which show how often each check
+// applied.
 func (c *cluster) count(event string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
