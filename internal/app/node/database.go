@@ -217,10 +217,9 @@ func (m *memoryEngine) applyFromLog(now int64, c *replica.Change) error {
 	if changelog.IsMark(&c.Change) {
 		return m.localDB.FollowPosition(e.Value.Bytes)
 	}
-	// Choose who applies the change. The region adapter applies collections and removals that carry
-	// a version, and all other changes too while there is a peer outside the primary's log. Only
-	// the DB understands eviction notices and records of a command's effect, so those always go to
-	// the DB.
+	// The region adapter applies collections and removals that carry a version. While there is a
+	// peer outside the primary's log, it applies all other changes too. Only the DB understands
+	// eviction notices and records of a command's effect, so those always go to the DB.
 	isNotice := c.Op == cache.Remove && changelog.HeatOf(c.Hash) != 0
 	ofRegionAdapter := store.IsCollection(&e.Value) || (c.Op == cache.Remove && e.Value.Bytes != "") || m.hasMergingPeer()
 	if !ofRegionAdapter || isNotice || changelog.IsEffect(&c.Change) {

@@ -74,7 +74,7 @@ func (m historySource) Endpoints() (out []history.Endpoint) {
 		h := history.Endpoint{Name: e.name, Heartbeat: v.Heartbeat, Stable: v.Stable, Holding: v.Holding, Refused: v.Refused, ProtocolErrors: v.ProtocolErrors, BytesOut: v.BytesOut}
 		// The mesh's stable time (up to which every member has all changes) shows whether a member
 		// is behind. Databases use their list of hosts for that, so if there are only databases,
-		// report no stable time.
+		// report that the mesh has no lag.
 		if e.hasOnlyDatabases() {
 			h.Stable = cache.StableStatus{Known: true}
 		}
