@@ -16,7 +16,7 @@ const DefaultTimeout = 3 * time.Second
 
 // A Check examines one aspect of the host and returns its findings.
 type Check struct {
-	Name string // kebab-case
+	Name string // the check's name in the report, such as "multicast-route"
 	// DependsOn lists earlier checks whose problems can cause this check's. A finding of this check
 	// is hidden if a listed check has a finding about the same subject that is at least as severe.
 	DependsOn []string
@@ -37,7 +37,8 @@ type Group struct {
 	// Set returns the shell command that changes an attribute in this group's configuration. Set is
 	// nil, or returns "", if there is no such command.
 	Set func(key, value string) string
-	// multicast TTL: the routers that a packet may cross, plus one; 0 means 1
+	// TTL is the multicast TTL, which is one more than the number of routers that a packet may
+	// cross. 0 means 1.
 	TTL     int
 	Running bool // a running service uses the group
 }

@@ -14,7 +14,7 @@ import (
 	"strings"
 )
 
-// packetFilters describes this machine's packet filters, as far as they can drop packets.
+// packetFilters describes those of this machine's packet filters that can drop packets.
 type packetFilters struct {
 	manager       string     // "firewalld" or "ufw" if such a front end manages the rules
 	chains        []nftChain // the nftables base chains that may drop packets
@@ -54,8 +54,8 @@ func findFilters(ctx context.Context, root string) (packetFilters, bool) {
 		return f, true
 	}
 	f.chains = droppingChains(rules)
-	// Rules of iptables with the nftables back end also appear in the nft ruleset, as "ip filter
-	// INPUT".
+	// Check iptables too. If it uses the nftables back end, its rules also appear in the nft
+	// ruleset, as "ip filter INPUT"; allowCommands avoids changing that chain twice.
 	f.iptablesDrops = errTables == nil && (strings.Contains(list, "-j DROP") || strings.Contains(list, "-j REJECT") || strings.Contains(list, "PUT DROP"))
 	return f, !f.unreadable
 }
@@ -101,8 +101,8 @@ func (f packetFilters) allowCommands(t allowRule) (commands []string) {
 	switch f.manager {
 	case "firewalld":
 		if t.out {
-			// firewalld's zones cover only incoming traffic. Outgoing traffic is blocked by a
-			// policy or a direct rule.
+			// firewalld's zones cover only incoming traffic. Outgoing traffic can be blocked only
+			// by a policy or a direct rule, which a rule in a zone would not override.
 			return nil
 		}
 		zone := ""
@@ -126,8 +126,8 @@ func (f packetFilters) allowCommands(t allowRule) (commands []string) {
 	}
 	// Without a front end, every chain that may drop the packet needs its own rule.
 	for _, c := range f.chains {
-		// A chain that iptables maintains through its nftables back end is changed with iptables,
-		// below.
+		// Skip a chain that iptables maintains through its nftables back end. It gets an iptables
+		// command below.
 		ofTables := f.iptablesDrops && c.Table == "filter" && c.Name == strings.ToUpper(t.hook())
 		if c.Hook == t.hook() && t.matchesFamily(c.Family) && !ofTables {
 			commands = append(commands, t.nftCommand(c))

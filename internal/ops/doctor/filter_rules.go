@@ -43,7 +43,7 @@ type probePacket struct {
 // A filterRule is one rule of a chain: a condition, and the action to take if a packet matches.
 type filterRule struct {
 	matches func(k probePacket) ruleMatch
-	// accept, drop, return, "" for no action, or the name of a chain to jump to
+	// action is "accept", "drop", "return", the name of a chain to jump to, or "" for no action.
 	action string
 	isGoto bool // the jump does not return to this chain
 }
@@ -74,14 +74,14 @@ func (t ruleTable) evaluate(chain, policy string, k probePacket) filterVerdict {
 	return v
 }
 
-// walkChain evaluates the rules of one chain in order, following jumps. left is the remaining
-// budget of rules to examine.
+// walkChain evaluates the rules of one chain in order, following jumps. It decrements *rulesLeft
+// for each rule, and gives up with verdictUnknown when that budget is used up.
 func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) filterVerdict {
 	if depth > maxJumps {
 		return verdictUnknown
 	}
-	// perhaps holds the verdicts of earlier rules that may have matched. A later rule's verdict is
-	// certain only if they all agree with it.
+	// The slice perhaps holds the verdicts of earlier rules that may or may not have matched. A
+	// later rule's verdict is certain only if all of those verdicts agree with it.
 	var perhaps []filterVerdict
 	final := func(v filterVerdict) filterVerdict {
 		if slices.ContainsFunc(perhaps, func(p filterVerdict) bool { return p != v }) {

@@ -78,8 +78,8 @@ func expandNftRule(exprs []map[string]json.RawMessage) (out []filterRule) {
 	return out
 }
 
-// transports lists the transport protocols. A match on a header field of one of them cannot match a
-// packet of another.
+// transports lists the transport protocols. A rule that tests a header field of one protocol, such
+// as "udp sport", cannot match a packet of another protocol.
 var transports = []string{"tcp", "udp", "udplite", "sctp", "dccp", "icmp", "icmpv6", "igmp", "esp", "ah", "comp"}
 
 // nftRule converts the expressions of one nftables rule into a filterRule.
@@ -141,7 +141,7 @@ func nftMatch(text json.RawMessage) func(k probePacket) ruleMatch {
 	if json.Unmarshal(text, &m) != nil || m.Op != "==" && m.Op != "in" && m.Op != "!=" {
 		return unknown
 	}
-	// not inverts a definite result if the operator is "!=".
+	// The function not inverts matchYes and matchNo if the operator is "!=".
 	not := func(a ruleMatch) ruleMatch {
 		if m.Op == "!=" && a != matchMaybe {
 			return matchYes - a

@@ -18,7 +18,7 @@ type machine struct {
 	ifsErr     error
 	table      []sysinfo.Route // the routes that could match a multicast group
 	tableErr   error
-	joined     []sysinfo.Membership // read before any check joins a group
+	joined     []sysinfo.Membership // the multicast groups that were joined before any check joined one
 	joinErr    error
 	route      func(group netip.Addr) (sysinfo.Route, error)
 	routeVia   func(group netip.Addr, dev string) (sysinfo.Route, error)
@@ -57,7 +57,7 @@ func realMachine(ctx context.Context) machine {
 }
 
 // A hostChecker implements the built-in checks for one machine and one set of options. The checks
-// share it concurrently, so apart from heard it must not be modified.
+// share it concurrently, so they must not modify any field except the contents of s.heard.
 type hostChecker struct {
 	Options
 	machine
@@ -68,7 +68,7 @@ type hostChecker struct {
 // dials them.
 type heardNeighbours struct {
 	all  []Neighbour
-	done chan struct{} // closed when all is complete
+	done chan struct{} // closed when the neighbours check has finished filling the slice
 }
 
 // get returns the members that were heard, or nil if the neighbours check has not finished.
@@ -129,8 +129,9 @@ func (s *hostChecker) configuredInterfaces(group netip.Addr) []string {
 	return distinct(names)
 }
 
-// expandWildcard replaces "*" in names with every interface that can send to group, as package
-// discovery does. The zero group accepts either address family.
+// expandWildcard replaces "*" in names with every interface that can send to the multicast group,
+// as package discovery does. If group is the zero Addr, interfaces of either address family
+// qualify.
 func (s *hostChecker) expandWildcard(names []string, group netip.Addr) []string {
 	var all []string
 	for _, n := range names {
@@ -184,9 +185,9 @@ func (s *hostChecker) usedInterfaces(group netip.Addr) []string {
 	return nil
 }
 
-// sourceAddr returns the source address of packets to g on rt's interface. Discovery binds an
-// address of that interface, which can differ from the kernel's choice: on loopback, the kernel
-// prefers the address of a network interface.
+// sourceAddr returns the source address of packets to the group g on the interface of the route rt.
+// Discovery binds an address of that interface. That can differ from rt.Source: for a route through
+// loopback, the kernel picks the address of another interface.
 func (s *hostChecker) sourceAddr(g netip.Addr, rt sysinfo.Route) netip.Addr {
 	i, ok := s.findInterface(rt.Interface)
 	if !ok || i.Has(rt.Source) {

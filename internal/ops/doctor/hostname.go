@@ -47,7 +47,8 @@ func (s *hostChecker) checkHostname(ctx context.Context) []Finding {
 	return []Finding{f}
 }
 
-// resolvesElsewhere reports whether no non-loopback interface has any of the hostname's addresses.
+// resolvesElsewhere reports whether none of the hostname's addresses belongs to this machine, not
+// counting loopback.
 func (s *hostChecker) resolvesElsewhere(id sysinfo.Identity) bool {
 	return s.ifsErr == nil && !slices.ContainsFunc(s.ifs, func(i sysinfo.Interface) bool {
 		return !i.Loopback && slices.ContainsFunc(id.Addrs, i.Has)
@@ -91,8 +92,8 @@ func isShellSafe(name string) bool {
 	})
 }
 
-// hostsFileLines formats the locations of the /etc/hosts lines that list the hostname: "
-// (/etc/hosts:2)".
+// hostsFileLines formats the locations of the /etc/hosts lines that list the hostname, as in
+// "(/etc/hosts:2)" with a leading space.
 func hostsFileLines(id sysinfo.Identity) string {
 	var all []string
 	for _, l := range id.Hosts {

@@ -95,9 +95,9 @@ func (j JCS) Checks() []Check {
 	}
 }
 
-// withoutRestarted returns nodes without the processes that have since been restarted. A node
-// counts as restarted if another process announces the same address, and was first heard no earlier
-// than the node was last heard.
+// withoutRestarted returns nodes without the processes that have since been restarted. A process
+// counts as restarted if a newer process has the same address and port, and was first heard only
+// once the older process had stopped announcing itself.
 func withoutRestarted(nodes []JavaNode) []JavaNode {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n JavaNode) bool {
 		return slices.ContainsFunc(nodes, func(o JavaNode) bool {

@@ -42,8 +42,9 @@ func (j JCS) checkListeners(nodes []JavaNode) []Finding {
 }
 
 // duplicateListeners returns a failure for each address that several running Java processes
-// announce. done holds those addresses. A restarted process has a new ID too, so processes count as
-// rivals only if they were heard during the same period.
+// announce, and the set of those addresses. Different process IDs alone do not prove a conflict,
+// because a restart changes the ID too. The processes must also have been heard during the same
+// period.
 func duplicateListeners(nodes []JavaNode) (out []Finding, done map[netip.AddrPort]bool) {
 	done = map[netip.AddrPort]bool{}
 	for i, n := range nodes {
@@ -103,8 +104,8 @@ func (j JCS) checkListener(n JavaNode) Finding {
 	case err != nil && !errors.Is(err, sysinfo.ErrHidden) || len(owners) == 0:
 		return Finding{}
 	}
-	// A Java node also holds the UDP discovery port. If the owner of the TCP port does not, it is a
-	// different program.
+	// A Java node also holds the UDP discovery port. If the process that holds the TCP port does
+	// not hold the UDP port, it is some other program.
 	group, gerr := netip.ParseAddrPort(n.Group)
 	if gerr != nil {
 		return Finding{}

@@ -31,8 +31,8 @@ func (s *hostChecker) checkRPFilter(context.Context) []Finding {
 	return all
 }
 
-// checkRPFilterOn checks the reverse path filter of the interface dev. The slice holds that
-// interface's addresses.
+// checkRPFilterOn checks the reverse path filter of the interface dev, which has the addresses
+// addrs.
 func (s *hostChecker) checkRPFilterOn(dev string, own []netip.Prefix) Finding {
 	name, here := s.interfaceSysctl("ipv4", dev, "rp_filter")
 	_, everywhere := s.interfaceSysctl("ipv4", "all", "rp_filter")
@@ -197,9 +197,10 @@ func (s *hostChecker) checkMembership(g netip.Addr, dev string, users int) Findi
 	return f
 }
 
-// describeQuerier describes what /proc/net/igmp reveals about an IGMP querier on dev, or returns ""
-// if dev is not listed. A querier is a router or switch that polls hosts for their groups. Without
-// one, snooping switches forget the memberships.
+// describeQuerier describes what /proc/net/igmp reveals about an IGMP querier on dev. The file
+// shows a querier only if it has made the interface fall back to IGMP version 1 or 2. A querier is
+// a router or switch that polls hosts for their groups. Without one, snooping switches forget the
+// memberships.
 func (s *hostChecker) describeQuerier(dev string) string {
 	for line := range strings.Lines(s.readSystemFile("/proc/net/igmp")) {
 		f := strings.Fields(line) // "2  eth0 : 2 V2"

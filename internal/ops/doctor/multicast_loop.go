@@ -34,7 +34,7 @@ const tentativeAddrWait = 2 * time.Second
 func (s *hostChecker) checkMulticastLoops(ctx context.Context) []Finding {
 	var all []Finding
 	var each sync.WaitGroup
-	var mu sync.Mutex // guards all
+	var mu sync.Mutex // guards the slice of findings
 	for _, g := range s.groupAddrs() {
 		if !g.IsMulticast() {
 			continue
@@ -66,7 +66,7 @@ func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev 
 		return f
 	}
 	// Try an unused port first, so that running services are not disturbed. Retry while a new IPv6
-	// address is still tentative.
+	// address is unusable because duplicate address detection has not finished.
 	err := s.loop(ctx, netip.AddrPortFrom(g, 0), dev)
 	for start := time.Now(); g.Is6() && errors.Is(err, syscall.EADDRNOTAVAIL) && time.Since(start) < tentativeAddrWait; {
 		sleep.For(ctx, 100*time.Millisecond)
@@ -99,7 +99,8 @@ func (s *hostChecker) checkMulticastLoop(ctx context.Context, g netip.Addr, dev 
 	if !all {
 		f.Do += "\nas root, lateral doctor reads the rules and prints matching commands"
 	}
-	// Any other error points to the interface, so firewall commands would not help.
+	// An error other than a lost or rejected datagram points to the interface, so firewall commands
+	// would not help.
 	if !errors.Is(err, errLost) && !barred {
 		f.Run = nil
 		f.Do = "check that the interface is up, has an address and can multicast: ip addr show dev " + dev
@@ -160,8 +161,8 @@ func probeMulticastLoop(ctx context.Context, group netip.AddrPort, dev string) e
 	return sendAndAwait(ctx, c, to, loopTimeout)
 }
 
-// sendAndAwait sends a random token to the address to, and reads from c until the token comes back.
-// It returns errLost if that takes longer than wait.
+// sendAndAwait sends a random token to the given address, and reads from c until the token comes
+// back. It returns errLost if that takes longer than timeout.
 func sendAndAwait(ctx context.Context, c net.PacketConn, to *net.UDPAddr, wait time.Duration) error {
 	word := []byte(rand.Text())
 	now := time.Now()
@@ -173,7 +174,8 @@ func sendAndAwait(ctx context.Context, c net.PacketConn, to *net.UDPAddr, wait t
 	if _, err := c.WriteTo(word, to); err != nil {
 		return fmt.Errorf("can't send: %w", rootCause(err))
 	}
-	// The extra byte keeps a longer datagram from being truncated into a match.
+	// The buffer has one extra byte, so that a longer datagram that starts with the token is not
+	// truncated to exactly the token.
 	buf := make([]byte, len(word)+1)
 	for {
 		n, _, err := c.ReadFrom(buf)

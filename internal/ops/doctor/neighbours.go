@@ -95,9 +95,9 @@ func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near in
 	}
 }
 
-// dnsPeersRemedy returns the commands that switch the services from multicast to DnsPeers, so that
-// they find one member by name and the rest through that member. It returns "" if a service's
-// configuration cannot be changed by a command.
+// dnsPeersRemedy returns text to append to a remedy, with the commands that switch the services
+// from multicast to DnsPeers. The services then find one member by name, and the rest through that
+// member. It returns "" if a service's configuration cannot be changed by a command.
 func (s *hostChecker) dnsPeersRemedy() string {
 	text := ":"
 	for _, g := range s.Groups {

@@ -180,9 +180,9 @@ func (s *hostChecker) allowOutbound(d dialTarget) []string {
 	return fs.allowCommands(allowRule{to: a.Addr(), proto: "tcp", port: a.Port(), out: true})
 }
 
-// checkPeerMTU compares packet, the largest packet size of a connection to d, with the MTU of the
-// local interface. A smaller size means that hosts in one network have different MTUs, so that a
-// host or switch silently drops the packets that are too large for it.
+// checkPeerMTU compares packetSize, the largest packet size of a connection to d, with the MTU of
+// the local interface. A smaller size means that hosts in one network have different MTUs. A host
+// or switch then silently drops the packets that are too large for it.
 func (s *hostChecker) checkPeerMTU(ctx context.Context, d dialTarget, packet int) Finding {
 	f := Finding{About: []string{d.addr}, Saw: fmt.Sprintf("%s at %s accepts TCP connections", d.name, d.addr)}
 	a, err := netip.ParseAddrPort(d.addr)

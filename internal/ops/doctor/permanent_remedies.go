@@ -21,8 +21,8 @@ func (s *hostChecker) persistRoute(net netip.Prefix, dev string) string {
 		return fmt.Sprintf("to make it permanent, with NetworkManager:\n    nmcli connection modify %s +%s.routes %s", nmConnection(dev), family, route)
 	case networkd:
 		how := "Scope=link"
-		// The kernel's own IPv6 multicast routes are in the local table, which takes precedence
-		// over the main table.
+		// Put an IPv6 route into the local table. The kernel's own IPv6 multicast routes are there,
+		// and would take precedence over a route in the main table.
 		if net.Addr().Is6() {
 			how = "Table=local"
 		}
@@ -93,7 +93,8 @@ func persistSysctl(name, value string) string {
 	return fmt.Sprintf("to make it permanent, in %s:\n    %s = %s", sysctlFile, name, value)
 }
 
-// persistRules returns instructions for making permanent the packet filter rules that commands add.
+// persistRules returns instructions for making packet filter rules permanent. commands are the
+// shell commands that add the rules.
 func (f packetFilters) persistRules(commands []string) string {
 	nft := slices.ContainsFunc(commands, func(c string) bool { return strings.HasPrefix(c, "nft ") })
 	switch {

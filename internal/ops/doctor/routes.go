@@ -198,8 +198,8 @@ func (s *hostChecker) needsMissingIPv4(g netip.Addr) bool {
 // attribute instead.
 func (s *hostChecker) routeRemedy(g netip.Addr, dev string) (run []string, keep string) {
 	if p := s.narrowerPrefix(g); p.IsValid() {
-		// The interface may be down without the operator noticing, because another route, such as a
-		// VPN's, matches.
+		// Bring the interface up first if it is down. That can go unnoticed while another route,
+		// such as a VPN's, matches the group.
 		if i, ok := s.findInterface(dev); ok && !i.Up {
 			run = append(run, "ip link set dev "+dev+" up")
 		}

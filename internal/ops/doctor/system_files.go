@@ -79,7 +79,7 @@ type diskInfo struct {
 	freeInodes   uint64 // meaningful only if countsInodes is true
 	countsInodes bool
 	readOnly     bool
-	inMemory     bool   // tmpfs
+	inMemory     bool   // the file system is a tmpfs
 	mount        string // where it is mounted
 }
 

@@ -16,8 +16,9 @@ import (
 
 // A cgroup is the directory of a control group that this process is in.
 type cgroup struct {
-	dir string // without the leading slash
-	own bool   // false for an ancestor, which may contain other processes
+	dir string // the directory's path, without the leading slash
+	// true for the process's own group; false for an ancestor, which may contain other processes
+	own bool
 }
 
 // cgroups returns this process's control groups for a controller, each followed by its visible
@@ -42,12 +43,12 @@ func cgroups(root fs.FS, controller string) (groups []cgroup) {
 	return groups
 }
 
-// A cgroupMount is a mounted cgroup file system. It makes group, and the groups below it, visible
-// at dir.
+// A cgroupMount is a mounted cgroup file system. The control group whose path is in the field
+// group, and its descendants, are visible in the directory dir.
 type cgroupMount struct {
 	group, dir string
-	unified    bool     // version 2
-	options    []string // in version 1 they include the controllers
+	unified    bool     // the mount is of cgroup v2
+	options    []string // the mount options, which in cgroup v1 include the controllers
 }
 
 // usualMounts are assumed if mountinfo lists no cgroup mounts, as in some sandboxes.
@@ -114,7 +115,8 @@ func memoryLimits(root fs.FS) (bounds []MemoryBound) {
 		for _, file := range []string{"memory.max", "memory.high", "memory.limit_in_bytes"} {
 			add(file, parsePositive(readText(root, path.Join(g.dir, file))), !g.own)
 		}
-		// version 1 also reports the limit of ancestors that are hidden from a container
+		// In cgroup v1, memory.stat also reports the limit of ancestor groups that a container
+		// cannot see.
 		if g.own {
 			add("memory.stat", parsePositive(valueOf(readText(root, path.Join(g.dir, "memory.stat")), "hierarchical_memory_limit")), true)
 		}

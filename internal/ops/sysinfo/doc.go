@@ -3,9 +3,9 @@
 // Package sysinfo reads facts about this machine: its interfaces, routes and multicast memberships,
 // its sockets and the processes that own them, its hostname, and its memory and CPU limits.
 //
-// The package never changes the system. Only Delivered sends data, on a connection that the caller
-// supplies, and only Knock opens a connection. The sources, and the commands that show the same
-// information, are:
+// The package never changes the system. Only ProbePacketSizes sends data, on a connection that the
+// caller supplies, and only ProbeUnixSocket opens a connection. The sources, and the commands that
+// show the same information, are:
 //
 //	interfaces      the Go runtime (rtnetlink on Linux)
 //	Routes          /proc/net/route, /proc/net/ipv6_route   what route -n prints
@@ -14,7 +14,7 @@
 //	ParseSockets    /proc/net/{tcp,tcp6,udp,udp6}           what netstat -an prints
 //	OwnersOf        /proc/PID/fd                            what netstat -p prints
 //	Identify        the resolver, /etc/hosts
-//	MaxPacketSize        TCP_INFO                                what ss -ti prints
+//	MaxPacketSize   TCP_INFO                                what ss -ti prints
 //	MemoryBounds    /proc/meminfo, cgroups, getrlimit       what free and ulimit print
 //	CPUQuota        cgroups
 //

@@ -94,9 +94,9 @@ func (p procfs) ownersOf(proto string, addr netip.Addr, port uint16) ([]Process,
 	return owners, nil
 }
 
-// socketHolders returns the sorted PIDs of the processes that have any socket inode in want open,
-// and sets the entries that it finds to true. It skips processes that have exited or may not be
-// inspected.
+// socketHolders returns the sorted PIDs of the processes that have one of the given sockets open.
+// The keys of the map are socket inodes, and socketHolders sets the value to true for each socket
+// that it finds. It skips processes that have exited or may not be inspected.
 func (p procfs) socketHolders(want map[uint64]bool) ([]int, error) {
 	dir, err := os.ReadDir(string(p))
 	if err != nil {
@@ -139,7 +139,7 @@ func (p procfs) socketInodes(pid int) ([]uint64, error) {
 	for _, n := range names {
 		to, err := os.Readlink(fds + "/" + n)
 		if err != nil {
-			continue // closed meanwhile
+			continue // the descriptor has been closed since it was listed
 		}
 		if inode, ok := socketInode(to); ok {
 			all = append(all, inode)

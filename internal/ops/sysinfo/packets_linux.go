@@ -33,13 +33,14 @@ func MaxPacketSize(c *net.TCPConn) (int, error) {
 	return int(info.Snd_mss) + headerSize(c, info), nil
 }
 
-// ProbePacketSizes probes which packet sizes reach the other end of c. It sends one packet of each size in
-// bytes, in order, and waits up to wait for the remote kernel to acknowledge it; the remote program
-// need not read it. It stops at the first packet that is not acknowledged, and returns the size of
-// the last packet that was, or 0.
+// ProbePacketSizes probes which packet sizes reach the other end of c. It sends one packet of each
+// size in bytes, in order. After each packet, it waits at most timeout for the remote kernel to
+// acknowledge it; the remote program need not read it. It stops at the first packet that is not
+// acknowledged, and returns the size of the last packet that was, or 0.
 //
-// The data consists of opening, followed by zeros. A size is skipped if the connection cannot send
-// it as one packet, or if opening does not fit in it. The connection cannot be used afterwards.
+// The data starts with the string prefix, followed by zeros. A size is skipped if the connection
+// cannot send it as one packet, or if the prefix does not fit in it. The connection cannot be used
+// afterwards.
 func ProbePacketSizes(ctx context.Context, c *net.TCPConn, opening string, sizes []int, wait time.Duration) (last int, err error) {
 	for _, size := range sizes {
 		info, err := tcpInfo(c)
@@ -64,7 +65,7 @@ func ProbePacketSizes(ctx context.Context, c *net.TCPConn, opening string, sizes
 	return last, nil
 }
 
-// awaitAck waits up to wait for all data sent on c to be acknowledged. It reports whether that
+// awaitAck waits at most timeout for all data sent on c to be acknowledged. It reports whether that
 // happened while the connection was still open.
 func awaitAck(ctx context.Context, c *net.TCPConn, wait time.Duration) (bool, error) {
 	tick := time.NewTicker(ackPollInterval)

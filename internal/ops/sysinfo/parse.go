@@ -38,7 +38,7 @@ func eachLine(r io.Reader, row func(n int, line string) error) error {
 
 // parseTable parses a /proc/net table that has one row per line. name describes the table in
 // errors. head is the first word of its header line, or "" if it has no header. Each row must have
-// at least columns fields.
+// at least minColumns fields.
 func parseTable[T any](r io.Reader, name, head string, columns int, parseRow func(fields []string) (T, error)) ([]T, error) {
 	var all []T
 	err := eachLine(r, func(n int, line string) error {

@@ -20,13 +20,13 @@ var ErrNoRoute = errors.New("no route")
 type Route struct {
 	Prefix    netip.Prefix `json:"prefix"`              // 0.0.0.0/0 and ::/0 are the default route
 	Interface string       `json:"interface"`           // "" for a reject route
-	Index     int          `json:"index,omitempty"`     // the interface's index; set only by RouteTo
-	Gateway   netip.Addr   `json:"gateway,omitzero"`    // zero: on-link
-	Source    netip.Addr   `json:"source,omitzero"`     // the source address of packets; set only by RouteTo
+	Index     int          `json:"index,omitempty"`     // the interface's index; set only by RouteTo and RouteVia
+	Gateway   netip.Addr   `json:"gateway,omitzero"`    // zero if the destination is reached without a gateway
+	Source    netip.Addr   `json:"source,omitzero"`     // the source address of packets; set only by RouteTo and RouteVia
 	Metric    int          `json:"metric"`              // smaller wins among equal prefixes
-	Reject    bool         `json:"reject,omitempty"`    // unreachable, prohibit or blackhole
+	Reject    bool         `json:"reject,omitempty"`    // the route is of type unreachable, prohibit or blackhole
 	Local     bool         `json:"local,omitempty"`     // the address is this machine's own
-	LinkDown  bool         `json:"link_down,omitempty"` // its interface has no carrier; RouteTo only
+	LinkDown  bool         `json:"link_down,omitempty"` // the interface has no carrier; set only by RouteTo and RouteVia
 }
 
 // String prints the route as ip route does: "224.0.0.0/8 dev eth0".
@@ -179,8 +179,8 @@ func Routes() ([]Route, error) {
 	}
 	var rel []Route
 	for _, r := range append(all, six...) {
-		// Skip the unreachable default route that ends the IPv6 table on every machine, since it
-		// says nothing about this one.
+		// Skip the unreachable default route at the end of the IPv6 table. Every machine has it, so
+		// it says nothing about this machine's configuration.
 		if r.ForMulticast() && !(r.Reject && r.Prefix.Addr().Is6() && r.Prefix.Bits() == 0) {
 			rel = append(rel, r)
 		}

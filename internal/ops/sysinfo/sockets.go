@@ -85,8 +85,8 @@ func (p procfs) sockets(dir string) ([]Socket, error) {
 }
 
 // conflictsWith reports whether s would conflict with a new socket of the given protocol ("tcp" or
-// "udp") on addr and port. It does if it has the same port, and either the same address or one of
-// the two addresses is the wildcard.
+// "udp") on addr and port. Both must have the same protocol and port, and either the same address
+// or a wildcard address on one side. Of TCP sockets, only listeners conflict.
 func (s Socket) conflictsWith(family string, addr netip.Addr, port uint16) bool {
 	if !strings.HasPrefix(s.Proto, family) || s.Local.Port() != port {
 		return false

@@ -79,7 +79,8 @@ func totalRAM(root fs.FS) int64 {
 	if kib := parsePositive(valueOf(readText(root, "proc/meminfo"), "MemTotal:")); kib > 0 {
 		return kib << 10
 	}
-	var info unix.Sysinfo_t // systemd's ProcSubset=pid hides the file
+	// Fall back to the system call, because systemd's ProcSubset=pid hides /proc/meminfo.
+	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {
 		return 0
 	}

@@ -33,7 +33,8 @@ type action struct {
 	index       int // the position in Catalog.actions
 	parent      *action
 	subcommands []*action
-	// first is the access that the action needs to its first key, and rest to its remaining keys.
+	// first is the access that the action needs to its first key, and rest is the access that it
+	// needs to the remaining keys.
 	first, rest access
 }
 

@@ -96,8 +96,8 @@ func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
 		return nil
 	}
 	a, known := u.catalog.actionOf(cmd, args)
-	// One selector that allows the request is enough. If none does, report the selector that came
-	// closest.
+	// One selector that allows the request is enough. If none does, report the denial of the
+	// selector that got furthest, such as one that allowed the command but not a key.
 	var closest verdict
 	for i := range u.Selectors {
 		v := verdict{reason: Command, object: a.Name}

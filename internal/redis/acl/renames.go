@@ -17,8 +17,8 @@ type Renames map[string]string
 // maxRename limits the length in bytes of a command's new name.
 const maxRename = 256
 
-// Rename records in r that the command from is called to. If to is "", the command is disabled.
-// Errors do not quote the new name, which may be a secret.
+// Rename records in r that the command oldName is to be called newName. If newName is "", the
+// command is disabled. Errors do not quote the new name, which may be a secret.
 func (c *Catalog) Rename(r Renames, from, to string) error {
 	// meaning returns the real command that a name refers to after the earlier renames, or "" if
 	// there is none.

@@ -14,9 +14,10 @@ type Selector struct {
 	channels []string
 
 	// compile derives these fields from commands.
-	allowed []bool // indexed by action.index
-	// firstArguments maps an action.index to the first arguments with which the action is allowed
-	// although it is otherwise forbidden, as after the rule "+select|0".
+	allowed []bool // whether each command or subcommand is allowed, indexed by action.index
+	// firstArguments holds the exceptions for commands that are otherwise forbidden. It maps an
+	// action.index to the first arguments with which the command is allowed. For example, the rule
+	// "+select|0" allows only SELECT 0.
 	firstArguments map[int][]string
 }
 

@@ -24,7 +24,8 @@ type User struct {
 	NoPassword bool // nopass: any password is accepted
 	Passwords  []Password
 	Selectors  []Selector // the first selector holds the rules outside parentheses
-	// Restricted is false if the user may make every request, which lets Check return immediately.
+	// Restricted is false if the first selector allows every request, which lets Check return
+	// immediately.
 	Restricted bool
 
 	catalog *Catalog

@@ -41,8 +41,8 @@ type bitfieldOp struct {
 	offset, width, value int64
 }
 
-// parseBitfieldOps parses the operations of BITFIELD. written is the length in bits that the string
-// needs for the writes, or 0 if there are no writes.
+// parseBitfieldOps parses the operations of BITFIELD. neededBits is the length in bits that the
+// string must have for the writes, or 0 if there are no writes.
 func parseBitfieldOps(args [][]byte) (ops []bitfieldOp, written int64, err error) {
 	overflow := overflowWrap
 	for len(args) > 0 {

@@ -35,13 +35,13 @@ func editBitmap(ks *keyspace.Session, key []byte, bits int64, spans []keyspace.S
 	return err
 }
 
-// byteSpanOf returns the span of bytes that contains the width bits starting at a bit offset.
+// byteSpanOf returns the span of bytes that contains a bit field. offset and width are in bits.
 func byteSpanOf(offset, width int64) keyspace.Span {
 	return keyspace.Span{Offset: int(offset / 8), Length: int((offset%8 + width + 7) / 8)}
 }
 
-// parseBitOffset parses the offset of a field of width bits, and returns it in bits. The argument
-// counts in multiples of unit bits.
+// parseBitOffset parses the offset of a bit field, and returns it in bits. The argument is
+// multiplied by unit, and width is the field's size in bits.
 func parseBitOffset(arg []byte, unit, width int64) (int64, error) {
 	n, ok := wire.ParseInt(arg)
 	const outOfRange = "ERR bit offset is not an integer or out of range"
@@ -55,7 +55,8 @@ func parseBitOffset(arg []byte, unit, width int64) (int64, error) {
 	return n * unit, nil
 }
 
-// readBits returns the width bits at offset as a number. Bits beyond the end of s read as 0.
+// readBits returns a bit field as a number. offset and width are in bits. Bits beyond the end of s
+// read as 0.
 func readBits(s string, offset, width int64) (n uint64) {
 	for i := offset; i < offset+width; i++ {
 		n <<= 1

@@ -34,7 +34,8 @@ func sketchError(err error) error {
 	return err
 }
 
-// fewElements is the most elements that a command looks up while it holds a lock of the region.
+// fewElements is the most elements that a command looks up inside a callback that holds a lock of
+// the region. Longer lookups would delay other clients.
 const fewElements = 64
 
 func runPFAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
@@ -188,7 +189,9 @@ func runPFMerge(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	// Merge a few sources into a dense destination in place. In all other cases, rewrite the whole
 	// value.
 	if dense && len(sources) <= fewSketches {
-		always := ks.Keyspace().NamesEvents() // Redis emits a keyspace event even if nothing changes
+		// Redis emits a keyspace event even if nothing changes, so report a change if any client
+		// may be listening.
+		always := ks.Keyspace().NamesEvents()
 		_, err := editDense(ks, args[1], func(sketch []byte) (changed bool) {
 			for _, source := range sources {
 				merged := hll.Merge(sketch, source)

@@ -108,8 +108,8 @@ func parseGroupID(stream *collection.Collection, arg []byte) (collection.ID, err
 }
 
 func createGroup(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
-	// Check the memory limit here. The XGROUP row has no DenyOOM flag, because other subcommands
-	// free memory.
+	// Check the memory limit here. XGROUP as a whole does not have the flag DenyOOM, because its
+	// other subcommands free memory.
 	if err := ks.CheckMemory(); err != nil {
 		return err
 	}
@@ -342,7 +342,7 @@ var errNewConsumer = errors.New("the edit needs the event of a new consumer")
 
 // deliver calls f inside an edit of the stream on behalf of a consumer, and creates the consumer if
 // necessary. The rules of Session.Edit apply to f. If the group does not exist, deliver returns the
-// result of missing.
+// error from calling errMissing.
 func deliver(ks *keyspace.Session, key, group, consumer []byte, missing func() error, f func(*delivery) error) error {
 	d := delivery{consumer: text(consumer), now: ks.Now()}
 	event := keyspace.NoEvent

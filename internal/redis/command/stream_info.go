@@ -217,8 +217,8 @@ func (s *streamInfo) id(name string, id collection.ID) {
 	writeID(s.w, id)
 }
 
-// beginNamed begins the map for a group or consumer, and writes its name. more is the number of
-// fields that the caller will add.
+// beginNamed begins the map for a group or consumer, and writes its name. extraFields is the number
+// of fields that the caller will add.
 func (s *streamInfo) beginNamed(name string, more int) {
 	s.w.Map(1 + more)
 	s.w.Bulk("name")
@@ -239,8 +239,8 @@ func (s *streamInfo) hostTime(ms int64) int64 {
 // stream's length.
 const entriesPerBlock = 100
 
-// beginStream begins the map for XINFO STREAM, and writes the fields common to both forms. more is
-// the number of fields that the caller will add.
+// beginStream begins the map for XINFO STREAM, and writes the fields that the reply has with and
+// without FULL. extraFields is the number of fields that the caller will add.
 func (s *streamInfo) beginStream(more int) {
 	blocks := (s.length + entriesPerBlock - 1) / entriesPerBlock
 	s.w.Map(7 + more)

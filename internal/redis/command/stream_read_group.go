@@ -206,7 +206,7 @@ func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answer
 	return len(batches) > 0, nil
 }
 
-// fill delivers the entries of one stream into b. earlier is the size of the reply for the
+// fill delivers the entries of one stream into b. earlierBytes is the size of the reply for the
 // preceding streams. If the reply would become too large, fill returns an error, which undoes the
 // edit.
 func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *wire.Writer, earlier int) error {
@@ -258,7 +258,7 @@ func appendUndelivered(entries []*collection.Member, d *delivery, count int64) [
 	return stream.AppendEntries(entries, from, to)
 }
 
-// repeatPending redelivers the consumer's pending entries with IDs greater than after.
+// repeatPending redelivers the consumer's pending entries whose IDs are greater than afterID.
 func (x *xreadGroup) repeatPending(b *streamBatch, d *delivery, after collection.ID) {
 	for p := range d.stream.PendingOf(d.group.Name, d.consumer).From(after, true).First(x.count).All() {
 		entry := d.stream.FindEntry(p.ID)

@@ -35,7 +35,7 @@ func Classes(s string) (string, error) {
 	return onlyClasses(knownClasses, s), nil
 }
 
-// onlyClasses returns the characters of classes that also occur in chosen.
+// onlyClasses returns the characters that occur in both strings, in the order of the first string.
 func onlyClasses(classes, chosen string) string {
 	return strings.Map(func(class rune) rune {
 		if strings.ContainsRune(chosen, class) {

@@ -23,10 +23,10 @@ type Scope int
 const (
 	Cluster Scope = iota // CONFIG SET changes it permanently on all hosts, overriding their flags
 	Host                 // CONFIG SET changes it on one host, until that host restarts
-	Start                // it is read only when a host starts
+	Start                // the setting is read only when a host starts
 )
 
-// A Setting is a row of the table.
+// A Setting describes one configuration setting. It is a row of this package's table.
 type Setting struct {
 	Name    string
 	Alias   string // an older name that is also accepted
@@ -43,7 +43,7 @@ type Setting struct {
 	Published bool
 
 	index   int
-	initial Value // Default, parsed
+	initial Value // the parsed form of Default
 }
 
 // Access is the name of the pseudo-setting under which hosts compare their passwords, users and
@@ -101,7 +101,8 @@ func CurrentName(word string) string {
 	return word
 }
 
-// Parse parses a new value for the setting. For a cumulative type, the text amends old instead of
+// Parse parses a new value for the setting. old is the current value. For a type whose values list
+// only what they change, such as client-output-buffer-limit, the text amends old instead of
 // replacing it.
 func (s *Setting) Parse(text string, old Value) (Value, error) {
 	if s.Type.cumulative {
