@@ -76,7 +76,7 @@ func (t ruleTable) evaluate(chain, policy string, k probePacket) filterVerdict {
 
 // walkChain evaluates the rules of one chain in order, following jumps. It decrements *rulesLeft
 // for each rule, and gives up with verdictUnknown when that budget is used up.
-func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) filterVerdict {
+func (t ruleTable) walkChain(chain string, k probePacket, depth int, rulesLeft *int) filterVerdict {
 	if depth > maxJumps {
 		return verdictUnknown
 	}
@@ -90,7 +90,7 @@ func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) 
 		return v
 	}
 	for _, r := range t[chain] {
-		if *left--; *left < 0 {
+		if *rulesLeft--; *rulesLeft < 0 {
 			return verdictUnknown
 		}
 		a := r.matches(k)
@@ -107,7 +107,7 @@ func (t ruleTable) walkChain(chain string, k probePacket, depth int, left *int) 
 		default:
 			// The action is a jump. If the target chain does not decide, evaluation continues here,
 			// except after a goto.
-			v = t.walkChain(r.action, k, depth+1, left)
+			v = t.walkChain(r.action, k, depth+1, rulesLeft)
 			if v == verdictFallThrough && !r.isGoto {
 				continue
 			}

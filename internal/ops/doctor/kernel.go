@@ -33,7 +33,7 @@ func (s *hostChecker) checkRPFilter(context.Context) []Finding {
 
 // checkRPFilterOn checks the reverse path filter of the interface dev, which has the addresses
 // addrs.
-func (s *hostChecker) checkRPFilterOn(dev string, own []netip.Prefix) Finding {
+func (s *hostChecker) checkRPFilterOn(dev string, addrs []netip.Prefix) Finding {
 	name, here := s.interfaceSysctl("ipv4", dev, "rp_filter")
 	_, everywhere := s.interfaceSysctl("ipv4", "all", "rp_filter")
 	f := Finding{About: []string{dev}, Saw: fmt.Sprintf("%s has no strict reverse path filter (rp_filter %s)", dev, max(here, everywhere))}
@@ -42,7 +42,7 @@ func (s *hostChecker) checkRPFilterOn(dev string, own []netip.Prefix) Finding {
 		return f
 	}
 	f.Saw = dev + " has a strict reverse path filter (rp_filter 1), and its networks are routed through it"
-	for _, p := range own {
+	for _, p := range addrs {
 		if !p.Addr().Is4() || p.IsSingleIP() {
 			continue
 		}

@@ -163,10 +163,10 @@ func probeMulticastLoop(ctx context.Context, group netip.AddrPort, dev string) e
 
 // sendAndAwait sends a random token to the given address, and reads from c until the token comes
 // back. It returns errLost if that takes longer than timeout.
-func sendAndAwait(ctx context.Context, c net.PacketConn, to *net.UDPAddr, wait time.Duration) error {
+func sendAndAwait(ctx context.Context, c net.PacketConn, to *net.UDPAddr, timeout time.Duration) error {
 	word := []byte(rand.Text())
 	now := time.Now()
-	if err := errors.Join(c.SetReadDeadline(now.Add(wait)), c.SetWriteDeadline(now.Add(max(wait, loopTimeout)))); err != nil {
+	if err := errors.Join(c.SetReadDeadline(now.Add(timeout)), c.SetWriteDeadline(now.Add(max(timeout, loopTimeout)))); err != nil {
 		return err
 	}
 	stop := context.AfterFunc(ctx, func() { c.SetReadDeadline(time.Now()) })

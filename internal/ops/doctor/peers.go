@@ -183,10 +183,10 @@ func (s *hostChecker) allowOutbound(d dialTarget) []string {
 // checkPeerMTU compares packetSize, the largest packet size of a connection to d, with the MTU of
 // the local interface. A smaller size means that hosts in one network have different MTUs. A host
 // or switch then silently drops the packets that are too large for it.
-func (s *hostChecker) checkPeerMTU(ctx context.Context, d dialTarget, packet int) Finding {
+func (s *hostChecker) checkPeerMTU(ctx context.Context, d dialTarget, packetSize int) Finding {
 	f := Finding{About: []string{d.addr}, Saw: fmt.Sprintf("%s at %s accepts TCP connections", d.name, d.addr)}
 	a, err := netip.ParseAddrPort(d.addr)
-	if err != nil || packet == 0 {
+	if err != nil || packetSize == 0 {
 		return f
 	}
 	rt, err := s.route(a.Addr())
@@ -196,16 +196,16 @@ func (s *hostChecker) checkPeerMTU(ctx context.Context, d dialTarget, packet int
 		return f
 	}
 	// If both ends agree, a switch between them may still drop full-size packets.
-	if packet >= i.MTU {
+	if packetSize >= i.MTU {
 		if lost := s.checkPathMTU(ctx, d, a.Addr(), i.Name, i.MTU); lost != nil {
 			return *lost
 		}
 		return f
 	}
 	return Finding{Severity: Warning, About: f.About,
-		Saw: fmt.Sprintf("%s at %s accepts packets of %d bytes, and %s here sends up to %d (MTU)", d.name, d.addr, packet, i.Name, i.MTU),
+		Saw: fmt.Sprintf("%s at %s accepts packets of %d bytes, and %s here sends up to %d (MTU)", d.name, d.addr, packetSize, i.Name, i.MTU),
 		Why: "hosts of one network need the same MTU: larger packets are dropped silently, so links come up and then stall",
-		Run: s.setMTU(i.Name, packet), Do: s.persistMTU(i.Name, packet) + "\nor give all hosts and switches of this network the larger MTU"}
+		Run: s.setMTU(i.Name, packetSize), Do: s.persistMTU(i.Name, packetSize) + "\nor give all hosts and switches of this network the larger MTU"}
 }
 
 // rootCause returns the innermost wrapped error, which for a network error is usually the kernel's

@@ -41,23 +41,23 @@ func MaxPacketSize(c *net.TCPConn) (int, error) {
 // The data starts with the string prefix, followed by zeros. A size is skipped if the connection
 // cannot send it as one packet, or if the prefix does not fit in it. The connection cannot be used
 // afterwards.
-func ProbePacketSizes(ctx context.Context, c *net.TCPConn, opening string, sizes []int, wait time.Duration) (last int, err error) {
+func ProbePacketSizes(ctx context.Context, c *net.TCPConn, prefix string, sizes []int, timeout time.Duration) (last int, err error) {
 	for _, size := range sizes {
 		info, err := tcpInfo(c)
 		if err != nil {
 			return last, err
 		}
 		n := size - headerSize(c, info)
-		if n < len(opening) || n <= 0 || n > int(info.Snd_mss) {
+		if n < len(prefix) || n <= 0 || n > int(info.Snd_mss) {
 			continue
 		}
 		b := make([]byte, n)
-		copy(b, opening)
-		opening = ""
+		copy(b, prefix)
+		prefix = ""
 		if _, err := c.Write(b); err != nil {
 			return last, fmt.Errorf("host: send: %w", err)
 		}
-		if ok, err := awaitAck(ctx, c, wait); err != nil || !ok {
+		if ok, err := awaitAck(ctx, c, timeout); err != nil || !ok {
 			return last, err
 		}
 		last = size
@@ -67,10 +67,10 @@ func ProbePacketSizes(ctx context.Context, c *net.TCPConn, opening string, sizes
 
 // awaitAck waits at most timeout for all data sent on c to be acknowledged. It reports whether that
 // happened while the connection was still open.
-func awaitAck(ctx context.Context, c *net.TCPConn, wait time.Duration) (bool, error) {
+func awaitAck(ctx context.Context, c *net.TCPConn, timeout time.Duration) (bool, error) {
 	tick := time.NewTicker(ackPollInterval)
 	defer tick.Stop()
-	for end := time.Now().Add(wait); ; {
+	for end := time.Now().Add(timeout); ; {
 		info, err := tcpInfo(c)
 		if err != nil {
 			return false, err

@@ -39,15 +39,15 @@ func eachLine(r io.Reader, row func(n int, line string) error) error {
 // parseTable parses a /proc/net table that has one row per line. name describes the table in
 // errors. head is the first word of its header line, or "" if it has no header. Each row must have
 // at least minColumns fields.
-func parseTable[T any](r io.Reader, name, head string, columns int, parseRow func(fields []string) (T, error)) ([]T, error) {
+func parseTable[T any](r io.Reader, name, head string, minColumns int, parseRow func(fields []string) (T, error)) ([]T, error) {
 	var all []T
 	err := eachLine(r, func(n int, line string) error {
 		f := strings.Fields(line)
 		if len(f) == 0 || (n == 1 && f[0] == head) {
 			return nil
 		}
-		if len(f) < columns {
-			return fmt.Errorf("%d columns, a row has at least %d", len(f), columns)
+		if len(f) < minColumns {
+			return fmt.Errorf("%d columns, a row has at least %d", len(f), minColumns)
 		}
 		row, err := parseRow(f)
 		all = append(all, row)

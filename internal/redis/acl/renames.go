@@ -19,7 +19,7 @@ const maxRename = 256
 
 // Rename records in r that the command oldName is to be called newName. If newName is "", the
 // command is disabled. Errors do not quote the new name, which may be a secret.
-func (c *Catalog) Rename(r Renames, from, to string) error {
+func (c *Catalog) Rename(r Renames, oldName, newName string) error {
 	// meaning returns the real command that a name refers to after the earlier renames, or "" if
 	// there is none.
 	meaning := func(word string) string {
@@ -29,22 +29,22 @@ func (c *Catalog) Rename(r Renames, from, to string) error {
 		}
 		return name
 	}
-	from, to = lower(from), lower(to)
-	name := meaning(from)
+	oldName, newName = lower(oldName), lower(newName)
+	name := meaning(oldName)
 	switch {
 	// Renaming an unsupported Redis command is accepted, and has no effect.
-	case name == "" && command.IsRefused(from):
+	case name == "" && command.IsRefused(oldName):
 		return nil
 	case name == "":
 		return errors.New("there is no such command")
-	case to != from && meaning(to) != "":
+	case newName != oldName && meaning(newName) != "":
 		return errors.New("a command has the new name already")
-	case len(to) > maxRename:
+	case len(newName) > maxRename:
 		return fmt.Errorf("the new name has more than %d bytes", maxRename)
 	}
-	r[from] = ""
-	if to != "" {
-		r[to] = name
+	r[oldName] = ""
+	if newName != "" {
+		r[newName] = name
 	}
 	return nil
 }

@@ -43,7 +43,7 @@ type bitfieldOp struct {
 
 // parseBitfieldOps parses the operations of BITFIELD. neededBits is the length in bits that the
 // string must have for the writes, or 0 if there are no writes.
-func parseBitfieldOps(args [][]byte) (ops []bitfieldOp, written int64, err error) {
+func parseBitfieldOps(args [][]byte) (ops []bitfieldOp, neededBits int64, err error) {
 	overflow := overflowWrap
 	for len(args) > 0 {
 		if isWord(args[0], "overflow") && len(args) >= 2 {
@@ -61,10 +61,10 @@ func parseBitfieldOps(args [][]byte) (ops []bitfieldOp, written int64, err error
 		}
 		ops = append(ops, op)
 		if op.verb != bitfieldGet {
-			written = max(written, op.offset+op.width)
+			neededBits = max(neededBits, op.offset+op.width)
 		}
 	}
-	return ops, written, nil
+	return ops, neededBits, nil
 }
 
 func parseOverflowRule(arg []byte) (overflowRule, error) {

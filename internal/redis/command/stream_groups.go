@@ -343,7 +343,7 @@ var errNewConsumer = errors.New("the edit needs the event of a new consumer")
 // deliver calls f inside an edit of the stream on behalf of a consumer, and creates the consumer if
 // necessary. The rules of Session.Edit apply to f. If the group does not exist, deliver returns the
 // error from calling errMissing.
-func deliver(ks *keyspace.Session, key, group, consumer []byte, missing func() error, f func(*delivery) error) error {
+func deliver(ks *keyspace.Session, key, group, consumer []byte, errMissing func() error, f func(*delivery) error) error {
 	d := delivery{consumer: text(consumer), now: ks.Now()}
 	event := keyspace.NoEvent
 	run := func(e *collection.Edit) error {
@@ -352,7 +352,7 @@ func deliver(ks *keyspace.Session, key, group, consumer []byte, missing func() e
 		d.active = false
 		d.group, found = d.stream.Group(text(group))
 		if !found {
-			return missing()
+			return errMissing()
 		}
 		old, known := e.Consumer(d.group.Name, d.consumer)
 		if !known && event != eventNewConsumer {

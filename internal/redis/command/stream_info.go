@@ -219,8 +219,8 @@ func (s *streamInfo) id(name string, id collection.ID) {
 
 // beginNamed begins the map for a group or consumer, and writes its name. extraFields is the number
 // of fields that the caller will add.
-func (s *streamInfo) beginNamed(name string, more int) {
-	s.w.Map(1 + more)
+func (s *streamInfo) beginNamed(name string, extraFields int) {
+	s.w.Map(1 + extraFields)
 	s.w.Bulk("name")
 	s.w.Bulk(name)
 }
@@ -241,9 +241,9 @@ const entriesPerBlock = 100
 
 // beginStream begins the map for XINFO STREAM, and writes the fields that the reply has with and
 // without FULL. extraFields is the number of fields that the caller will add.
-func (s *streamInfo) beginStream(more int) {
+func (s *streamInfo) beginStream(extraFields int) {
 	blocks := (s.length + entriesPerBlock - 1) / entriesPerBlock
-	s.w.Map(7 + more)
+	s.w.Map(7 + extraFields)
 	s.number("length", s.length)
 	s.number("radix-tree-keys", blocks)
 	s.number("radix-tree-nodes", blocks+1)

@@ -209,7 +209,7 @@ func (x *xreadGroup) try(ks *keyspace.Session, w *wire.Writer, _ []byte) (answer
 // fill delivers the entries of one stream into b. earlierBytes is the size of the reply for the
 // preceding streams. If the reply would become too large, fill returns an error, which undoes the
 // edit.
-func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *wire.Writer, earlier int) error {
+func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *wire.Writer, earlierBytes int) error {
 	b.entries, b.ids = b.entries[:0], b.ids[:0]
 	if after == newEntries {
 		b.entries = appendUndelivered(b.entries, d, x.count)
@@ -222,7 +222,7 @@ func (x *xreadGroup) fill(b *streamBatch, d *delivery, after collection.ID, w *w
 	// delivered, so that clients can still drain a stream on a full host. Any other reply is
 	// subject to the usual size and memory limits.
 	if len(b.entries) > 1 || len(x.read.Keys) > 1 {
-		err = w.Allows(earlier + b.size)
+		err = w.Allows(earlierBytes + b.size)
 	}
 	if err != nil {
 		return err
@@ -259,8 +259,8 @@ func appendUndelivered(entries []*collection.Member, d *delivery, count int64) [
 }
 
 // repeatPending redelivers the consumer's pending entries whose IDs are greater than afterID.
-func (x *xreadGroup) repeatPending(b *streamBatch, d *delivery, after collection.ID) {
-	for p := range d.stream.PendingOf(d.group.Name, d.consumer).From(after, true).First(x.count).All() {
+func (x *xreadGroup) repeatPending(b *streamBatch, d *delivery, afterID collection.ID) {
+	for p := range d.stream.PendingOf(d.group.Name, d.consumer).From(afterID, true).First(x.count).All() {
 		entry := d.stream.FindEntry(p.ID)
 		b.entries, b.ids = append(b.entries, entry), append(b.ids, p.ID)
 		if entry != nil {
