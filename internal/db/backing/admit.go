@@ -14,19 +14,24 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Admission decides which writes the primary accepts while Valkey is slow, full or down. It bounds what memory has to
-// hold meanwhile, and always leaves the client a way to remove the cause.
+// This file decides which writes the primary accepts while Valkey is slow, full or down. The rules
+// bound how much unwritten data memory has to hold, and still let a client remove the cause, for
+// example by deleting keys.
 
 var (
 	errBehind = errors.New("the remote tier lacks too many writes (MaxQueuedBytes, ZombieQueueMaxSize)")
 	errFull   = fmt.Errorf("%w: the remote tier has no memory left", cache.ErrFull)
 )
 
-// CheckWrite refuses a write if the master of its key is full, or has failed for longer than the time limit.
+// CheckWrite returns an error if the primary must refuse a write: the Valkey master of its key is
+// full or has been failing for longer than the timeout, or too many changes are waiting to be sent.
 func (d *Database) CheckWrite(c *cache.Command) error {
-	if c.Op == cache.RemoveAll { // it discards all pending changes of the database
+	// A flush is always allowed, because it discards all pending changes of the database.
+	if c.Op == cache.RemoveAll {
 		return nil
 	}
+	// A removal by prefix, group or tag adds a range tombstone that stays until the next flush, so
+	// their number is limited.
 	const most = format.MaxFloors / 2
 	key := c.Key
 	if k, many := format.FloorOf(&cache.Change{Op: c.Op, Element: cache.Element{Key: key}}); many {
@@ -41,7 +46,8 @@ func (d *Database) CheckWrite(c *cache.Command) error {
 	return nil
 }
 
-// checkWrite is CheckWrite for the key with the given name in Valkey.
+// checkWrite returns an error if a write must be refused. name is the name of the written key in
+// Valkey.
 func (w *writer) checkWrite(name string, write *cache.Command) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -53,8 +59,9 @@ func (w *writer) checkWrite(name string, write *cache.Command) error {
 	}
 	needsMemory := (store.Stores(write.Op) || write.Op == cache.Merge) && !write.AllowOOM
 
-	// Memory already holds a key with a pending change, and the new write may be what Valkey can finally take. A full
-	// Valkey still refuses to let such a key grow, or nothing would stop the producers of a queue.
+	// A key with a pending change already occupies memory, and the new write may be one that Valkey
+	// can finally accept, so allow it. The exception is a write that grows the key while Valkey is
+	// full: otherwise nothing would stop the producers of a queue.
 	if c := w.changes[name]; c != nil && !c.isStored() {
 		if (full || masters.IsFull(c.err)) && needsMemory && !replacesWithin(write, c.element.Value.Size()) {
 			return errFull
@@ -86,8 +93,9 @@ func (w *writer) isBehind() bool {
 	return w.isBehindLocked()
 }
 
-// isBehindLocked reports whether the pending changes have reached their limits. Writes that have not failed count by half,
-// and the largest change does not count at all, so that no single key refuses the others.
+// isBehindLocked reports whether the pending changes have reached MaxQueued or MaxQueuedBytes.
+// Changes that have not failed count with half their size. The largest change is not counted, so
+// that one huge key cannot cause all other writes to be refused.
 func (w *writer) isBehindLocked() bool {
 	if len(w.changes)-w.found-w.stored >= w.MaxQueued {
 		return true
@@ -107,7 +115,9 @@ func (w *writer) isBehindLocked() bool {
 	return weight-int64(largest) >= w.MaxQueuedBytes
 }
 
-// crowded reports whether clients have to wait for each write, so that checkWrite refuses none.
+// crowded reports whether so much data is in flight that clients must wait for each write to reach
+// Valkey. This backpressure keeps a fast client from reaching the limits at which checkWrite
+// refuses writes.
 func (w *writer) crowded() bool {
 	const part = 16
 	w.mu.Lock()

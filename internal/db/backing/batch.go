@@ -16,33 +16,36 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// A batch is one request of a lane.
+// A writeBatch is one pipeline of commands that a lane sends to its master.
 type batch struct {
 	addr     string
 	items    []item
-	writes   bool // else it only reads the beacon
-	outdated bool // see lane.outdated
-	probes   bool // it ends with INFO
-	full     bool // see lane.full; the reply updates it
+	writes   bool // false if the batch only reads the watermark
+	outdated bool // the value of lane.outdated when the batch was taken
+	probes   bool // the pipeline ends with INFO
+	// the master is out of memory; copied from the lane, and updated from the reply
+	full bool
 
 	sent time.Time
 	info masters.Reply
 }
 
-// An item is one change in a batch.
+// A batchItem is the change of one key in a batch.
 type item struct {
 	change   *change
 	element  cache.Element // as it was when the batch was taken
-	field    string        // the name of its version in Valkey
-	replaces bool          // the master is full, so it is stored by masters.ReplaceField
-	uploaded bool          // the uploader has sent it, and the element has no value
+	field    string        // the hash field that stores this version in Valkey
+	replaces bool          // the master is full, so use masters.ReplaceField instead of HSET
+	uploaded bool          // the uploader has already sent the value, which is omitted from element
 	err      error
 }
 
-// A request holds a copy of each collection, so these limit its size.
+// maxBatchKeys and maxBatchBytes bound the memory of a batch, whose commands hold an encoded copy
+// of each collection.
 const maxBatchKeys, maxBatchBytes = 1024, 1 << 20
 
-// take returns the next batch of a lane, and how often the lane should send INFO.
+// takeBatch removes the next batch from a lane's queue. It also returns how often the lane should
+// send INFO.
 func (w *writer) take(l *lane) (_ batch, probeInterval time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -59,7 +62,7 @@ func (w *writer) take(l *lane) (_ batch, probeInterval time.Duration) {
 		case c.dropped:
 		case c.uploaded != nil:
 			b.items, c.uploaded = append(b.items, *c.uploaded), nil
-		case isLarge(&c.element): // it has grown in the queue
+		case isLarge(&c.element): // The value has grown while it was queued, so move it to the uploader.
 			w.routeLocked(c)
 		default:
 			bytes += c.element.Value.Size()
@@ -74,7 +77,7 @@ func (w *writer) take(l *lane) (_ batch, probeInterval time.Duration) {
 	return b, probeInterval
 }
 
-// itemLocked begins an attempt to store a change.
+// itemLocked marks a change as sent, and returns the batch item for this attempt to store it.
 func (l *lane) itemLocked(c *change) item {
 	c.sent = true
 	return item{change: c, element: c.element, replaces: (l.full || masters.IsFull(c.err)) && !l.lacksEval.Load()}
@@ -83,9 +86,11 @@ func (l *lane) itemLocked(c *change) item {
 // commandsPerKey is the number of commands that write one key.
 const commandsPerKey = 3
 
-// send writes a batch, and then the beacon on the same connection. It sets the error of each item, and returns one that
-// fails them all.
+// sendBatch writes a batch to the master, followed by the watermark on the same connection. It sets
+// the error of each item. A returned error fails all items.
 func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
+	// Send the deletions left from the previous batch first. For each key, clear its TTL, store the
+	// new version, and list its versions to find the superseded ones.
 	commands := slices.Grow(l.garbage, commandsPerKey*len(b.items)+4)
 	first := len(commands)
 	l.garbage = nil
@@ -97,6 +102,7 @@ func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
 		}
 		commands = append(commands, w.keepForever(it.change.name), store, masters.Command{"HKEYS", it.change.name})
 	}
+	// Valkey must not receive a write that a failover of the primary could still undo.
 	if len(b.items) > 0 {
 		if err := w.awaitCommit(ctx); err != nil {
 			return err
@@ -112,6 +118,8 @@ func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
 	b.sent = time.Now()
 	replies := w.Send(ctx, b.addr, commands...)
 
+	// Record each key's result, and queue the deletion of its superseded versions for the next
+	// batch.
 	for i := range b.items {
 		it, at := &b.items[i], first+commandsPerKey*i
 		w.noteKept(commands[at], replies[at].Err)
@@ -130,19 +138,21 @@ func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
 	return w.testWatermark(ctx, l, b.addr, next, writeErr, &replies[watermarkTo-1])
 }
 
-// storeCommand returns the command that stores an item, and sets its field. A write is observed before the log has it, so
-// this also waits for the lock under which both happen.
+// storeCommand returns the command that stores an item, and sets the item's field. The writer
+// learns of a write just before the write is appended to the log. Both happen under one lock, so
+// storeCommand briefly takes that lock to be sure that the log has the write.
 func (w *writer) storeCommand(ctx context.Context, it *item) (store masters.Command, err error) {
 	c, e := it.change, &it.element
 	if it.uploaded { // a cheap placeholder, so that all items have the same number of commands
 		return masters.Command{"HSTRLEN", c.name, it.field}, nil
 	}
+	// An element without a key represents the database's range tombstones.
 	if e.Key == "" {
 		store = masters.Command{"HSET", c.name}
 		for _, field := range c.db.floors.fields() {
 			store = append(store, field, "")
 		}
-		if len(store) == 2 { // another tier has taken the place of this one
+		if len(store) == 2 { // No range tombstones are left, because the tier has been replaced.
 			return nil, errDeposed
 		}
 		return store, w.tier.inGroup(w.term, func() error { return nil })
@@ -160,18 +170,20 @@ func (w *writer) storeCommand(ctx context.Context, it *item) (store masters.Comm
 	return masters.Command{"HSET", c.name, it.field, format.Value(e)}, err
 }
 
-// noteReplaced is given the error of a command that stores a field, and stops using scripts if the ACL refuses them.
+// noteScriptResult stops the lane from using EVAL if the server has refused that command. err is
+// the reply to sent.
 func (l *lane) noteReplaced(sent masters.Command, err error) {
 	if sent[0] == "EVAL" && masters.IsDenied(err) {
 		l.lacksEval.Store(true)
 	}
 }
 
-// replacedBy returns the fields of a hash that a write has made useless. Without scripts a full Valkey refuses a
-// tombstone, but deletes what that would replace, and so frees memory.
+// replacedBy returns the fields of a key's hash that a write has superseded, and that can be
+// deleted. Without scripts, a full Valkey refuses to store a tombstone. The versions that the
+// tombstone would replace are returned anyway, so that deleting them frees memory.
 func (w *writer) replacedBy(it *item, err error, fields []string) (useless []string) {
 	e, own := &it.element, it.field
-	if len(fields) == 2 && fields[0] == own { // a hash with long values has no order
+	if len(fields) == 2 && fields[0] == own { // Valkey does not keep the insertion order of a hash with long values.
 		slices.Reverse(fields)
 	}
 	switch {
@@ -188,7 +200,8 @@ func (w *writer) replacedBy(it *item, err error, fields []string) (useless []str
 	return useless
 }
 
-// finish follows send, and is given its error.
+// finishBatch records the outcome of a batch; err is the result of sendBatch. Stored writes get a
+// receipt, and failed writes are scheduled for a retry.
 func (w *writer) finish(l *lane, b *batch, began time.Time, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -206,6 +219,8 @@ func (w *writer) finish(l *lane, b *batch, began time.Time, err error) {
 	if len(r.writes) > 0 {
 		l.receipts = append(l.receipts, r)
 	}
+	// After an error the master may have been replaced, so resend the writes that its replicas have
+	// not acknowledged.
 	if err != nil && !masters.IsFull(err) {
 		w.resendLocked(l)
 	}

@@ -16,11 +16,13 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// A watermark shows how far a master has come. It is a hash that gets a field after each batch, so a snapshot, a replica
-// or an append-only file that has the field has the batch too.
+// A watermark shows how many of the writer's batches a master has. In Valkey it is a hash that gets
+// a new field after each batch, so an RDB snapshot, a replica or an append-only file that has the
+// field has the batch too.
 //
-// The name of a field is a time, and its value names the field before it, which the writer has seen there. A field
-// counts only beside that predecessor. So a write that arrives after a loss cannot hide the loss.
+// The name of a field is a version time, and its value is the name of the previous field that the
+// writer saw on the master. A field is valid only if that predecessor is present. A write that
+// arrives after a loss therefore cannot hide the loss.
 type watermark struct {
 	Slot int    `json:"slot"`
 	Time uint64 `json:"time"`
@@ -30,24 +32,28 @@ type watermark struct {
 	History string `json:"history,omitempty"` // its master_replid
 	Evicted uint64 `json:"evicted,omitempty"` // its evicted_keys
 
-	// Valkey moves the keys of a slot by itself, so only a field that is written after the move covers them.
+	// Valkey copies the keys of a moving slot outside the writer's batches, so only a watermark
+	// that is written after the move covers them. Share holds the master's slots, to detect such
+	// moves.
 	Share masters.Share `json:"share,omitzero"`
 	Moved uint64        `json:"moved,omitempty"` // the last Time that does not cover a move; 0 once the log has a later one
 
 	Promotion promotion `json:"promotion,omitzero"` // a failover during a move, whose outcome is not known yet
 
-	Replicas replicaSet `json:"replicas,omitzero"` // only in a checkpoint; a lane keeps it in its replicaTracker
+	Replicas replicaSet `json:"replicas,omitzero"` // set only in a checkpoint; a lane keeps it in its replicaTracker
 }
 
-// watermarks has the beacon of each master at one checkpoint.
+// watermarks holds the watermark of each master at one checkpoint.
 type watermarks struct {
-	Owner  string      `json:"owner,omitempty"` // of the Setting; the beacons say nothing of another tier
-	At     uint64      `json:"at"`              // a version time, which orders the notes of different databases in the files
-	All    []watermark `json:"all"`
-	Losses uint64      `json:"losses,omitempty"` // grows with each loss, and has the followers write what they hold
+	Owner string      `json:"owner,omitempty"` // the Setting.Owner of the tier for which the watermarks are valid
+	At    uint64      `json:"at"`              // a version time, which orders the notes of different databases in the files
+	All   []watermark `json:"all"`
+	// incremented at each loss, which makes the replicas write their keys back to Valkey
+	Losses uint64 `json:"losses,omitempty"`
 }
 
-// appendWatermark ends a request. next is the time of the field that it writes, or 0.
+// appendWatermark appends the commands that advance the lane's watermark, if the batch writes, and
+// then read it back. next is the time of the new field, or 0 if none is written.
 func (w *writer) appendWatermark(commands []masters.Command, l *lane, b *batch) (_ []masters.Command, next uint64) {
 	key, last := w.KeyInSlot(l.confirmed.Slot), l.confirmed.Time
 	if b.writes {
@@ -61,8 +67,8 @@ func (w *writer) appendWatermark(commands []masters.Command, l *lane, b *batch) 
 	return append(commands, masters.Command{"HGETALL", key}), next
 }
 
-// watermarkWriteError is given the commands of appendWatermark that write, and their replies. It returns nil if one of them has
-// stored the field, and notes in the batch whether the master is full.
+// watermarkWriteError returns nil if one of the commands that write the watermark has succeeded, or
+// if there are none. It also records in the batch whether the master is full.
 func (l *lane) watermarkWriteError(b *batch, writes []masters.Command, replies []masters.Reply) error {
 	if len(writes) == 0 {
 		return nil
@@ -78,7 +84,8 @@ func (l *lane) watermarkWriteError(b *batch, writes []masters.Command, replies [
 	return err
 }
 
-// headOf returns the latest field of a beacon that counts, and the fields before its predecessor.
+// headOf returns the latest valid field of a watermark, meaning the latest whose predecessor is
+// present or "0". It also returns the fields older than that predecessor, which can be deleted.
 func headOf(fields map[string]string) (head uint64, useless []string) {
 	var before uint64
 	for field, predecessor := range fields {
@@ -98,7 +105,9 @@ func headOf(fields map[string]string) (head uint64, useless []string) {
 
 var errOtherWatermark = errors.New("another primary or a loss has changed the master meanwhile")
 
-// testWatermark is given the results of the commands of appendWatermark. After nil the master has stored the batch.
+// checkWatermark compares the watermark that was read back from the master with what the lane
+// expects, and resends writes or reports a loss if the master has rolled back. written is the time
+// of the field just written, or 0. A nil result means that the master has stored the batch.
 func (w *writer) testWatermark(ctx context.Context, l *lane, addr string, written uint64, writeErr error, read *masters.Reply) error {
 	fields, err := read.AsStrMap()
 	if err != nil || read.Err != nil {
@@ -107,16 +116,20 @@ func (w *writer) testWatermark(ctx context.Context, l *lane, addr string, writte
 	head, useless := headOf(fields)
 	w.mu.Lock()
 	lost := head < l.logged
-	if head != l.confirmed.Time && (head != written || written == 0) { // the master may lack batches that it has acknowledged
+	// The watermark is unexpected, so the master may be missing batches that it has acknowledged.
+	if head != l.confirmed.Time && (head != written || written == 0) {
 		l.replicas.forgetWatermarks()
 		w.resendLocked(l)
 	}
-	// The receipts do not cover writes that the replicas had acknowledged, nor keys that came with a moving slot.
+	// Receipts do not cover writes that the replicas had acknowledged, nor keys that came with a
+	// moving slot. If those may be missing, rescan memory.
 	if head < l.replicated || (head < l.confirmed.Time && l.confirmed.Moved != 0) {
 		w.rewindLocked()
 	}
 	w.mu.Unlock()
-	if lost { // the report precedes the checkpoint that accepts this state, so no failover can drop it
+	// Report the loss before a checkpoint accepts the master's new state. Otherwise a failover of
+	// the primary could drop the report.
+	if lost {
 		if err := w.tier.c.ReportLoss(ctx, describeLoss(addr, head)); err != nil {
 			return err
 		}
@@ -140,14 +153,16 @@ func describeLoss(addr string, head uint64) string {
 	return addr + " has gone back to its data of " + at.UTC().Format(time.DateTime) + " UTC"
 }
 
-// rewindLocked has Valkey given all that memory holds and it lacks. That includes every write after the position.
+// rewindLocked starts a new pass over memory, which sends Valkey every key that it is missing. That
+// includes every write after the position.
 func (w *writer) rewindLocked() {
 	w.prepared = nil
 	w.pass.Store(&pass{repairs: true})
 	sleep.Wake(w.scanDue)
 }
 
-// repair follows a loss, and has every host give Valkey what it holds.
+// repair counts a loss, which makes every host write back the keys that Valkey is missing, and
+// starts the primary's own pass.
 func (w *writer) repair() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -155,7 +170,10 @@ func (w *writer) repair() {
 	w.rewindLocked()
 }
 
-// examine looks for what a beacon does not show, after one that was tested at a time. It reports whether the lane has ended.
+// examineMaster checks a master for problems that its watermark does not show: evicted keys, moving
+// slots and, if withTrial is set, missing ACL permissions. tested is when the last check of the
+// watermark began. It reports whether the lane has been retired, because another lane serves the
+// same master.
 func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.Time, withTrial bool) (retired bool) {
 	denied, next := l.denied, l.confirmed
 	nodes := w.Nodes(ctx, addr)
@@ -170,11 +188,14 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 		l.lacksEval.Store(slices.Contains(denied, "+eval"))
 	}
 	evicts := info.CheckPolicy(addr)
-	if info != "" && (nodes != "" || next.Share.Node == "") { // a new process is judged by both texts together
+	// In a Cluster, accept a new process only if both INFO and CLUSTER NODES were answered, since
+	// checkMovedKeys needs both.
+	if info != "" && (nodes != "" || next.Share.Node == "") {
 		next.Addr, next.Run, next.History = addr, replication.Run, replication.History
 		next.Evicted = info.Number("evicted_keys")
 	}
 	next.Share = cmp.Or(nodes.Own(), next.Share)
+	// If slots are moving or have moved, the current watermark does not cover their keys.
 	if next.Share.Moving || (l.confirmed.Share.Node != "" && next.Share.Slots != l.confirmed.Share.Slots) {
 		next.Moved = next.Time
 	}
@@ -185,7 +206,9 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 		return false
 	}
 	before := l.confirmed.Evicted
-	if next.Run != l.confirmed.Run { // its evictions may be from before it had keys of this cluster
+	// A new process may have evicted keys before it held any of ours, so ignore its count, unless
+	// its policy still evicts.
+	if next.Run != l.confirmed.Run {
 		before = next.Evicted
 	}
 	if next.Run != l.confirmed.Run && evicts != nil {
@@ -197,7 +220,9 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 		}
 		l.hasEvicted = true
 	}
-	if l.hasEvicted && evicts == nil { // until then, each key that is written again would evict another
+	// Repair only once the master has stopped evicting. Until then, each key that is written again
+	// would evict another.
+	if l.hasEvicted && evicts == nil {
 		l.hasEvicted = false
 		w.repair()
 	}
@@ -211,7 +236,8 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 		w.logWatermarks()
 	}
 	l.confirmed, l.denied, l.evicts = next, denied, evicts
-	if next.Promotion != (promotion{}) { // a loss may still be reported, so the lane is neither tested nor free to end
+	// A loss may still be reported, so the lane must neither count as checked nor retire yet.
+	if next.Promotion != (promotion{}) {
 		w.startPromotionCheck(ctx, l, next.Promotion)
 		return false
 	}
@@ -224,7 +250,8 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 	return retired
 }
 
-// Verify returns on the primary when each master has been tested for a loss since the call.
+// Verify waits until each master has been checked for lost keys since the call began. It fails on a
+// host that is not the primary.
 func (t *Tier) Verify(ctx context.Context) error {
 	w, began := t.current(), time.Now()
 	for tested := false; !tested; {

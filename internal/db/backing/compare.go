@@ -16,10 +16,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The passes over memory, at the start of a term and after a loss. The scan finds the keys that have changed after the
-// position. The comparison covers the others: the keys from before the tier, and those that Valkey has lost.
+// The writer makes two passes over memory at the start of a term and after a loss. The scan finds
+// the keys that have changed after the position (the time up to which Valkey has all changes). The
+// comparison checks the other keys against Valkey, to find those that predate the tier or that
+// Valkey has lost.
 
-// scan runs until ctx ends.
+// scan queues the unwritten keys of each database once per pass, until ctx ends.
 func (w *writer) scan(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep.Until(ctx, w.scanDue, time.Hour) {
 		for _, d := range *w.tier.databases.Load() {
@@ -47,14 +49,19 @@ func (w *writer) scanDatabase(ctx context.Context, d *Database) error {
 			w.add(d, e.Record().Element, e.ChangedAt(), true)
 		}
 	}
-	return d.table.Walk(visit, func() error { return w.awaitBacklog(ctx, 2*w.MaxQueued) }) // the position waits for its end
+	// The position cannot advance until the scan ends, so tolerate many failed changes.
+	return d.table.Walk(visit, func() error { return w.awaitBacklog(ctx, 2*w.MaxQueued) })
 }
 
-// awaitBacklog keeps a pass from delaying the writes of clients, and from indexing all of memory at once.
+// awaitBacklog waits until a pass may queue more keys, so that the pass neither delays the writes
+// of clients nor queues all of memory at once. mayFail is how many failed changes may accumulate in
+// addition to the normal backlog.
 func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
 	const most = 1024
 	for ; ctx.Err() == nil; sleep.For(ctx, poll) {
-		fails := w.Failure().Exceeds(w.Timeout) // a key without a master is never tried
+		// Keys without a master are never attempted, so the backlog would not shrink during an
+		// outage.
+		fails := w.Failure().Exceeds(w.Timeout)
 		w.mu.Lock()
 		hasRoom := (w.backlog < most || fails) && w.found < most+mayFail && !w.awaitsReplicasLocked()
 		w.mu.Unlock()
@@ -65,7 +72,8 @@ func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
 	return ctx.Err()
 }
 
-// compare runs until ctx ends.
+// compare compares each database with Valkey once per pass, after its scan, and stores the tier's
+// owner ID in Valkey. It runs until ctx ends.
 func (w *writer) compare(ctx context.Context) {
 	var signed *pass
 	for ; ctx.Err() == nil; sleep.Until(ctx, w.compareDue, w.Heartbeat) {
@@ -80,10 +88,12 @@ func (w *writer) compare(ctx context.Context) {
 			if d.compared.Load() == p || d.scanned.Load() != p || w.Failure().Exceeds(w.Timeout) {
 				continue
 			}
-			if err := w.compareDatabase(ctx, d); err == nil { // the status shows a master that fails
+			// An error is retried later, and Status already reports a failing master.
+			if err := w.compareDatabase(ctx, d); err == nil {
 				d.compared.Store(p)
 				d.damaged.Store(false)
-				w.logPosition(d) // it carries the floors
+				// The logged position includes the range tombstones that the comparison has read.
+				w.logPosition(d)
 			}
 		}
 	}
@@ -101,7 +111,9 @@ func (w *writer) compareDatabase(ctx context.Context, d *Database) error {
 		if len(outdated) == 0 {
 			return w.awaitBacklog(ctx, 0)
 		}
-		return d.write(ctx, w.term, func(by *db.Writer) error { // the log has lost answered writes, as in a power failure
+		// Valkey has newer versions than memory, so the log has lost acknowledged writes, as in a
+		// power failure. Evict the stale versions.
+		return d.write(ctx, w.term, func(by *db.Writer) error {
 			for _, e := range outdated {
 				w.outdate(d.nameOf(e.Key), e.Stamp)
 				d.db.EvictOutdated(by.Now, e.Key, e.Stamp)
@@ -112,8 +124,9 @@ func (w *writer) compareDatabase(ctx context.Context, d *Database) error {
 	})
 }
 
-// compare calls differs, under the lock of its key, with each element of memory of which Valkey has another version.
-// endPage follows a few hundred keys.
+// compare calls differs for each element in memory whose version differs from Valkey's, while
+// holding the lock of its key. isOlder means that the version in memory is the stale one. endPage
+// is called after every few hundred keys.
 func (d *Database) compare(ctx context.Context, differs func(here cache.Element, isOlder bool), endPage func() error) error {
 	const page = 256
 	if err := d.readFloors(ctx, true); err != nil {
@@ -174,7 +187,8 @@ func sameVersion(here, there *cache.Element) bool {
 
 // Recompare has the primary compare its memory with Valkey again.
 func (d *Database) Recompare(context.Context) error {
-	if w := d.tier.current(); w != nil { // else the next primary does so anyway
+	// Without a writer there is nothing to do, since the next writer compares anyway.
+	if w := d.tier.current(); w != nil {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.rewindLocked()
@@ -182,8 +196,9 @@ func (d *Database) Recompare(context.Context) error {
 	return nil
 }
 
-// repairAsReplica runs until ctx ends. After a loss a follower may hold the only copy of a key, which it would serve while
-// the other hosts miss it. So it writes such keys, and the primary then drops the older versions that it has read.
+// repairAsReplica writes keys from this replica's memory back to Valkey after a loss, until ctx
+// ends. A replica may hold the only copy of a key, and would serve it while the other hosts report
+// a miss. After the keys are written, the primary drops any older versions that it has read.
 func (t *Tier) repairAsReplica(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep.For(ctx, t.Client().Heartbeat) {
 		due := t.repairDue.Load() && t.c.Replicator.Reads.HasLease() && t.repairDue.Swap(false)
@@ -202,7 +217,8 @@ func (d *Database) repair(ctx context.Context) error {
 	l, written := d.tier.link.Load(), 0
 	var lost []cache.Element
 	err := d.compare(ctx, func(here cache.Element, isOlder bool) {
-		if !isOlder && !d.table.TierPosition().Lacks(here.Key, changelog.TimeOf(&here)) { // a later change may not be committed
+		// Skip changes after the position, which may not be committed yet.
+		if !isOlder && !d.table.TierPosition().Lacks(here.Key, changelog.TimeOf(&here)) {
 			lost = append(lost, here)
 		}
 	}, func() error {

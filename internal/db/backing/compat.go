@@ -22,23 +22,28 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// What the files, the primaries and the ACL of 173fc03f need.
+// This file supports the files, the primaries and the Valkey ACL of release 173fc03f.
 //
-// That build logs no position. It evicts keys that Valkey lacks, and logs effects on keys that a follower lacks. Such
-// a change is an orphan here: it is kept beside memory until the position has passed it, and a primary applies it to the
-// version in Valkey. The files and refills of that build have these notes:
+// That release logs no position. It evicts keys that Valkey does not have yet, and logs effects
+// (partial updates) on keys that a replica does not hold. Such a change is called an orphan. It is
+// kept outside the table until the position has passed it, and a primary applies it to the version
+// in Valkey. The files and full syncs of that release contain these kinds of notes:
 const (
 	beginNote      = iota + 1 // Valkey may lack the records from here on
 	checkpointNote            // Valkey has all records before the previous checkpoint
 	changeNote                // uvarint length of the whole, uvarint offset, and a part of: a record without its value, the value
 )
 
+// oldChanges holds the orphans of one database (changes from release 173fc03f that neither memory
+// nor Valkey may have), and the state for reading that release's notes.
 type oldChanges struct {
 	newest store.HighWater // the time of the latest change from the log or the files
 
 	// These belong to the goroutine that reads the files or the log.
-	begun                    bool
-	sinceBegin, atCheckpoint uint64 // the time of the latest record after the note begin: now, and at the last checkpoint
+	begun bool
+	// The time of the latest record since beginNote: its current value, and its value at the last
+	// checkpointNote.
+	sinceBegin, atCheckpoint uint64
 	parts                    []byte
 
 	mu      sync.Mutex // guards orphans
@@ -86,7 +91,8 @@ func (o *oldChanges) dropStored(p *store.Position) {
 	}
 }
 
-// orphanTime is no earlier than the change. The queue of 173fc03f has the time of a renewal only as the last access.
+// orphanTime returns a version time that is no earlier than the change. Release 173fc03f records
+// when a TTL was renewed only as the last access, so that time counts too.
 func orphanTime(c *cache.Change) uint64 {
 	if changelog.IsEffect(c) || c.Element.Accessed <= c.Element.Stamp.UnixMilli() {
 		return changelog.TimeOf(&c.Element)
@@ -94,13 +100,14 @@ func orphanTime(c *cache.Change) uint64 {
 	return max(changelog.TimeOf(&c.Element), cache.StampAt(c.Element.Accessed+1, 0).Time)
 }
 
-// applyOrphans skips the changes that the version of Valkey has had.
+// applyOrphans applies changes to e, the version read from Valkey. It skips changes that e already
+// includes.
 func applyOrphans(e cache.Element, orphans []cache.Change) cache.Element {
 	for _, c := range orphans {
 		next, err := c.Element, error(nil)
 		if changelog.IsEffect(&c) {
 			next, err = (&journal.Put{Change: c}).ApplyTo(&e)
-		} else if next.Stamp == e.Stamp && e.Attr != nil { // only the lifetime can be new
+		} else if next.Stamp == e.Stamp && e.Attr != nil { // The value is the same, so only the TTL can be new.
 			next.Value, next.Attr = e.Value, renewedAtAccess(&next)
 		}
 		if err == nil && !next.Stamp.Before(e.Stamp) {
@@ -110,7 +117,8 @@ func applyOrphans(e cache.Element, orphans []cache.Change) cache.Element {
 	return e
 }
 
-// renewedAtAccess returns the same deadline, as a lifetime that sorts after the earlier lifetimes of the value.
+// renewedAtAccess returns attributes with the same expiry time, but with a TTL that starts at the
+// last access. The result sorts after earlier TTLs of the same value.
 func renewedAtAccess(e *cache.Element) *cache.Attributes {
 	later := time.Duration(e.Accessed-e.LifeBegan()) * time.Millisecond
 	if e.Attr == nil || later <= 0 || (e.Attr.MaxLife > 0 && e.Attr.MaxLife <= later) {
@@ -124,7 +132,8 @@ func renewedAtAccess(e *cache.Element) *cache.Attributes {
 	return &attr
 }
 
-// addOrphans leaves out the keys of which memory has an unwritten version, since that is no older.
+// addOrphans queues a write for each key that has orphaned changes. It skips keys with an unwritten
+// version in memory, since that version is at least as new.
 func (w *writer) addOrphans(d *Database) {
 	for key, changes := range d.old.all() {
 		hash := d.table.Hash(key)
@@ -137,7 +146,8 @@ func (w *writer) addOrphans(d *Database) {
 	}
 }
 
-// resolveOrphans returns the element to write for a change that addOrphans has made.
+// resolveOrphans reads a key from Valkey, applies its orphaned changes, and returns the element to
+// write back.
 func (d *Database) resolveOrphans(ctx context.Context, e cache.Element) (cache.Element, error) {
 	stored, err := d.read(ctx, e.Key)
 	result := applyOrphans(stored[0], d.old.orphansOf(e.Key))
@@ -171,7 +181,7 @@ func appendOrphan(to journal.Sink, c cache.Change) {
 	}
 }
 
-// readOldNote skips a note of an unknown kind.
+// readOldNote applies a note written by release 173fc03f. It skips notes of unknown kinds.
 func (d *Database) readOldNote(text string) error {
 	o, in := &d.old, valuecodec.Reader{Rest: text}
 	switch in.Byte() {
@@ -196,7 +206,8 @@ func (d *Database) readOldNote(text string) error {
 	return nil
 }
 
-// readPart returns a change after its last part.
+// readPart reads one part of a changeNote. It returns the change after its last part, and nil
+// before that.
 func (o *oldChanges) readPart(in *valuecodec.Reader) (*cache.Change, error) {
 	const maxChange = 16 * cache.MaxValue // the members of a collection are encoded with their versions
 	length, at := in.Uvarint64(), in.Uvarint64()
@@ -207,7 +218,7 @@ func (o *oldChanges) readPart(in *valuecodec.Reader) (*cache.Change, error) {
 		o.parts = nil
 	}
 	if at != uint64(len(o.parts)) {
-		return nil, nil // the log has begun amid the parts, so the snapshot has the change
+		return nil, nil // the log starts in the middle of this change, so the snapshot has it
 	}
 	o.parts = append(o.parts, in.Rest...)
 	if uint64(len(o.parts)) < length {
@@ -221,7 +232,8 @@ func (o *oldChanges) readPart(in *valuecodec.Reader) (*cache.Change, error) {
 	return &c, nil
 }
 
-// restoreOld keeps a value that the files are about to evict although Valkey may lack it.
+// restoreOld handles a restored record for release 173fc03f. If the record evicts a value that
+// Valkey may not have, the value is kept as an orphan.
 func (d *Database) restoreOld(kind byte, c *cache.Change) {
 	o, e := &d.old, &c.Element
 	if kind != journal.Dropped && kind != journal.Touched {
@@ -237,12 +249,15 @@ func (d *Database) restoreOld(kind byte, c *cache.Change) {
 	}
 }
 
-// followOldPrimary asks such a primary how far Valkey is, until ctx ends.
+// followOldPrimary advances the position while the primary runs release 173fc03f, which logs no
+// positions. It polls the primary for what Valkey has, until ctx ends.
 func (t *Tier) followOldPrimary(ctx context.Context) {
 	for ctx.Err() == nil {
 		pause := t.Client().Heartbeat / 4
 		for _, d := range *t.databases.Load() {
-			newest := d.old.newest.Load() // first, so that it is not from a later primary
+			// Load this before checking the primary's release, so that the time cannot come from a
+			// later primary.
+			newest := d.old.newest.Load()
 			if !t.c.Replicator.MemberList.PrimaryLogsNoPosition() || t.c.Replicator.Loading() {
 				break
 			}
@@ -265,8 +280,9 @@ func (d *Database) confirmAtOldPrimary(ctx context.Context, newest uint64) {
 	}
 }
 
-// keepForever takes away the TTL that released builds give every hash. Their ACL lacks PERSIST, so a TTL of 292 years may
-// have to stand for it. Either does no harm when it arrives late.
+// persistCommand returns a command that removes the TTL which released builds set on every hash.
+// The ACL for those builds does not allow PERSIST, so the fallback is a TTL of 292 years. Both
+// commands are harmless if they arrive late.
 func (w *writer) keepForever(name string) masters.Command {
 	if w.lacksPersist.Load() {
 		return masters.Command{"PEXPIRE", name, "9223372036854"}
@@ -274,7 +290,8 @@ func (w *writer) keepForever(name string) masters.Command {
 	return masters.Command{"PERSIST", name}
 }
 
-// noteKept is given the error of that command, and changes to the other one if the ACL refuses it.
+// notePersistResult switches between PERSIST and PEXPIRE if the ACL has refused the command that
+// persistCommand chose.
 func (w *writer) noteKept(sent masters.Command, err error) {
 	if masters.Is(err, "NOPERM") {
 		w.lacksPersist.Store(sent[0] == "PERSIST")

@@ -31,7 +31,7 @@ type Database struct {
 	files      journal.Sink            // may be nil
 	generation func(key string) uint64 // see cache.Command.SeenGeneration
 	name       string
-	escaped    string // the name as keys in Valkey have it
+	escaped    string // the name as it appears in Valkey keys
 
 	limit   limit
 	pins    Pins
@@ -40,18 +40,20 @@ type Database struct {
 	old     oldChanges
 	damaged atomic.Bool // see NoteDamage
 
-	// These belong to the primary's writer.
-	scanned, compared atomic.Pointer[pass] // the last pass in which that work has ended
+	// The primary's writer maintains these fields.
+	scanned, compared atomic.Pointer[pass] // the last pass whose scan, and whose comparison, has finished
 	comparedKeys      atomic.Int64
-	moved             atomic.Bool   // the next checkpoint is to cover this database
-	complete          atomic.Uint64 // see progress
+	moved             atomic.Bool // the next checkpoint is to cover this database
+	// the version time up to which Valkey has all changes, without exceptions
+	complete atomic.Uint64
 
 	recording sync.Mutex                  // held to replace recorders
-	recorders atomic.Pointer[[]*recorder] // of the images that are being made; a list never changes
+	recorders atomic.Pointer[[]*recorder] // one for each running Snapshot; copied on write
 }
 
-// Back gives a database the tier. Memory keeps each key that has changed after the version time stored, until Valkey has
-// it. No write and no other call may run meanwhile, and Run must follow.
+// Back attaches the tier to a database. Keys that have changed after the version time given as
+// stored stay in memory until Valkey has them. No write and no other call may run concurrently, and
+// the caller must then start Database.Run.
 func (t *Tier) Back(of *db.DB, files journal.Sink, generation func(key string) uint64, stored uint64) *Database {
 	name := of.Dataset().Name
 	d := &Database{tier: t, replicator: t.c.Replicator, db: of, table: of.Dataset().Table, files: files, generation: generation, name: name, escaped: format.RegionName(name)}
@@ -66,7 +68,7 @@ func (t *Tier) Back(of *db.DB, files journal.Sink, generation func(key string) u
 	return d
 }
 
-// Release takes the tier away, under the same conditions as Back.
+// Release detaches the tier from the database. No write and no other call may run concurrently.
 func (d *Database) Release() {
 	t := d.tier
 	t.databases.Store(new(slices.DeleteFunc(slices.Clone(*t.databases.Load()), func(other *Database) bool { return other == d })))
@@ -75,7 +77,7 @@ func (d *Database) Release() {
 	d.db.PassLostEffects(nil)
 }
 
-// Reset precedes a refill.
+// Reset clears what the database knows about the tier, before a full sync.
 func (d *Database) Reset() {
 	d.dropReaders()
 	d.floors.forget(nil)
@@ -85,7 +87,7 @@ func (d *Database) Reset() {
 	d.tier.watermarks.Store(new(watermarks))
 }
 
-// dropReaders ends the pins and the images under way, which would miss changes.
+// dropReaders drops all pins and fails all running snapshots, which would otherwise miss changes.
 func (d *Database) dropReaders() {
 	d.pins.Drop()
 	for _, r := range *d.recorders.Load() {
@@ -93,10 +95,11 @@ func (d *Database) dropReaders() {
 	}
 }
 
-// Tier returns the one that backs the database.
+// Tier returns the tier that backs the database.
 func (d *Database) Tier() *Tier { return d.tier }
 
-// Observe is a part of region.Backing.
+// Observe implements region.Backing. It passes each change to the pins and running snapshots, and
+// on the primary queues it for Valkey.
 func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 	if e.State == cache.Live {
 		d.limit.grow(counted(e.Key, e.Value.Size()))
@@ -122,15 +125,18 @@ func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 	}
 }
 
-// Evicting is a part of region.Backing.
+// Evicting implements region.Backing. It queues an element that is about to be evicted if Valkey's
+// version may be outdated.
 func (d *Database) Evicting(e cache.Element) {
 	if w := d.tier.current(); w != nil && w.writesBack(d, &e) {
 		w.add(d, e, d.tier.now(), false)
 	}
 }
 
-// writesBack reports whether Valkey may lack something of a value that the position has passed: the reads that have
-// prolonged its life, which are not in the log, or after a loss all of it.
+// writesBack reports whether an element must be written to Valkey when it is evicted, although its
+// last change was already stored. This applies if it has an idle timeout, since the reads that
+// extend its life are not logged. It also applies during the repair of a loss, when Valkey may not
+// have the element at all.
 func (w *writer) writesBack(d *Database, e *cache.Element) bool {
 	p := w.pass.Load()
 	return idles(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), &cache.Command{Op: cache.Merge}) == nil)
@@ -142,8 +148,9 @@ func (d *Database) Crowded() bool {
 	return w != nil && (w.crowded() || d.limit.overrun())
 }
 
-// Await delays a reply until Valkey has the changes since a time of Config.Now, and until the evictions of the limit have
-// caught up. It has no error: a write counts once the log has it, and memory keeps it for as long as Valkey fails.
+// Await delays a reply until Valkey has the changes made since the given Config.Now time, and until
+// evictions have brought the database back near its size limit. It returns no error on a timeout: a
+// write takes effect once the log has it, and memory keeps the write for as long as Valkey fails.
 func (d *Database) Await(ctx context.Context, since int64) {
 	w := d.tier.current()
 	if w == nil {
@@ -157,7 +164,8 @@ func (d *Database) Await(ctx context.Context, since int64) {
 	}
 }
 
-// Confirm returns on the primary when the position has passed all changes so far.
+// Confirm waits until Valkey has all changes made so far, and the logged position says so. It fails
+// on a host that is not the primary.
 func (d *Database) Confirm(ctx context.Context) error {
 	goal := d.tier.now()
 	return d.until(ctx, func(w *writer) bool {
@@ -167,7 +175,8 @@ func (d *Database) Confirm(ctx context.Context) error {
 	})
 }
 
-// Sync is Confirm, after Valkey has been given every key that memory holds.
+// Sync waits until every key in the primary's memory has been compared with Valkey, and Valkey has
+// all changes made so far.
 func (d *Database) Sync(ctx context.Context) error {
 	var compared *pass
 	isCompared := func(w *writer) bool {
@@ -184,7 +193,8 @@ func (d *Database) Sync(ctx context.Context) error {
 	return err
 }
 
-// until waits on the primary for a condition, unless Valkey fails for longer than its time limit.
+// waitUntil polls a condition on the primary's writer. It fails if this host is not the primary, or
+// if Valkey fails for longer than the timeout.
 func (d *Database) until(ctx context.Context, holds func(*writer) bool) error {
 	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, max(poll, masters.Pause(began)/4)) {
 		w := d.tier.current()
@@ -202,7 +212,8 @@ func (d *Database) until(ctx context.Context, holds func(*writer) bool) error {
 	return context.Cause(ctx)
 }
 
-// AskSync returns when the tier has all changes that were answered before the call. It may be called on any host.
+// AskSync waits until the tier has all writes that were acknowledged before the call. It may be
+// called on any host.
 func (d *Database) AskSync(ctx context.Context) error { return d.ask(ctx, Request{Action: Sync}) }
 
 // ask sends the primary a request about this database.
@@ -215,7 +226,8 @@ func (d *Database) ask(ctx context.Context, r Request) error {
 	return err
 }
 
-// generations precedes a read of the tier. What that finds is current while the generation of its key is the same.
+// generations returns the change counter of each key. Call it before reading the tier: a value read
+// afterwards is up to date as long as its key's counter is unchanged.
 func (d *Database) generations(keys []string) map[string]uint64 {
 	all := make(map[string]uint64, len(keys))
 	for _, key := range keys {
@@ -224,7 +236,7 @@ func (d *Database) generations(keys []string) map[string]uint64 {
 	return all
 }
 
-// write calls f while no client runs, and returns when its changes are committed.
+// write calls f under the exclusive command lock, and waits until f's changes are committed.
 func (d *Database) write(ctx context.Context, term *replication.Term, f func(by *db.Writer) error) error {
 	err := d.tier.inGroup(term, func() error { return f(&db.Writer{Now: d.tier.c.Now(), More: true}) })
 	if err != nil {

@@ -1,71 +1,95 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package backing keeps all keys of the databases in Valkey, of which the memory of each host is then a cache.
+// Package backing keeps all keys of the databases in Valkey. The memory of each host then caches a
+// subset of the keys.
+//
+// To learn the package, read these files in order:
+//
+//   - tier.go and database.go: the types that other packages use.
+//   - writer.go: how the primary tracks the keys that Valkey does not have yet.
+//   - lane.go and batch.go: how those keys are sent to each master.
+//   - position.go: how the hosts learn which keys they may evict.
+//   - beacon.go: how the primary detects that a master has lost data.
 //
 // # The position
 //
-// Valkey follows the log like a slow copy. A position in the log says up to which version time it has the changes of a
-// database, and no copy evicts a key or a tombstone that has changed after it. So files, refills and failovers carry
-// those keys like any others. The first change of a key after the position is logged as a whole value, since a
-// copy may have evicted the key. Further changes are logged as effects.
+// Valkey follows the log like a slow replica. The position of a database is the version time (the
+// time in a write's stamp) up to which Valkey has all of its changes. The primary logs the
+// position, and no host evicts a key or a tombstone that has changed after it. Files, full syncs
+// and failovers therefore preserve those keys like any others. The first change of a key after the
+// position is logged as a whole value, since a replica may have evicted the key. Further changes
+// are logged as effects, which describe only the difference.
 //
-// The primary has a writer for each term (writer.go), with a lane for each master (lane.go). It finds the keys after the
-// position in memory, sends them once the log has committed them, and logs new positions (position.go). A key
-// that waits for a failed master is named as an exception, so that the position can pass it.
+// The primary has a writer for each term (writer.go), with a lane, or send queue, for each master
+// (lane.go). The writer finds the keys in memory that changed after the position, sends them once
+// the log has committed them, and logs new positions (position.go). A key that waits for a failed
+// master is listed as an exception, so that the position can advance past it.
 //
-// A write counts when the log has committed it. Its reply is in the log, and is only delayed until Valkey has the write.
-// Valkey may be behind the log, so only the primary reads it for a command (pins.go), and a follower relays what it lacks.
+// A write takes effect when the log has committed it. Its reply is in the log, and is only delayed
+// until Valkey has the write. Valkey may be behind the log, so only the primary reads Valkey for a
+// command (pins.go). A replica forwards commands for keys that are not in its memory.
 //
-// A lane sends small values in batches (batch.go), and large ones on a separate connection (upload.go). Which writes
-// the primary accepts while Valkey is slow, full or down is decided in admit.go.
+// A lane sends small values in batches (batch.go), and large values on a separate connection
+// (upload.go). admit.go decides which writes the primary accepts while Valkey is slow, full or
+// down.
 //
-// # Replicas
+// # Valkey's replicas
 //
-// A failover by Sentinel promotes a replica while the old master still accepts writes, and those writes are later
-// discarded. So a reply waits only for the master, but the position passes a write only when the replicas have it too.
-// Until then the writer keeps a receipt for it, and sends it again if the master changes (receipts.go).
+// A failover by Sentinel promotes a replica while the old master still accepts writes, and those
+// writes are later discarded. A reply waits only for the master, but the position advances past a
+// write only when Valkey's replicas have it too. Until then the writer keeps a receipt for the
+// write, and sends it again if the master changes (receipts.go).
 //
-// The lane reads INFO after a beacon, on the same connection, which gives a replication offset that covers the beacon.
-// A later INFO shows when all replicas have acknowledged that offset (replicas.go). WAIT only makes them acknowledge
-// sooner, so the tier also works for a user who may not send it. A replica that is missing or behind for ten seconds
-// is reported, and writes continue without it.
+// Each batch ends with a watermark, a timestamp that is written to the same master. The lane then
+// reads INFO on the same connection, which gives a replication offset that covers the watermark. A
+// later INFO shows when all replicas have acknowledged that offset (replicas.go). WAIT only makes
+// them acknowledge sooner, so the tier also works if the ACL forbids WAIT. A replica that is
+// missing or behind for ten seconds is reported, and writes continue without it.
 //
 // # Late commands
 //
-// A Cluster cannot check one fence across its slots, so a deposed primary's commands may still arrive. They commute with
-// all later commands instead (versions.go). For that no key has a TTL in Valkey, and the primary sweeps (sweep.go).
+// A Valkey Cluster cannot check one fencing token across its slots, so a deposed primary's commands
+// may still arrive. Instead of being rejected, they commute with all later commands (versions.go).
+// This requires that no key has a TTL in Valkey, so the primary deletes expired keys itself
+// (sweep.go).
 //
 // # Losses
 //
-// Each batch ends with a beacon on the same master (beacon.go), and each position names the beacons that belong to it.
-// A master that has gone back by less is given the missing writes from memory. One that has gone back further has lost
-// keys. That is reported, and all hosts compare their memory with it (compare.go). Watermarks do not cover the keys of a
-// slot that is moving, so a crash or a forced failover of a master in that time is reported as a loss too (promotion.go).
+// Each logged position includes the watermark of each master (beacon.go). If a master rolls back,
+// but still has its logged watermark, the missing writes are sent again from memory. A master that
+// rolls back further has lost keys. The loss is reported, and all hosts compare their memory with
+// Valkey (compare.go). Watermarks do not cover the keys of a slot that is moving, so a crash or a
+// forced failover of a master during a move is reported as a loss too (promotion.go).
 //
 // # Stages
 //
-// The tier is a shared setting, whose Stage only the primary changes:
+// The tier is configured by a shared setting, whose Stage only the primary changes:
 //
 //	Off ──▶ Copying ──▶ On ──▶ Returning ──▶ Off
 //
-// In every stage but Off, each write goes to the tier and a miss asks it. Only in On does a host drop keys from memory
-// by itself. In Copying and Returning the primary evicts for all by the policy, as without a tier. So the copies are
-// equal and whole throughout Copying, which may go back to Off at once; and Returning may go back to On.
+// In every stage but Off, each write goes to the tier and a miss reads from it. Only in On does
+// each host evict keys independently. In Copying and Returning the primary decides evictions for
+// all hosts by the eviction policy, as it does without a tier. The replicas are therefore identical
+// and complete throughout Copying, which may go back to Off at once. Returning may go back to On.
 //
-// Copying ends when the tier has all that memory holds, and every linked host reaches it. Returning ends when the
-// primary has logged every key, and all hosts of the view are current. So no host can hold a part of the keys and take
-// it for the whole. A new primary begins the work of its stage again.
+// Copying finishes when the tier has every key in memory, and every connected host can reach the
+// tier. Returning finishes when the primary has logged every key, and all hosts of the view are in
+// sync. No host can therefore mistake a subset of the keys for the whole database. A new primary
+// restarts the work of the current stage.
 //
-// A host applies the setting some time after it has got it. It announces the result (replication.Tier), and does not
-// subscribe to the log before that suits the primary.
+// A host applies the setting some time after receiving it. The host announces the result
+// (replication.Tier), and does not subscribe to the log until that result is compatible with the
+// primary's.
 //
 // # Formats
 //
-// The setting, and the requests and replies of the service replication.Tiers, are JSON: Setting, Request and Report.
+// The setting, and the requests and replies of the service replication.Tiers, are JSON: Setting,
+// Request and Report.
 //
-// A position is the byte 4 and the JSON of type note. In the log it is a mark. In the files and in a refill it is the
-// value of a record of the kind journal.Touched without a key. Builds that know no positions skip both, and all builds
-// ignore JSON fields that they do not know.
+// A position is the byte 4 followed by the JSON of type note. In the log it is a mark. In the files
+// and in a full sync it is the value of a record of the kind journal.Touched without a key. Builds
+// that do not support positions skip both, and all builds ignore unknown JSON fields.
 //
-// Keys and floors have the format of package remote. A beacon is the hash PREFIX:%{N}, where N is hashed to its slot.
+// Keys and floors (range tombstones, such as that of a flush) have the format of package remote. A
+// watermark is the hash PREFIX:%{N}, where N is a number that hashes to the watermark's slot.
 package backing

@@ -13,39 +13,43 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// A Spool keeps the elements of an Image outside memory.
+// A Spool stores the elements of a Snapshot outside memory.
 type Spool interface {
 	Add(*cache.Element)
 	Flush() error
-	// Each yields them in the order in which they were added.
+	// Each yields the elements in the order in which they were added.
 	Each(yield func(*cache.Element) bool) error
 	Close()
 }
 
-// An Snapshot is all keys of a database at one moment. Any current host can make one while clients write.
+// A Snapshot holds all keys of a database at one point in time. Any in-sync host can take one while
+// clients write.
 //
-// The tier has no snapshots, so the moment comes last. The image reads all keys, and then again those that have changed
-// meanwhile, until few are left. The image takes these last ones from the log.
-// The tier gets a change only when every current host has it, so nothing that was read is later than the moment.
+// Valkey offers no consistent view to read from, so the point in time is chosen last. The Snapshot
+// reads all keys, and then rereads those that have changed meanwhile, until few are left. It takes
+// these last changes from the log. The tier receives a change only when every in-sync host has it,
+// so nothing that was read is later than the chosen point.
 type Snapshot struct {
 	d        *Database
 	ctx      context.Context
 	spool    Spool
 	recorder *recorder
 
-	added  int            // to the spool
-	first  int            // the elements before this one are from a pass that was given up
-	latest map[string]int // which element counts for a key that has changed; -1 is none
+	added  int            // number of elements in the spool
+	first  int            // spool entries before this index are from an abandoned pass
+	latest map[string]int // for each changed key, the spool index of its valid element, or -1
 	ranges []removal
 
-	last  changes // up to the moment
-	whole bool    // the host has seen all changes up to then
+	last  changes // the final changes, collected by Take
+	whole bool    // this host had seen all changes when Take was called
 }
 
-// maxPasses bounds how often an image begins again because the tier has moved keys.
+// maxPasses bounds how often a snapshot reads all keys, which it must repeat if the tier has moved
+// slots meanwhile.
 const maxPasses = 3
 
-// NewSnapshot reads all keys. The methods of the result are called in the order of their declarations.
+// NewSnapshot reads all keys into a spool. The caller then calls Approach, Take, Detach, Each and
+// Close, in that order.
 func (d *Database) NewSnapshot(ctx context.Context, to Spool) (*Snapshot, error) {
 	i := &Snapshot{d: d, ctx: ctx, spool: to, recorder: d.beginRecording(), latest: map[string]int{}}
 	err := i.readAll()
@@ -84,7 +88,8 @@ func (i *Snapshot) add(elements []cache.Element, changed bool) error {
 	return nil
 }
 
-// Approach catches up with the writers. Take has to follow soon, or else another call.
+// Approach rereads the keys that clients have changed, until few are left. From then on changed
+// values are kept in memory, so Take, or another call of Approach, must follow soon.
 func (i *Snapshot) Approach() error {
 	const fewKeys, maxRounds = 1024, 8
 	for round := 0; round < maxRounds && i.recorder.pending() > fewKeys; round++ {
@@ -134,7 +139,7 @@ func (i *Snapshot) apply(c changes) (read []string, _ error) {
 	return read, i.add(known, true)
 }
 
-// Take chooses the moment. The caller holds the gate exclusively.
+// Take fixes the snapshot's point in time. The caller holds the command lock exclusively.
 func (i *Snapshot) Take() {
 	i.last, i.whole = i.recorder.take()
 	i.whole = i.whole && i.d.replicator.Reads.HasLease()
@@ -142,7 +147,8 @@ func (i *Snapshot) Take() {
 
 var errOvertaken = errors.New("keys have changed before their values could be read; try again")
 
-// Detach completes the spool.
+// Detach adds the final changes to the spool, and stops recording. It fails if a key that it had to
+// read from the tier may have changed since Take.
 func (i *Snapshot) Detach() error {
 	defer i.d.endRecording(i.recorder)
 	if !i.whole {
@@ -164,7 +170,7 @@ func (i *Snapshot) Detach() error {
 	return nil
 }
 
-// Each yields the elements that live at a time. They are only lent.
+// Each yields the elements that have not expired at the time now. yield must not retain them.
 func (i *Snapshot) Each(now int64, yield func(*cache.Element) bool) error {
 	n := -1
 	return i.spool.Each(func(e *cache.Element) bool {
@@ -176,7 +182,7 @@ func (i *Snapshot) Each(now int64, yield func(*cache.Element) bool) error {
 	})
 }
 
-// Close releases the image.
+// Close releases the snapshot and its spool.
 func (i *Snapshot) Close() {
 	i.d.endRecording(i.recorder)
 	i.spool.Close()

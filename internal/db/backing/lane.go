@@ -15,8 +15,9 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// A lane writes to the master that has one slot, in which it keeps its beacon. Each lane has a goroutine, so a master
-// that is down holds up only its own keys.
+// A lane queues and sends the writes for one Valkey master. It is identified by the slot that holds
+// its watermark, and follows that slot to a new master. Each lane has its own goroutine, so a
+// master that is down delays only its own keys.
 type lane struct {
 	wake, uploadDue chan struct{}
 	addr            string // "" while the slot has no master
@@ -25,29 +26,30 @@ type lane struct {
 	receipts        []receipt // oldest first
 	replicas        replicaTracker
 
-	// The times of these beacons are in the order logged <= replicated <= confirmed.Time.
-	confirmed  watermark // the master has had it after the last batch
-	replicated uint64    // the replicas have acknowledged it
-	logged     uint64    // the log has it; memory still has what was written after it
+	// Three stages of the watermark, with logged <= replicated <= confirmed.Time.
+	confirmed  watermark // what the master had after the last batch
+	replicated uint64    // the time that Valkey's replicas have acknowledged
+	logged     uint64    // the time in the log; memory still holds all later writes
 
-	full     bool      // the master has refused the last beacon for lack of memory
-	outdated bool      // the beacon is to be written although no key has changed
-	checked  time.Time // when the last test of the beacon began
+	full     bool      // the master refused the last watermark because it is out of memory
+	outdated bool      // write the watermark even if no key has changed
+	checked  time.Time // when the last completed check of the watermark began
 	failure  masters.Failure
-	stalled  bool     // its attempts have failed for the time limit
+	stalled  bool     // attempts have been failing for longer than the timeout
 	denied   []string // see masters.Client.Denied
 	evicts   error    // see masters.Info.CheckPolicy
 
-	lacksEval        atomic.Bool               // so masters.ReplaceField cannot be used
+	lacksEval        atomic.Bool               // the server refuses EVAL, so masters.ReplaceField cannot be used
 	checkedPromotion atomic.Pointer[promotion] // the last one for which checkPromotion has ended, or nil
 
-	// Only the goroutine uses these.
+	// Only the lane's goroutine uses these fields.
 	garbage          []masters.Command // deletions of replaced fields, for the next request
-	hasEvicted       bool              // the master has lost keys, and has not been given them again
+	hasEvicted       bool              // the master has evicted keys, and the repair has not started yet
 	startedPromotion promotion         // the last one for which checkPromotion has begun
 }
 
-// resumeLanes has the beacons of the log tested, wherever their slots are now.
+// resumeLanes starts a lane for each watermark in the log. Each lane checks its watermark on the
+// master that currently owns the slot.
 func (w *writer) resumeLanes(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -89,7 +91,8 @@ func (w *writer) parkLocked(c *change) {
 	}
 }
 
-// reroute follows the layout, and gives the lanes the parked changes that are due. It returns the time until its next call.
+// reroute adapts the lanes to the current slot layout, and requeues the parked changes whose retry
+// is due. It returns how long to wait before the next call.
 func (w *writer) reroute(ctx context.Context) (pause time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -110,7 +113,8 @@ func (w *writer) reroute(ctx context.Context) (pause time.Duration) {
 	return w.Heartbeat / 4
 }
 
-// assignLocked gives each master one lane. Keys may have moved, so all beacons are written again to cover them.
+// assignLocked gives each master of a new layout one lane. Keys may have moved between masters, so
+// all watermarks are written again to cover them.
 func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 	w.layout, w.byMaster = layout, map[string]*lane{}
 	for _, addr := range layout.Masters {
@@ -132,19 +136,21 @@ func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 	delete(w.byMaster, "")
 }
 
-// firstWatermarkLocked returns the beacon of a master that has none. Its last one may have moved away with a slot. What was
-// known of its process then goes to the new one, so that a failure in between is reported.
+// firstWatermarkLocked returns the initial watermark for a master that has no lane. The master's
+// previous watermark may have moved away with its slot. The new watermark then inherits what was
+// known about the master's process, so that a crash in between is still reported.
 func (w *writer) firstWatermarkLocked(addr string) (first watermark) {
 	for slot, l := range w.lanes {
 		if b := l.confirmed; b.Addr != w.layout.Master(slot) && first.Addr != addr {
-			first = b // with another address, it may be from before a failover
+			first = b // one with another address is a fallback, as it may predate a failover
 		}
 	}
 	first.Slot, first.Time = w.layout.LastSlot(addr), 0
 	return first
 }
 
-// serve runs until ctx ends, or until another lane has the same master and the beacon of this one is tested.
+// runLane sends a lane's batches and monitors its master. It returns when ctx ends, or when another
+// lane serves the same master and this lane's watermark has been checked.
 func (w *writer) serve(ctx context.Context, l *lane) {
 	const trialEvery = 10 // heartbeats
 	ctx, cancel := context.WithCancel(ctx)
@@ -161,7 +167,8 @@ func (w *writer) serve(ctx context.Context, l *lane) {
 			w.changeMaster(l)
 		}
 
-		// INFO normally travels with a batch. It is sent by itself only after a pause, since a write would have to wait for it.
+		// INFO normally travels with a batch. It is sent alone only after an idle period, since a
+		// new write would have to wait for it.
 		due := time.Since(examined) >= w.Heartbeat
 		untilProbe := probeInterval - time.Since(finished)
 		if b.addr == "" || (!b.writes && !due && untilProbe > 0) {
@@ -180,7 +187,9 @@ func (w *writer) serve(ctx context.Context, l *lane) {
 			retired = w.examine(ctx, l, b.addr, began, beats%trialEvery == 0)
 			examined, beats = began, beats+1
 		}
-		if reached && b.probes && !retired { // after examine, so that a logged beacon names the master that has it
+		// Do this after examineMaster, so that a logged watermark carries the address of the master
+		// that has it.
+		if reached && b.probes && !retired {
 			w.confirm(ctx, l, b.addr, &b.info)
 			probed = began
 		}
@@ -191,7 +200,8 @@ func (w *writer) serve(ctx context.Context, l *lane) {
 	}
 }
 
-// changeMaster forgets what a lane knew of the contents of its last master, since the new one may lack the last writes.
+// changeMaster resends a lane's unreplicated writes, which the new master may not have, and
+// discards the deletions that were meant for the old master.
 func (w *writer) changeMaster(l *lane) {
 	l.garbage = nil
 	w.mu.Lock()
@@ -199,7 +209,8 @@ func (w *writer) changeMaster(l *lane) {
 	w.resendLocked(l)
 }
 
-// rest waits for work, or until a probe is due. The deletions of the last batch go with the next one, unless none follows soon.
+// idleLane waits for work, or until the next INFO is due. Pending deletions of superseded versions
+// normally go with the next batch, but are sent alone if no batch follows soon.
 func (w *writer) rest(ctx context.Context, l *lane, addr string, untilProbe time.Duration) {
 	const garbageDelay = 5 * poll
 	switch {
@@ -211,14 +222,15 @@ func (w *writer) rest(ctx context.Context, l *lane, addr string, untilProbe time
 		select {
 		case <-l.wake:
 		case <-time.After(garbageDelay):
-			w.Send(ctx, addr, l.garbage...) // what this fails to delete, the next write or sweep does
+			w.Send(ctx, addr, l.garbage...) // on failure, the next write or sweep deletes these fields
 			l.garbage = nil
 		}
 	}
 }
 
-// noteAttempt counts only the time in which the master has failed. The wait for the commit is a follower's fault, and a
-// master that shows another beacon works.
+// noteAttempt updates the lane's failure state after a batch. waited is the time spent waiting for
+// the log to commit, which is not the master's fault and does not count as failure time. An
+// unexpected watermark is no failure either, since the master has answered.
 func (l *lane) noteAttempt(sent time.Time, waited time.Duration, err error, limit time.Duration) {
 	if err == errOtherWatermark {
 		err = nil
@@ -227,7 +239,9 @@ func (l *lane) noteAttempt(sent time.Time, waited time.Duration, err error, limi
 		l.failure.Since = l.failure.Since.Add(waited)
 	}
 	answered := func(err error) bool { return err != nil && !errors.Is(err, remote.ErrDown) }
-	if answered(err) && !answered(l.failure.Err) { // a first refusal has not lasted, however late this process reads it
+	// Time a first error reply from now, so that a pause of this process cannot make it look like a
+	// long failure.
+	if answered(err) && !answered(l.failure.Err) {
 		l.failure, sent = masters.Failure{}, time.Now()
 	}
 	l.failure = l.failure.After(sent, err)

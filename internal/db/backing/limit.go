@@ -22,22 +22,25 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The limit of a database covers the keys of its tier. Those expire there unseen, so the primary cannot keep a sum. It
-// counts them, and counts again when the writes since then could have reached the limit. Then it evicts an eighth of the
-// limit, which pays for the passes.
+// The size limit of a database includes its keys in the tier. Keys expire there without the primary
+// noticing, so it cannot keep a running total. Instead it counts all keys, and counts again when
+// the writes since then could have reached the limit. It then evicts down to seven eighths of the
+// limit, so that these expensive counts are rare.
 
-// limitPart is the part of the limit that is evicted at once, and by which writers may exceed it meanwhile.
+// limitPart is the divisor for the share of the limit (one eighth) that is evicted at once. Writers
+// may exceed the limit by the same share meanwhile.
 const limitPart = 8
 
-// A limit is what writers need to know of that.
+// A sizeLimit tracks how close a database is to its size limit. The amounts are in bytes.
 type limit struct {
-	grown atomic.Int64 // by the puts since the last count
-	room  atomic.Int64 // that the last count has left; math.MaxInt64 without a limit, and on other hosts than the primary
+	grown atomic.Int64 // written since the last count
+	room  atomic.Int64 // left at the last count; math.MaxInt64 without a limit, and on replicas
+	// slack is how far writers may exceed the limit before they have to wait.
 	slack atomic.Int64
 	full  atomic.Bool // the last count was above the limit, and the policy allows no eviction
 
-	due        chan struct{}                 // has room for one
-	reconciled atomic.Pointer[chan struct{}] // is closed after each review
+	due        chan struct{}                 // wakes Database.Run; capacity 1
+	reconciled atomic.Pointer[chan struct{}] // closed and replaced after each check of the limit
 }
 
 func (l *limit) open() {
@@ -63,7 +66,8 @@ func (l *limit) overrun() bool {
 	return l.grown.Load()-l.slack.Load() > l.room.Load() && !l.full.Load()
 }
 
-// awaitRoom gives up silently when ctx ends, since the write has been made.
+// awaitRoom waits until evictions have caught up with the writes. It returns no error when ctx
+// ends, since the write has already been applied.
 func (l *limit) awaitRoom(ctx context.Context) {
 	for reconciled := l.reconciled.Load(); l.overrun() && ctx.Err() == nil; reconciled = l.reconciled.Load() {
 		select {
@@ -76,10 +80,11 @@ func (l *limit) awaitRoom(ctx context.Context) {
 // Full reports whether the keys exceed the limit of the database, and none may be evicted.
 func (d *Database) Full() bool { return d.limit.full.Load() }
 
-// RuleChanged follows a change of the table's rule.
+// RuleChanged triggers a check of the size limit after the table's eviction rule has changed.
 func (d *Database) RuleChanged() { sleep.Wake(d.limit.due) }
 
-// A basis is what a count holds for.
+// A countBasis is the term and the eviction rule under which the keys were counted. If either
+// changes, they are counted again.
 type basis struct {
 	term *replication.Term
 	rule eviction.Rule
@@ -88,14 +93,14 @@ type basis struct {
 // Run keeps the keys within the limit of the database, until ctx ends.
 func (d *Database) Run(ctx context.Context) {
 	const leastRest = 100 * time.Millisecond
-	tick := time.NewTicker(time.Second) // for a new term
+	tick := time.NewTicker(time.Second) // polls for the start of a new term
 	defer tick.Stop()
 	var last basis
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := d.reconcileLimit(ctx, &last)
 		close(*d.limit.reconciled.Swap(new(make(chan struct{}))))
-		if err != nil || d.Full() { // the status shows both
+		if err != nil || d.Full() { // Back off and retry. The status already reports both conditions.
 			sleep.For(ctx, max(2*time.Since(began), leastRest))
 			continue
 		}
@@ -107,6 +112,8 @@ func (d *Database) Run(ctx context.Context) {
 	}
 }
 
+// reconcileLimit counts the keys of the tier if they may exceed the size limit, and evicts keys if
+// they do.
 func (d *Database) reconcileLimit(ctx context.Context, last *basis) error {
 	l, now := &d.limit, basis{CurrentTerm(d.replicator), d.table.ChosenRule()}
 	most := now.rule.Limit
@@ -122,6 +129,7 @@ func (d *Database) reconcileLimit(ctx context.Context, last *basis) error {
 	case l.grown.Load() <= l.room.Load():
 		return nil
 	}
+	// Count all keys. Writes during the count remain in l.grown, since the count may miss them.
 	grown := l.grown.Load()
 	c := census{policy: now.rule.Policy, table: d.table, seed: maphash.MakeSeed()}
 	if err := d.eachHead(ctx, true, c.add); err != nil {
@@ -142,7 +150,8 @@ func (d *Database) reconcileLimit(ctx context.Context, last *basis) error {
 	return err
 }
 
-// A census sums the keys of a tier, and keeps a uniform sample of those that the policy may take.
+// A keyCensus sums the sizes of the keys in the tier, and keeps a uniform sample of those that the
+// policy may evict.
 type census struct {
 	policy eviction.Policy
 	table  *store.Table
@@ -176,8 +185,9 @@ func (c *census) takes(h *Head) bool {
 	return c.policy.Takes(store.IsVolatile(h.Attr)) && h.Key != store.ImportMarker
 }
 
-// orderOf is smallest for the first victim. The tier knows of no read, so recency stands in for frequency, and only keys in
-// memory have it from reads.
+// orderOf returns a key's eviction rank; the lowest rank is evicted first. The tier does not see
+// reads, so LFU falls back to recency, and only keys in memory have an up-to-date time of last
+// access.
 func (c *census) orderOf(h *Head) int64 {
 	switch c.policy.Order {
 	case eviction.Random:
@@ -192,7 +202,8 @@ func (c *census) orderOf(h *Head) int64 {
 	return max(h.Accessed, rec.Accessed)
 }
 
-// threshold returns the order up to which the keys have about so many bytes.
+// threshold estimates from the sample the eviction rank up to which keys must be evicted to free
+// the given bytes.
 func (c *census) threshold(bytes int64) int64 {
 	slices.SortFunc(c.sample, func(a, b candidate) int { return cmp.Compare(a.order, b.order) })
 	var sampled int64
@@ -211,7 +222,7 @@ func (c *census) threshold(bytes int64) int64 {
 
 var errEnough = errors.New("enough keys have been evicted")
 
-// evict removes the first victims, until they have had so many bytes.
+// evict removes keys with a low eviction rank until the given bytes are freed.
 func (d *Database) evict(ctx context.Context, term *replication.Term, c *census, bytes int64) (freed int64, _ error) {
 	threshold := c.threshold(bytes)
 	err := d.Walk(ctx, func(keys []string) error {
@@ -222,6 +233,7 @@ func (d *Database) evict(ctx context.Context, term *replication.Term, c *census,
 			return err
 		}
 		err = d.write(ctx, term, func(by *db.Writer) error {
+			// Spare the keys that have changed since they were read.
 			heads = slices.DeleteFunc(heads, func(h Head) bool { return d.generation(h.Key) != generations[h.Key] })
 			for i := 0; i < len(heads) && freed < bytes; i++ {
 				_, err := d.db.Apply(by, &cache.Command{Op: cache.Remove, Key: heads[i].Key})

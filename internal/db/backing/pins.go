@@ -12,31 +12,34 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// No command waits for Valkey under the gate. The primary pins the keys that memory lacks, reads them outside the gate, and
-// then runs the command. A Pin follows every change of its key, so that command cannot miss the key again.
+// No command waits for Valkey while holding the command lock. The primary pins the keys that are
+// not in memory, reads them without the lock, and then runs the command. A Pin tracks every change
+// of its key, so the command cannot miss the key a second time.
 
 // Pins returns the pins of the database. Only the primary may pin a key, since Valkey may be behind the log.
 func (d *Database) Pins() *Pins { return &d.pins }
 
-// Pins has the pinned keys of one database. The zero value has none.
+// Pins holds the pinned keys of one database. The zero value is an empty set.
 type Pins struct {
-	count atomic.Int64 // of byKey, so that writers pay one load while there are none
+	count atomic.Int64 // len(byKey), so that writers can skip the lock while nothing is pinned
 
 	mu    sync.Mutex // guards byKey and its values
 	byKey map[string]*Pin
 }
 
-// A Pin keeps the present value of a key, or its absence, whatever memory evicts.
+// A Pin holds the current value of a key, or the fact that it is absent, even if the key is evicted
+// from memory.
 type Pin struct {
 	pins    *Pins
 	key     string
 	holders int
 
 	known, found bool
-	element      cache.Element // as the tier has it
+	element      cache.Element // in the form in which the tier stores it
 }
 
-// Pin precedes a read of the key. The caller gives the result to Fill.
+// Pin starts tracking a key. The caller then reads the key from the tier, and passes the result to
+// Pin.Fill.
 func (ps *Pins) Pin(key string) *Pin {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -53,7 +56,8 @@ func (ps *Pins) Pin(key string) *Pin {
 	return p
 }
 
-// Fill does nothing if the key has changed since it was pinned.
+// Fill stores the result of reading the key from the tier. It does nothing if the pin already has a
+// value, for example from a write since the key was pinned.
 func (p *Pin) Fill(e cache.Element, found bool) {
 	p.pins.mu.Lock()
 	defer p.pins.mu.Unlock()
@@ -69,7 +73,8 @@ func (p *Pin) set(e cache.Element, found bool) {
 	}
 }
 
-// asStored returns the result of a change in the form of the tier, which knows no lifetime apart from the value.
+// asStored converts an element to the form in which the tier stores it. The tier has no separate
+// version for a TTL, so the TTL becomes a plain attribute of the value.
 func asStored(e cache.Element) cache.Element {
 	if e.State != cache.Live {
 		return cache.Element{Key: e.Key, Stamp: e.Stamp, State: cache.Tombstone}
@@ -90,7 +95,8 @@ func (p *Pin) Release() {
 	}
 }
 
-// Pinned returns what a pin knows of a key. The element may have expired.
+// Pinned returns the pinned value of a key. known is false if the key is not pinned or has not been
+// read yet. The element may have expired.
 func (ps *Pins) Pinned(key string) (e cache.Element, found, known bool) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -102,7 +108,8 @@ func (ps *Pins) Pinned(key string) (e cache.Element, found, known bool) {
 
 func (ps *Pins) recount() { ps.count.Store(int64(len(ps.byKey))) }
 
-// Note is given each change. A pin that cannot tell its result is dropped, and its holders read the key again.
+// Note applies a change to the affected pins. If the key's new value cannot be derived from the
+// change, its pin is dropped, and the holders read the key again.
 func (ps *Pins) Note(op cache.Op, e *cache.Element) {
 	if ps.count.Load() == 0 {
 		return
@@ -141,7 +148,8 @@ func (ps *Pins) Drop() {
 	ps.recount()
 }
 
-// removesMany reports whether a change is one of a range of keys.
+// removesMany reports whether a change removes a range of keys: all keys, or those of a prefix,
+// group or tag.
 func removesMany(op cache.Op, key string) bool {
 	return op != cache.Put && (op != cache.Remove || cache.IsPrefix(key))
 }

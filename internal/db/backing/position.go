@@ -21,31 +21,38 @@ import (
 )
 
 const (
-	// checkpointEvery is the time between two checkpoints while keys change. The log gets each one only at the time
-	// of the next. So memory still has the last writes of a master that crashes without a replica, and a busy
-	// collection stays on all copies, so that the log needs only its effects.
+	// checkpointEvery is the time between two checkpoints while keys change. Each checkpoint is
+	// logged one interval late, which delays the eviction of its keys. Memory thus still has the
+	// last writes if a master without a replica crashes. A busy collection also stays in memory on
+	// all hosts, so the log needs only its partial updates.
 	checkpointEvery = 100 * time.Millisecond
-	// checkpointBytes of changes cause one earlier, since memory cannot evict them.
+	// checkpointBytes is the volume of changes that triggers an early checkpoint, since changed
+	// keys cannot be evicted until then.
 	checkpointBytes = 512 << 10
-	// maxExceptions bounds the keys that a position passes although Valkey lacks them.
+	// maxExceptions bounds how many keys a position may list as exceptions, meaning older changes
+	// that Valkey does not have yet.
 	maxExceptions = 1 << 14
 	// replicaAckInterval is how often a replica of Valkey acknowledges its offset without being asked.
 	replicaAckInterval = time.Second
 )
 
-// A note carries the position of one database through the log, the files and a refill.
+// A note carries the position of one database (the version time up to which Valkey has its changes)
+// through the log, the files and a full sync.
 type note struct {
 	Stored     uint64     `json:"stored"`
 	Except     []uint32   `json:"except,omitempty"` // see store.Position
 	Watermarks watermarks `json:"beacons"`
-	Floors     [][]byte   `json:"floors,omitempty"` // as fields; a name need not be UTF-8
-	AllFloors  bool       `json:"all_floors,omitempty"`
+	// range tombstones as hash fields; bytes, because a name need not be UTF-8
+	Floors    [][]byte `json:"floors,omitempty"`
+	AllFloors bool     `json:"all_floors,omitempty"`
 }
 
-// positionNote is the first byte of a note, before its JSON. It is stored. The smaller ones are in compat.go.
+// positionNote is the first byte of an encoded note, before its JSON. The value is stored on disk.
+// Lower values are the note kinds in compat.go.
 const positionNote = 4
 
-// A checkpoint is what Valkey had at one moment.
+// A checkpoint records which changes Valkey had at one moment: the position of each database, and
+// the watermark of each master.
 type checkpoint struct {
 	watermarks watermarks
 	databases  map[*Database]*progress
@@ -64,20 +71,23 @@ func (w *writer) hurry() {
 	sleep.Wake(w.checkpointUrgent)
 }
 
-// logPosition has the next checkpoint cover a database, although none of its keys may have been written.
+// logPosition makes the next checkpoint include a database, even if none of its keys has been
+// written.
 func (w *writer) logPosition(d *Database) {
 	d.moved.Store(true)
 	sleep.Wake(w.checkpointDue)
 }
 
-// logWatermarks has a checkpoint follow. The note of any database carries the beacons.
+// logWatermarks requests a checkpoint in order to log the watermarks. Every database's note carries
+// all watermarks, so the first database will do.
 func (w *writer) logWatermarks() {
 	if all := *w.tier.databases.Load(); len(all) > 0 {
 		w.logPosition(all[0])
 	}
 }
 
-// logCheckpoints runs until ctx ends.
+// logCheckpoints logs a checkpoint whenever one is requested, and then evicts the keys that it has
+// released. It runs until ctx ends.
 func (w *writer) logCheckpoints(ctx context.Context) {
 	for {
 		select {
@@ -85,12 +95,14 @@ func (w *writer) logCheckpoints(ctx context.Context) {
 			return
 		case <-w.checkpointDue:
 		}
-		w.tier.inGroup(w.term, w.logCheckpoint) // it fails only with the term
+		w.tier.inGroup(w.term, w.logCheckpoint) // fails only when the term has ended
 		w.tier.c.Replicator.Calls.Flush()
 		pause := checkpointEvery
 		for _, d := range *w.tier.databases.Load() {
 			d.table.Evict()
-			if d.table.Overfull() { // MaxObjects or MaxBytes may be less than a few writes
+			// Checkpoint again soon, since MaxObjects or MaxBytes may allow fewer keys than are
+			// written in one interval.
+			if d.table.Overfull() {
 				pause = poll
 			}
 		}
@@ -98,10 +110,13 @@ func (w *writer) logCheckpoints(ctx context.Context) {
 	}
 }
 
-// logCheckpoint logs the prepared checkpoint, and prepares the next. No write runs meanwhile.
+// logCheckpoint logs the prepared checkpoint, and prepares the next. The caller holds the command
+// lock exclusively.
 func (w *writer) logCheckpoint() error {
 	w.mu.Lock()
-	defer w.mu.Unlock() // a rewind must find the positions that belong to the logged beacons
+	// Hold the lock throughout, so that rewindLocked never sees the new watermarks with the old
+	// positions.
+	defer w.mu.Unlock()
 	due := w.prepared
 	w.prepared, w.unlogged = w.prepareLocked(), 0
 	if w.prepared != nil {
@@ -130,8 +145,9 @@ func (w *writer) logCheckpoint() error {
 	return nil
 }
 
-// prepareLocked returns nil if no position has moved. A key that has waited for long becomes an exception. Otherwise one
-// master that is down would keep the keys of all others in memory.
+// prepareLocked returns a checkpoint of what Valkey has now, or nil if no position has moved. A key
+// that has waited for long is listed as an exception instead of holding back the position.
+// Otherwise one master that is down would keep the keys of all other masters in memory.
 func (w *writer) prepareLocked() *checkpoint {
 	now, overdue := w.tier.now(), time.Now().Add(-checkpointEvery)
 	next := &checkpoint{watermarks{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*progress{}}
@@ -144,11 +160,14 @@ func (w *writer) prepareLocked() *checkpoint {
 	if len(next.databases) == 0 {
 		return nil
 	}
+	// Exclude the writes that the masters have not stored.
 	for _, c := range w.changes {
 		if !c.isStored() {
 			next.exclude(c, c.oldest(), c.first.round.began.After(overdue))
 		}
 	}
+	// Exclude the writes that Valkey's replicas have not acknowledged. Without WAIT, replicas
+	// acknowledge only once a second, so allow for that delay.
 	for _, l := range w.lanes {
 		overdue := overdue
 		if l.lacksWait() {
@@ -166,8 +185,8 @@ func (w *writer) prepareLocked() *checkpoint {
 	return next
 }
 
-// exclude keeps a checkpoint from covering the write of a key at a version time. The position stays before a young write,
-// and names an older one as an exception.
+// exclude keeps a checkpoint from covering the write of a key at a version time. A recent (young)
+// write holds back the position. An older write is listed as an exception, unless the list is full.
 func (cp *checkpoint) exclude(c *change, time uint64, young bool) {
 	p := cp.databases[c.db]
 	if p == nil {
@@ -189,14 +208,14 @@ func (d *Database) setPosition(p *store.Position) {
 	d.old.dropStored(p)
 }
 
-// note returns the position in force as a text.
+// note encodes the database's current position, with the watermarks and range tombstones.
 func (d *Database) note() string {
 	p := d.table.TierPosition()
 	n := note{Stored: p.Time, Except: slices.Collect(maps.Keys(p.Except)), Watermarks: *d.tier.watermarks.Load(), AllFloors: d.floors.whole.Load()}
 	for _, field := range d.floors.fields() {
 		n.Floors = append(n.Floors, []byte(field))
 	}
-	text, _ := json.Marshal(n) // it has only texts and numbers
+	text, _ := json.Marshal(n) // cannot fail for strings and numbers
 	return string(rune(positionNote)) + string(text)
 }
 
@@ -208,6 +227,7 @@ func parseNote(text string) (n note, err error) {
 	return n, nil
 }
 
+// readNote applies an encoded position from the log, the files or a full sync.
 func (d *Database) readNote(text string) error {
 	body, isPosition := strings.CutPrefix(text, string(rune(positionNote)))
 	if !isPosition {
@@ -226,6 +246,8 @@ func (d *Database) readNote(text string) error {
 	if n.Watermarks.At >= d.tier.watermarks.Load().At {
 		d.tier.watermarks.Store(&n.Watermarks)
 	}
+	// Take the note's range tombstones. If the note is from a different tier, keep only those that
+	// are still unwritten.
 	sameTier := n.Watermarks.Owner == d.tier.link.Load().owner
 	for _, field := range n.Floors {
 		if k, stamp, ok := format.ParseFloor(string(field)); ok && (sameTier || p.Lacks("", stamp.Time)) {
@@ -236,14 +258,15 @@ func (d *Database) readNote(text string) error {
 	return nil
 }
 
-// appendNote writes a record that builds without notes ignore. The sink may be nil.
+// appendNote writes a note to the journal, as a record that builds without notes ignore. The sink
+// may be nil.
 func appendNote(to journal.Sink, text string) {
 	if to != nil {
 		to.Append(journal.Touched, cache.Change{Op: cache.Remove, Element: cache.Element{Value: cache.Value{Bytes: text}}})
 	}
 }
 
-// Follow is given each position of the primary's log, and does not keep the text.
+// Follow applies a position from the primary's log on a replica. It does not retain text.
 func (d *Database) Follow(text string) error {
 	before := d.tier.watermarks.Load()
 	if err := d.readNote(text); err != nil {
@@ -253,7 +276,9 @@ func (d *Database) Follow(text string) error {
 	if after.Losses != before.Losses {
 		d.tier.repairDue.Store(true)
 	}
-	for _, b := range after.All { // as the next primary, this host must not use a master that the log has left behind
+	// Tell the client about new masters, so that this host does not use a replaced master if it
+	// becomes the primary.
+	for _, b := range after.All {
 		known := slices.ContainsFunc(before.All, func(old watermark) bool { return old.Slot == b.Slot && old.Addr == b.Addr })
 		if !known && b.Addr != "" {
 			d.tier.Client().Expect(b.Slot, b.Addr)
@@ -264,10 +289,11 @@ func (d *Database) Follow(text string) error {
 	return nil
 }
 
-// Export precedes the keys of a snapshot or a refill, so that its reader can evict while it takes them.
+// Export writes the position before the keys of a snapshot or a full sync, so that the reader can
+// evict keys while it loads them.
 func (d *Database) Export(to journal.Output) error {
 	to.Begin(d.name)
-	if d.table.TierPosition() != nil { // else the tier has just ended
+	if d.table.TierPosition() != nil { // The position is nil if the tier has just been turned off.
 		appendNote(to, d.note())
 	}
 	to.End()
@@ -275,10 +301,12 @@ func (d *Database) Export(to journal.Output) error {
 	return to.Flush()
 }
 
-// Restore is given each record of the files or of a refill, before the table is.
+// Restore must be called for each record of the files or of a full sync, before the table applies
+// the record.
 func (d *Database) Restore(kind byte, c *cache.Change, stage Stage) error {
 	switch e := &c.Element; {
-	case stage == Copying && e.Key == "" && strings.HasPrefix(e.Value.Bytes, string(rune(changeNote))): // it may be from an earlier tier
+	// Ignore a change recorded by release 173fc03f, which may belong to an earlier tier.
+	case stage == Copying && e.Key == "" && strings.HasPrefix(e.Value.Bytes, string(rune(changeNote))):
 		return nil
 	case kind == journal.Touched && e.Key == "":
 		return d.readNote(e.Value.Bytes)
@@ -290,8 +318,9 @@ func (d *Database) Restore(kind byte, c *cache.Change, stage Stage) error {
 	return nil
 }
 
-// NoteDamage follows files that have lost records. They may lack a floor, and may have a part of a collection under the
-// stamp of the whole. So collections are left to the comparison, which replaces no version that Valkey has.
+// NoteDamage records that the files have lost records. A range tombstone may be missing, and a
+// collection may be incomplete although its stamp is current. The scan therefore skips collections,
+// and leaves them to the comparison, which never overwrites a version that Valkey has.
 func (d *Database) NoteDamage() {
 	d.floors.whole.Store(false)
 	d.damaged.Store(true)

@@ -11,7 +11,8 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// What concerns all keys of a prefix, when a cluster begins or ends to use it.
+// These functions act on all keys under a Valkey key prefix, when a cluster starts or stops using
+// the prefix.
 
 // Regions returns the names of the regions that have keys in Valkey.
 func Regions(ctx context.Context, c *masters.Client) ([]string, error) {
@@ -27,7 +28,8 @@ func Regions(ctx context.Context, c *masters.Client) ([]string, error) {
 	return slices.Sorted(maps.Keys(regions)), err
 }
 
-// Clear deletes the keys and floors of the prefix. It names each version, so a command that arrives late deletes no newer one.
+// Clear deletes the keys and range tombstones under the prefix. It deletes each version by name, so
+// that a command which arrives late cannot delete a newer version.
 func Clear(ctx context.Context, c *masters.Client) error {
 	return c.Walk(ctx, c.Prefix+":", func(names []string) error {
 		var reads, deletions []masters.Command
@@ -48,7 +50,7 @@ func Clear(ctx context.Context, c *masters.Client) error {
 	})
 }
 
-// Owner returns the Setting.Owner that the prefix has, or "".
+// Owner returns the Setting.Owner that is stored under the prefix, or "".
 func Owner(ctx context.Context, c *masters.Client) (string, error) {
 	reply := c.Do(ctx, masters.Command{"HGETALL", c.OwnerKey()})[0]
 	fields, _ := reply.AsStrMap()

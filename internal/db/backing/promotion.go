@@ -10,9 +10,9 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// When slots move, Valkey copies their keys between masters by itself. The hosts' memory may not have those keys, and no
-// watermark covers them until the move has ended. If a master is replaced in that time, only Valkey can show whether the
-// new master has them.
+// When slots move, Valkey copies their keys between masters without the writer. The hosts may not
+// have those keys in memory, and no watermark covers them until the move has finished. If a master
+// is replaced during a move, only Valkey can show whether the new master has the keys.
 //
 // A plain CLUSTER FAILOVER waits until the replica has everything, whereas FORCE and TAKEOVER do not. The Cluster looks
 // the same after all three. The difference shows on the old master when it becomes a replica: Valkey allows it a partial
@@ -30,7 +30,9 @@ type promotion struct {
 	History string `json:"history"` // its master_replid before the failover
 }
 
-// outcome is given the present state of the old master. decided is false until that server has synced with its successor.
+// outcome reports whether the new master received the old master's whole replication stream, given
+// the old master's current state. decided is false until the old master has synced with its
+// successor or restarted.
 func (p promotion) outcome(old masters.Replication) (complete, decided bool) {
 	if old.Run == p.Run && old.History == p.History {
 		return false, false
@@ -58,8 +60,8 @@ func (w *writer) checkMovedKeys(ctx context.Context, last watermark, next *water
 		return nil
 	}
 
-	// A move may have begun since the last examination, and a promoted replica may know nothing of it. The master at the
-	// other end of the move still does.
+	// A move may have begun since the last examination, and a promoted replica may be unaware of
+	// it. Ask all masters, since the master at the other end of the move still knows.
 	moving := next.Moved != 0 || w.IsMovingSlotsWith(ctx, last.Share.Node, next.Share.Node)
 	if !moving {
 		return nil

@@ -12,7 +12,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Fetch reads a key that memory lacks. Only the primary may call it, since Valkey may be behind the log.
+// Fetch reads a key that is not in memory. Only the primary may call it, since Valkey may be behind
+// the log.
 func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
 	if e, found, known := d.pins.Pinned(key); known {
 		return e, found, nil
@@ -27,10 +28,14 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 	}
 	d.db.LogWholeUpTo(e.Stamp.Time)
 	w := d.tier.current()
-	if w != nil && d.table.TierPosition().Lacks(key, e.Stamp.Time) { // memory could not evict it again
+	// The version is newer than the position, so it could not be evicted until a new position is
+	// logged.
+	if w != nil && d.table.TierPosition().Lacks(key, e.Stamp.Time) {
 		w.logPosition(d)
 	}
-	if w != nil && w.writesBack(d, &e) && w.crowded() { // each such read evicts a key that has to be written; see Evicting
+	// Slow down the read, because it may evict another key that then has to be written back (see
+	// Evicting).
+	if w != nil && w.writesBack(d, &e) && w.crowded() {
 		ctx, cancel := context.WithTimeout(ctx, checkpointEvery)
 		defer cancel()
 		w.await(ctx, 0)
@@ -41,7 +46,8 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 	return e, true, nil
 }
 
-// Look returns the newest version of a key, also if that is not served. unwritten says that Valkey may lack it.
+// Look returns the newest version of a key, even if it is expired or removed. unwritten means that
+// Valkey may not have that version yet.
 func (d *Database) Look(ctx context.Context, key string) (e cache.Element, state cache.KnownState, unwritten bool, err error) {
 	orphans := d.old.orphansOf(key)
 	e, unwritten = d.tier.current().lookUp(d.nameOf(key))
@@ -68,12 +74,14 @@ func (d *Database) stateOf(e *cache.Element) cache.KnownState {
 	return cache.KnownLive
 }
 
-// Heads returns the newest versions of some keys, as far as they are live.
+// Heads returns the metadata of the newest version of each key, and omits keys that are not live.
+// With sized it also fetches the sizes of the values.
 func (d *Database) Heads(ctx context.Context, keys []string, sized bool) ([]Head, error) {
 	if err := d.readFloors(ctx, false); err != nil {
 		return nil, err
 	}
 	heads, l := make([]Head, 0, len(keys)), d.tier.link.Load()
+	// Take unwritten versions from the writer, and ask Valkey for the other keys.
 	var asked []string
 	for _, key := range keys {
 		if e, unwritten := d.tier.current().lookUp(d.nameOf(key)); unwritten {
@@ -99,6 +107,7 @@ func (d *Database) Heads(ctx context.Context, keys []string, sized bool) ([]Head
 		}
 	}
 	replies = l.Do(ctx, commands...)
+	// The heads from Valkey are at the end of the list, in the order of the replies.
 	for i := range replies {
 		size, _ := replies[i].AsInt64() // 0 if the version has been replaced meanwhile
 		heads[len(heads)-len(replies)+i].Size = int(size)
@@ -106,7 +115,7 @@ func (d *Database) Heads(ctx context.Context, keys []string, sized bool) ([]Head
 	return heads, masters.FirstError(replies)
 }
 
-// Load passes on the live elements of some keys, in parts of a bounded size.
+// Load reads the live elements of the keys, and passes them to part in chunks of about 1 MiB.
 func (d *Database) Load(ctx context.Context, keys []string, part func([]cache.Element) error) error {
 	const partBytes = 1 << 20
 	heads, err := d.Heads(ctx, keys, true)
@@ -129,7 +138,8 @@ func (d *Database) Load(ctx context.Context, keys []string, part func([]cache.El
 	return err
 }
 
-// unwrittenKeys returns the keys that Valkey may lack, sorted. A follower knows none.
+// unwrittenKeys returns the keys that Valkey may not have yet, sorted. On a replica the result is
+// empty.
 func (d *Database) unwrittenKeys(ctx context.Context) (keys []string, err error) {
 	w, err := d.awaitWriter(ctx)
 	w.each(d, func(c *change) {
@@ -141,7 +151,8 @@ func (d *Database) unwrittenKeys(ctx context.Context) (keys []string, err error)
 	return keys, err
 }
 
-// Walk passes on each key that exists from its start to its end, once. It includes keys that have been removed.
+// Walk calls page with the keys of the database. Each key that exists throughout the walk is passed
+// once. Removed keys may be included.
 func (d *Database) Walk(ctx context.Context, page func(keys []string) error) error {
 	unwritten, err := d.unwrittenKeys(ctx)
 	if err == nil {
@@ -185,7 +196,7 @@ func (d *Database) Scan(ctx context.Context, cursor uint64, n int) (keys []strin
 	return keys, next, nil
 }
 
-// Count returns how many live keys match. It reads the names of all keys of the tier.
+// Count returns how many live keys match. It lists every key of the database in the tier.
 func (d *Database) Count(ctx context.Context, match func(key string) bool) (n int, err error) {
 	err = d.repeatAfterFailover(func() error {
 		n = 0
@@ -218,7 +229,8 @@ func (d *Database) Size(ctx context.Context) (keys int, memory int64, err error)
 	return keys, memory, err
 }
 
-// eachHead may miss keys while the tier moves them.
+// eachHead calls visit with the metadata of each live key. It may miss keys while Valkey is moving
+// slots.
 func (d *Database) eachHead(ctx context.Context, sized bool, visit func(*Head)) error {
 	err := d.Walk(ctx, func(keys []string) error {
 		heads, err := d.Heads(ctx, keys, sized)

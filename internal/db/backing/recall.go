@@ -15,22 +15,25 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// ErrNoRoom ends a Recall of keys that do not fit into memory.
+// ErrNoRoom is returned by Database.Reload if the keys do not fit into memory.
 var ErrNoRoom = errors.New("the keys do not fit into the memory of every host")
 
-// A reload gives every copy all keys, by way of the log.
+// A reload loads all keys from the tier into the memory of every host, by writing them to the log.
 type reload struct {
 	Database  *Database
 	term      *replication.Term
 	checkRoom func() error
 	progress  func(keys int)
-	evicted   uint64 // keys of the table, at the start
+	evicted   uint64 // the table's eviction count at the start
 }
 
-// Reload is the work of Returning, on the primary. No host may evict by itself meanwhile, and the primary must keep
-// nothing that it reads from the tier. checkRoom fails if a copy is full, and progress is given the keys of each step.
+// Reload loads all keys from the tier into the memory of every host. The primary calls it in the
+// stage Returning. Meanwhile no host may evict independently, and the primary must not cache its
+// other reads from the tier. checkRoom returns an error if a host is full, and progress receives
+// the number of keys of each step.
 //
-// With forced the copies must be equal already, and Recall adds only what Valkey still gives and memory has room for.
+// With forced, the hosts must already hold identical keys. Reload then adds only the keys that
+// Valkey can still return and that fit into memory.
 func (d *Database) Reload(ctx context.Context, term *replication.Term, forced bool, checkRoom func() error, progress func(keys int)) error {
 	r := reload{d, term, checkRoom, progress, d.evictions()}
 	if forced {
@@ -46,7 +49,7 @@ func (d *Database) Reload(ctx context.Context, term *replication.Term, forced bo
 }
 
 func (r reload) logRemains(ctx context.Context) error {
-	r.Database.readFloors(ctx, false) // their master may be the lost one
+	r.Database.readFloors(ctx, false) // Ignore an error, since the range tombstones may be on the lost master.
 	r.Database.floors.whole.Store(true)
 	err := r.logTier(ctx)
 	if errors.Is(err, ErrNoRoom) || errors.Is(err, masters.ErrSkipped) {
@@ -73,9 +76,9 @@ func (d *Database) evictions() uint64 {
 	return stats.Evictions
 }
 
-// logMemory logs the keys that the primary has, since the others may have evicted them.
+// logMemory logs the keys in the primary's memory, since the replicas may have evicted them.
 func (r reload) logMemory(ctx context.Context) (err error) {
-	const stepKeys, stepBytes = 512, 1 << 20 // clients wait meanwhile
+	const stepKeys, stepBytes = 512, 1 << 20 // small, because clients wait during each step
 	keys := r.Database.table.Keys(r.Database.tier.c.Now(), func(string) bool { return true })
 	for len(keys) > 0 && err == nil {
 		err = r.step(ctx, func(by *db.Writer) (done int, err error) {
@@ -91,7 +94,8 @@ func (r reload) logMemory(ctx context.Context) (err error) {
 	return err
 }
 
-// logStored stores and logs those of some keys that memory lacks. It returns the keys that may have changed meanwhile.
+// logStored loads the given keys from Valkey and logs them, skipping keys that are already in
+// memory. It returns the keys that may have changed during the read, which must be retried.
 func (r reload) logStored(ctx context.Context, keys []string) (again []string, err error) {
 	generations := r.Database.generations(keys)
 	keys = slices.DeleteFunc(keys, func(key string) bool {
@@ -118,7 +122,8 @@ func (r reload) logStored(ctx context.Context, keys []string) (again []string, e
 	return again, err
 }
 
-// step is write, and fails as soon as memory cannot keep what has been logged.
+// step calls log under the exclusive command lock, and waits for the commit. It returns ErrNoRoom
+// as soon as memory cannot hold what has been logged.
 func (r reload) step(ctx context.Context, log func(by *db.Writer) (keys int, err error)) error {
 	err := r.Database.write(ctx, r.term, func(by *db.Writer) error {
 		if r.Database.replicator.Notes.NotesWanted() {
@@ -131,8 +136,11 @@ func (r reload) step(ctx context.Context, log func(by *db.Writer) (keys int, err
 	if err != nil {
 		return err
 	}
-	lost := r.Database.evictions() > r.evicted && r.Database.table.Rule().Limit == 0 // its own limit would take the same keys from the tier
-	if lost && r.Database.table.Role() != store.Independent {                        // else a disk has them
+	// Evictions mean that memory is too small, unless the database has its own limit, which would
+	// evict keys from the tier too.
+	lost := r.Database.evictions() > r.evicted && r.Database.table.Rule().Limit == 0
+	// An Independent table has a disk that keeps the evicted keys.
+	if lost && r.Database.table.Role() != store.Independent {
 		return ErrNoRoom
 	}
 	if err := r.checkRoom(); err != nil {

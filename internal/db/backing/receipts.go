@@ -11,10 +11,11 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// A receipt lists the writes of a batch that the master has stored, and that its replicas may still lack. The position
-// does not pass those writes, and their changes stay in the writer, which sends them again if the master is replaced.
+// A receipt lists the writes of a batch that the master has stored, but that its replicas may not
+// have yet. The writer keeps these changes, and sends them again if the master is replaced. Until
+// the receipt is released, the hosts may not evict the keys.
 type receipt struct {
-	watermark uint64 // the time of the beacon that followed the batch
+	watermark uint64 // the time of the watermark that followed the batch
 	stored    time.Time
 	writes    []storedWrite
 }
@@ -24,8 +25,8 @@ type storedWrite struct {
 	unwritten
 }
 
-// confirm is given the reply to an INFO that directly followed a test of the lane's beacon. It releases the receipts
-// that the replicas have acknowledged.
+// confirmReplication releases the receipts that Valkey's replicas have acknowledged. info is the
+// reply to an INFO that directly followed a check of the lane's watermark.
 func (w *writer) confirm(ctx context.Context, l *lane, addr string, info *masters.Reply) {
 	if info.Err != nil && !masters.IsDenied(info.Err) {
 		return
@@ -39,7 +40,9 @@ func (w *writer) confirm(ctx context.Context, l *lane, addr string, info *master
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	safe, timedOut, before := l.confirmed.Time, false, l.replicas.replicaSet
-	if known { // else the master alone has to do, and the status asks for +info
+	// If INFO is refused, rely on the master alone. The status then asks the operator to allow
+	// +info.
+	if known {
 		safe, timedOut = l.replicas.observe(replication, l.confirmed.Time, time.Now(), masterConfirmed)
 	}
 	if timedOut {
@@ -82,8 +85,8 @@ func (w *writer) releaseReceiptsLocked(l *lane) {
 	w.reconcileUnreplicatedLocked()
 }
 
-// resendLocked turns the writes of a lane's receipts into pending changes again. It follows any doubt that the server
-// which has stored them is still the master, or still has them.
+// resendLocked turns the writes in a lane's receipts into pending changes again. It is called
+// whenever the server that stored them may no longer be the master, or may have lost them.
 func (w *writer) resendLocked(l *lane) {
 	for _, r := range l.receipts {
 		for _, write := range r.writes {
@@ -105,8 +108,9 @@ func (w *writer) resendLocked(l *lane) {
 	w.reconcileUnreplicatedLocked()
 }
 
-// reconcileUnreplicatedLocked adapts the bound on unreplicated bytes to the hosts' memory, and wakes the clients that wait
-// for it. No host can evict those keys, so they may take only a small part of the smallest one.
+// reconcileUnreplicatedLocked recomputes the limit on bytes that Valkey's replicas have not
+// acknowledged, and wakes the waiting clients if it is met. No host can evict those keys, so they
+// may use only an eighth of the smallest host's memory.
 func (w *writer) reconcileUnreplicatedLocked() {
 	const partOfMemory = 8
 	w.maxUnreplicated = w.MaxQueuedBytes / 2

@@ -11,23 +11,24 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// A recorder keeps which keys change while an image is made.
+// A recorder records which keys change while a Snapshot is being taken.
 type recorder struct {
 	budget *store.Budget
 
 	mu         sync.Mutex // guards the fields below; it is taken under the lock of a shard
 	changes    changes
 	keepValues bool
-	failed     bool  // changes are missing
-	charged    int64 // to the budget
+	failed     bool  // some changes were not recorded
+	charged    int64 // bytes added to budget
 }
 
 type changes struct {
-	keys   map[string]*cache.Element // the last result; nil if only the tier has it
+	// the latest value of each changed key; nil if it must be read from the tier
+	keys   map[string]*cache.Element
 	ranges []removal
 }
 
-// A removal is one of many keys.
+// A rangeRemoval removes all keys, or those of a prefix, group or tag, up to a version time.
 type removal struct {
 	op   cache.Op
 	name string
@@ -56,7 +57,7 @@ func (d *Database) endRecording(r *recorder) {
 	r.charged, r.failed = 0, true
 }
 
-// keyWeight is about what a key takes in a map, beside its name.
+// keyWeight is the approximate overhead of a map entry in bytes, excluding the key.
 const keyWeight = 64
 
 func (r *recorder) note(op cache.Op, e cache.Element) {
@@ -65,7 +66,7 @@ func (r *recorder) note(op cache.Op, e cache.Element) {
 	if r.failed {
 		return
 	}
-	key := strings.Clone(e.Key) // it may share its memory with the value
+	key := strings.Clone(e.Key) // copied, because the key may share its allocation with the value
 	if removesMany(op, key) {
 		r.changes.ranges = append(r.changes.ranges, removal{op, key, e.Stamp.Time})
 		return
@@ -98,7 +99,7 @@ func (r *recorder) pending() int {
 	return len(r.changes.keys)
 }
 
-// take returns the changes since its last call, and whether they are all.
+// take returns the changes since its last call. whole is false if some were missed.
 func (r *recorder) take() (c changes, whole bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -10,19 +10,23 @@ import (
 )
 
 const (
-	// replicaGrace is how long writes wait for a replica. A replica that Sentinel has promoted looks to its old master like
-	// one that has crashed, so this has to outlast the few seconds until Sentinel reports the new master.
+	// replicaGrace is how long writes wait for a Valkey replica to acknowledge them. A replica that
+	// Sentinel has promoted looks to its old master as if it had crashed, so the wait must outlast
+	// the few seconds until Sentinel reports the new master.
 	replicaGrace = 10 * time.Second
-	// maxReplicaGrace applies while the layout cannot be read, as when all Sentinels are down.
+	// maxReplicaGrace bounds the wait for a replica while the master's role cannot be confirmed, as
+	// when all Sentinels are down.
 	maxReplicaGrace = time.Minute
 	// rejoinTime is how long a master may be short of a replica after a failover before that is reported.
 	rejoinTime = time.Minute
-	// missingReplicaReport is how long it is reported. After that the replica is taken to have been removed on purpose.
+	// missingReplicaReport is how long a missing replica is reported. After that it is assumed to
+	// have been removed on purpose.
 	missingReplicaReport = 24 * time.Hour
 )
 
-// A replicaSet is what is known about the replicas of one master. The log carries it with the master's beacon, since the
-// next primary must not take a master that has just lost its replica for one that never had any.
+// A replicaSet is what is known about the replicas of one Valkey master. It is logged with the
+// master's watermark, so that the next primary can distinguish a master that has just lost its
+// replica from a master that never had one.
 type replicaSet struct {
 	Run string `json:"run"` // the master's process, to which Required, Syncs and CatchUp belong
 	// Required is how many replicas have to acknowledge a write. It covers all that are in sync, because a planned failover
@@ -35,34 +39,39 @@ type replicaSet struct {
 	// promoted. No write is safe until the replicas are back, or the process is still the master after replicaGrace.
 	MayBeDeposed bool `json:"may_be_deposed,omitempty"`
 
-	Usual      int   `json:"usual,omitempty"`       // the highest Required of this master and its predecessors
-	ShortSince int64 `json:"short_since,omitempty"` // since when fewer replicas than that work, in Unix ms; or 0
+	// the normal number of replicas: the most seen in sync with this master or its predecessors
+	Usual      int   `json:"usual,omitempty"`
+	ShortSince int64 `json:"short_since,omitempty"` // Unix ms since which fewer than Usual replicas work, or 0
 }
 
-// A replicaTracker decides which beacons of one master its replicas have. It does no I/O, and reads no clock.
+// A replicaTracker determines which watermarks of a master its replicas have received. It does no
+// I/O, and reads no clock.
 type replicaTracker struct {
 	replicaSet
 	history string
-	marks   []offsetMark // those that the replicas have not reached, oldest first
+	marks   []offsetMark // the marks that the replicas have not reached yet, oldest first
 }
 
-// An offsetMark says that the master's replication stream contains a beacon before an offset.
+// An offsetMark records that a replica has a watermark once it has reached an offset in the
+// master's replication stream.
 type offsetMark struct {
 	watermark, offset uint64
 	seen              time.Time
 }
 
-// observe is given the state of a master that has the given beacon. masterConfirmed is when Sentinel or the Cluster last
-// named that server as the master. It returns the latest beacon that has become safe, or 0, and whether it has stopped
-// waiting for a replica.
+// observe updates the tracker from the INFO of a master that has the given watermark.
+// masterConfirmed is when Sentinel or the Cluster last reported that server as the master. It
+// returns the latest watermark that has become safe from a failover, or 0, and whether it has
+// stopped waiting for a replica.
 func (t *replicaTracker) observe(r masters.Replication, watermark uint64, now, masterConfirmed time.Time) (safe uint64, timedOut bool) {
 	t.followProcess(r)
 	inSync := countAtLeast(r.Acked, max(t.CatchUp, 1))
 	t.Required = max(t.Required, inSync)
 	t.Usual = max(t.Usual, inSync)
 
-	// A replica that has attached and left again since the last look may have been promoted. The exception for CatchUp
-	// keeps a replica whose sync fails over and over from delaying writes each time.
+	// A replica that has attached and left again since the last INFO may have been promoted, so
+	// wait for it. Skip this after a timeout (CatchUp is set), so that a replica whose sync keeps
+	// failing does not delay writes each time.
 	if t.Required == 0 && len(r.Acked) == 0 && r.Syncs > t.Syncs && t.CatchUp == 0 {
 		t.Required = 1
 	}
@@ -74,6 +83,8 @@ func (t *replicaTracker) observe(r masters.Replication, watermark uint64, now, m
 		t.MayBeDeposed = false
 	}
 
+	// Release the marks that enough replicas have reached. If a mark is overdue, stop waiting for
+	// the slow replicas until they catch up.
 	t.marks = append(t.marks, offsetMark{watermark, r.Offset, now})
 	for len(t.marks) > 0 {
 		mark := t.marks[0]
@@ -105,7 +116,8 @@ func (t *replicaTracker) followProcess(r masters.Replication) {
 	}
 }
 
-// noteShortage counts a replica in a full sync as working, since that can take long after an ordinary failover.
+// noteShortage records since when fewer replicas than usual are working. A replica in a full sync
+// counts as working, since a full sync can take long after an ordinary failover.
 func (t *replicaTracker) noteShortage(r masters.Replication, now time.Time) {
 	stuck := countAtLeast(r.Acked, 1) - countAtLeast(r.Acked, max(t.CatchUp, 1))
 	working := len(r.Acked) - stuck
@@ -122,7 +134,8 @@ func (t *replicaTracker) noteShortage(r masters.Replication, now time.Time) {
 	}
 }
 
-// forgetWatermarks follows a change of the master that has taken beacons back. The marks still time the replicas.
+// forgetWatermarks clears the watermarks of the pending marks after the master has rolled back. The
+// marks are kept, because they still measure how long the replicas lag.
 func (t *replicaTracker) forgetWatermarks() {
 	for i := range t.marks {
 		t.marks[i].watermark = 0

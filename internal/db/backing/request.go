@@ -19,27 +19,29 @@ const (
 	Show      Action = "show"
 	TurnOn    Action = "on"
 	TurnOff   Action = "off"
-	Sync      Action = "sync"      // it is answered when Database.Sync has returned for a region
-	Confirm   Action = "confirm"   // the same for Database.Confirm
-	Recompare Action = "recompare" // a follower has written keys that Valkey had lost
+	Sync      Action = "sync"      // runs Database.Sync for one database
+	Confirm   Action = "confirm"   // runs Database.Confirm for one database
+	Recompare Action = "recompare" // a replica has written back keys that Valkey had lost
 )
 
-// A Request is that of the service replication.Tiers.
+// A Request is sent to the primary through the service replication.Tiers.
 type Request struct {
 	Action Action `json:"action"`
 
-	// Of TurnOn.
+	// These fields apply to TurnOn.
 	Server  Server `json:"server,omitzero"`
-	Merge   bool   `json:"merge,omitempty"`   // the keys that the prefix has become the cluster's
-	Replace bool   `json:"replace,omitempty"` // they are deleted
-	Force   bool   `json:"force,omitempty"`   // the server takes the place of the present one, although it lacks its keys; for TurnOff see Setting.Forced
+	Merge   bool   `json:"merge,omitempty"`   // adopt the keys that already exist under the prefix
+	Replace bool   `json:"replace,omitempty"` // delete the keys that already exist under the prefix
+	// switch to the server although it does not have the current tier's keys; for TurnOff see
+	// Setting.Forced
+	Force bool `json:"force,omitempty"`
 
-	// Of Sync and Confirm.
+	// These fields apply to Sync, Confirm and Recompare.
 	Region string `json:"region,omitempty"`
-	Whole  bool   `json:"whole,omitempty"` // a primary of 173fc03f is to log whole values for two seconds
+	Whole  bool   `json:"whole,omitempty"` // asks a primary of release 173fc03f to log whole values for two seconds
 }
 
-// ParseRequest decodes and checks one.
+// ParseRequest decodes and validates a Request.
 func ParseRequest(text []byte) (r Request, err error) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		return r, err
@@ -55,32 +57,33 @@ func ParseRequest(text []byte) (r Request, err error) {
 	return r, r.Server.Check()
 }
 
-// A Report is the reply to a Request: the state after it.
+// A Report is the reply to a Request, and describes the tier after the request.
 type Report struct {
 	Stage   Stage    `json:"stage"`
 	Servers []string `json:"servers,omitempty"`
 	Prefix  string   `json:"prefix,omitempty"`
 	Progress
-	Undone  string `json:"undone,omitempty"`  // see Setting
-	Forced  bool   `json:"forced,omitempty"`  // likewise; in the stage Off, Keys then counts what is kept
-	Warning string `json:"warning,omitempty"` // what can cost the server of TurnOn its keys
+	Undone string `json:"undone,omitempty"` // see Setting.Undone
+	// see Setting.Forced; in the stage Off, Keys then counts the keys that were kept
+	Forced  bool   `json:"forced,omitempty"`
+	Warning string `json:"warning,omitempty"` // for TurnOn: server settings that risk losing keys
 
 	Refusal string `json:"refusal,omitempty"` // why the request has had no effect
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-// Progress is that of Copying or Returning.
+// Progress shows how far the stage Copying or Returning has come.
 type Progress struct {
 	Keys    int    `json:"keys,omitempty"`
 	Total   int    `json:"total,omitempty"`   // 0 if it is not known
-	Waiting string `json:"waiting,omitempty"` // why the stage does not go on at present
+	Waiting string `json:"waiting,omitempty"` // why the stage cannot currently proceed
 }
 
 var errUnsuited = errors.New("this host has no copy of the data")
 
-// Ask has the primary answer a request.
+// Ask sends a request to the primary, and returns its report.
 func Ask(ctx context.Context, o *replication.Replicator, r Request) (report Report, err error) {
-	request, _ := json.Marshal(r) // it has only texts and numbers
+	request, _ := json.Marshal(r) // cannot fail for strings and numbers
 	reply, err := o.Calls.Do(ctx, replication.Tiers, request)
 	if errors.Is(err, replication.ErrUnsuited) {
 		return report, errUnsuited

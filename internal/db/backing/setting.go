@@ -14,10 +14,10 @@ import (
 	"lateral/ccf"
 )
 
-// SettingName is that of the shared setting.
+// SettingName is the name of the shared setting that configures the tier.
 const SettingName = "tier"
 
-// A Stage says how far the keys are in the tier; see the package comment.
+// A Stage is a step in turning the tier on or off; see the package comment.
 type Stage string
 
 // The stages.
@@ -28,27 +28,33 @@ const (
 	Returning Stage = "returning"
 )
 
-// A Setting is the tier of a cluster.
+// A Setting is the cluster-wide configuration of the tier.
 type Setting struct {
 	Stage  Stage  `json:"stage"`
 	Server Server `json:"server,omitzero"`
-	// Owner is stored in the tier too, so that another address can be known to lead to the same keys.
+	// Owner is a random ID that is also stored in Valkey. It shows whether another address leads to
+	// the same keys.
 	Owner string `json:"owner,omitempty"`
-	// Auxiliary is its name in the ccf file that the setting comes from, or "".
+	// Auxiliary is the tier's name in the ccf file that the setting comes from, or "".
 	Auxiliary string `json:"auxiliary,omitempty"`
-	// Regions says which regions have the tier, and under "" whether the others do. Without it, all ordered ones do.
+	// Regions says which databases use the tier. The entry "" is the default for those that are not
+	// listed. If the map is nil, all databases use the tier.
 	Regions map[string]bool `json:"regions,omitempty"`
-	// Since is when lateral tier on has emptied the prefix, in ms, or 0. A value that was sent before then may arrive later, and does not count.
+	// Since is when "lateral tier on" emptied the prefix, in Unix ms, or 0. Values from before that
+	// time are ignored, since commands for an earlier tier may still arrive.
 	Since int64 `json:"since,omitempty"`
-	// Began is the version time of lateral tier on, or 0. An earlier flush, which files may still have, does not cover the keys of --merge.
+	// Began is the version time of "lateral tier on", or 0. The files may still contain an earlier
+	// flush, which must not hide the keys that --merge has adopted.
 	Began uint64 `json:"began,omitempty"`
-	// Forced says that Returning gives up the keys of the masters that fail, and those for which memory has no room.
+	// Forced makes the stage Returning discard the keys on failed masters, and the keys that do not
+	// fit into memory.
 	Forced bool `json:"forced,omitempty"`
 	// Undone says why Returning has gone back to On.
 	Undone string `json:"undone,omitempty"`
 }
 
-// A Server says how the hosts reach the tier. The passwords and CA take the place of the files that Remote names.
+// A Server says how the hosts reach the tier. The passwords and the CA, if set, override the files
+// named in Remote.
 type Server struct {
 	ccf.Remote
 	Password         string `json:"password,omitempty"`
@@ -72,11 +78,11 @@ func ParseSetting(text string) (s Setting, err error) {
 
 // Text returns the value of the shared setting.
 func (s Setting) Text() string {
-	text, _ := json.Marshal(s) // it has only texts and numbers
+	text, _ := json.Marshal(s) // cannot fail for strings and numbers
 	return string(text)
 }
 
-// Covers reports whether an ordered region has the tier.
+// Covers reports whether the database with the given name uses the tier.
 func (s Setting) Covers(region string) bool {
 	covered, named := s.Regions[region]
 	return s.Stage != Off && (s.Regions == nil || covered || (!named && s.Regions[""]))
@@ -84,7 +90,7 @@ func (s Setting) Covers(region string) bool {
 
 const maxPrefix = 64
 
-// Check fails for what no server can be reached by.
+// Check validates the addresses, the key prefix and the timeouts.
 func (s Server) Check() error {
 	if len(s.Servers) == 0 {
 		return errors.New("no server is named")
@@ -106,11 +112,13 @@ func (s Server) Check() error {
 	return nil
 }
 
-// Equal ignores the lines of a file.
+// Equal reports whether two servers have the same settings, regardless of where in a ccf file they
+// were defined.
 func (s Server) Equal(other Server) bool {
 	s.Where, other.Where = nil, nil
 	return reflect.DeepEqual(s, other)
 }
 
-// Name is equal for hosts that use the same keys.
+// Name identifies the tier by its key prefix and database number, which are equal on hosts that use
+// the same keys.
 func (s Server) Name() string { return s.KeyPrefix + "/" + strconv.Itoa(s.Database) }

@@ -13,23 +13,28 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// No key has a TTL in Valkey, so the primary deletes there what has expired, was flushed, or was removed long ago.
+// Keys have no TTL in Valkey, so the primary's sweep deletes expired values, flushed keys and old
+// tombstones.
 const (
-	// expiryGrace is how long an expired value stays. It covers clocks that differ, and a follower of 173fc03f, which needs
-	// the value to repeat a renewal.
+	// expiryGrace is how long an expired value stays in Valkey. It allows for clock skew, and for a
+	// replica of release 173fc03f, which needs the value to replay the renewal of a TTL.
 	expiryGrace = time.Minute
-	// maxLateness is how long an expired version stays without its value. It hides older versions that are still on their
-	// way, which TCP gives up after about this time.
+	// maxLateness is how long after its write an expired version is kept, without its value. The
+	// version hides older writes that are still in transit, which TCP abandons after about this
+	// time.
 	maxLateness = 15 * time.Minute
-	// keptRemoved is the same for a tombstone, which also outdates the keys of hosts that start from old files.
+	// keptRemoved is how long a tombstone stays in Valkey. It hides older writes in transit, and
+	// also the stale keys of hosts that start from old files.
 	keptRemoved = time.Hour
-	// emptied ends the name of such a version without its value. It sorts after the original, and has expired by any clock.
+	// emptied is appended to the field name of an expired version whose value has been deleted. The
+	// new name sorts after the original, and has expired by any clock.
 	emptied = " life=1ms"
-	// restPart keeps the sweep to a tenth of the time, unless a flush calls for it.
+	// restPart is how many times longer the sweep pauses than it works, unless a flush has made it
+	// urgent.
 	restPart = 9
 )
 
-// sweep runs until ctx ends.
+// sweep periodically walks all keys in Valkey and deletes obsolete versions, until ctx ends.
 func (w *writer) sweep(ctx context.Context) {
 	for {
 		began := time.Now()
@@ -39,7 +44,7 @@ func (w *writer) sweep(ctx context.Context) {
 		}
 		urgent := time.Since(began) < expiryGrace/2
 		began = time.Now()
-		w.Walk(ctx, w.Prefix+":", func(names []string) error { // the next walk finds what this one misses
+		w.Walk(ctx, w.Prefix+":", func(names []string) error { // Ignore errors, since the next walk finds what this walk misses.
 			err := w.sweepPage(ctx, names)
 			if !urgent && len(w.sweepDue) == 0 {
 				sleep.For(ctx, min(restPart*time.Since(began), time.Second))
@@ -51,7 +56,8 @@ func (w *writer) sweep(ctx context.Context) {
 	}
 }
 
-// splitName returns the region and the key of a name without the prefix. Floors and beacons have no key.
+// splitName splits a Valkey key, without the prefix, into the region and the key. The key is "" for
+// the hashes of range tombstones and watermarks.
 func splitName(name string) (region, key string) {
 	escaped, key, _ := strings.Cut(name, ":")
 	region, err := url.PathUnescape(escaped)
@@ -81,10 +87,14 @@ func (w *writer) sweepPage(ctx context.Context, names []string) error {
 	if len(commands) == 0 {
 		return ctx.Err()
 	}
-	w.tier.inGroup(w.term, func() error { return nil }) // the log then has each floor that was used
+	// Wait for running commands, and then for the commit, so that no deletion relies on a flush
+	// that a failover could undo.
+	w.tier.inGroup(w.term, func() error { return nil })
 	if err := w.awaitCommit(ctx); err != nil {
 		return err
 	}
+	// Delete an expired value once its empty replacement is stored, or if Valkey is too full to
+	// store the replacement.
 	var second []masters.Command
 	for i, reply := range w.Do(ctx, commands...) {
 		if c := commands[i]; c[0] == "HSET" && (reply.Err == nil || masters.IsFull(reply.Err)) {
@@ -95,7 +105,8 @@ func (w *writer) sweepPage(ctx context.Context, names []string) error {
 	return nil
 }
 
-// appendSweep appends at most one command. All versions of a key go in one, so that no older version counts in between.
+// appendSweep appends at most one command that cleans up a key. All obsolete versions are deleted
+// in one command, so that an older version never becomes visible in between.
 func (w *writer) appendSweep(commands []masters.Command, d *Database, key string, fields []string) []masters.Command {
 	top, others := w.newest(fields)
 	top.Key = key

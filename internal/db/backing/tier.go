@@ -16,44 +16,50 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// Config is what a Tier is made from. All fields are required.
+// Config holds the dependencies of a Tier. All fields are required.
 type Config struct {
 	Replicator *replication.Replicator
 	Now        func() int64
 	Clock      *cache.Clock
-	// Observe makes all later versions follow a time.
+	// Observe advances the clock, so that all later versions are newer than the given time.
 	Observe func(time uint64)
 	// Open opens a region that has keys in Valkey, and returns its Database, or nil if it has no tier.
 	Open func(region string) *Database
-	// MayWrite reports whether every copy keeps what Valkey lacks. A host does so once it has applied the setting.
+	// MayWrite reports whether every host has applied the setting, and so keeps the keys that
+	// Valkey does not have yet.
 	MayWrite func() bool
-	// Room returns the memory for keys of the smallest host that holds them, or 0 if there is no limit.
+	// Room returns the bytes available for keys on the smallest host that holds them, or 0 if there
+	// is no limit.
 	Room func() int64
-	// ReportLoss returns nil when the cluster has stored that Valkey has lost keys.
+	// ReportLoss records in the cluster that Valkey has lost keys. It returns nil once the report
+	// is stored.
 	ReportLoss func(ctx context.Context, what string) error
 }
 
-// A Tier is one Valkey with the databases that it backs, as one host sees them. Its methods may be called concurrently.
+// A Tier is one host's handle on a Valkey deployment and the databases that it backs. Its methods
+// may be called concurrently.
 type Tier struct {
 	c          Config
 	link       atomic.Pointer[link]
-	writer     atomic.Pointer[writer]      // of the last term, or nil
-	databases  atomic.Pointer[[]*Database] // a list never changes
-	watermarks atomic.Pointer[watermarks]  // the latest of the log or the files; never nil
-	repairDue  atomic.Bool                 // the primary has found a loss, and this copy has not been compared with Valkey since
+	writer     atomic.Pointer[writer]      // the writer of the latest term, or nil
+	databases  atomic.Pointer[[]*Database] // copied on write
+	watermarks atomic.Pointer[watermarks]  // the latest from the log or the files; never nil
+	// Valkey has lost keys, and this host has not compared its memory with Valkey since
+	repairDue atomic.Bool
 }
 
-// A link is the way to Valkey under one setting.
+// A link is the Valkey client for one setting. owner, began and since are copied from the Setting,
+// and replaced is canceled when Tier.Use installs another link.
 type link struct {
 	*masters.Client
-	owner    string // see Setting
+	owner    string
 	began    uint64
 	since    int64
 	replaced context.Context
 	replace  context.CancelFunc
 }
 
-// NewTier returns a Tier without databases. Use and Run must follow.
+// NewTier returns a Tier without databases. The caller must then call Use and Run.
 func NewTier(c Config) *Tier {
 	t := &Tier{c: c}
 	t.databases.Store(new([]*Database))
@@ -61,7 +67,7 @@ func NewTier(c Config) *Tier {
 	return t
 }
 
-// Use puts a setting in force, with a client that runs. No write may run meanwhile.
+// Use applies a setting. The client must already be running, and no write may run concurrently.
 func (t *Tier) Use(s Setting, client *masters.Client) {
 	last := t.link.Load()
 	if last != nil && last.Client == client && last.owner == s.Owner && last.since == s.Since {
@@ -82,10 +88,11 @@ func (t *Tier) Use(s Setting, client *masters.Client) {
 	}
 }
 
-// Client returns the one in use.
+// Client returns the Valkey client in use.
 func (t *Tier) Client() *masters.Client { return t.link.Load().Client }
 
-// Run writes Valkey in each term of this host, until ctx ends.
+// Run writes to Valkey whenever this host is the primary, and repairs losses while it is a replica,
+// until ctx ends.
 func (t *Tier) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
@@ -102,7 +109,7 @@ func (t *Tier) Run(ctx context.Context) {
 	t.link.Load().replace()
 }
 
-// current returns the writer of the present term, or nil.
+// currentWriter returns the writer of the current term and setting, or nil.
 func (t *Tier) current() *writer {
 	w := t.writer.Load()
 	if w == nil || !w.term.IsActive() || w.link != t.link.Load() {
@@ -111,10 +118,11 @@ func (t *Tier) current() *writer {
 	return w
 }
 
-// poll is the pause of waits that are rare, or not on the path of a client.
+// poll is the polling interval for waits that are rare, or that do not delay a client.
 const poll = 2 * time.Millisecond
 
-// awaitWriter returns the writer once it knows all unwritten keys of a database. It returns nil on a follower.
+// awaitWriter returns the writer once it has found all unwritten keys of the database. It returns
+// nil on a replica.
 func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
 	for began := time.Now(); d.replicator.IsActivePrimary(); sleep.For(ctx, poll) {
 		if w := d.tier.current(); w != nil && d.scanned.Load() == w.pass.Load() {
@@ -128,7 +136,7 @@ func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
 	return nil, nil
 }
 
-// CurrentTerm returns the one in which this host is the primary, or nil.
+// CurrentTerm returns the term in which this host is the primary, or nil if it is not the primary.
 func CurrentTerm(o *replication.Replicator) *replication.Term {
 	term := o.Executor.Enter()
 	if term != nil {
@@ -139,7 +147,8 @@ func CurrentTerm(o *replication.Replicator) *replication.Term {
 
 var errDeposed = errors.New("this host is no longer the primary")
 
-// inGroup calls f while no client runs.
+// runExclusive calls f under the exclusive command lock, as one group of log entries. It returns
+// errDeposed if the term has ended.
 func (t *Tier) inGroup(term *replication.Term, f func() error) error {
 	o := t.c.Replicator
 	o.CommandLock().Lock()

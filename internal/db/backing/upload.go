@@ -13,15 +13,16 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// A large value is stored in two steps, so that it never holds up the small writes of its lane. First the lane's uploader
-// sends it on a separate connection. Then the change joins an ordinary batch, which only checks that the master has the
-// version. That check shares a connection with the beacon, so the beacon covers the value like any other.
+// A large value is stored in two steps, so that it never delays the small writes of its lane. First
+// the lane's uploader sends the value on a separate connection. Then the change joins an ordinary
+// batch, which only checks that the master has the version. That check shares a connection with the
+// watermark, so the watermark covers the value like any other.
 
 func isLarge(e *cache.Element) bool { return e.Value.Size() > masters.LargeBytes }
 
 var errUploadLost = errors.New("the master has changed while a large value was sent")
 
-// runUploader runs until ctx ends.
+// runUploader sends a lane's large values, until ctx ends.
 func (w *writer) runUploader(ctx context.Context, l *lane) {
 	for ctx.Err() == nil {
 		transfer, abort := context.WithCancel(ctx)
@@ -50,7 +51,8 @@ func (w *writer) takeUploads(l *lane, abort context.CancelFunc) batch {
 	return b
 }
 
-// upload sets the error of each item, or returns one that fails them all.
+// upload sends a batch of large values, and sets the error of each item. A returned error fails all
+// items.
 func (w *writer) upload(ctx context.Context, l *lane, b *batch) error {
 	var commands []masters.Command
 	for i := range b.items {
@@ -92,7 +94,8 @@ func (w *writer) finishUploads(b *batch, err error) {
 	}
 }
 
-// checkUploaded is given the fields that the master has for an uploaded item. A later version will do as well.
+// checkUploaded returns errUploadLost unless the master has the uploaded version or a later one.
+// fields are the versions that the master has of the key.
 func (w *writer) checkUploaded(it *item, fields []string) error {
 	if slices.Contains(fields, it.field) {
 		return nil

@@ -19,19 +19,23 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// In Valkey a key is a hash with one field for each version (package format). A writer adds a field, and deletes only
-// fields that it has seen beside a later one. So commands may arrive in any order, and twice. No hash has a TTL, since that
-// would cover versions which its sender does not know.
+// In Valkey a key is a hash with one field for each version (see package format). A writer adds a
+// field, and deletes only fields for which it has seen a later version. Commands may therefore
+// arrive in any order, or twice. No hash has a TTL, since a TTL would also expire versions that its
+// sender does not know about.
 
 // A Head is a version of a key without its value.
 type Head struct {
 	cache.Element
-	Size  int    // of the value as it is stored; 0 unless it was asked for
-	field string // "" if Valkey may lack the version, which then has its value
+	Size int // bytes of the stored value; 0 unless sizes were requested
+	// the hash field; "" for a version that is not written yet, which then includes its value
+	field string
 }
 
-// fieldOf returns the name of a version. The lifetimes of one value share its stamp. Their order is the order of the last
-// word used=, in ms, and then the order of the names. An earlier word used= decides that, which other builds read past.
+// fieldOf returns the name of the hash field for a version. Changing a TTL keeps the value's stamp,
+// so several fields can share a stamp. They are ordered by their last "used=" word, in ms, and then
+// by name. To order changes within one millisecond, the name begins with an extra "used=" word that
+// holds the TTL's version time. Other builds ignore that word, because the last one overrides it.
 func (l *link) fieldOf(e *cache.Element) string {
 	stored := asStored(*e)
 	if e.State != cache.Live {
@@ -50,16 +54,18 @@ func (l *link) fieldOf(e *cache.Element) string {
 	return fmt.Sprintf("%s used=%d %sused=%d", stamp, e.LifeTime(), words, used)
 }
 
-// idles reports whether reads prolong the life of a value.
+// hasIdleTimeout reports whether reads extend the life of a value.
 func idles(e *cache.Element) bool { return !e.Attr.Eternal && e.Attr.MaxIdle > 0 }
 
-// newest returns the version that counts among the fields of a hash, and the other versions. It is zero if there is none.
+// newest returns the winning version among the fields of a hash, or zero if there is none, and the
+// fields of the other versions.
 func (l *link) newest(fields []string) (top Head, others []string) {
 	for _, field := range fields {
 		e, err := format.ParseField(field)
 		switch {
 		case err != nil: // a field of another program
-		case e.State == cache.Live && e.Accessed < l.since: // see Setting.Since
+		// The version was written before the prefix was emptied; see Setting.Since.
+		case e.State == cache.Live && e.Accessed < l.since:
 			others = append(others, field)
 		case e.State == cache.Tombstone && slices.ContainsFunc(fields, func(f string) bool { return outlives(f, e.Stamp) }):
 			others = append(others, field)
@@ -74,8 +80,10 @@ func (l *link) newest(fields []string) (top Head, others []string) {
 	return top, others
 }
 
-// outlives reports whether a tombstone stands for the end of a TTL that the value of a field has replaced. Files that
-// have lost a renewal in a power failure cause such a tombstone. Its stamp is the successor of the TTL's version.
+// outlives reports whether a field has renewed the TTL whose expiry produced a tombstone, in which
+// case the tombstone is invalid. This happens when the files lose the renewal in a power failure,
+// and the key then expires by its old TTL. The stamp of such a tombstone is the successor of the
+// old TTL's version.
 func outlives(field string, tombstone cache.Stamp) bool {
 	_, words, _ := strings.Cut(field, " used=")
 	word, _, _ := strings.Cut(words, " ")
@@ -94,7 +102,8 @@ func appendDeletion(commands []masters.Command, name string, fields []string) []
 	return append(commands, append(masters.Command{"HDEL", name}, fields...))
 }
 
-// nameOf returns the name of a key in Valkey, or with "" the name of the floors.
+// nameOf returns the name of a key in Valkey. For "" it returns the name of the hash of range
+// tombstones.
 func (d *Database) nameOf(key string) string {
 	prefix := d.tier.Client().Prefix
 	if key == "" {
@@ -130,15 +139,16 @@ func (d *Database) read(ctx context.Context, keys ...string) ([]cache.Element, e
 	return elements, masters.FirstError(replies)
 }
 
-// floors are the removals of many keys. They hide older versions until the sweep has deleted those. Every copy knows
-// them from the log, so a read needs only the master of its own key.
+// floors holds the range tombstones of a database: removals of all keys, or of a prefix, group or
+// tag. They hide older versions until the sweep has deleted them. Every host learns the floors from
+// the log, so a read needs only the master of its own key.
 type floors struct {
-	whole atomic.Bool // they include all that Valkey has
+	whole atomic.Bool // all includes every range tombstone that Valkey has
 	mu    sync.Mutex  // guards all
 	all   format.Floors
 }
 
-// noteFloor is given each removal of many keys from the log or the files.
+// noteFloor records a range tombstone from the log or the files, unless it predates the tier.
 func (d *Database) noteFloor(op cache.Op, e *cache.Element) {
 	if e.Stamp.Time > d.tier.link.Load().began {
 		k, _ := format.FloorOf(&cache.Change{Op: op, Element: cache.Element{Key: strings.Clone(e.Key)}})
@@ -154,7 +164,8 @@ func (f *floors) raise(k format.Floor, stamp cache.Stamp) {
 	})
 }
 
-// forget drops the floors that a position has passed, or with nil all. They are then read from Valkey.
+// forget drops the range tombstones that Valkey has according to the position, or all of them if
+// stored is nil. They are read from Valkey when next needed.
 func (f *floors) forget(stored *store.Position) {
 	f.whole.Store(false)
 	f.change(func(all format.Floors) {
@@ -171,7 +182,7 @@ func (f *floors) change(edit func(format.Floors)) {
 	f.all = next
 }
 
-// get returns a map that never changes.
+// get returns the range tombstones. The map is immutable.
 func (f *floors) get() format.Floors {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -185,7 +196,8 @@ func (f *floors) fields() (fields []string) {
 	return fields
 }
 
-// readFloors adds the floors that Valkey has. Without again it does so only once.
+// readFloors merges the range tombstones from Valkey. Unless again is set, it does nothing if all
+// are already known.
 func (d *Database) readFloors(ctx context.Context, again bool) error {
 	if d.floors.whole.Load() && !again {
 		return nil

@@ -16,8 +16,10 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// A writer gives Valkey the keys that have changed after the position. It ends with its term, and passes nothing on:
-// its changes only index what every copy holds, and the next writer finds the same keys in its own memory.
+// A writer sends Valkey the keys that have changed after the position (the time up to which Valkey
+// has all changes). It lives for one term, and hands nothing over. Its changes are only an index of
+// keys that every replica holds, so the next primary's writer finds the same keys in its own
+// memory.
 type writer struct {
 	*link
 	tier  *Tier
@@ -27,48 +29,50 @@ type writer struct {
 	ended <-chan struct{}
 	// pass is replaced when Valkey may have lost writes. Each database is then scanned and compared again.
 	pass         atomic.Pointer[pass]
-	lacksPersist atomic.Bool // see keepForever
+	lacksPersist atomic.Bool // the ACL forbids PERSIST; see persistCommand
 
-	// Each of these has room for one.
+	// These channels wake the writer's goroutines. Each has capacity 1.
 	rerouteDue, scanDue, compareDue, sweepDue, checkpointDue, checkpointUrgent chan struct{}
 
-	mu       sync.Mutex         // guards what follows, and all changes, rounds and lanes; it is taken under the lock of a shard
-	changes  map[string]*change // by the name of the key in Valkey
-	parked   []*change          // those that wait for a lane, or for their next attempt
-	large    map[*change]bool   // the pending changes of more than masters.LargeBytes
-	bytes    int                // of all pending changes
-	flowing  int                // of the pending changes that have not failed
-	backlog  int                // counts the changes of a scan or comparison that have not been tried
-	found    int                // the same, with those that have failed
-	unlogged int                // bytes that have changed since the last checkpoint
-	rounds   []*round           // those that a reply may wait for
-	open     *round             // takes the next changes; may be nil
+	mu      sync.Mutex         // guards what follows, and all changes, rounds and lanes; it is taken under the lock of a shard
+	changes map[string]*change // by the name of the key in Valkey
+	parked  []*change          // changes that wait for a lane, or for a retry
+	large   map[*change]bool   // the pending changes of more than masters.LargeBytes
+	bytes   int                // size of all pending changes
+	flowing int                // size of the pending changes that have not failed
+	// number of pending changes from a scan or comparison that have not failed
+	backlog  int
+	found    int      // number of pending changes from a scan or comparison, failed or not
+	unlogged int      // bytes that have changed since the last checkpoint
+	rounds   []*round // the rounds that a reply may wait for, oldest first
+	open     *round   // the round that new changes join; may be nil
 	layout   *masters.Layout
-	lanes    map[int]*lane // by the slot of their beacon
+	lanes    map[int]*lane // by the slot of their watermark
 	byMaster map[string]*lane
-	losses   uint64      // see beacons
-	prepared *checkpoint // the next one for the log, or nil
+	losses   uint64      // see watermarks.Losses
+	prepared *checkpoint // the next checkpoint to log, or nil
 
-	stored           int           // counts the changes that wait only for replicas; see receipt
-	unreplicated     int           // their bytes
+	stored           int           // number of changes that wait only for Valkey's replicas
+	unreplicated     int           // size of the changes that wait only for Valkey's replicas
 	maxUnreplicated  int64         // above this, clients wait for the replicas
-	replicasCaughtUp chan struct{} // is closed when they no longer have to; nil unless a client waits
+	replicasCaughtUp chan struct{} // closed when clients may continue; nil unless a client waits
 }
 
-// A pass is one round of scans and comparisons.
+// A scanPass identifies one scan and comparison of all databases.
 type pass struct {
 	repairs bool // Valkey is new, or has lost keys
 }
 
-// A change is a key that Valkey may lack. It is pending until the master has its latest element, and then stored until
-// the replicas have that too. An element without a key stands for the floors of its database.
+// A keyChange tracks a key whose latest version Valkey may not have. It is "pending" until the
+// master has the latest element, and then "stored" until the master's replicas have it too. An
+// element without a key represents the range tombstones of its database.
 type change struct {
 	db      *Database
 	name    string
-	element cache.Element // the latest, which shares its value with memory
+	element cache.Element // the latest version, which shares its value with the table
 	bytes   int
-	// first is the oldest write that the master lacks, and later the oldest one since the change was sent. Their rounds
-	// are nil if there is no such write.
+	// first is the oldest write that the master does not have. later is the oldest write made since
+	// the change was sent. The round of each is nil if there is no such write.
 	first, later     unwritten
 	sent, background bool
 	err              error // of the last attempt
@@ -92,20 +96,21 @@ func (c *change) oldest() uint64 {
 }
 
 type unwritten struct {
-	time  uint64 // of its version
+	time  uint64 // the version time of the write
 	round *round
 }
 
-// A round is the changes of about one millisecond. A reply waits only for the rounds since its request began, so
-// the keys of a master that is down do not hold up later requests.
+// A changeRound groups the changes of about one millisecond. A reply waits only for the rounds
+// since its request began, so the keys of a master that is down do not delay later requests.
 type round struct {
 	began time.Time
 	last  int64 // Config.Now at its last change
-	left  int
-	done  chan struct{}
+	// left counts the writes of the round that no master has stored yet.
+	left int
+	done chan struct{}
 }
 
-// write runs a writer until its term, its setting or ctx ends.
+// runWriter runs a writer until the term ends, the setting is replaced, or ctx ends.
 func (t *Tier) write(ctx context.Context, term *replication.Term) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -121,6 +126,8 @@ func (t *Tier) write(ctx context.Context, term *replication.Term) {
 	defer t.writer.Store(nil)
 	defer w.tasks.Wait()
 
+	// The scan only reads memory, so it can start at once. Writing to Valkey must wait until all
+	// hosts have applied the setting.
 	w.tasks.Go(func() { w.scan(ctx) })
 	for !t.c.MayWrite() && ctx.Err() == nil {
 		sleep.For(ctx, poll)
@@ -135,8 +142,9 @@ func (t *Tier) write(ctx context.Context, term *replication.Term) {
 	}
 }
 
-// add is called under the lock of the key. The position does not pass the time before Valkey has the element.
-// With background it is no write of a client.
+// add queues an element for Valkey. The position does not cover the given version time until Valkey
+// has the element. background marks a key from a scan or comparison, as opposed to a client's
+// write. The caller holds the lock of the key.
 func (w *writer) add(d *Database, e cache.Element, time uint64, background bool) {
 	name, bytes := d.nameOf(e.Key), 0
 	if !background {
@@ -159,6 +167,8 @@ func (w *writer) add(d *Database, e cache.Element, time uint64, background bool)
 	} else {
 		w.countLocked(c, -1)
 	}
+	// A change that is already queued or in flight only gets the new element. If it is in flight,
+	// succeedLocked queues it again.
 	queued := !c.isStored()
 	c.element, c.bytes, c.outdated = e, bytes, false
 	if c.sent {
@@ -182,7 +192,8 @@ const changeWeight = 256
 
 func weightOf(e *cache.Element) int { return len(e.Key) + e.Value.Size() + changeWeight }
 
-// countLocked adds a change to the writer's totals, or with the sign -1 takes it out before its state changes.
+// countLocked adds a change to the writer's totals (sign 1) or subtracts it (sign -1). Callers
+// subtract a change before modifying it, and add it again afterwards.
 func (w *writer) countLocked(c *change, sign int) {
 	if c.isStored() {
 		w.stored += sign
@@ -215,15 +226,16 @@ func (w *writer) dropLocked(c *change) {
 			w.leaveLocked(r)
 		}
 	}
-	if c.abortUpload != nil { // an upload that is nearly done costs less than a new connection
+	// Delay the abort, since finishing a nearly complete upload costs less than a new connection.
+	if c.abortUpload != nil {
 		time.AfterFunc(checkpointEvery, c.abortUpload)
 	}
 	c.dropped, c.element.Value = true, cache.Value{}
 	c.db.moved.Store(true)
 }
 
-// dropFlushed discards the changes that a flush of their database has removed. The floor of the flush hides whatever
-// Valkey has of those keys, and precedes any later position in the log.
+// dropFlushed discards the changes that a flush of their database has removed. The flush's range
+// tombstone hides whatever Valkey has of those keys, and precedes any later position in the log.
 func (w *writer) dropFlushed(d *Database) {
 	flushed := d.floors.get()[format.Floor{Op: cache.RemoveAll}]
 	w.each(d, func(c *change) {
@@ -233,6 +245,8 @@ func (w *writer) dropFlushed(d *Database) {
 	})
 }
 
+// joinRoundLocked records a write in u, and adds it to the current round unless u already belongs
+// to a round.
 func (w *writer) joinLocked(u *unwritten, version uint64) {
 	now := w.tier.c.Now()
 	if u.round != nil {
@@ -250,7 +264,7 @@ func (w *writer) joinLocked(u *unwritten, version uint64) {
 	*u = unwritten{version, w.open}
 }
 
-// releaseLocked ends the waits for a round.
+// releaseRoundLocked wakes the replies that wait for a round.
 func (w *writer) releaseLocked(r *round) {
 	if i := slices.Index(w.rounds, r); i >= 0 {
 		w.rounds = slices.Delete(w.rounds, i, i+1)
@@ -261,7 +275,7 @@ func (w *writer) releaseLocked(r *round) {
 	}
 }
 
-// leaveLocked takes one change out of a round.
+// leaveRoundLocked takes one write out of a round, and releases the round after its last write.
 func (w *writer) leaveLocked(r *round) {
 	r.left--
 	if r.left == 0 {
@@ -269,17 +283,20 @@ func (w *writer) leaveLocked(r *round) {
 	}
 }
 
-// failLocked follows a failed attempt to write a change, and schedules the next one.
+// failLocked records a failed attempt to write a change, and schedules a retry.
 func (w *writer) failLocked(c *change, err error) {
 	w.countLocked(c, -1)
 	c.err, c.sent = err, c.later.round != nil
 	w.countLocked(c, 1)
 	c.db.counts.failures.Add(1)
 	r := c.first.round
-	pause := masters.Pause(r.began) * time.Duration(1+c.element.Value.Size()/maxBatchBytes) // each attempt sends the whole value
+	// Retry large values less often, since each attempt sends the whole value.
+	pause := masters.Pause(r.began) * time.Duration(1+c.element.Value.Size()/maxBatchBytes)
 	c.retryAt = time.Now().Add(pause)
 	w.parkLocked(c)
-	if masters.IsFull(err) { // that lasts, and a client that removes keys must not wait for each
+	// A full master tends to stay full, so release the replies. Otherwise a client that deletes
+	// keys would wait for a timeout on each key.
+	if masters.IsFull(err) {
 		w.releaseLocked(r)
 		if c.later.round != nil {
 			w.releaseLocked(c.later.round)
@@ -287,7 +304,8 @@ func (w *writer) failLocked(c *change, err error) {
 	}
 }
 
-// succeedLocked follows an attempt in which the master has stored a change. The caller keeps the result in a receipt.
+// succeedLocked records that the master has stored a change, and queues the change again if its key
+// was written meanwhile. The caller puts the result in a receipt.
 func (w *writer) succeedLocked(c *change) storedWrite {
 	write := storedWrite{c, c.first}
 	c.db.counts.noteWritten(&c.element)
@@ -303,8 +321,8 @@ func (w *writer) succeedLocked(c *change) storedWrite {
 	return write
 }
 
-// await returns when the masters have the changes since a time of Config.Now, or after its time limit. If the replicas are
-// far behind, it also waits for them.
+// await waits until the masters have the changes made since the given Config.Now time, or until the
+// timeout. If Valkey's replicas are far behind, it also waits for them.
 func (w *writer) await(ctx context.Context, since int64) {
 	w.mu.Lock()
 	var waits []<-chan struct{}
@@ -313,7 +331,7 @@ func (w *writer) await(ctx context.Context, since int64) {
 			waits = append(waits, r.done)
 		}
 	}
-	w.open = nil // later changes would prolong the wait
+	w.open = nil // close the current round, so that later changes do not prolong the wait
 	if w.awaitsReplicasLocked() {
 		if w.replicasCaughtUp == nil {
 			w.replicasCaughtUp = make(chan struct{})
@@ -338,7 +356,7 @@ func (w *writer) await(ctx context.Context, since int64) {
 	}
 }
 
-// lookUp returns the latest element of a key that Valkey may lack. The writer may be nil.
+// lookUp returns the latest element of a key that Valkey may not have yet. The writer may be nil.
 func (w *writer) lookUp(name string) (e cache.Element, found bool) {
 	if w == nil {
 		return e, false
@@ -351,7 +369,7 @@ func (w *writer) lookUp(name string) (e cache.Element, found bool) {
 	return e, false
 }
 
-// outdate keeps lookUp from returning a version of which Valkey has a successor.
+// outdate keeps lookUp from returning the given version, because Valkey has a newer one.
 func (w *writer) outdate(name string, version cache.Stamp) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -374,7 +392,8 @@ func (w *writer) each(d *Database, visit func(*change)) {
 	}
 }
 
-// awaitCommit returns nil when no failover can undo what the log has now. Valkey gets nothing before that.
+// awaitCommit waits until no failover can undo what the log currently holds. The writer calls it
+// before sending changes to Valkey.
 func (w *writer) awaitCommit(ctx context.Context) error {
 	o := w.tier.c.Replicator
 	err := o.AwaitRead(ctx, o.Reads.UncommittedAny())
