@@ -13,19 +13,21 @@ import (
 	"lateral/internal/db/shared"
 )
 
-// The servers that the setting of the tier names may all be down when a host starts. So the primary publishes the nodes
-// that it finds in a Valkey Cluster. They have a shared setting of their own, since a change of the tier's ends the work of a stage.
+// The servers listed in the tier's setting may all be down when a host starts, so the primary
+// publishes the nodes that it finds in a Valkey Cluster. The nodes are a separate shared setting,
+// because any change of the tier's setting restarts the work of the current stage.
 
 const tierNodesSetting = "tier-nodes"
 
-// tierNodes is the value of that setting, as JSON.
+// tierNodes is the JSON value of the shared setting tierNodesSetting.
 type tierNodes struct {
-	Named []string `json:"named"` // the servers by which they were found
+	Named []string `json:"named"` // the configured servers through which the nodes were found
 	Owner string   `json:"owner"` // see backing.Setting
 	Found []string `json:"found"`
 }
 
-// knownTierNodes is masters.Known. The owner is published only when Valkey has it.
+// knownTierNodes implements masters.Known from the published nodes. The owner ID is published only
+// after it is stored in Valkey.
 func (t *Cluster) knownTierNodes(server backing.Server) (addrs []string, owner string) {
 	text, _ := t.Shared.Get(tierNodesSetting)
 	var nodes tierNodes
@@ -36,10 +38,10 @@ func (t *Cluster) knownTierNodes(server backing.Server) (addrs []string, owner s
 	return nodes.Found, nodes.Owner
 }
 
-// followNodes runs until ctx ends.
+// followNodes publishes the tier's nodes whenever they change, until ctx ends.
 func (w tierWork) followNodes(ctx context.Context) {
 	for ctx.Err() == nil {
-		w.publishNodes(ctx) // the next round repeats one that fails
+		w.publishNodes(ctx) // on failure, the next iteration retries
 		sleep.For(ctx, time.Second)
 	}
 }
@@ -49,7 +51,7 @@ func (w tierWork) publishNodes(ctx context.Context) error {
 	if w.state.client.Failure().Err != nil || nodes.Owner == "" {
 		return nil
 	}
-	next, _ := json.Marshal(nodes) // it has only texts
+	next, _ := json.Marshal(nodes) // cannot fail for strings
 	if text, _ := w.t.Shared.Get(tierNodesSetting); text == string(next) {
 		return nil
 	}

@@ -23,7 +23,7 @@ import (
 	"lateral/secret"
 )
 
-// newTier returns a tier that has yet to be given its setting and to be run.
+// newTier returns a new tier. The caller must apply a setting with Use, and start Run.
 func (t *Cluster) newTier() *backing.Tier {
 	return backing.NewTier(backing.Config{Replicator: t.Databases.Replicator, Now: t.Process.Now, Clock: &t.Process.Clock, Open: t.openBacked, MayWrite: t.hostsHaveTier,
 		Room: func() int64 {
@@ -36,16 +36,17 @@ func (t *Cluster) newTier() *backing.Tier {
 		}})
 }
 
-// openOwnTier opens a backing tier of the ccf that is not the cluster's.
+// openOwnTier opens a backing tier that is configured in this host's ccf file, separately from the
+// cluster's shared tier.
 func (t *Cluster) openOwnTier(c *ccf.Remote) *backing.Tier {
 	tier, s := t.newTier(), backing.Setting{Stage: backing.On, Server: backing.Server{Remote: *c}}
-	client, _ := t.connectTier(s.Server) // it ends with the node
+	client, _ := t.connectTier(s.Server) // the client stops when the node does
 	tier.Use(s, client)
 	t.Process.Remotes.Start(tier.Run)
 	return tier
 }
 
-// openBacked is backing.Config.Open.
+// openBacked implements backing.Config.Open. It creates the database if the tier covers it.
 func (t *Cluster) openBacked(region string) *backing.Database {
 	m := t.Databases.Owner.Existing(region)
 	if m == nil && t.state.Load().Covers(region) {
@@ -57,14 +58,16 @@ func (t *Cluster) openBacked(region string) *backing.Database {
 	return m.Backing()
 }
 
-// hostsHaveTier is backing.Config.MayWrite.
+// hostsHaveTier implements backing.Config.MayWrite. In the stage Copying it is false until every
+// host has announced the tier.
 func (t *Cluster) hostsHaveTier() bool {
 	state := t.state.Load()
 	lacks := func(other replication.Tier) bool { return other.Name != state.Server.Name() }
 	return state.Stage != backing.Copying || !slices.ContainsFunc(slices.Collect(maps.Values(t.Databases.Replicator.MemberList.Tiers())), lacks)
 }
 
-// connectTier returns a client that runs until stop. If a file is missing here, the status of the tier says so.
+// connectTier returns a client that runs until stop is called. If a password or certificate file is
+// unusable on this host, every dial fails with that error, so that the tier's status shows it.
 func (t *Cluster) connectTier(server backing.Server) (_ *masters.Client, stop func()) {
 	c, cert, err := t.backingConfig(server)
 	if err != nil {
@@ -94,7 +97,8 @@ func (t *Cluster) backingConfig(server backing.Server) (remote.Config, *secret.C
 	return c, cert, err
 }
 
-// probeTier is ProbeRemote for a backing tier, which needs no invalidations.
+// probeTier connects to a backing tier and returns its masters. A backing tier uses no
+// invalidations, so they are not checked.
 func probeTier(ctx context.Context, c remote.Config) ([]string, error) {
 	client := masters.New(c, masters.NoneKnown)
 	defer client.Close()
@@ -102,7 +106,9 @@ func probeTier(ctx context.Context, c remote.Config) ([]string, error) {
 	return client.Layout().Masters, err
 }
 
-// Drain precedes a stop. The last host may have no files, which would keep the writes that no client has waited for.
+// Drain waits before shutdown, for DrainTimeout at most, until the tier has all pending writes. It
+// waits only if no replica is left: the last host may have no files, and the writes would then be
+// lost.
 func (t *Cluster) Drain() {
 	if t.Databases.Replicator == nil {
 		return
@@ -121,10 +127,13 @@ func (t *Cluster) Drain() {
 	}
 }
 
-// LossSetting is cache.OrderStatus.TierLoss. As a shared setting it outlasts restarts, failovers and the tier itself.
+// LossSetting is the name of the shared setting behind cache.OrderStatus.TierLoss, which describes
+// a loss of keys in Valkey. As a shared setting it survives restarts, failovers and turning the
+// tier off.
 const LossSetting = "tier-loss"
 
-// SetLoss keeps the first loss until "" acknowledges it.
+// SetLoss records a loss of keys, unless an earlier loss is still recorded. An empty description
+// acknowledges and clears the loss.
 func (t *Cluster) SetLoss(ctx context.Context, what string) error {
 	if known, _ := t.Shared.Get(LossSetting); (known == "") == (what == "") {
 		return nil
@@ -139,8 +148,8 @@ func (t *Cluster) SetLoss(ctx context.Context, what string) error {
 	})
 }
 
-// ProbeRemote connects with a remote tier as a node would and returns the masters whose
-// invalidations arrive, or why not. See package lateral.
+// ProbeRemote connects to a remote tier as a node would, and returns its masters. For the tier of a
+// cache region it also checks that their invalidations arrive. See package lateral.
 func ProbeRemote(ctx context.Context, c *ccf.Remote) (masters []string, err error) {
 	rc, _, err := credentials.RemoteConfig(c)
 	if err != nil {

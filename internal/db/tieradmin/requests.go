@@ -22,9 +22,10 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// The requests of lateral tier, and those of an image. The primary serves them all.
+// This file handles the requests of the command "lateral tier", and those of snapshots and repairs.
+// The primary serves them all.
 
-// Ask takes a backing.Request and returns a backing.Report, both as JSON.
+// Ask sends a backing.Request to the primary, and returns its backing.Report. Both are JSON.
 func (t *Cluster) Ask(ctx context.Context, request []byte) ([]byte, error) {
 	r, err := backing.ParseRequest(request)
 	if err != nil {
@@ -69,7 +70,7 @@ func (t *Cluster) Serve(request *replication.Request) {
 		if refused, ok := errors.AsType[tierRefusal](err); ok {
 			report.Remedy = refused.remedy
 		}
-		reply, _ := json.Marshal(report) // it has only texts and numbers
+		reply, _ := json.Marshal(report) // cannot fail for strings and numbers
 		return reply
 	})
 }
@@ -85,6 +86,7 @@ func (t *Cluster) carryOutTier(ctx context.Context, r backing.Request, m *locald
 	case backing.Recompare:
 		return syncTier(ctx, m, (*backing.Database).Recompare)
 	}
+	// The remaining actions change the setting, and only one may run at a time.
 	select {
 	case t.changes <- struct{}{}:
 		defer func() { <-t.changes }()
@@ -102,6 +104,7 @@ func (t *Cluster) carryOutTier(ctx context.Context, r backing.Request, m *locald
 	if err != nil || next.Text() == state.Text() {
 		return err
 	}
+	// Wait until this host has applied the new setting, so that the report shows it.
 	defer t.awaitTier(ctx)
 	return t.publishTier(ctx, state, next)
 }
@@ -115,14 +118,15 @@ func syncTier(ctx context.Context, m *localdb.Database, sync func(*backing.Datab
 	return localdb.ErrTierChanged
 }
 
-// awaitTier returns the state once it is that of the shared setting.
+// awaitTier waits until this host has applied the current shared setting, and returns the applied
+// state.
 func (t *Cluster) awaitTier(ctx context.Context) *tierState {
 	state := t.state.Load()
 	if text, _ := t.Shared.Get(backing.SettingName); text != state.text {
 		select {
 		case <-state.replaced.Done():
 		case <-ctx.Done():
-		case <-time.After(shared.ChangeTimeout): // publishTier then fails
+		case <-time.After(shared.ChangeTimeout): // the state is then stale, so publishTier fails
 		}
 	}
 	return t.state.Load()
@@ -152,7 +156,9 @@ func (t *Cluster) tierReport() backing.Report {
 	return report
 }
 
-// turnedOn returns the setting after TurnOn. With a tier in use, that only changes how it is reached.
+// settingAfterTurnOn returns the setting that results from a TurnOn request, and prepares the
+// server. If a tier is already on, the request changes how it is reached, or with Force replaces
+// it.
 func (t *Cluster) turnedOn(ctx context.Context, state *tierState, r backing.Request, warning *string) (backing.Setting, error) {
 	const timeout, drain = 5 * time.Second, 5 * time.Second
 	r.Server.Backing, r.Server.WriteThrough, r.Server.GetOnly = true, true, false
@@ -166,6 +172,7 @@ func (t *Cluster) turnedOn(ctx context.Context, state *tierState, r backing.Requ
 		return next, nil
 	}
 	next.Server, next.Auxiliary, next.Owner = r.Server, "", cmp.Or(next.Owner, newTierOwner())
+	// Unless the tier is already on, the keys in memory must first be copied to the server.
 	prepare := moveTier
 	if next.Stage != backing.On {
 		if err := checkKeySizes(t.Databases.Owner.Databases()); err != nil {
@@ -187,7 +194,8 @@ func (t *Cluster) turnedOn(ctx context.Context, state *tierState, r backing.Requ
 	return next, err
 }
 
-// claimTier prepares a server for the keys that memory has.
+// claimTier prepares a server to receive the keys in memory. Existing keys under the prefix are
+// adopted with Merge, deleted with Replace, and otherwise cause a refusal.
 func (t *Cluster) claimTier(ctx context.Context, c *masters.Client, r backing.Request, next *backing.Setting) error {
 	next.Began = t.Process.Clock.Next(t.Process.Now()).Time
 	regions, err := backing.Regions(ctx, c)
@@ -201,10 +209,11 @@ func (t *Cluster) claimTier(ctx context.Context, c *masters.Client, r backing.Re
 	if r.Replace || t.state.Load().text != "" {
 		next.Since = t.Process.Clock.Next(t.Process.Now()).UnixMilli() + 1
 	}
-	return backing.Clear(ctx, c) // a removal of many keys may be left without any key
+	return backing.Clear(ctx, c) // even without keys, range tombstones may be left
 }
 
-// moveTier decides on a server that is to take the place of the one in use, and lacks its keys.
+// moveTier refuses to replace the tier in use by a server that does not have its keys, unless the
+// request is forced.
 func moveTier(_ context.Context, _ *masters.Client, r backing.Request, _ *backing.Setting) error {
 	if r.Force {
 		return nil
@@ -221,7 +230,8 @@ func (t *Cluster) ownerOfTier(ctx context.Context, server backing.Server) (owner
 	return owner, err
 }
 
-// visitTier connects with a server for the time of a call, which is given the owner of the prefix.
+// withTierClient opens a temporary connection to a server, and calls use with the owner ID that is
+// stored under the prefix. It adds a remedy to common connection errors.
 func (t *Cluster) visitTier(ctx context.Context, server backing.Server, use func(c *masters.Client, owner string) error) error {
 	c, _, err := t.backingConfig(server)
 	if err != nil {
@@ -248,8 +258,9 @@ func (t *Cluster) visitTier(ctx context.Context, server backing.Server, use func
 	return use(client, owner)
 }
 
-// explainSentinel is given the error of Discover. It returns a refusal if the cause is a Sentinel that was given as a
-// server, or that does not know the master's name, and otherwise nil.
+// explainSentinel turns an error of Discover into a refusal with a remedy, if the cause is a wrong
+// Sentinel configuration. Examples are a Sentinel given as a server, or an unknown master name.
+// Otherwise it returns nil.
 func explainSentinel(ctx context.Context, c *masters.Client, failure error) error {
 	names, err := c.SentinelMasters(ctx) // a Sentinel rejects Valkey's user, so the failure alone may not show what it is
 	isSentinel := err == nil || errors.Is(failure, masters.ErrSentinel)
@@ -279,7 +290,8 @@ func describeMonitored(names []string) string {
 	return ", which monitors " + strings.Join(names, ", ")
 }
 
-// turnedOff returns the setting after TurnOff. force counts only beside a master that fails, or for a return that is stuck.
+// settingAfterTurnOff returns the setting that results from a TurnOff request. force has an effect
+// only if a master is failing, or if the stage is already Returning and is stuck.
 func (t *Cluster) turnedOff(ctx context.Context, state *tierState, force bool) (backing.Setting, error) {
 	next := state.Setting
 	switch {
@@ -294,9 +306,11 @@ func (t *Cluster) turnedOff(ctx context.Context, state *tierState, force bool) (
 	next.Stage, next.Undone, next.Owner = backing.Returning, "", cmp.Or(next.Owner, newTierOwner())
 	err := tierWork{t: t, state: state}.checkFit(ctx)
 	if _, tooLarge := err.(tierRefusal); err == nil || tooLarge || (force && state.client.Failure().Err == nil) || errors.Is(err, masters.ErrMoved) {
-		next.Forced = force && err == nil && state.Stage == backing.Returning // Valkey answers, but takes no write
+		// forcing a stuck return, in which Valkey answers reads but refuses writes
+		next.Forced = force && err == nil && state.Stage == backing.Returning
 		return next, err
 	}
+	// Valkey cannot be read, so turning the tier off discards keys, which requires force.
 	next.Forced = true
 	if force {
 		return next, nil
@@ -304,7 +318,8 @@ func (t *Cluster) turnedOff(ctx context.Context, state *tierState, force bool) (
 	return next, tierRefusal{err, "bring Valkey back; or if it is lost for good, give up the keys that only it has with lateral tier off --force"}
 }
 
-// smallestRoom returns the memory for keys of the host that has least, or 0 if no host has a limit.
+// smallestRoom returns the bytes available for keys on the smallest host, and that host's name.
+// room is 0 if no host has a limit.
 func (t *Cluster) smallestRoom() (room int64, host string) {
 	room, host = t.Process.Limiter.Budget.ReplicatedCapacity(), t.Process.Host
 	if other := t.Process.Limiter.Smallest.Load(); other.Room > 0 && (room == 0 || other.Room < room) {
@@ -313,7 +328,8 @@ func (t *Cluster) smallestRoom() (room int64, host string) {
 	return room, host
 }
 
-// checkFit fails unless the smallest host has room for all keys, with a margin for the writes meanwhile.
+// checkFit returns an error unless all keys fit into the memory of the smallest host, with a margin
+// for concurrent writes.
 func (w tierWork) checkFit(ctx context.Context) error {
 	if err := w.openStored(ctx); err != nil {
 		return err

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package tieradmin turns the cluster's backing tier on and off. Each host puts the shared setting in force (setting.go).
-// The primary serves the operator's requests (requests.go), and does the work of each stage (stages.go). Package backing
-// reads and writes the keys.
+// Package tieradmin turns the cluster's backing tier on and off. Each host applies the shared
+// setting (setting.go). The primary serves the operator's requests (requests.go), and does the work
+// of each stage (stages.go). Package backing reads and writes the keys.
 package tieradmin
 
 import (
@@ -24,38 +24,45 @@ import (
 	"lateral/internal/db/shared"
 )
 
-// The backing tier of the ordered regions is a shared setting (package backing), which each host puts in force here. A
-// tier of the ccf counts until the cluster has the setting, and the primary publishes it.
+// The backing tier of the databases is configured by a shared setting (backing.Setting), which each
+// host applies here. Until the cluster has that setting, a tier in the ccf file is used, and the
+// primary publishes it as the setting.
 
-// A Cluster is one host's part in the backing tier.
+// A Cluster manages the cluster's backing tier on one host.
 type Cluster struct {
 	Process   *local.Process
 	Databases *localdb.Set
 	Shared    *shared.Store
-	Changed   func()                          // is called under the gate when regions have got or lost the tier
-	Compact   func()                          // has a snapshot written soon; nil without files
-	ownTiers  map[string]func() *backing.Tier // those of the ccf, by auxiliary; each is opened at the first call
+	// called under the command lock after the setting was applied to the databases
+	Changed func()
+	Compact func() // requests a snapshot of the files soon; nil without files
+	// the backing tiers in the ccf file, by auxiliary name; each is opened at the first call
+	ownTiers map[string]func() *backing.Tier
 
-	state   atomic.Pointer[tierState] // never nil after Open; replaced under the gate and the lock for new regions
-	OfFile  backing.Setting           // of the ccf; Off without one
-	changes chan struct{}             // is full while the primary serves a request that changes the setting
+	// never nil after Open; replaced under the command lock and Databases.Creating
+	state  atomic.Pointer[tierState]
+	OfFile backing.Setting // the tier in the ccf file; its stage is Off if there is none
+	// a semaphore, held while the primary serves a request that changes the setting
+	changes chan struct{}
 
 	mu       sync.Mutex // guards progress
 	progress backing.Progress
 }
 
-// A tierState is a setting in force.
+// A tierState is a setting that this host has applied, with the tier and the client that serve it.
 type tierState struct {
 	backing.Setting
-	text                 string          // of the shared setting; "" while there is none
-	tier                 *backing.Tier   // nil in the stage Off, and on a host without a copy
-	client               *masters.Client // likewise
+	text                 string          // the encoded shared setting; "" while there is none
+	tier                 *backing.Tier   // nil in the stage Off, and on a host that holds no replica
+	client               *masters.Client // nil whenever tier is nil
 	stopTier, stopClient func()
 	replaced             context.Context
 	replace              context.CancelFunc
 }
 
-// Open precedes the regions. It fails for a setting that it cannot read, since memory may lack keys.
+// Open applies the stored setting, and must be called before databases are opened. It fails if it
+// cannot parse the setting, since the host might otherwise mistake its cached keys for the whole
+// database.
 func (t *Cluster) Open() error {
 	t.ownTiers = map[string]func() *backing.Tier{}
 	for _, a := range t.Process.CCF.Auxiliaries {
@@ -74,7 +81,8 @@ func (t *Cluster) Open() error {
 	return nil
 }
 
-// tierOfFile returns the first backing tier that an ordered region lists.
+// tierOfFile returns the setting for the first backing tier in the ccf file that a database uses,
+// or the stage Off if there is none.
 func tierOfFile(c *ccf.Config) backing.Setting {
 	for _, a := range c.Auxiliaries {
 		if a.Remote == nil || !a.Remote.Backing || len(a.Remote.Servers) == 0 {
@@ -101,7 +109,8 @@ func tierOfFile(c *ccf.Config) backing.Setting {
 	return backing.Setting{Stage: backing.Off}
 }
 
-// wantedTier returns the state for the present setting. It keeps the connections of the last one if it can.
+// wantedTier returns the state for the current shared setting. It reuses the connections of the
+// previous state if the server is unchanged.
 func (t *Cluster) wantedTier(last *tierState) (*tierState, error) {
 	next := &tierState{Setting: t.OfFile}
 	next.text, _ = t.Shared.Get(backing.SettingName)
@@ -128,7 +137,7 @@ func (t *Cluster) wantedTier(last *tierState) (*tierState, error) {
 	return next, nil
 }
 
-// use gives the tier the setting, and starts a new tier.
+// use applies the setting to the tier, and starts the tier if it is new.
 func (s *tierState) use(n *local.Process) {
 	n.Limiter.AllBacked.Store(s.Stage == backing.On && s.Regions == nil)
 	if s.tier == nil {
@@ -140,7 +149,9 @@ func (s *tierState) use(n *local.Process) {
 	}
 }
 
-// withOwnFiles returns the server of a setting. A ccf file names files of its own host, which another may keep elsewhere.
+// withOwnFiles returns the server of a setting. If the setting comes from a ccf file, the paths of
+// passwords and certificates are taken from this host's ccf file, since they may differ between
+// hosts.
 func (t *Cluster) withOwnFiles(s backing.Setting) backing.Server {
 	if own := &t.OfFile; own.Stage != backing.Off && s.Auxiliary != "" {
 		to, from := &s.Server, &own.Server
@@ -150,7 +161,7 @@ func (t *Cluster) withOwnFiles(s backing.Setting) backing.Server {
 	return s.Server
 }
 
-// Follow puts each change of the setting in force, until ctx ends.
+// Follow applies each change of the shared setting, until ctx ends.
 func (t *Cluster) Follow(ctx context.Context) {
 	changed, stop := t.Shared.Changes()
 	defer stop()
@@ -158,7 +169,8 @@ func (t *Cluster) Follow(ctx context.Context) {
 		t.applyTier()
 		t.announceTier()
 		var again <-chan time.Time
-		if t.state.Load().Stage == backing.Copying { // the primary waits for this host to reach the tier
+		// Keep announcing, because the primary waits to hear that this host can reach the tier.
+		if t.state.Load().Stage == backing.Copying {
 			again = time.After(tierPoll)
 		}
 		select {
@@ -169,7 +181,7 @@ func (t *Cluster) Follow(ctx context.Context) {
 	}
 }
 
-// tierPoll is how often a stage that ends by itself is reviewed.
+// tierPoll is the initial interval for checking whether the stage Copying or Returning can finish.
 const tierPoll = 50 * time.Millisecond
 
 func (t *Cluster) applyTier() {
@@ -192,7 +204,8 @@ func (t *Cluster) applyTier() {
 	}
 	t.Process.Log.Info("the cluster's tier", "stage", next.Stage, "servers", next.Server.Servers, "prefix", next.Server.KeyPrefix)
 	if t.Compact != nil && last.Stage != backing.Off && next.Stage == backing.Off {
-		t.Compact() // a flush in the files would pass for one that can be undone
+		// otherwise a flush that is still in the files would look as if it could be undone
+		t.Compact()
 	}
 }
 
@@ -204,7 +217,7 @@ func (t *Cluster) switchTier(next *tierState) {
 	defer t.Databases.Creating.Unlock()
 	last := t.state.Swap(next)
 	next.use(t.Process)
-	if next.client != nil && next.client != last.client { // it may have keys that light hosts know as absent
+	if next.client != nil && next.client != last.client { // The new server may have keys that light hosts have cached as absent.
 		t.Databases.Replicator.Grants.RevokeGrants()
 	}
 	for _, m := range t.Databases.Owner.Databases() {
@@ -234,10 +247,11 @@ func (t *Cluster) Backed() bool {
 	return t.state.Load().tier != nil || slices.ContainsFunc(t.Process.CCF.Auxiliaries, backs)
 }
 
-// newTierOwner returns a backing.Setting.Owner.
+// newTierOwner returns a random ID for backing.Setting.Owner.
 func newTierOwner() string { return rand.Text() }
 
-// Give gives a region the tier that is in force, or takes it away. It needs the lock for new regions, and no write may run.
+// Give attaches the current tier to a database, or detaches it if the setting does not cover the
+// database. The caller holds Databases.Creating, and no write may run concurrently.
 func (t *Cluster) Give(m *localdb.Database) {
 	state := t.state.Load()
 	switch {
@@ -251,5 +265,6 @@ func (t *Cluster) Give(m *localdb.Database) {
 	}
 }
 
-// defaultTierName is the one that a ccf file gives the tier without a class.
+// defaultTierName is the auxiliary name of a tier that does not come from a ccf file. A ccf file
+// uses the same name for a tier without a class.
 const defaultTierName = "VC"

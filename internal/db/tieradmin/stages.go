@@ -21,9 +21,10 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// The primary's work on the tier: it publishes that of its ccf, and ends the stages Copying and Returning.
+// This file holds the primary's work on the tier. The primary publishes the tier of its ccf file,
+// and completes the stages Copying and Returning.
 
-// A tierWork is that work for one setting in one term.
+// A tierWork is the primary's work on the tier for one setting in one term.
 type tierWork struct {
 	t          *Cluster
 	replicator *replication.Replicator
@@ -31,7 +32,7 @@ type tierWork struct {
 	state      *tierState
 }
 
-// Steer runs until ctx ends.
+// Steer advances the tier through its stages whenever this host is the primary, until ctx ends.
 func (t *Cluster) Steer(ctx context.Context) {
 	o := t.Databases.Replicator
 	for o != nil && ctx.Err() == nil {
@@ -52,7 +53,8 @@ func (t *Cluster) Steer(ctx context.Context) {
 	}
 }
 
-// run returns when the term or the setting has ended.
+// run retries the work of the stage until it succeeds, and then keeps publishing the tier's nodes.
+// It returns when the term ends or the setting is replaced.
 func (w tierWork) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -93,9 +95,11 @@ func (w tierWork) step(ctx context.Context) error {
 	return errors.Join(backing.SetOwner(ctx, w.state.client, next.Owner), w.followFile(ctx))
 }
 
-// publishTier changes the setting, unless it is no longer that of a state.
+// publishTier stores next as the shared setting. It returns localdb.ErrTierChanged if the setting
+// has changed since the given state was applied.
 func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing.Setting) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shared.ChangeTimeout) // its own effect ends the caller's
+	// Detach from the caller's context, which is canceled as soon as the new setting is applied.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shared.ChangeTimeout)
 	defer cancel()
 	defer context.AfterFunc(t.Process.Life, cancel)()
 	return t.Shared.Change(ctx, func() ([]shared.Entry, error) {
@@ -106,8 +110,9 @@ func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing
 	})
 }
 
-// followFile publishes the lines of the primary's ccf if they have been edited, and lead to the same keys. No region loses
-// the tier that way, since its keys would be gone.
+// followFile publishes edits to the tier in the primary's ccf file, provided the edited server
+// holds the same keys. An edit never takes the tier away from a database, since the database would
+// lose its keys.
 func (w tierWork) followFile(ctx context.Context) error {
 	own, next := w.t.OfFile, w.state.Setting
 	if own.Stage == backing.Off {
@@ -136,7 +141,7 @@ func (w tierWork) followFile(ctx context.Context) error {
 	return w.t.publishTier(ctx, w.state, next)
 }
 
-// databases returns those that have the tier.
+// databases returns the databases that use the cluster's tier.
 func (w tierWork) databases() []*localdb.Database {
 	return slices.DeleteFunc(w.t.Databases.Owner.Databases(), func(m *localdb.Database) bool {
 		b := m.Backed.Load()
@@ -144,7 +149,8 @@ func (w tierWork) databases() []*localdb.Database {
 	})
 }
 
-// openStored opens the regions of which only the tier has keys.
+// openStored opens every database that has keys in the tier, including those that this host has not
+// used yet.
 func (w tierWork) openStored(ctx context.Context) error {
 	names, err := backing.Regions(ctx, w.state.client)
 	for _, name := range names {
@@ -153,7 +159,8 @@ func (w tierWork) openStored(ctx context.Context) error {
 	return err
 }
 
-// checkHosts fails while another host has not put the stage in force.
+// checkHosts returns an error while another host has not applied the current stage or, during
+// Copying, cannot reach the tier.
 func (w tierWork) checkHosts() error {
 	tiers := w.replicator.MemberList.Tiers()
 	for _, name := range slices.Sorted(maps.Keys(tiers)) {
@@ -167,6 +174,8 @@ func (w tierWork) checkHosts() error {
 	return nil
 }
 
+// endCopying waits until Valkey has all keys, checks that every host reaches it, and publishes the
+// stage On.
 func (w tierWork) endCopying(ctx context.Context) error {
 	if err := checkKeySizes(w.databases()); err != nil {
 		return err
@@ -192,7 +201,7 @@ func (w tierWork) endCopying(ctx context.Context) error {
 	return w.t.publishTier(ctx, w.state, next)
 }
 
-// checkKeySizes fails for a key that no tier takes.
+// checkKeySizes returns an error if a value is too large for the tier.
 func checkKeySizes(databases []*localdb.Database) (err error) {
 	for _, m := range databases {
 		table := m.Keys.Table
@@ -209,6 +218,8 @@ func checkKeySizes(databases []*localdb.Database) (err error) {
 	return err
 }
 
+// endReturning loads all keys into memory and publishes the stage Off. If the keys do not fit, it
+// goes back to On.
 func (w tierWork) endReturning(ctx context.Context) error {
 	if err := errors.Join(w.checkHosts(), w.t.checkAllCurrent()); err != nil {
 		return err
@@ -230,8 +241,9 @@ func (w tierWork) endReturning(ctx context.Context) error {
 	if err := w.t.publishTier(ctx, w.state, backing.Setting{Stage: backing.Off, Forced: next.Forced}); err != nil {
 		return err
 	}
-	for _, m := range databases { // a copy may have a key that the tier has lost
-		w.replicator.Comparisons.Compare(w.t.Process.Life, m.Keys.Name) // it refills one that differs, and is repeated regularly
+	for _, m := range databases { // Compare the replicas, since one may hold a key that the tier has lost.
+		// a replica that differs gets a full sync; the comparison also runs periodically
+		w.replicator.Comparisons.Compare(w.t.Process.Life, m.Keys.Name)
 	}
 	return nil
 }
@@ -242,7 +254,9 @@ func (w tierWork) reload(ctx context.Context) error {
 	if err := w.openStored(ctx); err != nil && (!forced || !errors.Is(err, masters.ErrSkipped)) {
 		return err
 	}
-	if forced { // each host holds other keys, and may lack the room for the primary's keys beside its own
+	// Make the hosts identical first. Each caches different keys, and may not have enough memory
+	// for the primary's keys in addition.
+	if forced {
 		if err := w.term.FullSyncAll(ctx); err != nil {
 			return err
 		}
@@ -264,7 +278,8 @@ func (w tierWork) reload(ctx context.Context) error {
 	return w.state.tier.Verify(ctx)
 }
 
-// awaitDisks keeps the setting from being on a disk before the keys are. A disk that fails is reported by itself.
+// awaitDisks waits until the reloaded keys are on the hosts' disks, so that no disk records the
+// stage Off without them. Errors are ignored, since a failing disk is reported separately.
 func (w tierWork) awaitDisks(ctx context.Context) {
 	if w.t.Databases.Files == nil {
 		return
@@ -280,7 +295,8 @@ func (w tierWork) awaitDisks(ctx context.Context) {
 	w.replicator.AwaitSynced(ctx, true, others)
 }
 
-// checkAllCurrent fails for a host that might take its part of the keys for all of them, once the tier is off.
+// checkAllCurrent returns an error if a host is not in sync. Once the tier is off, such a host
+// could mistake its cached keys for the whole database.
 func (t *Cluster) checkAllCurrent() error {
 	for _, h := range t.Databases.Replicator.View().Hosts {
 		if !h.Current && !h.Witness {

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package masters reaches the masters of a backing tier: one server, the master that Sentinels name, or a Cluster.
+// Package masters is the client for the Valkey masters of a backing tier: a single server, a master
+// monitored by Sentinel, or a Cluster.
 //
-// It routes by itself, for two reasons. The writer has to know that one process has taken a whole pipeline, which a
-// client that follows MOVED would hide. And a master that is down must hold up no request for another master.
+// The package does its own routing, for two reasons. The tier's writer must know that one process
+// has received a whole pipeline, which a client that follows MOVED would hide. And a master that is
+// down must not delay requests for other masters.
 //
 // Reads, batches of writes and large values use separate connections, so that a large value delays only other large
 // values. A request fails when its connection stops making progress, however long the transfer takes (connection.go).
@@ -24,28 +26,30 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// Known returns the nodes of the Cluster that were found earlier, for when no named node answers, and the name that
-// the cluster has stored under OwnerKey, or "".
+// Known returns the Cluster nodes that were found earlier, which are tried if no configured address
+// answers. It also returns the owner ID that is expected under OwnerKey, or "".
 type Known func() (nodes []string, owner string)
 
-// NoneKnown is for a server that is not the tier yet.
+// NoneKnown is the Known function for a server that is not the tier yet.
 func NoneKnown() (nodes []string, owner string) { return nil, "" }
 
-// A Client follows the masters while Run runs. Its methods may be called concurrently.
+// A Client sends commands to the masters, and tracks their layout while Run is running. Its methods
+// may be called concurrently.
 type Client struct {
 	*remote.Config
 	dialer *remote.Dialer
 	known  Known
-	wake   chan struct{}          // the layout may be outdated
+	wake   chan struct{}          // signals that the layout may be outdated
 	layout atomic.Pointer[Layout] // never nil
 	tasks  sync.WaitGroup
 
 	mu          sync.Mutex               // guards what follows
-	connections map[endpoint]*connection // nil after Run
+	connections map[endpoint]*connection // nil after Close
 	source      string                   // the node to ask first for the layout
 	failures    map[string]Failure       // by the address of a master; under "" while no layout is known
-	gaps        uint64
-	lookups     lookups
+	// gaps counts how often a master has recovered from a failure.
+	gaps    uint64
+	lookups lookups
 }
 
 // A Failure says since when requests have failed, and why. The zero value is none.
@@ -54,7 +58,8 @@ type Failure struct {
 	Err   error
 }
 
-// After returns the Failure after an attempt that began at a time.
+// After returns the failure state after an attempt that started at began and returned err. Success
+// clears the state.
 func (f Failure) After(began time.Time, err error) Failure {
 	if err == nil {
 		return Failure{}
@@ -62,7 +67,7 @@ func (f Failure) After(began time.Time, err error) Failure {
 	return Failure{cmp.Or(f.Since, began), err}
 }
 
-// Exceeds reports whether requests have failed for a time.
+// Exceeds reports whether requests have been failing for at least limit.
 func (f Failure) Exceeds(limit time.Duration) bool {
 	return f.Err != nil && time.Since(f.Since) >= limit
 }
@@ -76,7 +81,8 @@ func New(config remote.Config, known Known) *Client {
 	return c
 }
 
-// Run follows the masters until ctx ends, and then closes the connections.
+// Run periodically reads the layout and pings the masters. When ctx ends, it closes the
+// connections.
 func (c *Client) Run(ctx context.Context) {
 	defer c.Close()
 	for ctx.Err() == nil {
@@ -100,10 +106,10 @@ func (c *Client) Run(ctx context.Context) {
 	}
 }
 
-// Refresh has Run read the layout and test the masters at once.
+// Refresh makes Run read the layout and ping the masters at once.
 func (c *Client) Refresh() { sleep.Wake(c.wake) }
 
-// Close ends the connections. Run calls it.
+// Close closes the connections. Run calls it before returning.
 func (c *Client) Close() {
 	c.mu.Lock()
 	for to := range c.connections {
@@ -114,7 +120,7 @@ func (c *Client) Close() {
 	c.tasks.Wait()
 }
 
-// ping reads a key, because a Cluster that is down still answers PING.
+// ping checks a master by reading a key, because a Cluster that is down still answers PING.
 func (c *Client) ping(ctx context.Context, addr string) {
 	conn, began := c.connectionTo(endpoint{addr, forReads}), time.Now()
 	first := conn != nil && conn.probing.CompareAndSwap(false, true)

@@ -20,13 +20,13 @@ type purpose int
 
 const (
 	forReads      purpose = iota // shared by all requests that have no other purpose
-	forSpareReads                // takes those requests while forReads is receiving a large reply
+	forSpareReads                // replaces forReads while that connection is receiving a large reply
 	forBatches                   // the writer's batches, and its checks of the master
 	forUploads                   // large values
 	forAcks                      // WAIT, which blocks its connection
 )
 
-// An endpoint names one connection.
+// An endpoint identifies one connection.
 type endpoint struct {
 	addr    string
 	purpose purpose
@@ -44,7 +44,8 @@ type connection struct {
 	replyBytes   atomic.Int64              // received since a request last completed
 }
 
-// connectionTo returns nil after Close.
+// connectionTo returns the connection for an endpoint, and starts dialing if there is none. It
+// returns nil after Close.
 func (c *Client) connectionTo(to endpoint) *connection {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -55,7 +56,7 @@ func (c *Client) connectionTo(to endpoint) *connection {
 		conn := &connection{purpose: to.purpose, dialled: make(chan struct{})}
 		c.connections[to] = conn
 		c.tasks.Go(func() {
-			conn.client, _ = c.dialer.Dial(to.addr, conn.meter) // the next request has the same error
+			conn.client, _ = c.dialer.Dial(to.addr, conn.meter) // a dial error recurs at the next request, which reports it
 			close(conn.dialled)
 		})
 	}
@@ -139,8 +140,9 @@ func (s *meteredSocket) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Write counts as progress only where one request runs at a time. On a shared connection the kernel would keep accepting
-// new requests for a server that has stopped, and each of them would extend the wait of the earlier ones.
+// Write records progress only on connections that run one request at a time. On a shared connection
+// the kernel would keep accepting new requests for a server that has hung, and each would extend
+// the timeout of the earlier requests.
 func (s *meteredSocket) Write(p []byte) (written int, err error) {
 	const chunk = 64 << 10
 	if s.owner.purpose != forBatches && s.owner.purpose != forUploads {
@@ -157,8 +159,8 @@ func (s *meteredSocket) Write(p []byte) (written int, err error) {
 	return written, err
 }
 
-// drainTime is the extra patience for an upload. Its last bytes may sit in the buffers of the kernel or of a proxy, where
-// their progress cannot be seen.
+// drainTime returns the extra timeout for an upload. Its last bytes may sit in the buffers of the
+// kernel or of a proxy, where their progress cannot be seen.
 func drainTime(uploadBytes int) time.Duration {
 	const mostBuffered, slowestBytesPerSecond = 16 << 20, 128 << 10
 	return time.Duration(min(uploadBytes, mostBuffered)/slowestBytesPerSecond) * time.Second

@@ -7,11 +7,11 @@ import (
 	"strings"
 )
 
-// ErrFull has the words with which a server that is over its maxmemory refuses a command.
+// ErrFull has the text of the error that a server returns when it is over its maxmemory.
 var ErrFull = errors.New("OOM command not allowed when used memory > 'maxmemory'")
 
-// IsFull reports whether a server has refused a command because it is over its maxmemory. Redis 6 puts the position in
-// the script before that error.
+// IsFull reports whether a server has refused a command because it is over its maxmemory. It
+// searches the whole message, because Redis 6 prefixes errors from a script with their position.
 func IsFull(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "OOM command not allowed")
 }
@@ -23,8 +23,9 @@ for _, field in ipairs(fields) do stored = math.max(stored, redis.call('HSTRLEN'
 if #fields > 0 and #ARGV[2] <= stored + 64 then redis.call('HDEL', KEYS[1], '') end
 return redis.pcall('HSET', KEYS[1], ARGV[1], ARGV[2])`
 
-// ReplaceField returns an HSET of one field that a full server also accepts, provided the value is about no larger than
-// one that the hash already has. The caller then deletes the old field, so a list that was trimmed frees memory.
+// ReplaceField returns a command that sets one hash field even on a full server, provided the value
+// is at most 64 bytes larger than one that the hash already has. The caller then deletes the old
+// field, so trimming a list frees memory.
 func ReplaceField(key, field, value string) Command {
 	return Command{"EVAL", replaceScript, "1", key, field, value}
 }

@@ -37,10 +37,10 @@ type slotRange struct {
 	master      string
 }
 
-// Layout returns the last one that a server has given. The pointer stays the same while the layout does.
+// Layout returns the latest known layout. The pointer changes only when the layout does.
 func (c *Client) Layout() *Layout { return c.layout.Load() }
 
-// Master returns "" for a slot that has none.
+// Master returns the address of a slot's master, or "" if the slot has none.
 func (l *Layout) Master(slot int) string {
 	i := sort.Search(len(l.ranges), func(i int) bool { return l.ranges[i].last >= slot })
 	if i == len(l.ranges) || l.ranges[i].first > slot {
@@ -49,7 +49,7 @@ func (l *Layout) Master(slot int) string {
 	return l.ranges[i].master
 }
 
-// MasterOf is Master for the slot of a key.
+// MasterOf returns the address of the master that owns a key, or "".
 func (l *Layout) MasterOf(key string) string { return l.Master(Slot(key)) }
 
 // LastSlot returns the highest slot of a master, which valkey-cli moves last.
@@ -62,7 +62,8 @@ func (l *Layout) LastSlot(master string) (slot int) {
 	return slot
 }
 
-// Slot follows Valkey's Cluster specification: CRC-16/XMODEM of the key, or of its first text in braces if that is not empty.
+// Slot returns the hash slot of a key, as in Valkey's Cluster specification: CRC-16/XMODEM of the
+// key, or of its first text in braces if that is not empty.
 func Slot(key string) int {
 	_, rest, _ := strings.Cut(key, "{")
 	if end := strings.IndexByte(rest, '}'); end > 0 {
@@ -77,7 +78,7 @@ func Slot(key string) int {
 	return int(sum % Slots)
 }
 
-// tags has for each slot the smallest number that is hashed to it.
+// tags returns, for each slot, the smallest positive number that hashes to the slot.
 var tags = sync.OnceValue(func() *[Slots]int32 {
 	var all [Slots]int32
 	for n, left := 1, Slots; left > 0; n++ {
@@ -88,13 +89,15 @@ var tags = sync.OnceValue(func() *[Slots]int32 {
 	return &all
 })
 
-// OwnerField is the field of OwnerKey that names the cluster to which the prefix belongs.
+// OwnerField is the field of the hash OwnerKey that identifies the Lateral cluster which uses the
+// prefix.
 const OwnerField = "owner"
 
-// OwnerKey begins the names of all keys that belong to no database.
+// OwnerKey returns the key that stores the owner ID. It is also the prefix of all other keys that
+// belong to no database.
 func (c *Client) OwnerKey() string { return c.Prefix + ":%" }
 
-// KeyInSlot returns such a key for a slot.
+// KeyInSlot returns a key that hashes to the given slot and belongs to no database.
 func (c *Client) KeyInSlot(slot int) string { return fmt.Sprintf("%s{%d}", c.OwnerKey(), tags()[slot]) }
 
 func (c *Client) setSource(addr string) {
@@ -103,7 +106,8 @@ func (c *Client) setSource(addr string) {
 	c.source = addr
 }
 
-// Discover reads the layout from the first server that has one. One goroutine at a time calls it.
+// Discover reads the layout from the first server that can provide it. It must not be called
+// concurrently.
 func (c *Client) Discover(ctx context.Context) (first error) {
 	sources := c.sources()
 	if c.Master != "" {
@@ -123,8 +127,9 @@ func (c *Client) Discover(ctx context.Context) (first error) {
 	return first
 }
 
-// sources begins with the node that has answered last. While a master of a Cluster fails it begins with the next,
-// since that node may be cut off from the others, and know nothing of a failover.
+// sources returns the addresses to ask for the layout, starting with the node that answered last.
+// While a master of a Cluster is failing, the list starts one node later, since the last node may
+// be partitioned and unaware of a failover.
 func (c *Client) sources() []string {
 	all := slices.Clone(c.Addrs)
 	known, _ := c.known()
@@ -161,7 +166,9 @@ func (c *Client) layoutAt(ctx context.Context, addr string) (*Layout, error) {
 		return nil, fmt.Errorf("%s %w", addr, ErrSentinel)
 	case about["mode"] == "cluster":
 		return parseSlots(&c.pipeline(ctx, addr, Command{"CLUSTER", "SLOTS"})[0], addr)
-	case about["role"] == "replica": // the name of a managed server leads to its new master, but an open connection does not
+	// Reconnect, because after a failover the DNS name of a managed server points to the new
+	// master, while open connections stay with the old one.
+	case about["role"] == "replica":
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.dropLocked(addr)
@@ -185,7 +192,8 @@ func (c *Client) hello(ctx context.Context, addr string) (map[string]string, err
 	return about, reply.Err
 }
 
-// parseSlots reads rows that have a first and a last slot, the master, and its replicas.
+// parseSlots parses a reply to CLUSTER SLOTS. Each row has a first and a last slot, the master, and
+// its replicas.
 func parseSlots(reply *Reply, asked string) (*Layout, error) {
 	l := &Layout{Mode: "cluster"}
 	rows, _ := reply.ToArray()
@@ -210,8 +218,9 @@ func parseSlots(reply *Reply, asked string) (*Layout, error) {
 	return l, nil
 }
 
-// checkOwner guards against a server on which every key would seem to be absent. That may be one of several plain
-// servers that a ccf file names, or a remembered address that has passed to another Cluster.
+// checkOwner rejects an unfamiliar server that does not store this cluster's owner ID, since every
+// key would seem to be absent there. Examples are one of several standalone servers in a ccf file,
+// or a remembered address that another Cluster has taken over.
 func (c *Client) checkOwner(ctx context.Context, addr string, next *Layout) error {
 	last := c.Layout()
 	_, owner := c.known()
@@ -231,7 +240,7 @@ func (c *Client) adopt(source string, next *Layout) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.Layout()
-	if c.lookups.awaited == nil || c.lookups.started { // else Expect has just chosen the next source
+	if c.lookups.awaited == nil || c.lookups.started { // Keep the source if Expect has just chosen it for the next lookup.
 		c.source = source
 	}
 	if reflect.DeepEqual(last, next) {
@@ -240,7 +249,8 @@ func (c *Client) adopt(source string, next *Layout) {
 	c.layout.Store(next)
 	c.failures[""] = Failure{time.Now(), errors.New("no master has the slot of the key")}
 	for _, addr := range last.Masters {
-		if !slices.Contains(next.Masters, addr) { // that ends the requests which wait for it
+		// Close the connections to a former master, which fails the requests that wait for it.
+		if !slices.Contains(next.Masters, addr) {
 			c.dropLocked(addr)
 			delete(c.failures, addr)
 		}

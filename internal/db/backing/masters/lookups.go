@@ -13,7 +13,7 @@ type lookups struct {
 	confirmed time.Time // when the last successful lookup began
 	// awaited is closed when the layout has been read again after a call of Expect. It is nil unless that is pending.
 	awaited chan struct{}
-	started bool // the running lookup began after the last such call
+	started bool // the running lookup began after the last call of Expect
 }
 
 // ConfirmedAt returns when the last successful lookup of the layout began.

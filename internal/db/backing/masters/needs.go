@@ -13,11 +13,13 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// needs has each command that a backing tier sends, with the arguments of a trial that leaves nothing behind. K stands
-// for a key of the prefix. Connecting takes HELLO, and SELECT for another database than 0.
+// requiredCommands lists each command that a backing tier sends, with arguments for a trial run
+// that leaves no data behind. K is replaced by a key under the prefix. Connecting also needs HELLO,
+// and SELECT for a database other than 0.
 var needs = []string{"ping", "info server", "scan 0 COUNT 1", "hset K f v", "hkeys K", "hgetall K", "hstrlen K f", "persist K", "hdel K f", "del K"}
 
-// clusterNeeds are those that only a Cluster gets. ASKING is not last, since it changes the command after it.
+// clusterCommands lists the commands that are sent only to a Cluster. ASKING must not be last,
+// since it affects the next command.
 var clusterNeeds = []string{"asking", "cluster|slots", "cluster|nodes"}
 
 // The tier works without these commands, and uses each only in some set-ups.
@@ -76,7 +78,7 @@ func IsDenied(err error) bool {
 // Info is the text of INFO. It is "" if the server has refused that command.
 type Info string
 
-// Info asks one master.
+// Info sends INFO to one master.
 func (c *Client) Info(ctx context.Context, addr string) Info {
 	return c.Send(ctx, addr, Command{"INFO"})[0].Info()
 }
@@ -84,20 +86,21 @@ func (c *Client) Info(ctx context.Context, addr string) Info {
 // Info returns the text of a reply to INFO.
 func (r *Reply) Info() Info { return Info(r.text()) }
 
-// Field returns "" for a field that the text lacks.
+// Field returns the value of a field, or "" if it is missing.
 func (i Info) Field(name string) string {
 	_, value, _ := strings.Cut(string(i), "\n"+name+":")
 	value, _, _ = strings.Cut(value, "\r")
 	return strings.Clone(value)
 }
 
-// Number returns 0 for a field that the text lacks.
+// Number returns the value of a numeric field, or 0 if it is missing.
 func (i Info) Number(name string) uint64 {
 	n, _ := strconv.ParseUint(i.Field(name), 10, 64)
 	return n
 }
 
-// CheckPolicy fails if the master at an address evicts keys when it is full.
+// CheckPolicy returns an error if the master evicts keys when it is full. addr is used in the
+// message.
 func (i Info) CheckPolicy(addr string) error {
 	policy := i.Field("maxmemory_policy")
 	if policy == "" || policy == "noeviction" || i.Field("maxmemory") == "0" {
@@ -106,7 +109,8 @@ func (i Info) CheckPolicy(addr string) error {
 	return fmt.Errorf("%s has maxmemory-policy %s, and would drop keys", addr, policy)
 }
 
-// Examine follows Discover. It fails unless the servers can be a backing tier, and warns of what can cost them keys.
+// Examine returns an error unless the servers are suitable as a backing tier, and a warning about
+// settings that risk losing keys. Call Discover first.
 func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 	layout := c.Layout()
 	for _, addr := range c.Addrs {
@@ -126,7 +130,8 @@ func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 			return "", fmt.Errorf("%w; set it to noeviction", err)
 		}
 		err := FirstError(c.Send(ctx, addr, Command{"HSET", key, "f", "v"}, Command{"HDEL", key, "f"}))
-		// A full master passes, since --replace may free memory. So does one that has just given the trial's slot away.
+		// Accept a full master, since --replace may free memory. Also accept a redirection, which
+		// means that the trial key's slot has just moved.
 		if err != nil && !IsFull(err) && !Is(err, "MOVED", "ASK") {
 			return "", fmt.Errorf("a master takes no write: %w", err)
 		}
@@ -145,7 +150,8 @@ func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 	return strings.Join(warnings, "; "), nil
 }
 
-// checkBelongs accepts a node of a Cluster that is down, since nothing can be said of it.
+// checkBelongs returns an error if a configured address is not part of the deployment that layout
+// describes. A Cluster node that is down cannot be checked, and is accepted.
 func (c *Client) checkBelongs(ctx context.Context, addr string, layout *Layout) error {
 	if addr != c.Addrs[0] && layout.Mode == "standalone" {
 		return errors.New("the addresses are several servers, and no Cluster; name only the master, by an address that follows its failovers")

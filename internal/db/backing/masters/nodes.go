@@ -16,7 +16,7 @@ import (
 // slots. Only the line with the flag myself shows moving slots, in brackets.
 type Nodes string
 
-// Nodes asks one master. It returns "" without a Cluster, or after an error.
+// Nodes sends CLUSTER NODES to one master. It returns "" without a Cluster, or after an error.
 func (c *Client) Nodes(ctx context.Context, addr string) Nodes {
 	if c.Layout().Mode != "cluster" {
 		return ""
@@ -26,8 +26,8 @@ func (c *Client) Nodes(ctx context.Context, addr string) Nodes {
 
 // A Share describes the slots of one master.
 type Share struct {
-	Node   string `json:"node"`  // its ID, which a restart keeps
-	Slots  uint32 `json:"slots"` // a checksum
+	Node   string `json:"node"`  // the node ID, which survives a restart
+	Slots  uint32 `json:"slots"` // a checksum of the list of slots
 	Moving bool   `json:"moving,omitempty"`
 }
 
@@ -46,7 +46,9 @@ func (n Nodes) withFlag(flag string) (shares []Share) {
 // Own returns the Share of the node that has answered, or zero.
 func (n Nodes) Own() Share { return cmp.Or(n.withFlag("myself")...) }
 
-// IsOwnOrFailed is false for another node that runs or was removed, as after a planned failover.
+// IsOwnOrFailed reports whether the node with the given ID is the node that answered, or is marked
+// as failed. It is false for another node that is running or was removed, as after a planned
+// failover.
 func (n Nodes) IsOwnOrFailed(id string) bool {
 	return slices.ContainsFunc(append(n.withFlag("myself"), n.withFlag("fail")...), func(s Share) bool { return s.Node == id })
 }

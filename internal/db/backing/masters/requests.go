@@ -42,7 +42,7 @@ func (r *Reply) text() string {
 	return text
 }
 
-// FirstError returns nil if all commands have succeeded.
+// FirstError returns the first error among the replies, or nil.
 func FirstError(replies []Reply) (err error) {
 	for i := range replies {
 		err = cmp.Or(err, replies[i].Err)
@@ -50,7 +50,7 @@ func FirstError(replies []Reply) (err error) {
 	return err
 }
 
-// Is reports whether a server has answered with one of some error codes.
+// Is reports whether err is an error reply from a server with one of the given codes.
 func Is(err error, codes ...string) bool {
 	answer, answered := errors.AsType[*valkey.ValkeyError](err)
 	if !answered {
@@ -60,7 +60,8 @@ func Is(err error, codes ...string) bool {
 	return slices.Contains(codes, code)
 }
 
-// IsPassing reports whether an error is usual during a failover, a restart or a resharding.
+// IsPassing reports whether an error is transient, as is usual during a failover, a restart or a
+// resharding.
 func IsPassing(err error) bool {
 	return errors.Is(err, remote.ErrDown) || Is(err, "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY")
 }
@@ -135,17 +136,20 @@ func unanswered(commands int, why error) []Reply {
 	return slices.Repeat([]Reply{{Err: why}}, commands)
 }
 
-// Send gives a master a pipeline of small commands, on a connection that reads do not use. Valkey runs them in order.
+// Send sends a pipeline of small commands to a master, on a connection that reads do not use.
+// Valkey runs them in order.
 func (c *Client) Send(ctx context.Context, addr string, commands ...Command) []Reply {
 	return c.send(ctx, endpoint{addr, forBatches}, c.maxWait(), commands)
 }
 
-// Upload gives a master a pipeline with large values, on a connection of its own. Ending ctx aborts the transfer.
+// Upload sends a pipeline with large values to a master, on a separate connection. Canceling ctx
+// aborts the transfer.
 func (c *Client) Upload(ctx context.Context, addr string, commands ...Command) []Reply {
 	return c.send(ctx, endpoint{addr, forUploads}, c.maxWait(), commands)
 }
 
-// send follows ASK once, for the keys of a slot that is moving, and no other redirection.
+// send sends a pipeline, and follows ASK once, for the keys of a slot that is moving. MOVED only
+// triggers a refresh of the layout.
 func (c *Client) send(ctx context.Context, first endpoint, maxWait time.Duration, commands []Command) []Reply {
 	replies, addr := c.exchange(ctx, first, maxWait, commands...), first.addr
 	asked := map[string][]int{}
@@ -175,7 +179,8 @@ func (c *Client) send(ctx context.Context, first endpoint, maxWait time.Duration
 	return replies
 }
 
-// redirectedTo reads "MOVED SLOT HOST:PORT". An IPv6 host has no brackets there, and an empty one is the sender's.
+// redirectedTo returns the address in a MOVED or ASK error, such as "MOVED SLOT HOST:PORT". In
+// these errors an IPv6 host has no brackets, and an empty host means the server that replied.
 func redirectedTo(err error, from string) string {
 	to := err.Error()[strings.LastIndex(err.Error(), " ")+1:]
 	colon := strings.LastIndex(to, ":")
@@ -183,22 +188,24 @@ func redirectedTo(err error, from string) string {
 	return net.JoinHostPort(cmp.Or(strings.Trim(to[:max(colon, 0)], "[]?"), sender), to[colon+1:])
 }
 
-// The pause before a request is repeated grows between these.
+// leastPause and mostPause bound the backoff between retries.
 const leastPause, mostPause = 5 * time.Millisecond, 200 * time.Millisecond
 
-// Pause returns how long to wait before a request is repeated that was first made at a time.
+// Pause returns the backoff before retrying a request that was first made at the given time.
 func Pause(since time.Time) time.Duration {
 	return min(max(time.Since(since)/2, leastPause), mostPause)
 }
 
-// Do sends each command to the master of its key, and follows redirections. It repeats commands that meet a passing error,
-// and gives up with remote.ErrDown after Config.Timeout, unless a reply is still arriving. A master that has failed for
-// so long is not asked, so its keys fail at once.
+// Do sends each command to the master of its key, and follows redirections. It retries after
+// transient errors, and gives up with remote.ErrDown after Config.Timeout, unless a reply is still
+// arriving. Commands for a master that has already been failing for that long fail at once.
 func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 	c.AwaitLayout(ctx)
 	replies, began := unanswered(len(commands), remote.ErrDown), time.Now()
 	c.complete(ctx, commands, replies)
-	if time.Since(began) > c.Timeout+leastPause { // this process has stood still, so the time limit says nothing of Valkey
+	// Overshooting the timeout suggests that this process was paused, and not that Valkey is down,
+	// so try once more.
+	if time.Since(began) > c.Timeout+leastPause {
 		c.complete(ctx, commands, replies)
 	}
 	for i := range replies {
@@ -207,8 +214,9 @@ func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 	return replies
 }
 
-// asOutage wraps a passing error that has outlasted all retries in remote.ErrDown. To a caller, a Cluster that keeps
-// redirecting or a server that is still loading is a tier that does not answer. Other errors are returned unchanged.
+// asOutage wraps a transient error that has outlasted all retries in remote.ErrDown. To a caller, a
+// Cluster that keeps redirecting or a server that is still loading is a tier that does not answer.
+// Other errors are returned unchanged.
 func asOutage(err error) error {
 	if err == nil || !IsPassing(err) || errors.Is(err, remote.ErrDown) {
 		return err
@@ -216,7 +224,8 @@ func asOutage(err error) error {
 	return fmt.Errorf("%w: %w", remote.ErrDown, err)
 }
 
-// complete replaces the replies that have a passing error.
+// complete sends the commands whose replies hold a transient error, and retries them until
+// Config.Timeout. It updates replies in place.
 func (c *Client) complete(ctx context.Context, commands []Command, replies []Reply) {
 	began := time.Now()
 	left := func() time.Duration { return c.Timeout - time.Since(began) }
@@ -249,9 +258,10 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 // maxRedirections limits how often one attempt follows MOVED, since nodes that disagree may point at each other.
 const maxRedirections = 3
 
-// followMoved is given the indexes of the commands that the server from has answered. It sends those that got MOVED to
-// the master that the reply names, and replaces their replies. It does not wait for a new layout, because the lookup
-// may be stuck on an unreachable node, or the redirection may have arrived just before the request's deadline.
+// followMoved resends the commands at the given indexes that got a MOVED reply to the master named
+// in the reply, and updates their replies. It does not wait for a new layout, because the lookup
+// may be stuck on an unreachable node, or the redirection may have arrived just before the
+// request's deadline.
 func (c *Client) followMoved(ctx context.Context, from string, maxWait time.Duration, commands []Command, replies []Reply, indexes []int, hopsLeft int) {
 	if hopsLeft == 0 {
 		return
@@ -272,6 +282,8 @@ func (c *Client) followMoved(ctx context.Context, from string, maxWait time.Dura
 	}
 }
 
+// attempt sends the commands at the given indexes to one master. final means that a retry is
+// pointless, because the master has been failing for Config.Timeout or the client is closed.
 func (c *Client) attempt(ctx context.Context, addr string, maxWait time.Duration, commands []Command, indexes []int) (_ []Reply, final bool) {
 	if f := c.failureOf(addr); addr == "" || f.Exceeds(c.Timeout) {
 		return unanswered(len(indexes), f.Err), f.Exceeds(c.Timeout)

@@ -18,8 +18,9 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// A cursor has the cursor of one master in its upper bits. Below it is the index of that master, plus a checksum of the
-// list of masters, so that a scan starts again if the list has changed.
+// A Scan cursor holds the SCAN cursor of one master in its upper bits. The low masterBits hold the
+// index of that master plus a checksum of the list of masters, so that a scan restarts if the list
+// has changed.
 const (
 	masterBits = 13
 	masterMask = 1<<masterBits - 1
@@ -28,8 +29,9 @@ const (
 	walkPage   = 1024
 )
 
-// Scan returns about n keys that begin with a prefix, without that, and the next cursor, which is 0 at the end. A
-// cursor has 45 bits, and is valid on every host. A key may come twice.
+// Scan returns about n keys that begin with prefix, with the prefix removed, and the next cursor,
+// which is 0 at the end. A cursor has 45 bits, and is valid on every host. A key may be returned
+// twice.
 func (c *Client) Scan(ctx context.Context, prefix string, cursor uint64, n int) (keys []string, next uint64, err error) {
 	masters, err := c.awaitMasters(ctx)
 	if err != nil {
@@ -76,7 +78,8 @@ func scanPage(from uint64, count int, scan func(from uint64, count int) ([]strin
 	return keys, next, err
 }
 
-// awaitMasters keeps the first listing after a start from failing.
+// awaitMasters returns the addresses of the masters. If no layout is known yet, it waits for one by
+// sending a read, so that the first listing after a start does not fail.
 func (c *Client) awaitMasters(ctx context.Context) (masters []string, err error) {
 	c.AwaitLayout(ctx)
 	if c.Layout().Mode == "" {
@@ -95,9 +98,9 @@ func (c *Client) scanMaster(ctx context.Context, addr, prefix string, at uint64,
 	return page.Elements, page.Cursor, cmp.Or(reply.Err, err)
 }
 
-// askMaster sends a command without a key to one master. It repeats the command while the server answers with a passing
-// error, as a demoted master does during its full sync. It gives up with remote.ErrDown after Config.Timeout, or as soon
-// as the layout no longer lists that master.
+// askMaster sends a command without a key to one master. It retries while the server answers with a
+// transient error, as a demoted master does during its full sync. It gives up with remote.ErrDown
+// after Config.Timeout, or as soon as the layout no longer lists that master.
 func (c *Client) askMaster(ctx context.Context, addr string, command Command) Reply {
 	for began := time.Now(); ; sleep.For(ctx, Pause(began)) {
 		replies, _ := c.attempt(ctx, addr, c.maxWait(), []Command{command}, []int{0})
@@ -110,14 +113,16 @@ func (c *Client) askMaster(ctx context.Context, addr string, command Command) Re
 	}
 }
 
-// ErrMoved ends a walk that has gone over all masters, and may have missed keys all the same.
+// ErrMoved means that a walk has covered all masters, but may have missed keys because slots or
+// masters changed meanwhile.
 var ErrMoved = errors.New("the remote tier has changed a master or is moving slots")
 
-// ErrSkipped ends a walk that has covered all masters but those which have failed for Config.Timeout.
+// ErrSkipped means that a walk has skipped masters that were failing for Config.Timeout, or found
+// no masters.
 var ErrSkipped = errors.New("not all keys can be read")
 
-// Walk passes on each key that begins with a prefix once, without that. It goes on after a master that fails, and
-// returns the error in the end.
+// Walk calls page with each key that begins with prefix, once and with the prefix removed. If a
+// master fails, Walk continues with the other masters, and returns the error at the end.
 func (c *Client) Walk(ctx context.Context, prefix string, page func(keys []string) error) error {
 	var failure, skipped error
 	masters, err := c.awaitMasters(ctx)
@@ -147,15 +152,16 @@ func (c *Client) Walk(ctx context.Context, prefix string, page func(keys []strin
 	return failure
 }
 
-// placement returns a text that changes when keys move, or a master restarts. Each master is asked, since it is the first
-// to know its own slots. settled says that they agree, and that no slot is moving.
+// placement returns a fingerprint that changes when slots move or a master restarts. It asks each
+// master, since a master is the first to know its own slots. settled means that the masters agree,
+// and that no slot is moving.
 func (c *Client) placement(ctx context.Context) (text string, settled bool) {
 	layout := c.Layout()
 	text, settled = fmt.Sprint(layout.ranges), c.Failure().Err == nil
 	for i := 0; i < len(layout.Masters) && settled; i++ {
 		addr := layout.Masters[i]
 		about, _ := c.hello(ctx, addr)
-		text += " " + about["id"] // of the connection
+		text += " " + about["id"] // the connection ID, which changes when the client has to reconnect
 		if layout.Mode != "cluster" {
 			break
 		}
@@ -167,11 +173,12 @@ func (c *Client) placement(ctx context.Context) (text string, settled bool) {
 	return text, settled
 }
 
-// recentKeys has the last keys of a scan. SCAN repeats keys when the server's table shrinks, and then only the keys of the
-// buckets that have been merged with the one at its cursor. These are the last that it has visited.
+// recentKeys remembers the latest keys of a scan, to filter out duplicates. SCAN repeats keys when
+// the server's table shrinks, but only keys from the buckets that were merged with the bucket at
+// its cursor. Those are the keys that it returned last.
 type recentKeys struct{ newer, older map[string]bool }
 
-// repeats adds a key, and reports whether it has come before.
+// repeats records a key, and reports whether it was seen before.
 func (r *recentKeys) repeats(key string) bool {
 	const generation = 8 * walkPage
 	if r.newer[key] || r.older[key] {
