@@ -11,8 +11,8 @@ import (
 
 // This file implements COMMAND INFO and COMMAND GETKEYS.
 
-// subcommand returns a row that describes one subcommand. The row is only a description, and cannot
-// be run.
+// subcommand returns a Command that describes one subcommand. It serves only as a description, and
+// cannot be run.
 func (cmd *Command) subcommand(name string) *Command {
 	sub := &Command{Flags: cmd.Flags &^ Container, Summary: cmd.Summary, Category: cmd.Category, parent: cmd}
 	sub.lowerName = cmd.lowerName + "|" + name
@@ -64,8 +64,9 @@ func applicableNames(traits []trait) (names []string) {
 	return names
 }
 
-// accesses reports whether COMMAND INFO attributes a data access flag to the command. Redis reports
-// no such flags for scripts, and for a container it reports them on the subcommands.
+// accesses reports whether COMMAND INFO shows a data access flag, such as Write, for the command.
+// Redis shows no such flags for scripts. For a command with subcommands, it shows them on the
+// subcommands instead.
 func (cmd *Command) accesses(flag Flag) bool { return cmd.Has(flag) && !cmd.Has(Script|Container) }
 
 // changesKeys reports whether COMMAND INFO shows the command as a write. That includes MIGRATE,
@@ -98,8 +99,8 @@ func (cmd *Command) reportedFlags() []string {
 
 // categories returns the command's ACL categories, as Redis reports them.
 func (cmd *Command) categories() []string {
-	// A container that needs a subcommand does nothing on its own, and PUBSUB HELP only prints
-	// text.
+	// A command that requires a subcommand does nothing on its own, and PUBSUB HELP only prints
+	// text. Both are only in the category @slow.
 	if (cmd.Has(Container) && cmd.Arity != -1) || cmd.lowerName == "pubsub|help" {
 		return []string{"slow"}
 	}

@@ -14,7 +14,8 @@ import (
 
 // This file converts values between a region's representation and package rdb's.
 
-// A Clock holds a region's time and clock offset, for converting the timestamps in a value.
+// A Clock holds a region's current time, and how far that time is ahead of the client's clock. It
+// is used to convert the timestamps in a value.
 type Clock = export.Clock
 
 // ClockOf reads the clock of a region.

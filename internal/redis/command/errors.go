@@ -27,8 +27,8 @@ const (
 	errCursor      = wire.Error("ERR invalid cursor")
 )
 
-// A namedError is an error reply in which %s stands for the name of the command, so that one
-// function can serve several rows.
+// A namedError is an error reply in which %s stands for the name of the command. It lets one
+// function implement several commands without knowing which one is running.
 type namedError string
 
 func (e namedError) Error() string { return string(e) }

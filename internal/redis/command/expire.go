@@ -36,8 +36,9 @@ var expireCommands = []Command{
 		Usage: "key", Summary: "takes a lifetime back; the region's own remains"},
 }
 
-// deadlineOf converts a client's expiry argument to Unix milliseconds on the region's clock. n is
-// in multiples of unit milliseconds, and is a Unix time if absolute is set, or else a TTL.
+// deadlineOf converts a client's expiry argument n to Unix milliseconds on the region's clock. unit
+// is the length of n's unit in milliseconds. n is a Unix time if absolute is set, and a TTL
+// otherwise.
 func deadlineOf(r keyspace.RegionAt, n, unit int64, absolute bool) (int64, error) {
 	if n > math.MaxInt64/unit || n < math.MinInt64/unit {
 		return 0, errExpireTime
@@ -50,8 +51,9 @@ func deadlineOf(r keyspace.RegionAt, n, unit int64, absolute bool) (int64, error
 		}
 		return now + ms, nil
 	}
-	// The clock offset makes no difference this far in the past or future, and adding it could
-	// overflow.
+	// An absolute time is on the client's clock, so it normally needs the offset to the region's
+	// clock added. This far in the past or future, the offset makes no difference, and adding it
+	// could overflow.
 	if ms <= 0 || ms >= math.MaxInt64/2 {
 		return ms, nil
 	}
@@ -153,8 +155,8 @@ func parseExpireCondition(args [][]byte) (c expireCondition, err error) {
 	return c, nil
 }
 
-// allows reports whether the condition permits replacing the expiry time current with next. current
-// is 0 if there is no TTL.
+// allows reports whether the condition permits changing the expiry time. current is the present
+// expiry time, or 0 if there is no TTL, and next is the new expiry time.
 func (c expireCondition) allows(current, next int64) bool {
 	switch {
 	case current == 0:

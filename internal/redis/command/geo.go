@@ -101,8 +101,8 @@ func placeOf(set *collection.Collection, name []byte) (p geo.Point, found bool) 
 	return geo.PointOf(collection.ParseScore(value)), true
 }
 
-// describePlaces returns the implementation of GEOPOS or GEOHASH. It calls write for each member
-// that exists, and absent for each missing member.
+// describePlaces returns the implementation of GEOPOS or GEOHASH. The first function writes the
+// reply for a member that exists, and the second writes the reply for a missing member.
 func describePlaces(write func(*wire.Writer, geo.Point), absent func(*wire.Writer)) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		names := args[2:]
@@ -150,8 +150,8 @@ func writeDistance(w *wire.Writer, distance float64) {
 }
 
 // appendDecimals appends f with the given number of decimals, from 1 to 18. The result equals that
-// of strconv.AppendFloat with the format 'f', but strconv is slow for more than 18 digits. Where it
-// is exact, this function uses integer arithmetic instead.
+// of strconv.AppendFloat with the format 'f'. strconv is slow for more than 18 digits, so this
+// function uses integer arithmetic for the values where that is exact.
 func appendDecimals(b []byte, f float64, decimals int) []byte {
 	size := math.Abs(f)
 	if size < 1 || size >= 1<<63 {
@@ -170,8 +170,8 @@ func appendDecimals(b []byte, f float64, decimals int) []byte {
 	}
 	b = strconv.AppendUint(b, whole+fraction/one, 10)
 	point := len(b)
-	// Adding one gives the fraction a leading 1, which preserves its leading zeros. The decimal
-	// point then overwrites that digit.
+	// The variable one is 10^decimals. Adding it gives the fraction a leading digit 1, which
+	// preserves the fraction's leading zeros. The decimal point then overwrites that digit.
 	b = strconv.AppendUint(b, one+fraction%one, 10)
 	b[point] = '.'
 	return b

@@ -98,8 +98,9 @@ func (e expire) parseFieldExpiry(r keyspace.RegionAt, arg []byte) (end fieldExpi
 	return end, nil
 }
 
-// check returns an error if the expiry needs field TTLs, and some node of the region cannot store
-// them.
+// check returns an error if the expiry time would have to be stored, but some node of the region
+// does not support TTLs on hash fields. A time in the past is not stored, since it removes the
+// fields.
 func (end fieldExpiry) check(r keyspace.RegionAt) error {
 	if end.past {
 		return nil
@@ -246,7 +247,8 @@ func parseOnlyFields(args [][]byte) (names [][]byte, err error) {
 }
 
 // cutFields parses the count and the fields that follow the keyword FIELDS, and returns the fields
-// and the remaining arguments. words is the number of arguments per field.
+// and the remaining arguments. words is the number of arguments per field, which is 2 if each field
+// has a value.
 func cutFields(args [][]byte, words int, invalid error) (fields, rest [][]byte, err error) {
 	if len(args) == 0 {
 		return nil, nil, errFieldsCutOff

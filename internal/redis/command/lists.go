@@ -182,7 +182,9 @@ func runLRem(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		for i := range occurrences(e.Base(), args[3], e.Len(), count < 0) {
 			from, to = min(from, i), max(to, i+1)
 			removed++
-			if removed == max(count, -count) || e.Defer(int(removed)) { // a count of 0 removes all matches
+			// Stop after count matches; a count of 0 removes all matches. Also stop if the change
+			// has become so large that it must be repeated outside the event loop.
+			if removed == max(count, -count) || e.Defer(int(removed)) {
 				break
 			}
 		}

@@ -66,8 +66,8 @@ func removeMembers(kind collection.Kind, event string) Func {
 	}
 }
 
-// removeRanks removes the members with ranks [from, to), and returns their number. The edit must
-// not have changed these members.
+// removeRanks removes the members with ranks [from, to), and returns their number. No earlier
+// change in the edit e may have touched these members.
 func removeRanks(e *collection.Edit, from, to int) int {
 	e.RemoveRange(from, to)
 	return to - from

@@ -81,7 +81,8 @@ func (s *sortRequest) parse(args [][]byte) (err error) {
 	return nil
 }
 
-// A sortItem is a member (text) with its sort key: word for ALPHA, and number otherwise.
+// A sortItem is one member to be sorted. text is the member itself. Its sort key is in word with
+// the option ALPHA, and in number otherwise.
 type sortItem struct {
 	text, word string
 	number     float64
@@ -146,8 +147,8 @@ func (s *sortRequest) estimateMemory(all *collection.Collection, n int) int {
 func (s *sortRequest) storeResult(ks *keyspace.Session, w *wire.Writer, items []sortItem) error {
 	list, size, claimed := collection.Replace(collection.List), 0, 0
 	for i := range len(items) * len(s.get) {
-		// GET patterns can multiply the data, so a very large result is held to the size limit of a
-		// reply.
+		// Several GET patterns can make the result far larger than the source. Once it is very
+		// large, apply the size limit of a reply to it.
 		if list.TooLarge() {
 			if err := w.Allows(list.ResultSize()); err != nil {
 				return err
@@ -178,7 +179,7 @@ func sortedText(kind collection.Kind, m collection.Member) string {
 	return m.Name
 }
 
-// sorted returns the n items of the result that follow the first skip items.
+// sorted sorts the collection's members, skips the first skip of them, and returns the next n.
 func (s *sortRequest) sorted(ks *keyspace.Session, all *collection.Collection, skip, n int) (items []sortItem, err error) {
 	// Without sorting, the result follows the ranks, so only the requested range of a large
 	// collection is read.

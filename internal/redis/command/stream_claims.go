@@ -76,8 +76,8 @@ func parseClaimNumber(arg []byte, what string) (int64, error) {
 	return n, nil
 }
 
-// An xclaim holds the parsed arguments of XCLAIM. A Redis primary replicates each delivery as an
-// XCLAIM with TIME, RETRYCOUNT, FORCE, JUSTID and LASTID.
+// An xclaim holds the parsed arguments of XCLAIM. The options TIME, RETRYCOUNT, FORCE, JUSTID and
+// LASTID matter because a Redis primary uses them to replicate each delivery.
 type xclaim struct {
 	claim
 	ids    []collection.ID

@@ -25,8 +25,8 @@ var streamCommands = []Command{
 
 const errStreamID = wire.Error("ERR Invalid stream ID specified as stream command argument")
 
-// parseStreamID parses an ID of the form "time-seq" or "time". The second form gets the sequence
-// number seq.
+// parseStreamID parses an ID of the form "time-seq" or "time". The argument seq is the sequence
+// number to use for the second form.
 func parseStreamID(s string, seq uint64) (collection.ID, error) {
 	first, second, both := strings.Cut(s, "-")
 	ms, ok := parseUnsigned(first)
@@ -225,7 +225,8 @@ func runXAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 }
 
 // groupReserve is the part of a collection's maximum size that XADD leaves free for consumer
-// groups. Deliveries need space too, so a stream filled to the limit could not be drained.
+// groups. Delivering an entry adds it to a pending list inside the stream, so a stream filled to
+// the limit could not be drained.
 const groupReserve = collection.MaxBytes / 16
 
 func checkGroupReserve(e *collection.Edit) error {

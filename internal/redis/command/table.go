@@ -47,7 +47,8 @@ func dataGroups() []Group {
 
 // A Table maps names to commands. It is immutable.
 type Table struct {
-	Server any // the server, for use by the rows that it has added
+	// the Redis server, for use by the commands that it has added to the table
+	Server any
 
 	Groups []Group
 	byName map[string]*Command

@@ -234,8 +234,8 @@ func (c *combination) scoreOf(name string, sets []*collection.Collection, order 
 	return total
 }
 
-// add combines a member's score so far (before) with its weighted score in one more input set. seen
-// is false if this is the first set that contains the member.
+// add combines a member's score so far with its weighted score in one more input set. seen is false
+// if this is the first set that contains the member, in which case there is no score so far.
 func (c *combination) add(before float64, seen bool, value string, weight float64) float64 {
 	score := collection.ParseScore(value) * weight
 	if !seen || c.op == union {

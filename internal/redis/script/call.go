@@ -53,8 +53,9 @@ type frame struct {
 	tailCalls int
 }
 
-// An upvalue is a local variable that a closure has captured. The variable stays on the stack until
-// its block ends, and then moves to the field closed.
+// An upvalue is a local variable that a closure has captured. The variable stays on the stack while
+// its block runs, and the upvalue is then called open. When the block ends, the value moves into
+// the upvalue's closed field.
 type upvalue struct {
 	slot   int // the variable's stack slot, or -1 once it has moved to closed
 	closed value
@@ -97,8 +98,7 @@ func (l *state) capture(slot int) *upvalue {
 	return l.open[slot]
 }
 
-// closeUpvalues moves the captured variables in slot from and above off the stack, into their
-// upvalues.
+// closeUpvalues moves the captured variables in l.stack[from:] off the stack, into their upvalues.
 func (l *state) closeUpvalues(from int) {
 	for slot := from; slot < len(l.open); slot++ {
 		if u := l.open[slot]; u != nil {
@@ -109,8 +109,8 @@ func (l *state) closeUpvalues(from int) {
 	l.open = l.open[:min(from, len(l.open))]
 }
 
-// call calls callee with the values from slot from to the top of the stack as its arguments, and
-// replaces these values with the results. at is the call site, and may be nil.
+// call calls callee with l.stack[from:l.top] as its arguments, and replaces those values with the
+// results. at is the call site, and may be nil.
 func (l *state) call(at *site, callee value, from int) {
 	f := callee.function()
 	if f == nil {
@@ -153,8 +153,8 @@ func (l *state) callHandler(at *site, callee value, from int) *function {
 	return f
 }
 
-// execute runs a Lua function whose arguments start at slot from. It runs tail calls in a loop, so
-// that they do not grow the stack.
+// execute runs a Lua function whose arguments start at l.stack[from]. It runs tail calls in a loop,
+// so that they do not grow the stack.
 func (l *state) execute(f *function, from int) {
 	for {
 		l.step()

@@ -123,8 +123,8 @@ func (c *compiler) declaration(s *ast.LocalAssignStmt) statement {
 	}
 }
 
-// popLocals pops the values in slot from and above, and assigns them to count locals starting at
-// local first. Missing values become nil.
+// popLocals pops the values in l.stack[from:l.top], and assigns them to consecutive locals. first
+// is the index of the first local, and count is the number of locals. Missing values become nil.
 func (l *state) popLocals(from, first, count int) {
 	l.setTop(from + count)
 	l.moveDown(l.base+first, from)

@@ -77,7 +77,7 @@ func (l *state) caller(level int) *site {
 	return nil
 }
 
-// protect calls callee with the arguments in slot from and above, and recovers any error. After an
+// protect calls callee with l.stack[from:l.top] as its arguments, and recovers any error. After an
 // error it restores the call state, and leaves no results on the stack.
 func (l *state) protect(callee value, from int) (failed *luaError) {
 	outer, frames, nesting := l.activation, len(l.frames), l.nesting

@@ -213,7 +213,7 @@ func (l *state) length(at *site, v value) int {
 	return len(v.s)
 }
 
-// concat pops the values in slot from and above, and concatenates them from right to left.
+// concat pops the values in l.stack[from:l.top], and concatenates them from right to left.
 func (l *state) concat(at *site, from int) value {
 	for l.top > from+1 {
 		// Join all strings and numbers at the top in one step. If there are fewer than two, apply

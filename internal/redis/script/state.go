@@ -183,8 +183,8 @@ func (l *state) setTop(top int) {
 	l.top = top
 }
 
-// moveDown moves the values in slot from and above down to slot to, and drops the values that were
-// in between.
+// moveDown moves the values in l.stack[from:l.top] down, so that they start at l.stack[to]. The
+// values that were in between are dropped.
 func (l *state) moveDown(to, from int) {
 	for ; from < l.top; from++ { // there are usually too few values for copy to be faster
 		l.stack[to] = l.stack[from]
@@ -193,7 +193,7 @@ func (l *state) moveDown(to, from int) {
 	l.top = to
 }
 
-// popFirst pops the values in slot from and above, and returns the first of them, or nil if there
+// popFirst pops the values in l.stack[from:l.top], and returns the first of them, or nil if there
 // are none.
 func (l *state) popFirst(from int) value {
 	if l.top == from {
