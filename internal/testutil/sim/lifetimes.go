@@ -14,14 +14,14 @@ import (
 	"lateral/fields"
 )
 
-// What session libraries do at the Redis front: a request reads a session, saves
-// it if it changed, and prolongs it in any case, while another request of the
-// same user ends, or logs out, at another node.
+// This file imitates session libraries that use the Redis protocol. A request reads a session,
+// saves it if it changed, and always extends its TTL. Meanwhile, another request of the same user
+// may finish or log out on another node.
 
 const sessionLife = time.Hour
 
-// ttls draws such clients, elements that end during the run, and hashes
-// that are written field by field.
+// ttls generates a plan with session clients, elements that expire during the run, and hashes that
+// are written field by field.
 func (m *maker) ttls() {
 	region := []string{"Rep", "Ses"}[m.IntN(2)]
 	m.p.Set.Regions = []string{region}
@@ -40,7 +40,7 @@ func (m *maker) ttls() {
 	m.faults(m.IntN(6), false)
 }
 
-// visits are the requests of one user. Some come in pairs, at two nodes.
+// visits adds the requests of one user. Some requests run almost simultaneously on random nodes.
 func (m *maker) visits(region, key string) {
 	m.save(m.between(0, 300*time.Millisecond), m.node(), region, key)
 	for range 4 + m.IntN(12) {
@@ -99,8 +99,8 @@ func (m *maker) objects(region, key string) {
 // isHash reports whether a key is written field by field.
 func isHash(key string) bool { return strings.HasPrefix(key, "hash") }
 
-// writeField does what HSET does: it reads the hash, and writes it back unless
-// somebody else has meanwhile.
+// writeField imitates HSET. It reads the hash, sets the field, and writes the hash back, retrying
+// if another write came in between.
 func (c *cluster) writeField(o *Op) {
 	o.value = o.Args[4]
 	store, err := o.life.node.Store(o.region())
@@ -137,8 +137,8 @@ func (c *cluster) writeField(o *Op) {
 	o.err = fmt.Errorf("%s is written all the time", o.key())
 }
 
-// endsBy returns the earliest and the latest time at which a lifetime that an op has
-// set may be over; ok is false if it has no end.
+// endsBy returns the earliest and the latest time at which the TTL set by the op can expire. ok is
+// false if the op set no TTL.
 func (o *Op) endsBy(now time.Duration) (first, last time.Duration, ok bool) {
 	d, set := o.lasts()
 	if !set || d == 0 || o.failed() || o.unserved() {
@@ -151,7 +151,7 @@ func (o *Op) endsBy(now time.Duration) (first, last time.Duration, ok bool) {
 	return o.call + d, last + d, true
 }
 
-// mayHaveEnded reports whether any lifetime that was set for a key may be over.
+// mayHaveEnded reports whether any TTL that was set on the key may have expired.
 func (c *cluster) mayHaveEnded(region, key string) bool {
 	for _, o := range c.ops {
 		if o.region() != region || len(o.Args) < 3 || o.key() != key {
@@ -164,9 +164,9 @@ func (c *cluster) mayHaveEnded(region, key string) bool {
 	return false
 }
 
-// outlives reports whether an older value may take the place of a newer one whose lifetime
-// is over: neither writer knew of the other, and the older one did not hear of the newer in
-// time. See "lifetimes" in docs/jcs/modes.md.
+// outlives reports whether an older value may replace a newer value that has expired. This is
+// allowed if a fault may have kept the newer write from reaching the older value's writer before
+// the expiry. See "lifetimes" in docs/jcs/modes.md.
 func (c *cluster) outlives(region, key string, older cache.Stamp, newer *Op) bool {
 	first, last, ends := newer.endsBy(c.now())
 	if !ends || first > c.now() {
@@ -178,15 +178,16 @@ func (c *cluster) outlives(region, key string, older cache.Stamp, newer *Op) boo
 	})
 }
 
-// disturbed reports whether what one host sends may not have reached another between two times,
-// or late: the way was blocked, or a connection had to be dialled anew.
+// disturbed reports whether messages between hosts a and b may have been lost or delayed between
+// from and to, by a network fault or a restart.
 func (p *Plan) disturbed(a, b int, from, to time.Duration) bool {
 	return p.cut(a, b, from, to) || slices.ContainsFunc(p.Steps, func(s Step) bool {
 		return slices.Contains([]string{"start", "crash", "exit", "stop"}, s.Verb) && s.At > from-p.Set.LinkTimeout-anew && s.At <= to && (s.node(0) == a || s.node(0) == b)
 	})
 }
 
-// cut is disturbed by the network alone.
+// cut reports whether a network fault may have interrupted the link between hosts a and b between
+// from and to.
 func (p *Plan) cut(a, b int, from, to time.Duration) bool {
 	blocked, holed := false, false
 	for _, s := range p.Steps {
@@ -202,7 +203,7 @@ func (p *Plan) cut(a, b int, from, to time.Duration) bool {
 					return true
 				}
 			}
-		case "hole": // links break over and over
+		case "hole": // an MTU black hole breaks the link repeatedly
 			if x, y := s.node(0), s.node(1); x == a && y == b || x == b && y == a {
 				holed = s.number(2) > 0
 				if recent {
@@ -221,13 +222,13 @@ func (p *Plan) cut(a, b int, from, to time.Duration) bool {
 	return blocked || holed
 }
 
-// anew is how long two nodes may take to have a link again, and what they have missed.
+// resyncTime is how long two nodes may take to reconnect and catch up on missed changes.
 const anew = 5 * time.Second
 
-// checkLife judges when an element ends: not before a client that prolonged it
-// was told, and not after all that any has asked for.
+// checkLife checks the TTL of an element that l holds. The TTL must be no older than any
+// acknowledged renewal, and the element must be gone once all TTLs set on it have expired.
 func (c *cluster) checkLife(l *life, region, key string, e *cache.Element) {
-	var reason *Op // why it may still live
+	var reason *Op // an op that justifies the element still being there
 	sets := false
 	for _, o := range c.ops {
 		if o.region() != region || o.key() != key || !o.puts() && o.Verb != "touch" || o.failed() || o.unserved() {
@@ -246,8 +247,8 @@ func (c *cluster) checkLife(l *life, region, key string, e *cache.Element) {
 	}
 }
 
-// checkFields compares the fields of a hash with what was written. A removal
-// also takes what is written without knowing of it.
+// checkFields compares the fields of a hash with the recorded writes. Removing a hash may also
+// remove fields that other nodes wrote concurrently.
 func (c *cluster) checkFields(l *life, region, key string, e cache.Element) {
 	h := fields.Hash{}
 	if e.Attr != nil {
@@ -285,8 +286,9 @@ func (c *cluster) checkFields(l *life, region, key string, e cache.Element) {
 	}
 }
 
-// removedAround reports whether a hash was removed after a write, or before it by a
-// node that the writer may not have heard yet.
+// removedAround reports whether a removal of the hash may have taken the field written by w. That
+// is so for a later removal on the same node, and for any removal on another node, which the writer
+// may not have received yet.
 func (c *cluster) removedAround(region, key string, w *Op) bool {
 	for _, o := range c.ops {
 		if o.removes() && o.region() == region && covers(o.key(), key) &&

@@ -13,7 +13,8 @@ import (
 	"lateral/cache"
 )
 
-// Plans for a default cluster with light hosts, which are the last ones. They have the same clients and judges.
+// This file generates plans for a default cluster with light hosts, which have the highest host
+// numbers. The clients and checkers are the same as in flavour default.
 
 const lightFlavour = "light"
 
@@ -22,12 +23,12 @@ func (p *Plan) isLight(host int) bool { return host > p.Nodes-p.Set.Lights }
 // areLight reports whether two hosts are both light, and so have no link.
 func (p *Plan) areLight(a, b int) bool { return p.isLight(a) && p.isLight(b) }
 
-// peersOf returns the nodes that run, and with which one has to be linked.
+// peersOf returns the running nodes with which l must have a link.
 func (c *cluster) peersOf(l *life) []*life {
 	return slices.DeleteFunc(c.alive(), func(o *life) bool { return o == l || c.p.areLight(l.host, o.host) })
 }
 
-// fullHosts counts those that are not light.
+// fullHosts returns the number of hosts that are not light hosts.
 func (p *Plan) fullHosts() int { return p.Nodes - p.Set.Lights }
 
 func (m *maker) lightCluster() {
@@ -60,7 +61,8 @@ func (m *maker) lightTrouble() (lasts time.Duration) {
 	default:
 		m.add(m.span, "break", "light")
 	}
-	if m.chance(30) { // the next primary then has to wait for a lease that it has not given
+	// the next primary must then wait out a lease that its predecessor granted
+	if m.chance(30) {
 		m.add(m.span+m.between(0, time.Second), "end", "primary", m.oneOf("stop", "exit"), lasts/4)
 	}
 	return lasts
@@ -78,7 +80,8 @@ func (c *cluster) lightNodes() []*life {
 // servers returns the nodes that have clients.
 func (c *cluster) servers() []*life { return append(c.copies(), c.lightNodes()...) }
 
-// strikeLight carries out a step for a light host. No other host may fail for it, and their writes wait for a lease at most.
+// injectLightFault applies a fault step to a light host. The other hosts must keep serving, and
+// their writes may wait for at most one lease period.
 func (c *cluster) strikeLight(s Step) {
 	lights := slices.DeleteFunc(c.lightNodes(), func(l *life) bool { return l.leaving.Load() })
 	others := c.fullNodes()
@@ -114,7 +117,8 @@ func (c *cluster) strikeLight(s Step) {
 	}
 }
 
-// flush removes many keys at once, one of which the light hosts hold.
+// flush removes keys by prefix, after making the light hosts cache a matching key. It then checks
+// that the key is gone on all hosts.
 func (a *application) flush() {
 	prefix := "flushed" + a.unique() + ":"
 	o := a.send(ownWrite(), "SET "+prefix+"k 1")

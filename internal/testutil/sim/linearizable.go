@@ -10,8 +10,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// maxSearch bounds the steps of porcupine, since a timeout never comes in virtual time. Each call without an
-// answer doubles the search.
+// maxSearch limits the number of steps in porcupine's search. A timeout would not work, because
+// virtual time does not advance during the search. Each unanswered call doubles the search space.
 const maxSearch = 2_000_000
 
 var (
@@ -19,7 +19,7 @@ var (
 	errUndecided = errors.New("the search for an order of the history has reached its limit")
 )
 
-// checkLinearizable returns nil only if it has found an order within so many steps.
+// checkLinearizable returns nil if it finds a linearization of the history within limit steps.
 func checkLinearizable(model porcupine.Model, history []porcupine.Operation, limit int) error {
 	steps, bounded := 0, model
 	bounded.Step = func(state, input, output any) (bool, any) {

@@ -14,9 +14,9 @@ import (
 	"lateral/cache"
 )
 
-// Locks as clients of Redis have them: SET NX PX takes one, and a script that compares
-// and deletes releases it. Both read the key and then write it on the condition that it is
-// unchanged, as package resp does. Holders have names that are used once.
+// This file imitates Redis locks. SET NX PX acquires a lock, and a compare-and-delete script
+// releases it. Both read the key, and then write it only if it is unchanged, as package resp does.
+// Each holder has a unique name.
 
 // locks draws clients at different nodes that take, lose and release the same locks.
 func (m *maker) locks() {
@@ -34,8 +34,8 @@ func (m *maker) locks() {
 	m.faults(m.IntN(6), false)
 }
 
-// holds is one client: most release the lock, some when its lifetime is over and another
-// client has it, some by way of another node.
+// holds adds the steps of one lock client. Most clients release their lock, but some do so through
+// another node, or after the lock has expired and another client may hold it.
 func (m *maker) holds(region, key string) {
 	at, n := m.time(), m.node()
 	life := m.between(50*time.Millisecond, 3*time.Second).Round(time.Millisecond)
@@ -90,13 +90,13 @@ func (c *cluster) lock(o *Op) {
 // isLock reports whether a key is a lock.
 func isLock(key string) bool { return strings.HasPrefix(key, "lock") }
 
-// failed reports whether the op is a lock that was not given.
+// failed reports whether the op is a completed attempt to lock that did not get the lock.
 func (o *Op) failed() bool { return o.Verb == "lock" && o.ret != 0 && o.stamp.IsZero() }
 
-// refused notes which lock stood in the way.
+// refused records the existing lock that made the attempt fail.
 func (o *Op) refused(e *cache.Element) { o.found, o.met = !e.Stamp.IsZero(), *e }
 
-// unlock does what the script does that deletes a lock if its value is the holder's.
+// unlock imitates the script that deletes a lock only if its value is the holder's name.
 func (c *cluster) unlock(o *Op) {
 	at := cache.Command{Op: cache.Get, Region: o.region(), Key: o.key()}
 	for range 16 {
@@ -122,7 +122,7 @@ func (c *cluster) unlock(o *Op) {
 	o.err = errContended
 }
 
-// checkLock judges the answer to a lock, a release or a get; c.mu is held.
+// checkLock checks the result of a lock, unlock or get on a lock key. c.mu must be held.
 func (c *cluster) checkLock(o *Op) {
 	switch {
 	case o.Verb == "unlock" && !o.stamp.IsZero() && !o.met.Stamp.IsZero() && o.met.Value.Bytes != o.Args[3]:
@@ -136,11 +136,11 @@ func (c *cluster) checkLock(o *Op) {
 	}
 }
 
-// lockSlack is by how much a lock may seem to outlive its lifetime: that begins with the
-// version of the lock, which may be ahead of the clock by the time that messages take.
+// lockSlack is how long a lock may appear to outlive its TTL. The TTL counts from the lock's stamp,
+// which may be ahead of the clock by the network delay.
 const lockSlack = 100 * time.Millisecond
 
-// checkHolder wants no lock to be found after its lifetime.
+// checkHolder checks that the lock that o found had not already expired.
 func (c *cluster) checkHolder(o *Op, found cache.Stamp) {
 	for _, l := range c.ops {
 		if l.Verb != "lock" || l.stamp != found || l.region() != o.region() || l.key() != o.key() || l.ret == 0 {
@@ -152,15 +152,16 @@ func (c *cluster) checkHolder(o *Op, found cache.Stamp) {
 	}
 }
 
-// checkExclusion wants a node to give a lock to one client at a time. Between two locks
-// of one node there is a write by some node, whose version lies between theirs, or the
-// first was over.
+// checkExclusion checks that a node grants a lock to one client at a time. If a node grants the
+// same lock twice, either the first grant has expired, or some write has a stamp between the two
+// grants.
 func (c *cluster) checkExclusion(o *Op) {
 	before := c.newest(o.region(), o.key(), func(w *Op) bool { return w.stamp.Before(o.stamp) })
 	if before == nil || before.Verb != "lock" || before.life != o.life {
 		return
 	}
-	running := slices.ContainsFunc(c.ops, func(w *Op) bool { // its version is not known yet
+	// a write in progress, whose stamp is still unknown, may lie between them
+	running := slices.ContainsFunc(c.ops, func(w *Op) bool {
 		return w != o && w.ret == 0 && w.region() == o.region() && (w.puts() || w.removes()) && covers(w.key(), o.key())
 	})
 	if d, _ := before.lasts(); !running && o.ret+lockSlack < before.call+d {

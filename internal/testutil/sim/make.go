@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// A maker draws a plan from a seed.
+// A maker generates a random plan from a seed.
 type maker struct {
 	*rand.Rand
 	p    *Plan
-	span time.Duration // of ops and faults
-	warm time.Duration // by which they are put off, so that they meet loaded regions
-	up   []bool        // by host: somebody runs there, as far as the plan knows, at the end of what was drawn
-	next int           // of values
+	span time.Duration // length of the period with operations and faults
+	warm time.Duration // delay added to steps after setup, so that regions can load first
+	up   []bool        // per host, whether a node runs after the steps added so far
+	next int           // counter for unique values
 }
 
-// Flavours are kinds of plans: which regions there are and what is done most.
+// flavours lists the families of plans. Each has its own regions, workload and faults.
 var flavours = []struct {
 	name  string
-	share int // of the seeds
+	share int // relative frequency among seeds
 	make  func(*maker)
 }{
 	{defaultFlavour, 155, (*maker).defaultCluster},
@@ -54,15 +54,16 @@ var flavours = []struct {
 }
 
 const (
-	// setupTime is by when the first nodes have been started.
+	// setupTime is the plan time by which the initial nodes have been started.
 	setupTime = 20 * time.Millisecond
-	// loadTime is by when a new cluster serves: its nodes look for a full copy for a second.
+	// loadTime is how long a new cluster takes to start serving. Its nodes first spend a second
+	// looking for a peer with complete data.
 	loadTime = 1200 * time.Millisecond
-	// aloneTime is by when a node serves that cannot reach the peers that it lists.
+	// aloneTime is how long a node takes to start serving if it cannot reach its listed peers.
 	aloneTime = 31 * time.Second
 )
 
-// Make draws a plan.
+// Make generates the plan for a seed.
 func Make(seed uint64) *Plan {
 	m, drawSteps := newMaker(seed)
 	drawSteps(m)
@@ -70,7 +71,8 @@ func Make(seed uint64) *Plan {
 	return m.p
 }
 
-// newMaker draws only the settings and the flavour, which costs little, and returns the function that draws the rest.
+// newMaker chooses only the settings and the flavour, which is cheap. It also returns the function
+// that generates the rest of the plan.
 func newMaker(seed uint64) (*maker, func(*maker)) {
 	m := &maker{Rand: rand.New(rand.NewPCG(seed, 0x1a7e4a1)), p: &Plan{Seed: seed, Set: DefaultSettings()}}
 	m.settings()
@@ -83,7 +85,7 @@ func newMaker(seed uint64) (*maker, func(*maker)) {
 	return m, f.make
 }
 
-// pick draws a number by its share of the whole.
+// pick returns a random index into shares, weighted by their values.
 func (m *maker) pick(shares ...int) int {
 	total := 0
 	for _, s := range shares {
@@ -143,7 +145,7 @@ func (m *maker) settings() {
 	}
 }
 
-// delays gives every way its own.
+// delays gives some directions between hosts a random network delay.
 func (m *maker) delays() {
 	for a := 1; a <= m.p.Nodes; a++ {
 		for b := 1; b <= m.p.Nodes; b++ {
@@ -166,8 +168,8 @@ func (m *maker) add(at time.Duration, verb string, args ...any) {
 	m.p.Steps = append(m.p.Steps, s)
 }
 
-// finish puts the steps in order, and apart: no two are at the same time, and
-// none is where a timer of the nodes, which are of whole microseconds, may be.
+// finish sorts the steps and gives each a distinct time. The times are never whole microseconds, so
+// that no step coincides with one of the nodes' timers.
 func (m *maker) finish() {
 	p := m.p
 	for i := range p.Steps {
@@ -187,12 +189,13 @@ func (m *maker) finish() {
 
 func (m *maker) node() int { return 1 + m.IntN(m.p.Nodes) }
 
-// other is a node that n is not.
+// other returns a random node other than n.
 func (m *maker) other(n int) int { return 1 + (n+m.IntN(m.p.Nodes-1))%m.p.Nodes }
 
 func (m *maker) time() time.Duration { return m.between(0, m.span) }
 
-// writes does what applications do to a replicated region.
+// writes adds random client operations on a replicated region, and some steps that inspect the
+// nodes' contents.
 func (m *maker) writes(region string, many int, keys []string) {
 	for range many {
 		at, n := m.time(), m.node()
@@ -213,7 +216,7 @@ func (m *maker) writes(region string, many int, keys []string) {
 func (m *maker) write(at time.Duration, n int, region, key string) {
 	clear := 3
 	if region == "Ses" {
-		clear = 0 // the clients of sessions are not to be surprised
+		clear = 0 // clearing would remove the keys of the session clients
 	}
 	switch m.pick(55, 26, 4, 3, clear, 9) {
 	case 0:
@@ -273,7 +276,7 @@ func (m *maker) everything() {
 	m.faults(m.IntN(6), false)
 }
 
-// gaps are bursts that are larger than a log.
+// gaps generates a plan with bursts of writes that overflow a node's change log.
 func (m *maker) gaps() {
 	m.p.Set.Regions = []string{"Rep", "Inv"}
 	m.writes("Rep", 5+m.IntN(20), fewKeys)
@@ -287,7 +290,7 @@ func (m *maker) gaps() {
 	m.faults(1+m.IntN(5), false)
 }
 
-// overflow has a node write more than its log holds.
+// overflow makes node n write more data than its change log holds.
 func (m *maker) overflow(at time.Duration, n int) {
 	for i := range 10 + m.IntN(8) {
 		m.next++
@@ -295,8 +298,9 @@ func (m *maker) overflow(at time.Duration, n int) {
 	}
 }
 
-// hastyGoodbye is a node that shuts down while its connections are full, and
-// are cleared while it says goodbye: which then overtakes what it removed.
+// hastyGoodbye stops a node while a blocked link has filled its send buffers, and heals the link
+// during the shutdown. The node's goodbye message can then overtake an invalidation that is still
+// queued.
 func (m *maker) hastyGoodbye() {
 	n := m.node()
 	o := m.other(n)
@@ -329,7 +333,7 @@ func (m *maker) strict() {
 	m.faults(m.IntN(6), true)
 }
 
-// loads and updates of invalidated elements.
+// loads adds random loads, updates and reads on an invalidated region.
 func (m *maker) loads(region string, many int) {
 	for range many {
 		at, n, key := m.time(), m.node(), fewKeys[m.IntN(3)]
@@ -342,7 +346,7 @@ func (m *maker) loads(region string, many int) {
 				verb = "change"
 			}
 			m.add(at, verb, n, region, key, m.between(0, 20*time.Millisecond), m.between(0, 50*time.Millisecond))
-			if m.chance(60) { // what is loaded meanwhile is stale
+			if m.chance(60) { // race loads against the update, so that they read stale values
 				m.add(at-m.between(0, at/8+1), "load", m.node(), region, key, 0, m.between(0, 150*time.Millisecond))
 				m.add(at+m.between(0, 30*time.Millisecond), "load", m.node(), region, key, 0, m.between(0, 100*time.Millisecond))
 			}
@@ -352,8 +356,8 @@ func (m *maker) loads(region string, many int) {
 	}
 }
 
-// sessions: one client for each of some keys goes from node to node, while at
-// most a few of them crash.
+// sessions generates a plan in which each session key has one client that moves between nodes,
+// while a few nodes crash.
 func (m *maker) sessions() {
 	s := &m.p.Set
 	s.Regions, s.OneSeed = []string{"Ses"}, false
@@ -385,8 +389,8 @@ func (m *maker) sessions() {
 	}
 }
 
-// takes are several who want the same, at once. A node that is cut off for
-// MemberTimeout counts no more, so that is long.
+// takes adds groups of clients that try to take the same key at once. It sets a long MemberTimeout,
+// because a node that is partitioned for longer is no longer consulted.
 func (m *maker) takes() {
 	m.p.Set.Member = time.Minute
 	for range 2 + m.IntN(6) {
@@ -401,7 +405,7 @@ func (m *maker) takes() {
 	}
 }
 
-// kills ends as many nodes at once as an acknowledged write is to survive.
+// kills terminates at most as many nodes at once as an acknowledged write must survive.
 func (m *maker) kills() {
 	many := 1
 	if m.p.Set.Acks == "2" {

@@ -15,8 +15,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// Collections that several nodes write to at once. A key "c:TYPE" has that type; "c:any" is
-// written as all types and given lifetimes, and only has to converge.
+// This file tests collections that several nodes write concurrently. A key "c:TYPE" has the given
+// type. The key "c:any" is written as all types and given TTLs, and is only required to converge.
 
 var kinds = map[string]collection.Kind{"set": collection.Set, "zset": collection.SortedSet, "list": collection.List, "hash": collection.Hash}
 
@@ -66,7 +66,8 @@ func (m *maker) members() {
 	m.faults(m.IntN(6), true)
 }
 
-// busyRepair has a peer miss a member and fall out of the log. The set is written all through the repair.
+// busyRepair generates a plan in which a peer misses a set member and falls too far behind for the
+// change log. Writes to the set continue throughout the resulting repair.
 func (m *maker) busyRepair() {
 	m.p.Nodes, m.p.Steps, m.p.Set.Floating, m.warm = 2, nil, false, loadTime
 	m.eachWay(func(a, b int) {
@@ -119,7 +120,7 @@ func (c *cluster) editMember(o *Op) {
 		e.Set(o.value, o.score())
 	}
 	for i := 0; kind == collection.Hash && o.Verb == "add" && o.value == "a" && e.Len() <= 64; i++ {
-		e.Set(fmt.Sprint("filler", i), "") // so that it outgrows the flat form
+		e.Set(fmt.Sprint("filler", i), "") // make the hash outgrow its compact (flat) encoding
 	}
 	if e.Changed() {
 		var rep cache.Reply
@@ -129,10 +130,10 @@ func (c *cluster) editMember(o *Op) {
 	}
 }
 
-// score identifies the op as a score, and as the value of a field.
+// score returns a value that is unique to the op, for use as a score or a field value.
 func (o *Op) score() string { return collection.Score(float64(o.At)) }
 
-// membersOf returns the members of an element; an item of a list is named by its value.
+// membersOf returns the members of a collection. List items are identified by their values.
 func membersOf(e *cache.Element) (names []string, values map[string]string) {
 	values = map[string]string{}
 	if all, err := collection.Of(e.Value, e.Stamp); err == nil {
@@ -143,14 +144,15 @@ func membersOf(e *cache.Element) (names []string, values map[string]string) {
 			}
 			names, values[name] = append(names, name), m.Value
 		}
-		if all.Kind() == collection.Hash { // equal copies may list its fields in different orders
+		if all.Kind() == collection.Hash { // equal replicas may list the fields in different orders
 			slices.Sort(names)
 		}
 	}
 	return names, values
 }
 
-// visible is what clients can see of a value: replicas purge tombstones at different times.
+// visible returns the part of a value that clients can see. It omits tombstones, which replicas
+// purge at different times.
 func visible(e *cache.Element) string {
 	if kind := collection.KindOf(&e.Value); kind == collection.Set || e.Value.Form == cache.FormCollection || (isCollection(e.Key) && kind != collection.None) {
 		return fmt.Sprint(membersOf(e))
@@ -158,8 +160,8 @@ func visible(e *cache.Element) string {
 	return e.Value.Bytes
 }
 
-// checkMembers wants each member to be as the newest change that had to survive left it, or as
-// a newer one did.
+// checkMembers checks that each member's state results from the newest change that had to survive,
+// or from a newer change.
 func (c *cluster) checkMembers(l *life, region, key string, e cache.Element) {
 	_, held := membersOf(&e)
 	for _, add := range c.ops {
@@ -176,7 +178,9 @@ func (c *cluster) checkMembers(l *life, region, key string, e cache.Element) {
 			}
 			return !slices.ContainsFunc(changes, func(later *Op) bool {
 				if key == "c:hash" && slices.ContainsFunc(changes, (*Op).removes) && (!later.removes() || later.many()) {
-					return false // it may have changed a hash that was removed; and a flat one is cleared whole or not at all
+					// The later change may have applied to a hash that was removed. Also, a hash in
+					// the flat encoding is cleared entirely or not at all.
+					return false
 				}
 				// A removal is not promised to hold against a node that the remover had never met.
 				return o.stamp.Before(later.stamp) && c.sure(later) && !slices.ContainsFunc(changes, func(removal *Op) bool {
@@ -188,7 +192,8 @@ func (c *cluster) checkMembers(l *life, region, key string, e cache.Element) {
 		case slices.ContainsFunc(changes, explains):
 		case there:
 			c.breaksLocked("no resurrection: %s holds a version of %s of %s that was replaced or removed", l, add.value, key)
-		case c.sure(add) && (key != "c:hash" || !slices.ContainsFunc(changes, (*Op).removes)): // these take later fields, too
+		// removing a hash may also remove fields written later
+		case c.sure(add) && (key != "c:hash" || !slices.ContainsFunc(changes, (*Op).removes)):
 			c.breaksLocked("no loss: %s has no %s of %s; there was %s", l, add.value, key, add)
 		}
 	}

@@ -16,17 +16,18 @@ import (
 	"lateral/internal/testutil/memnet"
 )
 
-// outlet is the network of one process for as long as that lives.
+// An outlet is one process's access to the simulated network. It stops dialling once the process is
+// dead.
 type outlet struct {
 	discovery.Resolver
 	host *memnet.Host
 	dead atomic.Bool
-	slow *atomic.Int64 // ns before each read, of the machine
+	slow *atomic.Int64 // the host's delay before each read, in ns
 
 	multicast bool // its datagrams reach other hosts
 }
 
-// Addr lets a node tell its own disk from a clone.
+// Addr returns the host's address, which lets a node distinguish its own disk from a clone.
 func (o *outlet) Addr() netip.Addr { return o.host.Addr() }
 
 func (o *outlet) Listen(_ string, port int) (net.Listener, error) {
@@ -60,7 +61,7 @@ func (o *outlet) Multicast(c beacon.Config) (beacon.Conn, func(context.Context) 
 	return filtered{group}, nil, nil
 }
 
-// filtered is a group in a network that drops multicast, as that of most clouds does.
+// filtered is a multicast connection that drops everything sent, like the networks of most clouds.
 type filtered struct{ beacon.Conn }
 
 func (filtered) Send([]byte) error { return nil }
@@ -78,7 +79,7 @@ func (l listener) Accept() (net.Conn, error) {
 	return &slowConn{c.(halfCloser), l.o}, nil
 }
 
-// halfCloser is what links use of a TCP connection.
+// halfCloser is the part of a TCP connection's interface that links use.
 type halfCloser interface {
 	net.Conn
 	CloseWrite() error
@@ -86,7 +87,7 @@ type halfCloser interface {
 	PacketCounts() (sent, lost uint32)
 }
 
-// slowConn belongs to a process that may be slow to read.
+// A slowConn delays each read while its host is set to be slow.
 type slowConn struct {
 	halfCloser
 	o *outlet

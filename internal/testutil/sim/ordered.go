@@ -8,23 +8,23 @@ import (
 	"time"
 )
 
-// Plans for the ordered regions OrdA and OrdB, which are the Redis databases 0 and 1. The seed does not
-// decide which host is the primary, so their steps name roles.
+// This file generates plans for the ordered regions OrdA and OrdB, which are Redis databases 0 and 1.
+// A plan cannot know which host will be the primary, so its steps refer to hosts by role.
 
 const (
 	orderedFlavour = "ordered"
 	cutsFlavour    = "ordered-cuts"
 )
 
-// maxDelay bounds that of a way without a fault.
+// maxDelay is the largest one-way network delay of a healthy link.
 const maxDelay = 5 * time.Millisecond
 
-// maxStep bounds by how much a clock is set forth or back.
+// maxStep is the most that a clock is stepped forward or back.
 const maxStep = 2 * time.Hour
 
 func (p *Plan) isOrdered() bool { return p.has("OrdA") || p.isDefault() }
 
-// orderedCluster replaces the settings and the starts that have been drawn.
+// orderedCluster replaces the generic settings and start steps with those for a database cluster.
 func (m *maker) orderedCluster() {
 	s := DefaultSettings()
 	s.Regions, s.LinkTimeout, s.Member = []string{"OrdA", "OrdB"}, 5*time.Second, 3*time.Minute
@@ -33,7 +33,8 @@ func (m *maker) orderedCluster() {
 	m.startHosts(s, 30, 20, 30, 20)
 }
 
-// startHosts draws by their shares two hosts, two and a witness, three or five.
+// startHosts chooses the cluster's shape and adds its start steps. shares are the weights of two
+// hosts, two hosts and a witness, three hosts, and five hosts.
 func (m *maker) startHosts(s Settings, shares ...int) {
 	shape := m.pick(shares...)
 	s.Witness = shape == 1
@@ -60,7 +61,8 @@ func (m *maker) roughly(from, to time.Duration) time.Duration {
 	return m.between(from, to).Round(10 * time.Microsecond)
 }
 
-// advance moves the end of the plan past a trouble. Sometimes the next one begins before it is over.
+// advance moves the time for the next step past a fault of the given duration. Sometimes it
+// advances less, so that faults overlap.
 func (m *maker) advance(lasts time.Duration) {
 	if m.chance(35) {
 		m.span += m.between(0, []time.Duration{20 * time.Millisecond, lasts}[m.IntN(2)])
@@ -69,7 +71,8 @@ func (m *maker) advance(lasts time.Duration) {
 	m.span += lasts + aftermath + m.between(100*time.Millisecond, time.Second)
 }
 
-// troubles draws some, of which a percentage are cuts. Together they are shorter than the default TakeoverAfter.
+// troubles adds count faults, of which about cuts percent are partitions or pauses. Together they
+// are shorter than the default TakeoverAfter.
 func (m *maker) troubles(count, cuts int) {
 	for i := range count {
 		draw := m.hostTrouble
@@ -83,7 +86,7 @@ func (m *maker) troubles(count, cuts int) {
 	m.span += 20 * time.Millisecond
 }
 
-// ordered has mostly troubles of processes and disks.
+// ordered generates a plan with mostly process and disk faults.
 func (m *maker) ordered() {
 	m.orderedCluster()
 	m.troubles(1+m.IntN(4), 10)
@@ -92,7 +95,8 @@ func (m *maker) ordered() {
 	}
 }
 
-// orderedCuts has mostly troubles of the network, or else one that outlasts a short TakeoverAfter.
+// orderedCuts generates a plan with mostly network faults, or with one fault that outlasts
+// TakeoverAfter.
 func (m *maker) orderedCuts() {
 	m.orderedCluster()
 	if m.chance(60) {
@@ -179,7 +183,7 @@ func (m *maker) standStill(role string, lasts time.Duration) {
 	}
 }
 
-// await has the next step begin in a whole cluster.
+// await adds a step that waits for the cluster to recover from all earlier faults.
 func (m *maker) await() {
 	for _, s := range m.p.Steps {
 		m.span = max(m.span, s.At)
@@ -187,7 +191,7 @@ func (m *maker) await() {
 	m.add(m.span, "await")
 }
 
-// finale draws a last trouble, which begins in a cluster that has recovered from the others.
+// finale adds a last fault, which begins after the cluster has recovered from the earlier faults.
 func (m *maker) finale() {
 	m.await()
 	gap := m.roughly(0, time.Second)

@@ -19,7 +19,7 @@ import (
 	"lateral/cache"
 )
 
-// What the applications on every host race for:
+// The clients on all hosts compete for these objects:
 //
 //	count   a counter, by INCR
 //	go      a counter, by Modify of the Go API
@@ -30,11 +30,11 @@ import (
 //	idle    a key that is never written, so that its reads have nothing to wait for
 //	session keys that are written once and removed once, by RESP or the Go API
 
-// A kind is what a call does to its object.
+// A callKind is the operation that a call performs on its object.
 type kind int
 
 const (
-	note kind = iota // of a step that has named a role
+	note kind = iota // not a request, but a remark in the history
 	increment
 	incrementFrom // under WATCH; it fails unless the counter is arg
 	acquire
@@ -46,46 +46,52 @@ const (
 	create
 	remove
 	read
-	claim // of a job
+	claim // a worker takes a job
 	finish
 	cachePage // a write of a key that may be evicted
 	withdraw  // the amount arg from the cash of the bank
 	update    // any other write
 )
 
-// A call is a request of an application to ordered regions, and its outcome.
+// A call is one client request to a database, together with its outcome.
 type call struct {
 	life         *life
 	object       string
 	kind         kind
-	arg          string // what it adds, or its key
-	seen         string // of incrementFrom
-	watched      *call  // likewise: its WATCH
+	arg          string // the value that it adds, or its key
+	seen         string // for incrementFrom, the counter value that was read
+	watched      *call  // for incrementFrom, the call that sent WATCH
 	request      string
 	began, ended time.Duration
-	waits        time.Duration // that it asks for
-	retries      time.Duration // of all attempts but the longest
+	waits        time.Duration // timeout of a blocking command
+	retries      time.Duration // time spent in all attempts except the longest
 	ready        bool          // its node had been ready before
-	unwitnessed  bool          // the primary at its end was not in sync at its beginning
-	deposed      bool          // it ran on a copy of a primary, and its node knows of another at its end
-	apart        bool          // its node has answered it as one of two primaries
-	discarded    bool          // with the history of that node
-	continues    bool          // its node cannot tell it from the rest of a pipeline that has waited in vain
+	// unwitnessed is set if the host that is primary when the call ends was not in sync when the
+	// call began.
+	unwitnessed bool
+	// deposed is set if the call was a read or ran on the primary, and the primary changed
+	// meanwhile.
+	deposed   bool
+	apart     bool // answered by one of two primaries during a split brain
+	discarded bool // its node's history was discarded after a split brain
+	// continues is set if the call follows a refused pipeline so closely that the server treats it
+	// as part of that pipeline.
+	continues bool
 
 	mayGiveUp   bool // see cluster.mayGiveUp
 	abandoned   bool // its client has hung up after its timeout
-	unreachable bool // the primary's process had ended before it began, and had no successor when it ended
+	unreachable bool // the primary was dead, with no successor, throughout the call
 
-	place int // in the ledger, of a write without an answer; may be notRun
+	place int // ledger position of an unanswered write, or notRun
 
 	reply string
-	err   error // with one, the call may or may not have had an effect
+	err   error // if set, the call may or may not have taken effect
 }
 
 // refused reports whether the call has been answered with an error, and so has had no effect.
 func (o *call) refused() bool { return o.err == nil && isError(o.reply) }
 
-// isError tells an error from a negative number.
+// isError reports whether a reply is an error, as opposed to a negative number.
 func isError(reply string) bool {
 	return len(reply) > 1 && reply[0] == '-' && !unicode.IsDigit(rune(reply[1]))
 }
@@ -120,7 +126,8 @@ type application struct {
 	refusedUntil time.Duration // see call.continues
 }
 
-// race starts the applications of a node. They end with it, or with the plan.
+// startClients starts the database clients of a node. They exit when the node terminates or the
+// plan ends.
 func (c *cluster) race(l *life) {
 	jobs := []func(*application){(*application).write, (*application).write, (*application).read, (*application).consume}
 	if c.p.isDefault() {
@@ -144,7 +151,8 @@ func (c *cluster) race(l *life) {
 	}
 }
 
-// rest waits briefly around the steps of the plan, and longer between them.
+// rest sleeps between two calls. It sleeps only briefly around the plan's steps, so that many calls
+// overlap each fault.
 func (a *application) rest() {
 	const lead = 20 * time.Millisecond
 	c := a.c
@@ -174,7 +182,7 @@ func (a *application) unique() string {
 
 var errKilled = errors.New("its process has been killed")
 
-// record carries out a call and adds it to the history.
+// record runs a call, and adds it to the history.
 func (a *application) record(o *call, do func() (string, error)) *call {
 	c := a.c
 	time.Sleep(time.Duration(c.ordered.quiet.Load()) - c.now())
@@ -186,7 +194,7 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	o.deposed = (led || o.kind == read) && successor != primary
 	o.unwitnessed = viewBefore != nil && !viewBefore.IsInSync(successor)
 	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().IsActivePrimary()
-	if o.ended-o.began > o.waits+200*time.Millisecond { // the end of a pause is worth a closer look
+	if o.ended-o.began > o.waits+200*time.Millisecond { // a long wait has just ended, so send more calls now
 		c.excite()
 	}
 	c.mu.Lock()
@@ -199,7 +207,8 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 // pipelineGap is the longest pause between two parts of one pipeline.
 const pipelineGap = 100 * time.Millisecond
 
-// send records a pipeline. Its reply is that of the last request, or else all of them.
+// send sends requests as one pipeline, and records them as one call. The call's reply is the last
+// reply for a transaction. Otherwise it is the first error, or all replies joined by spaces.
 func (a *application) send(o *call, requests ...string) *call {
 	o.request = strings.Replace(strings.Join(requests, "; "), batchScript, "script ", 1)
 	return a.record(o, func() (string, error) {
@@ -236,7 +245,7 @@ func (a *application) pipeline(requests []string) (replies []string, err error) 
 	return a.conn.pipeline(requests...)
 }
 
-// embedded records a call of the Go API in the first database.
+// embedded runs and records a call through the Go API, on database 0.
 func (a *application) embedded(o *call, do func(*lateral.Region[string]) (string, error)) *call {
 	return a.record(o, func() (string, error) {
 		defer enterProcess(enterProcess(a.life.process()))
@@ -289,7 +298,8 @@ func (a *application) write() {
 	}
 }
 
-// modify reads and writes again after each conflict. The limits are those of a request, so they apply to its longest attempt.
+// modify increments a counter with Region.Modify, which retries after each conflict. The latency
+// limits are per request, so they apply only to the longest attempt.
 func (a *application) modify() {
 	o := &call{object: "go", kind: increment, request: "Modify go"}
 	a.embedded(o, func(r *lateral.Region[string]) (string, error) {
@@ -308,7 +318,7 @@ func (a *application) modify() {
 	})
 }
 
-// countOf is 0 for a key that does not exist.
+// countOf parses a counter's value. It returns 0 for a missing key.
 func countOf(text string) int {
 	n, _ := strconv.Atoi(text)
 	return n
@@ -330,7 +340,7 @@ func (a *application) useLock(id string) {
 	case a.holds != "":
 		a.send(&call{object: "lock", kind: release, arg: a.holds}, releaseScript+a.holds)
 		a.holds = ""
-	case a.IntN(4) == 0: // its holder may have ended
+	case a.IntN(4) == 0: // steal the lock, since its holder may have terminated
 		a.send(&call{object: "lock", kind: steal}, "GETDEL lock")
 	default:
 		o := a.send(&call{object: "lock", kind: acquire, arg: id}, "SET lock "+id+" NX")
@@ -340,7 +350,8 @@ func (a *application) useLock(id string) {
 	}
 }
 
-// useSession logs in, or ends a session of any host. Some values are large enough to overrun a small log.
+// useSession creates a session, or removes a session that any host created. Some values are large
+// enough to overflow a small log.
 func (a *application) useSession(id string) {
 	c, old := a.c, ""
 	c.mu.Lock()
@@ -351,7 +362,7 @@ func (a *application) useSession(id string) {
 	o := &call{object: "session", kind: create, arg: cmp.Or(old, "s"+id)}
 	c.ordered.session.Store(&o.arg)
 	value := strings.Repeat("x", []int{1, 1, 1, 20_000}[a.IntN(4)])
-	if c.p.Set.FullMemory { // no session is evicted
+	if c.p.Set.FullMemory { // keep sessions small, so that none has to be evicted
 		value = "x"
 	}
 	switch inGo := a.IntN(2) == 0; {
@@ -414,7 +425,7 @@ func (a *application) readGo() {
 
 var ledgerReads = transaction("GET n", "LLEN c:log", "SELECT 1", "GET n", "SELECT 0")
 
-// readSession looks for the session whose log-in or log-out has begun last.
+// readSession reads the session whose creation or removal began most recently.
 func (a *application) readSession() {
 	if key := a.c.ordered.session.Load(); key != nil {
 		a.send(&call{object: "session", kind: read, arg: *key}, "EXISTS "+*key)

@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// diverge cuts two hosts for longer than TakeoverAfter, so that each has a history of its own. That of the busy
-// one has more writes, and has to stay whole. Of the other only the log-outs remain.
+// diverge causes a split brain by partitioning two hosts for longer than TakeoverAfter. The host
+// busy gets more writes, so its history must survive in full. Of the other host's changes, only the
+// log-outs may survive: removals of keys with a TTL that busy has not rewritten.
 func (c *cluster) diverge(busy, other *life, lasts time.Duration) {
 	winner, loser := &application{c: c, life: busy}, &application{c: c, life: other}
 	defer winner.hangUp()
@@ -33,7 +34,8 @@ func (c *cluster) diverge(busy, other *life, lasts time.Duration) {
 	time.Sleep(began + lasts - c.now())
 
 	c.mu.Lock()
-	c.ordered.open.to = c.now() // the reunion excuses other waits than the cut
+	// reconnecting allows different waits than the partition, so start a new episode
+	c.ordered.open.to = c.now()
 	c.ordered.open = nil
 	c.mu.Unlock()
 	end()
@@ -45,10 +47,10 @@ func (c *cluster) diverge(busy, other *life, lasts time.Duration) {
 	winner.establish(fact{last, []string{"MGET logout renewed lasting discarded busy"}, fmt.Sprint("nil 2 1 nil ", busyWrites)})
 }
 
-// busyWrites is more than the applications of a host write during a cut.
+// busyWrites exceeds the number of writes that a host's ordinary clients make during a partition.
 const busyWrites = 1000
 
-// require sends writes that have to be answered.
+// require sends writes, and reports a violation unless they are acknowledged.
 func (a *application) require(requests ...string) *call {
 	o := a.send(ownWrite(), requests...)
 	if !o.answered() {
@@ -59,14 +61,15 @@ func (a *application) require(requests ...string) *call {
 
 var errDiscarded = errors.New("it was under way at the cut, and answered in the history that has lost")
 
-// discard takes the calls out of the history that a node has answered as the primary since a cut.
+// discard marks the calls that l answered as primary during a split brain as discarded. cut is the
+// time at which the partition began.
 func (c *cluster) discard(l *life, cut time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range c.ordered.calls {
 		if o.life == l && o.apart {
 			o.discarded = true
-			if o.began <= cut { // the other host may have it too
+			if o.began <= cut { // the write may also have reached the other host
 				o.reply, o.err = "", errDiscarded
 			}
 		}

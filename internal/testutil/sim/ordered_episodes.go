@@ -15,39 +15,41 @@ import (
 	"lateral/internal/testutil/memfs"
 )
 
-// The times that the product promises with the default LinkTimeout.
+// These are the time limits that the product guarantees with the default LinkTimeout.
 const (
-	pauseForExit    = time.Second     // of the others' commands, when a process has provably ended
-	pauseForSilence = 3 * time.Second // of the majority's commands, after any other fault
+	pauseForExit    = time.Second     // longest wait on other hosts after a process has provably exited
+	pauseForSilence = 3 * time.Second // longest wait on the majority after any other fault
 	defaultTakeover = 30 * time.Second
 	maxProbation    = 5 * time.Minute // until a host that was slow is in sync again
 )
 
 const (
-	// recovered is by when all hosts serve again after the last fault, without an operator.
+	// recovered is the time after the last fault within which all hosts must serve again, without
+	// an operator.
 	recovered = 4 * time.Second
 	// aftermath is how long the effects of a fault may take to show.
 	aftermath = 300 * time.Millisecond
 )
 
-// A trouble is a fault, with the waits of clients that it excuses.
+// A trouble describes a fault by the client waits that it allows.
 type trouble struct {
-	pause time.Duration // that it may add to a command on any host
-	sick  []*life       // whose commands may wait, be refused or end in doubt
-	until time.Duration // from when on these have to serve although the fault lasts; 0 if they need not
+	pause time.Duration // delay that the fault may add to a command on any host
+	sick  []*life       // nodes whose commands may wait, be refused or have unknown outcomes
+	until time.Duration // when the sick nodes must serve despite the fault; 0 if never
 	at    time.Duration // when it began
-	ends  bool          // a process
+	ends  bool          // the fault is the termination of a process
 
 	lightsSick bool // the light hosts may have no primary
 }
 
-// An episode lasts from a fault until all hosts serve again, and has all troubles that begin meanwhile.
+// An episode lasts from a fault until all hosts serve again. It includes all faults that begin
+// meanwhile.
 type episode struct {
 	period
-	hosts    int // at its beginning
+	hosts    int // number of running hosts, without light hosts, at its start
 	troubles []trouble
 	active   int           // troubles whose fault has not ended
-	calm     time.Duration // since when there is none
+	calm     time.Duration // when the most recent fault ended
 	crashes  int           // hosts that have lost power
 }
 
@@ -57,22 +59,23 @@ type orderedRun struct {
 
 	episodes   []*episode
 	slowAt     time.Duration // when supervise has last seen a host on probation
-	open       *episode      // the last one, unless it is over
+	open       *episode      // the episode in progress, or nil
 	lastClosed *episode      // nil once it has been reopened
 	calls      []*call
 	sessions   []string // keys that have been written, and that no client has tried to remove
 	facts      []fact
-	backups    [MaxNodes + 1]*memfs.Disk // from the end of the first episode of each host
+	backups    [MaxNodes + 1]*memfs.Disk // per host, a copy of its disk from the end of its first episode
 
-	striking sync.WaitGroup         // steps that name a role
+	striking sync.WaitGroup         // fault steps in progress
 	session  atomic.Pointer[string] // the key whose write has begun last
-	excited  atomic.Int64           // until when clients hurry, as something has just happened
-	quiet    atomic.Int64           // until when clients send nothing
-	diverged atomic.Bool            // two hosts are cut for longer than TakeoverAfter, or have not yet recovered from that
-	over     atomic.Bool            // clients end
+	excited  atomic.Int64           // plan time (ns) until which clients send at a high rate
+	quiet    atomic.Int64           // plan time (ns) until which clients send nothing
+	diverged atomic.Bool            // a deliberate split brain, or its recovery, is in progress
+	over     atomic.Bool            // tells the clients to exit
 }
 
-// begin enters a trouble. The caller reports the end of its fault by the returned function.
+// begin records the start of a fault, and opens an episode if none is in progress. The caller calls
+// the returned function when the fault ends.
 func (c *cluster) begin(t trouble) (end func()) {
 	hosts := len(c.fullNodes())
 	full := slices.DeleteFunc(slices.Clone(t.sick), func(l *life) bool { return c.p.isLight(l.host) })
@@ -105,10 +108,11 @@ func (c *cluster) openEpisode() (e episode, open bool) {
 	return *c.ordered.open, true
 }
 
-// excuses returns how long an episode may hold a call up, or that its host need not serve before the recovery.
+// excuses returns how long the episode may delay a call. sick reports that the call's host need not
+// serve at all until the cluster has recovered.
 func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
 	begun := episode{hosts: e.hosts, troubles: slices.DeleteFunc(slices.Clone(e.troubles), func(t trouble) bool { return t.at > o.ended })}
-	hasFault := slices.ContainsFunc(begun.troubles, func(t trouble) bool { return t.pause > 0 }) // the start of a host is none
+	hasFault := slices.ContainsFunc(begun.troubles, func(t trouble) bool { return t.pause > 0 }) // starting a host is not a fault
 	if len(begun.troubles) > 1 && hasFault && !begun.leavesMajority() {
 		return usualWrite, true
 	}
@@ -121,12 +125,14 @@ func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
 	return max(pause, usualWrite), sick || !o.ready
 }
 
-// leavesMajority reports whether nothing has happened but the ends of a minority.
+// leavesMajority reports whether the episode's only faults are terminations of a minority of the
+// hosts.
 func (e *episode) leavesMajority() bool {
 	return 2*len(e.troubles) < e.hosts && !slices.ContainsFunc(e.troubles, func(t trouble) bool { return !t.ends })
 }
 
-// supervise ends the episodes, and wants no two primaries.
+// supervise runs throughout a plan. It closes episodes when the cluster has recovered, and checks
+// that at most one primary serves.
 func (c *cluster) supervise() {
 	for !c.ordered.over.Load() {
 		time.Sleep(min(100*time.Millisecond, max(2*time.Millisecond, c.now()-time.Duration(c.ordered.excited.Load()))))
@@ -139,8 +145,9 @@ func (c *cluster) supervise() {
 	}
 }
 
-// reopenEpisode allows for a host that is found slow just after its fault, since its pace covers the last two seconds.
-// If the next fault has begun meanwhile, the two overlap.
+// reopenEpisode reopens the last episode if a host is marked as slow shortly afterwards. This is
+// legitimate, because a host's speed is measured over the last two seconds. If another fault has
+// begun meanwhile, the two count as overlapping.
 func (c *cluster) reopenEpisode() {
 	c.mu.Lock()
 	closed := c.ordered.lastClosed
@@ -194,7 +201,8 @@ func (l *life) knowsSlowHost() bool {
 	return slices.ContainsFunc(slices.Concat(st.Hosts, st.LightHosts), func(h cache.HostStatus) bool { return h.Slow })
 }
 
-// longestProbation allows for a relapse in every four seconds of faults so far.
+// longestProbation returns the longest time for which a slow host may be kept out of the in-sync
+// set. It assumes one relapse, which quadruples that time, for every four seconds of faults so far.
 func (c *cluster) longestProbation() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,7 +215,8 @@ func (c *cluster) longestProbation() time.Duration {
 	return probation
 }
 
-// degraded says why the hosts that run are not one cluster of current copies, or returns "".
+// degraded explains why the running hosts are not one healthy cluster with all replicas in sync, or
+// returns "".
 func (c *cluster) degraded() string {
 	lives := c.alive()
 	for _, l := range c.copies() {
@@ -217,7 +226,9 @@ func (c *cluster) degraded() string {
 		if !l.order().Reads.HasLease() {
 			return fmt.Sprint(l, " is not current")
 		}
-		if l.order().Reads.Uncommitted("idle") != 0 { // its files may have had unanswered writes of any key
+		// After a restart, reads of any key wait until the writes loaded from the files are
+		// committed.
+		if l.order().Reads.Uncommitted("idle") != 0 {
 			return fmt.Sprint(l, " waits for the other copies to confirm its data")
 		}
 		if len(l.order().View().Lights) != len(c.lightNodes()) {
@@ -249,21 +260,22 @@ func (c *cluster) awaitRecovery() {
 	}
 }
 
-// excite has the clients hurry for a while. All the time would cost too much.
+// speedUpClients makes the clients send at a high rate for a short time. A high rate throughout the
+// run would be too expensive.
 func (c *cluster) excite() { c.ordered.excited.Store(int64(c.now() + 40*time.Millisecond)) }
 
-// rush returns when many calls are under way.
+// rush speeds the clients up, and returns while many calls are in progress.
 func (c *cluster) rush() {
 	c.ordered.excited.Store(int64(c.now() + 120*time.Millisecond))
 	time.Sleep(100 * time.Millisecond)
 }
 
-// copies returns the nodes that run, without a witness and the light hosts.
+// dataNodes returns the running nodes that hold all keys, which excludes witnesses and light hosts.
 func (c *cluster) copies() []*life {
 	return slices.DeleteFunc(c.fullNodes(), func(l *life) bool { return c.p.isWitness(l.host) })
 }
 
-// isPrimary reports whether a node has that role and a lease.
+// isPrimary reports whether the node is the primary and holds a lease.
 func (l *life) isPrimary() bool { return l.order().IsActivePrimary() && l.order().Reads.HasLease() }
 
 func (p *Plan) does(verb string) bool { return p.count(verb) > 0 }

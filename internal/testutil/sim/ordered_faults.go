@@ -40,7 +40,8 @@ func (c *cluster) orderedStep(s Step) error {
 	return nil
 }
 
-// endOrdered ends the clients, once they have used the cluster that has recovered.
+// endOrdered waits for the cluster to recover, lets the clients use it briefly, and then tells them
+// to exit.
 func (c *cluster) endOrdered() {
 	c.ordered.striking.Wait()
 	c.awaitRecovery()
@@ -51,8 +52,9 @@ func (c *cluster) endOrdered() {
 	c.ordered.over.Store(true)
 }
 
-// playing returns the node that has a role, and the others in an order drawn from the step. It waits
-// briefly for a primary, and returns nil if there is none. A witness counts as a follower.
+// nodeWithRole returns a node with the role given in the step, and the other nodes that are not
+// light hosts, in an order derived from the step's time. It waits briefly for such a node, and
+// returns nil if none appears. A witness counts as a follower.
 func (c *cluster) playing(s Step) (chosen *life, others []*life) {
 	plays := func(l *life) bool {
 		return !l.leaving.Load() && l.order().IsActivePrimary() == (s.Args[0] == "primary")
@@ -70,7 +72,7 @@ func (c *cluster) playing(s Step) (chosen *life, others []*life) {
 	return nil, nil
 }
 
-// strike carries out a step that names a role.
+// injectFault executes a fault step that selects its host by role.
 func (c *cluster) strike(s Step) {
 	if s.Args[0] == "light" {
 		c.strikeLight(s)
@@ -113,12 +115,12 @@ func (c *cluster) strike(s Step) {
 	}
 }
 
-// canBear reports whether the data and a majority of the votes outlast one more fault. Only nodes without
-// state can lose either.
+// canBear reports whether the data and a quorum would survive one more fault of the given kind.
+// Only clusters without disks can lose either. Clock steps are allowed only outside episodes.
 func (c *cluster) canBear(verb string) bool {
 	e, open := c.openEpisode()
 	switch {
-	case verb == "clock": // the clock of the only host is the cluster's
+	case verb == "clock": // if only one host is left, its wrong clock becomes the cluster's time
 		return !open
 	case !c.p.Set.Stateless:
 		return true
@@ -127,13 +129,16 @@ func (c *cluster) canBear(verb string) bool {
 	case verb == "end":
 		e.troubles = append(slices.Clone(e.troubles), trouble{ends: true})
 		return e.leavesMajority()
-	case verb == "cut", verb == "pause", verb == "freeze": // a node without state or invitation would found a cluster behind it
+	// A node that restarts with neither state nor an invitation would found a new cluster behind
+	// the partition.
+	case verb == "cut", verb == "pause", verb == "freeze":
 		return !slices.ContainsFunc(e.troubles, func(t trouble) bool { return t.ends })
 	}
 	return true
 }
 
-// losers returns the nodes that need not serve while some are cut off from the others.
+// losers returns the nodes that need not serve while side is partitioned from others. In an even
+// split, the primary's side must serve.
 func losers(side, others []*life) []*life {
 	if len(side) == len(others) && side[0].order().IsActivePrimary() {
 		return others
@@ -154,7 +159,7 @@ func (c *cluster) blockHost(n int, block bool) {
 	}
 }
 
-// along calls a function for the ways into a host, out of it, or both.
+// along calls do for each direction between l and others that ways selects: "in", "out" or "both".
 func (c *cluster) along(l *life, others []*life, ways string, do func(from, to *host)) {
 	for _, o := range others {
 		c.noteHarm(l.host, o.host)
@@ -169,7 +174,7 @@ func (c *cluster) along(l *life, others []*life, ways string, do func(from, to *
 
 func (c *cluster) lag(l *life, others []*life, s Step) {
 	sick := losers([]*life{l}, others)
-	if l.order().IsActivePrimary() && len(others) > 1 { // it may keep the role or lose it
+	if l.order().IsActivePrimary() && len(others) > 1 { // a slow primary may or may not be replaced, so any host may wait
 		sick = append(sick, others...)
 	}
 	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
@@ -180,7 +185,7 @@ func (c *cluster) delayWays(l *life, others []*life, s Step) {
 	c.along(l, others, s.Args[1], func(from, to *host) { c.net.SetDelay(from.addr, to.addr, s.time(2)) })
 	time.Sleep(s.time(3))
 	c.along(l, others, s.Args[1], func(from, to *host) { c.net.SetDelay(from.addr, to.addr, time.Millisecond) })
-	time.Sleep(s.time(2)) // for what is under way
+	time.Sleep(s.time(2)) // let the delayed packets arrive
 }
 
 func (c *cluster) cut(l *life, others []*life, s Step) {
@@ -195,7 +200,8 @@ func (c *cluster) cut(l *life, others []*life, s Step) {
 		side, others = append(side, others[0]), others[1:]
 		sick = side
 	}
-	if kind == "flap" && len(others) > 1 && slices.ContainsFunc(side, (*life).isPrimary) { // as with a slow primary
+	// any host may wait while the primary's links flap
+	if kind == "flap" && len(others) > 1 && slices.ContainsFunc(side, (*life).isPrimary) {
 		sick = slices.Concat(side, others)
 	}
 	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
@@ -223,11 +229,12 @@ func (c *cluster) cutWays(side, others []*life, s Step) {
 	c.excite()
 }
 
-// linkMemory is for how long the trouble of a link counts against a primary.
+// linkMemory is how long a link fault counts as evidence against a primary.
 const linkMemory = 10 * time.Second
 
-// cutFromPrimary returns the node that loses its primary with one link, if there is one. A primary that has just had
-// trouble with another link too may be taken for the faulty host, and hand over.
+// cutFromPrimary returns the nodes that need not serve while the link between a and b is down. If
+// one end is the primary, that is the other end. The primary is included if another of its links
+// failed recently, because it may then be blamed and step down.
 func (c *cluster) cutFromPrimary(a, b *life) []*life {
 	if b.order().IsActivePrimary() {
 		a, b = b, a
@@ -250,7 +257,7 @@ func (c *cluster) noteHarm(a, b int) {
 	c.hosts[b].harmed[a].Store(int64(c.now()))
 }
 
-// flap has ways drop or reject packets, and pass them in between.
+// flap alternates between dropping or rejecting packets and passing them, at random intervals.
 func (c *cluster) flap(each func(func(from, to netip.Addr)), s Step) {
 	random, end := rand.New(rand.NewPCG(c.p.Seed, uint64(s.At))), c.now()+s.time(4)
 	wait := func(most time.Duration) { time.Sleep(min(time.Duration(random.Int64N(int64(most))), end-c.now())) }
@@ -262,15 +269,18 @@ func (c *cluster) flap(each func(func(from, to netip.Addr)), s Step) {
 	}
 }
 
-// process numbers a life for the runtime, where 0 is the simulator.
+// process returns the incarnation's process number for the seeded runtime. Number 0 is the
+// simulator itself.
 func (l *life) process() uint8 { return uint8(1 + l.number%255) }
 
-// addPauses begins or ends a pause of the process. One that was killed runs on, so that its goroutines end.
+// addPauses adds n to the number of pauses in progress, and pauses or resumes the process
+// accordingly. A killed process always runs, so that its goroutines can exit.
 func (l *life) addPauses(n int32) {
 	pauseProcess(l.process(), l.pauses.Add(n) > 0 && !l.out.dead.Load())
 }
 
-// freeze stops a process, and with the word machine its kernel too, which otherwise still takes connections and bytes.
+// freeze suspends a process for a while. With the argument "machine" it also cuts the host's
+// network; otherwise the kernel still accepts connections and data.
 func (c *cluster) freeze(l *life, others []*life, s Step) {
 	defer c.begin(trouble{pause: pauseForSilence, sick: stoppedWith(l, others)})()
 	if s.Args[1] == "machine" {
@@ -295,10 +305,11 @@ func (c *cluster) freeze(l *life, others []*life, s Step) {
 	c.excite()
 }
 
-// stoppedWith returns the nodes that need not serve while one stands still.
+// stoppedWith returns the nodes that need not serve while l is suspended.
 func stoppedWith(l *life, others []*life) []*life { return append(losers([]*life{l}, others), l) }
 
-// pause cuts a host off while its clients send nothing, until just before its network is back.
+// pause imitates a suspended host by partitioning it while its clients are idle. The clients resume
+// just before the network does.
 func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
 	defer c.begin(trouble{pause: pauseForSilence, sick: stoppedWith(l, others)})()
 	h := &c.hosts[l.host]
@@ -309,7 +320,8 @@ func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
 	c.excite()
 }
 
-// throttle is a CPU quota. All hosts have to serve meanwhile, the slow one through the primary.
+// throttle imitates a CPU quota by letting the process run for a tenth of each period. All hosts
+// must keep serving, the throttled host by relaying to the primary.
 func (c *cluster) throttle(l *life, others []*life, period, lasts time.Duration) {
 	defer c.begin(trouble{pause: pauseForSilence})()
 	for end := c.now() + lasts; c.now() < end; time.Sleep(period / 10) {
@@ -322,7 +334,7 @@ func (c *cluster) throttle(l *life, others []*life, period, lasts time.Duration)
 	}
 }
 
-// failover has to succeed unless another trouble overlaps it.
+// failover requests a failover on l, and checks that it succeeds unless another fault overlaps it.
 func (c *cluster) failover(l *life) {
 	defer c.begin(trouble{pause: pauseForExit})()
 	var to string
@@ -338,8 +350,9 @@ func (c *cluster) failover(l *life) {
 	}
 }
 
-// stepClock sets a clock wrong, which excuses no wait. A key with a shorter TTL has to outlast that, and every
-// later change of the primary, unless all hosts end and only their clocks know for how long.
+// stepClock sets a host's clock off by the given amount, which justifies no waits. It also writes a
+// key whose TTL must survive the step and all later failovers. If all hosts may terminate, only
+// their clocks can measure the downtime, so the key then gets a TTL longer than any step.
 func (c *cluster) stepClock(l *life, off time.Duration) {
 	a := &application{c: c, life: c.copies()[0]}
 	defer a.hangUp()

@@ -14,10 +14,10 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// notRun is the place of a write that the ledger lacks in the end.
+// notRun is the value of call.place for a write that is absent from the final ledger.
 const notRun = -1
 
-// isModelled reports whether a call belongs in the history that redisObject judges.
+// isModelled reports whether a call is part of the history that is checked against redisObject.
 func (o *call) isModelled() bool {
 	switch {
 	case o.refused(), o.kind == finish, o.kind == read && o.err != nil, o.discarded && o.err == nil, o.place == notRun:
@@ -26,7 +26,8 @@ func (o *call) isModelled() bool {
 	return o.isPage() || slices.Contains([]string{"count", "go", "ledger", "lock", "queue", "session", "bank", "jobs"}, o.object)
 }
 
-// operation lets a call without an answer take effect at any later time, which includes after all others.
+// operation converts the call for porcupine. An unanswered call may take effect at any later time,
+// including after all other calls, which is the same as never.
 func (o *call) operation() porcupine.Operation {
 	op := porcupine.Operation{Input: o, Call: int64(o.began), Return: int64(o.ended)}
 	if o.err != nil {
@@ -35,7 +36,8 @@ func (o *call) operation() porcupine.Operation {
 	return op
 }
 
-// redisObject is one key of one Redis server, as text; "" if it does not exist.
+// redisObject models one key on a single Redis server. Its state is the value as text, or "" if the
+// key does not exist.
 var redisObject = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, _ any) (bool, any) {
@@ -48,7 +50,8 @@ var redisObject = porcupine.Model{
 	},
 }
 
-// result is the part of a reply that the model gives. For a read that is the state.
+// result returns the part of the reply that the model predicts. For a read, that is the model's
+// state.
 func (o *call) result() string {
 	reply := strings.TrimPrefix(strings.TrimPrefix(o.reply, "c:queue "), "OK ")
 	if o.object != "queue" {

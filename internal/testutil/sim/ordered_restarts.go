@@ -15,7 +15,7 @@ import (
 	"lateral/internal/testutil/memfs"
 )
 
-// takeoverAfter is that of the nodes.
+// takeoverAfter returns the nodes' TakeoverAfter setting, or a very long time for "never".
 func (p *Plan) takeoverAfter() time.Duration {
 	d, err := time.ParseDuration(cmp.Or(p.Set.Takeover, defaultTakeover.String()))
 	if err != nil {
@@ -31,7 +31,8 @@ func pauseFor(how string) time.Duration {
 	return pauseForSilence
 }
 
-// ending returns the trouble of a node's end. Without proof of it, the follower of two hosts waits.
+// ending describes the fault of terminating l. If l is the primary of two hosts and its exit cannot
+// be proven, the replica need not serve until TakeoverAfter has passed.
 func (c *cluster) ending(l *life, others []*life, how string) trouble {
 	t := trouble{pause: pauseFor(how), ends: true}
 	if t.pause == pauseForSilence && len(others) == 1 && l.order().IsActivePrimary() {
@@ -46,7 +47,9 @@ func (c *cluster) ending(l *life, others []*life, how string) trouble {
 func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration) {
 	t := c.ending(l, others, how)
 	defer c.begin(t)()
-	if how == "silence" && t.until != 0 && c.p.Set.Stateless { // the next process is another host, and proves nothing
+	// Without a disk, the restarted process counts as a different host, so it does not prove that
+	// the old primary has exited.
+	if how == "silence" && t.until != 0 && c.p.Set.Stateless {
 		gap = max(gap, c.p.takeoverAfter())
 	}
 	current := c.otherCurrent(l)
@@ -73,7 +76,8 @@ func (c *cluster) noteCrash() (first bool) {
 	return c.ordered.open.crashes == 1
 }
 
-// otherCurrent returns the other copies that have a lease, and therefore all answered writes.
+// otherCurrent returns the data nodes other than l that hold a lease, and therefore have all
+// acknowledged writes.
 func (c *cluster) otherCurrent(l *life) []*life {
 	return slices.DeleteFunc(c.copies(), func(o *life) bool { return o == l || !o.order().Reads.HasLease() })
 }
@@ -84,7 +88,7 @@ func (c *cluster) failPower(l *life) {
 	}
 }
 
-// startAgain starts a node as soon as the last one of its host has ended.
+// startAgain starts a node on the host as soon as the host's previous node has shut down.
 func (c *cluster) startAgain(host int) {
 	c.livesOf(host)
 	if err := c.start(host); err != nil {
@@ -92,7 +96,8 @@ func (c *cluster) startAgain(host int) {
 	}
 }
 
-// endService ends a node with its RESP server. After silence, its host stays cut off.
+// endService terminates a node and its RESP server. With how set to "silence", the host crashes and
+// stays partitioned.
 func (c *cluster) endService(l *life, how string) {
 	l.leaving.Store(true)
 	if how == "silence" {
@@ -109,7 +114,8 @@ func (c *cluster) endService(l *life, how string) {
 	c.end(l.host, how)
 }
 
-// swapDisk restarts a host with its own disk of an earlier time, an empty one, or a copy of another host's.
+// swapDisk restarts a host with an older copy of its own disk, an empty disk, or a clone of another
+// host's disk.
 func (c *cluster) swapDisk(l *life, others []*life, s Step) {
 	defer c.begin(c.ending(l, others, s.Args[1]))()
 	c.endService(l, s.Args[1])
@@ -133,9 +139,9 @@ func (c *cluster) shuffled() []*life {
 	return lives
 }
 
-// outage ends all hosts under load, so that the data has to come from their files. A power failure of all may take
-// the writes of the last second, so clients pause before that, unless every write is synced. Flavour power-ordered has
-// it under load.
+// outage terminates all hosts under load and restarts them, so that the data must come from their
+// files. A power failure of all hosts may lose the last second of writes, so clients pause before a
+// crash unless every write is synced. Flavour power-ordered covers such crashes under load.
 func (c *cluster) outage(how string, apart, gap time.Duration) {
 	starts := c.shuffled()
 	if how == "crash" && !c.p.Set.Always {
@@ -160,8 +166,9 @@ func (c *cluster) outage(how string, apart, gap time.Duration) {
 	}
 }
 
-// fewestServing returns how many hosts can be left to serve by ending the others in turn. Of three or more, a
-// host that fails keeps its vote, unless it is ephemeral and has provably ended.
+// fewestServing returns the smallest number of hosts that can still serve after the others have
+// terminated in turn. With three or more hosts, a failed host keeps its vote, unless it has no disk
+// and has provably exited.
 func (p *Plan) fewestServing(how string) int {
 	if p.fullHosts() == 2 || how == "stop" || (how == "exit" && p.Set.Stateless) {
 		return 1
@@ -169,7 +176,8 @@ func (p *Plan) fewestServing(how string) int {
 	return p.fullHosts()/2 + 1
 }
 
-// dwindle ends one host after the other, and the rest has to serve. Then all return.
+// dwindle terminates hosts one by one for as long as the remaining hosts must keep serving, and
+// then restarts them all.
 func (c *cluster) dwindle(how string) {
 	defer c.begin(trouble{pause: pauseFor(how)})()
 	var ended []int

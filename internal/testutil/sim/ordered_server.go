@@ -29,7 +29,8 @@ const respPort = 6379
 
 func (l *life) order() *replication.Replicator { return node.OfNode(l.node).Replicator() }
 
-// primary returns the process that the node takes for the primary, and whether it is that itself.
+// primary returns the process that the node regards as the primary, and whether the node itself is
+// the primary.
 func (l *life) primary() (process cache.NodeID, leads bool) {
 	o := l.order()
 	if o == nil {
@@ -46,7 +47,7 @@ func (l *life) view() *view.View {
 	return l.order().View()
 }
 
-// serveRESP gives a node the RESP listener that the service would.
+// serveRESP starts a RESP server for the node, configured as in the real service.
 func (c *cluster) serveRESP(l *life) error {
 	mapping := "0=OrdA,1=OrdB"
 	if !c.p.has("OrdA") {
@@ -98,7 +99,7 @@ func (c *cluster) serveRESP(l *life) error {
 type respConn struct {
 	net.Conn
 	in      *bufio.Reader
-	timeout time.Duration // 0 is answerWithin
+	timeout time.Duration // 0 means answerWithin
 }
 
 func (c *cluster) dialRESP(l *life) (*respConn, error) {

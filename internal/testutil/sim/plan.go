@@ -15,24 +15,25 @@ import (
 // MaxNodes is the size of the largest cluster.
 const MaxNodes = 7
 
-// A Plan is what happens to a cluster, and when.
+// A Plan is a schedule of faults and client operations for one cluster.
 type Plan struct {
 	Seed    uint64 // 0 for a story
 	Flavour string
-	Nodes   int // hosts; who is started, and when, is in Steps
+	Nodes   int // number of hosts; Steps says when their nodes start
 	Set     Settings
 	Steps   []Step // by time
 	End     time.Duration
 
-	// What is promised beyond convergence: see judge_service.go.
-	Available bool  // at most one host is sick or restarting at a time
-	Fresh     bool  // nothing happens but restarts and the troubles of Sick
-	Sick      []int // one host, or two that cannot talk to each other
+	// These fields enable checks beyond convergence; see judge_service.go.
+	Available bool // check availability; at most one host is faulty or restarting at a time
+	// check reads for staleness; the only faults are restarts and those of Sick
+	Fresh bool
+	Sick  []int // the faulty host, or two hosts that cannot reach each other
 }
 
-// Settings are those of the ccf, the same for all nodes.
+// Settings holds the configuration that all nodes share, and the properties of their environment.
 type Settings struct {
-	Regions     []string // of region.go's table
+	Regions     []string // names of regions, most of which are defined in ccfText
 	Heartbeat   time.Duration
 	LinkTimeout time.Duration
 	Member      time.Duration // MemberTimeout
@@ -40,37 +41,41 @@ type Settings struct {
 	WhenDown    string // serve, bypass, drop
 	AllowGet    bool
 	Log         int    // KiB
-	Bound       int    // MaxObjects of Top
+	Bound       int    // MaxObjects of Top, of light hosts and of the Bystander
 	Acks        string // of Ses
 	AckTimeout  time.Duration
 	Lease       time.Duration // of Str
 	OneSeed     bool          // every node lists the first only
-	Floating    bool          // and an address that has an owner in turn
+	Floating    bool          // every node also lists the floating address
 
 	// With ordered regions.
-	Witness   bool   // the last host is one
+	Witness   bool   // the last host that is not a light host is a witness
 	Stateless bool   // no host has a disk, so all are ephemeral
 	Takeover  string // TakeoverAfter; "" is the default
 
 	// With persistent regions.
-	Discovered bool          // a node lists only those that run at its start, as if multicast had found them
-	Sync       time.Duration // that a good disk takes
+	Discovered bool          // a node lists only the peers running at its start, as with multicast
+	Sync       time.Duration // duration of a sync on a healthy disk
 	Bystander  int           // the host without Persist, which holds Bound keys; 0 if there is none
 
-	// Of a default cluster, which takes nothing of its ccf from a plan.
-	Multicast bool          // the network passes it
-	Tick      time.Duration // by which each reading advances a wall clock
-	Sweeps    bool          // the run lasts until expired keys are swept, which doubles its cost, and compares digests too
+	// For a default cluster, which uses the product's own ccf settings rather than the plan's.
+	Multicast bool          // the network delivers multicast
+	Tick      time.Duration // how far each reading advances a wall clock
+	// Sweeps makes the run continue until expired keys are swept, and then compare digests too.
+	// This doubles its cost.
+	Sweeps bool
 
-	// Timeout is after how long one client of each host hangs up and repeats its write; 0 if there is no such client.
+	// Timeout is how long one client on each host waits before it disconnects and retries its
+	// write. With 0 there is no such client.
 	Timeout time.Duration `json:",omitempty"`
 
 	// Lights is the number of light hosts, which hold up to Bound keys of a database.
 	Lights int `json:",omitempty"`
 
-	// Of flavour survival, beside Witness, Takeover, Sync and Multicast.
+	// For flavour survival, in addition to Witness, Takeover, Sync and Multicast. Default clusters
+	// use some of these too.
 	Named    bool `json:",omitempty"` // the invitation has a DNS name that lists all hosts, and no address
-	Compares bool `json:",omitempty"` // the content of the copies is compared all the time
+	Compares bool `json:",omitempty"` // replicas are compared throughout the run
 	Always   bool `json:",omitempty"` // appendfsync always
 	// Load is how long a host takes to read its files. It relays meanwhile, if there is a primary.
 	Load       time.Duration `json:",omitempty"`
@@ -203,7 +208,8 @@ func parseStep(words []string) (Step, error) {
 	return s, nil
 }
 
-// background takes the mark of "go" off.
+// background removes the marker that parseStep adds for the prefix "go", and reports whether it was
+// there.
 func (s *Step) background() bool {
 	if n := len(s.Args); n > 0 && s.Args[n-1] == "&" {
 		s.Args = s.Args[:n-1]
@@ -236,7 +242,7 @@ func (s Step) time(i int) time.Duration {
 	return d
 }
 
-// String writes a plan so that a failure can be read.
+// String formats the plan for a failure report.
 func (p *Plan) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d, %s, %d nodes, sick %v, %+v\n", p.Seed, p.Flavour, p.Nodes, p.Sick, p.Set)
@@ -247,7 +253,7 @@ func (p *Plan) String() string {
 	return b.String()
 }
 
-// set takes in a line "set NAME VALUE" of a story.
+// set applies a story's line "set NAME VALUE".
 func (s *Settings) set(name, value string) (err error) {
 	switch name {
 	case "regions":

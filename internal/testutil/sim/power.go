@@ -6,8 +6,9 @@ package sim
 
 import "time"
 
-// Plans for the regions Kept (replicated) and KeptOrd (ordered), which have Persist, on simulated disks.
-// Their steps are carried out one after the other (power_hosts.go), while clients write (power_clients.go).
+// This file generates plans for the persistent regions Kept (replicated) and KeptOrd (a database)
+// on simulated disks. The steps run one after the other (power_hosts.go) while clients write
+// (power_clients.go).
 
 const (
 	powerFlavour        = "power"
@@ -17,16 +18,18 @@ const (
 const (
 	// persistWait is the PersistWait of both regions.
 	persistWait = 8 * time.Second
-	// compactTime is by when tombstones are purged, and a log that is too long is replaced by a snapshot.
+	// compactTime is how long it may take until tombstones are purged and an oversized log is
+	// replaced by a snapshot.
 	compactTime = 12 * time.Second
 )
 
 func (p *Plan) persists() bool { return p.has("Kept") || p.has("KeptOrd") }
 
-// A powerMaker draws the episodes of a plan in order. Its span is the present.
+// A powerMaker generates a plan's steps in chronological order. maker.span is the time of the next
+// step.
 type powerMaker struct {
 	*maker
-	victim int // the only host with a bad disk, so that the others' can be relied on
+	victim int // the only host whose disk fails, so that the other disks are reliable
 }
 
 func (m *maker) power()        { m.powerPlan("Kept") }
@@ -71,7 +74,7 @@ func (m *maker) powerPlan(region string) {
 
 func (p *powerMaker) pass(from, to time.Duration) { p.span += p.between(from, to) }
 
-// hosts returns those that run, or those that do not, in any order.
+// hosts returns the running hosts, or with up false the stopped hosts, in random order.
 func (p *powerMaker) hosts(up bool) (list []int) {
 	for _, i := range p.Perm(p.p.Nodes) {
 		if p.up[i+1] == up {
@@ -107,7 +110,8 @@ func (p *powerMaker) boot(n int) {
 	p.start(n)
 }
 
-// startAll starts the hosts that are off: at once, within the wait for each other, or after it.
+// startAll starts the hosts that are down: almost at once, within PersistWait of each other, or
+// further apart.
 func (p *powerMaker) startAll() {
 	apart := []time.Duration{10 * time.Millisecond, persistWait / 3, 2 * persistWait}[p.pick(35, 35, 30)]
 	for _, n := range p.hosts(false) {
@@ -117,7 +121,8 @@ func (p *powerMaker) startAll() {
 	p.pass(2*time.Second, 6*time.Second)
 }
 
-// endAll ends the hosts that run, all in one way or each in its own, and leaves them off for a while.
+// endAll terminates the running hosts, all in the same way or each at random, and leaves them down
+// for a while. The Bystander may keep running.
 func (p *powerMaker) endAll() {
 	how, mixed := p.how(), p.chance(30)
 	apart := []time.Duration{0, 300 * time.Millisecond, 4 * time.Second}[p.pick(45, 25, 30)]
@@ -143,13 +148,14 @@ func (p *powerMaker) outage() {
 	p.startAll()
 }
 
-// absence has hosts leave one by one, while the rest forget what they have removed since.
+// absence takes hosts down one by one, for long enough that the remaining hosts purge the
+// tombstones of later removals.
 func (p *powerMaker) absence() {
 	running := p.hosts(true)
 	for _, n := range running[:min(len(running)-1, 1+p.IntN(2))] {
 		p.end(n, []string{"stop", "crash"}[p.pick(75, 25)])
 		p.pass(2*time.Second, 5*time.Second)
-		if off := p.hosts(false); off[0] != n && p.chance(40) { // a member that the absent one may never have met
+		if off := p.hosts(false); off[0] != n && p.chance(40) { // start a member that the absent host may never have met
 			p.start(off[0])
 			p.pass(2*time.Second, 4*time.Second)
 		}
@@ -170,7 +176,8 @@ func (p *powerMaker) restart() {
 	p.pass(0, 4*time.Second)
 }
 
-// strand has changes reach the disk of a host, and none of its peers.
+// strand partitions a host and then crashes it, so that some changes reach its disk but none of its
+// peers.
 func (p *powerMaker) strand() {
 	n, lasts := p.hosts(true)[0], p.roughly(300*time.Millisecond, 1200*time.Millisecond)
 	p.pass(2*time.Second, 3*time.Second)
@@ -228,7 +235,7 @@ func (p *powerMaker) failedSync() {
 	how := []string{"stop", "exit"}[p.IntN(2)]
 	p.end(v, how)
 	p.pass(time.Second, 3*time.Second)
-	if how == "stop" && p.chance(40) { // the operator restarts the node before making room
+	if how == "stop" && p.chance(40) { // the operator restarts the node before freeing disk space
 		p.start(v)
 		p.pass(time.Second, 3*time.Second)
 		p.end(v, "stop")
@@ -244,8 +251,9 @@ func (p *powerMaker) failedSync() {
 	p.startAll()
 }
 
-// endVictim precedes harm to its disk. Of an ordered region it is not the only current copy, without which the
-// outdated ones would wait for an operator.
+// endVictim terminates the victim before its disk is damaged or replaced. For a database it first
+// lets all hosts catch up. Otherwise the victim could be the only in-sync replica, and the outdated
+// hosts would wait for an operator.
 func (p *powerMaker) endVictim() {
 	if p.p.has("KeptOrd") {
 		p.startAll()

@@ -12,40 +12,42 @@ import (
 	"time"
 )
 
-// An item is a key, a member, a field or an entry with a name of its own. It is written once, and removed once at most.
+// An item is a uniquely named key, member, field or stream entry. It is written once, and removed
+// at most once.
 type item struct {
 	name  string
-	parts []string      // the words by which a view shows it; several if a transaction has written it
+	parts []string      // words by which a read shows it; several for a transaction
 	undo  string        // the request that removes it; "" if it stays
 	ttl   time.Duration // 0 if it has none
 
 	written, removed, prolonged *change // the last two are nil until a client tries
 }
 
-// A change is a write, and the lives that are known to have held it.
+// A change is a write, together with the incarnations that are known to have held it.
 type change struct {
 	*call
-	effective bool                    // its reply says so
-	held      map[*life]time.Duration // since when
+	effective bool                    // the reply confirms that the write took effect
+	held      map[*life]time.Duration // when each incarnation was first seen to hold it
 }
 
-// A dataView is all that a node has answered to one transaction of reads.
+// A dataView is a node's reply to one transaction that reads all the data.
 type dataView struct {
 	*call
 	words map[string]bool
 }
 
 const (
-	// longLife outlasts every plan, and is within the retention.
+	// longLife is a TTL that outlasts every plan, but is within the retention period.
 	longLife = 29 * 24 * time.Hour
-	// ballastSize times ballastWrites is more than the files may exceed the data by.
+	// ballastSize times ballastWrites exceeds filesAllowance, so writing the ballast forces a
+	// snapshot.
 	ballastSize, ballastWrites = 30 << 10, 24
 )
 
 var viewRequests = []string{"MULTI", "KEYS *", "HKEYS c:hash", "SMEMBERS c:set", "ZRANGE c:zset 0 -1", "LRANGE c:list 0 -1",
 	"XRANGE c:stream - +", "MGET r1 r2 r3 r4 r5", "EXEC"}
 
-// A user is the one client of a node.
+// A powerClient is the only client of a node in a plan with persistent regions.
 type user struct {
 	*rand.Rand
 	c      *cluster
@@ -54,7 +56,7 @@ type user struct {
 	serial int
 }
 
-// use has a client work on a node from the moment that it is ready.
+// startPowerClient starts a node's client, which begins to work as soon as the node is ready.
 func (c *cluster) use(l *life) {
 	u := &user{Rand: rand.New(rand.NewPCG(c.p.Seed, uint64(l.number))), c: c, life: l}
 	c.acting.Go(func() {
@@ -87,7 +89,8 @@ func (u *user) dial() bool {
 	return err == nil
 }
 
-// rest is short in the last moments before a step, since those decide what a failure may take.
+// rest sleeps between two requests. It sleeps less just before a step, because the last writes
+// before a failure are the ones at risk.
 func (u *user) rest() {
 	const lead = 1300 * time.Millisecond
 	pause, steps := time.Duration(u.Int64N(int64(1500*time.Millisecond))), u.c.p.Steps
@@ -114,7 +117,8 @@ func (u *user) act() {
 	}
 }
 
-// send makes a call of some requests. Its reply is that of the last one, or the first error.
+// send sends requests as one pipeline, and records them as one call. The call's reply is the first
+// error, or else the last reply.
 func (u *user) send(requests ...string) *call {
 	c := u.c
 	o := &call{life: u.life, request: strings.Join(requests, "; "), began: c.now()}
@@ -142,7 +146,7 @@ func (u *user) send(requests ...string) *call {
 	return o
 }
 
-// carryOut completes a change that has been entered before.
+// carryOut sends the requests of a change that is already recorded, and stores their outcome in it.
 func (u *user) carryOut(ch *change, requests ...string) {
 	o := u.send(requests...)
 	u.c.mu.Lock()
@@ -158,12 +162,13 @@ func (u *user) write() {
 	u.serial++
 	name := fmt.Sprint(u.life, "-", u.serial)
 	it := &item{name: name, parts: []string{name}, undo: "DEL " + name, written: u.newChange()}
-	forms := [][2]string{ // how it is written and removed
+	forms := [][2]string{ // pairs of write and removal requests; @ stands for the item's name
 		{"SET @ 1", "DEL @"},
 		{fmt.Sprint("SET @ 1 PX ", longLife.Milliseconds()), "DEL @"},
 		{fmt.Sprint("MULTI;HSET @ user 1;PEXPIRE @ ", longLife.Milliseconds(), ";EXEC"), "DEL @"},
 		{"SADD @ a b", "DEL @"},
-		{"HSET c:hash anchor 1 @ 1", "HDEL c:hash @"}, // the removal of a hash would take later fields too
+		// the anchor keeps the hash alive, since removing it would also remove later fields
+		{"HSET c:hash anchor 1 @ 1", "HDEL c:hash @"},
 		{"SADD c:set @", "SREM c:set @"},
 		{"ZADD c:zset 1 @", "ZREM c:zset @"},
 		{"RPUSH c:list @", "LREM c:list 1 @"},
@@ -178,7 +183,9 @@ func (u *user) write() {
 	case strings.HasSuffix(request, "PX "):
 		it.ttl = time.Duration(3+u.IntN(40)) * time.Second
 		request += fmt.Sprint(it.ttl.Milliseconds())
-	case strings.HasPrefix(request, "XADD"): // two hosts would give out the same id in one millisecond
+	// Give each host its own milliseconds, because two hosts would generate the same stream ID
+	// within one millisecond.
+	case strings.HasPrefix(request, "XADD"):
 		time.Sleep(time.Duration((int64(MaxNodes+u.life.host)-time.Now().UnixMilli()%MaxNodes)%MaxNodes) * time.Millisecond)
 	case it.undo == "":
 		it.parts = []string{name, name + "b", name + "c"}
@@ -189,8 +196,9 @@ func (u *user) write() {
 	u.carryOut(it.written, strings.Split(request, ";")...)
 }
 
-// choose returns an item that has been written and suits, and enters a change of it. Old ones are preferred,
-// which hosts that are off have too.
+// choose picks a written item whose slot is empty, and records a new change in that slot. slot
+// returns nil for unsuitable items. Old items are preferred, because the hosts that are down have
+// them too.
 func (u *user) choose(slot func(*item) **change) (*item, *change) {
 	u.c.mu.Lock()
 	defer u.c.mu.Unlock()
@@ -262,7 +270,7 @@ func (u *user) view() {
 	u.c.power.views = append(u.c.power.views, v)
 }
 
-// writeBallast makes the logs so long that they are replaced by snapshots.
+// writeBallast overwrites one key until the logs are long enough to be replaced by snapshots.
 func (c *cluster) writeBallast() {
 	nodes := c.copies()
 	i := slices.IndexFunc(nodes, func(l *life) bool { return l.wasReady() && l.host != c.p.Set.Bystander })

@@ -23,18 +23,20 @@ import (
 const (
 	stateDir = "/state"
 	never    = time.Duration(math.MaxInt64)
-	// cureTime is by when the files are current again after a disk has recovered.
+	// cureTime is how long the files may take to catch up after a disk has recovered.
 	cureTime = 8 * time.Second
 )
 
-// powerRun is the state of a plan with persistent regions. cluster.mu guards what follows the disks.
+// powerRun is the state of a plan with persistent regions. cluster.mu guards the fields after
+// disks.
 type powerRun struct {
 	random *rand.Rand // for the steps only
 	disks  [MaxNodes + 1]*memfs.Disk
 
-	sick     [MaxNodes + 1]period // the last time in which a disk may have been behind
-	lacking  [MaxNodes + 1]bool   // its files are damaged, gone or another host's, and have not been filled
-	blind    []period             // in which a host with such files may have taken them for the cluster's
+	sick    [MaxNodes + 1]period // per host, the last period in which its disk may have lagged
+	lacking [MaxNodes + 1]bool   // the host has not started since its files were damaged or replaced
+	// periods in which a host may have taken incomplete files for the cluster's data
+	blind    []period
 	items    []*item
 	views    []*dataView
 	counters [MaxNodes + 1][]*change
@@ -44,15 +46,15 @@ type period struct{ from, to time.Duration }
 
 func (p period) has(at time.Duration) bool { return p.from <= at && at < p.to }
 
-// powerLife is what the judge knows of a life. cluster.mu guards it.
+// powerLife is what the persistence checkers know about an incarnation. cluster.mu guards it.
 type powerLife struct {
-	serves   time.Duration // since when it has been ready; 0 before
-	stranded time.Duration // since when it has been cut off; 0 if it is not
-	stopping time.Duration // since when it has waited for a successor; 0 if it was not stopped
+	serves   time.Duration // when it became ready; 0 before
+	stranded time.Duration // when it was partitioned; 0 if it was not
+	stopping time.Duration // when a clean stop began; 0 if it was not stopped
 	kept     time.Duration // its files have all that it held before this time; set at its end
-	damaged  bool          // its files have been harmed since
-	unsynced bool          // what it had only written may be gone: by a bad disk, or a later power failure
-	current  []*life       // the other current copies of an ordered region at its end
+	damaged  bool          // its files were damaged or replaced afterwards
+	unsynced bool          // unsynced data may be lost, through a bad disk or a later power failure
+	current  []*life       // the database's other in-sync replicas when it terminated
 	warned   time.Duration // when it last said that data may be missing
 }
 
@@ -122,7 +124,7 @@ func (c *cluster) note(text string) {
 	c.ordered.calls = append(c.ordered.calls, &call{kind: note, request: text, began: c.now(), ended: c.now()})
 }
 
-// livesOf returns those of a host, when the last has ended.
+// livesOf waits until all incarnations of host n have shut down, and returns them.
 func (c *cluster) livesOf(n int) []*life {
 	c.mu.Lock()
 	lives := slices.DeleteFunc(slices.Clone(c.lives), func(l *life) bool { return l.host != n })
@@ -144,8 +146,9 @@ func (c *cluster) boot(n int) error {
 	return c.start(n)
 }
 
-// invite gives a host of an ordered region that starts after the founders an invitation. Without one, and with an
-// empty disk, it could not know of a cluster that is off or behind a cut.
+// invite adds an invitation to the configuration of a database host that starts after the founders.
+// With an empty disk and no invitation, the host could not know of a cluster that is down or
+// unreachable.
 func (c *cluster) invite(config *ccf.Config, n int) {
 	returns := c.p.has("KeptOrd") && c.now() > 3*time.Second
 	joins := c.p.has("OrdA") && c.now() > loadTime && len(c.livesOf(n)) == 0
@@ -160,7 +163,8 @@ func (c *cluster) invite(config *ccf.Config, n int) {
 	}
 }
 
-// misfire has the power fail during a start, or else right after it.
+// misfire starts a node, and cuts its power after the given time, or right after the start if that
+// comes first.
 func (c *cluster) misfire(n int, after time.Duration) {
 	if lives := c.livesOf(n); len(lives) > 0 {
 		c.mu.Lock()
@@ -214,7 +218,7 @@ func (c *cluster) kill(n int, how string) {
 	c.end(n, how)
 }
 
-// seal notes what the files of a life are sure to have if it ends now.
+// recordDurableState records what l's files are guaranteed to contain if l terminates now.
 func (c *cluster) seal(l *life) {
 	var current []*life
 	unsynced := persist.MaxBehind
@@ -282,7 +286,8 @@ func (c *cluster) cureDisk(n int) {
 	c.power.sick[n].to = c.now() + cureTime
 }
 
-// harm precedes a change to the files of a host that is off.
+// harm records that the files of host n are about to be damaged or replaced. It waits until the
+// host's node has shut down.
 func (c *cluster) harm(n int) {
 	lives := c.livesOf(n)
 	c.mu.Lock()
@@ -300,7 +305,7 @@ func dataFiles(disk *memfs.Disk) map[string]int64 {
 	return files
 }
 
-// damage inverts one byte.
+// damage inverts one random byte in one of the disk's data files.
 func (c *cluster) damage(disk *memfs.Disk) {
 	files := dataFiles(disk)
 	if len(files) == 0 {

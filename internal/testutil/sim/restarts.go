@@ -12,12 +12,13 @@ import (
 	"time"
 )
 
-// Plans in which clients keep sending while hosts are restarted or sick. Sessions and a counter
-// are in Ses, mostly with Acks=linked; Rep has values whose writers wait for no peer.
+// This file generates plans in which clients keep sending while hosts restart or have faults.
+// Sessions and a counter are in region Ses, mostly with Acks=linked. Writes to region Rep wait for
+// no peer.
 
 const mbit = 1_000_000 / 8
 
-// busy draws the data and the clients. largest bounds the size of values.
+// busy adds the hosts, the data and the clients. largest limits the size of values, in bytes.
 func (m *maker) busy(largest int) {
 	s := &m.p.Set
 	s.Regions, s.Acks, s.OneSeed, s.Floating = []string{"Rep", "Ses"}, "linked", false, false
@@ -59,7 +60,8 @@ func (m *maker) eachWay(do func(from, to int)) {
 	}
 }
 
-// restarts are those of an operator, on a network that works but may be narrow.
+// restarts generates a plan with an operator's rolling restarts, on a network that works but may
+// have little bandwidth.
 func (m *maker) restarts() {
 	m.span = m.between(2*time.Second, 4*time.Second)
 	m.busy(400_000)
@@ -72,11 +74,11 @@ func (m *maker) restarts() {
 	}
 	args := []any{how, m.between(0, 500*time.Millisecond).Round(time.Millisecond), "ready"}
 	m.p.Available = how != "stop" || m.chance(60)
-	if !m.p.Available { // the next one stops while this one loads
+	if !m.p.Available { // the next host stops while the previous host is still loading
 		args[2] = m.between(0, 400*time.Millisecond).Round(time.Millisecond)
 	}
 	if how == "stop" && !narrow && m.p.Nodes > 2 && m.chance(40) {
-		m.p.Set.Acks = "1" // on a narrow link such writes would time out
+		m.p.Set.Acks = "1" // not on slow links, where such writes would time out
 	}
 	for range 2 + m.IntN(5) {
 		args = append(args, m.node())
@@ -84,7 +86,7 @@ func (m *maker) restarts() {
 	m.add(m.between(400*time.Millisecond, m.span/2), "roll", args...)
 }
 
-// sick has one host with troubles, or one pair of hosts that cannot talk.
+// sick generates a plan with one faulty host, or one pair of hosts that cannot reach each other.
 func (m *maker) sick() {
 	m.span = m.between(4*time.Second, 8*time.Second) + 2*m.p.Set.LinkTimeout
 	m.busy(300_000)
@@ -106,7 +108,8 @@ func (m *maker) sick() {
 	}
 }
 
-// logOut ends a session at one host. Nothing else writes it, and all hosts look for it.
+// logOut creates a session on host n and later removes it. No other step writes the key, and random
+// hosts keep reading it afterwards.
 func (m *maker) logOut(n int) {
 	m.next++
 	m.add(2*setupTime, "put", n, "Ses", "user", fmt.Sprint("v", m.next))
@@ -117,7 +120,7 @@ func (m *maker) logOut(n int) {
 	}
 }
 
-// turmoil has restarts, several sick hosts and any other fault at once.
+// turmoil generates a plan that combines restarts, faulty hosts and arbitrary other faults.
 func (m *maker) turmoil() {
 	m.busy(300_000)
 	for range 1 + m.IntN(2) {
@@ -131,7 +134,7 @@ func (m *maker) turmoil() {
 	}
 }
 
-// sicken gives a host one trouble, for a while or to the end.
+// sicken gives host n one fault, for a while or until the end of the plan.
 func (m *maker) sicken(n int) {
 	from := m.between(400*time.Millisecond, m.span/2)
 	to := m.between(from, m.span*3/2)
@@ -170,8 +173,9 @@ func (m *maker) sicken(n int) {
 	}
 }
 
-// client counts under a key, each time at another host, whether that is ready or not. It goes on
-// until the plan and its rolling restarts are over. Each new count is at once read at some host.
+// client repeatedly increments a counter on a random host, whether or not that host is ready, and
+// then reads the counter on a random host. It runs until the plan and its rolling restarts have
+// finished.
 func (c *cluster) client(s Step) {
 	draw := rand.New(rand.NewPCG(c.p.Seed, uint64(s.At)))
 	host := func() string { return strconv.Itoa(1 + draw.IntN(c.p.Nodes)) }

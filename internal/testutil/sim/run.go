@@ -18,17 +18,17 @@ import (
 	"lateral/cache"
 )
 
-// A Result is what came of a plan.
+// A Result is the outcome of running a plan.
 type Result struct {
-	Broken  []string // promises that were not kept; none: all is well
-	Trace   uint64   // of all that was done and seen, in order
+	Broken  []string // violated guarantees; empty if the run passed
+	Trace   uint64   // hash of all operations and observations, in order
 	Settled time.Duration
 	Ops     int
-	History []string // what applications did
-	Events  []string // for the statistics of a series
+	History []string // the clients' operations; set only if the run failed
+	Events  []string // events for the statistics over many runs
 }
 
-// trace sums up a run.
+// A trace is a running hash of a run's events. Equal hashes show that a run was reproduced.
 type trace struct{ sum uint64 }
 
 func (t *trace) add(s string) {
@@ -37,8 +37,8 @@ func (t *trace) add(s string) {
 	t.sum = h.Sum64()
 }
 
-// Run carries a plan out, in a bubble of its own, and judges it. w, if not
-// nil, is where the nodes log.
+// Run executes a plan in its own synctest bubble, and checks the outcome. The nodes log to w,
+// unless w is nil.
 func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 	log := slog.New(slog.DiscardHandler)
 	if w != nil {
@@ -72,7 +72,7 @@ func Run(t *testing.T, p *Plan, w io.Writer) (r Result) {
 	return r
 }
 
-// play carries out the steps and judges the outcome. It returns how long the nodes took to agree.
+// play executes the steps and runs the checkers. It returns how long the nodes took to converge.
 func (c *cluster) play() (settled time.Duration) {
 	p := c.p
 	if p.isOrdered() {
@@ -95,6 +95,7 @@ func (c *cluster) play() (settled time.Duration) {
 	if p.isOrdered() {
 		c.endOrdered()
 	}
+	// The final checks need a cluster without faults or running clients.
 	c.calm()
 	c.acting.Wait()
 	c.working.Wait()
@@ -117,12 +118,12 @@ func (c *cluster) step(s Step) error {
 		c.acting.Go(func() { c.act(s) })
 		return nil
 	case s.Verb == "start" && c.at(s.node(0)) != nil:
-		return nil // two faults drawn for one node
+		return nil // two overlapping faults each restart this node
 	}
 	return c.fault(s)
 }
 
-// calm ends every fault.
+// healFaults ends all network faults and slow reads.
 func (c *cluster) calm() {
 	c.net.HealAll()
 	for i := range c.hosts {
@@ -140,16 +141,23 @@ func (c *cluster) calm() {
 	}
 }
 
-// quiet is how long a cluster may take to be of one mind after all is healed:
-// links are noticed and dialled anew, and what was missed comes from the log or
-// by a sync. Where a writer has ended, and what it wrote last is with some only,
-// the comparison that every pair makes once a minute (between 30 and 90 s)
-// has to come round, for a chain of two. Likewise where a full region pushed out on
-// one node what a removal had made room for on another, and where a lifetime was
-// set for a value that was removed and written again meanwhile, or two nodes gave the
-// same lock to two clients and one of these was over before the nodes heard of each other.
-// Flat hashes, and values of different types, get versions that depend on the order of arrival.
-// And a key that has expired stays in a digest until its node sweeps, which each does at a time of its own.
+// maxSettleTime returns how long the cluster may take to converge after all faults are healed.
+// Normally the nodes only have to reconnect, and catch up from the log or by a sync.
+//
+// Some differences are repaired only by the periodic comparison, which each pair of nodes runs
+// every 30 to 90 seconds. The result then allows for two rounds, so that a change can travel two
+// hops. This applies if:
+//
+//   - A writer terminated after its last writes had reached only some peers.
+//   - One node evicted an element from a full region, while on another node a removal had made
+//     space for it.
+//   - A TTL was set on a value that was concurrently removed and rewritten.
+//   - Two nodes granted the same lock, and one grant expired before the nodes heard from each
+//     other.
+//   - Hashes in the flat encoding, or values of different types, got versions that depend on the
+//     order of arrival.
+//   - An expired key stays in a digest until its node sweeps it, which each node does at a
+//     different time.
 func (p *Plan) quiet() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
 	if slices.Contains(p.Set.Regions, "Top") || p.persists() || p.Set.Sweeps || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
@@ -160,7 +168,7 @@ func (p *Plan) quiet() time.Duration {
 	return q
 }
 
-// settle waits until all nodes agree, and says how long that took.
+// settle waits until all nodes have converged, and returns how long that took.
 func (c *cluster) settle() time.Duration {
 	began := c.now()
 	for step := 50 * time.Millisecond; ; step = min(2*step, 2*time.Second) {
@@ -176,7 +184,7 @@ func (c *cluster) settle() time.Duration {
 	}
 }
 
-// differs says what keeps the nodes from being of one mind; "" is nothing.
+// differs explains why the nodes have not converged yet, or returns "".
 func (c *cluster) differs() string {
 	nodes := c.alive()
 	pairs := c.links()
@@ -184,7 +192,7 @@ func (c *cluster) differs() string {
 		for _, b := range nodes[i+1:] {
 			want := 1
 			if c.p.isOrdered() || c.p.has("KeptOrd") {
-				want = 2 // the link and its lifeline
+				want = 2 // the link, and the lifeline connection that detects a process exit
 			}
 			if !c.p.reach(a.host, b.host) || c.p.areLight(a.host, b.host) {
 				want = 0
@@ -209,9 +217,9 @@ func (c *cluster) differs() string {
 	return cmp.Or(c.digestsDiffer(nodes), c.unready(nodes), c.primariesDiffer(nodes))
 }
 
-// digestsDiffer compares them, removals included. While a member is silent that
-// may be alive, each node remembers the removals since the time up to which it
-// knows that all have them, and these times differ.
+// digestsDiffer compares the nodes' digests, which include tombstones, and describes a difference
+// or returns "". Digests may differ while a member is unresponsive, because the nodes then keep
+// their tombstones from different points in time.
 func (c *cluster) digestsDiffer(nodes []*life) string {
 	type sum struct {
 		digest  string
@@ -223,7 +231,7 @@ func (c *cluster) digestsDiffer(nodes []*life) string {
 	first := map[string]sum{}
 	for _, l := range nodes {
 		st := l.node.Status()
-		silent := c.p.parted() // or a linked member waits for one that it cannot reach
+		silent := c.p.parted() // a linked member may be waiting for a member that it cannot reach
 		for _, e := range st.Endpoints {
 			silent = silent || e.Stable.Holder != "" && !e.Stable.Linked
 		}
@@ -239,7 +247,8 @@ func (c *cluster) digestsDiffer(nodes []*life) string {
 	return ""
 }
 
-// contents are the live elements that a node's region has in memory, where replicas are equal.
+// contents returns the live elements that a node holds in memory for a region. Replicas must agree
+// on these, but not on what is only on disk.
 func (c *cluster) contents(l *life, region string) []cache.Element {
 	memory, _ := c.tiers(l, region)
 	return memory
@@ -254,7 +263,7 @@ func (c *cluster) listed(l *life, region string) []cache.Element {
 	return rep.Elements
 }
 
-// unlike says in what two contents differ.
+// describeDifference describes the first difference between two lists of elements, or returns "".
 func unlike(a, b []cache.Element) string {
 	for i := range max(len(a), len(b)) {
 		switch {

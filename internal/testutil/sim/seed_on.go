@@ -10,8 +10,10 @@ const seeded = true
 // seedRuntime is in the runtime of this build, see overlay_test.go.
 func seedRuntime(seed uint64)
 
-// enterProcess makes the goroutine one of a simulated process, or with 0 of none. It waits while that is paused.
+// enterProcess assigns the calling goroutine to a simulated process, or with 0 to none, and returns
+// the previous process. It blocks while the new process is paused.
 func enterProcess(process uint8) (left uint8)
 
-// pauseProcess holds the goroutines of a process at their next wait, or lets them go on.
+// pauseProcess suspends the goroutines of a process at their next blocking operation, or resumes
+// them.
 func pauseProcess(process uint8, paused bool)

@@ -14,9 +14,9 @@ import (
 	"lateral/cache"
 )
 
-// checkSessions wants what the client of each session was answered to be
-// linearizable. It holds for one client per key, who goes from node to node
-// while the network is whole; so keys of sessions begin with "s".
+// checkSessions checks that the history of each session key is linearizable. This is guaranteed
+// only for one client per key, without network faults, and if no more nodes terminate than Acks
+// allows for. Keys with a single client begin with "s".
 func (c *cluster) checkSessions() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,19 +46,20 @@ func (c *cluster) checkSessions() {
 	}
 }
 
-// whole reports whether nothing happens to the network itself.
+// hasNoNetworkFaults reports whether the plan is free of broken links, slow readers and wrong
+// clocks.
 func (p *Plan) whole() bool {
 	return !slices.ContainsFunc(p.Steps, func(s Step) bool {
 		switch s.Verb {
-		case "part", "block", "reset", "slow", "skew", "hole", "own", "spread": // an address that moves takes its connections along
+		case "part", "block", "reset", "slow", "skew", "hole", "own", "spread": // moving the floating address breaks its connections
 			return true
 		}
 		return false
 	})
 }
 
-// sessionModel is a register. A write that was not acknowledged may be seen or
-// not, now and later, until one that was.
+// sessionModel is a register whose state is the list of values that a read may return. An
+// unacknowledged write may or may not be visible to each read, until the next acknowledged write.
 var sessionModel = porcupine.Model{
 	Init: func() any { return "|" },
 	Step: func(state, input, output any) (bool, any) {
@@ -96,7 +97,7 @@ func contains(list, value string) bool {
 	return false
 }
 
-// ended counts the lives that are over.
+// ended counts the incarnations that have terminated.
 func (c *cluster) ended() (n int) {
 	for _, l := range c.lives {
 		if l.ended != 0 {
@@ -106,7 +107,7 @@ func (c *cluster) ended() (n int) {
 	return n
 }
 
-// survives is how many ends of nodes an acknowledged write of Ses survives.
+// survives returns how many node failures an acknowledged write in region Ses must survive.
 func (p *Plan) survives() int {
 	if a, err := cache.ParseAcks(p.Set.Acks); err == nil && a > 0 {
 		return int(a)
@@ -114,7 +115,7 @@ func (p *Plan) survives() int {
 	return 1
 }
 
-// checkTakes wants a value to be taken once at most, and then to be gone.
+// checkTakes checks that no value was taken twice.
 func (c *cluster) checkTakes() {
 	by := map[cache.Stamp]*Op{}
 	for _, o := range c.ops {

@@ -11,11 +11,12 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// checkStrict wants what a strict region answered, together with the updates of
-// the source, to be linearizable: each key is a register of versions. Where
-// somebody changed the source by hand and removed the key then, some may see
-// the change before others do; but nobody is served what is older after the
-// removal has returned.
+// checkStrict checks that the reads of a strict region and the updates of its source are
+// linearizable, with each key as a register of versions.
+//
+// Keys changed by a "change" step, which updates the source and then removes the key separately,
+// get a weaker check. Some nodes may see the new version before others, but no node may serve an
+// older version after the removal has returned.
 func (c *cluster) checkStrict() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -40,7 +41,7 @@ func (c *cluster) checkStrict() {
 		case o.Verb == "update" && o.version == 0, o.Verb != "update" && (!o.done || o.err != nil || !o.found):
 			continue // it changed nothing, or learned nothing
 		case o.Verb == "update" && (!o.done || o.err != nil):
-			op.Return = math.MaxInt64 // what was there before may be served still
+			op.Return = math.MaxInt64 // after a failed update, the old version may still be served
 		}
 		histories[o.key()] = append(histories[o.key()], op)
 	}

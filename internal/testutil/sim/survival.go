@@ -11,23 +11,24 @@ import (
 	"lateral/ccf"
 )
 
-// Plans of flavour survival. An invited cluster meets circumstances that are drawn independently of each other,
-// and then the failure that its status claims to survive. Each step begins when the one before has ended, so
-// only the differences of their times count.
+// This file generates plans of flavour survival. An invited cluster goes through independently
+// chosen events, and then suffers a failure that its status claims it survives. Each step begins
+// after the previous step has finished, so only the differences between step times matter.
 
 const survivalFlavour = "survival"
 
-// shortPersistWait is the PersistWait of these plans. The default would add idle time and nothing else.
+// shortPersistWait is the PersistWait of these plans. The default would only add idle time.
 const shortPersistWait = 5 * time.Second
 
 func (p *Plan) isSurvival() bool { return p.Flavour == survivalFlavour }
 
-// A survivalMaker draws steps in order. Its span is the present.
+// A survivalMaker generates a plan's steps in chronological order. maker.span is the time of the
+// next step.
 type survivalMaker struct {
 	*maker
 	moves    bool     // hosts may start with a new address
 	swaps    []string // the disks, other than its own, with which a host may still start
-	joins    int      // that may still happen
+	joins    int      // number of joins still allowed
 	readOnly bool     // clients write nothing while hosts return from an outage
 }
 
@@ -49,7 +50,7 @@ func (m *maker) survival() {
 	m.p.Steps, m.p.Nodes = nil, []int{2, 3, 3, 5}[shape]
 	m.warm, m.span = 0, 0
 	s := &survivalMaker{maker: m, joins: MaxNodes - 5, readOnly: m.chance(20)}
-	s.moves = m.chance(50) && (m.p.Set.Named || m.p.Set.Multicast) // else nothing leads to a new address
+	s.moves = m.chance(50) && (m.p.Set.Named || m.p.Set.Multicast) // without DNS or multicast, peers could not find a new address
 	for _, disk := range []string{"old", "empty"} {
 		if m.chance(30) {
 			s.swaps = append(s.swaps, disk)
@@ -82,8 +83,9 @@ func (s *survivalMaker) found() {
 	s.then("assemble")
 }
 
-// events returns what may happen in this plan. A plan that leaves most kinds out has more of the others, and
-// so reaches their combinations (Groce et al., Swarm Testing, ISSTA 2012).
+// events returns the kinds of events that this plan may contain. Leaving most kinds out makes the
+// remaining kinds more frequent, so that their combinations are reached (Groce et al., Swarm
+// Testing, ISSTA 2012).
 func (s *survivalMaker) events() []func() {
 	events := []func(){s.down, s.down, s.up, s.reboot, s.outage}
 	for _, kind := range [][]func(){
@@ -99,8 +101,8 @@ func (s *survivalMaker) events() []func() {
 	return events
 }
 
-// pause lets time pass: within a message's way, within a lease, or beyond a lease, PersistWait or TakeoverAfter.
-// Mostly clients then try each host.
+// pause lets a random time pass: about one network delay, less than a lease, or more than a lease,
+// PersistWait or TakeoverAfter. It usually adds a probe of every host afterwards.
 func (s *survivalMaker) pause(probe string) {
 	from := []time.Duration{0, 0, 2 * time.Second, shortPersistWait, defaultTakeover}
 	spread := []time.Duration{20 * time.Millisecond, 2 * time.Second, 2 * time.Second, 3 * time.Second, 3 * time.Second}
@@ -112,7 +114,8 @@ func (s *survivalMaker) pause(probe string) {
 	}
 }
 
-// index picks one of the hosts that a step can apply to. Each count of hosts divides the range.
+// index returns a number that selects a host modulo the number of candidates. 420 is divisible by 1
+// to 7, so the choice is uniform.
 func (s *survivalMaker) index() int { return s.IntN(420) }
 
 func (s *survivalMaker) who() any {
@@ -176,7 +179,7 @@ func (s *survivalMaker) outage() {
 	}
 }
 
-// loseNetwork is a network card that fails gradually.
+// loseNetwork imitates a network card that first loses packets and then fails completely.
 func (s *survivalMaker) loseNetwork() {
 	s.then("lossy", s.who(), 20+s.IntN(40))
 	for range 2 + s.IntN(4) {
@@ -217,7 +220,8 @@ func (s *survivalMaker) expel() {
 }
 
 func (s *survivalMaker) trial() {
-	if s.chance(40) { // a cluster that lacks hosts promises little
+	// restart some hosts first, because a degraded cluster claims to survive little
+	if s.chance(40) {
 		for range 1 + s.IntN(2) {
 			s.up()
 		}

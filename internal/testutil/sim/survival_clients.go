@@ -17,18 +17,21 @@ const (
 	password = "open-sesame"
 	// smallMemory is the limit of the hosts whose memory is full.
 	smallMemory = 1 << 20
-	// fillerSize is that of the values that fill it. They have a TTL, and so are evicted.
+	// fillerSize is the size of the values that fill the memory. They have a TTL, which makes them
+	// evictable.
 	fillerSize = 24 << 10
 )
 
-// A prober is the client of one node. On request it appends an entry to the list log, and reads that list.
+// A prober is the client of one node. On request it appends an entry to the list "log", and reads
+// that list.
 type prober struct {
 	application
-	requests chan bool     // whether to write; has room for one
-	served   time.Duration // when the last probe began that has written and read; survivalRun.state guards it
+	requests chan bool // each value requests a probe, true with a write; capacity 1
+	// start of the last probe that both wrote and read; guarded by survivalRun.state
+	served time.Duration
 }
 
-// attend starts the client of a node, or returns nil for a witness.
+// startProber starts the client of a node. It returns nil for a witness.
 func (s *survivalRun) attend(l *life) *prober {
 	if s.p.isWitness(l.host) {
 		return nil
@@ -47,7 +50,8 @@ func (s *survivalRun) attend(l *life) *prober {
 	return p
 }
 
-// probe does not wait. A client whose command is being held sends the next one afterwards.
+// probe asks each host's client for a probe, without waiting. A client that is still busy runs the
+// probe afterwards.
 func (s *survivalRun) probe(hosts []*site, writes bool) {
 	for _, h := range hosts {
 		if h.client != nil && len(h.client.requests) == 0 {
@@ -74,7 +78,8 @@ func (s *survivalRun) probeOnce(p *prober, writes bool) {
 	})
 }
 
-// logIn first tries a command without the password, which no host may answer.
+// logIn authenticates if a password is set. It first checks that the host refuses a command without
+// the password.
 func (s *survivalRun) logIn(a *application) {
 	var locked bool
 	s.change(func() { locked = s.locked })
@@ -147,7 +152,8 @@ func (s *survivalRun) fillMemory(a *application) {
 	}
 }
 
-// demandService wants each of some hosts to answer a new write and a read within a time.
+// demandService checks that each of the hosts acknowledges a new write and answers a read within
+// limit. check labels the violation.
 func (s *survivalRun) demandService(check string, hosts []*site, limit time.Duration) {
 	began := s.now()
 	why := s.await(limit, func() string {

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/testutil/memfs"
 )
 
-// The troubles of a disk.
+// These are the kinds of disk faults.
 const (
 	fullDisk    = "full"
 	hangingDisk = "hanging"
@@ -26,28 +26,30 @@ const (
 )
 
 const (
-	// peersName lists all hosts that exist at their latest addresses, as the headless service of the chart does.
+	// peersName is a DNS name that resolves to the current addresses of all hosts, like the Helm
+	// chart's headless service.
 	peersName = "peers.sim.test"
 	// stopTimeout is when a service manager kills a process that does not stop.
 	stopTimeout = 15 * time.Second
 )
 
-// A site is a host with its circumstances. Only steps change the fields of the first group, under
-// survivalRun.state. That guards the others.
+// A survivalHost is the state of one host in flavour survival. Only the plan's steps change the
+// first group of fields, while holding survivalRun.state. That mutex guards all access to the
+// second group.
 type site struct {
 	number  int
 	life    *life   // the latest; nil before the first
-	client  *prober // of that life; nil on a witness
+	client  *prober // client of that incarnation; nil on a witness
 	left    bool    // it has left the cluster for good
 	dark    bool    // its power is off, so that its address does not answer
-	side    int     // it reaches the hosts with the same one
+	side    int     // side of a partition; only hosts on the same side reach each other
 	links   linkFault
-	trouble string // of its disk
+	trouble string // the fault of its disk, or ""
 	backup  *memfs.Disk
 	stopped sync.WaitGroup
 
 	stopping bool
-	id       view.HostID // 0 while its disk has none
+	id       view.HostID // 0 until its disk holds a host ID
 	moved    bool        // it has a new address, and has not been admitted with it
 	copyState
 	backedUp copyState
@@ -57,10 +59,10 @@ func (h *site) runs() bool { return h.life != nil && !h.life.leaving.Load() }
 
 func (h *site) String() string { return fmt.Sprint("h", h.number) }
 
-// canStore reports whether the disk takes a vote, as a full one does.
+// canStore reports whether the host's disk can store a vote, which even a full disk can.
 func (h *site) canStore() bool { return h.trouble == "" || h.trouble == fullDisk }
 
-// addSite makes a host, with the invitation that it keeps.
+// addSite adds a host with an empty disk and an invitation.
 func (s *survivalRun) addSite() *site {
 	h := &site{number: len(s.sites)}
 	s.invite(h)
@@ -72,7 +74,7 @@ func (s *survivalRun) addSite() *site {
 
 func (s *survivalRun) invite(h *site) {
 	var inviters []string
-	light := s.p.isLight(h.number) // it would link with another light host whose address it is given
+	light := s.p.isLight(h.number) // give a light host no other light host's address, or the two would link
 	for _, o := range s.where(func(o *site) bool { return !o.left && o != h && !(light && s.p.isLight(o.number)) }) {
 		inviters = append(inviters, netip.AddrPortFrom(s.hosts[o.number].addr, invitation.DefaultPort).String())
 	}
@@ -82,7 +84,7 @@ func (s *survivalRun) invite(h *site) {
 	s.hosts[h.number].invitedBy = inviters
 }
 
-// wire gives the network and DNS the state of the sites.
+// wire updates the simulated network and DNS to match the state of the hosts.
 func (s *survivalRun) wire() {
 	var listed []netip.Addr
 	for _, h := range s.sites[1:] {
@@ -118,7 +120,7 @@ func (s *survivalRun) wirePair(h, o *site) {
 	}
 }
 
-// rewire makes a change that may harm the network.
+// rewire applies a change to the hosts' state, records it as a fault, and updates the network.
 func (s *survivalRun) rewire(change func()) {
 	s.change(change)
 	s.harmed = s.now()
@@ -150,7 +152,8 @@ func (s *survivalRun) boot(h *site) {
 	})
 }
 
-// up starts a host that has ended. A restart cures its disk, unless that is full.
+// up restarts a host that is down, with the given choice of disk and address. A restart repairs a
+// hanging or failing disk, but not a full one.
 func (s *survivalRun) up(h *site, disk, address string) {
 	h.stopped.Wait()
 	<-h.life.gone
@@ -159,8 +162,10 @@ func (s *survivalRun) up(h *site, disk, address string) {
 	switch {
 	case disk == "old" && h.backup != nil:
 		s.replaceDisk(h, h.backup, h.backedUp)
-	case disk == "empty" && hasOthers: // else there is no cluster left
-		if s.isRemoved(h) { // no host dials it any more, and its old invitation may name none that is left
+	case disk == "empty" && hasOthers: // erasing the only host with data would leave no cluster
+		// A removed host needs a new invitation, because no host dials it any more, and the hosts
+		// in its old invitation may all be gone.
+		if s.isRemoved(h) {
 			s.invite(h)
 		}
 		s.replaceDisk(h, memfs.New(), copyState{})
@@ -183,7 +188,7 @@ func (s *survivalRun) replaceDisk(h *site, disk *memfs.Disk, state copyState) {
 	})
 }
 
-// down ends the node of a host. It does not wait for a stop.
+// down terminates a host's node. A clean stop continues in the background.
 func (s *survivalRun) down(h *site, how string) {
 	l := h.life
 	s.observe()
@@ -253,7 +258,7 @@ func (s *survivalRun) cure(h *site) {
 	disk.Repair()
 }
 
-// leave is lateral leave. A host that is refused stays.
+// leave simulates lateral leave. If the request is refused, the host stays in the cluster.
 func (s *survivalRun) leave(h *site) {
 	if h.trouble == hangingDisk { // the command would hang too
 		return
@@ -268,7 +273,7 @@ func (s *survivalRun) leave(h *site) {
 	}
 }
 
-// retire ends a host for good.
+// retire stops a host permanently.
 func (s *survivalRun) retire(h *site) {
 	if h.runs() {
 		s.down(h, "stop")
@@ -277,7 +282,8 @@ func (s *survivalRun) retire(h *site) {
 	s.rewire(func() { h.left = true })
 }
 
-// expel is lateral remove on the primary, of a host that is off if there is one. That host may return.
+// expel simulates lateral remove on the primary, preferably for a host that is down. The removed
+// host may be started again later.
 func (s *survivalRun) expel(index int) {
 	primary := pickOf(s.named("primary"), 0)
 	h := pickOf(s.off(), index)

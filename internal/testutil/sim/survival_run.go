@@ -20,18 +20,19 @@ type survivalRun struct {
 	*cluster
 	random  *rand.Rand                                // for the steps only
 	delays  [MaxNodes + 1][MaxNodes + 1]time.Duration // between hosts, whatever their addresses
-	retired []netip.Addr                              // addresses that hosts have given up
+	retired []netip.Addr                              // former addresses of hosts that have moved
 	harmed  time.Duration                             // when the last fault began
 
 	hadBadLinks bool // repairLinks has ended a fault
 
-	state      sync.Mutex // guards what follows; it is taken before cluster.mu
-	sites      []*site    // by the number of the host, from 1
-	newest     *view.View // of all that any host has had
-	handedOver bool       // hosts have stopped without leaving a majority, and not all have their votes back
-	writes     []*call    // in the order of their ends
+	state  sync.Mutex // guards the fields below; lock it before cluster.mu
+	sites  []*site    // by the number of the host, from 1
+	newest *view.View // the newest view seen on any host
+	// stopping hosts may have handed their votes to a minority; see observeVotes
+	handedOver bool
+	writes     []*call // in order of completion
 	excuses    []excuse
-	promised   []*call // writes that status has promised to keep, whatever excuses there are
+	promised   []*call // writes that status claimed would survive, regardless of excuses
 	locked     bool    // the password is set
 }
 
@@ -104,14 +105,14 @@ func (s *survivalRun) do(step Step) {
 	}
 }
 
-// doTo carries out a step that names a host that runs.
+// doTo executes a step that applies to one running host.
 func (s *survivalRun) doTo(h *site, step Step) {
 	s.note(fmt.Sprint(step.Verb, " of ", h.life))
 	switch step.Verb {
 	case "down":
 		s.down(h, step.Args[1])
 	case "spoil":
-		for h.life.order().Loading() { // a disk that fails meanwhile is a failed start
+		for h.life.order().Loading() { // wait, because a disk fault during loading would make the start fail
 			time.Sleep(10 * time.Millisecond)
 		}
 		s.spoil(h, step.Args[1])
@@ -132,7 +133,8 @@ func (s *survivalRun) doTo(h *site, step Step) {
 	}
 }
 
-// named returns the running hosts that a word means. Without a host in such a role, the first stands in.
+// named returns the running hosts that a step's argument selects: "all", a role or an index. If no
+// host has the role, it returns the first host.
 func (s *survivalRun) named(word string) []*site {
 	hosts := s.running()
 	if word == "all" || len(hosts) == 0 {
@@ -160,7 +162,7 @@ func (s *survivalRun) shuffle(hosts []*site) []*site {
 	return hosts
 }
 
-// change applies a function to the guarded state.
+// change runs f while holding s.state.
 func (s *survivalRun) change(f func()) {
 	s.state.Lock()
 	defer s.state.Unlock()
@@ -184,12 +186,13 @@ func (s *survivalRun) site(n int) *site {
 
 func (s *survivalRun) running() []*site { return s.where((*site).runs) }
 
-// off returns the hosts that can be started, perhaps after the end of their stop.
+// off returns the hosts that are down or stopping, and can be started again.
 func (s *survivalRun) off() []*site {
 	return s.where(func(h *site) bool { return !h.runs() && !h.left })
 }
 
-// await polls until a function has no objection, and returns the last one if time runs out.
+// await polls objection until it returns "". If limit passes first, await returns the last
+// objection.
 func (s *survivalRun) await(limit time.Duration, objection func() string) string {
 	end := s.now() + limit
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {

@@ -21,7 +21,8 @@ import (
 	"lateral/internal/testutil/valkeytest"
 )
 
-// Plans for a default cluster with a backing tier (tier_server.go). They have the same clients and judges, and these steps:
+// This file generates and runs plans for a default cluster with a backing tier (tier_server.go).
+// They use the clients and checkers of flavour default, and these additional steps:
 //
 //	tier on, tier off         lateral tier, on any host; it may be refused
 //	tier cut ROLE HOW FOR     the ways between the tier and the primary, a follower or all drop or reject packets
@@ -40,7 +41,8 @@ import (
 //	tier lose N TIME          a master restarts without its last writes
 //	tier evict N              a master evicts the keys of database 0
 //
-// Each host evicts keys at random for as long as it may. In the end the tier is turned off, so that the copies must be equal.
+// Each host evicts keys at random whenever the tier allows it. At the end the tier is turned off,
+// after which all replicas must be equal.
 
 const tierFlavour = "tier"
 
@@ -49,8 +51,10 @@ func (p *Plan) hasTier() bool { return p.Flavour == tierFlavour }
 func (m *maker) tierCluster() {
 	s := m.defaultSettings()
 	s.FullMemory = false // its hosts evict all the time anyway
-	s.Compares = false   // the copies hold different keys
-	if s.Always {        // the first flush reads a directory, for which such writes would wait as long as for a load
+	s.Compares = false   // with a tier, the replicas cache different keys
+	// The first flush reads a directory, which takes the simulated load time. Writes that wait for
+	// a sync would be delayed that long.
+	if s.Always {
 		s.Load = 0
 	}
 	s.Lights, s.Bound = m.pick(80, 20), 1000
@@ -73,7 +77,8 @@ func (m *maker) tierCluster() {
 	}
 }
 
-// valkeyTrouble loses nothing. Another trouble follows at once.
+// valkeyTrouble adds a Valkey fault that loses no data. The caller adds another fault right after
+// it.
 func (m *maker) valkeyTrouble() (lasts time.Duration) {
 	lasts, after := m.roughly(20*time.Millisecond, 500*time.Millisecond), m.roughly(20*time.Millisecond, 2*time.Second)
 	switch m.pick(16, 16, 16, 7, 20, 6, 8, 1, 10) {
@@ -103,7 +108,9 @@ func (m *maker) valkeyTrouble() (lasts time.Duration) {
 	return lasts
 }
 
-// waitForMoves lets the watermarks cover the last resharding. A forced failover before that may lose keys, and belongs in tierLoss.
+// waitForMoves delays the next step until the tier's watermarks (its records of which writes are
+// safely stored) cover the last resharding. An earlier forced failover may lose keys, which only
+// tierLoss is meant to cause.
 func (m *maker) waitForMoves() {
 	const settled = 5 * time.Second
 	for _, s := range m.p.Steps {
@@ -113,7 +120,7 @@ func (m *maker) waitForMoves() {
 	}
 }
 
-// tierHandover is planned, while replies wait for a slow tier.
+// tierHandover adds a requested failover while replies are waiting for a slow tier.
 func (m *maker) tierHandover() (lasts time.Duration) {
 	lasts = 300 * time.Millisecond
 	m.add(m.span, "tier", "lag", "all", m.roughly(2*time.Millisecond, 30*time.Millisecond), lasts)
@@ -121,9 +128,11 @@ func (m *maker) tierHandover() (lasts time.Duration) {
 	return lasts
 }
 
-// tierLoss comes last, since no answer after a reported loss can be judged. The primary may end before it has noticed.
+// tierLoss makes Valkey lose data. It must be the plan's last event, because no answer after a
+// reported loss can be checked. The primary may terminate before it notices the loss.
 func (m *maker) tierLoss() {
-	m.p.Set.Timeout = 0 // only a whole ledger shows which abandoned writes have run
+	// No client may abandon writes, because only a complete ledger shows which of them ran.
+	m.p.Set.Timeout = 0
 	reshards := m.chance(50)
 	if reshards {
 		m.add(m.span, "tier", "reshard", m.oneOf("count", "lock", "c:queue", "c:log"), m.roughly(time.Millisecond, 50*time.Millisecond))
@@ -160,7 +169,7 @@ func (m *maker) tierTrouble() (lasts time.Duration) {
 	return lasts
 }
 
-// tierTakeover replaces a primary whose last writes the tier lacks.
+// tierTakeover replaces a primary whose last writes have not reached the tier.
 func (m *maker) tierTakeover() (lasts time.Duration) {
 	lasts = m.roughly(10*time.Millisecond, 600*time.Millisecond)
 	m.add(m.span, "tier", "cut", "primary", "drop", lasts+time.Second)
@@ -175,7 +184,7 @@ func (m *maker) tierTakeover() (lasts time.Duration) {
 	return lasts + time.Second
 }
 
-// tierSwitch turns the tier off and on again, often beside another trouble.
+// tierSwitch turns the tier off and on again, often during another fault.
 func (m *maker) tierSwitch() (lasts time.Duration) {
 	lasts = m.roughly(0, time.Second)
 	m.add(m.span, "tier", "off")
@@ -205,10 +214,12 @@ func (c *cluster) tierStep(s Step) {
 	c.excite()
 }
 
-// tierAftermath is for how long after a fault of the tier its errors may last: a host first has to connect again.
+// tierAftermath is how long errors may continue after a tier fault has ended, because hosts first
+// have to reconnect.
 const tierAftermath = 2 * time.Second
 
-// beginTierFault excuses one kind of harm until some time after end.
+// beginTierFault allows clients to suffer the given harm, from now until tierAftermath after end is
+// called.
 func (c *cluster) beginTierFault(harm tierHarm) (end func()) {
 	fault := &tierFault{period{c.now(), never}, harm}
 	c.mu.Lock()
@@ -221,7 +232,8 @@ func (c *cluster) beginTierFault(harm tierHarm) (end func()) {
 	}
 }
 
-// strikeValkey excuses nothing for a repetition, a resharding, a failover or a replica that fails.
+// strikeValkey injects a fault into the fake Valkey. Repeated commands, resharding, failovers and
+// failing replicas justify no client errors or waits.
 func (c *cluster) strikeValkey(s Step) {
 	v := c.tier.valkey
 	master, _ := strconv.Atoi(s.Args[1])
@@ -351,7 +363,8 @@ func (c *cluster) sendToAnyCopy(requests ...string) {
 	}
 }
 
-// tierExcuses reports whether a fault of the tier may have delayed a call, or have had it refused. It leaves no write in doubt.
+// tierExcuses reports whether a tier fault justifies a call's delay or refusal. A tier fault never
+// justifies an unknown outcome, unless the client itself timed out.
 func (c *cluster) tierExcuses(o *call) bool {
 	refused := refusedByTier(o.err) || (o.refused() && strings.Contains(o.reply, "remote tier"))
 	excuses := func(f *tierFault) bool {
@@ -374,8 +387,9 @@ func onlyShrinks(o *call) bool {
 	return (single && shrinks) || strings.HasPrefix(o.request, finishScript) || strings.HasPrefix(o.request, releaseScript)
 }
 
-// checkTierLoss reports whether the hosts say that the tier has lost keys. It then judges the calls up to that loss.
-// Without such a report the usual judges apply, so a loss that goes unreported shows as a wrong answer.
+// checkTierLoss reports whether the hosts report that the tier has lost keys. If so, it checks the
+// calls up to the time of the loss. Otherwise the usual checkers apply, so an unreported loss shows
+// up as a wrong answer.
 func (c *cluster) checkTierLoss() (reported bool) {
 	lostAt := c.tier.lostAt
 	status := c.copies()[0].node.Status().Order
@@ -387,7 +401,8 @@ func (c *cluster) checkTierLoss() (reported bool) {
 	}
 	c.count("tier loss reported")
 	later := slices.DeleteFunc(c.broken[c.tier.brokenBefore:], func(why string) bool {
-		return strings.HasPrefix(why, "keys: ") || strings.HasPrefix(why, "TTL: ") // the answers that clients judge themselves
+		// drop the wrong answers that clients reported after the loss
+		return strings.HasPrefix(why, "keys: ") || strings.HasPrefix(why, "TTL: ")
 	})
 	c.broken = c.broken[:c.tier.brokenBefore+len(later)]
 	c.ordered.calls = slices.DeleteFunc(c.ordered.calls, func(o *call) bool { return o.began >= lostAt || o.object == "session" })
@@ -400,13 +415,14 @@ func (c *cluster) checkTierLoss() (reported bool) {
 	return true
 }
 
-// refusedByTier reports whether a call of the Go API has had no effect.
+// refusedByTier reports whether err from the Go API means that the tier refused the call, which
+// then had no effect.
 func refusedByTier(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "remote tier") && !errors.Is(err, cache.ErrNotReplicated)
 }
 
-// tierFailure returns the replies of a pipeline as its client has to take them. A transaction
-// with an error of the tier has written nothing.
+// tierFailure reduces each reply that contains a tier error to that error, so that the call counts
+// as refused. A transaction with such an error has written nothing.
 func tierFailure(replies []string) []string {
 	for i, reply := range replies {
 		if at := max(strings.Index(reply, "-ERR "), strings.Index(reply, "-OOM ")); at > 0 && strings.Contains(reply, "remote tier") {
@@ -416,11 +432,14 @@ func tierFailure(replies []string) []string {
 	return replies
 }
 
-// evictAtRandom has each host drop some of its keys again and again, more often while clients hurry.
+// evictAtRandom repeatedly evicts random keys on each host, more often while the clients send at a
+// high rate.
 func (c *cluster) evictAtRandom() {
 	random := rand.New(rand.NewPCG(c.p.Seed, tierHost))
 	percent := []int{5, 30, 100}[random.IntN(3)]
-	hurries := random.IntN(2) == 0 // the position, as a flood does; keys in use would else never leave memory
+	// In half of the runs, also ask the tier to confirm its log position early, as a flood of
+	// writes would. Otherwise keys in constant use would never become evictable.
+	hurries := random.IntN(2) == 0
 	for !c.ordered.over.Load() {
 		pause := 100 * time.Millisecond
 		if c.now() < time.Duration(c.ordered.excited.Load()) {
@@ -447,7 +466,7 @@ func (l *life) evict(region string, chosen func() bool) {
 		return
 	}
 	gate := l.order().CommandLock()
-	gate.RLock() // the stage stays
+	gate.RLock() // keeps the tier's stage from changing
 	defer gate.RUnlock()
 	table, now := node.OfStore(opened).DirectMemory().Table(), opened.Now()
 	if table.Role() != store.Independent {
@@ -460,7 +479,7 @@ func (l *life) evict(region string, chosen func() bool) {
 	}
 }
 
-// endTier follows the last trouble.
+// endTier turns the tier off after the last fault, and checks that this succeeds.
 func (c *cluster) endTier() {
 	const maxWait = time.Minute
 	var report backing.Report
@@ -473,7 +492,8 @@ func (c *cluster) endTier() {
 	}
 }
 
-// flushDatabase empties a database that has nothing but the keys of such calls.
+// flushDatabase writes a key to database 2, flushes that database, and checks that the key is gone
+// on all hosts. No other workload uses database 2.
 func (a *application) flushDatabase() {
 	key := "flushed" + a.unique()
 	o := a.send(ownWrite(), "SELECT 2", "RPUSH "+key+" x", "SELECT 0")
@@ -482,7 +502,9 @@ func (a *application) flushDatabase() {
 	}
 	time.Sleep(time.Duration(a.Int64N(int64(20 * time.Millisecond))))
 	for _, l := range a.c.copies() {
-		if l.loaded(a.c.p.Set.Regions[0]) { // a flush reads the log, and would take the delay that a start without files has left
+		// A flush reads the log, and would incur the load delay that a start without files has left
+		// unused.
+		if l.loaded(a.c.p.Set.Regions[0]) {
 			a.c.power.disks[l.host].SetLoadDelay(0)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/testutil/valkeytest"
 )
 
-// Valkey's stand-in runs on a host that has no node.
+// The fake Valkey runs on a host that has no node.
 
 const tierHost = MaxNodes
 
@@ -29,8 +29,8 @@ type tierRun struct {
 
 	// cluster.mu guards these.
 	faults       []*tierFault
-	lostAt       time.Duration // when Valkey has lost data, or 0
-	brokenBefore int           // what the clients had found wrong by then
+	lostAt       time.Duration // when Valkey lost data, or 0
+	brokenBefore int           // number of violations reported before lostAt
 }
 
 // A tierFault is a time in which the tier may harm clients in one way.
@@ -47,7 +47,7 @@ const (
 	refusesAll                    // calls may wait, or be refused
 )
 
-// TierDialer lets a node reach that host.
+// TierDialer returns the function with which a node dials the tier.
 func (o *outlet) TierDialer() func(context.Context, string) (net.Conn, error) { return o.Dial }
 
 func (c *cluster) beginTier() {
@@ -65,7 +65,7 @@ func (c *cluster) beginTier() {
 	c.acting.Go(c.evictAtRandom)
 }
 
-// tierMasters is 1 for a plain server.
+// tierMasters returns the number of Valkey masters: 1 for a standalone server, more for a Cluster.
 func (p *Plan) tierMasters() int { return 1 + int(p.Seed/2%3) }
 
 // hasSentinel reports whether the hosts find a plain server through a Sentinel.
@@ -74,7 +74,7 @@ func (p *Plan) hasSentinel() bool { return p.tierMasters() == 1 && p.Seed/6%4 !=
 // followsFailovers reports whether the hosts can find a new master.
 func (p *Plan) followsFailovers() bool { return p.tierMasters() > 1 || p.hasSentinel() }
 
-// flushedDatabase is number 2, which only these plans have.
+// flushedDatabase is the region of database 2, which exists only in plans with a tier.
 const flushedDatabase = ccf.DatabasePrefix + "2"
 
 func (c *cluster) configureForTier(config *ccf.Config) {
@@ -87,7 +87,7 @@ func (c *cluster) configureForTier(config *ccf.Config) {
 	config.Databases = append(config.Databases, ccf.Database{Name: "2", Region: flushedDatabase})
 }
 
-// withTier completes the settings of a node's listener as the service does.
+// withTier adds the tier's settings to a RESP server's configuration, as the real service does.
 func (c *cluster) withTier(l *life, config resp.Config) resp.Config {
 	if !c.p.hasTier() {
 		return config
@@ -113,7 +113,8 @@ func tierOnRequest(p *Plan) backing.Request {
 	return r
 }
 
-// askTier sends a request by a host that the step chooses. The report is zero if there is no answer.
+// askTier sends a tier request through a host chosen by the step's time. It returns a zero report
+// if there is no answer.
 func (c *cluster) askTier(s Step, r backing.Request) (report backing.Report) {
 	hosts := c.copies()
 	if len(hosts) == 0 {
@@ -121,10 +122,10 @@ func (c *cluster) askTier(s Step, r backing.Request) (report backing.Report) {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx(), time.Minute)
 	defer cancel()
-	request, _ := json.Marshal(r) // it has only texts and numbers
+	request, _ := json.Marshal(r) // cannot fail: only strings and numbers
 	reply, err := node.OfNode(hosts[int(s.At)%len(hosts)].node).Tier().Ask(ctx, request)
 	if err == nil {
-		json.Unmarshal(reply, &report) // the node has encoded it
+		json.Unmarshal(reply, &report) // cannot fail: the node encoded it
 	}
 	c.count("tier " + string(r.Action) + " at stage " + string(report.Stage))
 	return report

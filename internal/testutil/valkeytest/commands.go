@@ -53,7 +53,7 @@ func (v *Valkey) run(c *client, command []string) string {
 	case "info":
 		return bulk(fmt.Sprintf("#\r\nrun_id:%d-%d\r\nmaxmemory:1\r\nmaxmemory_policy:%s\r\naof_enabled:1\r\nevicted_keys:%d\r\n%s",
 			c.port, s.run, v.policy, s.evicted, s.describeReplication(c.port)))
-	case "wait": // it does not block, since no tier reads its reply
+	case "wait": // returns at once, since the tier ignores the reply
 		s.replica.asked = true
 		return number(0)
 	case "eval":
@@ -106,7 +106,8 @@ func isReplacement(command []string) bool {
 	return command[0] == "eval" && command[1] == masters.ReplaceField("", "", "")[1]
 }
 
-// eval imitates the script of masters.ReplaceField, and takes any other for one without an effect.
+// eval imitates the script of masters.ReplaceField. Any other script has no effect, and returns
+// null.
 func (v *Valkey) eval(c *client, command []string, asking bool) string {
 	if !isReplacement(command) {
 		return "_\r\n"
@@ -150,7 +151,8 @@ func (v *Valkey) describe(c *client, what string) string {
 
 func blockOf(key string) int { return masters.Slot(key) / blockSlots }
 
-// refusal follows the section on redirection and resharding of Valkey's Cluster specification.
+// refusal returns the error with which the server rejects a command on a key, or "". Redirections
+// follow the section on redirection and resharding in Valkey's Cluster specification.
 func (v *Valkey) refusal(c *client, command []string, asking bool) string {
 	key, isMaster := command[1], c.shard.isMaster(c.port)
 	owner := v.owners[blockOf(key)]
@@ -172,7 +174,8 @@ func (v *Valkey) refusal(c *client, command []string, asking bool) string {
 	return ""
 }
 
-// runOnKey does not count what a command has changed, since no tier reads that.
+// runOnKey runs a command on one key. Writes always reply 1 rather than the real count, which the
+// tier ignores.
 func (d *dataset) runOnKey(command []string) string {
 	key, args := command[1], command[2:]
 	fields := slices.Sorted(maps.Keys(d.hashes[key]))
@@ -205,7 +208,8 @@ func (d *dataset) runOnKey(command []string) string {
 	return number(1)
 }
 
-// scan goes by slot, so that a cursor stays valid while keys come and go.
+// scan implements SCAN with a slot number as the cursor, so that the cursor stays valid while keys
+// are added and removed.
 func (d *dataset) scan(command []string) string {
 	from, _ := strconv.Atoi(command[1])
 	count, _ := strconv.Atoi(command[len(command)-1])

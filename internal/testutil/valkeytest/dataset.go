@@ -8,16 +8,16 @@ import (
 	"time"
 )
 
-// A dataset is the keys of one master, with the history of their changes.
+// A dataset holds the keys of one master, and an undo log of their changes.
 type dataset struct {
 	hashes  map[string]map[string]string
-	bytes   int // of all fields and values
+	bytes   int // total size of all fields and values
 	undos   []undo
 	offset  int // counts the changes, like a replication offset
 	history int // changes whenever offsets are reused, like a replication ID
 }
 
-// An undo takes back the change of a field.
+// An undo holds what is needed to revert one change of a field.
 type undo struct {
 	at         time.Time
 	offset     int // before the change
@@ -70,7 +70,7 @@ func (d *dataset) remove(key string) {
 	}
 }
 
-// offsetBefore returns the offset without the changes of the last time.
+// offsetBefore returns the offset that the dataset had the given duration ago.
 func (d *dataset) offsetBefore(last time.Duration) int {
 	offset := d.offset
 	for n := len(d.undos); n > 0 && time.Since(d.undos[n-1].at) < last; n-- {
@@ -79,7 +79,7 @@ func (d *dataset) offsetBefore(last time.Duration) int {
 	return offset
 }
 
-// rewind takes back the changes after an offset.
+// rewind reverts all changes after an offset, and starts a new history.
 func (d *dataset) rewind(offset int) {
 	for n := len(d.undos); n > 0 && d.undos[n-1].offset >= offset; n-- {
 		u := d.undos[n-1]

@@ -9,35 +9,40 @@ import (
 	"time"
 )
 
-// A method that is given the number of a master takes it modulo their count.
+// Methods that take a master's number reduce it modulo the number of masters.
 
 func (v *Valkey) shard(master int) *shard { return v.shards[master%len(v.shards)] }
 
-// Delay has each pipeline that writes lose its connection, and run after a time. 0 ends that.
+// Delay makes each pipeline that contains a write lose its connection, and run only after the given
+// time. 0 turns this off.
 func (v *Valkey) Delay(by time.Duration) { v.locked(func() { v.late = by }) }
 
-// Repeat has each pipeline that writes run once more after a time. 0 ends that.
+// Repeat makes each pipeline that contains a write run a second time after the given delay. 0 turns
+// this off.
 func (v *Valkey) Repeat(after time.Duration) { v.locked(func() { v.twice = after }) }
 
-// Deny has the ACL refuse some commands, and allow all others.
+// Deny makes the ACL refuse the given commands, and allow all others.
 func (v *Valkey) Deny(commands ...string) { v.locked(func() { v.denied = commands }) }
 
-// RefuseKeys has all servers answer SCAN and every command on a key with an error, such as LOADING. "" ends that.
+// RefuseKeys makes all servers answer SCAN and every command on a key with the given error, such as
+// LOADING. "" turns this off.
 func (v *Valkey) RefuseKeys(reply string) { v.locked(func() { v.keyError = reply }) }
 
 // SetPolicy changes the maxmemory-policy that INFO shows.
 func (v *Valkey) SetPolicy(policy string) { v.locked(func() { v.policy = policy }) }
 
-// SetFull has all masters refuse the commands that need memory.
+// SetFull sets whether all masters refuse commands that need memory.
 func (v *Valkey) SetFull(full bool) { v.locked(func() { v.full = full }) }
 
-// SetMaxMemory has a master be full while its fields and values take more than so many bytes. 0 is no limit.
+// SetMaxMemory makes a master count as full while its fields and values exceed the given size. 0
+// means no limit.
 func (v *Valkey) SetMaxMemory(bytes int) { v.locked(func() { v.maxMemory = bytes }) }
 
-// SetDown has a master and its replica end each connection at its next command.
+// SetDown sets whether a master and its replica close each connection at its next command.
 func (v *Valkey) SetDown(master int, down bool) { v.locked(func() { v.shard(master).down = down }) }
 
-// Restart ends the connections of a master, and takes back its changes of the last time.
+// Restart closes a master's connections, and reverts the changes that it made within the duration
+// losing.
 func (v *Valkey) Restart(master int, losing time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -52,7 +57,7 @@ func (v *Valkey) Restart(master int, losing time.Duration) {
 	clear(s.conns)
 }
 
-// Evict has a master drop the keys that begin with a prefix, as a policy would.
+// Evict makes a master drop the keys with the given prefix, as an eviction policy would.
 func (v *Valkey) Evict(master int, prefix string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -65,7 +70,8 @@ func (v *Valkey) Evict(master int, prefix string) {
 	}
 }
 
-// Reshard moves the slots around a key to the next master, key by key. It calls pause before each key, and before the end.
+// Reshard moves the block of slots that contains the key near to the next master, one key at a
+// time. It calls pause before each key, and once more before the block changes owner.
 func (v *Valkey) Reshard(near string, pause func()) {
 	block := blockOf(near)
 	var from, to *shard
@@ -94,7 +100,8 @@ func (v *Valkey) moveOne(block int, from, to *shard) (moved bool) {
 		from.remove(key)
 		return true
 	}
-	from.undos = slices.DeleteFunc(from.undos, func(u undo) bool { return blockOf(u.key) == block }) // no restart brings these back
+	// a restart must not bring the moved keys back
+	from.undos = slices.DeleteFunc(from.undos, func(u undo) bool { return blockOf(u.key) == block })
 	v.owners[block] = to
 	delete(v.moving, block)
 	return false

@@ -19,14 +19,14 @@ const (
 	ReplicaStuck              // the master lists it, but it applies nothing
 )
 
-// A replica has no keys of its own: it has those of its master up to an offset.
+// A replica stores no keys. Its contents are defined as the master's data up to an offset.
 type replica struct {
 	state   ReplicaState
 	lag     time.Duration
-	applied int // while it is not up
+	applied int // the offset at which it stopped; valid unless state is ReplicaUp
 	acked   int
 	ackedAt time.Time
-	asked   bool // a WAIT has requested an acknowledgement that has not covered everything yet
+	asked   bool // a WAIT is pending, and the replica has not acknowledged everything yet
 	syncs   int
 }
 
@@ -34,7 +34,7 @@ type replica struct {
 type promotion struct {
 	previousID string // the replication ID before it
 	offset     int    // how much of that history the promoted replica had
-	fullSync   bool   // the old master had more, and has discarded its data
+	fullSync   bool   // the old master had later writes, and discarded its data
 }
 
 // replicationID is unique among the shards.
@@ -59,7 +59,8 @@ func (s *shard) replicaOffset() int {
 	return max(s.offsetBefore(s.replica.lag), s.replica.acked)
 }
 
-// ackedOffset returns what the master knows of that. As in Valkey, a replica reports once a second, and after a WAIT.
+// ackedOffset returns the replica's offset as last reported to the master. As in Valkey, a replica
+// reports once a second, and after a WAIT.
 func (s *shard) ackedOffset() int {
 	if r := &s.replica; r.asked || time.Since(r.ackedAt) >= time.Second {
 		r.acked, r.ackedAt = s.replicaOffset(), time.Now()
@@ -109,7 +110,7 @@ func (v *Valkey) SetReplica(master int, state ReplicaState) {
 	s.replica.state = state
 }
 
-// SetReplicaLag has a master's replica apply each change after a time.
+// SetReplicaLag makes a master's replica apply each change only after the given delay.
 func (v *Valkey) SetReplicaLag(master int, lag time.Duration) {
 	v.locked(func() { v.shard(master).replica.lag = lag })
 }
@@ -168,7 +169,7 @@ func (v *Valkey) promote(master int, unnoticed, untilDemoted time.Duration, duri
 	v.locked(func() { s.demote() })
 }
 
-// demote ends the time with two masters.
+// demote turns a deposed master, if there is one, into a replica, and discards its data.
 func (s *shard) demote() {
 	if s.deposed != nil {
 		s.promotion.fullSync = s.deposed.offset > s.promotion.offset

@@ -1,8 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package valkeytest stands in for Valkey on a network in memory. It has the commands of a backing tier, one server with a
-// Sentinel or a Cluster, and the faults of either: commands that arrive late or twice, a full memory, resharding, replicas
-// that lag, failovers and losses.
+// Package valkeytest is a fake Valkey for tests on an in-memory network. It implements the commands
+// that a backing tier uses, either as a standalone server with a Sentinel or as a Cluster.
+//
+// Tests can inject faults: commands that run late or twice, full memory, resharding, lagging
+// replicas, failovers and data loss.
 package valkeytest
 
 import (
@@ -22,7 +24,7 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// A Valkey is all servers of a tier. Its methods may be called concurrently.
+// A Valkey simulates all servers of a tier. Its methods may be called concurrently.
 type Valkey struct {
 	host         netip.Addr
 	isCluster    bool
@@ -33,8 +35,8 @@ type Valkey struct {
 
 	mu          sync.Mutex // guards what follows, and the shards
 	shards      []*shard
-	owners      []*shard      // by block
-	moving      map[int]*move // by block
+	owners      []*shard      // owner of each block of slots
+	moving      map[int]*move // migrations in progress, by block of slots
 	denied      []string
 	keyError    string // see RefuseKeys
 	policy      string
@@ -51,30 +53,33 @@ const blockSlots = 2048
 type move struct {
 	target  *shard
 	began   time.Time
-	unaware *shard // its master was promoted before it had learned of the move, and does not list it; or nil
+	unaware *shard // a shard whose promoted replica never learned of the move; or nil
 }
 
 // A shard is a master with its replica.
 type shard struct {
-	ports [2]int // the master's first
+	ports [2]int // the master's port, then the replica's
 	*dataset
-	replica   replica
-	deposed   *dataset // that of the old master while it still accepts writes, or nil; see Promote
-	announced bool     // the other servers know of that failover
+	replica replica
+	// the old master's data while it still accepts writes, or nil; see Promote
+	deposed   *dataset
+	announced bool // the other servers know of the failover in progress
 	promotion promotion
 	conns     map[net.Conn]bool
-	run       int // counts its processes
+	run       int // number of restarts
 	evicted   int
 	down      bool
 }
 
-// The Sentinel of a plain server listens so far above the first port, and knows the server by this name.
+// The Sentinel of a standalone server listens on the first port plus SentinelOffset, and knows the
+// server as MasterName.
 const (
 	SentinelOffset = 2
 	MasterName     = "tier"
 )
 
-// Start listens from a port on, with two ports for each master. One master is a plain server, which also has a Sentinel.
+// Start starts the given number of shards, on consecutive ports from port, with two ports per
+// shard. A single shard is a standalone server with a Sentinel, and several shards form a Cluster.
 func Start(host netip.Addr, port, shards int, listen func(port int) (net.Listener, error)) (*Valkey, error) {
 	v := &Valkey{host: host, isCluster: shards > 1, moving: map[int]*move{}, policy: "noeviction"}
 	v.life, v.end = context.WithCancel(context.Background())
@@ -101,7 +106,7 @@ func Start(host netip.Addr, port, shards int, listen func(port int) (net.Listene
 	return v, nil
 }
 
-// Close ends all servers.
+// Close stops all servers, and waits for their goroutines.
 func (v *Valkey) Close() {
 	v.end()
 	v.tasks.Wait()
@@ -148,11 +153,12 @@ func (v *Valkey) serve(conn net.Conn, c *client) {
 		if replies == "" {
 			return
 		}
-		io.WriteString(conn, replies) // the next read fails too
+		io.WriteString(conn, replies) // if this fails, the next read fails too
 	}
 }
 
-// readPipeline reads the commands that have arrived, and one at least.
+// readPipeline waits for one command, and also reads all further commands that are already
+// buffered.
 func readPipeline(in *bufio.Reader) (pipeline [][]string, err error) {
 	length := func() int {
 		line, failure := in.ReadString('\n')
@@ -177,7 +183,7 @@ func isWrite(command []string) bool {
 	return command[0] == "hset" || command[0] == "hdel" || isReplacement(command)
 }
 
-// answer returns "" if the connection is to end.
+// answer runs a pipeline and returns its replies, or "" if the connection must be closed.
 func (v *Valkey) answer(c *client, pipeline [][]string) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -198,7 +204,7 @@ func (v *Valkey) answer(c *client, pipeline [][]string) string {
 	return replies.String()
 }
 
-// runLater drops the commands if the process that they were sent to has ended by then.
+// runLater runs a pipeline after a delay, unless the server has restarted by then.
 func (v *Valkey) runLater(c client, pipeline [][]string, delay time.Duration) {
 	v.tasks.Go(func() {
 		sleep.For(v.life, delay)
