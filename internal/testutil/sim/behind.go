@@ -59,7 +59,7 @@ func (p *Plan) reach(a, b int) bool {
 
 // hasUnreachablePair reports whether there are two nodes of which neither can dial the other. Their
 // writes reach each other only when a third node compares its contents with each of them.
-func (p *Plan) parted() bool {
+func (p *Plan) hasUnreachablePair() bool {
 	for a := range p.Nodes {
 		for b := range a {
 			if !p.reach(a+1, b+1) {

@@ -32,7 +32,7 @@ type cluster struct {
 	net   *memnet.Net
 	began time.Time
 	hosts [MaxNodes + 1]host // by number, from 1
-	lives []*life            // every incarnation started so far
+	lives []*incarnation     // every incarnation started so far
 	log   *slog.Logger
 
 	owner  atomic.Int32                  // host that owns the floating address; 0 means round robin
@@ -64,19 +64,19 @@ type host struct {
 	addr netip.Addr
 	slow atomic.Int64 // ns before each read
 	skew atomic.Int64 // ns that its wall clock is ahead
-	now  *life        // the running incarnation, or nil
+	now  *incarnation // the running incarnation, or nil
 
 	idle   atomic.Int64               // plan time (ns) until which its clients send nothing
 	harmed [MaxNodes + 1]atomic.Int64 // per peer, plan time (ns) of the link's last fault
 
 	invitedBy []string // the addresses in its invitation, in flavour survival
 
-	files string // directory of the node's real disk files; "" if none
-	kept  []kept // what these files must contain at the next start
+	files string            // directory of the node's real disk files; "" if none
+	kept  []diskExpectation // what these files must contain at the next start
 }
 
 // An incarnation is one run of a node's process, from its start until it stops or crashes.
-type life struct {
+type incarnation struct {
 	number int // unique within the run, from 0
 	host   int
 	node   *lateral.Node
@@ -90,12 +90,12 @@ type life struct {
 	gone   chan struct{} // closed after Node.Close has returned
 	closed error         // result of Node.Close
 	handed bool          // the node was stopped, and Node.Close returned nil
-	seen   map[string]*sight
+	seen   map[string]*keyObservation
 	ready  atomic.Bool // it was seen to be ready
 
 	successors int // after a clean stop, the peers that could take its data
 
-	restored *life // the earlier incarnation whose disk files it started with
+	restored *incarnation // the earlier incarnation whose disk files it started with
 
 	// With ordered regions.
 	stopRESP func()
@@ -111,9 +111,9 @@ func (h *host) wallClock() time.Time {
 }
 
 // id returns the current ID of the node's endpoint.
-func (l *life) id() string { return l.node.Status().Endpoints[0].ID }
+func (l *incarnation) id() string { return l.node.Status().Endpoints[0].ID }
 
-func (l *life) wasReady() bool {
+func (l *incarnation) wasReady() bool {
 	if !l.ready.Load() && l.node.Ready() == nil {
 		l.ready.Store(true)
 	}
@@ -122,17 +122,17 @@ func (l *life) wasReady() bool {
 
 // lost reports whether the incarnation may have terminated, and lost its data, at or after since. A
 // stopping node counts as a member until its shutdown has finished.
-func (l *life) lost(since time.Duration) bool {
+func (l *incarnation) lost(since time.Duration) bool {
 	if l.how == "stop" {
 		return l.left == 0 || l.left >= since
 	}
 	return l.ended != 0 && l.ended >= since
 }
 
-func (l *life) String() string { return fmt.Sprintf("h%d.%d", l.host, l.number) }
+func (l *incarnation) String() string { return fmt.Sprintf("h%d.%d", l.host, l.number) }
 
 // story describes when the incarnation started and how it terminated.
-func (l *life) story() string {
+func (l *incarnation) story() string {
 	if l.ended == 0 {
 		return fmt.Sprintf("%s began at %v", l, l.began)
 	}
@@ -173,7 +173,7 @@ var floating = netip.AddrFrom4([4]byte{10, 0, 0, 100})
 func (c *cluster) now() time.Duration { return time.Since(c.began) }
 
 // alive returns the running incarnations, ordered by host number.
-func (c *cluster) alive() (out []*life) {
+func (c *cluster) alive() (out []*incarnation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.hosts {
@@ -185,7 +185,7 @@ func (c *cluster) alive() (out []*life) {
 }
 
 // at returns the incarnation that runs on host n, or nil.
-func (c *cluster) at(n int) *life {
+func (c *cluster) at(n int) *incarnation {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.hosts[n].now
@@ -195,7 +195,7 @@ func (c *cluster) at(n int) *life {
 // or the files, the start waits for it in the background.
 func (c *cluster) startSoon(n int) error {
 	c.mu.Lock()
-	var last *life
+	var last *incarnation
 	for _, l := range c.lives {
 		if l.host == n {
 			last = l
@@ -213,7 +213,7 @@ func (c *cluster) startSoon(n int) error {
 			return // another waiting start got there first
 		}
 		if err := c.start(n); err != nil {
-			c.breaks("start %d: %v", n, err)
+			c.reportViolation("start %d: %v", n, err)
 		}
 	})
 	return nil
@@ -236,7 +236,7 @@ func (c *cluster) start(n int) error {
 	number := c.started
 	c.started++
 	c.mu.Unlock()
-	l := &life{number: number, host: n, began: c.now(), seen: map[string]*sight{}, gone: make(chan struct{}),
+	l := &incarnation{number: number, host: n, began: c.now(), seen: map[string]*keyObservation{}, gone: make(chan struct{}),
 		out: &outlet{Resolver: c.net, host: c.net.Host(h.addr).Process(), slow: &h.slow, multicast: c.p.Set.Multicast}}
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
@@ -272,10 +272,10 @@ func (c *cluster) start(n int) error {
 	// incarnation is registered.
 	enterProcess(0)
 	if c.p.isOrdered() && !c.p.isWitness(n) {
-		defer c.race(l)
+		defer c.startClients(l)
 	}
 	if c.p.persists() && !c.p.isWitness(n) {
-		defer c.use(l)
+		defer c.startPowerClient(l)
 	}
 	c.mu.Lock()
 	c.lives = append(c.lives, l)
@@ -292,7 +292,7 @@ func (c *cluster) originOf(host int) membership.Origin {
 	switch {
 	case !c.p.isInvited():
 		return membership.Unmanaged
-	case slices.ContainsFunc(c.lives, func(l *life) bool { return l.host == host }):
+	case slices.ContainsFunc(c.lives, func(l *incarnation) bool { return l.host == host }):
 		return membership.Entered
 	}
 	return membership.Granted
@@ -338,7 +338,7 @@ func (c *cluster) end(n int, how string) {
 		c.mu.Unlock()
 		close(l.gone)
 		if l.handed && c.p.has("Ses") {
-			c.checkHanded(l)
+			c.checkHandover(l)
 		}
 	})
 }
@@ -358,7 +358,7 @@ const meetTime = time.Second
 
 // recordLinks records which incarnations are linked. A connection whose peer has not answered, such
 // as a probe of an unresponsive address, does not count.
-func (c *cluster) notice() {
+func (c *cluster) recordLinks() {
 	now := map[memnet.Link]time.Duration{}
 	for _, l := range c.net.Established() {
 		if !l.Answered {
@@ -382,7 +382,7 @@ func (c *cluster) notice() {
 }
 
 // hadMet reports whether a and b had been linked at or before the given time.
-func (c *cluster) hadMet(a, b *life, by time.Duration) bool {
+func (c *cluster) hadMet(a, b *incarnation, by time.Duration) bool {
 	at, ok := c.met[[2]int{max(a.number, b.number), min(a.number, b.number)}]
 	return ok && at <= by
 }
@@ -390,7 +390,7 @@ func (c *cluster) hadMet(a, b *life, by time.Duration) bool {
 // ready reports whether session clients may be sent to l. The node needs a link to every running
 // node, and enough time for the handshakes. It need not have received any data, because a miss is
 // looked up on the peers.
-func (c *cluster) ready(l *life) bool {
+func (c *cluster) ready(l *incarnation) bool {
 	links := c.links()
 	for _, o := range c.alive() {
 		if o != l && (links[[2]int{min(o.host, l.host), max(o.host, l.host)}] != 1 || c.now()-max(o.began, l.began) < 20*time.Millisecond+6*c.p.delay()) {

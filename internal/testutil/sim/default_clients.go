@@ -162,11 +162,11 @@ func (a *application) writeImpatiently() {
 func (c *cluster) endedPrimary() (ended cache.NodeID) {
 	c.mu.Lock()
 	// includes nodes that are shutting down
-	running := slices.DeleteFunc(slices.Clone(c.lives), func(l *life) bool { return l.out.dead.Load() })
+	running := slices.DeleteFunc(slices.Clone(c.lives), func(l *incarnation) bool { return l.out.dead.Load() })
 	c.mu.Unlock()
 	for _, l := range running {
 		process, _ := l.primary()
-		leads := slices.ContainsFunc(l.order().Views.Hosts(), func(h replication.HostState) bool { return h.Self && h.Primary && !h.Restarted })
+		leads := slices.ContainsFunc(l.replicator().Views.Hosts(), func(h replication.HostState) bool { return h.Self && h.Primary && !h.Restarted })
 		if leads || (ended != 0 && process != ended) {
 			return 0
 		}

@@ -16,9 +16,9 @@ import (
 
 // A counterCommands uses one Redis data type as a counter. Both commands take a key, and reply with
 // the count.
-type tally struct{ add, get string }
+type counterCommands struct{ add, get string }
 
-var tallies = []tally{
+var tallies = []counterCommands{
 	{"INCR %s", "GET %s"},
 	{"APPEND %s x", "STRLEN %s"},
 	{"HINCRBY %s n 1", "HGET %s n"},
@@ -28,7 +28,7 @@ var tallies = []tally{
 
 // An expectedReply is the reply that every host must give to reads, from the end of the call in
 // field after until the end of the run.
-type fact struct {
+type expectedReply struct {
 	after *call
 	reads []string
 	want  string
@@ -41,18 +41,20 @@ func (c *cluster) expireAt(key string, at time.Duration) string {
 
 // expectCount returns the expectation that key has the given count, and expires at plan time
 // longLife.
-func (c *cluster) lasting(after *call, t tally, key string, count int) fact {
+func (c *cluster) expectCount(after *call, t counterCommands, key string, count int) expectedReply {
 	if c.p.does("clock") { // with stepped clocks, the absolute expiry time depends on the host
-		return fact{after, []string{fmt.Sprintf(t.get, key)}, fmt.Sprint(count)}
+		return expectedReply{after, []string{fmt.Sprintf(t.get, key)}, fmt.Sprint(count)}
 	}
-	return fact{after, []string{fmt.Sprintf(t.get, key), "PEXPIRETIME " + key}, fmt.Sprint(count, " ", c.began.Add(longLife).UnixMilli())}
+	return expectedReply{after, []string{fmt.Sprintf(t.get, key), "PEXPIRETIME " + key}, fmt.Sprint(count, " ", c.began.Add(longLife).UnixMilli())}
 }
 
-func absent(after *call, key string) fact { return fact{after, []string{"EXISTS " + key}, "0"} }
+func absent(after *call, key string) expectedReply {
+	return expectedReply{after, []string{"EXISTS " + key}, "0"}
+}
 
 // establish verifies an expected reply on all serving hosts at once, before a full sync could hide
 // a wrong replica. It also records the expectation, which checkOrdered verifies again at the end.
-func (a *application) establish(f fact) {
+func (a *application) establish(f expectedReply) {
 	c := a.c
 	c.mu.Lock()
 	c.ordered.facts = append(c.ordered.facts, f)
@@ -60,7 +62,7 @@ func (a *application) establish(f fact) {
 	a.verifyEverywhere(f)
 }
 
-func (a *application) verifyEverywhere(f fact) {
+func (a *application) verifyEverywhere(f expectedReply) {
 	c := a.c
 	for _, l := range c.servers() {
 		if l == a.life {
@@ -73,10 +75,10 @@ func (a *application) verifyEverywhere(f fact) {
 	}
 }
 
-func (a *application) verify(f fact) {
+func (a *application) verify(f expectedReply) {
 	o := a.send(&call{object: "own", kind: read}, f.reads...)
 	if o.answered() && o.reply != f.want {
-		a.c.breaks("keys: want %q of %s, after %s", f.want, o, f.after)
+		a.c.reportViolation("keys: want %q of %s, after %s", f.want, o, f.after)
 	}
 }
 
@@ -94,8 +96,8 @@ func (a *application) rename(id string) {
 	}
 	o = a.send(ownWrite(), "RENAME "+from+" "+to)
 	if o.answered() {
-		f := c.lasting(o, moved, to, 2)
-		a.establish(fact{o, append(f.reads, "EXISTS "+from), f.want + " 0"})
+		f := c.expectCount(o, moved, to, 2)
+		a.establish(expectedReply{o, append(f.reads, "EXISTS "+from), f.want + " 0"})
 	}
 }
 
@@ -151,11 +153,11 @@ func (a *application) renew(key string) {
 	possible := map[string]bool{"2 1": mayLive, "1 1": mayHaveEnded, "2 0": mayLive && mayHaveEnded && !whole}
 	switch {
 	case !possible[o.reply]:
-		c.breaks("TTL: the key ends at %v: %s", end, o)
+		c.reportViolation("TTL: the key ends at %v: %s", end, o)
 	case strings.HasSuffix(o.reply, "0"):
 		time.Sleep(over + time.Millisecond - c.now())
 		a.establish(absent(o, key))
 	default:
-		a.establish(c.lasting(o, t, key, o.counts()[0]))
+		a.establish(c.expectCount(o, t, key, o.counts()[0]))
 	}
 }

@@ -114,22 +114,22 @@ func withDisk(cfg *ccf.Config, files string) {
 
 // A diskExpectation lists the elements of a region that a host's disk must contain when the next
 // incarnation starts.
-type kept struct {
-	life   *life
+type diskExpectation struct {
+	life   *incarnation
 	region string
 	held   []cache.Element
 }
 
 // leaveDisk records what the disk must contain at the next start, just before the host's node
 // terminates. If the node is killed, leaveDisk also renames its directory.
-func (c *cluster) leaveDisk(h *host, l *life, how string) {
+func (c *cluster) leaveDisk(h *host, l *incarnation, how string) {
 	h.kept = nil
 	if h.files == "" {
 		return
 	}
 	for _, r := range c.p.Set.Regions {
-		if c.last(l, how) && (how == "stop" || r == "Rep") {
-			h.kept = append(h.kept, kept{l, r, c.settled(l, r)})
+		if c.knowsItIsLast(l, how) && (how == "stop" || r == "Rep") {
+			h.kept = append(h.kept, diskExpectation{l, r, c.settled(l, r)})
 		}
 	}
 	if how == "stop" {
@@ -137,13 +137,13 @@ func (c *cluster) leaveDisk(h *host, l *life, how string) {
 	}
 	files := filepath.Join(c.dir, fmt.Sprintf("h%d-after-%d", l.host, l.number))
 	if err := os.Rename(h.files, files); err != nil {
-		c.breaks("the files of %s: %v", l, err)
+		c.reportViolation("the files of %s: %v", l, err)
 	}
 	h.files = files
 }
 
 // settled is what a node holds of a region and has had the time to write to its disk.
-func (c *cluster) settled(l *life, region string) (out []cache.Element) {
+func (c *cluster) settled(l *incarnation, region string) (out []cache.Element) {
 	for _, e := range c.listed(l, region) {
 		c.mu.Lock()
 		busy := slices.ContainsFunc(c.ops, func(o *Op) bool {
@@ -160,14 +160,14 @@ func (c *cluster) settled(l *life, region string) (out []cache.Element) {
 // knowsItIsLast reports whether l must know that it is the last node of its cluster. That is so if
 // every other node has announced its shutdown, or has been unresponsive for long enough to be
 // forgotten. The node saves this knowledge on its disk within a second, or when it stops.
-func (c *cluster) last(l *life, how string) bool {
+func (c *cluster) knowsItIsLast(l *incarnation, how string) bool {
 	slack := 2*c.p.delay() + 100*time.Millisecond
 	if how != "stop" {
 		slack += 1500 * time.Millisecond
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !slices.ContainsFunc(c.lives, func(o *life) bool {
+	return !slices.ContainsFunc(c.lives, func(o *incarnation) bool {
 		switch {
 		case o == l:
 			return false
@@ -200,7 +200,7 @@ func (p *Plan) onDisk(n int) bool {
 
 // tiers returns the elements of a region that a node holds in memory, and the elements that are
 // only on its disk.
-func (c *cluster) tiers(l *life, region string) (memory, disk []cache.Element) {
+func (c *cluster) tiers(l *incarnation, region string) (memory, disk []cache.Element) {
 	all := c.listed(l, region)
 	if region != "Top" || !c.p.onDisk(l.host) {
 		return all, nil
@@ -220,7 +220,7 @@ func (c *cluster) tiers(l *life, region string) (memory, disk []cache.Element) {
 // That is so if another node removed anything in the region at about or after the time the disk's
 // writer terminated, since the cluster may have forgotten which keys were removed.
 func (c *cluster) doubted(region string, value cache.Stamp) bool {
-	return slices.ContainsFunc(c.lives, func(l *life) bool {
+	return slices.ContainsFunc(c.lives, func(l *incarnation) bool {
 		return l.restored != nil && value.UnixMilli() <= c.began.Add(l.restored.left).UnixMilli() && slices.ContainsFunc(c.ops, func(o *Op) bool {
 			return o.region() == region && o.removes() && o.life != l.restored && (o.ret == 0 || o.ret > l.restored.ended-2*time.Second)
 		})
@@ -230,14 +230,14 @@ func (c *cluster) doubted(region string, value cache.Stamp) bool {
 // byDisk reports whether a value older than the removal can only have come from a disk, because
 // every node that ran during the removal had been linked with the removing node.
 func (c *cluster) byDisk(removal *Op) bool {
-	return len(c.p.Steps) > 0 && c.dir != "" && !slices.ContainsFunc(c.lives, func(l *life) bool {
+	return len(c.p.Steps) > 0 && c.dir != "" && !slices.ContainsFunc(c.lives, func(l *incarnation) bool {
 		return l != removal.life && l.began <= removal.ret && (l.ended == 0 || l.lost(removal.call)) && !c.hadMet(l, removal.life, removal.call)
 	})
 }
 
 // checkRestored checks that a restarted node has the elements that it held as the last node of its
 // cluster. The check is skipped if another node has run meanwhile, and so could have removed them.
-func (c *cluster) checkRestored(l *life, was []kept) {
+func (c *cluster) checkRestored(l *incarnation, was []diskExpectation) {
 	for _, k := range was {
 		l.restored = k.life
 		if c.othersSince(k.life, l) {
@@ -249,7 +249,7 @@ func (c *cluster) checkRestored(l *life, was []kept) {
 		}
 		for _, e := range k.held {
 			if s, ok := now[e.Key]; !ok || s.Before(e.Stamp) {
-				c.breaks("disk: %s has %s of %s at %s; %s was the last of its cluster and had it at %s", l, cache.KeyText(e.Key), k.region, s, k.life, e.Stamp)
+				c.reportViolation("disk: %s has %s of %s at %s; %s was the last of its cluster and had it at %s", l, cache.KeyText(e.Key), k.region, s, k.life, e.Stamp)
 			}
 		}
 	}
@@ -257,10 +257,10 @@ func (c *cluster) checkRestored(l *life, was []kept) {
 
 // othersSince reports whether any node other than before and after may have run since before
 // terminated.
-func (c *cluster) othersSince(before, after *life) bool {
+func (c *cluster) othersSince(before, after *incarnation) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.lives, func(o *life) bool {
+	return slices.ContainsFunc(c.lives, func(o *incarnation) bool {
 		return o != before && o != after && (o.ended == 0 || o.lost(before.ended))
 	})
 }

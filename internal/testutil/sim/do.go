@@ -20,7 +20,7 @@ import (
 // An Op is one client operation on a cache region, together with its result.
 type Op struct {
 	Step
-	life      *life
+	life      *incarnation
 	call, ret time.Duration
 	done      bool // it returned while its node lived
 	ready     bool // the node had been ready before; set only if Plan.Available
@@ -30,8 +30,8 @@ type Op struct {
 	found bool
 	value string // put, or found
 
-	before sight         // what the node was known to hold under the key at the call
-	met    cache.Element // lock: the conflicting element; unlock: the element removed
+	before keyObservation // what the node was known to hold under the key at the call
+	met    cache.Element  // lock: the conflicting element; unlock: the element removed
 
 	version uint64 // source version that was committed, or that a read returned
 }
@@ -99,7 +99,7 @@ func (c *cluster) do(o *Op) {
 	cmd := cache.Command{Region: o.region()}
 	switch o.Verb {
 	case "update", "change", "load":
-		c.typed(o)
+		c.doTyped(o)
 		return
 	case "field":
 		c.writeField(o)
@@ -191,7 +191,7 @@ func lasting(d time.Duration) *cache.Attributes {
 }
 
 // doTyped runs an update, change or load step, which need the typed Region API.
-func (c *cluster) typed(o *Op) {
+func (c *cluster) doTyped(o *Op) {
 	r, err := lateral.In(o.life.node, o.region(), lateral.Text)
 	if err != nil {
 		o.err = err

@@ -20,28 +20,28 @@ func (c *cluster) ctx() context.Context { return context.Background() }
 const maxBroken = 20
 
 // reportViolation records a violated guarantee. The caller must not hold c.mu.
-func (c *cluster) breaks(format string, args ...any) {
+func (c *cluster) reportViolation(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.breaksLocked(format, args...)
+	c.reportViolationLocked(format, args...)
 }
 
-func (c *cluster) breaksLocked(format string, args ...any) {
+func (c *cluster) reportViolationLocked(format string, args ...any) {
 	if len(c.broken) < maxBroken {
 		c.broken = append(c.broken, fmt.Sprintf(format, args...))
 	}
 }
 
 // A keyObservation is what an incarnation was last seen to hold under one key.
-type sight struct {
+type keyObservation struct {
 	live cache.Stamp // stamp of the newest value seen
 	gone cache.Stamp // stamp of a value that then vanished; no value up to it may return
 }
 
-func (l *life) sightOf(region, key string) *sight {
+func (l *incarnation) sightOf(region, key string) *keyObservation {
 	s := l.seen[region+" "+key]
 	if s == nil {
-		s = &sight{}
+		s = &keyObservation{}
 		l.seen[region+" "+key] = s
 	}
 	return s
@@ -49,7 +49,7 @@ func (l *life) sightOf(region, key string) *sight {
 
 // noteLive checks and records a value with stamp at that was seen on a node. The value must not be
 // older than anything the node had held or removed before the read began. c.mu must be held.
-func (c *cluster) noteLive(l *life, region, key string, at cache.Stamp, before sight, began time.Duration) {
+func (c *cluster) noteLive(l *incarnation, region, key string, at cache.Stamp, before keyObservation, began time.Duration) {
 	if isHash(key) || isCollection(key) {
 		return // these merge several writes; see checkFields and checkMembers
 	}
@@ -60,14 +60,14 @@ func (c *cluster) noteLive(l *life, region, key string, at cache.Stamp, before s
 	// dropped after a restart, then received back from a peer
 	case at == before.gone && l.restored != nil && c.doubted(region, at):
 	case at.Before(before.live):
-		c.breaksLocked("never back: %s holds %s of %s at %s, after %s", l, key, region, at, before.live)
+		c.reportViolationLocked("never back: %s holds %s of %s at %s, after %s", l, key, region, at, before.live)
 	case at.Compare(before.gone) <= 0:
-		c.breaksLocked("no resurrection: %s holds %s of %s at %s again, which was gone there", l, key, region, at)
+		c.reportViolationLocked("no resurrection: %s holds %s of %s at %s again, which was gone there", l, key, region, at)
 	}
 	// The node must not hold a value that one of its own completed removals covers.
 	for _, o := range c.ops {
-		if o.removes() && o.life == l && o.region() == region && o.done && o.ret != 0 && o.ret < began && covers(o.key(), key) && at.Before(o.stamp) && !c.strangers(region, key, at, o) {
-			c.breaksLocked("no resurrection: %s holds %s of %s at %s, and had removed it: %s", l, key, region, at, o)
+		if o.removes() && o.life == l && o.region() == region && o.done && o.ret != 0 && o.ret < began && covers(o.key(), key) && at.Before(o.stamp) && !c.removerNeverMetWriter(region, key, at, o) {
+			c.reportViolationLocked("no resurrection: %s holds %s of %s at %s, and had removed it: %s", l, key, region, at, o)
 		}
 	}
 	if s.live.Before(at) {
@@ -75,7 +75,7 @@ func (c *cluster) noteLive(l *life, region, key string, at cache.Stamp, before s
 	}
 }
 
-func (c *cluster) noteAbsent(l *life, region, key string, before sight) {
+func (c *cluster) noteAbsent(l *incarnation, region, key string, before keyObservation) {
 	if s := l.sightOf(region, key); region != "Top" && s.gone.Before(before.live) {
 		s.gone = before.live
 	}
@@ -89,7 +89,7 @@ func (c *cluster) look() {
 				continue
 			}
 			c.mu.Lock()
-			began, before := c.now(), map[string]sight{}
+			began, before := c.now(), map[string]keyObservation{}
 			for k, s := range l.seen {
 				if key, ok := strings.CutPrefix(k, region+" "); ok {
 					before[key] = *s
@@ -146,21 +146,21 @@ func (c *cluster) checkOp(o *Op) {
 // or a newer write. A peer that has terminated meanwhile counts as a holder.
 func (c *cluster) checkAcked(o *Op) {
 	want := c.acked(o)
-	if want == 0 || o.region() == "Top" || o.many() {
+	if want == 0 || o.region() == "Top" || o.isMultiKey() {
 		return // Top may have evicted the value already
 	}
 	if have := c.holders(o, o.call, o.ret); have < want {
-		c.breaks("acknowledged: %d of %d peers hold what was written by %s", have, want, o)
+		c.reportViolation("acknowledged: %d of %d peers hold what was written by %s", have, want, o)
 	}
 }
 
 // checkHandover checks that the sessions written by a cleanly stopped node are held by as many
 // peers as Acks requires, or by all its successors if there are fewer.
-func (c *cluster) checkHanded(l *life) {
+func (c *cluster) checkHandover(l *incarnation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, key := range c.keys("Ses") {
-		o := c.newest("Ses", key, func(o *Op) bool { return o.life == l && o.ret != 0 && !o.many() })
+		o := c.newest("Ses", key, func(o *Op) bool { return o.life == l && o.ret != 0 && !o.isMultiKey() })
 		if o == nil || c.mayHaveEnded("Ses", key) { // expired sessions are not handed over
 			continue
 		}
@@ -169,7 +169,7 @@ func (c *cluster) checkHanded(l *life) {
 		c.mu.Lock()
 		want := min(c.p.survives(), l.successors)
 		if have < want {
-			c.breaksLocked("handed over: %d of %d peers hold what %s wrote before it left: %s", have, want, l, o)
+			c.reportViolationLocked("handed over: %d of %d peers hold what %s wrote before it left: %s", have, want, l, o)
 		}
 	}
 }
@@ -177,7 +177,7 @@ func (c *cluster) checkHanded(l *life) {
 // holders counts the running peers that hold the write o or a newer write. It also counts
 // terminated peers that ran between from and to, since they may have held it.
 func (c *cluster) holders(o *Op, from, to time.Duration) (have int) {
-	var ask []*life
+	var ask []*incarnation
 	c.mu.Lock()
 	for _, l := range c.lives {
 		switch {
@@ -228,7 +228,7 @@ func (c *cluster) checkAll() {
 		}
 	}
 	if c.p.has("Inv") {
-		c.checkKept()
+		c.checkNothingStale()
 	}
 	if c.p.has("Ses") {
 		c.checkSessions()
@@ -246,7 +246,7 @@ func (c *cluster) checkAll() {
 
 // checkHeld compares what a node holds of a replicated region with what was
 // written.
-func (c *cluster) checkHeld(l *life, region string) {
+func (c *cluster) checkHeld(l *incarnation, region string) {
 	held := map[string]cache.Element{}
 	memory, beside := c.tiers(l, region)
 	for _, e := range memory {
@@ -255,10 +255,10 @@ func (c *cluster) checkHeld(l *life, region string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if region == "Top" && len(held) > c.p.Set.Bound {
-		c.breaksLocked("bound: %s holds %d elements of Top", l, len(held))
+		c.reportViolationLocked("bound: %s holds %d elements of Top", l, len(held))
 	}
 	for _, key := range c.keys(region) {
-		must := c.newest(region, key, c.sure)
+		must := c.newest(region, key, c.mustSurvive)
 		e, ok := held[key]
 		delete(held, key)
 		if isHash(key) {
@@ -269,15 +269,15 @@ func (c *cluster) checkHeld(l *life, region string) {
 			c.checkValue(l, region, key, e, must)
 			c.checkLife(l, region, key, &e)
 		} else if must != nil && must.puts() && !c.excused(region, key, must) && !c.doubted(region, must.stamp) {
-			c.breaksLocked("no loss: %s holds nothing as %s of %s; written was %s", l, key, region, must)
+			c.reportViolationLocked("no loss: %s holds nothing as %s of %s; written was %s", l, key, region, must)
 		}
 	}
 	for _, e := range beside {
 		key := cache.KeyText(e.Key)
-		c.checkValue(l, region, key, e, c.newest(region, key, c.sure))
+		c.checkValue(l, region, key, e, c.newest(region, key, c.mustSurvive))
 	}
 	for key := range held {
-		c.breaksLocked("invented: %s holds %s of %s, which nobody wrote", l, key, region)
+		c.reportViolationLocked("invented: %s holds %s of %s, which nobody wrote", l, key, region)
 	}
 }
 
@@ -285,7 +285,7 @@ func (c *cluster) checkHeld(l *life, region string) {
 // the value's writer. The value may then reappear, because a tombstone is purged once all members
 // known to the remover have it (see docs/jcs/modes.md). A put also counts as a removal if it may
 // have been evicted or have expired.
-func (c *cluster) strangers(region, key string, value cache.Stamp, removal *Op) bool {
+func (c *cluster) removerNeverMetWriter(region, key string, value cache.Stamp, removal *Op) bool {
 	if removal.puts() && !(region == "Top" && c.excused(region, key, removal)) && !c.mayHaveEnded(region, key) {
 		return false
 	}
@@ -300,38 +300,38 @@ func (c *cluster) strangers(region, key string, value cache.Stamp, removal *Op) 
 // forgotten reports whether an older value may legitimately replace what a node was seen to hold.
 // This happens if the newer value expired, or was removed by a node that had never met the older
 // value's writer. The older value can then arrive when the nodes connect.
-func (c *cluster) forgotten(region, key string, value cache.Stamp, before sight) bool {
+func (c *cluster) forgotten(region, key string, value cache.Stamp, before keyObservation) bool {
 	return slices.ContainsFunc(c.ops, func(o *Op) bool {
 		if o.puts() {
-			return o.region() == region && o.key() == key && o.stamp == before.live && (c.strangers(region, key, value, o) || c.outlives(region, key, value, o))
+			return o.region() == region && o.key() == key && o.stamp == before.live && (c.removerNeverMetWriter(region, key, value, o) || c.outlives(region, key, value, o))
 		}
 		return o.removes() && o.region() == region && covers(o.key(), key) &&
-			before.live.Before(o.stamp) && before.gone.Before(o.stamp) && c.strangers(region, key, value, o)
+			before.live.Before(o.stamp) && before.gone.Before(o.stamp) && c.removerNeverMetWriter(region, key, value, o)
 	})
 }
 
-func (c *cluster) checkValue(l *life, region, key string, e cache.Element, must *Op) {
-	if must != nil && e.Stamp.Before(must.stamp) && !c.strangers(region, key, e.Stamp, must) && !c.cameIn(region, key, e.Stamp, must) && !c.outlives(region, key, e.Stamp, must) {
+func (c *cluster) checkValue(l *incarnation, region, key string, e cache.Element, must *Op) {
+	if must != nil && e.Stamp.Before(must.stamp) && !c.removerNeverMetWriter(region, key, e.Stamp, must) && !c.mayHaveResurfaced(region, key, e.Stamp, must) && !c.outlives(region, key, e.Stamp, must) {
 		promise := "no loss"
 		if !must.puts() {
 			promise = "no resurrection"
 		}
-		c.breaksLocked("%s: %s holds %s of %s at %s; there was %s", promise, l, key, region, e.Stamp, must)
+		c.reportViolationLocked("%s: %s holds %s of %s at %s; there was %s", promise, l, key, region, e.Stamp, must)
 	}
 	for _, o := range c.ops {
 		if o.puts() && o.region() == region && o.stamp == e.Stamp && o.key() == key && padded(o.value) == e.Value.Bytes {
 			return
 		}
 	}
-	c.breaksLocked("invented: %s holds %.20q at %s as %s of %s, which nobody wrote", l, e.Value.Bytes, e.Stamp, key, region)
+	c.reportViolationLocked("invented: %s holds %.20q at %s as %s of %s, which nobody wrote", l, e.Value.Bytes, e.Stamp, key, region)
 }
 
 // mayHaveResurfaced reports whether an older value may legitimately replace the write must. That is
 // so if a later removal came from a node that had never met the older value's writer, even if that
 // removal did not itself have to survive.
-func (c *cluster) cameIn(region, key string, value cache.Stamp, must *Op) bool {
+func (c *cluster) mayHaveResurfaced(region, key string, value cache.Stamp, must *Op) bool {
 	return c.newest(region, key, func(o *Op) bool {
-		return !o.puts() && must.stamp.Before(o.stamp) && c.strangers(region, key, value, o)
+		return !o.puts() && must.stamp.Before(o.stamp) && c.removerNeverMetWriter(region, key, value, o)
 	}) != nil
 }
 
@@ -371,7 +371,7 @@ func (c *cluster) newest(region, key string, counts func(*Op) bool) (best *Op) {
 }
 
 // isMultiKey reports whether the op applies to a prefix, a group or the whole region.
-func (o *Op) many() bool {
+func (o *Op) isMultiKey() bool {
 	return o.key() == "" || strings.HasSuffix(o.key(), ":") || strings.HasSuffix(o.key(), "/")
 }
 
@@ -389,7 +389,7 @@ func (o *Op) removes() bool { return o.Verb == "remove" || o.Verb == "clear" || 
 func (c *cluster) keys(region string) (out []string) {
 	known := map[string]bool{}
 	for _, o := range c.ops {
-		if (o.puts() || o.Verb == "field" || o.Verb == "add" || o.removes() && !o.many()) && o.region() == region && !known[o.key()] {
+		if (o.puts() || o.Verb == "field" || o.Verb == "add" || o.removes() && !o.isMultiKey()) && o.region() == region && !known[o.key()] {
 			known[o.key()] = true
 			out = append(out, o.key())
 		}
@@ -398,7 +398,7 @@ func (c *cluster) keys(region string) (out []string) {
 }
 
 // mustSurvive reports whether the cluster was required to keep a write.
-func (c *cluster) sure(o *Op) bool {
+func (c *cluster) mustSurvive(o *Op) bool {
 	// The writer still runs, or all nodes that terminated since have handed their data over.
 	if o.life.ended == 0 || o.done && c.handedOn(o, c.now()) {
 		return true

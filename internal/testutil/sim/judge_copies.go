@@ -32,7 +32,7 @@ func (j divergenceChecker) Handle(ctx context.Context, r slog.Record) error {
 	for attr := range r.Attrs {
 		err, _ := attr.Value.Any().(error)
 		if errors.Is(err, journal.ErrNoBase) || errors.Is(err, collection.ErrEncoding) {
-			go j.c.breaks("copies: at %v: %v", j.c.now(), err) // in a goroutine, because the logging node holds locks
+			go j.c.reportViolation("copies: at %v: %v", j.c.now(), err) // in a goroutine, because the logging node holds locks
 		}
 	}
 	return j.Handler.Handle(ctx, r)

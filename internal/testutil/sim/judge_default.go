@@ -14,7 +14,7 @@ import (
 // checkDefault checks the objects of default_clients.go against the recorded history and each
 // host's final state.
 func (c *cluster) checkDefault() {
-	for _, l := range c.copies() {
+	for _, l := range c.dataNodes() {
 		a := &application{c: c, life: l}
 		a.finalRead("bank", bankReads...)
 		if !c.p.does("clock") {
@@ -35,7 +35,7 @@ var streamID = regexp.MustCompile(`^(?:events )?(\d+)-(\d+)`)
 
 // checkStreamOrder checks that stream IDs increase in the real-time order of the calls of kind k:
 // push for additions, claim for deliveries.
-func (c *cluster) checkStreamOrder(k kind) {
+func (c *cluster) checkStreamOrder(k callKind) {
 	ids := map[*call][]int{}
 	var calls []*call
 	for _, o := range c.ordered.calls {
@@ -49,7 +49,7 @@ func (c *cluster) checkStreamOrder(k kind) {
 	for i, o := range calls {
 		for _, earlier := range calls[:i] {
 			if earlier.ended < o.began && slices.Compare(ids[earlier], ids[o]) >= 0 {
-				c.breaks("order: %s, after %s", o, earlier)
+				c.reportViolation("order: %s, after %s", o, earlier)
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func (c *cluster) checkStreamOrder(k kind) {
 func (a *application) finalRead(object string, requests ...string) []string {
 	o := a.send(&call{object: object, kind: read}, requests...)
 	if !o.answered() {
-		a.c.breaks("availability: in the end %s", o)
+		a.c.reportViolation("availability: in the end %s", o)
 	}
 	return strings.Fields(o.reply)
 }
@@ -109,19 +109,19 @@ func (o *call) wrongLimit() string {
 }
 
 // A jobStage is a job's position in its workflow.
-type stage int
+type jobStage int
 
 const (
-	waiting stage = iota
+	waiting jobStage = iota
 	active
 	done
 )
 
-func (s stage) String() string { return [...]string{"waiting", "active", "done"}[s] }
+func (s jobStage) String() string { return [...]string{"waiting", "active", "done"}[s] }
 
 // listStages returns where each job is.
-func (a *application) listStages() map[string][]stage {
-	stages := map[string][]stage{}
+func (a *application) listStages() map[string][]jobStage {
+	stages := map[string][]jobStage{}
 	for s := range done + 1 {
 		for _, job := range a.finalRead("stages", fmt.Sprint("LRANGE ", s, " 0 -1")) {
 			stages[job] = append(stages[job], s)
@@ -132,8 +132,8 @@ func (a *application) listStages() map[string][]stage {
 
 // streamStages returns the stage of each job in the stream. A job is done if it was delivered to
 // the consumer group and is not pending.
-func (a *application) streamStages() map[string][]stage {
-	stages := map[string][]stage{}
+func (a *application) streamStages() map[string][]jobStage {
+	stages := map[string][]jobStage{}
 	entries := a.finalRead("events", "XRANGE events - +") // an ID, a field and a job each
 	if len(entries) == 0 || len(entries)%3 != 0 {
 		return stages
@@ -159,7 +159,7 @@ func (a *application) streamStages() map[string][]stage {
 
 // checkJobs checks that each job is in exactly one stage, and that the recorded calls explain that
 // stage. A call without an answer may have advanced one job by one stage.
-func (c *cluster) checkJobs(l *life, object string, stages map[string][]stage) {
+func (c *cluster) checkJobs(l *incarnation, object string, stages map[string][]jobStage) {
 	calls := slices.DeleteFunc(slices.Clone(c.ordered.calls), func(o *call) bool { return o.object != object || o.refused() })
 	pushes, claims, finishes := map[string]*call{}, map[string]*call{}, map[string]*call{}
 	openClaims := 0
@@ -173,33 +173,33 @@ func (c *cluster) checkJobs(l *life, object string, stages map[string][]stage) {
 		case o.err != nil:
 			openClaims++
 		case claims[o.claimed()] != nil:
-			c.breaks("once: a job has two workers: %s, and %s", claims[o.claimed()], o)
+			c.reportViolation("once: a job has two workers: %s, and %s", claims[o.claimed()], o)
 		default:
 			claims[o.claimed()] = o
 		}
 	}
 	for job := range stages {
 		if pushes[job] == nil {
-			c.breaks("%s: %s has %s, which was never accepted", object, l, job)
+			c.reportViolation("%s: %s has %s, which was never accepted", object, l, job)
 		}
 	}
 	for job, pushed := range pushes {
-		got, want := stages[job], []stage{waiting}
+		got, want := stages[job], []jobStage{waiting}
 		switch finished := finishes[job]; {
 		case finished != nil && finished.answered():
-			want = []stage{done}
+			want = []jobStage{done}
 		case finished != nil:
-			want = []stage{active, done}
+			want = []jobStage{active, done}
 		case claims[job] != nil:
-			want = []stage{active}
+			want = []jobStage{active}
 		case len(got) == 0 && !pushed.answered():
 			continue
 		case slices.Contains(got, active) && openClaims > 0:
 			openClaims--
-			want = []stage{active}
+			want = []jobStage{active}
 		}
 		if len(got) != 1 || !slices.Contains(want, got[0]) {
-			c.breaks("%s: %s has %s as %v, want one of %v", object, l, job, got, want)
+			c.reportViolation("%s: %s has %s as %v, want one of %v", object, l, job, got, want)
 		}
 	}
 }

@@ -21,8 +21,8 @@ func (c *cluster) checkHistory() {
 	for host, changes := range c.power.counters {
 		for number, ch := range changes {
 			for _, v := range c.power.views {
-				if ch.binds(v, losses) && !v.counts(host, number, len(changes)) {
-					c.breaksLocked("history: at %v %s has lost the overwrite [%s]", v.began, v.life, ch.call)
+				if ch.mustAppearIn(v, losses) && !v.counts(host, number, len(changes)) {
+					c.reportViolationLocked("history: at %v %s has lost the overwrite [%s]", v.began, v.life, ch.call)
 					return
 				}
 			}
@@ -34,7 +34,7 @@ func (c *cluster) checkHistory() {
 // terminated without having them safely in their files. A kill -9 loses nothing on a healthy disk.
 func (c *cluster) losses() (all []period) {
 	for _, l := range c.lives {
-		stands := func(o *life) bool { return c.keeps(o, l.ended) && !c.staysAway(o, l) }
+		stands := func(o *incarnation) bool { return c.keeps(o, l.ended) && !c.staysAway(o, l) }
 		switch {
 		case l.power.serves == 0, c.keeps(l, l.ended), slices.ContainsFunc(l.power.current, stands):
 		case l.power.damaged:
@@ -49,9 +49,9 @@ func (c *cluster) losses() (all []period) {
 // staysAway reports whether the cluster may have continued without l's files. This requires that l
 // terminated before it could drop failed from the in-sync set, and that l's host returned more than
 // PersistWait after the first host did.
-func (c *cluster) staysAway(l, failed *life) bool {
-	at, listed := failed.ended, l.order().View().Host(failed.order().Self()).Current
-	rebooted := slices.ContainsFunc(c.lives, func(o *life) bool { return o.began > at && o.power.serves != 0 && o.power.serves < l.ended })
+func (c *cluster) staysAway(l, failed *incarnation) bool {
+	at, listed := failed.ended, l.replicator().View().Host(failed.replicator().Self()).Current
+	rebooted := slices.ContainsFunc(c.lives, func(o *incarnation) bool { return o.began > at && o.power.serves != 0 && o.power.serves < l.ended })
 	if l.ended == 0 || (cmp.Or(l.power.stopping, l.ended) > at+pauseForSilence && (!listed || rebooted)) {
 		return false
 	}
@@ -75,7 +75,7 @@ func (ch *change) mayBeLost(v *dataView, losses []period) bool {
 }
 
 // mustAppearIn reports whether the read v is required to show the change.
-func (ch *change) binds(v *dataView, losses []period) bool {
+func (ch *change) mustAppearIn(v *dataView, losses []period) bool {
 	return ch != nil && ch.effective && ch.ended < v.began && !ch.mayBeLost(v, losses)
 }
 
@@ -93,16 +93,16 @@ func (c *cluster) checkItemOrder(it *item, losses []period) {
 	shown, missed := never, never
 	for _, v := range c.power.views {
 		found := v.partsOf(it)
-		mayBeOver, isOver := it.isOver(v, it.prolonged.binds(v, losses))
+		mayBeOver, isOver := it.isOver(v, it.prolonged.mustAppearIn(v, losses))
 		stays := !it.removed.mayPrecede(v) && !mayBeOver
 		wasShown := shown < v.began && !it.written.mayBeLost(v, losses)
 		var why string
 		switch {
 		case found > 0 && found < len(it.parts):
 			why = "has a part of the transaction"
-		case found == 0 && stays && (wasShown || it.written.binds(v, losses)):
+		case found == 0 && stays && (wasShown || it.written.mustAppearIn(v, losses)):
 			why = "has lost"
-		case found > 0 && it.removed.binds(v, losses):
+		case found > 0 && it.removed.mustAppearIn(v, losses):
 			why = fmt.Sprintf("undoes the removal [%s] of", it.removed.call)
 		case found > 0 && isOver:
 			why = "has beyond its lifetime"
@@ -114,7 +114,7 @@ func (c *cluster) checkItemOrder(it *item, losses []period) {
 			missed = min(missed, v.ended)
 		}
 		if why != "" {
-			c.breaksLocked("history: at %v %s %s [%s]", v.began, v.life, why, it.written.call)
+			c.reportViolationLocked("history: at %v %s %s [%s]", v.began, v.life, why, it.written.call)
 			return
 		}
 	}

@@ -17,7 +17,7 @@ import (
 // maxStaleness returns how stale a value from an invalidated region may be. A node notices a dead
 // link after LinkTimeout, and may serve cached values for StaleMax more. The result also allows for
 // network delay, one heartbeat and the duration of a load.
-func (p *Plan) bound() time.Duration {
+func (p *Plan) maxStaleness() time.Duration {
 	b := p.Set.LinkTimeout + p.Set.Heartbeat + 300*time.Millisecond
 	if p.Set.WhenDown != "bypass" {
 		b += p.Set.StaleMax
@@ -67,17 +67,17 @@ func (c *cluster) checkServed(o *Op) {
 		}
 		switch {
 		case u.life == o.life && u.ret < o.call && !c.p.Set.AllowGet:
-			c.breaksLocked("stale at its writer: %s, after %s", o, u)
-		case u.ret+c.p.bound() < o.call && c.hadMet(u.life, o.life, u.ret):
-			c.breaksLocked("stale beyond %v: %s, after %s", c.p.bound(), o, u)
+			c.reportViolationLocked("stale at its writer: %s, after %s", o, u)
+		case u.ret+c.p.maxStaleness() < o.call && c.hadMet(u.life, o.life, u.ret):
+			c.reportViolationLocked("stale beyond %v: %s, after %s", c.p.maxStaleness(), o, u)
 		}
 	}
 }
 
 // checkNothingStale waits until the nodes have stopped waiting for lost links, and then checks that
 // no node holds a stale value in the invalidated region.
-func (c *cluster) checkKept() {
-	wait := c.p.bound()
+func (c *cluster) checkNothingStale() {
+	wait := c.p.maxStaleness()
 	for _, l := range c.lives {
 		if l.ended != 0 {
 			wait = max(wait, c.p.Set.Member+c.p.Set.LinkTimeout+5*time.Second)
@@ -91,7 +91,7 @@ func (c *cluster) checkKept() {
 			for _, u := range c.ops {
 				told := u.life.ended == 0 || u.life == l || c.hadMet(u.life, l, u.ret)
 				if u.changes() && u.region() == "Inv" && u.err == nil && u.done && told && u.key() == cache.KeyText(e.Key) && v < u.version {
-					c.breaks("stale for ever: %s keeps %s of Inv in version %d; there was %s", l, cache.KeyText(e.Key), v, u)
+					c.reportViolation("stale for ever: %s keeps %s of Inv in version %d; there was %s", l, cache.KeyText(e.Key), v, u)
 				}
 			}
 		}
@@ -100,8 +100,8 @@ func (c *cluster) checkKept() {
 
 // checkOnce checks that l has applied no more invalidations than its peers issued. The check is
 // skipped if any node has rejoined under a new ID, because the logs are then sent again.
-func (c *cluster) checkOnce(l *life) {
-	if slices.ContainsFunc(c.alive(), func(l *life) bool { return l.id() != l.member }) {
+func (c *cluster) checkOnce(l *incarnation) {
+	if slices.ContainsFunc(c.alive(), func(l *incarnation) bool { return l.id() != l.member }) {
 		return
 	}
 	removals := 0
@@ -112,7 +112,7 @@ func (c *cluster) checkOnce(l *life) {
 	}
 	for _, r := range l.node.Status().Regions {
 		if r.Region == "Inv" && r.Stats.Received > uint64(removals) {
-			c.breaks("once: %s has applied %d removals, its peers made %d", l, r.Stats.Received, removals)
+			c.reportViolation("once: %s has applied %d removals, its peers made %d", l, r.Stats.Received, removals)
 		}
 	}
 }

@@ -41,7 +41,7 @@ type copyState struct {
 
 // An allowedLoss permits the loss of the writes that were acknowledged in a period, excluding the
 // period's first instant.
-type excuse struct {
+type allowedLoss struct {
 	period
 	splitBrains bool // a split brain is possible; the period lasts until full recovery
 }
@@ -58,9 +58,9 @@ func (s *survivalRun) watch() {
 func (s *survivalRun) observe() {
 	s.state.Lock()
 	defer s.state.Unlock()
-	alive := s.whereLocked(func(h *site) bool { return h.life != nil && s.at(h.number) == h.life })
+	alive := s.whereLocked(func(h *survivalHost) bool { return h.life != nil && s.at(h.number) == h.life })
 	for _, h := range alive {
-		if v := h.life.order().View(); h.life.order().IsActivePrimary() && v.Epoch() != h.epoch {
+		if v := h.life.replicator().View(); h.life.replicator().IsActivePrimary() && v.Epoch() != h.epoch {
 			h.epoch = v.Epoch()
 			s.excuseNewPrimary(h, v)
 			// After a restore from a backup, views of the replaced history may have larger numbers,
@@ -70,7 +70,7 @@ func (s *survivalRun) observe() {
 			}
 		}
 	}
-	var primaries []*site
+	var primaries []*survivalHost
 	for _, h := range alive {
 		s.observeHost(h)
 		if h.life.isPrimary() {
@@ -78,13 +78,13 @@ func (s *survivalRun) observe() {
 		}
 	}
 	if len(primaries) > 1 && !s.mayCauseSplitBrain() && !s.hasBroken() {
-		s.breaks("one primary: %v serve at %v", primaries, s.now())
+		s.reportViolation("one primary: %v serve at %v", primaries, s.now())
 	}
 	s.observeVotes()
 }
 
-func (s *survivalRun) observeHost(h *site) {
-	o := h.life.order()
+func (s *survivalRun) observeHost(h *survivalHost) {
+	o := h.life.replicator()
 	if v := o.View(); v != nil && (s.newest == nil || v.Number > s.newest.Number) {
 		s.newest = v
 	}
@@ -99,7 +99,7 @@ func (s *survivalRun) observeHost(h *site) {
 }
 
 func (s *survivalRun) mayCauseSplitBrain() bool {
-	return slices.ContainsFunc(s.excuses, func(e excuse) bool { return e.splitBrains && e.to == never })
+	return slices.ContainsFunc(s.excuses, func(e allowedLoss) bool { return e.splitBrains && e.to == never })
 }
 
 // endSplitBrains closes all open loss periods. It is called when the cluster has fully recovered.
@@ -113,9 +113,9 @@ func (s *survivalRun) endSplitBrains() {
 // that has more data. There are three such cases: a host was restored from a backup and cannot
 // detect it, one of two hosts took over after TakeoverAfter, or the primary cannot know that its
 // files are missing writes.
-func (s *survivalRun) excuseNewPrimary(primary *site, v *view.View) {
-	near := s.whereLocked(func(h *site) bool { return h.life != nil && s.at(h.number) != nil && h.side == primary.side })
-	reached := s.whereLocked(func(h *site) bool {
+func (s *survivalRun) excuseNewPrimary(primary *survivalHost, v *view.View) {
+	near := s.whereLocked(func(h *survivalHost) bool { return h.life != nil && s.at(h.number) != nil && h.side == primary.side })
+	reached := s.whereLocked(func(h *survivalHost) bool {
 		if !slices.Contains(near, h) {
 			return false
 		}
@@ -125,17 +125,17 @@ func (s *survivalRun) excuseNewPrimary(primary *site, v *view.View) {
 	})
 	age := s.now() - primary.life.began
 	switch best := mostHeld(reached); {
-	case len(reached) == len(s.whereLocked(func(h *site) bool { return !h.left })):
-	case slices.ContainsFunc(near, func(h *site) bool { return h.old }):
-		s.excuse(excuse{period{best, never}, true}, "a backup is taken for the cluster's state")
+	case len(reached) == len(s.whereLocked(func(h *survivalHost) bool { return !h.left })):
+	case slices.ContainsFunc(near, func(h *survivalHost) bool { return h.old }):
+		s.excuse(allowedLoss{period{best, never}, true}, "a backup is taken for the cluster's state")
 	case v.IsPair() && v.Epoch().Forced && len(primary.seen) > 0 && age >= s.p.takeoverAfter():
-		s.excuse(excuse{period{best, never}, true}, "one of two hosts takes over")
+		s.excuse(allowedLoss{period{best, never}, true}, "one of two hosts takes over")
 	case primary.unaware && age >= primary.maxWait:
-		s.excuse(excuse{period: period{best, s.now()}}, "the primary cannot know what its files lack")
+		s.excuse(allowedLoss{period: period{best, s.now()}}, "the primary cannot know what its files lack")
 	}
 }
 
-func mostHeld(hosts []*site) (most time.Duration) {
+func mostHeld(hosts []*survivalHost) (most time.Duration) {
 	for _, h := range hosts {
 		most = max(most, h.holds)
 	}
@@ -144,20 +144,20 @@ func mostHeld(hosts []*site) (most time.Duration) {
 
 // excuseUnheld allows the loss of the acknowledged writes that no host holds any more.
 func (s *survivalRun) excuseUnheld() {
-	held := mostHeld(s.whereLocked(func(h *site) bool { return !h.left && !s.isRemoved(h) }))
+	held := mostHeld(s.whereLocked(func(h *survivalHost) bool { return !h.left && !s.isRemoved(h) }))
 	if slices.ContainsFunc(s.writes, func(o *call) bool { return o.answered() && o.ended > held }) {
-		s.excuse(excuse{period: period{held, s.now()}}, "no host has them")
+		s.excuse(allowedLoss{period: period{held, s.now()}}, "no host has them")
 	}
 }
 
-func (s *survivalRun) excuse(e excuse, why string) {
+func (s *survivalRun) excuse(e allowedLoss, why string) {
 	s.excuses = append(s.excuses, e)
 	s.note(fmt.Sprintf("writes after %v may be lost: %s", e.from, why))
 }
 
 // noteDiskFault marks a host's files as lagging from the time of its disk's first failed operation,
 // if there was one.
-func (s *survivalRun) noteDiskFault(h *site) {
+func (s *survivalRun) noteDiskFault(h *survivalHost) {
 	first := s.power.disks[h.number].FirstFault()
 	if first.IsZero() {
 		return
@@ -170,7 +170,7 @@ func (s *survivalRun) noteDiskFault(h *site) {
 
 // noteEnd is called when a host's node terminates. It lowers h.holds to the writes that are
 // certainly in the host's files. how is "stop" only for a stop without an error.
-func (s *survivalRun) noteEnd(h *site, how string) {
+func (s *survivalRun) noteEnd(h *survivalHost, how string) {
 	s.state.Lock()
 	defer s.state.Unlock()
 	s.noteDiskFault(h)
@@ -186,7 +186,7 @@ func (s *survivalRun) noteEnd(h *site, how string) {
 		h.lacking, h.unaware, h.maxWait = true, !noted, 0
 	case len(h.seen) > 0:
 		h.unaware, h.maxWait = true, 0
-		if h.life.order().Replicas() > 0 {
+		if h.life.replicator().Replicas() > 0 {
 			h.maxWait = shortPersistWait
 		}
 	}
@@ -202,9 +202,9 @@ func (s *survivalRun) noteEnd(h *site, how string) {
 
 // mustSyncBeforeAck reports whether a node is the primary of several hosts, none of which could replace it. A power
 // cut may then take no acknowledged write from its files.
-func (l *life) mustSyncBeforeAck() bool {
-	v := l.order().View()
-	if !l.order().IsActivePrimary() || len(v.Hosts) == 1 {
+func (l *incarnation) mustSyncBeforeAck() bool {
+	v := l.replicator().View()
+	if !l.replicator().IsActivePrimary() || len(v.Hosts) == 1 {
 		return false
 	}
 	return !slices.ContainsFunc(v.Hosts, func(h view.Host) bool { return h.ID != v.Primary && h.Current && h.Votes })
@@ -214,7 +214,7 @@ func (l *life) mustSyncBeforeAck() bool {
 // allowed.
 func (s *survivalRun) kept(before time.Duration) []*call {
 	return slices.DeleteFunc(slices.Clone(s.writes), func(o *call) bool {
-		excused := slices.ContainsFunc(s.excuses, func(e excuse) bool { return e.from < o.ended && o.began <= e.to })
+		excused := slices.ContainsFunc(s.excuses, func(e allowedLoss) bool { return e.from < o.ended && o.began <= e.to })
 		return !o.answered() || o.ended >= before || excused
 	})
 }
@@ -226,21 +226,21 @@ func (s *survivalRun) checkLog(read *call) {
 	for _, o := range s.writes {
 		at := slices.Index(entries, o.arg)
 		if at >= 0 && (o.refused() || slices.Contains(entries[at+1:], o.arg)) {
-			s.breaks("once: [%s] has [%s] too often", read, o)
+			s.reportViolation("once: [%s] has [%s] too often", read, o)
 		}
 	}
 	kept := s.kept(read.began)
 	for _, o := range slices.Concat(s.promised, kept) {
 		if o.ended < read.began && !slices.Contains(entries, o.arg) {
 			check := map[bool]string{false: "history", true: "survival"}[slices.Contains(s.promised, o)]
-			s.breaks("%s: [%s] has lost [%s]", check, read, o)
+			s.reportViolation("%s: [%s] has lost [%s]", check, read, o)
 			return
 		}
 	}
 	slices.SortFunc(kept, func(a, b *call) int { return cmp.Compare(slices.Index(entries, a.arg), slices.Index(entries, b.arg)) })
 	for i, o := range kept {
 		if slices.ContainsFunc(kept[i+1:], func(later *call) bool { return later.ended < o.began }) {
-			s.breaks("order: [%s] has [%s] before an earlier write", read, o)
+			s.reportViolation("order: [%s] has [%s] before an earlier write", read, o)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (c *cluster) checkOrdered() {
 		return
 	}
 	final := map[string]cache.Element{}
-	for _, e := range c.contents(c.copies()[0], c.p.Set.Regions[0]) {
+	for _, e := range c.contents(c.dataNodes()[0], c.p.Set.Regions[0]) {
 		final[e.Key] = e
 	}
 	for _, l := range c.servers() {
@@ -37,7 +37,7 @@ func (c *cluster) checkOrdered() {
 	}
 	for _, o := range c.ordered.calls {
 		if why := o.wrongReply(); why != "" {
-			c.breaks("%s: %s", why, o)
+			c.reportViolation("%s: %s", why, o)
 		}
 	}
 	log := final["c:log"]
@@ -46,7 +46,7 @@ func (c *cluster) checkOrdered() {
 	c.checkLinearizable(final)
 	for _, o := range c.ordered.calls {
 		if why := c.poorService(o); why != "" {
-			c.breaks("availability: %s: %s", why, o)
+			c.reportViolation("availability: %s: %s", why, o)
 		}
 	}
 }
@@ -57,25 +57,25 @@ func (c *cluster) compareCopies() {
 	const pause = 150 * time.Millisecond
 	for round := 0; !c.ordered.over.Load(); round++ {
 		time.Sleep(pause)
-		lives := c.copies()
+		lives := c.dataNodes()
 		if len(lives) == 0 {
 			continue
 		}
 		l, region := lives[round%len(lives)], c.p.Set.Regions[round/len(lives)%len(c.p.Set.Regions)]
-		if l.order() == nil {
+		if l.replicator() == nil {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(c.ctx(), time.Second)
-		result, _ := l.order().Comparisons.Compare(ctx, region)
+		result, _ := l.replicator().Comparisons.Compare(ctx, region)
 		cancel()
 		if len(result.Differing) > 0 {
-			c.breaks("equal content: %s differs on %v at %v", region, result.Differing, c.now())
+			c.reportViolation("equal content: %s differs on %v at %v", region, result.Differing, c.now())
 		}
 	}
 }
 
 // readAll ends the history of each object with a read on a node.
-func (c *cluster) readAll(l *life) {
+func (c *cluster) readAll(l *incarnation) {
 	a := &application{c: c, life: l}
 	defer a.hangUp()
 	for _, f := range c.ordered.facts {
@@ -180,7 +180,7 @@ func (c *cluster) checkLedger(log []string) {
 			want = o.counts()[:1]
 		}
 		if len(places[o.arg]) > 1 || (o.err == nil && !slices.Equal(places[o.arg], want)) {
-			c.breaks("once: %s is at %v in the ledger: %s", o.arg, places[o.arg], o)
+			c.reportViolation("once: %s is at %v in the ledger: %s", o.arg, places[o.arg], o)
 		}
 	}
 }
@@ -193,7 +193,7 @@ func (c *cluster) checkAbandoned(o *call, ran bool) {
 	}
 	c.count("hang-up, no primary")
 	if ran {
-		c.breaks("once: a command has run although its client had hung up before there was a primary: %s", o)
+		c.reportViolation("once: a command has run although its client had hung up before there was a primary: %s", o)
 	}
 }
 
@@ -233,19 +233,19 @@ func (c *cluster) checkLinearizable(final map[string]cache.Element) {
 	}
 	for _, object := range slices.Sorted(maps.Keys(histories)) {
 		if err := checkLinearizable(redisObject, histories[object], maxSearch); err != nil {
-			c.breaks("order: the calls of %s: %v", object, err)
+			c.reportViolation("order: the calls of %s: %v", object, err)
 		}
 	}
 }
 
 // primariesDiffer says why the nodes do not agree on one primary, or returns "".
-func (c *cluster) primariesDiffer(nodes []*life) string {
+func (c *cluster) primariesDiffer(nodes []*incarnation) string {
 	if !c.p.isOrdered() && !c.p.has("KeptOrd") && !c.p.isSurvival() {
 		return ""
 	}
 	names := map[string]bool{}
 	for _, l := range nodes {
-		names[l.order().Status().Primary] = true
+		names[l.replicator().Status().Primary] = true
 	}
 	if len(names) != 1 || names[""] {
 		return fmt.Sprintf("the nodes name the primaries %q", slices.Sorted(maps.Keys(names)))

@@ -28,7 +28,7 @@ const (
 
 // noteWarnings records whether a node warns that data may be missing. Once all hosts have served
 // together for mergeTime, it also closes the open periods in powerRun.blind.
-func (c *cluster) noteWarnings(l *life) {
+func (c *cluster) noteWarnings(l *incarnation) {
 	if c.p.has("KeptOrd") {
 		return // in a database, a warning never justifies missing data
 	}
@@ -58,15 +58,15 @@ func (c *cluster) noteWarnings(l *life) {
 // converged.
 func (c *cluster) checkPower() {
 	time.Sleep(mergeTime)
-	for _, l := range c.copies() {
-		u := &user{c: c, life: l}
+	for _, l := range c.dataNodes() {
+		u := &powerClient{c: c, life: l}
 		seen := len(c.power.views)
 		if u.dial() {
 			u.view()
 			u.conn.Close()
 		}
 		if len(c.power.views) == seen {
-			c.breaks("%s does not answer at the end", l)
+			c.reportViolation("%s does not answer at the end", l)
 			continue
 		}
 		c.power.views[seen].ready = true
@@ -103,14 +103,14 @@ func (c *cluster) isComplete(v *dataView) bool {
 // servedThrough reports whether some node with complete files served continuously from mergeTime
 // before at until the given duration after it.
 func (c *cluster) servedThrough(at, lasts time.Duration) bool {
-	return slices.ContainsFunc(c.lives, func(l *life) bool {
+	return slices.ContainsFunc(c.lives, func(l *incarnation) bool {
 		trusted := l.host != c.p.Set.Bystander && l.power.warned == 0
 		blind := slices.ContainsFunc(c.power.blind, func(b period) bool { return b.from < at && b.to > at })
 		return trusted && !blind && l.servesDuring(at-mergeTime, at+lasts)
 	})
 }
 
-func (l *life) servesDuring(from, to time.Duration) bool {
+func (l *incarnation) servesDuring(from, to time.Duration) bool {
 	for _, end := range []time.Duration{l.ended, l.power.stranded} {
 		if end != 0 && end < to {
 			return false
@@ -120,7 +120,7 @@ func (l *life) servesDuring(from, to time.Duration) bool {
 }
 
 // keeps reports whether data that l has held since the given time survives l's termination.
-func (c *cluster) keeps(l *life, since time.Duration) bool {
+func (c *cluster) keeps(l *incarnation, since time.Duration) bool {
 	switch {
 	case l.power.damaged, l.host == c.p.Set.Bystander:
 		return false
@@ -191,7 +191,7 @@ func (c *cluster) checkItem(it *item, views []*dataView) {
 		default:
 			continue
 		}
-		c.breaksLocked("persistence: at %v %s %s [%s]", v.began, v.life, why, it.written.call)
+		c.reportViolationLocked("persistence: at %v %s %s [%s]", v.began, v.life, why, it.written.call)
 		return
 	}
 }
@@ -244,7 +244,7 @@ func (c *cluster) isOverruled(ch *change, v *dataView) bool {
 	if writer.power.stranded == 0 || ch.began < writer.power.stranded || v.life == writer {
 		return false
 	}
-	next := slices.IndexFunc(c.lives, func(l *life) bool { return l.host == writer.host && l.number > writer.number })
+	next := slices.IndexFunc(c.lives, func(l *incarnation) bool { return l.host == writer.host && l.number > writer.number })
 	if next < 0 {
 		return false
 	}
@@ -264,7 +264,7 @@ func (c *cluster) checkCounter(host int, changes []*change, views []*dataView) {
 		since := c.keptSince(ch)
 		for _, v := range views {
 			if isDue(since, v) && !v.counts(host, number, len(changes)) {
-				c.breaksLocked("persistence: at %v %s has lost the overwrite [%s]", v.began, v.life, ch.call)
+				c.reportViolationLocked("persistence: at %v %s has lost the overwrite [%s]", v.began, v.life, ch.call)
 				return
 			}
 		}
@@ -272,29 +272,29 @@ func (c *cluster) checkCounter(host int, changes []*change, views []*dataView) {
 }
 
 // checkStop checks that a node with a healthy disk had persisted all its data when it stopped.
-func (c *cluster) checkStop(l *life) {
+func (c *cluster) checkStop(l *incarnation) {
 	sickened := slices.ContainsFunc(c.p.Steps, func(s Step) bool { return s.Verb == "sicken" && s.node(0) == l.host && s.At < l.left })
 	if l.how == "stop" && !sickened && errors.Is(l.closed, cache.ErrNotPersisted) {
-		c.breaksLocked("persistence: %s", l.story())
+		c.reportViolationLocked("persistence: %s", l.story())
 	}
 }
 
 // checkFiles checks that each node's files are up to date and not too large. It allows time for one
 // compaction.
 func (c *cluster) checkFiles() {
-	for _, l := range c.copies() {
+	for _, l := range c.dataNodes() {
 		why := c.filesProblem(l)
 		if why != "" {
 			time.Sleep(compactTime)
 			why = c.filesProblem(l)
 		}
 		if why != "" {
-			c.breaks("persistence: %s %s", l, why)
+			c.reportViolation("persistence: %s %s", l, why)
 		}
 	}
 }
 
-func (c *cluster) filesProblem(l *life) string {
+func (c *cluster) filesProblem(l *incarnation) string {
 	var data, files int64
 	for _, e := range c.listed(l, c.p.Set.Regions[0]) {
 		data += int64(len(e.Key) + e.Value.Size())

@@ -26,13 +26,13 @@ const heavyLoss = 0.2
 
 // isAble reports whether a host can be expected to vote. A host restored from a backup has
 // forgotten its votes, and a host with a new address that no DNS name confirms may be a clone.
-func (h *site) isAble() bool {
+func (h *survivalHost) isAble() bool {
 	return h.runs() && !h.hasBadLinks() && h.canStore() && !h.old && !h.moved
 }
 
 // ableOn returns the hosts in v that can vote and are on the given side of a partition.
-func (s *survivalRun) ableOn(side int, v *view.View) []*site {
-	return s.whereLocked(func(h *site) bool { return h.side == side && h.isAble() && v.Host(h.id).ID != 0 })
+func (s *survivalRun) ableOn(side int, v *view.View) []*survivalHost {
+	return s.whereLocked(func(h *survivalHost) bool { return h.side == side && h.isAble() && v.Host(h.id).ID != 0 })
 }
 
 // observeVotes updates handedOver, which records that stopping hosts may have handed their votes to
@@ -42,29 +42,31 @@ func (s *survivalRun) observeVotes() {
 	if s.newest == nil {
 		return
 	}
-	stopping := s.whereLocked(func(h *site) bool { return h.stopping })
+	stopping := s.whereLocked(func(h *survivalHost) bool { return h.stopping })
 	// without a serving primary, a pending ballot may still hold a view with fewer voters
-	serving := s.whereLocked(func(h *site) bool { return h.runs() && h.life.isPrimary() })
+	serving := s.whereLocked(func(h *survivalHost) bool { return h.runs() && h.life.isPrimary() })
 	if len(stopping) == 0 && len(serving) > 0 && len(s.newest.Voters()) == len(s.newest.Hosts) {
 		s.handedOver = false
 	}
-	keepsVote := func(h *site) bool { return !h.canStore() && slices.Equal(s.newest.Voters(), []view.HostID{h.id}) }
+	keepsVote := func(h *survivalHost) bool {
+		return !h.canStore() && slices.Equal(s.newest.Voters(), []view.HostID{h.id})
+	}
 	s.handedOver = s.handedOver || len(s.whereLocked(keepsVote)) > 0
 	for _, h := range stopping {
-		isNew := func(o *site) bool { return s.now() < o.life.began+pauseForExit } // the primary may not know of it yet
+		isNew := func(o *survivalHost) bool { return s.now() < o.life.began+pauseForExit } // the primary may not know of it yet
 		staying := slices.DeleteFunc(s.ableOn(h.side, s.newest), isNew)
 		s.handedOver = s.handedOver || 2*len(staying) <= len(s.newest.Hosts)
 	}
 }
 
 // mustServe returns the hosts that are required to start serving under the current faults, or nil.
-func (s *survivalRun) mustServe() []*site {
+func (s *survivalRun) mustServe() []*survivalHost {
 	s.state.Lock()
 	defer s.state.Unlock()
 	able := s.ableOn(0, s.newest)
 	var known *view.View // newest view these hosts know, which may be older than s.newest
 	for _, h := range able {
-		if v := h.life.order().View(); v != nil && (known == nil || v.Number > known.Number) {
+		if v := h.life.replicator().View(); v != nil && (known == nil || v.Number > known.Number) {
 			known = v
 		}
 	}
@@ -76,8 +78,10 @@ func (s *survivalRun) mustServe() []*site {
 
 func (s *survivalRun) canGoOn(v *view.View) bool {
 	able := s.ableOn(0, v)
-	hasData := func(h *site) bool { return v.Host(h.id).Current && (!h.lacking || len(able) == len(v.Hosts)) }
-	isAway := func(id view.HostID) bool { return !slices.ContainsFunc(able, func(h *site) bool { return h.id == id }) }
+	hasData := func(h *survivalHost) bool { return v.Host(h.id).Current && (!h.lacking || len(able) == len(v.Hosts)) }
+	isAway := func(id view.HostID) bool {
+		return !slices.ContainsFunc(able, func(h *survivalHost) bool { return h.id == id })
+	}
 	if s.handedOver && slices.ContainsFunc(v.Voters(), isAway) {
 		return false
 	}
@@ -98,7 +102,7 @@ func (s *survivalRun) checkProgress() {
 	if len(hosts) > 0 {
 		s.count("judged progress")
 		limit := progressTime
-		if len(s.where(func(h *site) bool { return h.runs() && h.links.loss > heavyLoss })) > 0 {
+		if len(s.where(func(h *survivalHost) bool { return h.runs() && h.links.loss > heavyLoss })) > 0 {
 			limit = badLinksTime
 		}
 		s.demandService("progress", hosts, limit)
@@ -120,7 +124,7 @@ func (s *survivalRun) checkRecovery() {
 	s.incomplete()
 	due := len(s.mustServe()) > 0
 	why := s.await(progressTime, s.incomplete)
-	if why != "" && s.hadBadLinks && slices.ContainsFunc(s.alive(), (*life).knowsSlowHost) {
+	if why != "" && s.hadBadLinks && slices.ContainsFunc(s.alive(), (*incarnation).knowsSlowHost) {
 		// A host whose links failed repeatedly is on probation. All hosts must serve meanwhile.
 		s.demandService("probation", s.mustServe(), recovered)
 		why = s.await(maxProbation, s.incomplete)
@@ -130,7 +134,7 @@ func (s *survivalRun) checkRecovery() {
 		why = s.await(progressTime, s.incomplete)
 	}
 	if why != "" {
-		s.breaks("progress: all hosts run, and at %v %s\n%s", s.now(), why, s.describe())
+		s.reportViolation("progress: all hosts run, and at %v %s\n%s", s.now(), why, s.describe())
 		return
 	}
 	s.change(s.endSplitBrains)
@@ -140,7 +144,7 @@ func (s *survivalRun) checkRecovery() {
 // incomplete shuts down the hosts that were removed from the cluster. It then explains why the
 // remaining hosts are not fully recovered, or returns "".
 func (s *survivalRun) incomplete() string {
-	for _, h := range s.where(func(h *site) bool { return !h.left && s.isRemoved(h) }) {
+	for _, h := range s.where(func(h *survivalHost) bool { return !h.left && s.isRemoved(h) }) {
 		s.retire(h)
 	}
 	return s.degraded()
@@ -151,7 +155,9 @@ func (s *survivalRun) incomplete() string {
 func (s *survivalRun) takeOver() {
 	s.count("operator's takeover")
 	hosts := s.running()
-	s.change(func() { slices.SortStableFunc(hosts, func(a, b *site) int { return cmp.Compare(b.holds, a.holds) }) })
+	s.change(func() {
+		slices.SortStableFunc(hosts, func(a, b *survivalHost) int { return cmp.Compare(b.holds, a.holds) })
+	})
 	for _, h := range hosts {
 		_, err := h.life.node.Takeover(s.ctx(), true)
 		s.note(fmt.Sprint("takeover on ", h.life, ": ", err))

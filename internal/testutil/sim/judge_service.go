@@ -21,7 +21,7 @@ func (o *Op) unserved() bool { return errors.Is(o.err, cache.ErrLoading) }
 
 func (o *Op) succeeded() bool { return o.done && o.err == nil }
 
-func (p *Plan) sick(l *life) bool { return slices.Contains(p.Sick, l.host) }
+func (p *Plan) sick(l *incarnation) bool { return slices.Contains(p.Sick, l.host) }
 
 // checkAvailable checks that no operation fails on a healthy host that has been ready. In a cluster
 // of two, the hosts cannot tell which of them is faulty, so either may refuse clients, but not both
@@ -37,12 +37,12 @@ func (c *cluster) checkAvailable() {
 		case undecided && o.unserved():
 			c.checkOtherServes(o)
 		case !c.p.sick(o.life):
-			c.breaksLocked("availability: an error on a healthy host: %s", o)
+			c.reportViolationLocked("availability: an error on a healthy host: %s", o)
 		}
 	}
 	for _, l := range c.lives {
 		if l.how == "stop" && !l.handed && !c.p.sick(l) {
-			c.breaksLocked("availability: %s could not stop: %v", l, l.closed)
+			c.reportViolationLocked("availability: %s could not stop: %v", l, l.closed)
 		}
 	}
 }
@@ -50,7 +50,7 @@ func (c *cluster) checkAvailable() {
 func (c *cluster) checkOtherServes(o *Op) {
 	for _, other := range c.ops {
 		if other.life.host != o.life.host && other.done && other.ready && other.unserved() && (other.call-o.call).Abs() < time.Second {
-			c.breaksLocked("availability: both hosts hold their clients back: %s, and %s", o, other)
+			c.reportViolationLocked("availability: both hosts hold their clients back: %s, and %s", o, other)
 		}
 	}
 }
@@ -68,9 +68,9 @@ func (c *cluster) checkFresh() {
 		switch {
 		case due == nil:
 		case read.found && read.stamp.Before(due.stamp):
-			c.breaksLocked("stale: %s, after %s", read, due)
+			c.reportViolationLocked("stale: %s, after %s", read, due)
 		case !read.found && due.puts() && !c.removedSince(due, read):
-			c.breaksLocked("wrongly empty: %s, after %s", read, due)
+			c.reportViolationLocked("wrongly empty: %s, after %s", read, due)
 		}
 	}
 }
@@ -121,7 +121,7 @@ func (c *cluster) due(w, read *Op) bool {
 
 // leftOut reports whether, at time at, a peer of node may be unaware that writes no longer wait for
 // it. That is so shortly after w, or an earlier write on node, has waited for the full AckTimeout.
-func (c *cluster) leftOut(w *Op, node *life, at time.Duration) bool {
+func (c *cluster) leftOut(w *Op, node *incarnation, at time.Duration) bool {
 	return slices.ContainsFunc(c.ops, func(o *Op) bool {
 		late := o.region() == "Ses" && o.writes() && o.ret-o.call >= c.p.Set.AckTimeout
 		return o.life == node && late && o.call <= w.call && at < o.ret+c.p.Set.LinkTimeout+reconnect
@@ -131,20 +131,20 @@ func (c *cluster) leftOut(w *Op, node *life, at time.Duration) bool {
 // handedOn reports whether every node that terminated between the write w and until stopped cleanly
 // and left a successor.
 func (c *cluster) handedOn(w *Op, until time.Duration) bool {
-	return !slices.ContainsFunc(c.lives, func(l *life) bool {
+	return !slices.ContainsFunc(c.lives, func(l *incarnation) bool {
 		return l.lost(w.call) && l.ended <= until && l.successors == 0
 	})
 }
 
 // stayers counts the running nodes that the stopping node l must know of, and can therefore hand
 // its data to. c.mu must be held.
-func (c *cluster) stayers(l *life) (n int) {
+func (c *cluster) stayers(l *incarnation) (n int) {
 	for _, o := range c.lives {
 		if o == l || o.ended != 0 || !c.p.reach(o.host, l.host) {
 			continue
 		}
 		began := max(o.began, l.began)
-		found := began+100*time.Millisecond+20*c.p.delay()+c.p.queueing() < l.ended && c.p.whole() && !c.p.Set.OneSeed
+		found := began+100*time.Millisecond+20*c.p.delay()+c.p.queueing() < l.ended && c.p.hasNoNetworkFaults() && !c.p.Set.OneSeed
 		forgotten := c.p.cut(o.host, l.host, began, l.left) && l.left-began > c.p.Set.Member
 		if found || c.hadMet(o, l, l.ended) && !forgotten {
 			n++
@@ -154,7 +154,7 @@ func (c *cluster) stayers(l *life) (n int) {
 }
 
 // unready says why a node does not serve; "" if all do.
-func (c *cluster) unready(nodes []*life) string {
+func (c *cluster) unready(nodes []*incarnation) string {
 	if len(nodes) == 1 && nodes[0].host == 1 && c.p.Set.OneSeed && c.p.Set.Floating {
 		return "" // its only listed peer may be itself, which counts as a misconfiguration
 	}
@@ -172,7 +172,7 @@ func (c *cluster) unready(nodes []*life) string {
 }
 
 // loaded reports whether a command would be carried out without waiting.
-func (l *life) loaded(region string) bool {
+func (l *incarnation) loaded(region string) bool {
 	store, err := l.node.Store(region)
 	if err != nil {
 		return false

@@ -17,15 +17,15 @@ import (
 // causing the failure.
 
 // A survivalClaim is one host's statement of which failures the cluster survives.
-type promise struct {
+type survivalClaim struct {
 	health.Survival
-	by    *site
+	by    *survivalHost
 	waits time.Duration // the takeover delay that the host announced
 }
 
 // collectClaims returns the claims of all running hosts, after giving them time to notice the
 // faults so far. It returns nil while a split brain is possible.
-func (s *survivalRun) ask() (promises []promise) {
+func (s *survivalRun) collectClaims() (promises []survivalClaim) {
 	s.awaitStops()
 	s.repairLinks()
 	s.awaitNotice()
@@ -35,7 +35,7 @@ func (s *survivalRun) ask() (promises []promise) {
 		return nil
 	}
 	hosts := s.running()
-	statuses, reports := map[*site]*cache.Status{}, map[*site]health.Report{}
+	statuses, reports := map[*survivalHost]*cache.Status{}, map[*survivalHost]health.Report{}
 	for _, h := range hosts {
 		st := h.life.node.Status()
 		statuses[h], reports[h] = &st, health.ReportOf(&st, health.Reasons(&st))
@@ -47,14 +47,14 @@ func (s *survivalRun) ask() (promises []promise) {
 				heard = append(heard, reports[o])
 			}
 		}
-		p := promise{health.Evaluate(statuses[h], heard...).Survives, h, max(statuses[h].Order.TakeoverAfter, 0)}
+		p := survivalClaim{health.Evaluate(statuses[h], heard...).Survives, h, max(statuses[h].Order.TakeoverAfter, 0)}
 		s.note(fmt.Sprintf("%s says %+v", h.life, p.Survival))
 		promises = append(promises, p)
 	}
 	return promises
 }
 
-func isLinked(st *cache.Status, h *site) bool {
+func isLinked(st *cache.Status, h *survivalHost) bool {
 	for _, l := range st.Endpoints[0].Links {
 		if l.To.Host == h.String() {
 			return true
@@ -67,7 +67,7 @@ func isLinked(st *cache.Status, h *site) bool {
 // no operation has failed yet, or only very recently, because no host can be expected to know of
 // that fault.
 func (s *survivalRun) awaitNotice() {
-	troubled := s.where(func(h *site) bool { return h.runs() && h.trouble != "" })
+	troubled := s.where(func(h *survivalHost) bool { return h.runs() && h.trouble != "" })
 	if len(troubled) > 0 {
 		s.probe(s.running(), true)
 		s.harmed = max(s.harmed, s.now()+usualWrite)
@@ -83,7 +83,7 @@ func (s *survivalRun) awaitNotice() {
 }
 
 // boldest returns the claim with the highest rating. found is false if no rating is above 0.
-func boldest(promises []promise, rate func(promise) int) (best promise, found bool) {
+func boldest(promises []survivalClaim, rate func(survivalClaim) int) (best survivalClaim, found bool) {
 	for _, p := range promises {
 		if rate(p) > rate(best) {
 			best, found = p, true
@@ -107,14 +107,14 @@ func (s *survivalRun) holdTo(before time.Duration) {
 
 // tryLoss terminates, all at once, as many hosts as any host claims the cluster can lose. The
 // remaining hosts must keep serving.
-func (s *survivalRun) tryLoss(first *site, how string) {
-	p, found := boldest(s.ask(), func(p promise) int { return p.Hosts })
+func (s *survivalRun) tryLoss(first *survivalHost, how string) {
+	p, found := boldest(s.collectClaims(), func(p survivalClaim) int { return p.Hosts })
 	if !found {
 		return
 	}
 	s.count("judged loss of hosts")
 	s.holdTo(s.now())
-	hosts := s.shuffle(s.where(func(h *site) bool { return h.runs() && h.side == p.by.side }))
+	hosts := s.shuffle(s.where(func(h *survivalHost) bool { return h.runs() && h.side == p.by.side }))
 	if i := slices.Index(hosts, first); i > 0 {
 		hosts[0], hosts[i] = hosts[i], hosts[0]
 	}
@@ -125,19 +125,19 @@ func (s *survivalRun) tryLoss(first *site, how string) {
 		s.note(fmt.Sprint(how, " of ", h.life))
 		s.down(h, how)
 	}
-	rest := s.where(func(h *site) bool { return h.runs() && h.side == p.by.side && h.client != nil && s.isListed(h) })
+	rest := s.where(func(h *survivalHost) bool { return h.runs() && h.side == p.by.side && h.client != nil && s.isListed(h) })
 	check := fmt.Sprintf("survival: %s has said %q, and %v have failed", p.by, p.Text, victims)
 	if len(rest) == 0 {
-		s.breaks("%s: no copy is left", check)
+		s.reportViolation("%s: no copy is left", check)
 	}
 	s.demandService(check, rest, p.waits+pauseForSilence+recovered)
 }
 
 // trySplit partitions the cluster while clients write on both sides, provided that a host claims
 // that a partition loses no writes.
-func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
-	_, found := boldest(s.ask(), func(p promise) int { return rating(p.Split) })
-	unexposed := s.where(func(h *site) bool { return h.runs() && h.old }) // no host can detect a restore from a backup
+func (s *survivalRun) trySplit(first *survivalHost, lasts time.Duration) {
+	_, found := boldest(s.collectClaims(), func(p survivalClaim) int { return rating(p.Split) })
+	unexposed := s.where(func(h *survivalHost) bool { return h.runs() && h.old }) // no host can detect a restore from a backup
 	if !found || len(unexposed) > 0 {
 		return
 	}
@@ -145,7 +145,7 @@ func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 	hosts := s.running()
 	// If no process has been in sync yet, a loss may be due to the preceding outage rather than the
 	// partition.
-	if slices.ContainsFunc(hosts, func(h *site) bool { return len(h.seen) > 0 }) {
+	if slices.ContainsFunc(hosts, func(h *survivalHost) bool { return len(h.seen) > 0 }) {
 		s.holdTo(s.now())
 	}
 	s.rewire(func() {
@@ -155,7 +155,7 @@ func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 			}
 		}
 	})
-	s.note(fmt.Sprint(s.where(func(h *site) bool { return h.side == MaxNodes+1 }), " are split off"))
+	s.note(fmt.Sprint(s.where(func(h *survivalHost) bool { return h.side == MaxNodes+1 }), " are split off"))
 	s.probe(hosts, true)
 	time.Sleep(lasts)
 	s.probe(hosts, true)
@@ -163,7 +163,7 @@ func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 	s.observe()
 	s.change(func() {
 		if s.mayCauseSplitBrain() {
-			s.breaks("survival: a host has said that at most one side of a split goes on, and at %v two may", s.now())
+			s.reportViolation("survival: a host has said that at most one side of a split goes on, and at %v two may", s.now())
 		}
 	})
 	s.checkProgress()
@@ -174,14 +174,14 @@ func (s *survivalRun) trySplit(first *site, lasts time.Duration) {
 // terminate first. Otherwise one of them could take over meanwhile, and the partition would cause
 // the loss.
 func (s *survivalRun) tryRestart(how string, apart time.Duration, address string) {
-	p, found := boldest(s.ask(), func(p promise) int { return rating(p.Restart) })
+	p, found := boldest(s.collectClaims(), func(p survivalClaim) int { return rating(p.Restart) })
 	if !found {
 		return
 	}
 	s.count("judged restart of all")
 	s.holdTo(s.now() - noticeTime)
 	hosts := s.named("all")
-	slices.SortStableFunc(hosts, func(a, b *site) int { return rating(a.side == p.by.side) - rating(b.side == p.by.side) })
+	slices.SortStableFunc(hosts, func(a, b *survivalHost) int { return rating(a.side == p.by.side) - rating(b.side == p.by.side) })
 	for _, h := range hosts {
 		s.note(fmt.Sprint(how, " of ", h.life))
 		s.down(h, how)

@@ -47,8 +47,8 @@ func TestReadsDoNotGoBackwards(t *testing.T) {
 
 func TestServiceIsJudged(t *testing.T) {
 	const s = time.Second
-	healthy, cutOff := &life{}, &life{}
-	cut := &episode{period: period{0, 10 * s}, calm: 6 * s, troubles: []trouble{{pause: pauseForSilence, sick: []*life{cutOff}}}}
+	healthy, cutOff := &incarnation{}, &incarnation{}
+	cut := &episode{period: period{0, 10 * s}, calm: 6 * s, troubles: []trouble{{pause: pauseForSilence, sick: []*incarnation{cutOff}}}}
 	c := &cluster{p: &Plan{}, ordered: orderedRun{episodes: []*episode{cut}}}
 	for name, x := range map[string]struct {
 		call
@@ -73,7 +73,7 @@ func TestServiceIsJudged(t *testing.T) {
 func TestWrongReplies(t *testing.T) {
 	for _, c := range []struct {
 		object string
-		kind   kind
+		kind   callKind
 		right  string
 		wrong  []string
 	}{
@@ -96,20 +96,20 @@ func TestJobsAreJudged(t *testing.T) {
 	finished, open := &call{kind: finish, arg: "j", reply: "1"}, &call{kind: claim, err: errKilled}
 	for name, x := range map[string]struct {
 		calls []*call
-		at    []stage
+		at    []jobStage
 		right bool
 	}{
-		"finished":           {[]*call{pushed, claimed, finished}, []stage{done}, true},
-		"its worker died":    {[]*call{pushed, open}, []stage{active}, true},
+		"finished":           {[]*call{pushed, claimed, finished}, []jobStage{done}, true},
+		"its worker died":    {[]*call{pushed, open}, []jobStage{active}, true},
 		"lost":               {[]*call{pushed, open}, nil, false},
-		"never pushed":       {nil, []stage{waiting}, false},
-		"claimed by no call": {[]*call{pushed}, []stage{active}, false},
-		"two workers":        {[]*call{pushed, claimed, claimed}, []stage{active}, false},
-		"half moved":         {[]*call{pushed, claimed}, []stage{active, waiting}, false},
-		"active again":       {[]*call{pushed, claimed, finished}, []stage{active}, false},
+		"never pushed":       {nil, []jobStage{waiting}, false},
+		"claimed by no call": {[]*call{pushed}, []jobStage{active}, false},
+		"two workers":        {[]*call{pushed, claimed, claimed}, []jobStage{active}, false},
+		"half moved":         {[]*call{pushed, claimed}, []jobStage{active, waiting}, false},
+		"active again":       {[]*call{pushed, claimed, finished}, []jobStage{active}, false},
 	} {
 		c := &cluster{ordered: orderedRun{calls: x.calls}}
-		c.checkJobs(&life{}, "", map[string][]stage{"j": x.at})
+		c.checkJobs(&incarnation{}, "", map[string][]jobStage{"j": x.at})
 		if (len(c.broken) == 0) != x.right {
 			t.Errorf("%s: the verdict is %q", name, c.broken)
 		}

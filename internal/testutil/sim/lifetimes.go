@@ -182,7 +182,7 @@ func (c *cluster) outlives(region, key string, older cache.Stamp, newer *Op) boo
 // from and to, by a network fault or a restart.
 func (p *Plan) disturbed(a, b int, from, to time.Duration) bool {
 	return p.cut(a, b, from, to) || slices.ContainsFunc(p.Steps, func(s Step) bool {
-		return slices.Contains([]string{"start", "crash", "exit", "stop"}, s.Verb) && s.At > from-p.Set.LinkTimeout-anew && s.At <= to && (s.node(0) == a || s.node(0) == b)
+		return slices.Contains([]string{"start", "crash", "exit", "stop"}, s.Verb) && s.At > from-p.Set.LinkTimeout-resyncTime && s.At <= to && (s.node(0) == a || s.node(0) == b)
 	})
 }
 
@@ -194,7 +194,7 @@ func (p *Plan) cut(a, b int, from, to time.Duration) bool {
 		if s.At > to {
 			break
 		}
-		recent := s.At > from-p.Set.LinkTimeout-anew
+		recent := s.At > from-p.Set.LinkTimeout-resyncTime
 		switch s.Verb {
 		case "part", "block", "reset":
 			if x, y := s.node(0), s.node(1); x == a && y == b || x == b && y == a {
@@ -223,11 +223,11 @@ func (p *Plan) cut(a, b int, from, to time.Duration) bool {
 }
 
 // resyncTime is how long two nodes may take to reconnect and catch up on missed changes.
-const anew = 5 * time.Second
+const resyncTime = 5 * time.Second
 
 // checkLife checks the TTL of an element that l holds. The TTL must be no older than any
 // acknowledged renewal, and the element must be gone once all TTLs set on it have expired.
-func (c *cluster) checkLife(l *life, region, key string, e *cache.Element) {
+func (c *cluster) checkLife(l *incarnation, region, key string, e *cache.Element) {
 	var reason *Op // an op that justifies the element still being there
 	sets := false
 	for _, o := range c.ops {
@@ -238,27 +238,27 @@ func (c *cluster) checkLife(l *life, region, key string, e *cache.Element) {
 		if sets = sets || ends; !ends && (o.puts() || o.found || !o.done) || ends && last+time.Second > c.now() {
 			reason = o
 		}
-		if at := c.began.Add(o.call).UnixMilli(); o.Verb == "touch" && o.found && o.stamp == e.Stamp && c.sure(o) && e.LifeBegan() < at {
-			c.breaksLocked("lifetimes: %s holds %s of %s with a lifetime of %v, before %s", l, key, region, time.UnixMilli(e.LifeBegan()).Sub(c.began), o)
+		if at := c.began.Add(o.call).UnixMilli(); o.Verb == "touch" && o.found && o.stamp == e.Stamp && c.mustSurvive(o) && e.LifeBegan() < at {
+			c.reportViolationLocked("lifetimes: %s holds %s of %s with a lifetime of %v, before %s", l, key, region, time.UnixMilli(e.LifeBegan()).Sub(c.began), o)
 		}
 	}
 	if sets && reason == nil {
-		c.breaksLocked("lifetimes: %s holds %s of %s at %s, and all lifetimes are over", l, key, region, e.Stamp)
+		c.reportViolationLocked("lifetimes: %s holds %s of %s at %s, and all lifetimes are over", l, key, region, e.Stamp)
 	}
 }
 
 // checkFields compares the fields of a hash with the recorded writes. Removing a hash may also
 // remove fields that other nodes wrote concurrently.
-func (c *cluster) checkFields(l *life, region, key string, e cache.Element) {
+func (c *cluster) checkFields(l *incarnation, region, key string, e cache.Element) {
 	h := fields.Hash{}
 	if e.Attr != nil {
 		var err error
 		if h, err = fields.Decode(e.Value.Bytes, e.Stamp); err != nil {
-			c.breaksLocked("invented: %s holds no hash as %s of %s: %v", l, key, region, err)
+			c.reportViolationLocked("invented: %s holds no hash as %s of %s: %v", l, key, region, err)
 			return
 		}
 	}
-	gone := c.newest(region, key, func(o *Op) bool { return o.Verb != "field" && c.sure(o) })
+	gone := c.newest(region, key, func(o *Op) bool { return o.Verb != "field" && c.mustSurvive(o) })
 	for _, name := range []string{"created", "seen", "user"} {
 		var must, held *Op
 		value, ok := h.Get(name)
@@ -269,19 +269,19 @@ func (c *cluster) checkFields(l *life, region, key string, e cache.Element) {
 			if ok && o.value == value {
 				held = o
 			}
-			if c.sure(o) && (must == nil || must.stamp.Before(o.stamp)) {
+			if c.mustSurvive(o) && (must == nil || must.stamp.Before(o.stamp)) {
 				must = o
 			}
 		}
 		switch {
 		case ok && held == nil:
-			c.breaksLocked("invented: %s holds %s=%s of %s, which nobody wrote", l, name, value, key)
+			c.reportViolationLocked("invented: %s holds %s=%s of %s, which nobody wrote", l, name, value, key)
 		case ok && must != nil && held.stamp.Before(must.stamp) && !c.removedAround(region, key, must):
-			c.breaksLocked("no loss: %s holds %s of %s by %s; there was %s", l, name, key, held, must)
-		case ok && gone != nil && held.stamp.Before(gone.stamp) && !c.strangers(region, key, held.stamp, gone):
-			c.breaksLocked("no resurrection: %s holds %s of %s by %s; there was %s", l, name, key, held, gone)
+			c.reportViolationLocked("no loss: %s holds %s of %s by %s; there was %s", l, name, key, held, must)
+		case ok && gone != nil && held.stamp.Before(gone.stamp) && !c.removerNeverMetWriter(region, key, held.stamp, gone):
+			c.reportViolationLocked("no resurrection: %s holds %s of %s by %s; there was %s", l, name, key, held, gone)
 		case !ok && must != nil && !c.removedAround(region, key, must):
-			c.breaksLocked("no loss: %s has no %s of %s; there was %s", l, name, key, must)
+			c.reportViolationLocked("no loss: %s has no %s of %s; there was %s", l, name, key, must)
 		}
 	}
 }

@@ -24,8 +24,8 @@ func (p *Plan) isLight(host int) bool { return host > p.Nodes-p.Set.Lights }
 func (p *Plan) areLight(a, b int) bool { return p.isLight(a) && p.isLight(b) }
 
 // peersOf returns the running nodes with which l must have a link.
-func (c *cluster) peersOf(l *life) []*life {
-	return slices.DeleteFunc(c.alive(), func(o *life) bool { return o == l || c.p.areLight(l.host, o.host) })
+func (c *cluster) peersOf(l *incarnation) []*incarnation {
+	return slices.DeleteFunc(c.alive(), func(o *incarnation) bool { return o == l || c.p.areLight(l.host, o.host) })
 }
 
 // fullHosts returns the number of hosts that are not light hosts.
@@ -69,30 +69,30 @@ func (m *maker) lightTrouble() (lasts time.Duration) {
 }
 
 // fullNodes returns the nodes that run, without the light hosts.
-func (c *cluster) fullNodes() []*life {
-	return slices.DeleteFunc(c.alive(), func(l *life) bool { return c.p.isLight(l.host) })
+func (c *cluster) fullNodes() []*incarnation {
+	return slices.DeleteFunc(c.alive(), func(l *incarnation) bool { return c.p.isLight(l.host) })
 }
 
-func (c *cluster) lightNodes() []*life {
-	return slices.DeleteFunc(c.alive(), func(l *life) bool { return !c.p.isLight(l.host) })
+func (c *cluster) lightNodes() []*incarnation {
+	return slices.DeleteFunc(c.alive(), func(l *incarnation) bool { return !c.p.isLight(l.host) })
 }
 
 // servers returns the nodes that have clients.
-func (c *cluster) servers() []*life { return append(c.copies(), c.lightNodes()...) }
+func (c *cluster) servers() []*incarnation { return append(c.dataNodes(), c.lightNodes()...) }
 
 // injectLightFault applies a fault step to a light host. The other hosts must keep serving, and
 // their writes may wait for at most one lease period.
-func (c *cluster) strikeLight(s Step) {
-	lights := slices.DeleteFunc(c.lightNodes(), func(l *life) bool { return l.leaving.Load() })
+func (c *cluster) injectLightFault(s Step) {
+	lights := slices.DeleteFunc(c.lightNodes(), func(l *incarnation) bool { return l.leaving.Load() })
 	others := c.fullNodes()
 	if len(lights) == 0 || len(others) == 0 {
 		return
 	}
 	l := lights[int(s.At)%len(lights)]
-	primary := others[max(slices.IndexFunc(others, (*life).isPrimary), 0)]
+	primary := others[max(slices.IndexFunc(others, (*incarnation).isPrimary), 0)]
 	c.note(fmt.Sprint(s, ": ", l))
-	c.excite()
-	t := trouble{pause: pauseForSilence, sick: []*life{l}}
+	c.speedUpClients()
+	t := trouble{pause: pauseForSilence, sick: []*incarnation{l}}
 	switch s.Verb {
 	case "end":
 		c.restart(l, nil, s.Args[1], s.time(2))
@@ -110,10 +110,10 @@ func (c *cluster) strikeLight(s Step) {
 		c.delayWays(l, others, s)
 	case "cut":
 		if s.Args[1] == "one" {
-			others = []*life{primary}
+			others = []*incarnation{primary}
 		}
 		defer c.begin(t)()
-		c.cutWays([]*life{l}, others, s)
+		c.cutWays([]*incarnation{l}, others, s)
 	}
 }
 
@@ -125,7 +125,7 @@ func (a *application) flush() {
 	if !o.answered() {
 		return
 	}
-	a.verifyEverywhere(fact{o, []string{"GET " + prefix + "k"}, "1"})
+	a.verifyEverywhere(expectedReply{o, []string{"GET " + prefix + "k"}, "1"})
 	o = ownWrite()
 	o.request = "Remove " + prefix
 	a.embedded(o, func(*lateral.Region[string]) (string, error) {

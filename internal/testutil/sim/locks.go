@@ -126,7 +126,7 @@ func (c *cluster) unlock(o *Op) {
 func (c *cluster) checkLock(o *Op) {
 	switch {
 	case o.Verb == "unlock" && !o.stamp.IsZero() && !o.met.Stamp.IsZero() && o.met.Value.Bytes != o.Args[3]:
-		c.breaksLocked("locks: a release took away the lock of %s, which its node knew: %s", o.met.Value.Bytes, o)
+		c.reportViolationLocked("locks: a release took away the lock of %s, which its node knew: %s", o.met.Value.Bytes, o)
 	case o.Verb == "lock" && o.found:
 		c.checkHolder(o, o.met.Stamp)
 	case o.Verb == "get" && o.found:
@@ -147,7 +147,7 @@ func (c *cluster) checkHolder(o *Op, found cache.Stamp) {
 			continue
 		}
 		if d, _ := l.lasts(); l.ret+d+lockSlack < o.call {
-			c.breaksLocked("locks: %s found one that was over: %s %s", o, l, l.stamp)
+			c.reportViolationLocked("locks: %s found one that was over: %s %s", o, l, l.stamp)
 		}
 	}
 }
@@ -165,6 +165,6 @@ func (c *cluster) checkExclusion(o *Op) {
 		return w != o && w.ret == 0 && w.region() == o.region() && (w.puts() || w.removes()) && covers(w.key(), o.key())
 	})
 	if d, _ := before.lasts(); !running && o.ret+lockSlack < before.call+d {
-		c.breaksLocked("locks: one node gave it to two: %s, then %s", before, o)
+		c.reportViolationLocked("locks: one node gave it to two: %s, then %s", before, o)
 	}
 }

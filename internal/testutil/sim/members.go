@@ -162,7 +162,7 @@ func visible(e *cache.Element) string {
 
 // checkMembers checks that each member's state results from the newest change that had to survive,
 // or from a newer change.
-func (c *cluster) checkMembers(l *life, region, key string, e cache.Element) {
+func (c *cluster) checkMembers(l *incarnation, region, key string, e cache.Element) {
 	_, held := membersOf(&e)
 	for _, add := range c.ops {
 		if key == "c:any" || add.Verb != "add" || add.key() != key || add.stamp.IsZero() {
@@ -177,13 +177,13 @@ func (c *cluster) checkMembers(l *life, region, key string, e cache.Element) {
 				return false
 			}
 			return !slices.ContainsFunc(changes, func(later *Op) bool {
-				if key == "c:hash" && slices.ContainsFunc(changes, (*Op).removes) && (!later.removes() || later.many()) {
+				if key == "c:hash" && slices.ContainsFunc(changes, (*Op).removes) && (!later.removes() || later.isMultiKey()) {
 					// The later change may have applied to a hash that was removed. Also, a hash in
 					// the flat encoding is cleared entirely or not at all.
 					return false
 				}
 				// A removal is not promised to hold against a node that the remover had never met.
-				return o.stamp.Before(later.stamp) && c.sure(later) && !slices.ContainsFunc(changes, func(removal *Op) bool {
+				return o.stamp.Before(later.stamp) && c.mustSurvive(later) && !slices.ContainsFunc(changes, func(removal *Op) bool {
 					return there && removal.Verb != "add" && !removal.stamp.Before(later.stamp) && o.life != removal.life && !c.hadMet(o.life, removal.life, removal.ret)
 				})
 			})
@@ -191,10 +191,10 @@ func (c *cluster) checkMembers(l *life, region, key string, e cache.Element) {
 		switch {
 		case slices.ContainsFunc(changes, explains):
 		case there:
-			c.breaksLocked("no resurrection: %s holds a version of %s of %s that was replaced or removed", l, add.value, key)
+			c.reportViolationLocked("no resurrection: %s holds a version of %s of %s that was replaced or removed", l, add.value, key)
 		// removing a hash may also remove fields written later
-		case c.sure(add) && (key != "c:hash" || !slices.ContainsFunc(changes, (*Op).removes)):
-			c.breaksLocked("no loss: %s has no %s of %s; there was %s", l, add.value, key, add)
+		case c.mustSurvive(add) && (key != "c:hash" || !slices.ContainsFunc(changes, (*Op).removes)):
+			c.reportViolationLocked("no loss: %s has no %s of %s; there was %s", l, add.value, key, add)
 		}
 	}
 }

@@ -31,10 +31,10 @@ import (
 //	session keys that are written once and removed once, by RESP or the Go API
 
 // A callKind is the operation that a call performs on its object.
-type kind int
+type callKind int
 
 const (
-	note kind = iota // not a request, but a remark in the history
+	note callKind = iota // not a request, but a remark in the history
 	increment
 	incrementFrom // under WATCH; it fails unless the counter is arg
 	acquire
@@ -55,9 +55,9 @@ const (
 
 // A call is one client request to a database, together with its outcome.
 type call struct {
-	life         *life
+	life         *incarnation
 	object       string
-	kind         kind
+	kind         callKind
 	arg          string // the value that it adds, or its key
 	seen         string // for incrementFrom, the counter value that was read
 	watched      *call  // for incrementFrom, the call that sent WATCH
@@ -115,7 +115,7 @@ func (o *call) String() string {
 type application struct {
 	*rand.Rand
 	c       *cluster
-	life    *life
+	life    *incarnation
 	name    string
 	serial  int
 	conn    *respConn     // nil until it is needed, and after it has failed
@@ -128,7 +128,7 @@ type application struct {
 
 // startClients starts the database clients of a node. They exit when the node terminates or the
 // plan ends.
-func (c *cluster) race(l *life) {
+func (c *cluster) startClients(l *incarnation) {
 	jobs := []func(*application){(*application).write, (*application).write, (*application).read, (*application).consume}
 	if c.p.isDefault() {
 		jobs = []func(*application){(*application).write, (*application).work, (*application).useTTL, (*application).inspect, (*application).takeJob}
@@ -193,9 +193,9 @@ func (a *application) record(o *call, do func() (string, error)) *call {
 	successor, _ := a.life.primary()
 	o.deposed = (led || o.kind == read) && successor != primary
 	o.unwitnessed = viewBefore != nil && !viewBefore.IsInSync(successor)
-	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.order().IsActivePrimary()
+	o.ended, o.apart = c.now(), c.ordered.diverged.Load() && a.life.replicator().IsActivePrimary()
 	if o.ended-o.began > o.waits+200*time.Millisecond { // a long wait has just ended, so send more calls now
-		c.excite()
+		c.speedUpClients()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

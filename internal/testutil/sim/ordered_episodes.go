@@ -33,11 +33,11 @@ const (
 
 // A trouble describes a fault by the client waits that it allows.
 type trouble struct {
-	pause time.Duration // delay that the fault may add to a command on any host
-	sick  []*life       // nodes whose commands may wait, be refused or have unknown outcomes
-	until time.Duration // when the sick nodes must serve despite the fault; 0 if never
-	at    time.Duration // when it began
-	ends  bool          // the fault is the termination of a process
+	pause time.Duration  // delay that the fault may add to a command on any host
+	sick  []*incarnation // nodes whose commands may wait, be refused or have unknown outcomes
+	until time.Duration  // when the sick nodes must serve despite the fault; 0 if never
+	at    time.Duration  // when it began
+	ends  bool           // the fault is the termination of a process
 
 	lightsSick bool // the light hosts may have no primary
 }
@@ -63,7 +63,7 @@ type orderedRun struct {
 	lastClosed *episode      // nil once it has been reopened
 	calls      []*call
 	sessions   []string // keys that have been written, and that no client has tried to remove
-	facts      []fact
+	facts      []expectedReply
 	backups    [MaxNodes + 1]*memfs.Disk // per host, a copy of its disk from the end of its first episode
 
 	striking sync.WaitGroup         // fault steps in progress
@@ -78,7 +78,7 @@ type orderedRun struct {
 // the returned function when the fault ends.
 func (c *cluster) begin(t trouble) (end func()) {
 	hosts := len(c.fullNodes())
-	full := slices.DeleteFunc(slices.Clone(t.sick), func(l *life) bool { return c.p.isLight(l.host) })
+	full := slices.DeleteFunc(slices.Clone(t.sick), func(l *incarnation) bool { return c.p.isLight(l.host) })
 	t.lightsSick = len(full) > 0 && 2*len(full) >= hosts
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -119,7 +119,7 @@ func (e *episode) excuses(o *call) (pause time.Duration, sick bool) {
 	for _, t := range begun.troubles {
 		pause += t.pause
 		if t.until == 0 || o.began < t.until {
-			sick = sick || slices.Contains(t.sick, o.life) || (t.lightsSick && o.life.order().IsLight())
+			sick = sick || slices.Contains(t.sick, o.life) || (t.lightsSick && o.life.replicator().IsLight())
 		}
 	}
 	return max(pause, usualWrite), sick || !o.ready
@@ -136,9 +136,9 @@ func (e *episode) leavesMajority() bool {
 func (c *cluster) supervise() {
 	for !c.ordered.over.Load() {
 		time.Sleep(min(100*time.Millisecond, max(2*time.Millisecond, c.now()-time.Duration(c.ordered.excited.Load()))))
-		serving := slices.DeleteFunc(c.alive(), func(l *life) bool { return !l.isPrimary() })
+		serving := slices.DeleteFunc(c.alive(), func(l *incarnation) bool { return !l.isPrimary() })
 		if len(serving) > 1 && !c.ordered.diverged.Load() {
-			c.breaks("one primary: %v serve at %v", serving, c.now())
+			c.reportViolation("one primary: %v serve at %v", serving, c.now())
 		}
 		c.reopenEpisode()
 		c.closeEpisode()
@@ -153,7 +153,7 @@ func (c *cluster) reopenEpisode() {
 	closed := c.ordered.lastClosed
 	recent := closed != nil && c.now() < closed.calm+2*time.Second
 	c.mu.Unlock()
-	if !recent || !slices.ContainsFunc(c.alive(), (*life).knowsSlowHost) {
+	if !recent || !slices.ContainsFunc(c.alive(), (*incarnation).knowsSlowHost) {
 		return
 	}
 	c.mu.Lock()
@@ -172,7 +172,7 @@ func (c *cluster) closeEpisode() {
 		return
 	}
 	why := c.degraded()
-	if slices.ContainsFunc(c.alive(), (*life).knowsSlowHost) {
+	if slices.ContainsFunc(c.alive(), (*incarnation).knowsSlowHost) {
 		c.ordered.slowAt = min(c.now(), e.calm+c.longestProbation())
 	}
 	if why != "" && c.now() < max(e.calm, c.ordered.slowAt)+recovered {
@@ -185,7 +185,7 @@ func (c *cluster) closeEpisode() {
 		return
 	}
 	if why != "" {
-		c.breaksLocked("recovery: the last fault ended at %v, and at %v %s", e.calm, c.now(), why)
+		c.reportViolationLocked("recovery: the last fault ended at %v, and at %v %s", e.calm, c.now(), why)
 	}
 	c.ordered.open.to = c.now()
 	c.ordered.lastClosed, c.ordered.open = c.ordered.open, nil
@@ -196,8 +196,8 @@ func (c *cluster) closeEpisode() {
 	}
 }
 
-func (l *life) knowsSlowHost() bool {
-	st := l.order().Status()
+func (l *incarnation) knowsSlowHost() bool {
+	st := l.replicator().Status()
 	return slices.ContainsFunc(slices.Concat(st.Hosts, st.LightHosts), func(h cache.HostStatus) bool { return h.Slow })
 }
 
@@ -219,29 +219,29 @@ func (c *cluster) longestProbation() time.Duration {
 // returns "".
 func (c *cluster) degraded() string {
 	lives := c.alive()
-	for _, l := range c.copies() {
+	for _, l := range c.dataNodes() {
 		if err := l.node.Ready(); err != nil {
 			return fmt.Sprint(l, " is ", err)
 		}
-		if !l.order().Reads.HasLease() {
+		if !l.replicator().Reads.HasLease() {
 			return fmt.Sprint(l, " is not current")
 		}
 		// After a restart, reads of any key wait until the writes loaded from the files are
 		// committed.
-		if l.order().Reads.Uncommitted("idle") != 0 {
+		if l.replicator().Reads.Uncommitted("idle") != 0 {
 			return fmt.Sprint(l, " waits for the other copies to confirm its data")
 		}
-		if len(l.order().View().Lights) != len(c.lightNodes()) {
+		if len(l.replicator().View().Lights) != len(c.lightNodes()) {
 			return fmt.Sprint(l, " waits for the lease of a light host")
 		}
 	}
 	for _, l := range c.lightNodes() {
-		if !l.order().Status().Light.Leased {
+		if !l.replicator().Status().Light.Leased {
 			return fmt.Sprint(l, " has no lease")
 		}
 	}
 	for _, l := range lives {
-		if why := l.order().Unready(); why != "" { // a witness that is not listed yet
+		if why := l.replicator().Unready(); why != "" { // a witness that is not listed yet
 			return fmt.Sprint(l, " says: ", why)
 		}
 		if l.knowsSlowHost() {
@@ -262,7 +262,7 @@ func (c *cluster) awaitRecovery() {
 
 // speedUpClients makes the clients send at a high rate for a short time. A high rate throughout the
 // run would be too expensive.
-func (c *cluster) excite() { c.ordered.excited.Store(int64(c.now() + 40*time.Millisecond)) }
+func (c *cluster) speedUpClients() { c.ordered.excited.Store(int64(c.now() + 40*time.Millisecond)) }
 
 // rush speeds the clients up, and returns while many calls are in progress.
 func (c *cluster) rush() {
@@ -271,12 +271,14 @@ func (c *cluster) rush() {
 }
 
 // dataNodes returns the running nodes that hold all keys, which excludes witnesses and light hosts.
-func (c *cluster) copies() []*life {
-	return slices.DeleteFunc(c.fullNodes(), func(l *life) bool { return c.p.isWitness(l.host) })
+func (c *cluster) dataNodes() []*incarnation {
+	return slices.DeleteFunc(c.fullNodes(), func(l *incarnation) bool { return c.p.isWitness(l.host) })
 }
 
 // isPrimary reports whether the node is the primary and holds a lease.
-func (l *life) isPrimary() bool { return l.order().IsActivePrimary() && l.order().Reads.HasLease() }
+func (l *incarnation) isPrimary() bool {
+	return l.replicator().IsActivePrimary() && l.replicator().Reads.HasLease()
+}
 
 func (p *Plan) does(verb string) bool { return p.count(verb) > 0 }
 

@@ -27,7 +27,7 @@ func (c *cluster) orderedStep(s Step) error {
 		c.awaitRecovery()
 		c.rush()
 	case "end", "swap", "break", "lag", "cut", "pause", "freeze", "clock", "diverge", "throttle", "failover":
-		c.ordered.striking.Go(func() { c.strike(s) })
+		c.ordered.striking.Go(func() { c.injectFault(s) })
 	case "tier":
 		c.ordered.striking.Go(func() { c.tierStep(s) })
 	case "outage":
@@ -55,9 +55,9 @@ func (c *cluster) endOrdered() {
 // nodeWithRole returns a node with the role given in the step, and the other nodes that are not
 // light hosts, in an order derived from the step's time. It waits briefly for such a node, and
 // returns nil if none appears. A witness counts as a follower.
-func (c *cluster) playing(s Step) (chosen *life, others []*life) {
-	plays := func(l *life) bool {
-		return !l.leaving.Load() && l.order().IsActivePrimary() == (s.Args[0] == "primary")
+func (c *cluster) nodeWithRole(s Step) (chosen *incarnation, others []*incarnation) {
+	plays := func(l *incarnation) bool {
+		return !l.leaving.Load() && l.replicator().IsActivePrimary() == (s.Args[0] == "primary")
 	}
 	for range 500 {
 		all := c.fullNodes()
@@ -73,12 +73,12 @@ func (c *cluster) playing(s Step) (chosen *life, others []*life) {
 }
 
 // injectFault executes a fault step that selects its host by role.
-func (c *cluster) strike(s Step) {
+func (c *cluster) injectFault(s Step) {
 	if s.Args[0] == "light" {
-		c.strikeLight(s)
+		c.injectLightFault(s)
 		return
 	}
-	l, others := c.playing(s)
+	l, others := c.nodeWithRole(s)
 	if l == nil || !c.canBear(s.Verb) {
 		return
 	}
@@ -86,7 +86,7 @@ func (c *cluster) strike(s Step) {
 		return
 	}
 	c.note(fmt.Sprint(s, ": ", l, " of ", others))
-	c.excite()
+	c.speedUpClients()
 	switch s.Verb {
 	case "end":
 		c.restart(l, others, s.Args[1], s.time(2))
@@ -125,7 +125,7 @@ func (c *cluster) canBear(verb string) bool {
 	case !c.p.Set.Stateless:
 		return true
 	case !open:
-		return len(c.copies()) > 1
+		return len(c.dataNodes()) > 1
 	case verb == "end":
 		e.troubles = append(slices.Clone(e.troubles), trouble{ends: true})
 		return e.leavesMajority()
@@ -139,8 +139,8 @@ func (c *cluster) canBear(verb string) bool {
 
 // losers returns the nodes that need not serve while side is partitioned from others. In an even
 // split, the primary's side must serve.
-func losers(side, others []*life) []*life {
-	if len(side) == len(others) && side[0].order().IsActivePrimary() {
+func losers(side, others []*incarnation) []*incarnation {
+	if len(side) == len(others) && side[0].replicator().IsActivePrimary() {
 		return others
 	}
 	return side
@@ -160,7 +160,7 @@ func (c *cluster) blockHost(n int, block bool) {
 }
 
 // along calls do for each direction between l and others that ways selects: "in", "out" or "both".
-func (c *cluster) along(l *life, others []*life, ways string, do func(from, to *host)) {
+func (c *cluster) along(l *incarnation, others []*incarnation, ways string, do func(from, to *host)) {
 	for _, o := range others {
 		c.noteHarm(l.host, o.host)
 		if ways != "out" {
@@ -172,24 +172,24 @@ func (c *cluster) along(l *life, others []*life, ways string, do func(from, to *
 	}
 }
 
-func (c *cluster) lag(l *life, others []*life, s Step) {
-	sick := losers([]*life{l}, others)
-	if l.order().IsActivePrimary() && len(others) > 1 { // a slow primary may or may not be replaced, so any host may wait
+func (c *cluster) lag(l *incarnation, others []*incarnation, s Step) {
+	sick := losers([]*incarnation{l}, others)
+	if l.replicator().IsActivePrimary() && len(others) > 1 { // a slow primary may or may not be replaced, so any host may wait
 		sick = append(sick, others...)
 	}
 	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
 	c.delayWays(l, others, s)
 }
 
-func (c *cluster) delayWays(l *life, others []*life, s Step) {
+func (c *cluster) delayWays(l *incarnation, others []*incarnation, s Step) {
 	c.along(l, others, s.Args[1], func(from, to *host) { c.net.SetDelay(from.addr, to.addr, s.time(2)) })
 	time.Sleep(s.time(3))
 	c.along(l, others, s.Args[1], func(from, to *host) { c.net.SetDelay(from.addr, to.addr, time.Millisecond) })
 	time.Sleep(s.time(2)) // let the delayed packets arrive
 }
 
-func (c *cluster) cut(l *life, others []*life, s Step) {
-	side, kind := []*life{l}, s.Args[3]
+func (c *cluster) cut(l *incarnation, others []*incarnation, s Step) {
+	side, kind := []*incarnation{l}, s.Args[3]
 	sick := losers(side, others)
 	switch {
 	case len(others) == 1:
@@ -201,14 +201,14 @@ func (c *cluster) cut(l *life, others []*life, s Step) {
 		sick = side
 	}
 	// any host may wait while the primary's links flap
-	if kind == "flap" && len(others) > 1 && slices.ContainsFunc(side, (*life).isPrimary) {
+	if kind == "flap" && len(others) > 1 && slices.ContainsFunc(side, (*incarnation).isPrimary) {
 		sick = slices.Concat(side, others)
 	}
 	defer c.begin(trouble{pause: pauseForSilence, sick: sick})()
 	c.cutWays(side, others, s)
 }
 
-func (c *cluster) cutWays(side, others []*life, s Step) {
+func (c *cluster) cutWays(side, others []*incarnation, s Step) {
 	ways, kind := s.Args[2], s.Args[3]
 	each := func(do func(from, to netip.Addr)) {
 		for _, l := range side {
@@ -226,7 +226,7 @@ func (c *cluster) cutWays(side, others []*life, s Step) {
 		time.Sleep(s.time(4))
 	}
 	each(c.net.Heal)
-	c.excite()
+	c.speedUpClients()
 }
 
 // linkMemory is how long a link fault counts as evidence against a primary.
@@ -235,20 +235,20 @@ const linkMemory = 10 * time.Second
 // cutFromPrimary returns the nodes that need not serve while the link between a and b is down. If
 // one end is the primary, that is the other end. The primary is included if another of its links
 // failed recently, because it may then be blamed and step down.
-func (c *cluster) cutFromPrimary(a, b *life) []*life {
-	if b.order().IsActivePrimary() {
+func (c *cluster) cutFromPrimary(a, b *incarnation) []*incarnation {
+	if b.replicator().IsActivePrimary() {
 		a, b = b, a
 	}
-	if !a.order().IsActivePrimary() {
+	if !a.replicator().IsActivePrimary() {
 		return nil
 	}
 	for _, third := range c.fullNodes() {
 		harmed := time.Duration(c.hosts[a.host].harmed[third.host].Load())
 		if third != b && harmed > 0 && c.now() < harmed+linkMemory {
-			return []*life{a, b}
+			return []*incarnation{a, b}
 		}
 	}
-	return []*life{b}
+	return []*incarnation{b}
 }
 
 // noteHarm records that the link between two hosts has been in trouble up to now.
@@ -271,17 +271,17 @@ func (c *cluster) flap(each func(func(from, to netip.Addr)), s Step) {
 
 // process returns the incarnation's process number for the seeded runtime. Number 0 is the
 // simulator itself.
-func (l *life) process() uint8 { return uint8(1 + l.number%255) }
+func (l *incarnation) process() uint8 { return uint8(1 + l.number%255) }
 
 // addPauses adds n to the number of pauses in progress, and pauses or resumes the process
 // accordingly. A killed process always runs, so that its goroutines can exit.
-func (l *life) addPauses(n int32) {
+func (l *incarnation) addPauses(n int32) {
 	pauseProcess(l.process(), l.pauses.Add(n) > 0 && !l.out.dead.Load())
 }
 
 // freeze suspends a process for a while. With the argument "machine" it also cuts the host's
 // network; otherwise the kernel still accepts connections and data.
-func (c *cluster) freeze(l *life, others []*life, s Step) {
+func (c *cluster) freeze(l *incarnation, others []*incarnation, s Step) {
 	defer c.begin(trouble{pause: pauseForSilence, sick: stoppedWith(l, others)})()
 	if s.Args[1] == "machine" {
 		c.blockHost(l.host, true)
@@ -289,12 +289,12 @@ func (c *cluster) freeze(l *life, others []*life, s Step) {
 	}
 	l.addPauses(1)
 	time.Sleep(time.Microsecond) // its goroutines reach their next wait
-	reconciled := l.order().Changed()
+	reconciled := l.replicator().Changed()
 	time.Sleep(s.time(2))
 	select {
 	case <-reconciled:
 		if seeded && !l.leaving.Load() {
-			c.breaks("simulator: %s has run while it stood still", l)
+			c.reportViolation("simulator: %s has run while it stood still", l)
 		}
 	default:
 	}
@@ -302,27 +302,29 @@ func (c *cluster) freeze(l *life, others []*life, s Step) {
 	for _, other := range others {
 		c.noteHarm(l.host, other.host)
 	}
-	c.excite()
+	c.speedUpClients()
 }
 
 // stoppedWith returns the nodes that need not serve while l is suspended.
-func stoppedWith(l *life, others []*life) []*life { return append(losers([]*life{l}, others), l) }
+func stoppedWith(l *incarnation, others []*incarnation) []*incarnation {
+	return append(losers([]*incarnation{l}, others), l)
+}
 
 // pause imitates a suspended host by partitioning it while its clients are idle. The clients resume
 // just before the network does.
-func (c *cluster) pause(l *life, others []*life, lasts time.Duration) {
+func (c *cluster) pause(l *incarnation, others []*incarnation, lasts time.Duration) {
 	defer c.begin(trouble{pause: pauseForSilence, sick: stoppedWith(l, others)})()
 	h := &c.hosts[l.host]
 	h.idle.Store(int64(c.now() + lasts - 10*time.Millisecond))
 	c.blockHost(l.host, true)
 	time.Sleep(lasts)
 	c.blockHost(l.host, false)
-	c.excite()
+	c.speedUpClients()
 }
 
 // throttle imitates a CPU quota by letting the process run for a tenth of each period. All hosts
 // must keep serving, the throttled host by relaying to the primary.
-func (c *cluster) throttle(l *life, others []*life, period, lasts time.Duration) {
+func (c *cluster) throttle(l *incarnation, others []*incarnation, period, lasts time.Duration) {
 	defer c.begin(trouble{pause: pauseForSilence})()
 	for end := c.now() + lasts; c.now() < end; time.Sleep(period / 10) {
 		l.addPauses(1)
@@ -335,26 +337,26 @@ func (c *cluster) throttle(l *life, others []*life, period, lasts time.Duration)
 }
 
 // failover requests a failover on l, and checks that it succeeds unless another fault overlaps it.
-func (c *cluster) failover(l *life) {
+func (c *cluster) failover(l *incarnation) {
 	defer c.begin(trouble{pause: pauseForExit})()
 	var to string
-	if !l.order().IsActivePrimary() && !c.p.isWitness(l.host) {
+	if !l.replicator().IsActivePrimary() && !c.p.isWitness(l.host) {
 		to = fmt.Sprint("h", l.host)
 	}
-	whole, before := c.degraded() == "" && len(c.copies()) > 1, l.order().View().Epoch()
+	whole, before := c.degraded() == "" && len(c.dataNodes()) > 1, l.replicator().View().Epoch()
 	_, err := l.node.Failover(context.Background(), to)
 	e, _ := c.openEpisode()
-	moved := err == nil && l.order().View().Epoch() != before
+	moved := err == nil && l.replicator().View().Epoch() != before
 	if whole && len(e.troubles) == 1 && !moved {
-		c.breaks("failover: %s has asked for %q in vain: %v", l, to, err)
+		c.reportViolation("failover: %s has asked for %q in vain: %v", l, to, err)
 	}
 }
 
 // stepClock sets a host's clock off by the given amount, which justifies no waits. It also writes a
 // key whose TTL must survive the step and all later failovers. If all hosts may terminate, only
 // their clocks can measure the downtime, so the key then gets a TTL longer than any step.
-func (c *cluster) stepClock(l *life, off time.Duration) {
-	a := &application{c: c, life: c.copies()[0]}
+func (c *cluster) stepClock(l *incarnation, off time.Duration) {
+	a := &application{c: c, life: c.dataNodes()[0]}
 	defer a.hangUp()
 	key, ttl := "clock"+a.unique(), maxStep/10
 	if c.p.does("outage") || c.p.count("end") > 1 {
@@ -363,6 +365,6 @@ func (c *cluster) stepClock(l *life, off time.Duration) {
 	o := a.send(ownWrite(), fmt.Sprint("SET ", key, " 1 PX ", ttl.Milliseconds()))
 	c.hosts[l.host].skew.Store(int64(off))
 	if o.answered() && !c.p.Set.FullMemory { // a full cache may evict it
-		a.establish(fact{o, []string{"GET " + key}, "1"})
+		a.establish(expectedReply{o, []string{"GET " + key}, "1"})
 	}
 }

@@ -33,9 +33,9 @@ func pauseFor(how string) time.Duration {
 
 // ending describes the fault of terminating l. If l is the primary of two hosts and its exit cannot
 // be proven, the replica need not serve until TakeoverAfter has passed.
-func (c *cluster) ending(l *life, others []*life, how string) trouble {
+func (c *cluster) ending(l *incarnation, others []*incarnation, how string) trouble {
 	t := trouble{pause: pauseFor(how), ends: true}
-	if t.pause == pauseForSilence && len(others) == 1 && l.order().IsActivePrimary() {
+	if t.pause == pauseForSilence && len(others) == 1 && l.replicator().IsActivePrimary() {
 		t.sick, t.until = others, c.now()+c.p.takeoverAfter()
 	}
 	return t
@@ -44,7 +44,7 @@ func (c *cluster) ending(l *life, others []*life, how string) trouble {
 // restart ends a node and starts the next. After a crash its disk loses what was not synced, and all acknowledged
 // writes have to survive that. The disk is spared only if a second host has lost power in the same episode and no other
 // in-sync replica is left. Flavour power-ordered covers such overlapping power failures.
-func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration) {
+func (c *cluster) restart(l *incarnation, others []*incarnation, how string, gap time.Duration) {
 	t := c.ending(l, others, how)
 	defer c.begin(t)()
 	// Without a disk, the restarted process counts as a different host, so it does not prove that
@@ -54,11 +54,11 @@ func (c *cluster) restart(l *life, others []*life, how string, gap time.Duration
 	}
 	current := c.otherCurrent(l)
 	crashes := pauseFor(how) == pauseForSilence
-	known := l.order().View() // nil until the host has been admitted
+	known := l.replicator().View() // nil until the host has been admitted
 	isFirstCrash := crashes && c.noteCrash() && known != nil && len(known.Hosts) > 1
 	c.endService(l, how)
 	time.Sleep(gap)
-	runs := func(o *life) bool { return !o.leaving.Load() }
+	runs := func(o *incarnation) bool { return !o.leaving.Load() }
 	if isFirstCrash || (crashes && slices.ContainsFunc(current, runs)) {
 		c.failPower(l)
 	}
@@ -78,11 +78,11 @@ func (c *cluster) noteCrash() (first bool) {
 
 // otherCurrent returns the data nodes other than l that hold a lease, and therefore have all
 // acknowledged writes.
-func (c *cluster) otherCurrent(l *life) []*life {
-	return slices.DeleteFunc(c.copies(), func(o *life) bool { return o == l || !o.order().Reads.HasLease() })
+func (c *cluster) otherCurrent(l *incarnation) []*incarnation {
+	return slices.DeleteFunc(c.dataNodes(), func(o *incarnation) bool { return o == l || !o.replicator().Reads.HasLease() })
 }
 
-func (c *cluster) failPower(l *life) {
+func (c *cluster) failPower(l *incarnation) {
 	if disk := c.power.disks[l.host]; disk != nil {
 		disk.PowerFail(rand.New(rand.NewPCG(c.p.Seed, uint64(l.number))))
 	}
@@ -92,13 +92,13 @@ func (c *cluster) failPower(l *life) {
 func (c *cluster) startAgain(host int) {
 	c.livesOf(host)
 	if err := c.start(host); err != nil {
-		c.breaks("start %d: %v", host, err)
+		c.reportViolation("start %d: %v", host, err)
 	}
 }
 
 // endService terminates a node and its RESP server. With how set to "silence", the host crashes and
 // stays partitioned.
-func (c *cluster) endService(l *life, how string) {
+func (c *cluster) endService(l *incarnation, how string) {
 	l.leaving.Store(true)
 	if how == "silence" {
 		c.blockHost(l.host, true)
@@ -116,7 +116,7 @@ func (c *cluster) endService(l *life, how string) {
 
 // swapDisk restarts a host with an older copy of its own disk, an empty disk, or a clone of another
 // host's disk.
-func (c *cluster) swapDisk(l *life, others []*life, s Step) {
+func (c *cluster) swapDisk(l *incarnation, others []*incarnation, s Step) {
 	defer c.begin(c.ending(l, others, s.Args[1]))()
 	c.endService(l, s.Args[1])
 	disk := memfs.New()
@@ -124,7 +124,7 @@ func (c *cluster) swapDisk(l *life, others []*life, s Step) {
 	case "old":
 		disk = c.ordered.backups[l.host]
 	case "cloned":
-		disk = c.power.disks[c.copies()[0].host].Clone()
+		disk = c.power.disks[c.dataNodes()[0].host].Clone()
 	}
 	time.Sleep(s.time(3))
 	<-l.gone
@@ -133,7 +133,7 @@ func (c *cluster) swapDisk(l *life, others []*life, s Step) {
 }
 
 // shuffled returns the full nodes in a random order.
-func (c *cluster) shuffled() []*life {
+func (c *cluster) shuffled() []*incarnation {
 	lives := c.fullNodes()
 	rand.New(rand.NewPCG(c.p.Seed, uint64(c.now()))).Shuffle(len(lives), func(i, j int) { lives[i], lives[j] = lives[j], lives[i] })
 	return lives
@@ -183,8 +183,8 @@ func (c *cluster) dwindle(how string) {
 	var ended []int
 	for lives := c.shuffled(); len(lives) > c.p.fewestServing(how); lives = c.shuffled() {
 		l := lives[0]
-		isLastCopy := slices.Equal(c.copies(), lives[:1])
-		hasDecidingVote := len(lives) == 2 && l.order().IsActivePrimary()
+		isLastCopy := slices.Equal(c.dataNodes(), lives[:1])
+		hasDecidingVote := len(lives) == 2 && l.replicator().IsActivePrimary()
 		if isLastCopy || (hasDecidingVote && how == "silence") {
 			l = lives[1]
 		}

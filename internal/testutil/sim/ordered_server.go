@@ -27,12 +27,12 @@ import (
 
 const respPort = 6379
 
-func (l *life) order() *replication.Replicator { return node.OfNode(l.node).Replicator() }
+func (l *incarnation) replicator() *replication.Replicator { return node.OfNode(l.node).Replicator() }
 
 // primary returns the process that the node regards as the primary, and whether the node itself is
 // the primary.
-func (l *life) primary() (process cache.NodeID, leads bool) {
-	o := l.order()
+func (l *incarnation) primary() (process cache.NodeID, leads bool) {
+	o := l.replicator()
 	if o == nil {
 		return 0, false
 	}
@@ -40,15 +40,15 @@ func (l *life) primary() (process cache.NodeID, leads bool) {
 }
 
 // view returns nil for a node without ordered regions.
-func (l *life) view() *view.View {
-	if l.order() == nil {
+func (l *incarnation) view() *view.View {
+	if l.replicator() == nil {
 		return nil
 	}
-	return l.order().View()
+	return l.replicator().View()
 }
 
 // serveRESP starts a RESP server for the node, configured as in the real service.
-func (c *cluster) serveRESP(l *life) error {
+func (c *cluster) serveRESP(l *incarnation) error {
 	mapping := "0=OrdA,1=OrdB"
 	if !c.p.has("OrdA") {
 		mapping = "0=" + c.p.Set.Regions[0]
@@ -76,7 +76,7 @@ func (c *cluster) serveRESP(l *life) error {
 	if c.p.Set.Always {
 		options["appendfsync"] = cache.Setting{Value: "always"}
 	}
-	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Replicator: l.order(), Open: open, Memory: memory,
+	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Directives: options, Mesh: l.node.Channels(), Bus: node.OfNode(l.node).Bus(), Replicator: l.replicator(), Open: open, Memory: memory,
 		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: l.node.HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)}))
 	if err != nil {
 		return err
@@ -102,7 +102,7 @@ type respConn struct {
 	timeout time.Duration // 0 means answerWithin
 }
 
-func (c *cluster) dialRESP(l *life) (*respConn, error) {
+func (c *cluster) dialRESP(l *incarnation) (*respConn, error) {
 	addr := l.out.Addr()
 	conn, err := c.net.Host(addr).Dial(c.ctx(), netip.AddrPortFrom(addr, respPort).String())
 	if err != nil {

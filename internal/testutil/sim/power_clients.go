@@ -26,8 +26,8 @@ type item struct {
 // A change is a write, together with the incarnations that are known to have held it.
 type change struct {
 	*call
-	effective bool                    // the reply confirms that the write took effect
-	held      map[*life]time.Duration // when each incarnation was first seen to hold it
+	effective bool                           // the reply confirms that the write took effect
+	held      map[*incarnation]time.Duration // when each incarnation was first seen to hold it
 }
 
 // A dataView is a node's reply to one transaction that reads all the data.
@@ -48,17 +48,17 @@ var viewRequests = []string{"MULTI", "KEYS *", "HKEYS c:hash", "SMEMBERS c:set",
 	"XRANGE c:stream - +", "MGET r1 r2 r3 r4 r5", "EXEC"}
 
 // A powerClient is the only client of a node in a plan with persistent regions.
-type user struct {
+type powerClient struct {
 	*rand.Rand
 	c      *cluster
-	life   *life
+	life   *incarnation
 	conn   *respConn
 	serial int
 }
 
 // startPowerClient starts a node's client, which begins to work as soon as the node is ready.
-func (c *cluster) use(l *life) {
-	u := &user{Rand: rand.New(rand.NewPCG(c.p.Seed, uint64(l.number))), c: c, life: l}
+func (c *cluster) startPowerClient(l *incarnation) {
+	u := &powerClient{Rand: rand.New(rand.NewPCG(c.p.Seed, uint64(l.number))), c: c, life: l}
 	c.acting.Go(func() {
 		for pause := time.Millisecond; u.goesOn() && !l.wasReady(); pause = min(2*pause, 100*time.Millisecond) {
 			time.Sleep(pause)
@@ -81,9 +81,9 @@ func (c *cluster) use(l *life) {
 	})
 }
 
-func (u *user) goesOn() bool { return u.c.now() < u.c.p.End && !u.life.leaving.Load() }
+func (u *powerClient) goesOn() bool { return u.c.now() < u.c.p.End && !u.life.leaving.Load() }
 
-func (u *user) dial() bool {
+func (u *powerClient) dial() bool {
 	conn, err := u.c.dialRESP(u.life)
 	u.conn = conn
 	return err == nil
@@ -91,7 +91,7 @@ func (u *user) dial() bool {
 
 // rest sleeps between two requests. It sleeps less just before a step, because the last writes
 // before a failure are the ones at risk.
-func (u *user) rest() {
+func (u *powerClient) rest() {
 	const lead = 1300 * time.Millisecond
 	pause, steps := time.Duration(u.Int64N(int64(1500*time.Millisecond))), u.c.p.Steps
 	next := slices.IndexFunc(steps, func(s Step) bool { return s.At > u.c.now() && s.Verb != "start" })
@@ -102,7 +102,7 @@ func (u *user) rest() {
 	u.c.noteWarnings(u.life)
 }
 
-func (u *user) act() {
+func (u *powerClient) act() {
 	switch draw := u.IntN(100); {
 	case draw < 48:
 		u.write()
@@ -119,7 +119,7 @@ func (u *user) act() {
 
 // send sends requests as one pipeline, and records them as one call. The call's reply is the first
 // error, or else the last reply.
-func (u *user) send(requests ...string) *call {
+func (u *powerClient) send(requests ...string) *call {
 	c := u.c
 	o := &call{life: u.life, request: strings.Join(requests, "; "), began: c.now()}
 	replies, err := u.conn.pipeline(requests...)
@@ -147,18 +147,18 @@ func (u *user) send(requests ...string) *call {
 }
 
 // carryOut sends the requests of a change that is already recorded, and stores their outcome in it.
-func (u *user) carryOut(ch *change, requests ...string) {
+func (u *powerClient) carryOut(ch *change, requests ...string) {
 	o := u.send(requests...)
 	u.c.mu.Lock()
 	defer u.c.mu.Unlock()
 	ch.call, ch.effective = o, o.answered() && o.reply != "0"
 }
 
-func (u *user) newChange() *change {
-	return &change{call: &call{life: u.life, began: u.c.now(), ended: never, err: errKilled}, held: map[*life]time.Duration{}}
+func (u *powerClient) newChange() *change {
+	return &change{call: &call{life: u.life, began: u.c.now(), ended: never, err: errKilled}, held: map[*incarnation]time.Duration{}}
 }
 
-func (u *user) write() {
+func (u *powerClient) write() {
 	u.serial++
 	name := fmt.Sprint(u.life, "-", u.serial)
 	it := &item{name: name, parts: []string{name}, undo: "DEL " + name, written: u.newChange()}
@@ -199,7 +199,7 @@ func (u *user) write() {
 // choose picks a written item whose slot is empty, and records a new change in that slot. slot
 // returns nil for unsuitable items. Old items are preferred, because the hosts that are down have
 // them too.
-func (u *user) choose(slot func(*item) **change) (*item, *change) {
+func (u *powerClient) choose(slot func(*item) **change) (*item, *change) {
 	u.c.mu.Lock()
 	defer u.c.mu.Unlock()
 	open := slices.DeleteFunc(slices.Clone(u.c.power.items), func(it *item) bool {
@@ -213,7 +213,7 @@ func (u *user) choose(slot func(*item) **change) (*item, *change) {
 	return it, *slot(it)
 }
 
-func (u *user) remove() {
+func (u *powerClient) remove() {
 	it, ch := u.choose(func(it *item) **change {
 		if it.undo == "" {
 			return nil
@@ -229,7 +229,7 @@ func (u *user) remove() {
 	}
 }
 
-func (u *user) prolong() {
+func (u *powerClient) prolong() {
 	it, ch := u.choose(func(it *item) **change {
 		if u.c.now()+2*spreadTime > it.written.began+it.ttl {
 			return nil
@@ -242,7 +242,7 @@ func (u *user) prolong() {
 }
 
 // count overwrites the key of this host with its next number.
-func (u *user) count() {
+func (u *powerClient) count() {
 	ch, host := u.newChange(), u.life.host
 	u.c.mu.Lock()
 	number := len(u.c.power.counters[host])
@@ -253,7 +253,7 @@ func (u *user) count() {
 
 func counterWord(host, number int) string { return fmt.Sprintf("r%d=%d", host, number) }
 
-func (u *user) view() {
+func (u *powerClient) view() {
 	u.c.noteWarnings(u.life)
 	v := &dataView{call: u.send(viewRequests...), words: map[string]bool{}}
 	if !v.answered() {
@@ -272,8 +272,8 @@ func (u *user) view() {
 
 // writeBallast overwrites one key until the logs are long enough to be replaced by snapshots.
 func (c *cluster) writeBallast() {
-	nodes := c.copies()
-	i := slices.IndexFunc(nodes, func(l *life) bool { return l.wasReady() && l.host != c.p.Set.Bystander })
+	nodes := c.dataNodes()
+	i := slices.IndexFunc(nodes, func(l *incarnation) bool { return l.wasReady() && l.host != c.p.Set.Bystander })
 	if i < 0 {
 		return
 	}

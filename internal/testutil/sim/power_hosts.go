@@ -48,14 +48,14 @@ func (p period) has(at time.Duration) bool { return p.from <= at && at < p.to }
 
 // powerLife is what the persistence checkers know about an incarnation. cluster.mu guards it.
 type powerLife struct {
-	serves   time.Duration // when it became ready; 0 before
-	stranded time.Duration // when it was partitioned; 0 if it was not
-	stopping time.Duration // when a clean stop began; 0 if it was not stopped
-	kept     time.Duration // its files have all that it held before this time; set at its end
-	damaged  bool          // its files were damaged or replaced afterwards
-	unsynced bool          // unsynced data may be lost, through a bad disk or a later power failure
-	current  []*life       // the database's other in-sync replicas when it terminated
-	warned   time.Duration // when it last said that data may be missing
+	serves   time.Duration  // when it became ready; 0 before
+	stranded time.Duration  // when it was partitioned; 0 if it was not
+	stopping time.Duration  // when a clean stop began; 0 if it was not stopped
+	kept     time.Duration  // its files have all that it held before this time; set at its end
+	damaged  bool           // its files were damaged or replaced afterwards
+	unsynced bool           // unsynced data may be lost, through a bad disk or a later power failure
+	current  []*incarnation // the database's other in-sync replicas when it terminated
+	warned   time.Duration  // when it last said that data may be missing
 }
 
 // outletWithDisk is how a node finds its simulated disk.
@@ -125,9 +125,9 @@ func (c *cluster) note(text string) {
 }
 
 // livesOf waits until all incarnations of host n have shut down, and returns them.
-func (c *cluster) livesOf(n int) []*life {
+func (c *cluster) livesOf(n int) []*incarnation {
 	c.mu.Lock()
-	lives := slices.DeleteFunc(slices.Clone(c.lives), func(l *life) bool { return l.host != n })
+	lives := slices.DeleteFunc(slices.Clone(c.lives), func(l *incarnation) bool { return l.host != n })
 	c.mu.Unlock()
 	for _, l := range lives {
 		<-l.gone
@@ -176,7 +176,7 @@ func (c *cluster) misfire(n int, after time.Duration) {
 	err := c.start(n)
 	failed := !failure.Stop()
 	if err != nil && !failed {
-		c.breaks("start %d: %v", n, err)
+		c.reportViolation("start %d: %v", n, err)
 	}
 	c.kill(n, "crash")
 }
@@ -193,7 +193,7 @@ func (c *cluster) shutDown(n int) {
 	c.working.Go(func() {
 		l.node.AwaitSuccessors(c.ctx())
 		l.stopRESP()
-		c.seal(l)
+		c.recordDurableState(l)
 		c.end(n, "stop")
 	})
 }
@@ -209,7 +209,7 @@ func (c *cluster) kill(n int, how string) {
 	if l == nil || l.leaving.Swap(true) {
 		return
 	}
-	c.seal(l)
+	c.recordDurableState(l)
 	if how == "crash" {
 		c.power.disks[n].PowerFail(c.power.random)
 	} else {
@@ -219,8 +219,8 @@ func (c *cluster) kill(n int, how string) {
 }
 
 // recordDurableState records what l's files are guaranteed to contain if l terminates now.
-func (c *cluster) seal(l *life) {
-	var current []*life
+func (c *cluster) recordDurableState(l *incarnation) {
+	var current []*incarnation
 	unsynced := persist.MaxBehind
 	if c.p.has("KeptOrd") {
 		current = c.otherCurrent(l)

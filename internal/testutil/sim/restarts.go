@@ -213,7 +213,7 @@ func (c *cluster) roll(s Step) {
 		<-old.gone
 		time.Sleep(s.time(1))
 		if err := c.start(n); err != nil {
-			c.breaks("start %d: %v", n, err)
+			c.reportViolation("start %d: %v", n, err)
 			return
 		}
 		if s.Args[2] == "ready" {
@@ -224,10 +224,10 @@ func (c *cluster) roll(s Step) {
 	}
 }
 
-func (c *cluster) awaitReady(l *life) {
+func (c *cluster) awaitReady(l *incarnation) {
 	ctx, cancel := context.WithTimeout(c.ctx(), readyWithin)
 	defer cancel()
 	if err := l.node.WaitReady(ctx); err != nil {
-		c.breaks("availability: %s is not ready %v after its start: %v", l, readyWithin, err)
+		c.reportViolation("availability: %s is not ready %v after its start: %v", l, readyWithin, err)
 	}
 }

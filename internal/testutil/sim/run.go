@@ -86,9 +86,9 @@ func (c *cluster) play() (settled time.Duration) {
 	}
 	for _, s := range p.Steps {
 		time.Sleep(s.At - c.now())
-		c.notice()
+		c.recordLinks()
 		if err := c.step(s); err != nil {
-			c.breaks("step %q: %v", s, err)
+			c.reportViolation("step %q: %v", s, err)
 		}
 	}
 	time.Sleep(p.End - c.now())
@@ -96,7 +96,7 @@ func (c *cluster) play() (settled time.Duration) {
 		c.endOrdered()
 	}
 	// The final checks need a cluster without faults or running clients.
-	c.calm()
+	c.healFaults()
 	c.acting.Wait()
 	c.working.Wait()
 	settled = c.settle()
@@ -124,7 +124,7 @@ func (c *cluster) step(s Step) error {
 }
 
 // healFaults ends all network faults and slow reads.
-func (c *cluster) calm() {
+func (c *cluster) healFaults() {
 	c.net.HealAll()
 	for i := range c.hosts {
 		c.hosts[i].slow.Store(0)
@@ -158,9 +158,9 @@ func (c *cluster) calm() {
 //     order of arrival.
 //   - An expired key stays in a digest until its node sweeps it, which each node does at a
 //     different time.
-func (p *Plan) quiet() time.Duration {
+func (p *Plan) maxSettleTime() time.Duration {
 	q := p.Set.LinkTimeout + 15*time.Second
-	if slices.Contains(p.Set.Regions, "Top") || p.persists() || p.Set.Sweeps || p.parted() || slices.ContainsFunc(p.Steps, func(s Step) bool {
+	if slices.Contains(p.Set.Regions, "Top") || p.persists() || p.Set.Sweeps || p.hasUnreachablePair() || slices.ContainsFunc(p.Steps, func(s Step) bool {
 		return slices.Contains([]string{"crash", "exit", "stop", "roll", "touch", "lock"}, s.Verb) || slices.Contains(s.Args, "hash") || slices.Contains(s.Args, "c:any")
 	}) {
 		q += 2 * 90 * time.Second
@@ -177,8 +177,8 @@ func (c *cluster) settle() time.Duration {
 		if why == "" {
 			return c.now() - began
 		}
-		if c.now()-began > c.p.quiet() {
-			c.breaks("convergence: %v after all is healed %s", c.now()-began, why)
+		if c.now()-began > c.p.maxSettleTime() {
+			c.reportViolation("convergence: %v after all is healed %s", c.now()-began, why)
 			return c.now() - began
 		}
 	}
@@ -202,14 +202,14 @@ func (c *cluster) differs() string {
 			}
 		}
 	}
-	nodes = c.copies()
+	nodes = c.dataNodes()
 	for _, r := range c.p.Set.Regions {
 		if !replicated(r) || len(nodes) < 2 {
 			continue
 		}
 		first := c.contents(nodes[0], r)
 		for _, l := range nodes[1:] {
-			if why := unlike(first, c.contents(l, r)); why != "" {
+			if why := describeDifference(first, c.contents(l, r)); why != "" {
 				return fmt.Sprintf("%s of %s and %s is not the same: %s", r, nodes[0], l, why)
 			}
 		}
@@ -220,7 +220,7 @@ func (c *cluster) differs() string {
 // digestsDiffer compares the nodes' digests, which include tombstones, and describes a difference
 // or returns "". Digests may differ while a member is unresponsive, because the nodes then keep
 // their tombstones from different points in time.
-func (c *cluster) digestsDiffer(nodes []*life) string {
+func (c *cluster) digestsDiffer(nodes []*incarnation) string {
 	type sum struct {
 		digest  string
 		waiting bool
@@ -231,7 +231,7 @@ func (c *cluster) digestsDiffer(nodes []*life) string {
 	first := map[string]sum{}
 	for _, l := range nodes {
 		st := l.node.Status()
-		silent := c.p.parted() // a linked member may be waiting for a member that it cannot reach
+		silent := c.p.hasUnreachablePair() // a linked member may be waiting for a member that it cannot reach
 		for _, e := range st.Endpoints {
 			silent = silent || e.Stable.Holder != "" && !e.Stable.Linked
 		}
@@ -249,22 +249,22 @@ func (c *cluster) digestsDiffer(nodes []*life) string {
 
 // contents returns the live elements that a node holds in memory for a region. Replicas must agree
 // on these, but not on what is only on disk.
-func (c *cluster) contents(l *life, region string) []cache.Element {
+func (c *cluster) contents(l *incarnation, region string) []cache.Element {
 	memory, _ := c.tiers(l, region)
 	return memory
 }
 
 // listed are the live elements of a node's region, in memory and on its disk.
-func (c *cluster) listed(l *life, region string) []cache.Element {
+func (c *cluster) listed(l *incarnation, region string) []cache.Element {
 	rep, err := l.node.Do(c.ctx(), cache.Command{Op: cache.GetMatching, Origin: cache.LocalOnly, Region: region})
 	if err != nil {
-		c.breaks("%s of %s cannot be read: %v", region, l, err)
+		c.reportViolation("%s of %s cannot be read: %v", region, l, err)
 	}
 	return rep.Elements
 }
 
 // describeDifference describes the first difference between two lists of elements, or returns "".
-func unlike(a, b []cache.Element) string {
+func describeDifference(a, b []cache.Element) string {
 	for i := range max(len(a), len(b)) {
 		switch {
 		case i >= len(a):

@@ -21,7 +21,7 @@ func (c *cluster) checkSessions() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.checkTakes()
-	if !c.p.whole() || c.ended() > c.p.survives() {
+	if !c.p.hasNoNetworkFaults() || c.ended() > c.p.survives() {
 		return
 	}
 	histories := map[string][]porcupine.Operation{}
@@ -41,14 +41,14 @@ func (c *cluster) checkSessions() {
 			for _, op := range h {
 				said += fmt.Sprintf("\n    %s", op.Input)
 			}
-			c.breaksLocked("sessions: what the client of %s was told: %v:%s", key, err, said)
+			c.reportViolationLocked("sessions: what the client of %s was told: %v:%s", key, err, said)
 		}
 	}
 }
 
 // hasNoNetworkFaults reports whether the plan is free of broken links, slow readers and wrong
 // clocks.
-func (p *Plan) whole() bool {
+func (p *Plan) hasNoNetworkFaults() bool {
 	return !slices.ContainsFunc(p.Steps, func(s Step) bool {
 		switch s.Verb {
 		case "part", "block", "reset", "slow", "skew", "hole", "own", "spread": // moving the floating address breaks its connections
@@ -123,7 +123,7 @@ func (c *cluster) checkTakes() {
 			continue
 		}
 		if first := by[o.stamp]; first != nil {
-			c.breaksLocked("take: two have taken the same: %s, and %s", first, o)
+			c.reportViolationLocked("take: two have taken the same: %s, and %s", first, o)
 		}
 		by[o.stamp] = o
 	}

@@ -75,7 +75,7 @@ func tell(t *testing.T, text string) string {
 			}
 		}
 	}
-	s.c.calm()
+	s.c.healFaults()
 	s.c.acting.Wait()
 	s.c.settle()
 	s.c.checkAll()
@@ -114,12 +114,12 @@ func (s *teller) step(words []string) []string {
 	c.mu.Lock() // a node that stops looks at the steps so far
 	c.p.Steps = append(c.p.Steps, st)
 	c.mu.Unlock()
-	c.notice()
+	c.recordLinks()
 	switch {
 	case st.Verb == "wait":
 		for range 10 {
 			time.Sleep(st.time(0) / 10)
-			c.notice()
+			c.recordLinks()
 		}
 	case st.Verb == "show":
 		return s.show(st.Args[0])
@@ -179,10 +179,10 @@ func (s *teller) show(region string) (out []string) {
 // equal waits until all nodes hold the same.
 func (s *teller) equal(region string) string {
 	began := s.c.now()
-	for s.c.now()-began < s.c.p.quiet() {
+	for s.c.now()-began < s.c.p.maxSettleTime() {
 		nodes, same := s.c.alive(), true
 		for _, l := range nodes[1:] {
-			same = same && unlike(s.c.contents(nodes[0], region), s.c.contents(l, region)) == ""
+			same = same && describeDifference(s.c.contents(nodes[0], region), s.c.contents(l, region)) == ""
 		}
 		if same {
 			return "yes"

@@ -29,7 +29,7 @@ func (c *cluster) checkStrict() {
 		byHand[u.key()] = true
 		for _, o := range c.ops {
 			if o.region() == "Str" && o.key() == u.key() && o.found && o.done && o.err == nil && u.done && u.err == nil && o.call > u.ret && o.version < u.version {
-				c.breaksLocked("strict: served after its removal: %s, after %s", o, u)
+				c.reportViolationLocked("strict: served after its removal: %s, after %s", o, u)
 			}
 		}
 	}
@@ -51,7 +51,7 @@ func (c *cluster) checkStrict() {
 			for _, op := range h {
 				said += fmt.Sprintf("\n    %s", op.Input)
 			}
-			c.breaksLocked("strict: what was served of %s: %v:%s", key, err, said)
+			c.reportViolationLocked("strict: what was served of %s: %v:%s", key, err, said)
 		}
 	}
 }

@@ -32,7 +32,7 @@ type prober struct {
 }
 
 // startProber starts the client of a node. It returns nil for a witness.
-func (s *survivalRun) attend(l *life) *prober {
+func (s *survivalRun) startProber(l *incarnation) *prober {
 	if s.p.isWitness(l.host) {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (s *survivalRun) attend(l *life) *prober {
 
 // probe asks each host's client for a probe, without waiting. A client that is still busy runs the
 // probe afterwards.
-func (s *survivalRun) probe(hosts []*site, writes bool) {
+func (s *survivalRun) probe(hosts []*survivalHost, writes bool) {
 	for _, h := range hosts {
 		if h.client != nil && len(h.client.requests) == 0 {
 			h.client.requests <- writes
@@ -88,7 +88,7 @@ func (s *survivalRun) logIn(a *application) {
 	}
 	o := a.send(&call{kind: read}, "LLEN log")
 	if o.answered() {
-		s.breaks("password: a client without it is served: %s", o)
+		s.reportViolation("password: a client without it is served: %s", o)
 	}
 	a.send(&call{kind: read}, "AUTH "+password)
 }
@@ -112,7 +112,7 @@ func filler(key string) string {
 func (s *survivalRun) assemble() {
 	why := s.await(progressTime, s.degraded)
 	if why != "" {
-		s.breaks("founding: at %v %s", s.now(), why)
+		s.reportViolation("founding: at %v %s", s.now(), why)
 		return
 	}
 	a := &application{c: s.cluster, life: s.at(1)}
@@ -148,16 +148,16 @@ func (s *survivalRun) fillMemory(a *application) {
 	}
 	o := a.send(&call{kind: read}, "DBSIZE")
 	if countOf(o.reply) >= count {
-		s.breaks("the memory is not full: %s", o)
+		s.reportViolation("the memory is not full: %s", o)
 	}
 }
 
 // demandService checks that each of the hosts acknowledges a new write and answers a read within
 // limit. check labels the violation.
-func (s *survivalRun) demandService(check string, hosts []*site, limit time.Duration) {
+func (s *survivalRun) demandService(check string, hosts []*survivalHost, limit time.Duration) {
 	began := s.now()
 	why := s.await(limit, func() string {
-		waiting := s.where(func(h *site) bool {
+		waiting := s.where(func(h *survivalHost) bool {
 			return slices.Contains(hosts, h) && h.client != nil && h.client.served < began && !s.isRemoved(h)
 		})
 		if len(waiting) == 0 {
@@ -167,7 +167,7 @@ func (s *survivalRun) demandService(check string, hosts []*site, limit time.Dura
 		return fmt.Sprint(waiting)
 	})
 	if why != "" {
-		s.breaks("%s: from %v to %v %s did not serve\n%s", check, began, s.now(), why, s.describe())
+		s.reportViolation("%s: from %v to %v %s did not serve\n%s", check, began, s.now(), why, s.describe())
 	}
 }
 
@@ -175,8 +175,8 @@ func (s *survivalRun) demandService(check string, hosts []*site, limit time.Dura
 func (s *survivalRun) describe() string {
 	var lines []string
 	for _, h := range s.running() {
-		line := fmt.Sprintf("\t%s: %q;", h.life, h.life.order().Unready())
-		if v := h.life.order().View(); v != nil {
+		line := fmt.Sprintf("\t%s: %q;", h.life, h.life.replicator().Unready())
+		if v := h.life.replicator().View(); v != nil {
 			line += fmt.Sprintf(" view %d of %s:", v.Number, v.Host(v.Primary).Name)
 			for _, listed := range v.Hosts {
 				line += fmt.Sprintf(" %s (current %t, votes %t)", listed.Name, listed.Current, listed.Votes)

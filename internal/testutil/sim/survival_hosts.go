@@ -36,13 +36,13 @@ const (
 // A survivalHost is the state of one host in flavour survival. Only the plan's steps change the
 // first group of fields, while holding survivalRun.state. That mutex guards all access to the
 // second group.
-type site struct {
+type survivalHost struct {
 	number  int
-	life    *life   // the latest; nil before the first
-	client  *prober // client of that incarnation; nil on a witness
-	left    bool    // it has left the cluster for good
-	dark    bool    // its power is off, so that its address does not answer
-	side    int     // side of a partition; only hosts on the same side reach each other
+	life    *incarnation // the latest; nil before the first
+	client  *prober      // client of that incarnation; nil on a witness
+	left    bool         // it has left the cluster for good
+	dark    bool         // its power is off, so that its address does not answer
+	side    int          // side of a partition; only hosts on the same side reach each other
 	links   linkFault
 	trouble string // the fault of its disk, or ""
 	backup  *memfs.Disk
@@ -55,16 +55,16 @@ type site struct {
 	backedUp copyState
 }
 
-func (h *site) runs() bool { return h.life != nil && !h.life.leaving.Load() }
+func (h *survivalHost) runs() bool { return h.life != nil && !h.life.leaving.Load() }
 
-func (h *site) String() string { return fmt.Sprint("h", h.number) }
+func (h *survivalHost) String() string { return fmt.Sprint("h", h.number) }
 
 // canStore reports whether the host's disk can store a vote, which even a full disk can.
-func (h *site) canStore() bool { return h.trouble == "" || h.trouble == fullDisk }
+func (h *survivalHost) canStore() bool { return h.trouble == "" || h.trouble == fullDisk }
 
 // addSite adds a host with an empty disk and an invitation.
-func (s *survivalRun) addSite() *site {
-	h := &site{number: len(s.sites)}
+func (s *survivalRun) addSite() *survivalHost {
+	h := &survivalHost{number: len(s.sites)}
 	s.invite(h)
 	s.setDisk(h.number, memfs.New())
 	s.change(func() { s.sites = append(s.sites, h) })
@@ -72,10 +72,10 @@ func (s *survivalRun) addSite() *site {
 	return h
 }
 
-func (s *survivalRun) invite(h *site) {
+func (s *survivalRun) invite(h *survivalHost) {
 	var inviters []string
 	light := s.p.isLight(h.number) // give a light host no other light host's address, or the two would link
-	for _, o := range s.where(func(o *site) bool { return !o.left && o != h && !(light && s.p.isLight(o.number)) }) {
+	for _, o := range s.where(func(o *survivalHost) bool { return !o.left && o != h && !(light && s.p.isLight(o.number)) }) {
 		inviters = append(inviters, netip.AddrPortFrom(s.hosts[o.number].addr, invitation.DefaultPort).String())
 	}
 	if s.p.Set.Named && !light {
@@ -102,7 +102,7 @@ func (s *survivalRun) wire() {
 	s.net.Name(peersName, listed...)
 }
 
-func (s *survivalRun) wirePair(h, o *site) {
+func (s *survivalRun) wirePair(h, o *survivalHost) {
 	a, b := s.hosts[h.number].addr, s.hosts[o.number].addr
 	blockedOut, blockedIn := s.wireDirection(h, o), s.wireDirection(o, h)
 	apart := h.dark || o.dark || h.side != o.side
@@ -137,15 +137,15 @@ func (s *survivalRun) heal() {
 	s.wire()
 }
 
-func (s *survivalRun) boot(h *site) {
+func (s *survivalRun) boot(h *survivalHost) {
 	s.change(func() { h.dark = false })
 	s.wire()
 	if err := s.start(h.number); err != nil {
-		s.breaks("start %d: %v", h.number, err)
+		s.reportViolation("start %d: %v", h.number, err)
 		return
 	}
 	l := s.at(h.number)
-	id, client := l.order().Self(), s.attend(l)
+	id, client := l.replicator().Self(), s.startProber(l)
 	s.change(func() {
 		h.life, h.client, h.id = l, client, id
 		h.loaded, h.seen = h.holds, nil
@@ -154,11 +154,11 @@ func (s *survivalRun) boot(h *site) {
 
 // up restarts a host that is down, with the given choice of disk and address. A restart repairs a
 // hanging or failing disk, but not a full one.
-func (s *survivalRun) up(h *site, disk, address string) {
+func (s *survivalRun) up(h *survivalHost, disk, address string) {
 	h.stopped.Wait()
 	<-h.life.gone
 	s.note(fmt.Sprint("up of ", h))
-	hasOthers := len(s.where(func(o *site) bool { return o != h && s.isListed(o) && !s.p.isWitness(o.number) })) > 0
+	hasOthers := len(s.where(func(o *survivalHost) bool { return o != h && s.isListed(o) && !s.p.isWitness(o.number) })) > 0
 	switch {
 	case disk == "old" && h.backup != nil:
 		s.replaceDisk(h, h.backup, h.backedUp)
@@ -180,7 +180,7 @@ func (s *survivalRun) up(h *site, disk, address string) {
 	s.boot(h)
 }
 
-func (s *survivalRun) replaceDisk(h *site, disk *memfs.Disk, state copyState) {
+func (s *survivalRun) replaceDisk(h *survivalHost, disk *memfs.Disk, state copyState) {
 	s.setDisk(h.number, disk)
 	s.change(func() {
 		h.trouble, h.backup, h.copyState = "", nil, state
@@ -189,7 +189,7 @@ func (s *survivalRun) replaceDisk(h *site, disk *memfs.Disk, state copyState) {
 }
 
 // down terminates a host's node. A clean stop continues in the background.
-func (s *survivalRun) down(h *site, how string) {
+func (s *survivalRun) down(h *survivalHost, how string) {
 	l := h.life
 	s.observe()
 	l.leaving.Store(true)
@@ -209,7 +209,7 @@ func (s *survivalRun) down(h *site, how string) {
 	}
 }
 
-func (s *survivalRun) stop(h *site) {
+func (s *survivalRun) stop(h *survivalHost) {
 	l, disk := h.life, s.power.disks[h.number]
 	kill := time.AfterFunc(stopTimeout, disk.Kill)
 	s.endService(l, "stop")
@@ -225,7 +225,7 @@ func (s *survivalRun) stop(h *site) {
 	s.change(func() { h.stopping = false })
 }
 
-func (s *survivalRun) spoil(h *site, trouble string) {
+func (s *survivalRun) spoil(h *survivalHost, trouble string) {
 	if h.trouble != "" {
 		return
 	}
@@ -241,12 +241,12 @@ func (s *survivalRun) spoil(h *site, trouble string) {
 }
 
 func (s *survivalRun) repair() {
-	for _, h := range s.where(func(h *site) bool { return h.trouble != "" }) {
+	for _, h := range s.where(func(h *survivalHost) bool { return h.trouble != "" }) {
 		s.cure(h)
 	}
 }
 
-func (s *survivalRun) cure(h *site) {
+func (s *survivalRun) cure(h *survivalHost) {
 	disk := s.power.disks[h.number]
 	s.change(func() {
 		s.noteDiskFault(h)
@@ -259,7 +259,7 @@ func (s *survivalRun) cure(h *site) {
 }
 
 // leave simulates lateral leave. If the request is refused, the host stays in the cluster.
-func (s *survivalRun) leave(h *site) {
+func (s *survivalRun) leave(h *survivalHost) {
 	if h.trouble == hangingDisk { // the command would hang too
 		return
 	}
@@ -274,7 +274,7 @@ func (s *survivalRun) leave(h *site) {
 }
 
 // retire stops a host permanently.
-func (s *survivalRun) retire(h *site) {
+func (s *survivalRun) retire(h *survivalHost) {
 	if h.runs() {
 		s.down(h, "stop")
 	}
@@ -298,5 +298,5 @@ func (s *survivalRun) expel(index int) {
 	s.harmed = s.now()
 }
 
-func (s *survivalRun) isListed(h *site) bool  { return h.id != 0 && s.newest.Host(h.id).ID != 0 }
-func (s *survivalRun) isRemoved(h *site) bool { return s.newest.HasRemoved(h.id) }
+func (s *survivalRun) isListed(h *survivalHost) bool  { return h.id != 0 && s.newest.Host(h.id).ID != 0 }
+func (s *survivalRun) isRemoved(h *survivalHost) bool { return s.newest.HasRemoved(h.id) }

@@ -26,7 +26,7 @@ type linkFault struct {
 	blocked bool
 }
 
-func (h *site) hasBadLinks() bool { return h.links != linkFault{} }
+func (h *survivalHost) hasBadLinks() bool { return h.links != linkFault{} }
 
 // inDirection returns the part of the fault that applies to packets that go "in" or "out".
 func (f linkFault) inDirection(direction string) linkFault {
@@ -37,7 +37,7 @@ func (f linkFault) inDirection(direction string) linkFault {
 }
 
 // wireDirection applies the faults of two hosts to the packets that one sends to the other.
-func (s *survivalRun) wireDirection(from, to *site) (blocked bool) {
+func (s *survivalRun) wireDirection(from, to *survivalHost) (blocked bool) {
 	a, b := s.hosts[from.number].addr, s.hosts[to.number].addr
 	out, in := from.links.inDirection("out"), to.links.inDirection("in")
 	s.net.SetDelay(a, b, s.delays[from.number][to.number]+out.delay+in.delay)
@@ -47,7 +47,7 @@ func (s *survivalRun) wireDirection(from, to *site) (blocked bool) {
 
 // repairLinks ends all link faults. Packets that are being retransmitted may still stall a link until it times out.
 func (s *survivalRun) repairLinks() {
-	for _, h := range s.where((*site).hasBadLinks) {
+	for _, h := range s.where((*survivalHost).hasBadLinks) {
 		s.rewire(func() { h.links = linkFault{} })
 		s.harmed += DefaultSettings().LinkTimeout
 		s.hadBadLinks = true
@@ -55,7 +55,7 @@ func (s *survivalRun) repairLinks() {
 }
 
 // impair gives a host bad links for a while, and requires the other hosts to serve again and again meanwhile.
-func (s *survivalRun) impair(h *site, step Step) {
+func (s *survivalRun) impair(h *survivalHost, step Step) {
 	kind, ways := step.Args[1], step.Args[2]
 
 	// Let the cluster react to all earlier faults first, so that the view shows which hosts have the data.
@@ -87,14 +87,14 @@ func (s *survivalRun) impair(h *site, step Step) {
 		defer stop()
 	}
 	for end := s.now() + step.time(4); s.now() < end && !s.hasBroken(); {
-		s.probe([]*site{h}, true)
+		s.probe([]*survivalHost{h}, true)
 		s.demandService("bad links", healthy, badLinksTime)
 		time.Sleep(time.Duration(s.random.Int64N(int64(500 * time.Millisecond))))
 	}
 }
 
 // flapLinks blocks and unblocks the links of a host at random intervals, until the caller stops it.
-func (s *survivalRun) flapLinks(h *site, longestInterval time.Duration) (stop func()) {
+func (s *survivalRun) flapLinks(h *survivalHost, longestInterval time.Duration) (stop func()) {
 	random := rand.New(rand.NewPCG(s.random.Uint64(), 0))
 	var stopped atomic.Bool
 	var flapping sync.WaitGroup

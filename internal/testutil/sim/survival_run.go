@@ -25,13 +25,13 @@ type survivalRun struct {
 
 	hadBadLinks bool // repairLinks has ended a fault
 
-	state  sync.Mutex // guards the fields below; lock it before cluster.mu
-	sites  []*site    // by the number of the host, from 1
-	newest *view.View // the newest view seen on any host
+	state  sync.Mutex      // guards the fields below; lock it before cluster.mu
+	sites  []*survivalHost // by the number of the host, from 1
+	newest *view.View      // the newest view seen on any host
 	// stopping hosts may have handed their votes to a minority; see observeVotes
 	handedOver bool
 	writes     []*call // in order of completion
-	excuses    []excuse
+	excuses    []allowedLoss
 	promised   []*call // writes that status claimed would survive, regardless of excuses
 	locked     bool    // the password is set
 }
@@ -62,7 +62,7 @@ func (s *survivalRun) play() {
 }
 
 func newSurvivalRun(c *cluster) *survivalRun {
-	s := &survivalRun{cluster: c, random: rand.New(rand.NewPCG(c.p.Seed, 0x5a17e)), sites: []*site{nil}}
+	s := &survivalRun{cluster: c, random: rand.New(rand.NewPCG(c.p.Seed, 0x5a17e)), sites: []*survivalHost{nil}}
 	for a := range s.delays {
 		for b := range s.delays {
 			s.delays[a][b] = 100*time.Microsecond + time.Duration(s.random.Int64N(int64(maxDelay))).Round(10*time.Microsecond)
@@ -106,13 +106,13 @@ func (s *survivalRun) do(step Step) {
 }
 
 // doTo executes a step that applies to one running host.
-func (s *survivalRun) doTo(h *site, step Step) {
+func (s *survivalRun) doTo(h *survivalHost, step Step) {
 	s.note(fmt.Sprint(step.Verb, " of ", h.life))
 	switch step.Verb {
 	case "down":
 		s.down(h, step.Args[1])
 	case "spoil":
-		for h.life.order().Loading() { // wait, because a disk fault during loading would make the start fail
+		for h.life.replicator().Loading() { // wait, because a disk fault during loading would make the start fail
 			time.Sleep(10 * time.Millisecond)
 		}
 		s.spoil(h, step.Args[1])
@@ -129,13 +129,13 @@ func (s *survivalRun) doTo(h *site, step Step) {
 	case "split":
 		s.trySplit(h, step.time(1))
 	default:
-		s.breaks("no step %q", step)
+		s.reportViolation("no step %q", step)
 	}
 }
 
 // named returns the running hosts that a step's argument selects: "all", a role or an index. If no
 // host has the role, it returns the first host.
-func (s *survivalRun) named(word string) []*site {
+func (s *survivalRun) named(word string) []*survivalHost {
 	hosts := s.running()
 	if word == "all" || len(hosts) == 0 {
 		return s.shuffle(hosts)
@@ -143,21 +143,21 @@ func (s *survivalRun) named(word string) []*site {
 	i := countOf(word)
 	switch word {
 	case "primary":
-		i = slices.IndexFunc(hosts, func(h *site) bool { return h.life.order().IsActivePrimary() })
+		i = slices.IndexFunc(hosts, func(h *survivalHost) bool { return h.life.replicator().IsActivePrimary() })
 	case "lossy":
-		i = slices.IndexFunc(hosts, (*site).hasBadLinks)
+		i = slices.IndexFunc(hosts, (*survivalHost).hasBadLinks)
 	}
-	return []*site{pickOf(hosts, max(i, 0))}
+	return []*survivalHost{pickOf(hosts, max(i, 0))}
 }
 
-func pickOf(hosts []*site, index int) *site {
+func pickOf(hosts []*survivalHost, index int) *survivalHost {
 	if len(hosts) == 0 {
 		return nil
 	}
 	return hosts[index%len(hosts)]
 }
 
-func (s *survivalRun) shuffle(hosts []*site) []*site {
+func (s *survivalRun) shuffle(hosts []*survivalHost) []*survivalHost {
 	s.random.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
 	return hosts
 }
@@ -170,25 +170,25 @@ func (s *survivalRun) change(f func()) {
 }
 
 // where returns the hosts that pass a test, which may read the guarded state.
-func (s *survivalRun) where(test func(*site) bool) []*site {
+func (s *survivalRun) where(test func(*survivalHost) bool) []*survivalHost {
 	s.state.Lock()
 	defer s.state.Unlock()
 	return s.whereLocked(test)
 }
 
-func (s *survivalRun) whereLocked(test func(*site) bool) []*site {
-	return slices.DeleteFunc(slices.Clone(s.sites[1:]), func(h *site) bool { return !test(h) })
+func (s *survivalRun) whereLocked(test func(*survivalHost) bool) []*survivalHost {
+	return slices.DeleteFunc(slices.Clone(s.sites[1:]), func(h *survivalHost) bool { return !test(h) })
 }
 
-func (s *survivalRun) site(n int) *site {
-	return s.where(func(h *site) bool { return h.number == n })[0]
+func (s *survivalRun) site(n int) *survivalHost {
+	return s.where(func(h *survivalHost) bool { return h.number == n })[0]
 }
 
-func (s *survivalRun) running() []*site { return s.where((*site).runs) }
+func (s *survivalRun) running() []*survivalHost { return s.where((*survivalHost).runs) }
 
 // off returns the hosts that are down or stopping, and can be started again.
-func (s *survivalRun) off() []*site {
-	return s.where(func(h *site) bool { return !h.runs() && !h.left })
+func (s *survivalRun) off() []*survivalHost {
+	return s.where(func(h *survivalHost) bool { return !h.runs() && !h.left })
 }
 
 // await polls objection until it returns "". If limit passes first, await returns the last

@@ -198,7 +198,7 @@ func (m *maker) tierSwitch() (lasts time.Duration) {
 
 func (c *cluster) tierStep(s Step) {
 	c.note(s.String())
-	c.excite()
+	c.speedUpClients()
 	switch s.Args[0] {
 	case "on":
 		c.askTier(s, tierOnRequest(c.p))
@@ -211,7 +211,7 @@ func (c *cluster) tierStep(s Step) {
 	default:
 		c.strikeValkey(s)
 	}
-	c.excite()
+	c.speedUpClients()
 }
 
 // tierAftermath is how long errors may continue after a tier fault has ended, because hosts first
@@ -301,10 +301,10 @@ func (c *cluster) noteTierLoss() {
 }
 
 func (c *cluster) strikeTier(s Step) {
-	struck := c.copies()
+	struck := c.dataNodes()
 	if role := s.Args[1]; role != "all" {
-		l, _ := c.playing(Step{At: s.At, Args: []string{role}})
-		struck = slices.DeleteFunc(struck, func(other *life) bool { return other != l })
+		l, _ := c.nodeWithRole(Step{At: s.At, Args: []string{role}})
+		struck = slices.DeleteFunc(struck, func(other *incarnation) bool { return other != l })
 	}
 	harm := refusesAll
 	if s.Args[0] != "cut" {
@@ -353,7 +353,7 @@ func (c *cluster) slowTier(s Step) {
 
 // sendToAnyCopy ignores the replies, since the host that it chooses may fail meanwhile.
 func (c *cluster) sendToAnyCopy(requests ...string) {
-	hosts := c.copies()
+	hosts := c.dataNodes()
 	if len(hosts) == 0 {
 		return
 	}
@@ -392,12 +392,12 @@ func onlyShrinks(o *call) bool {
 // up as a wrong answer.
 func (c *cluster) checkTierLoss() (reported bool) {
 	lostAt := c.tier.lostAt
-	status := c.copies()[0].node.Status().Order
+	status := c.dataNodes()[0].node.Status().Order
 	if status == nil || status.TierLoss == "" {
 		return false
 	}
 	if lostAt == 0 {
-		c.breaks("tier: nothing was lost, but: %s", status.TierLoss)
+		c.reportViolation("tier: nothing was lost, but: %s", status.TierLoss)
 	}
 	c.count("tier loss reported")
 	later := slices.DeleteFunc(c.broken[c.tier.brokenBefore:], func(why string) bool {
@@ -449,7 +449,7 @@ func (c *cluster) evictAtRandom() {
 		if hurries && random.IntN(4) == 0 {
 			c.acting.Go(func() { c.askTier(Step{}, backing.Request{Action: backing.Confirm, Region: c.p.Set.Regions[0]}) })
 		}
-		for _, l := range c.copies() {
+		for _, l := range c.dataNodes() {
 			for _, region := range c.p.Set.Regions {
 				l.evict(region, func() bool { return random.IntN(100) < percent })
 			}
@@ -457,7 +457,7 @@ func (c *cluster) evictAtRandom() {
 	}
 }
 
-func (l *life) evict(region string, chosen func() bool) {
+func (l *incarnation) evict(region string, chosen func() bool) {
 	if !l.node.HasRegion(region) || !l.loaded(region) {
 		return
 	}
@@ -465,7 +465,7 @@ func (l *life) evict(region string, chosen func() bool) {
 	if err != nil {
 		return
 	}
-	gate := l.order().CommandLock()
+	gate := l.replicator().CommandLock()
 	gate.RLock() // keeps the tier's stage from changing
 	defer gate.RUnlock()
 	table, now := node.OfStore(opened).DirectMemory().Table(), opened.Now()
@@ -485,7 +485,7 @@ func (c *cluster) endTier() {
 	var report backing.Report
 	for end := c.now() + maxWait; report.Stage != backing.Off; time.Sleep(100 * time.Millisecond) {
 		if c.now() > end {
-			c.breaks("tier: it cannot be turned off: %+v", report)
+			c.reportViolation("tier: it cannot be turned off: %+v", report)
 			return
 		}
 		report = c.askTier(Step{}, backing.Request{Action: backing.TurnOff})
@@ -501,7 +501,7 @@ func (a *application) flushDatabase() {
 		return
 	}
 	time.Sleep(time.Duration(a.Int64N(int64(20 * time.Millisecond))))
-	for _, l := range a.c.copies() {
+	for _, l := range a.c.dataNodes() {
 		// A flush reads the log, and would incur the load delay that a start without files has left
 		// unused.
 		if l.loaded(a.c.p.Set.Regions[0]) {
@@ -510,6 +510,6 @@ func (a *application) flushDatabase() {
 	}
 	o = a.send(ownWrite(), "SELECT 2", "FLUSHDB", "SELECT 0")
 	if o.answered() {
-		a.establish(fact{o, []string{"SELECT 2", "EXISTS " + key, "KEYS " + key, "SELECT 0"}, "OK 0  OK"})
+		a.establish(expectedReply{o, []string{"SELECT 2", "EXISTS " + key, "KEYS " + key, "SELECT 0"}, "OK 0  OK"})
 	}
 }

@@ -55,7 +55,7 @@ func (c *cluster) beginTier() {
 	process := c.net.Host(addr).Process()
 	valkey, err := valkeytest.Start(addr, respPort, c.p.tierMasters(), process.Listen)
 	if err != nil {
-		c.breaks("tier: %v", err)
+		c.reportViolation("tier: %v", err)
 		return
 	}
 	c.tier.valkey = valkey
@@ -88,7 +88,7 @@ func (c *cluster) configureForTier(config *ccf.Config) {
 }
 
 // withTier adds the tier's settings to a RESP server's configuration, as the real service does.
-func (c *cluster) withTier(l *life, config resp.Config) resp.Config {
+func (c *cluster) withTier(l *incarnation, config resp.Config) resp.Config {
 	if !c.p.hasTier() {
 		return config
 	}
@@ -116,7 +116,7 @@ func tierOnRequest(p *Plan) backing.Request {
 // askTier sends a tier request through a host chosen by the step's time. It returns a zero report
 // if there is no answer.
 func (c *cluster) askTier(s Step, r backing.Request) (report backing.Report) {
-	hosts := c.copies()
+	hosts := c.dataNodes()
 	if len(hosts) == 0 {
 		return report
 	}
