@@ -24,7 +24,7 @@ type Plan struct {
 	Steps   []Step // by time
 	End     time.Duration
 
-	// These fields enable checks beyond convergence; see judge_service.go.
+	// These fields enable checks beyond convergence; see check_service.go.
 	Available bool // check availability; at most one host is faulty or restarting at a time
 	// check reads for staleness; the only faults are restarts and those of Sick
 	Fresh bool
