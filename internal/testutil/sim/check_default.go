@@ -161,6 +161,8 @@ func (a *application) streamStages() map[string][]jobStage {
 // stage. A call without an answer may have advanced one job by one stage.
 func (c *cluster) checkJobs(l *incarnation, object string, stages map[string][]jobStage) {
 	calls := slices.DeleteFunc(slices.Clone(c.ordered.calls), func(o *call) bool { return o.object != object || o.refused() })
+	// Index the calls by job. An unanswered claim may have taken any job, so these are only
+	// counted.
 	pushes, claims, finishes := map[string]*call{}, map[string]*call{}, map[string]*call{}
 	openClaims := 0
 	for _, o := range calls {
@@ -183,6 +185,7 @@ func (c *cluster) checkJobs(l *incarnation, object string, stages map[string][]j
 			c.reportViolation("%s: %s has %s, which was never accepted", object, l, job)
 		}
 	}
+	// Derive the stages that each job may be in from the last call that affected it.
 	for job, pushed := range pushes {
 		got, want := stages[job], []jobStage{waiting}
 		switch finished := finishes[job]; {

@@ -122,6 +122,7 @@ func (s *survivalRun) checkRecovery() {
 	s.observe()
 	// retire removed hosts, even if a replaced disk has forgotten the removal
 	s.incomplete()
+	// Decide before waiting whether the cluster has to recover without an operator.
 	due := len(s.mustServe()) > 0
 	why := s.await(progressTime, s.incomplete)
 	if why != "" && s.hadBadLinks && slices.ContainsFunc(s.alive(), (*incarnation).knowsSlowHost) {

@@ -202,6 +202,12 @@
 //     brings them back, unless the others have written meanwhile."
 //   - No progress is required while a host that was handed votes is away (canGoOn), since it may be serving alone: "Hosts
 //     that you stop hand their votes over".
+//   - No progress is required of a host with an old disk or a new address (isAble), since it may
+//     have forgotten a vote or be a clone: "A host that cannot know that it has the newest data".
+//   - Calls wait while the tier is slow, get -OOM while it is full if they need memory, and are
+//     refused while it is unreachable (tierExcuses), since it has the only copy of most keys: "A
+//     write also waits for Valkey". No answer is checked after a reported loss (checkTierLoss): "If
+//     it loses keys, `lateral status` says so."
 //
 // # What a seed reproduces
 //

@@ -18,7 +18,8 @@ import (
 // releases it. Both read the key, and then write it only if it is unchanged, as package resp does.
 // Each holder has a unique name.
 
-// locks draws clients at different nodes that take, lose and release the same locks.
+// locks generates a plan in which clients on different nodes acquire and release the same locks, or
+// let them expire.
 func (m *maker) locks() {
 	region := []string{"Rep", "Ses"}[m.IntN(2)]
 	m.p.Set.Regions = []string{region}

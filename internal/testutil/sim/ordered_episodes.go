@@ -171,6 +171,8 @@ func (c *cluster) closeEpisode() {
 	if !open || e.active > 0 || c.now() < e.calm+aftermath {
 		return
 	}
+	// Keep the episode open until the cluster has recovered or its time is up. A slow host on
+	// probation extends that time.
 	why := c.degraded()
 	if slices.ContainsFunc(c.alive(), (*incarnation).knowsSlowHost) {
 		c.ordered.slowAt = min(c.now(), e.calm+c.longestProbation())
@@ -181,6 +183,7 @@ func (c *cluster) closeEpisode() {
 	lives := c.alive()
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// Another fault may have begun while c.mu was not held.
 	if len(c.ordered.open.troubles) > len(e.troubles) {
 		return
 	}

@@ -150,7 +150,8 @@ func (c *cluster) outage(how string, apart, gap time.Duration) {
 		time.Sleep(wait)
 	}
 	time.Sleep(time.Millisecond)
-	defer c.begin(trouble{pause: usualWrite, sick: starts})() // the first reads wait until the copies confirm the new primary
+	// The first reads wait until the replicas have confirmed the new primary.
+	defer c.begin(trouble{pause: usualWrite, sick: starts})()
 	for _, l := range c.shuffled() {
 		c.note(fmt.Sprint(how, " of ", l))
 		c.endService(l, how)

@@ -89,87 +89,109 @@ func DefaultSettings() Settings {
 		StaleMax: 2 * time.Second, WhenDown: "serve", Log: 64, Bound: 6, Acks: "1", AckTimeout: 250 * time.Millisecond, Lease: time.Second}
 }
 
-// A Step is one thing that happens. Its words are those of stories:
+// A Step is one fault, client operation or check in a plan. Stories use the same syntax. In the
+// tables below, N, M, A and B are host numbers, R is a region, K a key and V a value.
 //
-//	start N                 node N is started, as a new incarnation
-//	crash N                 its host is gone at once: bytes on their way are lost
-//	exit N                  kill -9 on a host that lives: what was written goes out
-//	stop N                  it shuts down and says goodbye
-//	block A B               what A sends to B is dropped silently
-//	part A B                both ways
-//	heal [A B]              all ways, or those between A and B
-//	reset A B               every connection between A and B breaks
-//	delay A B TIME          of what A sends to B
-//	rate A B BYTES          per second, of what A sends to B; 0 is no limit
-//	hole A B BYTES          larger writes of A do not reach B (an MTU black hole); 0 ends that
-//	roll HOW GAP WAIT N...  each node in turn ends by stop, exit or crash and is started GAP later;
-//	                        WAIT is the time until the next, or "ready"
-//	client R K TIME         increments K at some node with such pauses, to the end of the plan
-//	end ROLE HOW GAP        the primary or a follower of the ordered regions ends by stop, exit, crash or silence,
-//	                        and is started GAP later. Here and in break, lag, cut, pause, freeze and throttle, the role may be light
-//	swap ROLE HOW DISK GAP  the same, with an old, empty or cloned disk
-//	break ROLE              its connection with one other node breaks
-//	lag ROLE WAYS TIME FOR  the ways in, out or both of its host have such a delay for a while
-//	cut ROLE WITH WAYS HOW FOR  they drop, reject or flap: with one other host, with all, or (most) with all but
-//	                        one, which is cut off too
-//	pause ROLE FOR          it is cut off while its clients are idle
-//	freeze ROLE WHAT FOR    its process or its machine stands still
-//	throttle ROLE PERIOD FOR  it runs only for a tenth of each period
-//	failover ROLE           it asks for a failover: the primary to any host, and a follower to itself
-//	clock ROLE TIME         its wall clock is off by so much
-//	diverge ROLE FOR        two hosts are cut for longer than TakeoverAfter, and this one writes more
-//	outage HOW APART GAP    all hosts end by stop, exit or crash, APART after each other, and are started GAP later
-//	dwindle HOW             as many hosts as the cluster can spare end in turn by stop, exit or silence, and then return
-//	await                   waits until the cluster has recovered from all of that
-//	slow N TIME             node N waits so long before each read; 0s ends it
-//	skew N TIME             the wall clock of node N is off by so much
-//	disk N                  node N, before its start, has a disk for Rep and Top
-//	wipe N                  the disk of node N is emptied, unless the node runs
-//	misfire N TIME          with persistent regions, like the next seven: the power fails so long after N begins to start
-//	strand N TIME           N is cut off for so long, and then its power fails
-//	ballast                 a client overwrites a key until the logs are due for a snapshot
-//	sicken N HOW, cure N    the disk of N becomes slow, full, failing or thin (only its syncs fail), and good again
-//	reboot N                the machine of N, whose node has ended, is shut down cleanly and booted
-//	damage N                a byte in one of its files is inverted
-//	erase N                 it gets an empty disk
-//	clone M N               it gets a copy of the disk of M
-//	assemble                in flavour survival, like the next twelve: waits for the new cluster, and sets it up
-//	down HOST HOW           a running host ends by stop, exit or crash. HOST is primary, lossy, all or an index
-//	up INDEX DISK ADDRESS   a host that is off starts with its own, an old or an empty disk, at the same or a new address
-//	spoil HOST HOW, mend    its disk becomes full, hanging or failing; all disks are good again
-//	lossy HOST PERCENT      it loses packets, until heal
-//	impair HOST HOW WAYS AMOUNT FOR  its links are lossy (in percent), slow (by a time), flapping (at intervals up to a
-//	                        time) or blocked for a while, and the other hosts have to serve meanwhile
-//	isolate HOST            it is cut off, until heal
-//	join, leave HOST, expel INDEX   the list of hosts changes, the last by lateral remove
-//	probe read|write        a client tries each host
-//	progress                a majority with a current copy has to serve
-//	lose HOST HOW           as many hosts fail as status allows, among them this one
-//	split HOST TIME         it is parted from the others, perhaps with some more, if status allows that
-//	restart HOW APART ADDRESS   all hosts end and start in any order, if status allows that
-//	own N                   the floating address moves to the host of node N; its connections end
-//	spread                  the floating address leads each dial to another host
-//	behind N M              node N, before its start, is in a container on the host of node M: others see M's
-//	                        address, and do not reach it
-//	put N R K V [acks=K] [life=TIME]   V*n is V followed by n bytes
-//	touch N R K TIME        gives K a lifetime, as EXPIRE does; 0s ends that, as PERSIST does
-//	field N R K F V         writes one field of a hash, as HSET does; its K begins with "hash"
-//	add N R K TYPE M        adds a member to a set, zset, list or hash; its K begins with "c:"
-//	drop N R K TYPE M       removes it; of a list the first item
-//	lock N R K HOLDER LIFE D  SET NX PX, D between reading and writing; its K begins with "lock"
-//	unlock N R K HOLDER D   removes K if its value is HOLDER, D after it was read
-//	remove N R K            a K that ends in ":" is a prefix, "g/" is the group g
-//	clear N R
-//	get N R K
-//	update N R K D1 D2      commits a new version at the source, D1 after the call and D2 before its end; then invalidates
-//	change N R K D1 D2      the same by hand: commits D1 after the call, removes D2 later
-//	take N R K              at most one taker gets the value
-//	load N R K D1 D2        GetOrLoad; the source is read D1 after the call of the loader, D2 before its end
-//	look                    what the nodes hold is noted
-//	go STEP                 in a story: does not wait for the step
-//	show R                  in a story: prints what every node holds
-//	equal R                 in a story: waits until all nodes hold the same
-//	wait TIME               in a story
+// Nodes, network and disks:
+//
+//	start N                 starts a new incarnation of node N
+//	crash N                 the host fails at once; data in flight is lost
+//	exit N                  kill -9 on a running host; data already written is still sent
+//	stop N                  shuts the node down cleanly
+//	block A B               silently drops what A sends to B
+//	part A B                drops both directions
+//	heal [A B]              heals all links, or the link between A and B
+//	reset A B               breaks every connection between A and B
+//	delay A B TIME          delays what A sends to B
+//	rate A B BYTES          limits A to B to BYTES per second; 0 removes the limit
+//	hole A B BYTES          drops larger writes from A to B (an MTU black hole); 0 ends this
+//	roll HOW GAP WAIT N...  terminates each node in turn (stop, exit or crash) and starts it GAP later;
+//	                        WAIT is the time until the next node, or "ready"
+//	client R K TIME         increments K on a random node at this interval, until the plan ends
+//	slow N TIME             node N waits TIME before each read; 0s ends this
+//	skew N TIME             sets the wall clock of node N off by TIME
+//	disk N                  gives node N a disk for Rep and Top, before it starts
+//	wipe N                  empties the disk of node N, unless the node is running
+//	own N                   moves the floating address to host N, breaking the old owner's connections
+//	spread                  makes the floating address lead each dial to another host
+//	behind N M              puts node N, before it starts, in a container on host M; other hosts
+//	                        see M's address, and cannot dial N
+//
+// Databases. ROLE is primary or follower (a replica). For end, break, lag, cut, pause, freeze and
+// throttle it may also be light. FOR is the duration of the fault:
+//
+//	end ROLE HOW GAP            terminates the node (stop, exit, crash or silence), and starts it GAP later
+//	swap ROLE HOW DISK GAP      restarts the node with an old, empty or cloned disk
+//	break ROLE                  breaks the connection with one other node
+//	lag ROLE WAYS TIME FOR      delays the host's packets; WAYS is in, out or both
+//	cut ROLE WITH WAYS HOW FOR  makes links drop, reject or flap; WITH is one other host, all, or most
+//	                            (all but one host, which is partitioned along with it)
+//	pause ROLE FOR              partitions the host while its clients are idle
+//	freeze ROLE WHAT FOR        suspends the process or the machine
+//	throttle ROLE PERIOD FOR    lets the process run for only a tenth of each period
+//	failover ROLE               requests a failover: a primary to any host, a follower to itself
+//	clock ROLE TIME             sets the wall clock off by TIME
+//	diverge ROLE FOR            partitions two hosts for longer than TakeoverAfter; ROLE writes more
+//	outage HOW APART GAP        terminates all hosts at intervals of APART, and starts them GAP later
+//	dwindle HOW                 terminates in turn as many hosts as the cluster can spare, then restarts them
+//	await                       waits until the cluster has recovered from all earlier faults
+//
+// Persistent regions:
+//
+//	misfire N TIME  cuts the power TIME after N begins to start
+//	strand N TIME   partitions N for TIME, and then cuts its power
+//	ballast         overwrites a key until the logs are due for a snapshot
+//	sicken N HOW    makes N's disk slow, full, failing or thin (only its syncs fail)
+//	cure N          repairs N's disk
+//	reboot N        cleanly reboots host N, after its node has terminated
+//	damage N        inverts a byte in one of N's files
+//	erase N         gives N an empty disk
+//	clone M N       gives N a copy of M's disk
+//
+// Flavour survival. HOST is primary, lossy, all or an index:
+//
+//	assemble                   waits for the new cluster, and sets it up
+//	down HOST HOW              terminates a running host (stop, exit or crash)
+//	up INDEX DISK ADDRESS      starts a host with its own, an old or an empty disk, at the same or a new address
+//	spoil HOST HOW             makes the disk full, hanging or failing
+//	mend                       repairs all disks
+//	lossy HOST PERCENT         drops a share of the host's packets, until heal
+//	impair HOST HOW WAYS AMOUNT FOR  makes the host's links lossy (AMOUNT in percent), slow (a delay),
+//	                           flapping (the longest interval) or blocked; the other hosts must keep serving
+//	isolate HOST               partitions the host, until heal
+//	join                       adds a host to the cluster
+//	leave HOST                 runs lateral leave
+//	expel INDEX                runs lateral remove
+//	probe read|write           sends requests to each host
+//	progress                   checks that a majority with an in-sync replica serves
+//	lose HOST HOW              fails as many hosts as status claims to survive, including HOST
+//	split HOST TIME            partitions HOST and perhaps more hosts, if status claims to survive that
+//	restart HOW APART ADDRESS  restarts all hosts in a random order, if status claims to survive that
+//
+// Client operations on cache regions:
+//
+//	put N R K V [acks=K] [life=TIME]  stores a value; V*n is V followed by n bytes
+//	touch N R K TIME          sets a TTL, like EXPIRE; 0s removes the TTL, like PERSIST
+//	field N R K F V           writes one field of a hash, like HSET; K begins with "hash"
+//	add N R K TYPE M          adds member M to a set, zset, list or hash; K begins with "c:"
+//	drop N R K TYPE M         removes member M, or the first item of a list
+//	lock N R K HOLDER LIFE D  SET NX PX, pausing D between read and write; K begins with "lock"
+//	unlock N R K HOLDER D     removes K if its value is HOLDER, D after reading it
+//	remove N R K              removes a key, a prefix (K ends in ":") or a group ("g/")
+//	clear N R                 removes all keys
+//	get N R K                 reads a key
+//	update N R K D1 D2        Region.Update: commits a new source version after D1, and invalidates D2 later
+//	change N R K D1 D2        commits a new source version after D1, and calls Remove D2 later
+//	take N R K                reads and removes a key; at most one client gets the value
+//	load N R K D1 D2          GetOrLoad; the loader reads the source after D1, and returns D2 later
+//	look                      checks and records what the nodes hold
+//
+// Only in stories:
+//
+//	go STEP    runs a step without waiting for it
+//	show R     prints what every node holds
+//	equal R    waits until all nodes hold the same data
+//	wait TIME  lets time pass
 type Step struct {
 	At   time.Duration
 	Verb string

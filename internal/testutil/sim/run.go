@@ -187,6 +187,7 @@ func (c *cluster) settle() time.Duration {
 // differs explains why the nodes have not converged yet, or returns "".
 func (c *cluster) differs() string {
 	nodes := c.alive()
+	// Every pair of nodes that can be linked must have exactly the expected connections.
 	pairs := c.links()
 	for i, a := range nodes {
 		for _, b := range nodes[i+1:] {
@@ -202,6 +203,7 @@ func (c *cluster) differs() string {
 			}
 		}
 	}
+	// All nodes that hold data must have equal contents.
 	nodes = c.dataNodes()
 	for _, r := range c.p.Set.Regions {
 		if !replicated(r) || len(nodes) < 2 {
