@@ -23,7 +23,8 @@ func (in *inboundConn) apply(m *jcs.Message) {
 		return
 	}
 	c, err := l.command(r, m)
-	// Relay before filtering by hash, because other Java nodes may hold a different value.
+	// Relay the change even if the hash check below drops it here, because other Java nodes may
+	// hold a different value than this node.
 	if err == nil && l.c.Bridge {
 		l.relay(m.Gen, &c)
 	}
@@ -74,8 +75,9 @@ func (l *Links) command(r Region, m *jcs.Message) (c cache.Command, err error) {
 	return c, err
 }
 
-// hasSameHash reports whether a removal can be ignored, because it carries the hash of a newly put
-// value and the local value has the same hash (FilterRemoveByHashCode in JCS).
+// hasSameHash reports whether the removal m can be ignored. A Java node may send a removal in place
+// of a put, along with the hash of the new value. If the local value has the same hash, it is
+// considered up to date and is kept (FilterRemoveByHashCode in JCS).
 func (l *Links) hasSameHash(r Region, m *jcs.Message, key string) bool {
 	if m.Hash == jcs.NoHash || !l.c.Filter {
 		return false
@@ -98,9 +100,10 @@ type senderRegion struct {
 // is cleared. At worst, a put then looks older than a removal that came just before it.
 const maxOrigins = 1 << 16
 
-// putStamp returns the version for a put. This is the element's creation time, raised if necessary
-// so that it is newer than the same node's previous change of the key and its last range removal.
-// See "Versions" in the package comment.
+// putStamp returns the version for a put, which is normally the element's creation time. One node's
+// changes must take effect in the order in which it sent them. So if necessary the version is
+// raised above that node's previous change of the key, and above its last removal of a prefix,
+// group or region. See "Versions" in the package comment.
 func (l *Links) putStamp(r Region, m *jcs.Message, key string) cache.Stamp {
 	s := m.Stamp()
 	if e, ok := r.Lookup(key); ok && e.Stamp.Node == s.Node && e.Stamp.Time >= s.Time {

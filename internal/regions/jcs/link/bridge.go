@@ -14,20 +14,24 @@ import (
 // never relayed to the generation that made it. Two bridges in one cluster would deliver every
 // change twice.
 
-// relayBytes bounds the changes queued for slow nodes of other generations.
+// relayBytes bounds the size of each log of relayed changes, in which the changes wait for slow
+// Java nodes.
 const relayBytes = 16 << 20
 
 // A feed is a change log that is sent to one peer, with the peer's position in it.
 type feed struct {
-	log  *changelog.Log
-	from string // the generation family that made these changes, or "" for Lateral
+	log *changelog.Log
+	// from is the JCS version that made these changes, such as "jcs-2" (Generation.Family). It is
+	// "" for Lateral's own changes.
+	from string
 	// acked is the sequence number of the last change that the peer's kernel has acknowledged.
 	acked uint64
-	cur   *changelog.Cursor // nil between sessions
+	// cur is the read position in log. It is nil while the peer is not connected.
+	cur *changelog.Cursor
 }
 
-// relayOfLocked returns the log of changes received from one generation family, creating it if
-// needed. The caller must hold l.mu.
+// relayOfLocked returns the log of changes received from the nodes of one JCS version
+// (Generation.Family), creating the log if needed. The caller must hold l.mu.
 func (l *Links) relayOfLocked(family string) *changelog.Log {
 	log := l.relays[family]
 	if log == nil {
@@ -37,7 +41,8 @@ func (l *Links) relayOfLocked(family string) *changelog.Log {
 	return log
 }
 
-// relay queues a change from a Java node of generation g for the nodes of other generations.
+// relay queues a change from a Java node of JCS version g, to be sent to the nodes that run other
+// JCS versions.
 func (l *Links) relay(g *jcs.Generation, c *cache.Command) {
 	l.counters.bridged.Add(1)
 	if len(jcs.ForeignClasses(c.Key, c.Value)) > 0 {
@@ -56,8 +61,9 @@ func (l *Links) relay(g *jcs.Generation, c *cache.Command) {
 	}
 }
 
-// feedsFor returns the feeds to send to a peer of generation g. Lateral's own log comes first. A
-// bridge adds the logs of all other generation families. Existing feeds keep their position.
+// feedsFor returns the change logs to send to a peer of JCS version g. Lateral's own log comes
+// first. If bridging is enabled, one log follows for each of the other JCS versions. Existing feeds
+// keep their position.
 func (p *peer) feedsFor(g *jcs.Generation) []*feed {
 	p.l.mu.Lock()
 	defer p.l.mu.Unlock()
@@ -75,7 +81,7 @@ func (p *peer) feedsFor(g *jcs.Generation) []*feed {
 			f = &feed{log: log, from: other.Family, acked: log.Next() - 1}
 			p.relayed[log] = f
 		}
-		// JCS 1.3 and 1.3.3 share a family, and therefore a feed.
+		// JCS 1.3 and 1.3.3 share one feed, so do not add it twice.
 		if len(out) == 1 || out[len(out)-1] != f {
 			out = append(out, f)
 		}
@@ -83,5 +89,5 @@ func (p *peer) feedsFor(g *jcs.Generation) []*feed {
 	return out
 }
 
-// wake makes the peer's session check its feeds.
+// wake wakes the goroutine that sends to the peer, so that it checks for new changes.
 func (p *peer) wake() { sleep.Wake(p.poke) }

@@ -7,10 +7,13 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// applyAsWritten applies a change a second time if an earlier release has stored the key in a
-// non-canonical encoding (see jcs.KeyAsWritten). The region finds the common old encodings without
-// help. But if the key's stream shares whole objects, or only some of its equal values, the old
-// encoding can be derived only from the message.
+// applyAsWritten also applies a change to the entry that an earlier release stored for the same
+// Java key, if there is one. Earlier releases stored a key object exactly as it was serialized (see
+// jcs.KeyAsWritten), so the stored bytes may differ from the canonical c.Key.
+//
+// The region finds entries under the common old encodings without help. But some encodings depend
+// on which parts of the key the sender wrote as back references, and can be derived only from the
+// message.
 func (l *Links) applyAsWritten(r Region, m *jcs.Message, c cache.Command) error {
 	if !jcs.IsTyped(c.Key) {
 		return nil

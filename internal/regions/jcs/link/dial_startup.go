@@ -29,22 +29,25 @@ const (
 	// that host. Milliseconds would do on an idle machine, but a node takes longer if it waits for
 	// other configured peers that do not respond.
 	openingTime = time.Second
-	// greetTime is how long to wait for a probe on a new connection before treating the client as a
-	// Java node. A Lateral node sends its probe with its first bytes.
+	// greetTime is how long to wait for a probe message on an incoming connection before assuming
+	// that the client is a Java node. The wait can be short, because a Lateral node sends the probe
+	// with its first bytes.
 	greetTime = 2 * time.Millisecond
-	// maxOpeningDelay is the time after the last attempt at which a node is dialed regardless, so
-	// that a client cannot block dialing by connecting repeatedly.
+	// maxOpeningDelay caps how long dialing can be held off, measured from the last dial attempt.
+	// Each incoming connection extends the hold-off, so without a cap a client could block dialing
+	// by connecting repeatedly.
 	maxOpeningDelay = 10 * time.Second
 	// minRefusedPause is the shortest pause after a JCS 1.3 node has refused a connection.
 	minRefusedPause = 2 * time.Second
 )
 
-// startsLate reports whether a generation opens its port before it can accept connections.
+// startsLate reports whether nodes of JCS version g open their port before they can accept
+// connections.
 func startsLate(g *jcs.Generation) bool { return g.Family == jcs.JCS13.Family }
 
-// noteInboundStream handles an unframed connection, which may come from a JCS 1.3 node that is
-// starting. It blocks dialing the node's host for openingTime, and arranges for unconnected
-// addresses on that host to be tried afterwards.
+// noteInboundStream handles an incoming connection in the format of JCS 1.3 and 2, which may come
+// from a JCS 1.3 node that is starting. It blocks dialing the node's host for openingTime, and
+// arranges for unconnected addresses on that host to be tried afterwards.
 func (l *Links) noteInboundStream(from netip.Addr) {
 	now := time.Now()
 	var unmet []string
@@ -54,8 +57,8 @@ func (l *Links) noteInboundStream(from netip.Addr) {
 	if extended || len(l.opening) < maxPeers {
 		l.opening[from] = now.Add(openingTime)
 	}
-	// Collect the host's unreachable addresses, unless an earlier connection has already scheduled
-	// their probes.
+	// Collect the configured addresses on this host that could not be dialed, to probe them again
+	// below. If the host was already blocked, an earlier connection has scheduled those probes.
 	if !extended {
 		for addr := range l.unreachable {
 			if l.peers[addr] == nil && netconn.IP(addr) == from {
@@ -94,9 +97,9 @@ func (l *Links) markReachable(addr string) {
 	delete(l.unreachable, addr)
 }
 
-// startupDelay returns how much longer dialing a host must be put off, because a node there has
-// just connected to this node. since is the time of that connection. tried is the time of the last
-// dial attempt.
+// startupDelay returns how much longer to wait before dialing a host from which a node has just
+// connected, and the time of that connection. The tried argument is the time of the last dial
+// attempt; the wait ends at most maxOpeningDelay after it.
 func (l *Links) startupDelay(host netip.Addr, tried time.Time) (d time.Duration, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

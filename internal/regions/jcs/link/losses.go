@@ -18,9 +18,11 @@ import (
 // region and cause. It also counts the changes relayed by a bridge. It holds at most
 // cache.MaxJavaLosses entries, because unauthenticated clients can invent classes and regions.
 type lossLedger struct {
-	mu      sync.Mutex // guards what follows
-	losses  map[lossCause]*cache.JavaLoss
-	relayed map[[2]string]int64 // by source and destination family; there are only four families
+	mu     sync.Mutex // guards what follows
+	losses map[lossCause]*cache.JavaLoss
+	// relayed counts relayed changes by source and destination JCS version (Generation.Family). It
+	// needs no limit, because there are only four such versions.
+	relayed map[[2]string]int64
 }
 
 // A lossCause is the key under which losses are counted.
@@ -37,7 +39,9 @@ func (b *lossLedger) note(c lossCause, n int64, key string, now time.Time) {
 	defer b.mu.Unlock()
 	loss := b.losses[c]
 	if loss == nil {
-		if len(b.losses) >= cache.MaxJavaLosses-3 { // reserve one catch-all entry for each of the three kinds
+		// When the ledger is full, count the loss in a catch-all entry. Three entries are reserved
+		// for this, one per kind of loss (LossUntold, LossRefused and LossClass).
+		if len(b.losses) >= cache.MaxJavaLosses-3 {
 			c = lossCause{kind: c.kind, why: "others, of which there are too many to tell apart"}
 			loss = b.losses[c]
 		}
@@ -108,8 +112,8 @@ func classifyLoss(err error) (text, class string) {
 
 const unknownCause = "it could not be stored, read or written: the log says why"
 
-// countUnsent counts a change that cannot be sent to nodes of generation g. from is the generation
-// family that made the change, or "" for Lateral.
+// countUnsent counts a change that cannot be sent to nodes of JCS version g. The from argument is
+// the JCS version that made the change (Generation.Family), or "" for Lateral.
 func (l *Links) countUnsent(from string, g *jcs.Generation, region, key string, err error) {
 	l.counters.untold.Add(1)
 	text, class := classifyLoss(err)
@@ -126,7 +130,7 @@ func (l *Links) countRefused(from, region, key string, err error) {
 	l.ledger.note(lossCause{cache.LossRefused, from, "", region, class, text}, 1, key, l.c.Now())
 }
 
-// relayedTo counts a change relayed from one generation to another. It also records any non-JDK
+// relayedTo counts a change that was relayed to nodes of JCS version g. It also records any non-JDK
 // classes in the change, which the receiver may be unable to load.
 func (l *Links) relayedTo(from string, g *jcs.Generation, region, key string, v cache.Value) {
 	l.ledger.countRelayed(from, g.Family)

@@ -17,8 +17,11 @@ import (
 
 // Limits of what an observer stores.
 const (
-	maxSources = 512     // Java nodes; a restarted process counts as another one
-	maxTallies = 1 << 14 // (node, region) pairs, about 2 MB; further regions are counted under ""
+	// maxSources is the number of Java nodes tracked. A restarted process counts as a new node.
+	maxSources = 512
+	// maxTallies is the number of (node, region) pairs with their own counters, which take about 2
+	// MB. Further regions are counted under the region name "".
+	maxTallies = 1 << 14
 )
 
 // rateTime is the time over which a rate is averaged.
@@ -28,7 +31,8 @@ const rateTime = time.Minute
 // member.
 var errObserver = errors.New("it opens the mesh's protocol, and this endpoint only listens to Java nodes (ListenOnly): it is not a member")
 
-// An observer records what Java nodes send. Its methods may be called by several goroutines.
+// An observer records what Java nodes send to a listen-only endpoint (Config.ListenOnly). It is
+// safe for concurrent use.
 type observer struct {
 	mu      sync.Mutex // guards what follows
 	sources map[int64]*observedNode
@@ -56,7 +60,8 @@ type regionTally struct {
 // A rateMeter measures an exponentially weighted event rate over about rateTime, like a load
 // average.
 type rateMeter struct {
-	sum   float64 // sum over all events of exp(-age/rateTime), as of at
+	// sum is the decayed event count at the time m.at. Each event contributes exp(-age/rateTime).
+	sum   float64
 	at    time.Time
 	since time.Time
 }
@@ -79,8 +84,8 @@ func (m *rateMeter) perSecond(now time.Time) float64 {
 	return sum / (rateTime.Seconds() * (1 - math.Exp(-float64(age)/float64(rateTime))))
 }
 
-// record counts a message from the remote address from. id is the requester ID of earlier messages
-// on the same connection, and is used for requests, which may carry none.
+// record counts a message, given the remote address that sent it. Requests may carry no requester
+// ID, so the caller passes in id the ID from earlier messages on the same connection.
 func (o *observer) record(m *jcs.Message, from string, id int64) {
 	if m.Requester != 0 {
 		id = m.Requester
@@ -175,7 +180,8 @@ func (o *observer) status(addr func(id int64, from string) string) *cache.Observ
 	return out
 }
 
-// crossings returns how often writes crossed; o may be nil.
+// crossings returns how often conflicting writes to a key overlapped in transit. It returns 0 if o
+// is nil.
 func (o *observer) crossings() int64 {
 	if o == nil {
 		return 0
@@ -196,9 +202,12 @@ func (l *Links) Observed() *cache.Observed {
 	return l.observer.status(l.namer())
 }
 
-// Disputes returns the keys to which Java nodes wrote different values, in one region or, if region
-// is "", in all. The list has at most cache.MaxDifferences entries: crossed keys first, then keys
-// written in turn, each newest first. crossed and inTurn are the total counts.
+// Disputes returns the keys of a region to which Java nodes wrote different values. An empty region
+// selects all regions.
+//
+// Keys whose writes overlapped in transit ("crossed") come first, then keys that were written one
+// after the other ("in turn"), each newest first. The list has at most cache.MaxDifferences
+// entries, but crossed and inTurn count all such keys.
 func (l *Links) Disputes(region string) (list []cache.Dispute, crossed, inTurn int) {
 	if l.observer == nil {
 		return nil, 0, 0
@@ -220,10 +229,10 @@ func (o *observer) namedLocked(addr func(id int64, from string) string) func(id 
 	}
 }
 
-// namer returns a function that chooses the address to display for a Java node. This is the node's
-// listening address if its datagrams have revealed it, and otherwise from, the remote address of
-// its connection. JCS 1.3 uses a different ID in its datagrams, so its listening address is not
-// found.
+// namer returns a function that chooses the address to display for a Java node. It prefers the
+// listening address from the node's discovery datagrams, and falls back to the remote address of
+// the node's connection. JCS 1.3 nodes get the fallback, because the ID in their datagrams differs
+// from the ID on their connections.
 func (l *Links) namer() func(id int64, from string) string {
 	at := map[int64]string{}
 	for _, p := range l.list() {

@@ -22,23 +22,28 @@ import (
 //     so the nodes end up with swapped values until the key is written again. With real nodes this
 //     happened for 92 to 100% of such keys.
 const (
-	// crossWindow is the longest interval between two writes that count as crossed. It is five
-	// times the longest observed delay of a put between two JCS 3.2.1 nodes (40 ms).
+	// crossWindow is the longest interval between two writes for which they are assumed to have
+	// overlapped in transit ("crossed"). It is five times the longest observed delay of a put
+	// between two JCS 3.2.1 nodes (40 ms).
 	crossWindow = 200 * time.Millisecond
-	// settleTime is how long a crossed key must stay unchanged before it is reported, because a
-	// write that resolves the conflict may still be queued.
+	// settleTime is how long a key with overlapping writes must stay unchanged before it is
+	// reported, because a write that resolves the conflict may still be queued.
 	settleTime = 2 * time.Second
 )
 
 // Limits that keep a keyTable to about 40 MB.
 const (
-	maxUncrossed     = 1 << 16 // most recent uncrossed keys: 6 s at 10,000 changes a second
-	maxCrossed       = 1 << 14 // crossed keys
+	// maxUncrossed is the number of keys kept that have no overlapping writes. It covers 6 s at
+	// 10,000 changes a second.
+	maxUncrossed     = 1 << 16
+	maxCrossed       = 1 << 14 // maxCrossed is the number of keys kept that have overlapping writes.
 	maxKeyBytes      = 16 << 20
 	maxNodesPerKey   = 8    // most recent writers remembered per key
 	maxRangeRemovals = 8    // most recent range removals remembered per region
 	maxRangeRegions  = 4096 // regions with range removals
-	maxRechecked     = 4096 // keys checked again because of one range removal
+	// maxRechecked is the number of recent keys that are examined for conflicts with one range
+	// removal.
+	maxRechecked = 4096
 )
 
 // A changeScope is the part of a region that a change affects.
@@ -128,8 +133,8 @@ type keyHistory struct {
 	latest  time.Time
 }
 
-// A keyTable tracks the most recently written keys, and classifies them as crossed or not. It is
-// guarded by observer.mu.
+// A keyTable tracks the most recently written keys. It separates "crossed" keys, whose conflicting
+// writes overlapped in transit, from the rest. It is guarded by observer.mu.
 type keyTable struct {
 	byKey         map[keyID]*list.Element
 	uncrossed     list.List // *keyHistory values, most recently changed first
@@ -138,7 +143,8 @@ type keyTable struct {
 	rangeRemovals map[string][]rangeRemoval
 	// forgotten counts the keys that were dropped to stay within the limits.
 	forgotten int64
-	// crossings counts how often a key has become crossed.
+	// crossings counts how often a key has moved to the crossed list because conflicting writes
+	// overlapped.
 	crossings int64
 }
 
@@ -170,8 +176,9 @@ func (t *keyTable) note(region, key string, w nodeChange) {
 	t.trim()
 }
 
-// noteRangeRemoval records a range removal, and rechecks recently written keys whose puts it may
-// have crossed.
+// noteRangeRemoval records the removal of a prefix, group or region. It then rechecks the recently
+// written keys in that range, because another node's put may have overlapped with the removal in
+// transit.
 func (t *keyTable) noteRangeRemoval(region string, m rangeRemoval) {
 	if t.rangeRemovals[region] == nil && len(t.rangeRemovals) >= maxRangeRegions || t.rangeRemovals == nil {
 		t.rangeRemovals = map[string][]rangeRemoval{}
@@ -214,9 +221,10 @@ func (t *keyTable) latestChanges(e *keyHistory) []nodeChange {
 	return out
 }
 
-// conflictGap returns the time between the newest change in said and the nearest earlier change
-// with a different value. ok is false if there is no such change. Changes by two Lateral nodes
-// never conflict, because the newer version wins on every node.
+// conflictGap returns the time between a key's newest change and the nearest earlier change with a
+// different value. The changes must be sorted newest first. ok is false if there is no such earlier
+// change. Changes by two Lateral nodes never conflict, because the newer version wins on every
+// node.
 func conflictGap(said []nodeChange) (gap time.Duration, ok bool) {
 	for _, w := range said[1:] {
 		if w.hash != said[0].hash && !(jcs.IsLateral(w.source) && jcs.IsLateral(said[0].source)) {
@@ -226,7 +234,9 @@ func conflictGap(said []nodeChange) (gap time.Duration, ok bool) {
 	return 0, false
 }
 
-// reclassify decides whether a key is crossed, and moves it to the front of the corresponding list.
+// reclassify marks a key as crossed if its newest change conflicts with another node's change made
+// within crossWindow, and otherwise as uncrossed. It moves the key to the front of the
+// corresponding list.
 func (t *keyTable) reclassify(el *list.Element) {
 	e := el.Value.(*keyHistory)
 	from := t.listOf(e)
@@ -267,8 +277,9 @@ func (t *keyTable) drop(l *list.List) {
 	t.forgotten++
 }
 
-// isObsolete reports whether a conflict on the key no longer matters, because all its values have
-// expired or been removed, or a later range removal has covered it.
+// isObsolete reports whether a conflict on the key no longer matters. That is the case if all the
+// key's values have expired or been removed, or if a later removal of a prefix, group or region
+// included the key.
 func (t *keyTable) isObsolete(e *keyHistory, now time.Time) bool {
 	for _, m := range t.rangeRemovals[e.id.region] {
 		if m.at.Sub(e.latest) > crossWindow && m.covers(e.id.key) {
@@ -287,7 +298,8 @@ func inTurn(e *keyHistory) bool {
 	})
 }
 
-// count fills in the key totals of out, and its list of the most recent crossed keys.
+// count fills in the key totals of out, and lists in out.Latest the most recent keys whose
+// conflicting writes overlapped in transit.
 func (t *keyTable) count(now time.Time, out *cache.Observed, name func(id int64) string) {
 	out.Keys, out.Forgotten = len(t.byKey), t.forgotten
 	for el := t.crossed.Front(); el != nil; el = el.Next() {
@@ -308,8 +320,9 @@ func (t *keyTable) count(now time.Time, out *cache.Observed, name func(id int64)
 	}
 }
 
-// list returns the disputed keys of a region, or of all regions if region is "". It also counts the
-// keys that are crossed and the keys that were written in turn.
+// list returns the keys of a region to which nodes wrote different values. An empty region selects
+// all regions. The two counts are the keys whose writes overlapped in transit, and the keys that
+// were written one after the other.
 func (t *keyTable) list(now time.Time, region string, name func(id int64) string) (out []cache.Dispute, crossed, turns int) {
 	mine := func(e *keyHistory) bool { return (region == "" || e.id.region == region) && !t.isObsolete(e, now) }
 	add := func(e *keyHistory, kind string) {

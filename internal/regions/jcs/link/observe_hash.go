@@ -27,8 +27,8 @@ func valueHash(v cache.Value) uint64 {
 	return max(h+uint64(v.Form), 1)
 }
 
-// plainHash hashes a decoded value through the hashes of its parts, so that the cost is
-// proportional to the value, however deep.
+// plainHash hashes a decoded value by combining the hashes of its parts. Each part is visited once,
+// so the cost is linear in the size of the value, however deeply it is nested.
 func plainHash(p any) uint64 {
 	var kind byte
 	var parts []uint64

@@ -34,9 +34,9 @@ import (
 //
 // JCS sends nothing except replies to requests, so any reply to the probe rules out a Java node.
 
-// ProbeFrame is the probe: a JCS 3 DISPOSE frame for probeRegion. A Lateral node replies to it with
-// netconn.Magic. A Lateral node that does not talk to Java nodes and does not recognize the probe
-// closes the connection instead.
+// ProbeFrame is the message that is sent to find out what listens at an address: a JCS 3 DISPOSE
+// frame for probeRegion. A Lateral node replies with netconn.Magic. A Lateral node may instead
+// close the connection, if it does not talk to Java nodes and does not recognize the probe.
 var ProbeFrame = question()
 
 func question() string {
@@ -67,16 +67,17 @@ const (
 // address, and the mesh must not.
 var ErrJava = errors.New("a Java node listens there: it uses the JCS protocol, which has one connection each way")
 
-// ErrJavaNotEnabled is returned by Prober.Probe for an address where a Java node may listen, but which
-// the endpoint does not talk to.
+// ErrJavaNotEnabled reports that a Java node may listen at an address, and that this endpoint is
+// not configured to talk to it. It is returned by Prober.Probe, and may be returned by Config.Dial.
 var ErrJavaNotEnabled = errors.New("a Java node listens there, or a process that does not answer: the mesh does not speak to it. " +
 	"Java nodes are dialled where TcpServers names them or discovery finds them; with a cluster secret also AllowUnauthenticatedJCS=true and AllowJCSFrom are needed")
 
 type dialFunc func(ctx context.Context, addr string) (net.Conn, error)
 
-// sendProbe dials addr and sends the probe. If there is no reply, the listener may be a Java node,
-// and the connection is returned. closed then reports whether the listener has already closed it. A
-// nil connection without an error means that the listener is not a Java node.
+// sendProbe dials addr, sends ProbeFrame and waits briefly for a reply. If none arrives, the
+// listener may be a Java node. sendProbe then returns the connection, and closed reports whether
+// the listener has already closed it. A nil connection with a nil error means that the listener is
+// not a Java node.
 func (dial dialFunc) sendProbe(ctx context.Context, addr string) (silent net.Conn, closed bool, err error) {
 	began := time.Now()
 	conn, err := dial(ctx, addr)
@@ -103,9 +104,9 @@ func (dial dialFunc) sendProbe(ctx context.Context, addr string) (silent net.Con
 	return nil, false, nil // the listener replied, or closed without reading everything
 }
 
-// detectFraming reports whether a listener that did not reply to the probe is JCS 3 or 4, by
-// checking whether it closes a half-closed connection. It returns errLateral if a late reply
-// arrives. It always closes conn.
+// detectFraming reports whether a listener that did not reply to the probe is JCS 3 or 4. It closes
+// the sending half of conn: JCS 3 and 4 then close the connection, whereas JCS 1.3 and 2 keep it
+// open. It returns errLateral if a late reply arrives. It always closes conn.
 func detectFraming(ctx context.Context, conn net.Conn) (is bool, err error) {
 	defer conn.Close()
 	half, ok := conn.(interface{ CloseWrite() error })
@@ -131,14 +132,16 @@ func detectFraming(ctx context.Context, conn net.Conn) (is bool, err error) {
 	return false, err
 }
 
-// A Prober keeps the mesh from dialing Java nodes on an endpoint that does not talk to them. It
-// keeps the connection of an unanswered probe open for as long as the listener does, so that a Java
-// node is not probed repeatedly.
+// A Prober is used by an endpoint that does not talk to Java nodes, to keep its mesh from dialing
+// one by mistake. If a probe goes unanswered, the Prober keeps the connection open and blocks the
+// address until the listener replies or closes it. This avoids probing a Java node repeatedly.
 type Prober struct {
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// ExpectsJava reports whether the cluster may contain Java nodes. A nil function means true. If
-	// it returns false, an unanswered probe is given up after silentProbeTime and can be repeated.
-	// Otherwise a connection that was reset only at the remote end would block the address forever.
+	// ExpectsJava reports whether the cluster may contain Java nodes. A nil function means true.
+	//
+	// If it returns false, the connection of an unanswered probe is closed after silentProbeTime,
+	// so that the address can be probed again. Without this timeout, a connection that was reset
+	// only at the remote end would block the address forever.
 	ExpectsJava func() bool
 
 	mu      sync.Mutex // guards what follows
@@ -209,7 +212,9 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	l.mu.Lock()
 	java, tried, answered := l.peers[addr], l.unreachable[addr], l.lateReplies[addr]
 	l.mu.Unlock()
-	// A Lateral node has just replied too late to a probe, and would probably be late again.
+	// If a Lateral node at this address has just replied too late to a probe, let the mesh dial it.
+	// Another probe would probably time out too, and the node would be mistaken for a Java node
+	// again.
 	if java == nil && time.Since(answered) < freshTime {
 		return nil
 	}
@@ -235,10 +240,13 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	return ErrJava
 }
 
-// Recheck closes the connections to presumed Java nodes at addrs, so that they are probed again. It
-// is called with the addresses at which a Lateral node says it listens. A suspended Lateral process
-// is as silent as JCS 1.3, and its late reply may have been lost on a connection that was reset at
-// one end only.
+// Recheck is called with the addresses at which a Lateral node says it listens. If any of them is
+// treated as a Java node without having announced itself, Recheck closes the connection so that the
+// address is probed again.
+//
+// Such a mistake is possible because a suspended Lateral process, like JCS 1.3, does not answer a
+// probe. Its late reply would correct the mistake, but is lost if the connection was reset at one
+// end only.
 func (l *Links) Recheck(addrs []string) {
 	for _, p := range l.list() {
 		p.mu.Lock()
@@ -273,14 +281,14 @@ type probeConn struct {
 	at     time.Time
 }
 
-// detectGeneration returns the JCS generation to use for the peer, and the time at which the peer
-// was found to be listening. It probes the address unless an announcement makes that unnecessary,
-// because a process of another generation may have taken over the address.
+// detectGeneration returns the JCS version to use for the peer, and the time at which the peer was
+// found to be listening. A process of another JCS version may have taken over the address, so it
+// probes the address unless an announcement makes that unnecessary.
 func (p *peer) detectGeneration(ctx context.Context) (g *jcs.Generation, listening time.Time, err error) {
 	p.mu.Lock()
 	g = p.gen
-	// No probe is needed right after an announcement. Nor is it needed for an announced JCS 3 or 4
-	// node, because frames harm no listener.
+	// Skip the probe if the node has only just announced itself. Also skip it if the node announced
+	// itself as JCS 3 or 4, because messages in that format cannot harm whatever listens there.
 	fresh := time.Since(p.announcedAt) < p.l.c.Fresh || g.Framed && !p.announcedAt.IsZero()
 	if p.announcedAt.IsZero() {
 		if g = p.l.c.Gen; p.useOtherStreamGen {
@@ -305,7 +313,8 @@ func (p *peer) detectGeneration(ctx context.Context) (g *jcs.Generation, listeni
 		}
 		a = &probeConn{conn, closed, time.Now()}
 	}
-	// A listener that closes the connection, at once or after a half-close, uses frames.
+	// A listener that closes the connection, at once or after a half-close, is JCS 3 or 4 and
+	// expects length-prefixed frames.
 	is := a.closed
 	if a.closed {
 		a.conn.Close()
@@ -327,7 +336,8 @@ func (a *probeConn) close() {
 	}
 }
 
-// otherStream returns the other unframed generation: JCS 1.3.3 for JCS 2, and otherwise JCS 2.
+// otherStream returns the JCS version to try in place of g, since a probe cannot tell JCS 1.3 from
+// JCS 2. It returns JCS 1.3.3 for JCS 2, and otherwise JCS 2.
 func otherStream(g *jcs.Generation) *jcs.Generation {
 	if g == jcs.JCS2 {
 		return jcs.JCS133
@@ -335,12 +345,12 @@ func otherStream(g *jcs.Generation) *jcs.Generation {
 	return jcs.JCS2
 }
 
-// errStream is returned for a node that does not seem to accept the configured JCS 3 or 4 messages.
-// Lateral does not fall back to an unframed stream, because a paused JCS 3 node looks the same, and
-// a stream header would kill its listener.
+// errStream is returned if JCS 3 or 4 is configured but the node behaves like JCS 1.3 or 2. Lateral
+// does not fall back to the older format. A paused JCS 3 node behaves in the same way, and the
+// older format's stream header would kill its listener.
 var errStream = errors.New("it does not accept messages of JCS 3 or 4, whose classes this node's configuration names: " +
 	"it is a JCS 1.3 or 2 node, or its process is paused; name the classes of its generation (jcs.auxiliary.NAME)")
 
-// freshTime is how long an announcement is trusted to identify the listener at an address. No other
-// JVM can start there in so short a time.
+// freshTime is how long an announcement, or a late reply to a probe, is trusted to identify the
+// listener at an address. No other JVM can start at that address in so short a time.
 const freshTime = 300 * time.Millisecond

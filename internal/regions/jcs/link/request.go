@@ -132,9 +132,9 @@ type requestConn struct {
 	expire  *time.Timer // runs while the connection is idle
 }
 
-// request sends m to the peer and returns the reply, or nil for a miss. It uses a separate
-// connection from the one that carries changes. Changes thus continue to flow meanwhile, and are
-// not interrupted by JCS 2, which closes a connection after replying on it.
+// request sends m to the peer and returns the reply, or nil for a miss. Requests do not use the
+// connection that carries changes, so changes keep flowing during a request. JCS 2 would also close
+// that connection after replying on it.
 func (p *peer) request(ctx context.Context, g *jcs.Generation, m jcs.Message) (javaser.Value, error) {
 	select {
 	case p.requestSlots <- struct{}{}:
@@ -195,7 +195,8 @@ func (a *requestConn) roundTrip(ctx context.Context, m *jcs.Message, c *counters
 		v, err = a.answers.Next()
 	}
 	if err == nil && !stop() {
-		// the reply is complete, but the deadline has made the connection unusable
+		// The reply is complete, but ctx has expired the connection's deadline, so it cannot be
+		// reused.
 		err = os.ErrDeadlineExceeded
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {

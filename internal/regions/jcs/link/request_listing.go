@@ -17,20 +17,23 @@ import (
 )
 
 const (
-	heldTime   = 10 * time.Second // timeout for one node's listing; the node checks every key
-	heldAtOnce = 8                // nodes asked concurrently
-	maxHeld    = 256 << 20        // bytes of keys and values in one listing, for all nodes together
-	costHeld   = 128              // bytes of overhead charged per element
+	// heldTime is the timeout for listing one node. It is long because the node has to check every
+	// key.
+	heldTime   = 10 * time.Second
+	heldAtOnce = 8         // nodes asked concurrently
+	maxHeld    = 256 << 20 // bytes of keys and values in one listing, for all nodes together
+	costHeld   = 128       // bytes of overhead charged per element
 )
 
-// ListHeld lists the keys (cache.Keys) or elements (cache.GetMatching) that each Java node holds in a
-// region. The result has one entry per node, with either its listing or the reason why it could not
-// be asked. An error is returned only for an invalid pattern. Held takes at most about heldTime per
-// heldAtOnce nodes, stops when ctx is canceled, and does not delay changes.
+// ListHeld lists the keys (cache.Keys) or elements (cache.GetMatching) that each Java node holds in
+// a region. The result has one entry per node, with either its listing or the reason why there is
+// none. An error is returned only for an invalid pattern. ListHeld queries up to heldAtOnce nodes
+// in parallel, each with a timeout of heldTime. It stops when ctx is canceled, and does not delay
+// changes.
 //
 // JCS has two suitable requests. GET_KEYSET (JCS 2 and later) returns all keys, and the pattern is
 // applied locally. GET_MATCHING (1.3.3 and later) returns keys with their values, and the Java node
-// matches the pattern against the text of its keys. To list the keys of a 1.3.3 node, Held uses
+// matches the pattern against the text of its keys. To list the keys of a 1.3.3 node, ListHeld uses
 // GET_MATCHING and drops the values. JCS 1.3 supports neither request.
 func (l *Links) ListHeld(ctx context.Context, c cache.Command) ([]cache.JavaHeld, error) {
 	match, err := cache.KeyPattern(c.Pattern)
@@ -61,7 +64,7 @@ func (l *Links) ListHeld(ctx context.Context, c cache.Command) ([]cache.JavaHeld
 	return out, nil
 }
 
-// A memoryBudget limits the total size of the listings that one call of Held collects.
+// A memoryBudget limits the total size of the listings that one call of ListHeld collects.
 type memoryBudget struct {
 	mu   sync.Mutex
 	left int

@@ -14,16 +14,21 @@ import (
 
 // Limits on reading ahead, in bytes.
 //
-// A JCS 3 or 4 node waits one second for a write to complete. It then abandons the connection for
-// good, along with all its unsent changes. Decoding and applying a message takes ten times as long
-// as reading it. So that a busy machine does not block the sender, a separate goroutine reads the
-// connection into a buffer.
+// If a write blocks for one second, a JCS 3 or 4 node abandons the connection for good, along with
+// all its unsent changes. Decoding and applying a message takes ten times as long as reading it, so
+// on a busy machine the socket buffer could fill up and block the sender. To prevent that, a
+// separate goroutine reads the connection into a buffer.
 const (
-	minReadAhead      = 64 << 10 // per connection, regardless of what other connections use
-	maxReadAhead      = 64 << 20 // per connection
-	maxTotalReadAhead = 64 << 20 // all connections of an endpoint, in addition to each one's minReadAhead
+	// minReadAhead is what each connection may buffer, regardless of what other connections use.
+	minReadAhead = 64 << 10
+	maxReadAhead = 64 << 20 // per connection
+	// maxTotalReadAhead limits all connections of an endpoint together. A connection that is below
+	// minReadAhead may exceed it.
+	maxTotalReadAhead = 64 << 20
 
-	minChunkSize = 4 << 10 // what an idle connection keeps allocated
+	// minChunkSize is the size of the smallest read buffer, which an idle connection keeps
+	// allocated.
+	minChunkSize = 4 << 10
 	// maxChunkSize is the size of the largest single read.
 	maxChunkSize = 256 << 10
 )
@@ -134,8 +139,8 @@ func (a *readAheadBuffer) add(p *readChunk, err error) (kept bool) {
 	return kept
 }
 
-// read copies buffered data into b, and waits if there is none. until is the deadline, or zero for
-// no deadline. Only one goroutine may call read.
+// read copies buffered data into b. If there is none, it waits for data or for the given deadline;
+// a zero time means no deadline. Only one goroutine may call read.
 func (a *readAheadBuffer) read(b []byte, until time.Time) (int, error) {
 	var late <-chan time.Time
 	for {
