@@ -12,13 +12,17 @@ import (
 // A Decoder reads values from a Java object stream. It is not safe for concurrent use.
 type Decoder struct {
 	source
-	limits       Limits
-	handles      handleTable
-	depth        int
-	spent        int // bytes of Limits.Memory charged to the current top-level value
-	headerRead   bool
-	thrown       *Exception // the exception that aborted the current value, if any
-	forgottenErr error      // set if the current value refers to a forgotten handle
+	limits  Limits
+	handles handleTable
+	depth   int
+	// spent is the estimated memory, in bytes, used by the current top-level value. Limits.Memory
+	// bounds it.
+	spent      int
+	headerRead bool
+	thrown     *Exception // the exception that aborted the current value, if any
+	// forgottenErr is set if the current value refers back to a value that was evicted to save
+	// memory.
+	forgottenErr error
 	cache        classCache
 }
 
@@ -199,15 +203,16 @@ func (d *Decoder) exception() Value {
 	return nil
 }
 
-// handle assigns the next handle to v.
+// handle assigns v the next handle, the number by which later back references identify it.
 func (d *Decoder) handle(v Value) {
 	if d.charge(costNode) {
 		d.handles.add(v)
 	}
 }
 
-// reference reads a handle and returns the value that it refers to. For a forgotten handle it
-// returns nil and sets d.forgottenErr, so that the rest of the value can still be consumed.
+// reference reads a back reference and returns the value that it refers to. If that value has been
+// evicted to save memory, it returns nil and sets d.forgottenErr. Decoding continues, so that the
+// rest of the enclosing value is still consumed.
 func (d *Decoder) reference() Value {
 	n := d.int32()
 	if d.err != nil {
@@ -278,7 +283,7 @@ func plainASCII(b []byte) bool {
 }
 
 // stringValue reads a string, or a reference to a string, as used for field types and enum
-// constants. what describes the string in error messages.
+// constants. The argument describes the string in error messages.
 func (d *Decoder) stringValue(what string) *String {
 	switch tag := d.byte(); {
 	case d.err != nil:

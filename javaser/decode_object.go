@@ -97,7 +97,9 @@ func (d *Decoder) fields(c *Class) {
 			f.Sig = d.signature()
 		case primitiveSize(f.Type) == 0:
 			d.failf("field %.64q of class %.64q has type %02x", f.Name, c.Name, f.Type)
-		case references: // java.io.ObjectStreamClass.computeFieldOffsets rejects this order too
+		// Primitive fields must precede reference fields.
+		// java.io.ObjectStreamClass.computeFieldOffsets enforces this too.
+		case references:
 			d.failf("field %.64q of class %.64q: a primitive behind a reference", f.Name, c.Name)
 		}
 		list = append(list, f)
@@ -202,7 +204,7 @@ func (d *Decoder) array() Value {
 	}
 	a := &Array{Class: c}
 	d.handle(a)
-	// Charge for the declared length before reading any elements.
+	// Count the declared length against Limits.Memory before reading any elements.
 	n := d.int32()
 	w := primitiveSize(c.elem())
 	cost := costGrown

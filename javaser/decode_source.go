@@ -19,12 +19,12 @@ type source struct {
 	err    error
 }
 
-// minRead is the largest number of contiguous bytes that callers may request from a source with a
-// reader.
+// minRead is the largest number of contiguous bytes that callers may request from a source that
+// reads from an io.Reader.
 const minRead = 16 << 10
 
-// fill makes n bytes available in buf, and reports whether it succeeded. With a reader, n must not
-// exceed minRead.
+// fill makes n bytes available in buf, and reports whether it succeeded. If s reads from an
+// io.Reader, n must not exceed minRead.
 func (s *source) fill(n int) bool {
 	for len(s.buf)-s.at < n {
 		if s.err != nil {

@@ -208,7 +208,8 @@ func (e *Encoder) class(c *Class) error {
 	if c = e.canonicalClass(c); e.writeBackRef(c) {
 		return nil
 	}
-	// Assign the handle at the point where Java's reader does: see [H] in the package comment.
+	// The class must get its handle (its number for back references) at the same point as in Java's
+	// reader. The grammar in the package comment marks that point with [H].
 	var err error
 	if c.Proxy != nil {
 		e.buf = append(e.buf, tcProxyClassDesc)
@@ -302,7 +303,9 @@ func (e *Encoder) object(o *Object) error {
 }
 
 func (e *Encoder) part(o *Object, p *Part) error {
-	if o.Class != nil && o.Class.Flags&Externalizable != 0 { // readers check this flag only on the object's own class
+	// Check the object's class rather than p.Class, because readers look for Externalizable only
+	// there.
+	if o.Class != nil && o.Class.Flags&Externalizable != 0 {
 		return e.custom(p.Custom)
 	}
 	if prim, refs := p.Class.sizes(); prim != len(p.Prim) || refs != len(p.Refs) {

@@ -28,12 +28,16 @@ const (
 // classes, region names and keys that the application reuses are pinned early, and cached values
 // are evicted.
 type handleTable struct {
-	blocks []*[blockSize]Value // a block is nil once all its handles are forgotten
-	n      int                 // number of handles assigned
-	spare  *[blockSize]Value   // an empty block for reuse, or nil
+	// blocks holds the values, indexed by handle. A block is nil once all its values have been
+	// evicted.
+	blocks []*[blockSize]Value
+	n      int               // number of handles assigned
+	spare  *[blockSize]Value // an empty block for reuse, or nil
 
-	values       []handleSpan  // the top-level values still in blocks, oldest first
-	shortStrings map[int]Value // short strings and classes that have survived stage 2, by handle
+	values []handleSpan // the top-level values still in blocks, oldest first
+	// shortStrings holds, by handle, the classes and short strings that remain of evicted top-level
+	// values.
+	shortStrings map[int]Value
 	shortOrder   []int         // handles of shortStrings, oldest first; some may have been pinned since
 	pins         map[int]Value // entries that are never evicted, by handle
 	keptCost     int           // estimated bytes held by values and shortStrings
@@ -45,14 +49,20 @@ type handleTable struct {
 type handleSpan struct {
 	first, end int
 	cost       int
-	stripped   bool // only strings and classes are left (eviction stage 1)
+	// stripped is true if the span's values have been evicted, except for classes and strings of up
+	// to maxText bytes.
+	stripped bool
 }
 
 const (
-	costPin        = 80      // bytes per entry of the shortStrings and pins maps
-	costHandleSlot = 16      // bytes per slot of a block, whether in use or not
-	maxText        = 1 << 10 // longest string, in bytes, that survives eviction stage 1
-	maxKey         = 64      // longest string, in bytes, that survives eviction stage 2
+	costPin        = 80 // bytes per entry of the shortStrings and pins maps
+	costHandleSlot = 16 // bytes per slot of a block, whether in use or not
+	// maxText is the longest string, in bytes, that survives the first stage of eviction (see
+	// handleTable).
+	maxText = 1 << 10
+	// maxKey is the longest string, in bytes, that survives the second stage of eviction, because
+	// it may be a cache key.
+	maxKey = 64
 )
 
 func (h *handleTable) add(v Value) {
@@ -70,9 +80,9 @@ func (h *handleTable) add(v Value) {
 // set replaces the value of a handle that has already been assigned.
 func (h *handleTable) set(i int, v Value) { h.blocks[i/blockSize][i%blockSize] = v }
 
-// get returns the value of handle i, or nil if it has been forgotten. known is false if the handle
-// was never assigned. A handle from an earlier top-level value is pinned, because it is likely to
-// be used again.
+// get returns the value of handle i, or nil if it has been evicted. known is false if the handle
+// was never assigned. If the handle belongs to an earlier top-level value, get protects it from
+// eviction, because it is likely to be used again.
 func (h *handleTable) get(i int) (v Value, known bool) {
 	if i < 0 || i >= h.n {
 		return nil, false
@@ -132,8 +142,9 @@ func standaloneCost(v Value) (cost int, ok bool) {
 	return 0, false
 }
 
-// finishValue records the end of a top-level value that uses cost bytes, and evicts older entries
-// if the table exceeds limit. It returns false if the pinned entries alone exceed limit.
+// finishValue records the end of a top-level value, given its memory cost in bytes. It evicts older
+// entries if the table's total cost exceeds limit. It returns false if the pinned entries, which
+// cannot be evicted, exceed limit on their own.
 func (h *handleTable) finishValue(cost, limit int) bool {
 	if h.n > h.start {
 		cost += costHandleSlot * (h.n - h.start)
@@ -175,8 +186,9 @@ func (h *handleTable) strip(s *handleSpan) {
 	}
 }
 
-// evictOldest removes the oldest top-level values until keptCost is at most enough, but never the
-// newest value. Their classes and strings of up to maxKey bytes move to shortStrings.
+// evictOldest removes the oldest top-level values until keptCost has dropped to the given target.
+// It never removes the newest value. The classes of a removed value, and its strings of up to
+// maxKey bytes, move to shortStrings.
 func (h *handleTable) evictOldest(enough int) {
 	gone := 0
 	for ; gone < len(h.values)-1 && h.keptCost > enough; gone++ {

@@ -62,7 +62,8 @@ const (
 	maxSupers         = 64       // superclasses per class; even Swing classes have only nine
 	maxFields         = 4096     // fields per class; the class file format allows 65,535
 	initialAllocLimit = 64 << 10 // bytes allocated for a declared length before its data arrives
-	// nesting depth when encoding; back references can make a graph deeper than its stream
+	// maxDepth limits the nesting depth when encoding. It exceeds DefaultDepth because back
+	// references can make a decoded value deeper than the nesting in its stream.
 	maxDepth = 1 << 10
 )
 
@@ -73,7 +74,8 @@ const (
 	costPart  = 112
 	costField = 48
 	costSlot  = 16 // a reference
-	// a reference in a growing slice, which may have twice the capacity needed
+	// costGrown is the cost of a reference in a growing slice, which may have twice the capacity
+	// needed.
 	costGrown = 32
 )
 

@@ -18,10 +18,10 @@ type Map []Entry
 // An Entry is one key of a Map with its value.
 type Entry struct{ Key, Value any }
 
-// workBudget returns how many values Plain and Hash may visit, plus bytes Hash may hash, for a
-// stream of size bytes. It is several times what a stream without back references needs. The limit
-// is necessary because a short stream can expand exponentially, for example with nested lists that
-// each contain the next list twice.
+// workBudget returns how much work Plain and Hash may do on a value, given the length of its
+// stream. Visiting a value costs one unit, and so does hashing a byte. The budget is several times
+// what a stream without back references needs. It is necessary because a short stream can expand
+// exponentially, for example with nested lists that each contain the next list twice.
 func workBudget(size int) int { return 4*size + 1<<10 }
 
 // Plain converts a value made of JDK classes to an ordinary Go value: nil, string, bool, int8 to
@@ -171,7 +171,8 @@ func (o *Object) part(class string) *Part {
 	return nil
 }
 
-// block returns the block at the start of the named class's custom data, or nil.
+// block returns the raw bytes at the start of what the named class's writeObject or writeExternal
+// method wrote, or nil.
 func (o *Object) block(class string) []byte {
 	if p := o.part(class); p != nil && len(p.Custom) > 0 {
 		b, _ := p.Custom[0].(Block)
@@ -180,9 +181,9 @@ func (o *Object) block(class string) []byte {
 	return nil
 }
 
-// custom finds the first block in the named class's custom data. It returns the int32 at offset at
-// of that block, and the values after the block. JDK collections write their size and elements this
-// way.
+// custom reads the size and elements that a JDK collection's writeObject method wrote for the named
+// class. The size is the int32 at the given byte offset in the first block of raw data. The
+// elements are the values after that block.
 func (o *Object) custom(class string, at int) (n int, list []Value) {
 	p := o.part(class)
 	if p == nil {
@@ -253,8 +254,8 @@ func everySecond(list []Value) (out []Value) {
 
 // collectionItems returns the kind and contents of a JDK collection that is not a wrapper.
 func collectionItems(o *Object) (kind string, list []Value, ok bool) {
-	// Each class has its own layout. n is the declared number of entries, and each is the number of
-	// values per entry.
+	// Each class has its own layout. The cases set n to the declared number of entries, and the
+	// variable "each" to the number of values per entry (2 for maps).
 	n, each := 0, 1
 	switch name := o.Class.Name; name {
 	case "java.util.ArrayList":

@@ -15,7 +15,7 @@ func (a *Attributes) Cache() cache.Attributes {
 }
 
 // AttributesOf converts the attributes of a cached element to JCS attributes. The creation time is
-// the wall-clock part of the element's stamp.
+// the wall-clock time of the element's version (e.Stamp).
 func AttributesOf(e *cache.Element) *Attributes {
 	a := e.PlainAttr()
 	return &Attributes{Eternal: a.Eternal, Lateral: a.Lateral, Remote: a.Remote, Spool: a.Spool, MaxLife: a.MaxLife, MaxIdle: a.MaxIdle,

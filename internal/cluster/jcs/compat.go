@@ -4,9 +4,10 @@ package jcs
 
 import "lateral/javaser"
 
-// KeyAsWritten converts a Java key to the cache key that releases up to 173fc03f use. A key object
-// is serialized as it was received, with its shared references, instead of in canonical form. The
-// results have the same meaning as in KeyOf.
+// KeyAsWritten converts a Java key to the cache key under which releases up to 173fc03f stored it.
+// Those releases serialized a key object as it was received, including its back references, whereas
+// KeyOf uses a canonical form. If v refers to an entire JCS group, whole is true and key is the
+// group's name.
 func KeyAsWritten(v javaser.Value) (key string, whole bool, err error) {
 	return keyOf(v, func(object javaser.Value) (string, error) {
 		stream, err := javaser.Encode(object)

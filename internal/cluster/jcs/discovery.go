@@ -18,8 +18,8 @@ type Kind uint8
 // The kinds of discovery message (UDPDiscoveryMessage.BroadcastType in JCS).
 const (
 	Passive Kind = iota // announces the sender and its regions
-	// Request asks other nodes to announce themselves. Generations other than 1.3 and 4 reply only
-	// if the request lists regions.
+	// Request asks other nodes to announce themselves. JCS 1.3.3, 2 and 3 reply only if the request
+	// lists regions.
 	Request
 	Withdrawal // REMOVE: the sender leaves; not in JCS 1.3
 )
@@ -45,16 +45,16 @@ const (
 type Packet struct {
 	Gen  *Generation
 	Kind Kind
-	// JCS 1.3 dials this host; later generations dial the datagram's source address
+	// Host is the address that JCS 1.3 nodes dial. Later versions dial the datagram's source
+	// address.
 	Host string
-	// the sender's TCP port, or the multicast group's port in a REQUEST without regions
+	// Port is the sender's TCP port. In a REQUEST without regions it is the multicast group's port.
 	Port      int
 	Requester int64
 	Regions   []string // the regions that use the announced lateral auxiliary
 }
 
-// Encode serializes the packet as a datagram. The serializer s is applied only for the framed
-// generations, JCS 3 and 4.
+// Encode serializes the packet as a datagram. The serializer s is applied only for JCS 3 and 4.
 func (p *Packet) Encode(s *Serializer) ([]byte, error) {
 	if p.Kind > Withdrawal || p.Gen == JCS13 && p.Kind == Withdrawal {
 		return nil, fmt.Errorf("%s does not exist in JCS %s", p.Kind, p.Gen.Name)
@@ -86,14 +86,14 @@ func (p *Packet) Encode(s *Serializer) ([]byte, error) {
 	return s.Seal(nil, b)
 }
 
-// DecodePacket reads the message at the start of a datagram; rest is what follows it, which
-// JCS ignores.
+// DecodePacket reads the message at the start of a datagram. It also returns the bytes that follow
+// the message, which JCS ignores.
 func DecodePacket(b []byte, s *Serializer) (p *Packet, rest []byte, err error) {
 	if len(b) > maxPacket {
 		return nil, nil, fmt.Errorf("%w: a datagram of %d bytes", ErrProtocol, len(b))
 	}
-	// A datagram that starts with the Java stream header is not wrapped, even if a serializer is
-	// configured.
+	// A datagram that starts with the Java stream header is neither compressed nor encrypted, even
+	// if a serializer is configured.
 	if !bytes.HasPrefix(b, []byte(streamHead)) && !s.Standard() {
 		if b, rest, err = s.openPacket(b); err != nil {
 			return nil, nil, err
@@ -113,8 +113,9 @@ func DecodePacket(b []byte, s *Serializer) (p *Packet, rest []byte, err error) {
 	return p, rest, err
 }
 
-// openPacket decompresses or decrypts a datagram. rest, the bytes that follow the message, is
-// returned only for compression, where the end of the wrapped data can be detected.
+// openPacket decompresses or decrypts a datagram. For a compressed datagram it also returns the
+// bytes that follow the message. For an encrypted one rest is nil, because the end of the
+// ciphertext cannot be detected.
 func (s *Serializer) openPacket(b []byte) (stream, rest []byte, err error) {
 	if !s.Compress {
 		stream, err = s.Open(b)

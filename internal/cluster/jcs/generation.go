@@ -12,14 +12,19 @@ import (
 // A Generation describes one version of the JCS protocol. Two generations can talk to each other
 // only if they use the same root Java package.
 type Generation struct {
-	Name   string // "1.3", "1.3.3", "2", "3", "4"
-	Family string // as shown in the status: "jcs-1.3" for both versions of 1.3
+	Name string // "1.3", "1.3.3", "2", "3", "4"
+	// Family is the version as shown in the status, such as "jcs-2". JCS 1.3 and 1.3.3 share
+	// "jcs-1.3".
+	Family string
 	Root   string // the root Java package, such as "org.apache.jcs"
-	Framed bool   // each message has a length and its own stream; otherwise there is one stream per connection
+	// Framed is true if each message is a separate Java stream with a length prefix (JCS 3 and 4).
+	// Otherwise the whole connection is one Java stream.
+	Framed bool
 
-	// ResetEvery is the number of messages after which Lateral resets an unframed stream. JCS 1.3
-	// resets its own streams in the same way. JCS 2 never sends a reset but accepts one, and
-	// without resets would keep every received message in memory.
+	// ResetEvery is the number of messages after which Lateral sends a stream reset, which lets the
+	// receiver forget the objects sent so far. It applies only if Framed is false. JCS 1.3 resets
+	// its own streams in the same way. JCS 2 never sends a reset but accepts one, and without
+	// resets would keep every received message in memory.
 	ResetEvery int
 
 	usesEnums                                              bool // commands and discovery kinds are Java enums, not ints
@@ -60,8 +65,8 @@ const (
 	tHolder = "engine.ElementAttributes$LastAccessHolder"
 )
 
-// The serialVersionUIDs, taken from the JCS sources. Several generations share each of them. Enums
-// and the records of JCS 4 have no UID, and are written with 0.
+// The serialVersionUIDs, taken from the JCS sources. Most are the same in several JCS versions.
+// Enums and the records of JCS 4 have no UID, and are written with 0.
 const (
 	uidDescriptor = 5268222498076063575
 	uidElement    = -6062305728297627263
@@ -69,7 +74,7 @@ const (
 	uidHolder     = 3995308126685776408
 	uidAttrName   = 1586079686300744198
 	uidGroup      = 4626368486444860133
-	uidDiscovery0 = -5332377899560951794 // 1.3
+	uidDiscovery0 = -5332377899560951794 // the discovery message of JCS 1.3
 	uidDiscovery  = -5332377899560951793
 )
 
@@ -104,8 +109,8 @@ type generationSpec struct {
 	attrName, group, pkt []fieldSpec
 }
 
-// The generations. JCS 1.3 and 1.3.3 can read each other's connections, but not each other's
-// discovery messages.
+// The supported JCS versions. JCS 1.3 and 1.3.3 can read each other's connections, but not each
+// other's discovery messages.
 var (
 	JCS13 = newGeneration(generationSpec{name: "1.3", family: "jcs-1.3", root: "org.apache.jcs", reset: 70,
 		discovery: "auxiliary.lateral.socket.tcp.discovery.UDPDiscoveryMessage", discoveryUID: uidDiscovery0, attrUID: uidAttrName, groupUID: uidGroup,
@@ -166,8 +171,8 @@ func newGeneration(t generationSpec) *Generation {
 	return g
 }
 
-// typeSignature returns the JVM signature of a class, such as "Ljava/lang/String;". It interns the
-// result in known.
+// typeSignature returns the JVM signature of a class, such as "Ljava/lang/String;". The known map
+// caches the results, so that each class has a single signature object.
 func (g *Generation) typeSignature(known map[string]*javaser.String, class string) *javaser.String {
 	if !strings.HasPrefix(class, "java.") {
 		class = g.Root + "." + class

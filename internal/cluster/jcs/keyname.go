@@ -65,8 +65,8 @@ func KeyName(key string) (name string, ok bool) {
 	return name, len(name) <= cache.MaxKey && NamedKey(name) == key
 }
 
-// NamedKey converts a name returned by KeyName back to the key. Text that begins with NUL is not a
-// name and is returned unchanged.
+// NamedKey converts a name returned by KeyName, such as java:Integer:42, back to the key. Any other
+// text is returned unchanged.
 func NamedKey(name string) string {
 	if rest, ok := strings.CutPrefix(name, stringMark); ok && looksLikeKeyName(rest) {
 		return rest
@@ -77,8 +77,8 @@ func NamedKey(name string) string {
 	return name
 }
 
-// looksLikeKeyName reports whether NamedKey would map text to a different key, in which case a
-// String with this text needs escaping.
+// looksLikeKeyName reports whether text has the form of a generated key name, such as
+// java:Integer:42 or java:String:java:Integer:42. A String key with such a text needs escaping.
 func looksLikeKeyName(text string) bool {
 	for ok := true; ok; {
 		text, ok = strings.CutPrefix(text, stringMark)
@@ -120,7 +120,8 @@ func parseKeyName(name string) (key string, ok bool) {
 // streamClass returns the name of the first class in a stream, or "object" for streams that
 // start with something else.
 func streamClass(stream string) string {
-	// magic and version, the value's tag, classTag, and the length of the class name
+	// head is the offset of the class name. It follows the magic and version (4 bytes), the value's
+	// tag (1), classTag (1) and the length of the name (2).
 	const head = 8
 	if len(stream) < head || stream[5] != classTag {
 		return "object"

@@ -4,9 +4,9 @@ package jcs
 
 import "math/rand/v2"
 
-// observerMark fills the upper 32 bits of an observer's requester ID. It cannot collide with the
-// IDs of Java nodes, which are sign-extended 32-bit numbers. Lateral nodes have random IDs, and
-// draw again in the 1 in 2^32 case that theirs starts with this mark.
+// observerMark is the upper 32 bits of the requester ID of an observer (a listen-only Lateral
+// node). It cannot occur in the IDs of Java nodes, which are sign-extended 32-bit numbers. Other
+// Lateral nodes choose a random ID, and choose again if it happens to start with this mark.
 const observerMark = 0x4c415442 // "LATB"
 
 // ObserverID returns a random requester ID for an observer, a node that receives changes but never

@@ -26,7 +26,7 @@ var Types = []string{"string", "int", "long", "short", "byte", "double", "float"
 // Limits for JSON input, which takes far more memory as Java objects than as text.
 const (
 	MaxJSON = 16 << 20 // bytes: a quarter of the maximum value size
-	// values in one document, which take about 50 MB while they are converted
+	// maxJSONItems limits the values in one document. This many take about 50 MB during conversion.
 	maxJSONItems = 1 << 17
 	maxJSONDepth = 64 // a quarter of a Java stream's nesting limit (javaser.DefaultDepth)
 )
@@ -34,12 +34,13 @@ const (
 // ErrText is wrapped by the errors of Parse.
 var ErrText = errors.New("not the text of such a value")
 
-// Parse converts text to a Java value of the type kind, which must be listed in Types. Text is the
-// inverse. A date may also be given in milliseconds since 1970, and a duration in Go's format.
+// Parse converts text to a Java value. The kind argument selects the Java type, and must be listed
+// in Types. The function Text does the reverse. A date may also be given in milliseconds since
+// 1970, and a duration in Go's format.
 //
-// Lists, sets and maps are given as JSON. There, a number without a decimal point or exponent
-// becomes an Integer, or a Long if it is too large. Any other number becomes a Double. Duplicate
-// map keys and set members are rejected.
+// Lists, sets and maps are given as JSON. A JSON number without a decimal point or exponent becomes
+// an Integer, or a Long if it is too large. Any other number becomes a Double. Duplicate map keys
+// and set members are rejected.
 func Parse(kind, text string) (cache.Value, error) {
 	if !slices.Contains(Types, kind) {
 		return cache.Value{}, fmt.Errorf("%w: there is no type %.40q; there are %s", ErrText, kind, strings.Join(Types, ", "))
@@ -66,7 +67,8 @@ func Parse(kind, text string) (cache.Value, error) {
 	return Make(p)
 }
 
-// parsePlain converts text to the Go value that Make turns into the Java type kind.
+// parsePlain converts text to a Go value for Make. The kind argument is the name of the wanted Java
+// type, from Types.
 func parsePlain(kind, text string) (any, error) {
 	switch kind {
 	case "boolean":

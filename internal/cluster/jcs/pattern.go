@@ -43,8 +43,8 @@ func NewPattern(text string) (*Pattern, error) {
 	return nil, fmt.Errorf("%w: %w", ErrPattern, err)
 }
 
-// Match reports whether the whole text matches the pattern. It returns an error if matching takes
-// longer than within.
+// Match reports whether the whole text matches the pattern. It returns an error if matching exceeds
+// the given timeout.
 func (p *Pattern) Match(text string, within time.Duration) (bool, error) {
 	p.re.MatchTimeout = within
 	return p.re.MatchString(text)
@@ -59,7 +59,8 @@ func translatePattern(p string) (string, error) {
 	// groups holds the position in out of each open parenthesis.
 	var groups []int
 	for i := 0; i < len(p); {
-		// Find the length n of the next token, and track where the current atom starts.
+		// Find the length n of the next token. Also track the start of the last item that a
+		// quantifier could apply to.
 		n, quantifier := 1, false
 		switch c := p[i]; {
 		case strings.HasPrefix(p[i:], `\Q`):

@@ -8,9 +8,9 @@ import (
 	"lateral/cache"
 )
 
-// KeyEscape is prepended to Redis keys that are invalid or have a special meaning in JCS: keys that
-// are empty, begin with NUL, or end with the separator that turns a removal into a removal by
-// prefix.
+// KeyEscape is prepended to Redis keys that cannot be stored as they are: keys that are empty,
+// begin with NUL, or end with ":". JCS treats the removal of a key that ends with ":" as the
+// removal of all keys with that prefix.
 const KeyEscape = "\x00s"
 
 // ClientKey converts the key under which an element is stored to the key that Redis clients see. ok

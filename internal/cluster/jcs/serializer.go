@@ -66,7 +66,7 @@ func NewSerializer(class, preSharedKey, transformation string) (Serializer, erro
 	return Serializer{}, fmt.Errorf("serializer %q does not exist in JCS", class)
 }
 
-// Standard reports whether streams are not wrapped at all.
+// Standard reports whether s is the StandardSerializer, which neither compresses nor encrypts.
 func (s *Serializer) Standard() bool { return !s.Compress && s.Key == "" }
 
 // Seal compresses or encrypts stream and appends the result to dst. It is not safe for concurrent
@@ -151,8 +151,8 @@ func (s *Serializer) String() string {
 	return "StandardSerializer"
 }
 
-// Open unwraps a stream wrapped by Seal or by Java. Streams that decompress to more than
-// MaxFrame are refused.
+// Open decompresses or decrypts a stream produced by Seal or by a Java node. Streams that
+// decompress to more than MaxFrame bytes are refused.
 func (s *Serializer) Open(b []byte) ([]byte, error) { return s.open(b, MaxFrame) }
 
 func (s *Serializer) open(b []byte, most int64) ([]byte, error) {

@@ -41,8 +41,8 @@ func (e *SkippedError) Unwrap() error { return e.Err }
 // peerLimits applies to all streams from peers. It denies classes that are typical of
 // deserialization attacks. JCS 2 to 4 deny the first three by default
 // (jcs.serialization.class.blacklist), and the other two are similar. JCS 1.3 denies none, so
-// without this list it could receive such objects through Lateral, in the reply to a get or over
-// the bridge.
+// without this list Lateral could pass such objects to it, in the reply to a get or in a change
+// relayed from another JCS version.
 var peerLimits = javaser.Limits{Deny: []string{
 	"org.codehaus.groovy.runtime.", "org.apache.commons.collections.functors.", "org.apache.xalan",
 	"org.apache.commons.collections4.functors.", "com.sun.org.apache.xalan.",
@@ -58,17 +58,20 @@ func LooksLikeJCS(head [4]byte) bool {
 // A Reader reads messages from a connection of any generation. It must be used by one
 // goroutine only.
 type Reader struct {
-	in     *bufio.Reader    // nil on an unframed connection
-	frames *javaser.Decoder // decodes each frame; nil on an unframed connection
-	// stream decodes an unframed connection. It is nil if the connection uses frames.
+	// in buffers a connection that uses length-prefixed frames. It is nil for JCS 1.3 and 2.
+	in     *bufio.Reader
+	frames *javaser.Decoder // frames decodes each frame. It is nil for JCS 1.3 and 2.
+	// stream decodes a connection that is one long Java stream (JCS 1.3 and 2). It is nil if the
+	// connection uses frames.
 	stream *javaser.Decoder
 	ser    Serializer
 	buf    []byte
 }
 
-// NewReader returns a Reader for the messages that a peer sends on a connection that it has dialed.
-// head holds the bytes already read from conn, and must include the first four, which distinguish a
-// stream from frames. s is used to unwrap frames.
+// NewReader returns a Reader for the messages on an incoming connection. head holds the bytes
+// already read from conn. It must include the first four, which show whether the connection is one
+// Java stream (JCS 1.3 and 2) or a series of frames (JCS 3 and 4). s decompresses or decrypts the
+// frames.
 func NewReader(conn io.Reader, head []byte, s Serializer) *Reader {
 	in := io.MultiReader(bytes.NewReader(head), conn)
 	if len(head) >= 4 && string(head[:4]) == streamHead {
@@ -77,7 +80,7 @@ func NewReader(conn io.Reader, head []byte, s Serializer) *Reader {
 	return &Reader{in: bufio.NewReaderSize(in, 64<<10), frames: javaser.NewBytesDecoder(nil, peerLimits), ser: s}
 }
 
-// Framed reports whether each message is a frame.
+// Framed reports whether each message is a length-prefixed frame, as in JCS 3 and 4.
 func (r *Reader) Framed() bool { return r.stream == nil }
 
 // Next returns the next message. It returns io.EOF if the connection closes between two messages.
@@ -172,7 +175,8 @@ type Writer struct {
 	out        []byte
 }
 
-// NewWriter returns a Writer for generation g; s wraps frames.
+// NewWriter returns a Writer for JCS version g. For JCS 3 and 4, s compresses or encrypts each
+// message.
 func NewWriter(g *Generation, s Serializer) *Writer {
 	return &Writer{g: g, reset: g.ResetEvery, ser: s, enc: javaser.NewEncoder(), names: map[string]*javaser.String{}}
 }
@@ -255,8 +259,9 @@ func appendFrame(dst []byte, enc *javaser.Encoder, v javaser.Value, s *Serialize
 	return dst, nil
 }
 
-// AppendReply appends the reply to a request to dst. v is an element, a map, a set, or nil, which
-// every generation accepts as a miss. On an unframed connection each reply is a separate stream.
+// AppendReply serializes the reply v and appends it to dst. v is an element, a map or a set, or nil
+// for a miss. If framed is true the reply is a length-prefixed frame, and otherwise a complete Java
+// stream.
 func AppendReply(dst []byte, framed bool, s *Serializer, v javaser.Value) ([]byte, error) {
 	if framed {
 		return appendFrame(dst, javaser.NewEncoder(), v, s)

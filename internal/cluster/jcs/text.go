@@ -15,10 +15,9 @@ import (
 	"lateral/javaser"
 )
 
-// minText is the text length in bytes that Text allows for any value, however short its stream.
-// Beyond that, the text may be eight times the size of the stream, up to cache.MaxValue. The limit
-// is needed because a short stream can use back references to repeat one large string thousands of
-// times.
+// minText is the lowest limit, in bytes, on the output of Text. The limit is eight times the size
+// of the serialized value, but at least minText and at most cache.MaxValue. It is needed because a
+// short stream can use back references to repeat one large string thousands of times.
 const minText = 1 << 20
 
 // Text converts a value to text, for interfaces that support only strings. Parse is the inverse.

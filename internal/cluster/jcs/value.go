@@ -13,9 +13,9 @@ import (
 	"lateral/javaser"
 )
 
-// ValueOf converts a Java value to a cache value. A String is stored as its text and a byte[] as
-// its bytes. Anything else is stored as a self-contained Java stream, which Read and Tree can
-// decode.
+// ValueOf converts a Java value to a cache value. A String that is valid Unicode is stored as its
+// text, and a byte[] as its bytes. Anything else is stored as a self-contained Java stream, which
+// Read and Tree can decode.
 func ValueOf(v javaser.Value) (cache.Value, error) {
 	switch v := v.(type) {
 	case *javaser.String:
@@ -64,8 +64,9 @@ func javaOf(v cache.Value, l javaser.Limits) (javaser.Value, error) {
 	return nil, ErrForm
 }
 
-// Read converts a value to a plain Go value, as described at javaser.Plain. ok is false for objects
-// of classes that javaser.Plain does not support.
+// Read converts a serialized Java value to a plain Go value, as described at javaser.Plain. ok is
+// false for objects of classes that javaser.Plain does not support. A value in any other form,
+// including text, is returned as a []byte.
 func Read(v cache.Value) (p any, ok bool) {
 	if v.Form != cache.FormJava {
 		return []byte(v.Bytes), true
@@ -78,7 +79,8 @@ func Read(v cache.Value) (p any, ok bool) {
 }
 
 // Make converts a Go value of a type that javaser.Of accepts to a cache value. A string is stored
-// as text, and a []byte as a Java byte[]. Read is the inverse.
+// as text, and a []byte as a Java byte[]. Read converts the value back, but returns text as a
+// []byte.
 func Make(p any) (cache.Value, error) {
 	j, err := javaser.Of(p)
 	if err != nil {
@@ -113,8 +115,8 @@ func Hash(v cache.Value) (int32, bool) {
 	return javaser.Hash(j, len(v.Bytes))
 }
 
-// kindObject is the cache.JavaKey kind for keys that are not boxed primitives. The text of such a
-// key is its serialized stream.
+// kindObject is the type code in cache.JavaKey for keys that are neither Strings nor boxed
+// primitives. Such a key is stored as its serialized stream.
 const kindObject = javakey.Kind
 
 // boxKinds maps the class of each boxed primitive to its cache.JavaKey kind.
