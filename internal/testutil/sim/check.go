@@ -57,7 +57,7 @@ func (c *cluster) noteLive(l *incarnation, region, key string, at cache.Stamp, b
 	switch {
 	case (at.Before(before.live) || at.Compare(before.gone) <= 0) && c.forgotten(region, key, at, before):
 	case at == before.gone && c.mayHaveEnded(region, key): // another node extended the TTL
-	// dropped after a restart, then received back from a peer
+	// The node dropped the value after a restart, and then received it back from a peer.
 	case at == before.gone && l.restored != nil && c.doubted(region, at):
 	case at.Before(before.live):
 		c.reportViolationLocked("never back: %s holds %s of %s at %s, after %s", l, key, region, at, before.live)

@@ -120,7 +120,7 @@ func (s *survivalRun) excuseNewPrimary(primary *survivalHost, v *view.View) {
 			return false
 		}
 		isLate := h.life.began > primary.life.began+shortPersistWait && s.now() < h.life.began+s.p.Set.Load+pauseForExit
-		// a host that started late and is still loading counts as unreachable
+		// A host that started late and is still loading counts as unreachable.
 		return h == primary || (!h.hasBadLinks() && !primary.hasBadLinks() && !isLate)
 	})
 	age := s.now() - primary.life.began

@@ -177,7 +177,7 @@ func (c *cluster) checkItem(it *item, views []*dataView) {
 		mayBeOver, isOver := it.isOver(v, isDue(prolonged, v))
 		var why string
 		switch {
-		// only a single host guarantees this; peers apply changes one by one
+		// Transactions are atomic only on a single host, because peers apply changes one by one.
 		case found > 0 && found < len(it.parts) && c.p.Nodes == 1:
 			why = "has a part of the transaction"
 		case found < len(it.parts) && isDue(written, v) && !it.removed.mayPrecede(v) && !mayBeOver:

@@ -43,7 +43,7 @@ func (s *survivalRun) observeVotes() {
 		return
 	}
 	stopping := s.whereLocked(func(h *survivalHost) bool { return h.stopping })
-	// without a serving primary, a pending ballot may still hold a view with fewer voters
+	// Without a serving primary, a pending ballot may still hold a view with fewer voters.
 	serving := s.whereLocked(func(h *survivalHost) bool { return h.runs() && h.life.isPrimary() })
 	if len(stopping) == 0 && len(serving) > 0 && len(s.newest.Voters()) == len(s.newest.Hosts) {
 		s.handedOver = false
@@ -120,7 +120,7 @@ func (s *survivalRun) checkRecovery() {
 		s.up(h, "own", "same")
 	}
 	s.observe()
-	// retire removed hosts, even if a replaced disk has forgotten the removal
+	// Retire removed hosts, even if a replaced disk has forgotten the removal.
 	s.incomplete()
 	// Decide before waiting whether the cluster has to recover without an operator.
 	due := len(s.mustServe()) > 0

@@ -102,7 +102,7 @@ func (c *cluster) due(w, read *Op) bool {
 	}
 	overdue := read.call > w.ret+c.p.Set.LinkTimeout+reconnect
 	switch {
-	// without Acks=linked, only writes from before the reader's start are required
+	// Without Acks=linked, only writes from before the reader's start are required.
 	case !linked:
 		return len(c.p.Sick) == 0 && w.ret < read.life.began
 	case len(c.p.Sick) == 0:

@@ -192,7 +192,7 @@ func (c *cluster) checkMembers(l *incarnation, region, key string, e cache.Eleme
 		case slices.ContainsFunc(changes, explains):
 		case there:
 			c.reportViolationLocked("no resurrection: %s holds a version of %s of %s that was replaced or removed", l, add.value, key)
-		// removing a hash may also remove fields written later
+		// Removing a hash may also remove fields written later.
 		case c.mustSurvive(add) && (key != "c:hash" || !slices.ContainsFunc(changes, (*Op).removes)):
 			c.reportViolationLocked("no loss: %s has no %s of %s; there was %s", l, add.value, key, add)
 		}

@@ -161,7 +161,7 @@ func (a *application) writeImpatiently() {
 // terminated. Otherwise it returns 0.
 func (c *cluster) endedPrimary() (ended cache.NodeID) {
 	c.mu.Lock()
-	// includes nodes that are shutting down
+	// Nodes that are shutting down count as running.
 	running := slices.DeleteFunc(slices.Clone(c.lives), func(l *incarnation) bool { return l.out.dead.Load() })
 	c.mu.Unlock()
 	for _, l := range running {

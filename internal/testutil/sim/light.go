@@ -61,7 +61,7 @@ func (m *maker) lightTrouble() (lasts time.Duration) {
 	default:
 		m.add(m.span, "break", "light")
 	}
-	// the next primary must then wait out a lease that its predecessor granted
+	// The next primary must then wait out a lease that its predecessor granted.
 	if m.chance(30) {
 		m.add(m.span+m.between(0, time.Second), "end", "primary", m.oneOf("stop", "exit"), lasts/4)
 	}

@@ -161,7 +161,7 @@ func (c *cluster) checkExclusion(o *Op) {
 	if before == nil || before.Verb != "lock" || before.life != o.life {
 		return
 	}
-	// a write in progress, whose stamp is still unknown, may lie between them
+	// A write in progress, whose stamp is still unknown, may lie between the two grants.
 	running := slices.ContainsFunc(c.ops, func(w *Op) bool {
 		return w != o && w.ret == 0 && w.region() == o.region() && (w.puts() || w.removes()) && covers(w.key(), o.key())
 	})

@@ -34,7 +34,7 @@ func (c *cluster) diverge(busy, other *incarnation, lasts time.Duration) {
 	time.Sleep(began + lasts - c.now())
 
 	c.mu.Lock()
-	// reconnecting allows different waits than the partition, so start a new episode
+	// Reconnecting allows different waits than the partition, so start a new episode.
 	c.ordered.open.to = c.now()
 	c.ordered.open = nil
 	c.mu.Unlock()

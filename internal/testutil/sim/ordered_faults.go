@@ -200,7 +200,7 @@ func (c *cluster) cut(l *incarnation, others []*incarnation, s Step) {
 		side, others = append(side, others[0]), others[1:]
 		sick = side
 	}
-	// any host may wait while the primary's links flap
+	// Any host may wait while the primary's links flap.
 	if kind == "flap" && len(others) > 1 && slices.ContainsFunc(side, (*incarnation).isPrimary) {
 		sick = slices.Concat(side, others)
 	}

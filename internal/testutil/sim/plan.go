@@ -26,7 +26,8 @@ type Plan struct {
 
 	// These fields enable checks beyond convergence; see check_service.go.
 	Available bool // check availability; at most one host is faulty or restarting at a time
-	// check reads for staleness; the only faults are restarts and those of Sick
+	// Fresh enables the check for stale reads. The only faults are restarts and faults of the hosts
+	// in Sick.
 	Fresh bool
 	Sick  []int // the faulty host, or two hosts that cannot reach each other
 }

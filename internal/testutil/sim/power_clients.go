@@ -167,7 +167,7 @@ func (u *powerClient) write() {
 		{fmt.Sprint("SET @ 1 PX ", longLife.Milliseconds()), "DEL @"},
 		{fmt.Sprint("MULTI;HSET @ user 1;PEXPIRE @ ", longLife.Milliseconds(), ";EXEC"), "DEL @"},
 		{"SADD @ a b", "DEL @"},
-		// the anchor keeps the hash alive, since removing it would also remove later fields
+		// The anchor keeps the hash alive, since removing it would also remove later fields.
 		{"HSET c:hash anchor 1 @ 1", "HDEL c:hash @"},
 		{"SADD c:set @", "SREM c:set @"},
 		{"ZADD c:zset 1 @", "ZREM c:zset @"},

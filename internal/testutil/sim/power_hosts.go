@@ -35,7 +35,8 @@ type powerRun struct {
 
 	sick    [MaxNodes + 1]period // per host, the last period in which its disk may have lagged
 	lacking [MaxNodes + 1]bool   // the host has not started since its files were damaged or replaced
-	// periods in which a host may have taken incomplete files for the cluster's data
+	// blind lists the periods in which a host may have taken incomplete files for the cluster's
+	// data.
 	blind    []period
 	items    []*item
 	views    []*dataView

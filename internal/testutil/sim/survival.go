@@ -220,7 +220,7 @@ func (s *survivalMaker) expel() {
 }
 
 func (s *survivalMaker) trial() {
-	// restart some hosts first, because a degraded cluster claims to survive little
+	// Restart some hosts first, because a degraded cluster claims to survive little.
 	if s.chance(40) {
 		for range 1 + s.IntN(2) {
 			s.up()

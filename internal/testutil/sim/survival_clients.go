@@ -27,7 +27,8 @@ const (
 type prober struct {
 	application
 	requests chan bool // each value requests a probe, true with a write; capacity 1
-	// start of the last probe that both wrote and read; guarded by survivalRun.state
+	// served is the start time of the last probe that both wrote and read. survivalRun.state guards
+	// it.
 	served time.Duration
 }
 

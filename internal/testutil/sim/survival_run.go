@@ -28,7 +28,8 @@ type survivalRun struct {
 	state  sync.Mutex      // guards the fields below; lock it before cluster.mu
 	sites  []*survivalHost // by the number of the host, from 1
 	newest *view.View      // the newest view seen on any host
-	// stopping hosts may have handed their votes to a minority; see observeVotes
+	// handedOver records that stopping hosts may have handed their votes to a minority; see
+	// observeVotes.
 	handedOver bool
 	writes     []*call // in order of completion
 	excuses    []allowedLoss

@@ -401,7 +401,7 @@ func (c *cluster) checkTierLoss() (reported bool) {
 	}
 	c.count("tier loss reported")
 	later := slices.DeleteFunc(c.broken[c.tier.brokenBefore:], func(why string) bool {
-		// drop the wrong answers that clients reported after the loss
+		// Drop the wrong answers that clients reported after the loss.
 		return strings.HasPrefix(why, "keys: ") || strings.HasPrefix(why, "TTL: ")
 	})
 	c.broken = c.broken[:c.tier.brokenBefore+len(later)]

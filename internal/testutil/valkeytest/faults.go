@@ -100,7 +100,7 @@ func (v *Valkey) moveOne(block int, from, to *shard) (moved bool) {
 		from.remove(key)
 		return true
 	}
-	// a restart must not bring the moved keys back
+	// A restart must not bring the moved keys back.
 	from.undos = slices.DeleteFunc(from.undos, func(u undo) bool { return blockOf(u.key) == block })
 	v.owners[block] = to
 	delete(v.moving, block)

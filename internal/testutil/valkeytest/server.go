@@ -61,7 +61,7 @@ type shard struct {
 	ports [2]int // the master's port, then the replica's
 	*dataset
 	replica replica
-	// the old master's data while it still accepts writes, or nil; see Promote
+	// deposed holds the old master's data while it still accepts writes, or nil; see Promote.
 	deposed   *dataset
 	announced bool // the other servers know of the failover in progress
 	promotion promotion
