@@ -17,15 +17,15 @@ import (
 	"github.com/valkey-io/valkey-go"
 )
 
-// A Dialer makes connections with the credentials and the time limits of a Config.
+// A Dialer opens connections with the credentials and the timeouts of a Config.
 type Dialer struct {
 	c Config
-	// sentinels are the addresses of the Sentinels that were dialled: they must not get the
-	// credentials for the servers.
+	// sentinels is the set of Sentinel addresses that have been dialed. Sentinels must not be sent
+	// the credentials for the data servers.
 	sentinels sync.Map
 }
 
-// NewDialer fills in the defaults of the Config.
+// NewDialer returns a Dialer for a Config, with defaults for its unset fields.
 func NewDialer(c Config) *Dialer {
 	c.fill()
 	return &Dialer{c: c}
@@ -140,7 +140,8 @@ func (d *Dialer) mastersAt(ctx context.Context, addr string) (names []string, _ 
 	return names, err
 }
 
-// SentinelMaster asks the Sentinels one after the other.
+// SentinelMaster asks the Sentinels in turn for the address of Config.Master, and returns the first
+// answer.
 func (d *Dialer) SentinelMaster(ctx context.Context) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.c.Silent)
 	defer cancel()

@@ -16,14 +16,15 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// connect returns a client. Several addresses without the name of a master are some nodes of a
-// Cluster, or single servers: the primary and its replacements (JCS: FailoverServers). Of
-// these it uses the first that answers and is not a replica.
+// connect returns a client. Without a Sentinel master name, several addresses are either nodes of a
+// Cluster, or standalone servers that replace each other (FailoverServers in JCS). Among standalone
+// servers it uses the first that answers and is not a replica.
 func (s *Server) connect() (valkey.Client, error) {
 	cl, err := valkey.NewClient(s.option())
 	if err == nil || len(s.c.Addrs) < 2 || s.c.Master != "" {
 		return cl, err
 	}
+	// The addresses do not work as a Cluster, so try each as a standalone server.
 	errs := make([]error, 0, len(s.c.Addrs))
 	for _, addr := range s.c.Addrs {
 		o := s.option()
@@ -47,8 +48,8 @@ func (s *Server) connect() (valkey.Client, error) {
 	return nil, errors.Join(errs...)
 }
 
-// hello asks a server for its mode, and whether it is a master or a replica; "" if it does not
-// say.
+// hello asks a server for its mode, and whether it is a master or a replica. Both are "" if the
+// request fails.
 func (s *Server) hello(cl valkey.Client) (mode, role string) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.c.Timeout)
 	defer cancel()
@@ -64,12 +65,12 @@ func (s *Server) hello(cl valkey.Client) (mode, role string) {
 	return text("mode"), text("role")
 }
 
-// redialEvery is how often a replacement for a lost server is searched.
+// redialEvery is how often to look for a replacement for a lost server.
 const redialEvery = 2 * time.Second
 
-// follow connects again if the server has become a replica and its address leads to the new
-// master by now, as after a failover of a managed server: open connections stay with the old
-// one. Of several single servers it switches to the next if the current one is lost.
+// followFailover reconnects after a failover. If the server has become a replica, its address may
+// lead to the new master, as with a managed service, while open connections stay with the old
+// server. With several standalone servers, it switches to another if the current server is lost.
 func (s *Server) follow() {
 	away := s.single != "" && !s.tracked(s.single)
 	if !s.replica.Load() && !away || s.c.GetOnly && !away || time.Since(s.redialled) < redialEvery {
@@ -85,6 +86,8 @@ func (s *Server) follow() {
 		cl.Close()
 		return
 	}
+	// A server that was never a replica has missed the writes to its predecessor, so ignore its
+	// data from before the outage.
 	if since := s.down.Load(); s.single != before && !s.promoted(cl) {
 		up := time.Now()
 		if since != nil {
@@ -96,8 +99,8 @@ func (s *Server) follow() {
 	s.renew(cl)
 }
 
-// tracked reports whether a master's invalidations arrive, or no connection for them has been
-// tried yet.
+// tracked reports whether a master's invalidations are arriving, or its tracking connection has not
+// failed yet.
 func (s *Server) tracked(addr string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -105,7 +108,7 @@ func (s *Server) tracked(addr string) bool {
 	return t == nil || t.up.Load() || t.why.Load() == nil
 }
 
-// promoted reports whether a server was a replica before: then it has the data of its
+// wasPromoted reports whether a server was a replica before, in which case it has the data of its
 // predecessor.
 func (s *Server) promoted(cl valkey.Client) bool {
 	info := s.info(cl, "replication")
@@ -123,15 +126,16 @@ func (s *Server) info(cl valkey.Client, section string) string {
 	return text
 }
 
-// warnEvicts logs a warning if the server evicts keys when it is full: if it evicts a
-// tombstone, an older write that arrives later would count.
+// warnEvicts logs a warning if the server evicts keys when it is full. If it evicted a tombstone,
+// an older write that arrives late would bring the key back.
 func (s *Server) warnEvicts(cl valkey.Client) {
 	if policy := s.evictionPolicy(cl); policy != "" {
 		s.c.Log.Warn("remote tier: the server may evict tombstones; set maxmemory-policy to noeviction", "servers", strings.Join(s.c.Addrs, ","), "policy", policy)
 	}
 }
 
-// evictionPolicy returns "" unless a server is known to evict keys.
+// evictionPolicy returns the server's maxmemory-policy if the server is known to evict keys, and
+// otherwise "".
 func (s *Server) evictionPolicy(cl valkey.Client) string {
 	about := s.info(cl, "memory")
 	field := func(name string) string {
@@ -146,8 +150,8 @@ func (s *Server) evictionPolicy(cl valkey.Client) string {
 	return policy
 }
 
-// distrust makes all regions ignore what a server has from before a time: it lacks the
-// removals and replacements that its predecessor received.
+// distrust makes all regions ignore the server's versions up to a stamp, because the server has
+// missed the removals and updates that its predecessor received.
 func (s *Server) distrust(upTo cache.Stamp) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -160,7 +164,8 @@ func (s *Server) distrust(upTo cache.Stamp) {
 	}
 }
 
-// renew replaces the client, and has the masters tracked by new connections.
+// replaceClient switches to a new client, and stops all trackers so that they are reopened for the
+// new server.
 func (s *Server) renew(cl valkey.Client) {
 	old := s.client.Swap(&cl)
 	s.mu.Lock()

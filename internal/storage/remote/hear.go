@@ -14,22 +14,25 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// maxChecks limits the keys that wait to be verified.
+// maxChecks limits how many invalidated keys may wait to be compared with the server, to bound
+// their memory.
 const maxChecks = 1 << 16
 
-// invalidated is called when a key has changed on the server, by this node or another. It runs
-// in the goroutine that reads the connection.
+// invalidated handles the server's report that a key has changed, whether by this node or another.
+// It runs in the goroutine that reads the connection.
 func (t *Tier) invalidated(key string) {
 	if !elementKey(key) {
 		return
 	}
 	here, ok := t.c.Hear.Look(key)
 	if t.c.ByStamp && !ok {
-		return // the next miss will find it
+		return // the key is not cached, and the next miss will fetch it
 	}
 	now := t.s.c.Now().UnixMilli()
 	t.mu.Lock()
 	t.count.invalidations++
+	// An invalidated key is normally dropped. Compare it with the server instead if this node may
+	// have caused the change, or if memory may hold the only copy.
 	at, mine := t.own[key]
 	mine = mine && t.s.c.Now().Sub(at) < ownFor
 	if !mine {
@@ -39,6 +42,8 @@ func (t *Tier) invalidated(key string) {
 		mine = mine || ok && (idled(&here, now) || onlyCopy)
 	}
 	verify := mine && len(t.check) < maxChecks
+	// A replicated region always compares. If too many keys are waiting, it compares all of its
+	// keys.
 	if t.c.ByStamp {
 		if verify = len(t.check) < maxChecks; !verify {
 			t.checkAll = true
@@ -62,7 +67,7 @@ func (t *Tier) drop(key string) {
 	t.mu.Unlock()
 }
 
-// floorsMoved is called when there may be unknown range tombstones on the server.
+// floorsMoved schedules a reread of the range tombstones, which have changed on the server.
 func (t *Tier) floorsMoved() {
 	t.mu.Lock()
 	t.known = false
@@ -71,7 +76,9 @@ func (t *Tier) floorsMoved() {
 	sleep.Wake(t.checks)
 }
 
-// gap is called when any invalidation may have been missed.
+// gap is called after a period in which invalidations may have been missed. A replicated region
+// then compares all keys with the server, and any other region is told that its elements may be
+// stale.
 func (t *Tier) gap() {
 	t.mu.Lock()
 	t.known = false
@@ -88,10 +95,10 @@ func (t *Tier) gap() {
 	sleep.Wake(t.checks)
 }
 
-// verifies compares invalidated elements that may still be current with the server, until ctx
+// verifyLoop compares invalidated elements that may still be current with the server, until ctx
 // ends.
 func (t *Tier) verifies(ctx context.Context) {
-	tick := time.NewTicker(t.s.c.Heartbeat) // for what could not be verified
+	tick := time.NewTicker(t.s.c.Heartbeat) // retries the keys that could not be verified
 	defer tick.Stop()
 	for {
 		select {
@@ -105,7 +112,8 @@ func (t *Tier) verifies(ctx context.Context) {
 	}
 }
 
-// verify compares one batch; it reports whether there is more.
+// verify compares one batch of invalidated keys with the server. It reports whether the caller
+// should continue with another batch.
 func (t *Tier) verify(ctx context.Context) bool {
 	t.mu.Lock()
 	all, known := t.checkAll, t.known
@@ -133,14 +141,15 @@ func (t *Tier) verify(ctx context.Context) bool {
 	return len(keys) > 0 && t.verifyKeys(ctx, keys)
 }
 
-// verifyAll compares everything in a replicated region after a gap.
+// verifyAll compares every key of a replicated region with the server, after invalidations may have
+// been missed.
 func (t *Tier) verifyAll(ctx context.Context) bool {
 	keys := slices.Collect(t.c.Hear.Keys)
 	for len(keys) > 0 && ctx.Err() == nil {
 		n := min(len(keys), chunk)
 		if !t.verifyKeys(ctx, keys[:n]) {
 			t.mu.Lock()
-			t.checkAll = true // again, when the server answers: there will be another gap
+			t.checkAll = true // retry when the server answers again
 			t.mu.Unlock()
 			return false
 		}
@@ -149,8 +158,9 @@ func (t *Tier) verifyAll(ctx context.Context) bool {
 	return true
 }
 
-// verifyKeys asks which versions the server has, and reports whether it answered. What cannot
-// be verified is dropped.
+// verifyKeys compares keys with their versions on the server. If the server does not answer, a
+// replicated region queues the keys for a retry and verifyKeys returns false. Any other region
+// drops them.
 func (t *Tier) verifyKeys(ctx context.Context, keys []string) bool {
 	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
 	defer cancel()
@@ -194,7 +204,8 @@ func (t *Tier) again(keys []string) {
 	}
 }
 
-// compare compares memory with the newest version on the server.
+// compare compares the cached element of a key with there, the newest version on the server, and
+// drops or updates the element if it is stale.
 func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	here, ok := t.c.Hear.Look(key)
 	t.mu.Lock()
@@ -206,10 +217,14 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	if ok && keep {
 		t.count.kept++
 	}
-	if queued && waits.Stamp.Before(there.Stamp) { // otherwise Fetch would return it from the queue until it is written
+	// The server has a newer version than the queue, so keep Fetch from returning the queued
+	// version.
+	if queued && waits.Stamp.Before(there.Stamp) {
 		t.goneLocked(key, waits.Stamp)
 	}
 	now := t.s.c.Now().UnixMilli()
+	// Write the element again if the server has expired it as idle while it is still being read on
+	// this node.
 	renew := ok && there.Stamp.IsZero() && !queued && !t.s.c.GetOnly && idled(&here, now)
 	if renew {
 		t.beginLocked()
@@ -226,14 +241,16 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	}
 }
 
-// leadsTo reports whether a version is another one, or an earlier one by the same node. The server,
-// memory and the queue are read one after another, while that node goes on writing. Dropping its
-// element would lose a value that the server does not take.
+// leadsTo reports whether earlier is the same version as later, or an older version by the same
+// node. Such a difference is harmless: the server, memory and the queue are read one after another,
+// while that node keeps writing. Dropping the element would lose a value that the server does not
+// accept.
 func leadsTo(earlier, later cache.Stamp) bool {
 	return earlier.Node == later.Node && earlier.Time <= later.Time
 }
 
-// differs is called when the server has something else than memory.
+// handleMismatch handles a key whose version on the server differs from memory. A replicated region
+// merges the server's version, and any other region drops the key.
 func (t *Tier) differs(ctx context.Context, key string) {
 	if !t.c.ByStamp {
 		t.drop(key)
@@ -241,7 +258,7 @@ func (t *Tier) differs(ctx context.Context, key string) {
 	}
 	here, ok := t.c.Hear.Look(key)
 	if !ok {
-		return // the next miss will find it
+		return // the key is not cached, and the next miss will fetch it
 	}
 	e, err := t.read(ctx, key)
 	t.mu.Lock()
@@ -258,11 +275,12 @@ func (t *Tier) differs(ctx context.Context, key string) {
 	}
 }
 
-// maxJoins is how often joinMemory tries before it leaves the key to a later comparison.
+// maxJoins is how many attempts joinMemory makes before it leaves the key to a later comparison.
 const maxJoins = 4
 
-// joinMemory makes a replicated region hold the join of its element and the server's. A write of this
-// node in between may have a smaller stamp than the join, which must not replace it.
+// joinMemory merges the members of the server's version into the element of a replicated region. It
+// uses compare-and-swap, because a concurrent local write may have a smaller stamp than the merged
+// version, and must not be overwritten.
 func (t *Tier) joinMemory(there cache.Element) {
 	for range maxJoins {
 		here, ok := t.c.Hear.Look(there.Key)
@@ -284,8 +302,8 @@ func (t *Tier) joinMemory(there cache.Element) {
 	t.again([]string{there.Key})
 }
 
-// idled reports whether the server may have let an element expire as idle though it is in use
-// here, since reads are not reported to the server. It is then written again.
+// mayHaveIdledOut reports whether the server may have expired an element as idle although it is in
+// use on this node. This can happen because local reads are not reported to the server.
 func idled(e *cache.Element, now int64) bool {
 	a := e.Attr
 	return e.State == cache.Live && a != nil && !a.Eternal && a.MaxIdle > 0 && !a.Expired(e.Stamp.UnixMilli(), e.Accessed, now) &&

@@ -8,8 +8,8 @@ import (
 	"lateral/cache"
 )
 
-// splitKey splits a key of the server: the name of the region as it is written in keys, and
-// the key within the region; many reports whether it is the hash of range tombstones.
+// splitKey splits a key on the server into the escaped region name and the key within the region.
+// many is true for the region's hash of range tombstones.
 func splitKey(prefix, key string) (region, name string, many, ok bool) {
 	rest, ok := strings.CutPrefix(key, prefix+":")
 	if !ok || rest == "" {

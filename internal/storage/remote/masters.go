@@ -14,7 +14,7 @@ import (
 	"github.com/valkey-io/valkey-go"
 )
 
-// maxMasters limits how many connections the answers of a server can make us open.
+// maxMasters limits how many connections a server's replies can make this node open.
 const maxMasters = 1000
 
 // masters returns the addresses of all known masters. There may be an error as well as
@@ -32,8 +32,8 @@ func (s *Server) masters(ctx context.Context) ([]string, error) {
 	return []string{cmp.Or(s.single, s.c.Addrs[0])}, nil
 }
 
-// clusterMasters asks every node. A node counts as a master if any other says so: in a split,
-// the two sides do not agree.
+// clusterMasters asks every node of a Cluster for the masters. A node counts as a master if any
+// node says so, because the two sides of a partition disagree.
 func (s *Server) clusterMasters(ctx context.Context, cl valkey.Client) (all []string, err error) {
 	var mu sync.Mutex // guards all and err
 	var asking sync.WaitGroup

@@ -47,8 +47,8 @@ func isCollection(value string) bool {
 	return err == nil
 }
 
-// concurrent sorts versions, the oldest first, and drops those that a later one contains. Of equal
-// ones the last stays.
+// concurrentVersions sorts versions, oldest first, and drops each version that a later version
+// includes. Among duplicates it keeps the last.
 func concurrent(versions []cache.Element) []cache.Element {
 	slices.SortStableFunc(versions, func(a, b cache.Element) int {
 		return cmp.Or(a.Stamp.Compare(b.Stamp), cmp.Compare(a.Accessed, b.Accessed))
@@ -63,8 +63,8 @@ func concurrent(versions []cache.Element) []cache.Element {
 	return rest
 }
 
-// continues reports whether a version was made from an older one. A node reads a key before it
-// changes members, so that holds for two versions by one node.
+// continues reports whether later equals older or was derived from it. A node reads a key before it
+// changes members, so this holds for two live collections written by the same node.
 func continues(later, older *cache.Element) bool {
 	if later.Stamp == older.Stamp {
 		return true
@@ -72,7 +72,7 @@ func continues(later, older *cache.Element) bool {
 	return later.Stamp.Node == older.Stamp.Node && liveWithMembers(later) && liveWithMembers(older)
 }
 
-// resolve returns the element that versions of a key amount to; zero if there are none.
+// resolve merges the versions of a key into one element, which is zero if there are no versions.
 func resolve(versions []cache.Element) (e cache.Element) {
 	for i, next := range concurrent(versions) {
 		if i == 0 {
@@ -84,8 +84,9 @@ func resolve(versions []cache.Element) (e cache.Element) {
 	return e
 }
 
-// join merges two versions. If the newer one lacks nothing it is returned as it is. Otherwise the
-// result has a slightly larger stamp, which follows from its members, so that all nodes make the same.
+// join merges two versions of a key. If newer already includes everything in older, it is returned
+// unchanged. Otherwise the result gets a slightly larger stamp, which is derived from its members
+// so that all nodes compute the same stamp.
 func join(older, newer cache.Element) cache.Element {
 	if !hasMembers(&newer) {
 		return newer
@@ -105,7 +106,8 @@ func join(older, newer cache.Element) cache.Element {
 		}
 		after = theirs.Join(ours)
 		joined.Attr, joined.Accessed = joinLife(&older, &newer), max(older.Accessed, newer.Accessed)
-	case older.Stamp.Before(before.Born()): // a removal or another value, which ended all before it
+	// older is a removal or a different value, which deletes all members written before it.
+	case older.Stamp.Before(before.Born()):
 		after = before.Cut(older.Stamp)
 	default:
 		return newer
@@ -138,8 +140,9 @@ func endedBefore(e, newer *cache.Element) bool {
 	return e.State == cache.Live && e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, newer.Stamp.UnixMilli())
 }
 
-// joinLife returns the attributes of the join. They are the newer version's, unless the older one was
-// given a lifetime afterwards. A join has the time of the version that it was made from.
+// joinLife returns the attributes for the merge of two versions. They are the newer version's,
+// unless the older version's TTL was set later. A merged version keeps the time of the version that
+// it was derived from, so equal times favor the older version.
 func joinLife(older, newer *cache.Element) *cache.Attributes {
 	if older.State != cache.Live {
 		return newer.Attr
@@ -156,8 +159,9 @@ func joinLife(older, newer *cache.Element) *cache.Attributes {
 	return attr
 }
 
-// withOwnLife gives a join the lifetime of own, the latest version of this node, unless another was set
-// later. Times are in milliseconds, so only its writer knows the order of lifetimes that were set within one.
+// withOwnLife gives a merged version the TTL of own, this node's latest version, unless another TTL
+// was set later. Stored times are in milliseconds, so only the writer knows the order of TTLs that
+// were set within one millisecond.
 func withOwnLife(joined cache.Element, own *cache.Element) cache.Element {
 	if !liveWithMembers(&joined) || joined.Stamp.Time != own.Stamp.Time {
 		return joined
@@ -169,7 +173,8 @@ func withOwnLife(joined cache.Element, own *cache.Element) cache.Element {
 	return joined
 }
 
-// above returns a stamp that is larger than s and smaller than its writer's next.
+// stampAbove returns a stamp that is larger than s, but smaller than the next stamp of the node
+// that wrote s. The checksum determines the result.
 func above(s cache.Stamp, checksum uint64) cache.Stamp {
 	node := s.Node + cache.NodeID(1+checksum>>24+checksum&(1<<24-1))
 	if node < s.Node {
@@ -179,8 +184,9 @@ func above(s cache.Stamp, checksum uint64) cache.Stamp {
 	return s
 }
 
-// needsJoin reports whether the fields of a hash, to which written was added, may have versions
-// with members that the newest lacks.
+// needsJoin reports whether the versions of a key must be merged, because an older version may have
+// members that the newest does not. names are the fields of the key's hash after the element
+// written was added.
 func needsJoin(written *cache.Element, names []string) bool {
 	var versions []cache.Element
 	for _, name := range names {
@@ -194,8 +200,9 @@ func needsJoin(written *cache.Element, names []string) bool {
 	return len(versions) > 1 && (hasMembers(top) || mayBeEmptied)
 }
 
-// reconcile replaces the versions of each key by their join. It deletes only versions that it has read,
-// and only after their join is stored. If it fails they stay, and readers join them.
+// reconcile replaces the versions of each key on the server by their merge. It deletes only
+// versions that it has read, and only after the merged version is stored. If it fails, the versions
+// stay, and readers merge them.
 func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.Element, now int64) {
 	var reads []valkey.Completed
 	for i := range written {
@@ -214,7 +221,8 @@ func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.
 			continue
 		}
 		joins, replaced = append(joins, joined), append(replaced, fields)
-		add := cl.B().Hexists().Key(t.key(joined.Key)).Field(format.Field(&joined)).Build() // only keeps the replies in step
+		// a placeholder that keeps one reply per key
+		add := cl.B().Hexists().Key(t.key(joined.Key)).Field(format.Field(&joined)).Build()
 		if _, stored := hash[format.Field(&joined)]; !stored {
 			add = cl.B().Hset().Key(t.key(joined.Key)).FieldValue().FieldValue(format.Field(&joined), format.Value(&joined)).Build()
 		}
@@ -236,17 +244,21 @@ func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.
 	t.touched(written)
 	for i := range joins {
 		if !slices.ContainsFunc(written, func(e cache.Element) bool { return e.Stamp == joins[i].Stamp }) {
-			t.differs(ctx, joins[i].Key) // a node that writes without a pause would never compare
+			// update memory now, since a key that is written constantly would never be compared
+			t.differs(ctx, joins[i].Key)
 		}
 	}
 }
 
-// joinFields returns the join of the versions in a hash, and the fields that it replaces.
+// joinFields returns the merge of the versions in a hash, and the fields that the merged version
+// replaces.
 func (t *Tier) joinFields(written *cache.Element, hash map[string]string) (joined cache.Element, replaced []string) {
 	versions := versionsOf(written.Key, hash)
 	own := format.Field(written)
 	for i := range versions {
-		if format.Field(&versions[i]) == own { // last, since it has the latest lifetime of its stamp
+		// Append this node's version again, so that its TTL wins among versions with the same
+		// stamp.
+		if format.Field(&versions[i]) == own {
 			versions = append(versions, versions[i])
 		}
 	}
@@ -263,8 +275,8 @@ func (t *Tier) joinFields(written *cache.Element, hash map[string]string) (joine
 	return joined, replaced
 }
 
-// resolve is the function of that name for the versions that no range tombstone covers. If there
-// are none it returns the newest.
+// resolve merges the versions of a key, ignoring those that a range tombstone covers. The newest
+// version is always included.
 func (t *Tier) resolve(versions []cache.Element) cache.Element {
 	if len(versions) == 0 {
 		return cache.Element{}

@@ -11,8 +11,8 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// Probe connects with a server and returns the masters whose invalidations arrive or, as soon
-// as it is known, the reason why they do not. It blocks until then or until ctx ends.
+// Probe connects to a server, and waits until invalidations arrive from all masters. It returns the
+// masters, or an error as soon as a cause of failure is known or ctx ends.
 func Probe(ctx context.Context, c Config) (masters []string, err error) {
 	s := Open(c)
 	t := s.Tier(TierConfig{Region: "probe"})

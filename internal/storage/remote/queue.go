@@ -13,26 +13,26 @@ import (
 )
 
 const (
-	// maxMore is how many removals the queue accepts beyond its limit.
+	// maxMore is how many removals the queue accepts beyond Config.MaxQueued.
 	maxMore = 1 << 16
-	// maxGone is the size of each of the two generations of remembered removals by peers, and
-	// how many keys that this node wrote are remembered.
+	// maxGone bounds each of the two maps in Tier.gone, and the map Tier.own.
 	maxGone = 1 << 15
-	// ownFor is for how long after a write by this node an invalidation of the key is
-	// attributed to it, until that is verified.
+	// ownFor is how long after a write by this node an invalidation of the key is assumed to be
+	// caused by that write. The key is then compared with the server instead of being dropped.
 	ownFor = 2 * time.Second
 )
 
-// Note queues a change. It never waits for the server; see cache.Auxiliary. A removal in state
-// cache.Forgotten is written by another node: until then nothing older is accepted from the
-// server. A put in that state has a value that must not be sent to the server, whose older
-// versions are removed.
+// Note queues a change, and never waits for the server; see cache.Auxiliary.
+//
+// The state cache.Forgotten has a special meaning. On a removal it means that another node writes
+// the removal, so this node only ignores older versions from the server. On a put it means that the
+// value must not be sent to the server, so only its older versions are removed there.
 func (t *Tier) Note(c cache.Change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	k, many := format.FloorOf(&c)
 	switch {
-	case c.Op == cache.Put && c.Element.State == cache.Forgotten: // a value that must not be written there
+	case c.Op == cache.Put && c.Element.State == cache.Forgotten:
 		if !t.s.c.GetOnly {
 			t.beginLocked()
 			t.noteLocked(void(c.Element))
@@ -59,9 +59,9 @@ func (t *Tier) Note(c cache.Change) {
 	sleep.Wake(t.wake)
 }
 
-// peersLocked remembers a range tombstone of a peer. If there are too many, those that are on
-// the server by now are dropped, and the older half of the others is replaced by the removal
-// of everything.
+// notePeerFloorLocked remembers a range tombstone that another node has issued. If there are too
+// many, it first drops those that have reached the server. If that is not enough, it replaces the
+// older half by one tombstone for all keys.
 func (t *Tier) peersLocked(k format.Floor, s cache.Stamp) {
 	t.peers.Raise(k, s)
 	if len(t.peers) <= format.MaxFloors {
@@ -84,7 +84,7 @@ func (t *Tier) peersLocked(k format.Floor, s cache.Stamp) {
 	t.peers.Raise(all, middle)
 }
 
-// beginLocked numbers a change.
+// nextSeqLocked assigns the next sequence number to a change that is about to be queued.
 func (t *Tier) beginLocked() {
 	if t.queue.size()+t.writing.size() == 0 {
 		t.oldest = t.s.c.Now()
@@ -100,8 +100,8 @@ func (t *Tier) goneLocked(key string, s cache.Stamp) {
 	t.gone[0][key] = s
 }
 
-// noteLocked queues an element. If there is no room for a value it is dropped and counted as
-// lost; a tombstone takes its place, as the server's version is outdated.
+// noteLocked queues an element. If the value is too large or the queue is full, the value is
+// counted as lost. A tombstone is then queued instead, since the server's version is outdated.
 func (t *Tier) noteLocked(e cache.Element) {
 	old, there := t.queue.notes[e.Key]
 	if there && e.Stamp.Before(old.Stamp) {
@@ -116,7 +116,8 @@ func (t *Tier) noteLocked(e cache.Element) {
 		t.wipeLocked(e.Stamp)
 		return
 	}
-	if e.Value.Form != cache.FormCollection { // which is encoded when it is written
+	// Only a collection needs its in-memory form, because it is encoded when it is written.
+	if e.Value.Form != cache.FormCollection {
 		e.Value.Held = nil
 	}
 	t.queue.notes[e.Key] = e
@@ -127,8 +128,9 @@ func (t *Tier) noteLocked(e cache.Element) {
 	t.ownLocked(e.Key)
 }
 
-// keepEndLocked is called with a version that a queued note has replaced, and keeps it if it ended
-// the members that the key had before.
+// keepEndLocked handles old, a version that a queued collection has superseded. If old deleted the
+// key's earlier members, it is kept in the queue too, so that the server's stale members are not
+// merged into the new collection.
 func (t *Tier) keepEndLocked(old cache.Element) {
 	note := t.queue.notes[old.Key]
 	if !hasMembers(&note) {
@@ -156,15 +158,17 @@ func (t *Tier) weighLocked(e *cache.Element, n int) {
 	}
 }
 
-// void returns a tombstone for all that is older than a version that is not written.
+// tombstoneFor returns a tombstone with the stamp of a version that will not be written. It hides
+// all older versions.
 func void(e cache.Element) cache.Element {
 	return cache.Element{Key: e.Key, Stamp: e.Stamp, State: cache.Tombstone}
 }
 
 func weight(e *cache.Element) int64 { return int64(len(e.Key) + e.Value.Size()) }
 
-// wipeLocked replaces the queue, which has become too long, by the removal of everything up to
-// its newest stamp, or to s. When the server is back the region is empty on it.
+// wipeLocked replaces an overflowing queue by one range tombstone for all keys, with the newest
+// stamp in the queue, or s if that is newer. Once the tombstone is written, the region is empty on
+// the server.
 func (t *Tier) wipeLocked(s cache.Stamp) {
 	t.count.wiped++
 	for _, e := range t.queue.notes {
@@ -193,12 +197,12 @@ func later(a, b cache.Stamp) cache.Stamp {
 // ownLocked records that this node is changing a key on the server.
 func (t *Tier) ownLocked(key string) {
 	if len(t.own) >= maxGone {
-		clear(t.own) // their invalidations then cost a verification, or a further read
+		clear(t.own) // forgetting a key only costs an extra read after its invalidation
 	}
 	t.own[key] = t.s.c.Now()
 }
 
-// take moves the queue to the batch that is to be written next; false if it is empty.
+// take moves the queued changes to t.writing. It returns false if the queue is empty.
 func (t *Tier) take() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -207,12 +211,13 @@ func (t *Tier) take() bool {
 		return false
 	}
 	t.writing, t.queue, t.bytes, t.values = t.queue, newBatch(), 0, 0
-	t.queue.notes = make(map[string]cache.Element, min(len(t.writing.notes), writeChunk)) // growing it would hold up the writers
+	// preallocated, because growing the map would delay callers of Note
+	t.queue.notes = make(map[string]cache.Element, min(len(t.writing.notes), writeChunk))
 	return true
 }
 
-// finish ends a batch. What could not be written returns to the queue, unless there is
-// something newer.
+// finish completes the batch in t.writing. The changes in left could not be written, and return to
+// the queue unless it has newer versions.
 func (t *Tier) finish(left batch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -220,7 +225,7 @@ func (t *Tier) finish(left batch) {
 	t.writing = newBatch()
 	if left.size() == 0 {
 		t.settleLocked(seq)
-		t.oldest = t.s.c.Now() // approximately, for what was queued meanwhile
+		t.oldest = t.s.c.Now() // an approximation for the changes that were queued meanwhile
 		return
 	}
 	for k, s := range left.floors {
@@ -232,6 +237,7 @@ func (t *Tier) finish(left batch) {
 			t.keepEndLocked(e)
 			continue
 		}
+		// Do not write a value that is so old that a tombstone meant to hide it may have expired.
 		if e.State == cache.Live && now-e.Stamp.UnixMilli() > late.Milliseconds() {
 			t.count.lost++
 			e = void(e)
@@ -255,7 +261,7 @@ func (t *Tier) settleLocked(seq uint64) {
 	t.settled = make(chan struct{})
 }
 
-// Flush returns when everything that was queued before is written, or ctx ends.
+// Flush waits until all changes queued before the call are written, or until ctx ends.
 func (t *Tier) Flush(ctx context.Context) error {
 	t.mu.Lock()
 	seq := t.seq

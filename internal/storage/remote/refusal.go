@@ -11,16 +11,17 @@ import (
 	"lateral/internal/base/sleep"
 )
 
-// A refusal is why the server refuses writes.
+// A refusal is the reason why the server refuses writes.
 type refusal struct {
-	cause string // the first word of its error, in lower case; "other" if it is not in refusals
+	cause string // the error code in lower case, or "other" if it is not in refusals
 	text  string
 }
 
 // refusals are the errors with which a reachable server refuses writes.
 var refusals = []string{"READONLY", "NOREPLICAS", "MISCONF", "NOPERM", "OOM", "LOADING", "MASTERDOWN", "CLUSTERDOWN"}
 
-// judge records whether the server accepts writes; err is its answer. It logs changes.
+// recordWriteResult records whether the server accepts writes, given the error of a write, and logs
+// any change.
 func (s *Server) judge(err error) {
 	old := s.refused.Load()
 	if err == nil {
@@ -31,7 +32,7 @@ func (s *Server) judge(err error) {
 	}
 	re, answered := valkey.IsValkeyErr(err)
 	if !answered {
-		return // a network error: see failed
+		return // a network error, which Server.failed handles
 	}
 	now := &refusal{CauseOf(re.Error()), re.Error()}
 	if now.cause == "readonly" {

@@ -25,30 +25,33 @@ import (
 
 // Config configures a Server.
 type Config struct {
-	// Addrs are host:port of the server, of some nodes of a Cluster, or, with Master, of
-	// Sentinels, which are asked for the master with that name.
+	// Addrs lists the host:port of the server, or of some nodes of a Cluster. If Master is set, it
+	// lists Sentinels, which are asked for the master with that name.
 	Addrs    []string
 	Master   string
 	Username string
-	// Password is called for every connection; nil is none.
+	// Password is called for every new connection. It is nil if there is no password.
 	Password func() (string, error)
 	// SentinelPassword is for the Sentinels.
 	SentinelPassword func() (string, error)
-	TLS              *tls.Config // nil: plain
+	TLS              *tls.Config // nil for plain TCP
 	Database         int         // 0 on a Cluster
-	Prefix           string      // of all keys; "" is lateral
+	Prefix           string      // the prefix of all keys; "" means DefaultPrefix
 
-	Timeout   time.Duration // of a request; 0 is DefaultTimeout
-	Heartbeat time.Duration // between two checks of a tracking connection; 0 is a second
-	Silent    time.Duration // a connection without an answer for so long is dead; 0 is DefaultSilent
+	Timeout time.Duration // the timeout of a request; 0 means DefaultTimeout
+	// the interval between checks of a tracking connection; 0 means one second
+	Heartbeat time.Duration
+	// how long a connection may stay silent before it counts as dead; 0 means DefaultSilent
+	Silent time.Duration
 
-	// Dial may be nil. It takes the place of the machine's network, and of TLS.
+	// Dial, if not nil, opens connections instead of the machine's network. TLS is then not used.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 
-	GetOnly        bool  // write nothing
-	MaxQueued      int   // elements of a region that may be queued; 0 is DefaultQueued
-	MaxQueuedBytes int64 // of keys and values; 0 is DefaultQueuedBytes
-	MaxValue       int   // bytes; larger values are not written; 0 is DefaultValue
+	GetOnly   bool // write nothing
+	MaxQueued int  // elements of a region that may be queued; 0 is DefaultQueued
+	// the most bytes of queued keys and values per region; 0 means DefaultQueuedBytes
+	MaxQueuedBytes int64
+	MaxValue       int // bytes; larger values are not written; 0 is DefaultValue
 
 	Now func() time.Time // nil: time.Now
 	Log *slog.Logger     // nil: slog.Default()
@@ -80,34 +83,36 @@ func (c *Config) fill() {
 	}
 }
 
-// A Server has the connections with one server, one Cluster, or the master of some Sentinels.
-// Its methods may be called concurrently.
+// A Server holds the connections to one server, one Cluster, or a master monitored by Sentinel. Its
+// methods may be called concurrently.
 type Server struct {
 	*Dialer
-	wake    chan struct{}
-	client  atomic.Pointer[valkey.Client]
-	down    atomic.Pointer[time.Time] // since when invalidations may be missing; nil: none are
-	losses  atomic.Uint64
-	broken  atomic.Int64  // until when (ns since 1970) no requests are sent, after one was not answered
-	resumed atomic.Uint64 // how often the server came back; changes only under mu
+	wake   chan struct{}
+	client atomic.Pointer[valkey.Client]
+	// since when invalidations may have been missed; nil while all masters are tracked
+	down   atomic.Pointer[time.Time]
+	losses atomic.Uint64
+	broken atomic.Int64 // Unix ns until which requests fail at once, after one got no answer
+	// how often the server has come back after an outage; changed only under mu
+	resumed atomic.Uint64
 
 	refused   atomic.Pointer[refusal] // nil: writes are accepted
 	replica   atomic.Bool             // the server at a single address has become a replica
-	redialled time.Time               // used by Run only, see follow
-	single    string                  // used by Run only: the current one of several single servers
+	redialled time.Time               // when followFailover last tried to reconnect; used only by Run
+	single    string                  // which of several standalone servers is in use; used only by Run
 
 	mu       sync.Mutex // guards the fields below
 	tiers    map[string]*Tier
 	trackers map[string]*tracker
-	why      string // why it does not work, "" if it does
+	why      string // why the server is unusable, or ""
 	mode     string
 	gaps     uint64
 }
 
-// notYet is the reason before the first connection.
+// notYet is the value of Server.why before the first connection.
 const notYet = "not connected yet"
 
-// Open returns a Server. Run connects it.
+// Open returns a Server that is not connected yet. Run connects it.
 func Open(c Config) *Server {
 	s := &Server{Dialer: NewDialer(c), wake: make(chan struct{}, 1), tiers: map[string]*Tier{}, trackers: map[string]*tracker{}, why: notYet}
 	now := time.Now()
@@ -115,14 +120,15 @@ func Open(c Config) *Server {
 	return s
 }
 
-// Tier returns a region of the server. It receives no events before Attach.
+// Tier returns the handle for one region on the server. It receives no invalidations until Attach
+// is called.
 func (s *Server) Tier(c TierConfig) *Tier {
 	return &Tier{s: s, c: c, hash: s.c.Prefix + ":" + format.RegionName(c.Region), wake: make(chan struct{}, 1), checks: make(chan struct{}, 1), sweeps: make(chan struct{}, 1),
 		queue: newBatch(), writing: newBatch(), settled: make(chan struct{}), floors: format.Floors{}, peers: format.Floors{}, strings: format.Floors{}, swept: format.Floors{}, own: map[string]time.Time{}, check: map[string]struct{}{}}
 }
 
-// Attach starts to deliver events to the region. What the region already holds from a previous
-// run is compared with the server if the region is replicated; otherwise it must be empty.
+// Attach starts delivering invalidations to the region. If the region is replicated, the elements
+// that it holds from a previous run are compared with the server. Any other region must be empty.
 func (t *Tier) Attach() {
 	t.s.mu.Lock()
 	t.s.tiers[format.RegionName(t.c.Region)] = t
@@ -135,8 +141,8 @@ func (t *Tier) Attach() {
 	}
 }
 
-// Run writes queued changes, verifies and sweeps, until ctx ends. What is queued then is lost:
-// see Flush.
+// Run writes queued changes, verifies invalidated keys and deletes removed keys, until ctx ends.
+// Changes that are still queued then are lost, so call Flush first.
 func (t *Tier) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	loops.Go(func() { t.writes(ctx) })
@@ -171,7 +177,8 @@ func (s *Server) Run(ctx context.Context) {
 	}
 }
 
-// look connects if necessary, follows the masters, and ends a gap when all are tracked.
+// maintain connects if necessary, and keeps a tracking connection to each current master. Once all
+// masters are tracked, it marks the server as working.
 func (s *Server) look(ctx context.Context) {
 	if s.client.Load() == nil {
 		cl, err := s.connect()
@@ -197,7 +204,8 @@ func (s *Server) look(ctx context.Context) {
 	s.settle(masters)
 }
 
-// track maintains one tracker for each master. Every change of the set is a gap.
+// track keeps one tracker for each master. Any change in the set of masters means that
+// invalidations may have been missed.
 func (s *Server) track(ctx context.Context, masters []string) {
 	s.mu.Lock()
 	var over []*tracker
@@ -222,8 +230,9 @@ func (s *Server) track(ctx context.Context, masters []string) {
 	}
 }
 
-// settle ends a gap if every master is tracked. What was found before is dropped first; if a
-// connection is lost meanwhile the gap continues.
+// settle ends a gap (a period in which invalidations may have been missed) once every master is
+// tracked. It first tells the regions that their elements may be stale. If a connection is lost
+// meanwhile, the gap continues.
 func (s *Server) settle(masters []string) {
 	losses := s.losses.Load()
 	since := s.down.Load()
@@ -232,7 +241,7 @@ func (s *Server) settle(masters []string) {
 	for _, addr := range masters {
 		if t := s.trackers[addr]; !t.up.Load() {
 			whole = false
-			if p := t.why.Load(); p != nil { // otherwise the first connection is being made
+			if p := t.why.Load(); p != nil { // why is nil while the first connection is being opened.
 				why = "no tracking connection with " + addr + ": " + *p
 			}
 		}
@@ -261,16 +270,17 @@ func (s *Server) settle(masters []string) {
 	s.why = ""
 }
 
-// lost is called when invalidations may have been missed, or will be.
+// beginGap records that invalidations may have been missed, or will be from now on.
 func (s *Server) lost() {
 	now := time.Now()
-	s.mu.Lock() // so that settle does not miss it
+	// excludes settle, which could otherwise end the gap right after it began
+	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.losses.Add(1)
 	s.down.CompareAndSwap(nil, &now)
 }
 
-// say records why the server does not work, and logs a new reason.
+// recordFailure records why the server is unusable, and logs the reason if it has changed.
 func (s *Server) say(err error) {
 	s.mu.Lock()
 	news := s.why != err.Error()
@@ -283,7 +293,8 @@ func (s *Server) say(err error) {
 
 func (s *Server) tracking() bool { return s.down.Load() == nil }
 
-// Since returns since when invalidations may be missing; ok is false if none are.
+// Since returns the time since which invalidations may have been missed. ok is false while all
+// masters are tracked.
 func (s *Server) Since() (since time.Time, ok bool) {
 	if p := s.down.Load(); p != nil {
 		return *p, true
@@ -294,8 +305,8 @@ func (s *Server) Since() (since time.Time, ok bool) {
 // Losses counts the events after which invalidations may have been missed.
 func (s *Server) Losses() uint64 { return s.losses.Load() }
 
-// Silence returns how long ago the oldest of the last successful checks of all masters began; ok
-// is false if one has not answered yet.
+// Silence returns the longest time since the start of any master's last successful check. ok is
+// false unless all masters are tracked.
 func (s *Server) Silence() (d time.Duration, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -305,8 +316,8 @@ func (s *Server) Silence() (d time.Duration, ok bool) {
 	return d, s.tracking()
 }
 
-// data returns the client for reads and writes. The error wraps ErrDown if there is none, or
-// the server did not answer a moment ago.
+// dataClient returns the client for reads and writes. The error wraps ErrDown if there is no
+// connection, or if a recent request got no answer.
 func (s *Server) data() (valkey.Client, error) {
 	p := s.client.Load()
 	if p == nil {
@@ -320,19 +331,20 @@ func (s *Server) data() (valkey.Client, error) {
 	return *p, nil
 }
 
-// failed handles an error: after a network error no requests are sent for a while, so that no
-// caller waits in vain.
+// failed wraps a network error in ErrDown, and suspends requests briefly so that other callers fail
+// fast. It returns nil and the server's error replies unchanged.
 func (s *Server) failed(err error) error {
 	if _, answered := valkey.IsValkeyErr(err); answered || err == nil {
 		return err
 	}
-	if !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded) { // these may be the caller's
+	// A context error may come from the caller, and says nothing about the server.
+	if !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded) {
 		s.rest()
 	}
 	return fmt.Errorf("%w: %w", ErrDown, err)
 }
 
-// rest suspends requests for a while.
+// suspendRequests makes requests fail at once for half of Config.Timeout.
 func (s *Server) rest() { s.broken.Store(time.Now().Add(s.c.Timeout / 2).UnixNano()) }
 
 // resume admits requests again when the server is back. The caller holds mu.
@@ -341,8 +353,8 @@ func (s *Server) resume() {
 	s.broken.Store(0)
 }
 
-// timedOut suspends requests, unless the server came back while the request was under way:
-// its timeout then belongs to an outage that is over.
+// timedOut suspends requests after a timeout. It does nothing if the server came back while the
+// request was in flight, since the timeout then belongs to an outage that is over.
 func (s *Server) timedOut(resumedAtStart uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -354,7 +366,8 @@ func (s *Server) timedOut(resumedAtStart uint64) {
 // errSlow is the cause of a context that ended because the server did not answer in time.
 var errSlow = errors.New("no answer in time")
 
-// within returns a context for a request to the server. end must be called after it.
+// requestContext returns a context with a timeout for one request. The caller must call end
+// afterwards, which suspends further requests if this request timed out.
 func (s *Server) within(ctx context.Context, d time.Duration) (_ context.Context, end func()) {
 	resumed := s.resumed.Load()
 	ctx, cancel := context.WithTimeoutCause(ctx, d, errSlow)

@@ -14,9 +14,9 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// sweepsUp deletes what range tombstones cover, until ctx ends. Such versions are not served
-// in any case; strings, which have no version, are served by other nodes until they are
-// deleted.
+// sweepLoop deletes the keys that range tombstones cover, until ctx ends. For versioned elements
+// this only frees memory, since they are not served anyway. Plain strings have no version, so other
+// nodes serve them until they are deleted.
 func (t *Tier) sweepsUp(ctx context.Context) {
 	for {
 		select {
@@ -31,14 +31,15 @@ func (t *Tier) sweepsUp(ctx context.Context) {
 	}
 }
 
-// awaitsSweep reports whether a string of this key is removed, but may still be on the server.
+// awaitsSweep reports whether a range tombstone has removed a plain string with this key, which may
+// still be on the server.
 func (t *Tier) awaitsSweep(key string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.strings.Means(key)
 }
 
-// sweepAll scans the keys of all masters, and reports whether it has completed.
+// sweepAll deletes the removed keys on all masters, and reports whether it has completed.
 func (t *Tier) sweepAll(ctx context.Context) bool {
 	cl, err := t.s.data()
 	if err != nil {
@@ -65,7 +66,7 @@ func (t *Tier) sweepAll(ctx context.Context) bool {
 	return done
 }
 
-// sweep scans the keys of one master.
+// sweep deletes the removed keys on one master, and reports whether it has completed.
 func (t *Tier) sweep(ctx context.Context, cl, node valkey.Client, removed format.Floors) bool {
 	for cursor := uint64(0); ctx.Err() == nil; {
 		scan, err := node.Do(ctx, node.B().Scan().Cursor(cursor).Match(format.Glob(t.hash)+":*").Count(chunk).Build()).AsScanEntry()
@@ -90,7 +91,9 @@ func (t *Tier) sweepKeys(ctx context.Context, cl valkey.Client, keys []string, r
 	for i, r := range cl.DoMulti(ctx, ask...) {
 		names, err := r.AsStrSlice()
 		name := strings.TrimPrefix(keys[i], t.hash+":")
-		if isKind(err, "WRONGTYPE") { // it has no version; it existed at the time of the removal, or was made a moment later
+		// A plain string has no version, so assume that it predates the removal, although it may
+		// have been set a moment later.
+		if isKind(err, "WRONGTYPE") {
 			if removed.Means(name) {
 				clean = append(clean, cl.B().Del().Key(keys[i]).Build())
 			}
@@ -111,7 +114,7 @@ func (t *Tier) sweepKeys(ctx context.Context, cl valkey.Client, keys []string, r
 	return true
 }
 
-// voidFields returns the versions that a range tombstone covers.
+// voidFields returns the fields of the versions that a range tombstone covers.
 func (t *Tier) voidFields(key string, names []string) (void []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -13,35 +13,38 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// A Region receives events of the server. Its methods may be called concurrently, also by the
-// goroutine that reads a connection: Drop and Gap must be fast.
+// A Region is the local cache that receives the server's invalidations. Its methods may be called
+// concurrently. Drop and Gap must be fast, since the goroutine that reads a connection may call
+// them.
 type Region interface {
-	// Look returns the element of a key in memory, in any state, otherwise that on disk.
+	// Look returns a key's element from memory, in any state, or else from disk.
 	Look(key string) (e cache.Element, ok bool)
 	// Drop is called when the element in memory and on disk may be stale.
 	Drop(key string)
-	// Merge merges something newer from the server: a range tombstone (cache.Floor) and, in a
-	// replicated region, an element or its tombstone.
+	// Merge applies a newer version from the server. That is a range tombstone (cache.Floor) or, in
+	// a replicated region, also an element or its tombstone.
 	Merge(e cache.Element)
-	// Replace is Merge unless the key has changed since Look returned old, and reports whether it has not.
+	// Replace merges e only if the key has not changed since Look returned old, and reports whether
+	// it was unchanged.
 	Replace(old, e cache.Element) bool
-	// Gap is called when anything that was found on the server before may be stale.
+	// Gap is called after invalidations may have been missed, so any element read from the server
+	// may be stale.
 	Gap()
 	// Keys yields every live key in memory or on disk, some possibly twice, until yield
 	// returns false.
 	Keys(yield func(key string) bool)
-	// Stamp returns a stamp newer than all that the node knows.
+	// Stamp returns a stamp that is newer than any that the node has seen.
 	Stamp() cache.Stamp
 }
 
 // TierConfig configures a Tier.
 type TierConfig struct {
 	Region string
-	// ByStamp is for replicated regions: what memory has is kept unless the server has
-	// something newer.
+	// ByStamp is set for replicated regions. An invalidated element then stays in memory unless the
+	// server has a newer stamp.
 	ByStamp   bool
-	Retention time.Duration     // ByStamp: how long the removal of a key is kept
-	Attr      *cache.Attributes // of strings that other programs write
+	Retention time.Duration     // with ByStamp, how long the tombstone of a key is kept
+	Attr      *cache.Attributes // the attributes for plain strings that other programs write
 	Hear      Region
 }
 
@@ -49,31 +52,36 @@ type TierConfig struct {
 //
 // Lock order: the lock of an element of the region, then mu.
 type Tier struct {
-	s      *Server
-	c      TierConfig
-	hash   string // key of the range tombstones; followed by ':' it is the prefix of the keys of elements
+	s *Server
+	c TierConfig
+	// the key of the range tombstones; with ':' appended, the prefix of the elements' keys
+	hash   string
 	wake   chan struct{}
-	checks chan struct{} // wakes verifies
+	checks chan struct{} // wakes verifyLoop
 	sweeps chan struct{}
 
-	mu       sync.Mutex // guards the fields below
-	queue    batch
-	writing  batch
-	bytes    int64  // of the queue
-	values   int    // number of values in the queue, without removals
-	seq      uint64 // of the last queued change
-	done     uint64 // up to which change everything is written or given up
-	settled  chan struct{}
-	floors   format.Floors             // on the server
-	known    bool                      // floors are those that the server has
-	asked    uint64                    // counts the events after which they had to be read again
-	peers    format.Floors             // range tombstones of peers, which may not be on the server yet
-	strings  format.Floors             // range tombstones of this node: strings that they cover must be deleted
-	swept    format.Floors             // range tombstones that were carried out, and for which the server has no room
-	stale    cache.Stamp               // see Server.distrust
-	gone     [2]map[string]cache.Stamp // by key: versions up to the stamp are ignored
-	own      map[string]time.Time      // keys that this node wrote a moment ago
-	check    map[string]struct{}       // keys to verify
+	mu      sync.Mutex // guards the fields below
+	queue   batch
+	writing batch
+	bytes   int64  // size of the keys and values in queue
+	values  int    // number of values in the queue, without removals
+	seq     uint64 // sequence number of the last queued change
+	done    uint64 // all changes up to this sequence number are written or discarded
+	settled chan struct{}
+	floors  format.Floors // the range tombstones read from the server
+	known   bool          // floors is up to date
+	asked   uint64        // incremented whenever floors becomes outdated, to detect stale replies
+	peers   format.Floors // range tombstones of peers, which may not be on the server yet
+	// this node's range tombstones, until the sweep has deleted the plain strings that they cover
+	strings format.Floors
+	// range tombstones that a full server could not store, and whose keys were deleted directly
+	swept format.Floors
+	stale cache.Stamp // versions up to this stamp are ignored; see Server.distrust
+	// for each key, the stamp up to which its versions are ignored; the current and the previous
+	// generation
+	gone     [2]map[string]cache.Stamp
+	own      map[string]time.Time // when this node last wrote each recently written key
+	check    map[string]struct{}  // keys to verify
 	checkAll bool
 	count    counters
 	oldest   time.Time // when the oldest queued change was made
@@ -83,11 +91,12 @@ type counters struct {
 	hits, misses, expired, written, removed, lost, wiped, failures, invalidations, kept, dropped, odd uint64
 }
 
-// A batch has queued changes: of each key the newest.
+// A changeBatch holds queued changes, with only the newest version of each key.
 type batch struct {
 	notes map[string]cache.Element
-	// ends has the removal that a note with members has replaced. It is written too, since the
-	// server may have older members, which the note would be merged with.
+	// ends holds, for a queued collection, the earlier removal of its key. The removal is written
+	// too, since the server may have older members that would otherwise be merged into the
+	// collection.
 	ends   map[string]cache.Element
 	floors format.Floors
 	seq    uint64
@@ -99,7 +108,7 @@ func newBatch() batch {
 
 func (b *batch) size() int { return len(b.notes) + len(b.floors) }
 
-// forget is for how long a removal is remembered.
+// tombstoneTTL returns how long the server keeps the tombstone of a key.
 func (t *Tier) forget() time.Duration {
 	if t.c.ByStamp {
 		return max(t.c.Retention, 2*late)
@@ -112,7 +121,7 @@ func (t *Tier) key(key string) string { return t.hash + ":" + key }
 // ErrDown is wrapped by the errors of Fetch and Flush while the server does not answer.
 var ErrDown = errors.New("the remote tier does not answer")
 
-// Fetch looks a key up, first in the queue. It waits for the server for Config.Timeout at
+// Fetch looks up a key in the write queue, and then on the server. It waits for Config.Timeout at
 // most.
 func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
 	own, queued := t.waiting(key)
@@ -129,7 +138,8 @@ func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, e
 	switch {
 	case err == nil:
 		return t.judge(e)
-	case queued: // it lacks only what other nodes have added
+	// The server failed, so serve the queued collection, which misses only other nodes' changes.
+	case queued:
 		return t.judge(own)
 	}
 	return cache.Element{}, false, err
@@ -149,9 +159,9 @@ func (t *Tier) unwritten(key string) (versions []cache.Element) {
 	return versions
 }
 
-// Look is Fetch for diagnosis: it counts nothing, and also returns what is not served:
-// KnownExpired, and KnownTombstone for a removal. waits reports whether the element is in the
-// queue, and not on the server yet.
+// Look reads a key for diagnosis. It does not count as a hit or miss, and also returns versions
+// that are not served: KnownExpired, and KnownTombstone for a removal. waits reports whether the
+// element is still in the write queue.
 func (t *Tier) Look(ctx context.Context, key string) (e cache.Element, state cache.KnownState, waits bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.s.c.Timeout)
 	defer cancel()
@@ -177,13 +187,13 @@ func (t *Tier) Look(ctx context.Context, key string) (e cache.Element, state cac
 	return e, cache.KnownLive, waits, nil
 }
 
-// over reports whether an element has expired.
+// hasExpired reports whether an element has expired.
 func (t *Tier) over(e *cache.Element, now int64) bool {
 	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now)
 }
 
-// waiting returns the queued element of a key if it is still valid, that is, unless the server
-// was found to have something newer, or a peer has removed it.
+// queuedVersion returns the queued element of a key. ok is false if there is none, if the server is
+// known to have a newer version, or if a peer has removed the key.
 func (t *Tier) waiting(key string) (e cache.Element, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -199,7 +209,7 @@ func (t *Tier) waitingLocked(key string) (e cache.Element, ok bool) {
 	return e, ok
 }
 
-// judge decides whether a version that was found is returned.
+// serveIfLive returns a version unless it is removed or expired, and counts the hit or miss.
 func (t *Tier) judge(e cache.Element) (cache.Element, bool, error) {
 	now := t.s.c.Now().UnixMilli()
 	over := e.Attr != nil && t.over(&e, now)
@@ -222,7 +232,8 @@ func (t *Tier) voidLocked(e *cache.Element) bool {
 	return t.goneByLocked(e) || t.coveredLocked(e)
 }
 
-// coveredLocked reports whether a removal of many covers a version.
+// coveredLocked reports whether a range tombstone covers a version, or the version is too old to be
+// trusted.
 func (t *Tier) coveredLocked(e *cache.Element) bool {
 	if e.Stamp.Compare(t.stale) <= 0 {
 		return true
@@ -240,8 +251,8 @@ func (t *Tier) goneByLocked(e *cache.Element) bool {
 	return false
 }
 
-// read asks the server for the versions of a key, and returns what they amount to together with
-// some that are not written yet. Without Attr there is none, or it is a removal.
+// read fetches the versions of a key from the server, and merges them with the given unwritten
+// versions. The result has a nil Attr if the key is absent or removed.
 func (t *Tier) read(ctx context.Context, key string, unwritten ...cache.Element) (e cache.Element, err error) {
 	cl, err := t.s.data()
 	if err != nil {
@@ -273,14 +284,16 @@ func (t *Tier) read(ctx context.Context, key string, unwritten ...cache.Element)
 	return e, nil
 }
 
-// readString reads a string that another program has written. It counts as written when it is
-// read.
+// readString reads a plain string that another program has written. A string has no stamp, so it
+// gets a new stamp as if it had just been written.
 func (t *Tier) readString(ctx context.Context, key string) (e cache.Element, err error) {
 	cl, err := t.s.data()
 	if err != nil {
 		return e, err
 	}
-	if t.awaitsSweep(key) { // the sweep may end between the server's answer and the second check
+	// Check before the read as well as after, since the sweep may finish between the server's reply
+	// and the second check.
+	if t.awaitsSweep(key) {
 		return e, nil
 	}
 	k := t.key(key)
@@ -288,7 +301,7 @@ func (t *Tier) readString(ctx context.Context, key string) (e cache.Element, err
 	v, err := res[0].ToString()
 	left, lerr := res[1].AsInt64()
 	switch {
-	case isNil(err) || isKind(err, "WRONGTYPE"): // it has changed again, or is neither string nor hash
+	case isNil(err) || isKind(err, "WRONGTYPE"): // The key has changed again, or is neither a string nor a hash.
 		return e, nil
 	case err != nil:
 		return e, t.s.failed(err)
@@ -335,8 +348,9 @@ func (t *Tier) readFloors(ctx context.Context) error {
 	return nil
 }
 
-// adopt stores the range tombstones of the server, and passes new ones to the region. asked is
-// the value of t.asked before the request.
+// adoptFloors stores the range tombstones read from the server, and passes the new ones to the
+// region. asked is the value of t.asked before the request; if it has changed, the reply may
+// already be outdated.
 func (t *Tier) adopt(f format.Floors, asked uint64) {
 	t.mu.Lock()
 	var news []cache.Element
@@ -345,7 +359,8 @@ func (t *Tier) adopt(f format.Floors, asked uint64) {
 			news = append(news, cache.Element{Key: cache.FloorKey(k.Op, k.Name), Stamp: s, State: cache.Floor})
 		}
 	}
-	for k, s := range t.floors { // two answers may arrive in the wrong order
+	// Keep the known tombstones too, since two replies may arrive out of order.
+	for k, s := range t.floors {
 		f.Raise(k, s)
 	}
 	for len(f) > 2*format.MaxFloors {

@@ -14,7 +14,7 @@ import (
 )
 
 // A tracker is the connection on which one master reports changed keys, in the order of the
-// changes. When a check (sign) succeeds, all changes from before it began have been reported.
+// changes. When checkMaster succeeds, all changes from before that check began have been reported.
 type tracker struct {
 	s    *Server
 	addr string
@@ -23,14 +23,14 @@ type tracker struct {
 	kick chan struct{}
 
 	swaps   bool   // the server may exchange this database for another (SWAPDB)
-	dataset string // used by run only: the last known name of the database
+	dataset string // the last known random ID of the server's database; used only by run
 
 	up    atomic.Bool
-	fresh atomic.Int64 // ns since 1970: when the last successful check began
+	fresh atomic.Int64 // when the last successful check began, in Unix ns
 	why   atomic.Pointer[string]
 }
 
-// newTracker is called with s.mu held.
+// newTracker starts a tracker for a master. The caller holds s.mu.
 func newTracker(ctx context.Context, s *Server, addr string) *tracker {
 	ctx, stop := context.WithCancel(ctx)
 	t := &tracker{s: s, addr: addr, stop: stop, done: make(chan struct{}), kick: make(chan struct{}, 1), swaps: s.mode != string(valkey.ClientModeCluster)}
@@ -43,7 +43,7 @@ func (t *tracker) end() {
 	<-t.done
 }
 
-// run connects again and again, until ctx ends.
+// run keeps the tracking connection open, reconnecting after each failure, until ctx ends.
 func (t *tracker) run(ctx context.Context) {
 	defer close(t.done)
 	for ctx.Err() == nil {
@@ -77,8 +77,8 @@ func (t *tracker) run(ctx context.Context) {
 	t.up.Store(false)
 }
 
-// beat calls sign at intervals until it fails. If the client has reconnected by itself, hear has been
-// called first.
+// heartbeat checks the master at intervals, until a check fails or ctx ends. A silent reconnect by
+// the client cannot go unnoticed, because the client first calls handleInvalidations with nil.
 func (t *tracker) beat(ctx context.Context, cl valkey.Client, asked time.Time) {
 	tick := time.NewTicker(t.s.c.Heartbeat)
 	defer tick.Stop()
@@ -110,8 +110,8 @@ func (t *tracker) beat(ctx context.Context, cl valkey.Client, asked time.Time) {
 	}
 }
 
-// hear is called with changed keys, or with nil: the connection is lost, or the server was
-// emptied.
+// handleInvalidations passes changed keys to their tiers. keys is nil if the connection was lost or
+// the server was flushed.
 func (t *tracker) hear(keys []valkey.ValkeyMessage) {
 	if keys == nil {
 		t.up.Store(false)
@@ -141,7 +141,8 @@ func (t *tracker) hear(keys []valkey.ValkeyMessage) {
 	}
 }
 
-// missed is called when there is no connection, or it does not answer.
+// connectionFailed records that the tracking connection could not be opened, or has stopped
+// answering.
 func (t *tracker) missed(err error) {
 	why := err.Error()
 	t.why.Store(&why)
@@ -150,14 +151,14 @@ func (t *tracker) missed(err error) {
 	sleep.Wake(t.s.wake)
 }
 
-// datasetField is the field of the hash PREFIX:% (no region has that name) that holds a random
-// name of the database.
+// datasetField is the field of the hash PREFIX:% that holds a random ID of the server's database.
+// No region's escaped name is "%".
 const datasetField = "dataset"
 
 func (s *Server) ownKey() string { return s.c.Prefix + ":%" }
 
-// sign checks that the master answers, by a PING. If SWAPDB is possible it reads the name of the
-// database instead: that command changes every key without any invalidation.
+// checkMaster checks that the master answers, with a PING. Where SWAPDB is possible it reads the
+// database's random ID instead, because SWAPDB changes every key without sending invalidations.
 func (t *tracker) sign(ctx context.Context, cl valkey.Client) error {
 	if !t.swaps {
 		return cl.Do(ctx, cl.B().Ping().Build()).Error()

@@ -18,16 +18,17 @@ import (
 
 const (
 	chunk      = 256     // elements per request
-	writeChunk = 1024    // the same for writes, for which a pipeline may wait
-	chunkBytes = 1 << 20 // bytes per request, which holds a copy of each collection
+	writeChunk = 1024    // elements per pipeline of writes
+	chunkBytes = 1 << 20 // bytes per pipeline, which holds an encoded copy of each collection
 	retry      = 100 * time.Millisecond
 	retryMost  = time.Second
-	// minExpiry gives the writer of a short-lived version the time to find a newer one by another node, and to restore
-	// its expiry. Readers judge lifetimes themselves.
+	// minExpiry is the shortest TTL that is set on the server. It gives the writer of a short-lived
+	// version time to notice a newer version by another node, and to restore that version's TTL.
+	// Readers check expiry themselves, so nothing is served for longer.
 	minExpiry = time.Second
 )
 
-// writes writes the queue until ctx ends.
+// writeLoop writes the queued changes, with backoff after failures, until ctx ends.
 func (t *Tier) writes(ctx context.Context) {
 	pause := retry
 	for ctx.Err() == nil {
@@ -50,8 +51,8 @@ func (t *Tier) writes(ctx context.Context) {
 	}
 }
 
-// write writes the batch and returns what has to be tried again. Only the goroutine of writes
-// changes t.writing.
+// write writes t.writing, and returns the changes that must be retried. It reads t.writing without
+// the lock, since only the goroutine of writeLoop changes it.
 func (t *Tier) write(ctx context.Context) (left batch) {
 	left = newBatch()
 	b := t.writing
@@ -82,7 +83,8 @@ func (t *Tier) write(ctx context.Context) (left batch) {
 // perElement is the number of commands for writing one element.
 const perElement = 3
 
-// writePart adds the versions, and deletes those that they, or later ones, replace.
+// writePart writes elements in one pipeline, and then deletes the superseded versions of their
+// keys. It returns the elements that must be retried.
 func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cache.Element) {
 	cl, err := t.s.data()
 	if err != nil {
@@ -107,6 +109,8 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		r := res[perElement*i : perElement*(i+1)]
 		err := cmp.Or(r[0].Error(), r[1].Error())
 		added := err == nil
+		// If the key is a plain string, delete it and write again. If the server is full, at least
+		// delete the outdated value.
 		if isKind(err, "WRONGTYPE") || isKind(err, "OOM") {
 			if isKind(err, "OOM") {
 				refused = err
@@ -120,7 +124,8 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 			continue
 		}
 		exists, _ := r[1].AsBool()
-		if added && !exists { // the expiry of an older version came between HSET and PEXPIRE
+		// The key expired by an older version's TTL between HSET and PEXPIRE, so write it again.
+		if added && !exists {
 			left = append(left, *e)
 			continue
 		}
@@ -138,7 +143,7 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	t.s.judge(refused)
 	t.countLeft(len(left))
 	if len(clean) > 0 {
-		cl.DoMulti(ctx, clean...) // if this fails, the next writer deletes them
+		cl.DoMulti(ctx, clean...) // on failure, the next write of the key deletes the old versions
 		t.touched(part)
 	}
 	if len(diverged) > 0 {
@@ -147,7 +152,8 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 	return left
 }
 
-// appendAdding appends perElement commands. field is that of the element.
+// appendWrite appends the perElement commands that write an element: HSET, PEXPIRE and HKEYS. field
+// is the element's encoded field name.
 func (t *Tier) appendAdding(cmds []valkey.Completed, cl valkey.Client, e *cache.Element, field string, now int64) []valkey.Completed {
 	k := t.key(e.Key)
 	set := cl.B().Hset().Key(k).FieldValue().FieldValue(field, format.Value(e))
@@ -157,8 +163,8 @@ func (t *Tier) appendAdding(cmds []valkey.Completed, cl valkey.Client, e *cache.
 	return append(cmds, set.Build(), t.expiring(cl, k, e, now), cl.B().Hkeys().Key(k).Build())
 }
 
-// replace deletes the key, if it is a string or the server is full, and then writes the
-// element. If the server is full it writes nothing.
+// replace deletes a key after a failed write, and then writes the element again. If the server is
+// full it only deletes the key, so that the outdated value is not served.
 func (t *Tier) replace(ctx context.Context, cl valkey.Client, e *cache.Element, now int64, full bool) error {
 	if err := cl.Do(ctx, cl.B().Del().Key(t.key(e.Key)).Build()).Error(); err != nil {
 		return err
@@ -174,9 +180,11 @@ func (t *Tier) replace(ctx context.Context, cl valkey.Client, e *cache.Element, 
 	return cl.DoMulti(ctx, t.appendAdding(nil, cl, e, format.Field(e), now)...)[0].Error()
 }
 
-// cleaning returns commands that delete the versions of a key other than the newest.
+// cleanupCommands returns commands that delete all versions of a key except the newest. own is the
+// field that was just written.
 func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, own string, names []string, now int64) (cmds []valkey.Completed) {
-	// Of two lifetimes of one version that were set within a millisecond, the one just written stays.
+	// If two TTLs of one version were set within a millisecond, the first in names wins, so move
+	// the field just written to the front.
 	if i := slices.Index(names, own); i > 0 {
 		names[0], names[i] = names[i], names[0]
 	}
@@ -189,14 +197,16 @@ func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, own string, names []
 	}
 	k := t.key(e.Key)
 	cmds = append(cmds, cl.B().Hdel().Key(k).Field(older...).Build())
-	if field != own { // the key has the expiry of what was written last
+	// This write has replaced the TTL of a newer version, so restore that TTL.
+	if field != own {
 		top.Key = e.Key
 		cmds = append(cmds, t.expiring(cl, k, &top, now))
 	}
 	return cmds
 }
 
-// expiring sets the expiry of a key relative to now: the server's clock may differ.
+// expireCommand returns the PEXPIRE for a version. The TTL is relative, because the server's clock
+// may differ.
 func (t *Tier) expiring(cl valkey.Client, k string, e *cache.Element, now int64) valkey.Completed {
 	left := ends(e, now, t.forget()) - now
 	return cl.B().Pexpire().Key(k).Milliseconds(max(left, minExpiry.Milliseconds())).Build()
@@ -234,8 +244,8 @@ func (t *Tier) countLeft(n int) {
 	t.mu.Unlock()
 }
 
-// writeFloors adds range tombstones, and has deleted what they cover: at once if the server is
-// full.
+// writeFloors stores range tombstones, and schedules the deletion of the keys that they cover. If
+// the server is full, it deletes the keys first and tries again.
 func (t *Tier) writeFloors(ctx context.Context, fs format.Floors) error {
 	err := t.addFloors(ctx, fs)
 	if isKind(err, "OOM") {
@@ -271,6 +281,7 @@ func (t *Tier) addFloors(ctx context.Context, fs format.Floors) error {
 		return t.s.failed(err)
 	}
 	all, idle := format.ParseFloors(names)
+	// Bound the number of tombstones by replacing the older half with one that removes all keys.
 	if len(all) > format.MaxFloors {
 		everything := format.Floor{Op: cache.RemoveAll}.Field(all.Median())
 		if err := cl.Do(ctx, cl.B().Hset().Key(t.hash).FieldValue().FieldValue(everything, "").Build()).Error(); err != nil {
@@ -290,9 +301,9 @@ func (t *Tier) addFloors(ctx context.Context, fs format.Floors) error {
 	return nil
 }
 
-// makeRoom carries out removals at once, as a full server cannot store range tombstones. They
-// are stored when there is room, for the sake of nodes whose memory still has what the server
-// lacks.
+// makeRoom deletes the keys that range tombstones cover, because a full server cannot store the
+// tombstones. The tombstones are still stored once memory is free, so that other nodes drop their
+// cached copies.
 func (t *Tier) makeRoom(ctx context.Context, fs format.Floors) {
 	t.mu.Lock()
 	done := true
@@ -307,15 +318,15 @@ func (t *Tier) makeRoom(ctx context.Context, fs format.Floors) {
 	}
 }
 
-// late is for how long a write may wait for the server. An older one is given up, which limits
-// how long removals must be remembered to recognise outdated writes.
+// maxWriteDelay is how long a value may wait to be written. An older value is discarded, which
+// bounds how long tombstones must be kept to hide late writes.
 const late = 30 * time.Minute
 
-// never is the expiry of a key without an end: about 292 years. Unlike PERSIST it needs no further
-// permission, and lets a server with a volatile-* policy evict the key.
+// eternalTTL is the TTL of a key that never expires: about 292 years. Unlike PERSIST it needs no
+// further permission, and it lets a server with a volatile-* policy evict the key.
 const never = time.Duration(1<<63 - 1)
 
-// ends returns when (ms) a version may be deleted. Removals are remembered for forget.
+// expiryTime returns when a version may be deleted, in Unix ms. forget is the TTL of tombstones.
 func ends(e *cache.Element, now int64, forget time.Duration) int64 {
 	at := e.Stamp.UnixMilli()
 	if e.State == cache.Tombstone {
@@ -330,5 +341,5 @@ func ends(e *cache.Element, now int64, forget time.Duration) int64 {
 			end = min(end, max(now, e.Accessed)+a.MaxIdle.Milliseconds())
 		}
 	}
-	return end + 1 // an element expires when more than its lifetime has passed
+	return end + 1 // an element expires only when more than its TTL has passed
 }

@@ -20,8 +20,9 @@ import (
 	"lateral/secret"
 )
 
-// RemoteConfig is the part of a remote.Config that the ccf decides. Files that
-// cannot be used are errors now and not at the first connection.
+// RemoteConfig builds a remote.Config from the settings in a ccf file. It reads the password and
+// certificate files at once, so that an unusable file is reported here and not at the first
+// connection.
 func RemoteConfig(c *ccf.Remote) (rc remote.Config, cert *secret.Certificate, err error) {
 	rc = remote.Config{Addrs: c.Servers, Master: c.MasterName, Username: c.UserName, Database: c.Database, Prefix: c.KeyPrefix, Timeout: c.GetTimeout, Heartbeat: c.HeartbeatInterval,
 		Silent: c.LinkTimeout, GetOnly: c.GetOnly, MaxQueued: c.ZombieQueueMaxSize, MaxQueuedBytes: c.MaxQueuedBytes, MaxValue: int(min(c.MaxValueBytes, cache.MaxValue))}
@@ -64,6 +65,7 @@ func RemoteConfig(c *ccf.Remote) (rc remote.Config, cert *secret.Certificate, er
 	return rc, cert, nil
 }
 
+// Authorities parses PEM-encoded CA certificates. It fails if there are none.
 func Authorities(pem []byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	found := pool.AppendCertsFromPEM(pem)
@@ -73,6 +75,8 @@ func Authorities(pem []byte) (*x509.CertPool, error) {
 	return pool, nil
 }
 
+// KeepCertificate keeps a client certificate up to date with its files, until ctx ends. cert may be
+// nil.
 func KeepCertificate(ctx context.Context, cert *secret.Certificate, log *slog.Logger) {
 	if cert == nil {
 		return
@@ -82,8 +86,8 @@ func KeepCertificate(ctx context.Context, cert *secret.Certificate, log *slog.Lo
 	}
 }
 
-// publicRoots are the authorities that browsers believe, for systems that have none, such as an image
-// with nothing but the program.
+// publicRoots returns the built-in list of CAs that browsers trust. It is for systems without a CA
+// store, such as a container image that holds only the program.
 func publicRoots() (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	for root := range bundle.Roots() {

@@ -10,21 +10,22 @@ import (
 	"lateral/cache"
 )
 
-// Floors are range tombstones by operation and name, with the newest stamp of each.
+// Floors maps each range tombstone (a removal of many keys) to its newest stamp.
 type Floors map[Floor]cache.Stamp
 
-// A Floor names what a range tombstone removes.
+// A Floor identifies the keys that a range tombstone removes: all keys, or those of a prefix, group
+// or tag.
 type Floor struct {
 	Op   cache.Op
 	Name string
 }
 
-// MaxFloors limits how many range tombstones a region has on the server, as every node reads
-// all of them. Beyond it the older half is replaced by the removal of everything, which a
-// cache may always do.
+// MaxFloors limits how many range tombstones a region has on the server, since every node reads all
+// of them. Beyond the limit, a cache region replaces the older half by one tombstone for all keys,
+// which is safe because a cache may always drop entries.
 const MaxFloors = 512
 
-// FloorOf returns the range tombstone of a change.
+// FloorOf returns the range that a change removes, and false if the change affects only one key.
 func FloorOf(c *cache.Change) (Floor, bool) {
 	switch {
 	case c.Op == cache.RemoveAll:
@@ -101,7 +102,8 @@ func (f Floors) Covers(e *cache.Element) bool {
 	return false
 }
 
-// Means reports whether a range tombstone covers a key that has neither a version nor tags.
+// Means reports whether any range tombstone matches a key that has neither a version nor tags, such
+// as a plain string.
 func (f Floors) Means(key string) bool {
 	for k := range f {
 		if k.Means(key, nil) {
@@ -111,7 +113,7 @@ func (f Floors) Means(key string) bool {
 	return false
 }
 
-// Means reports whether a key with some attributes, which may be nil, is in the range.
+// Means reports whether a key is in the range. Its attributes, which hold its tags, may be nil.
 func (k Floor) Means(key string, a *cache.Attributes) bool {
 	switch k.Op {
 	case cache.RemoveGroup:

@@ -17,7 +17,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// maxField limits the name of a field: a stamp, and attributes with all tags escaped.
+// maxField limits the length of a field name. It allows for a stamp and attributes, with every byte
+// of the tags escaped.
 const maxField = 256 + 3*cache.MaxTagsBytes
 
 const removedWord = "removed"
@@ -70,10 +71,12 @@ func Field(e *cache.Element) string {
 	return string(b)
 }
 
-// timeLength is that of the time with which a field begins. Such times sort as texts.
+// timeLength is the length of the timestamp at the start of a field name. These timestamps sort
+// correctly as strings.
 const timeLength = len("2026-11-28T23:15:04.123Z")
 
-// appendStamp appends Stamp.String, which would take a tenth of the primary's time for a write.
+// appendStamp appends the same text as Stamp.String, but faster. Stamp.String would take a tenth of
+// the primary's time per write.
 func appendStamp(b []byte, s cache.Stamp) []byte {
 	if s.IsZero() {
 		return append(b, s.String()...)
@@ -87,13 +90,14 @@ func appendStamp(b []byte, s cache.Stamp) []byte {
 	return hex.AppendEncode(append(b, '@'), node[:])
 }
 
-// IsEarlier reports whether a field is a version of an earlier millisecond than another, without decoding them.
+// IsEarlier reports whether the first field's stamp is from an earlier millisecond than the
+// second's, without decoding them.
 func IsEarlier(field, than string) bool {
 	hasTime := func(f string) bool { return len(f) > timeLength && f[timeLength-1:timeLength+1] == "Z+" }
 	return hasTime(field) && hasTime(than) && field[:timeLength] < than[:timeLength]
 }
 
-// ParseField is the inverse of Field: the version without key and value.
+// ParseField decodes a field name made by Field. The returned element has no key and no value.
 func ParseField(field string) (e cache.Element, err error) {
 	if len(field) > maxField {
 		return e, fmt.Errorf("the name of a field has %d bytes, at most %d are allowed", len(field), maxField)
@@ -153,7 +157,7 @@ func Newest(fields []string) (field string, e cache.Element, older []string) {
 	for _, f := range fields {
 		v, err := ParseField(f)
 		switch {
-		case err != nil: // a field of another program, which may need it
+		case err != nil: // Leave this field alone, since it belongs to another program.
 		case v.Stamp.Compare(e.Stamp) > 0 || v.Stamp == e.Stamp && v.Accessed > e.Accessed:
 			if field != "" {
 				older = append(older, field)
@@ -166,7 +170,7 @@ func Newest(fields []string) (field string, e cache.Element, older []string) {
 	return field, e, older
 }
 
-// RegionName returns a region's name as it is written in keys: without ':'.
+// RegionName escapes a region's name for use in keys. The result contains no ':'.
 func RegionName(region string) string {
 	var b strings.Builder
 	for i := range len(region) {
@@ -179,7 +183,7 @@ func RegionName(region string) string {
 	return b.String()
 }
 
-// Value returns the value of the field of a version.
+// Value returns the bytes that are stored in the hash field of a version.
 func Value(e *cache.Element) string {
 	if c, ok := e.Value.Held.(*collection.Collection); ok {
 		return c.Shared(e.Stamp).Encode()
