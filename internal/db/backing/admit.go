@@ -40,7 +40,7 @@ func (d *Database) CheckWrite(c *cache.Command) error {
 		}
 		key = ""
 	}
-	if w := d.tier.current(); w != nil {
+	if w := d.tier.currentWriter(); w != nil {
 		return w.checkWrite(d.nameOf(key), c)
 	}
 	return nil
@@ -97,10 +97,10 @@ func (w *writer) isBehind() bool {
 // Changes that have not failed count with half their size. The largest change is not counted, so
 // that one huge key cannot cause all other writes to be refused.
 func (w *writer) isBehindLocked() bool {
-	if len(w.changes)-w.found-w.stored >= w.MaxQueued {
+	if len(w.changes)-w.backgroundChanges-w.stored >= w.MaxQueued {
 		return true
 	}
-	weight := int64(w.bytes - w.flowing/2)
+	weight := int64(w.bytes - w.unfailedBytes/2)
 	if weight < w.MaxQueuedBytes {
 		return false
 	}
@@ -122,5 +122,5 @@ func (w *writer) crowded() bool {
 	const part = 16
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return int64(w.flowing) >= min(w.MaxQueuedBytes, int64(4*changeWeight*w.MaxQueued))/part || w.awaitsReplicasLocked()
+	return int64(w.unfailedBytes) >= min(w.MaxQueuedBytes, int64(4*changeWeight*w.MaxQueued))/part || w.awaitsReplicasLocked()
 }

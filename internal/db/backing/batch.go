@@ -17,9 +17,9 @@ import (
 )
 
 // A writeBatch is one pipeline of commands that a lane sends to its master.
-type batch struct {
+type writeBatch struct {
 	addr     string
-	items    []item
+	items    []batchItem
 	writes   bool // false if the batch only reads the watermark
 	outdated bool // the value of lane.outdated when the batch was taken
 	probes   bool // the pipeline ends with INFO
@@ -31,8 +31,8 @@ type batch struct {
 }
 
 // A batchItem is the change of one key in a batch.
-type item struct {
-	change   *change
+type batchItem struct {
+	change   *keyChange
 	element  cache.Element // as it was when the batch was taken
 	field    string        // the hash field that stores this version in Valkey
 	replaces bool          // the master is full, so use masters.ReplaceField instead of HSET
@@ -46,17 +46,17 @@ const maxBatchKeys, maxBatchBytes = 1024, 1 << 20
 
 // takeBatch removes the next batch from a lane's queue. It also returns how often the lane should
 // send INFO.
-func (w *writer) take(l *lane) (_ batch, probeInterval time.Duration) {
+func (w *writer) takeBatch(l *lane) (_ writeBatch, probeInterval time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	b := batch{addr: l.addr, outdated: l.outdated, full: l.full}
+	b := writeBatch{addr: l.addr, outdated: l.outdated, full: l.full}
 	probeInterval = w.probeIntervalLocked(l)
 	maxBytes := maxBatchBytes
 	if errors.Is(l.failure.Err, remote.ErrDown) { // the last batch may have been too much for a slow link
 		maxBytes /= 16
 	}
 	n, most := 0, min(len(l.queue), maxBatchKeys)
-	b.items = make([]item, 0, most)
+	b.items = make([]batchItem, 0, most)
 	for bytes := 0; n < most && bytes < maxBytes; n++ {
 		switch c := l.queue[n]; {
 		case c.dropped:
@@ -78,9 +78,9 @@ func (w *writer) take(l *lane) (_ batch, probeInterval time.Duration) {
 }
 
 // itemLocked marks a change as sent, and returns the batch item for this attempt to store it.
-func (l *lane) itemLocked(c *change) item {
+func (l *lane) itemLocked(c *keyChange) batchItem {
 	c.sent = true
-	return item{change: c, element: c.element, replaces: (l.full || masters.IsFull(c.err)) && !l.lacksEval.Load()}
+	return batchItem{change: c, element: c.element, replaces: (l.full || masters.IsFull(c.err)) && !l.lacksEval.Load()}
 }
 
 // commandsPerKey is the number of commands that write one key.
@@ -88,7 +88,7 @@ const commandsPerKey = 3
 
 // sendBatch writes a batch to the master, followed by the watermark on the same connection. It sets
 // the error of each item. A returned error fails all items.
-func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
+func (w *writer) sendBatch(ctx context.Context, l *lane, b *writeBatch) error {
 	// Send the deletions left from the previous batch first. For each key, clear its TTL, store the
 	// new version, and list its versions to find the superseded ones.
 	commands := slices.Grow(l.garbage, commandsPerKey*len(b.items)+4)
@@ -100,7 +100,7 @@ func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
 		if err != nil {
 			return err
 		}
-		commands = append(commands, w.keepForever(it.change.name), store, masters.Command{"HKEYS", it.change.name})
+		commands = append(commands, w.persistCommand(it.change.name), store, masters.Command{"HKEYS", it.change.name})
 	}
 	// Valkey must not receive a write that a failover of the primary could still undo.
 	if len(b.items) > 0 {
@@ -122,8 +122,8 @@ func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
 	// batch.
 	for i := range b.items {
 		it, at := &b.items[i], first+commandsPerKey*i
-		w.noteKept(commands[at], replies[at].Err)
-		l.noteReplaced(commands[at+1], replies[at+1].Err)
+		w.notePersistResult(commands[at], replies[at].Err)
+		l.noteScriptResult(commands[at+1], replies[at+1].Err)
 		fields := replies[at+2].Strings()
 		it.err = masters.FirstError(replies[at : at+commandsPerKey])
 		if it.uploaded && it.err == nil {
@@ -135,13 +135,13 @@ func (w *writer) send(ctx context.Context, l *lane, b *batch) error {
 		b.info = replies[watermarkTo]
 	}
 	writeErr := l.watermarkWriteError(b, commands[watermarkFrom:watermarkTo-1], replies[watermarkFrom:watermarkTo-1])
-	return w.testWatermark(ctx, l, b.addr, next, writeErr, &replies[watermarkTo-1])
+	return w.checkWatermark(ctx, l, b.addr, next, writeErr, &replies[watermarkTo-1])
 }
 
 // storeCommand returns the command that stores an item, and sets the item's field. The writer
 // learns of a write just before the write is appended to the log. Both happen under one lock, so
 // storeCommand briefly takes that lock to be sure that the log has the write.
-func (w *writer) storeCommand(ctx context.Context, it *item) (store masters.Command, err error) {
+func (w *writer) storeCommand(ctx context.Context, it *batchItem) (store masters.Command, err error) {
 	c, e := it.change, &it.element
 	if it.uploaded { // a cheap placeholder, so that all items have the same number of commands
 		return masters.Command{"HSTRLEN", c.name, it.field}, nil
@@ -155,7 +155,7 @@ func (w *writer) storeCommand(ctx context.Context, it *item) (store masters.Comm
 		if len(store) == 2 { // No range tombstones are left, because the tier has been replaced.
 			return nil, errDeposed
 		}
-		return store, w.tier.inGroup(w.term, func() error { return nil })
+		return store, w.tier.runExclusive(w.term, func() error { return nil })
 	}
 	hash := c.db.table.Hash(e.Key)
 	c.db.table.Lock(hash)
@@ -172,7 +172,7 @@ func (w *writer) storeCommand(ctx context.Context, it *item) (store masters.Comm
 
 // noteScriptResult stops the lane from using EVAL if the server has refused that command. err is
 // the reply to sent.
-func (l *lane) noteReplaced(sent masters.Command, err error) {
+func (l *lane) noteScriptResult(sent masters.Command, err error) {
 	if sent[0] == "EVAL" && masters.IsDenied(err) {
 		l.lacksEval.Store(true)
 	}
@@ -181,7 +181,7 @@ func (l *lane) noteReplaced(sent masters.Command, err error) {
 // replacedBy returns the fields of a key's hash that a write has superseded, and that can be
 // deleted. Without scripts, a full Valkey refuses to store a tombstone. The versions that the
 // tombstone would replace are returned anyway, so that deleting them frees memory.
-func (w *writer) replacedBy(it *item, err error, fields []string) (useless []string) {
+func (w *writer) replacedBy(it *batchItem, err error, fields []string) (useless []string) {
 	e, own := &it.element, it.field
 	if len(fields) == 2 && fields[0] == own { // Valkey does not keep the insertion order of a hash with long values.
 		slices.Reverse(fields)
@@ -202,7 +202,7 @@ func (w *writer) replacedBy(it *item, err error, fields []string) (useless []str
 
 // finishBatch records the outcome of a batch; err is the result of sendBatch. Stored writes get a
 // receipt, and failed writes are scheduled for a retry.
-func (w *writer) finish(l *lane, b *batch, began time.Time, err error) {
+func (w *writer) finishBatch(l *lane, b *writeBatch, began time.Time, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	r := receipt{watermark: l.confirmed.Time, stored: time.Now(), writes: make([]storedWrite, 0, len(b.items))}

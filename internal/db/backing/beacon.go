@@ -54,7 +54,7 @@ type watermarks struct {
 
 // appendWatermark appends the commands that advance the lane's watermark, if the batch writes, and
 // then read it back. next is the time of the new field, or 0 if none is written.
-func (w *writer) appendWatermark(commands []masters.Command, l *lane, b *batch) (_ []masters.Command, next uint64) {
+func (w *writer) appendWatermark(commands []masters.Command, l *lane, b *writeBatch) (_ []masters.Command, next uint64) {
 	key, last := w.KeyInSlot(l.confirmed.Slot), l.confirmed.Time
 	if b.writes {
 		next = max(w.tier.now(), last+1)
@@ -69,14 +69,14 @@ func (w *writer) appendWatermark(commands []masters.Command, l *lane, b *batch) 
 
 // watermarkWriteError returns nil if one of the commands that write the watermark has succeeded, or
 // if there are none. It also records in the batch whether the master is full.
-func (l *lane) watermarkWriteError(b *batch, writes []masters.Command, replies []masters.Reply) error {
+func (l *lane) watermarkWriteError(b *writeBatch, writes []masters.Command, replies []masters.Reply) error {
 	if len(writes) == 0 {
 		return nil
 	}
 	err := replies[0].Err
 	b.full = masters.IsFull(err)
 	if len(writes) > 1 {
-		l.noteReplaced(writes[1], replies[1].Err)
+		l.noteScriptResult(writes[1], replies[1].Err)
 		if replies[1].Err == nil {
 			return nil
 		}
@@ -108,7 +108,7 @@ var errOtherWatermark = errors.New("another primary or a loss has changed the ma
 // checkWatermark compares the watermark that was read back from the master with what the lane
 // expects, and resends writes or reports a loss if the master has rolled back. written is the time
 // of the field just written, or 0. A nil result means that the master has stored the batch.
-func (w *writer) testWatermark(ctx context.Context, l *lane, addr string, written uint64, writeErr error, read *masters.Reply) error {
+func (w *writer) checkWatermark(ctx context.Context, l *lane, addr string, written uint64, writeErr error, read *masters.Reply) error {
 	fields, err := read.AsStrMap()
 	if err != nil || read.Err != nil {
 		return cmp.Or(read.Err, err)
@@ -157,7 +157,7 @@ func describeLoss(addr string, head uint64) string {
 // includes every write after the position.
 func (w *writer) rewindLocked() {
 	w.prepared = nil
-	w.pass.Store(&pass{repairs: true})
+	w.pass.Store(&scanPass{repairs: true})
 	sleep.Wake(w.scanDue)
 }
 
@@ -174,7 +174,7 @@ func (w *writer) repair() {
 // slots and, if withTrial is set, missing ACL permissions. tested is when the last check of the
 // watermark began. It reports whether the lane has been retired, because another lane serves the
 // same master.
-func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.Time, withTrial bool) (retired bool) {
+func (w *writer) examineMaster(ctx context.Context, l *lane, addr string, tested time.Time, withTrial bool) (retired bool) {
 	denied, next := l.denied, l.confirmed
 	nodes := w.Nodes(ctx, addr)
 	info := w.Info(ctx, addr)
@@ -253,9 +253,9 @@ func (w *writer) examine(ctx context.Context, l *lane, addr string, tested time.
 // Verify waits until each master has been checked for lost keys since the call began. It fails on a
 // host that is not the primary.
 func (t *Tier) Verify(ctx context.Context) error {
-	w, began := t.current(), time.Now()
+	w, began := t.currentWriter(), time.Now()
 	for tested := false; !tested; {
-		if w == nil || w != t.current() {
+		if w == nil || w != t.currentWriter() {
 			return errDeposed
 		}
 		if ctx.Err() != nil || time.Since(began) > w.Timeout+2*w.Heartbeat {

@@ -63,7 +63,7 @@ func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
 		// outage.
 		fails := w.Failure().Exceeds(w.Timeout)
 		w.mu.Lock()
-		hasRoom := (w.backlog < most || fails) && w.found < most+mayFail && !w.awaitsReplicasLocked()
+		hasRoom := (w.backlog < most || fails) && w.backgroundChanges < most+mayFail && !w.awaitsReplicasLocked()
 		w.mu.Unlock()
 		if hasRoom {
 			break
@@ -75,7 +75,7 @@ func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
 // compare compares each database with Valkey once per pass, after its scan, and stores the tier's
 // owner ID in Valkey. It runs until ctx ends.
 func (w *writer) compare(ctx context.Context) {
-	var signed *pass
+	var signed *scanPass
 	for ; ctx.Err() == nil; sleep.Until(ctx, w.compareDue, w.Heartbeat) {
 		p := w.pass.Load()
 		if signed != p && w.owner != "" {
@@ -188,7 +188,7 @@ func sameVersion(here, there *cache.Element) bool {
 // Recompare has the primary compare its memory with Valkey again.
 func (d *Database) Recompare(context.Context) error {
 	// Without a writer there is nothing to do, since the next writer compares anyway.
-	if w := d.tier.current(); w != nil {
+	if w := d.tier.currentWriter(); w != nil {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.rewindLocked()

@@ -283,7 +283,7 @@ func (d *Database) confirmAtOldPrimary(ctx context.Context, newest uint64) {
 // persistCommand returns a command that removes the TTL which released builds set on every hash.
 // The ACL for those builds does not allow PERSIST, so the fallback is a TTL of 292 years. Both
 // commands are harmless if they arrive late.
-func (w *writer) keepForever(name string) masters.Command {
+func (w *writer) persistCommand(name string) masters.Command {
 	if w.lacksPersist.Load() {
 		return masters.Command{"PEXPIRE", name, "9223372036854"}
 	}
@@ -292,7 +292,7 @@ func (w *writer) keepForever(name string) masters.Command {
 
 // notePersistResult switches between PERSIST and PEXPIRE if the ACL has refused the command that
 // persistCommand chose.
-func (w *writer) noteKept(sent masters.Command, err error) {
+func (w *writer) notePersistResult(sent masters.Command, err error) {
 	if masters.Is(err, "NOPERM") {
 		w.lacksPersist.Store(sent[0] == "PERSIST")
 	}

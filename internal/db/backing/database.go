@@ -33,15 +33,15 @@ type Database struct {
 	name       string
 	escaped    string // the name as it appears in Valkey keys
 
-	limit   limit
+	limit   sizeLimit
 	pins    Pins
 	floors  floors
-	counts  counts
+	counts  tierCounters
 	old     oldChanges
 	damaged atomic.Bool // see NoteDamage
 
 	// The primary's writer maintains these fields.
-	scanned, compared atomic.Pointer[pass] // the last pass whose scan, and whose comparison, has finished
+	scanned, compared atomic.Pointer[scanPass] // the last pass whose scan, and whose comparison, has finished
 	comparedKeys      atomic.Int64
 	moved             atomic.Bool // the next checkpoint is to cover this database
 	// the version time up to which Valkey has all changes, without exceptions
@@ -62,7 +62,7 @@ func (t *Tier) Back(of *db.DB, files journal.Sink, generation func(key string) u
 	d.table.SetTierPosition(&store.Position{Time: stored})
 	of.PassLostEffects(d.keepLostEffect)
 	t.databases.Store(new(append(slices.Clone(*t.databases.Load()), d)))
-	if w := t.current(); w != nil {
+	if w := t.currentWriter(); w != nil {
 		sleep.Wake(w.scanDue)
 	}
 	return d
@@ -117,7 +117,7 @@ func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 		d.noteFloor(op, &e)
 		e.Key = ""
 	}
-	if w := d.tier.current(); w != nil {
+	if w := d.tier.currentWriter(); w != nil {
 		w.add(d, e, time, false)
 		if op == cache.RemoveAll {
 			w.dropFlushed(d)
@@ -128,7 +128,7 @@ func (d *Database) Observe(op cache.Op, e cache.Element, origin cache.Origin) {
 // Evicting implements region.Backing. It queues an element that is about to be evicted if Valkey's
 // version may be outdated.
 func (d *Database) Evicting(e cache.Element) {
-	if w := d.tier.current(); w != nil && w.writesBack(d, &e) {
+	if w := d.tier.currentWriter(); w != nil && w.writesBack(d, &e) {
 		w.add(d, e, d.tier.now(), false)
 	}
 }
@@ -139,12 +139,12 @@ func (d *Database) Evicting(e cache.Element) {
 // have the element at all.
 func (w *writer) writesBack(d *Database, e *cache.Element) bool {
 	p := w.pass.Load()
-	return idles(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), &cache.Command{Op: cache.Merge}) == nil)
+	return hasIdleTimeout(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), &cache.Command{Op: cache.Merge}) == nil)
 }
 
 // Crowded reports whether a client has to call Await before its next write.
 func (d *Database) Crowded() bool {
-	w := d.tier.current()
+	w := d.tier.currentWriter()
 	return w != nil && (w.crowded() || d.limit.overrun())
 }
 
@@ -152,7 +152,7 @@ func (d *Database) Crowded() bool {
 // evictions have brought the database back near its size limit. It returns no error on a timeout: a
 // write takes effect once the log has it, and memory keeps the write for as long as Valkey fails.
 func (d *Database) Await(ctx context.Context, since int64) {
-	w := d.tier.current()
+	w := d.tier.currentWriter()
 	if w == nil {
 		return
 	}
@@ -168,9 +168,9 @@ func (d *Database) Await(ctx context.Context, since int64) {
 // on a host that is not the primary.
 func (d *Database) Confirm(ctx context.Context) error {
 	goal := d.tier.now()
-	return d.until(ctx, func(w *writer) bool {
+	return d.waitUntil(ctx, func(w *writer) bool {
 		w.logPosition(d)
-		w.hurry()
+		w.hurryCheckpoint()
 		return d.complete.Load() >= goal
 	})
 }
@@ -178,16 +178,16 @@ func (d *Database) Confirm(ctx context.Context) error {
 // Sync waits until every key in the primary's memory has been compared with Valkey, and Valkey has
 // all changes made so far.
 func (d *Database) Sync(ctx context.Context) error {
-	var compared *pass
+	var compared *scanPass
 	isCompared := func(w *writer) bool {
 		compared = d.compared.Load()
 		return compared == w.pass.Load()
 	}
-	if err := d.until(ctx, isCompared); err != nil {
+	if err := d.waitUntil(ctx, isCompared); err != nil {
 		return err
 	}
 	err := d.Confirm(ctx)
-	if w := d.tier.current(); err == nil && (w == nil || w.pass.Load() != compared) {
+	if w := d.tier.currentWriter(); err == nil && (w == nil || w.pass.Load() != compared) {
 		return d.Sync(ctx)
 	}
 	return err
@@ -195,9 +195,9 @@ func (d *Database) Sync(ctx context.Context) error {
 
 // waitUntil polls a condition on the primary's writer. It fails if this host is not the primary, or
 // if Valkey fails for longer than the timeout.
-func (d *Database) until(ctx context.Context, holds func(*writer) bool) error {
+func (d *Database) waitUntil(ctx context.Context, holds func(*writer) bool) error {
 	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, max(poll, masters.Pause(began)/4)) {
-		w := d.tier.current()
+		w := d.tier.currentWriter()
 		if w == nil && (!d.replicator.IsActivePrimary() || d.tier.link.Load().replaced.Err() != nil) {
 			return errDeposed
 		}
@@ -238,7 +238,7 @@ func (d *Database) generations(keys []string) map[string]uint64 {
 
 // write calls f under the exclusive command lock, and waits until f's changes are committed.
 func (d *Database) write(ctx context.Context, term *replication.Term, f func(by *db.Writer) error) error {
-	err := d.tier.inGroup(term, func() error { return f(&db.Writer{Now: d.tier.c.Now(), More: true}) })
+	err := d.tier.runExclusive(term, func() error { return f(&db.Writer{Now: d.tier.c.Now(), More: true}) })
 	if err != nil {
 		return err
 	}

@@ -38,10 +38,10 @@ type Snapshot struct {
 	added  int            // number of elements in the spool
 	first  int            // spool entries before this index are from an abandoned pass
 	latest map[string]int // for each changed key, the spool index of its valid element, or -1
-	ranges []removal
+	ranges []rangeRemoval
 
-	last  changes // the final changes, collected by Take
-	whole bool    // this host had seen all changes when Take was called
+	last  recordedChanges // the final changes, collected by Take
+	whole bool            // this host had seen all changes when Take was called
 }
 
 // maxPasses bounds how often a snapshot reads all keys, which it must repeat if the tier has moved
@@ -116,7 +116,7 @@ func (i *Snapshot) catchUp() error {
 }
 
 // apply puts changes into the spool, and returns the keys that it has had to read from the tier.
-func (i *Snapshot) apply(c changes) (read []string, _ error) {
+func (i *Snapshot) apply(c recordedChanges) (read []string, _ error) {
 	const page = 1024
 	i.ranges = append(i.ranges, c.ranges...)
 	var known []cache.Element
@@ -155,7 +155,7 @@ func (i *Snapshot) Detach() error {
 		return errMissed
 	}
 	read, err := i.apply(i.last)
-	i.last = changes{}
+	i.last = recordedChanges{}
 	if err != nil || len(read) == 0 {
 		return err
 	}
@@ -177,7 +177,7 @@ func (i *Snapshot) Each(now int64, yield func(*cache.Element) bool) error {
 		n++
 		latest, changed := i.latest[e.Key]
 		outdated := n < i.first || (changed && latest != n)
-		removed := slices.ContainsFunc(i.ranges, func(r removal) bool { return r.covers(e) })
+		removed := slices.ContainsFunc(i.ranges, func(r rangeRemoval) bool { return r.covers(e) })
 		return outdated || removed || e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now) || yield(e)
 	})
 }

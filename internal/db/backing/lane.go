@@ -21,9 +21,9 @@ import (
 type lane struct {
 	wake, uploadDue chan struct{}
 	addr            string // "" while the slot has no master
-	queue           []*change
-	uploads         []*change // large values; see upload.go
-	receipts        []receipt // oldest first
+	queue           []*keyChange
+	uploads         []*keyChange // large values; see upload.go
+	receipts        []receipt    // oldest first
 	replicas        replicaTracker
 
 	// Three stages of the watermark, with logged <= replicated <= confirmed.Time.
@@ -66,10 +66,10 @@ func (w *writer) startLaneLocked(ctx context.Context, b watermark) {
 	l := &lane{wake: make(chan struct{}, 1), uploadDue: make(chan struct{}, 1), confirmed: b, replicated: b.Time, logged: b.Time}
 	l.replicas.replicaSet, l.confirmed.Replicas = b.Replicas, replicaSet{}
 	w.lanes[b.Slot] = l
-	w.tasks.Go(func() { w.serve(ctx, l) })
+	w.tasks.Go(func() { w.runLane(ctx, l) })
 }
 
-func (w *writer) routeLocked(c *change) {
+func (w *writer) routeLocked(c *keyChange) {
 	l := w.byMaster[w.layout.MasterOf(c.name)]
 	switch {
 	case c.dropped:
@@ -84,7 +84,7 @@ func (w *writer) routeLocked(c *change) {
 	}
 }
 
-func (w *writer) parkLocked(c *change) {
+func (w *writer) parkLocked(c *keyChange) {
 	w.parked = append(w.parked, c)
 	if len(w.parked) == 1 {
 		sleep.Wake(w.rerouteDue)
@@ -100,7 +100,7 @@ func (w *writer) reroute(ctx context.Context) (pause time.Duration) {
 		w.assignLocked(ctx, layout)
 	}
 	now := time.Now()
-	w.parked = slices.DeleteFunc(w.parked, func(c *change) bool {
+	w.parked = slices.DeleteFunc(w.parked, func(c *keyChange) bool {
 		due := c.dropped || (!c.retryAt.After(now) && w.layout.MasterOf(c.name) != "")
 		if due {
 			w.routeLocked(c)
@@ -151,7 +151,7 @@ func (w *writer) firstWatermarkLocked(addr string) (first watermark) {
 
 // runLane sends a lane's batches and monitors its master. It returns when ctx ends, or when another
 // lane serves the same master and this lane's watermark has been checked.
-func (w *writer) serve(ctx context.Context, l *lane) {
+func (w *writer) runLane(ctx context.Context, l *lane) {
 	const trialEvery = 10 // heartbeats
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -161,7 +161,7 @@ func (w *writer) serve(ctx context.Context, l *lane) {
 	var addr string
 	var failure masters.Failure
 	for beats, retired := 0, false; ctx.Err() == nil && !retired; {
-		b, probeInterval := w.take(l)
+		b, probeInterval := w.takeBatch(l)
 		if b.addr != addr {
 			addr, examined, beats = b.addr, time.Time{}, 0
 			w.changeMaster(l)
@@ -172,25 +172,25 @@ func (w *writer) serve(ctx context.Context, l *lane) {
 		due := time.Since(examined) >= w.Heartbeat
 		untilProbe := probeInterval - time.Since(finished)
 		if b.addr == "" || (!b.writes && !due && untilProbe > 0) {
-			w.rest(ctx, l, b.addr, untilProbe)
+			w.idleLane(ctx, l, b.addr, untilProbe)
 			continue
 		}
 		b.probes = len(b.items) == 0 || time.Since(probed) >= probeInterval
 		b.writes = b.writes || b.full // only a write shows that the master has free memory again
 
 		began := time.Now()
-		err := w.send(ctx, l, &b)
-		w.finish(l, &b, began, err)
+		err := w.sendBatch(ctx, l, &b)
+		w.finishBatch(l, &b, began, err)
 		failure = failure.After(began, err)
 		reached := err == nil || masters.IsFull(err)
 		if reached && (due || (b.outdated && len(b.items) == 0)) {
-			retired = w.examine(ctx, l, b.addr, began, beats%trialEvery == 0)
+			retired = w.examineMaster(ctx, l, b.addr, began, beats%trialEvery == 0)
 			examined, beats = began, beats+1
 		}
 		// Do this after examineMaster, so that a logged watermark carries the address of the master
 		// that has it.
 		if reached && b.probes && !retired {
-			w.confirm(ctx, l, b.addr, &b.info)
+			w.confirmReplication(ctx, l, b.addr, &b.info)
 			probed = began
 		}
 		finished = time.Now()
@@ -211,7 +211,7 @@ func (w *writer) changeMaster(l *lane) {
 
 // idleLane waits for work, or until the next INFO is due. Pending deletions of superseded versions
 // normally go with the next batch, but are sent alone if no batch follows soon.
-func (w *writer) rest(ctx context.Context, l *lane, addr string, untilProbe time.Duration) {
+func (w *writer) idleLane(ctx context.Context, l *lane, addr string, untilProbe time.Duration) {
 	const garbageDelay = 5 * poll
 	switch {
 	case addr == "":

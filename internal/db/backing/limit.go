@@ -32,9 +32,9 @@ import (
 const limitPart = 8
 
 // A sizeLimit tracks how close a database is to its size limit. The amounts are in bytes.
-type limit struct {
-	grown atomic.Int64 // written since the last count
-	room  atomic.Int64 // left at the last count; math.MaxInt64 without a limit, and on replicas
+type sizeLimit struct {
+	grown     atomic.Int64 // written since the last count
+	freeBytes atomic.Int64 // left at the last count; math.MaxInt64 without a limit, and on replicas
 	// slack is how far writers may exceed the limit before they have to wait.
 	slack atomic.Int64
 	full  atomic.Bool // the last count was above the limit, and the policy allows no eviction
@@ -43,16 +43,16 @@ type limit struct {
 	reconciled atomic.Pointer[chan struct{}] // closed and replaced after each check of the limit
 }
 
-func (l *limit) open() {
-	l.room.Store(math.MaxInt64)
+func (l *sizeLimit) open() {
+	l.freeBytes.Store(math.MaxInt64)
 	l.due = make(chan struct{}, 1)
 	l.reconciled.Store(new(make(chan struct{})))
 }
 
 func counted(key string, size int) int64 { return int64(len(key) + size + store.KeyOverhead) }
 
-func (l *limit) grow(bytes int64) {
-	room := l.room.Load()
+func (l *sizeLimit) grow(bytes int64) {
+	room := l.freeBytes.Load()
 	if room == math.MaxInt64 {
 		return
 	}
@@ -62,13 +62,13 @@ func (l *limit) grow(bytes int64) {
 	}
 }
 
-func (l *limit) overrun() bool {
-	return l.grown.Load()-l.slack.Load() > l.room.Load() && !l.full.Load()
+func (l *sizeLimit) overrun() bool {
+	return l.grown.Load()-l.slack.Load() > l.freeBytes.Load() && !l.full.Load()
 }
 
 // awaitRoom waits until evictions have caught up with the writes. It returns no error when ctx
 // ends, since the write has already been applied.
-func (l *limit) awaitRoom(ctx context.Context) {
+func (l *sizeLimit) awaitRoom(ctx context.Context) {
 	for reconciled := l.reconciled.Load(); l.overrun() && ctx.Err() == nil; reconciled = l.reconciled.Load() {
 		select {
 		case <-*reconciled:
@@ -85,7 +85,7 @@ func (d *Database) RuleChanged() { sleep.Wake(d.limit.due) }
 
 // A countBasis is the term and the eviction rule under which the keys were counted. If either
 // changes, they are counted again.
-type basis struct {
+type countBasis struct {
 	term *replication.Term
 	rule eviction.Rule
 }
@@ -95,7 +95,7 @@ func (d *Database) Run(ctx context.Context) {
 	const leastRest = 100 * time.Millisecond
 	tick := time.NewTicker(time.Second) // polls for the start of a new term
 	defer tick.Stop()
-	var last basis
+	var last countBasis
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := d.reconcileLimit(ctx, &last)
@@ -114,24 +114,24 @@ func (d *Database) Run(ctx context.Context) {
 
 // reconcileLimit counts the keys of the tier if they may exceed the size limit, and evicts keys if
 // they do.
-func (d *Database) reconcileLimit(ctx context.Context, last *basis) error {
-	l, now := &d.limit, basis{CurrentTerm(d.replicator), d.table.ChosenRule()}
+func (d *Database) reconcileLimit(ctx context.Context, last *countBasis) error {
+	l, now := &d.limit, countBasis{CurrentTerm(d.replicator), d.table.ChosenRule()}
 	most := now.rule.Limit
 	switch {
 	case now.term == nil || most == 0:
-		*last = basis{}
-		l.room.Store(math.MaxInt64)
+		*last = countBasis{}
+		l.freeBytes.Store(math.MaxInt64)
 		l.full.Store(false)
 		return nil
 	case now != *last:
 		l.slack.Store(most / limitPart)
-		l.room.Store(min(l.room.Load(), most))
-	case l.grown.Load() <= l.room.Load():
+		l.freeBytes.Store(min(l.freeBytes.Load(), most))
+	case l.grown.Load() <= l.freeBytes.Load():
 		return nil
 	}
 	// Count all keys. Writes during the count remain in l.grown, since the count may miss them.
 	grown := l.grown.Load()
-	c := census{policy: now.rule.Policy, table: d.table, seed: maphash.MakeSeed()}
+	c := keyCensus{policy: now.rule.Policy, table: d.table, seed: maphash.MakeSeed()}
 	if err := d.eachHead(ctx, true, c.add); err != nil {
 		return err
 	}
@@ -142,9 +142,9 @@ func (d *Database) reconcileLimit(ctx context.Context, last *basis) error {
 	}
 	*last = now
 	l.grown.Add(-grown)
-	l.room.Store(most - (c.bytes - freed))
+	l.freeBytes.Store(most - (c.bytes - freed))
 	l.full.Store(c.bytes-c.evictable > most)
-	if l.grown.Load() > l.room.Load() {
+	if l.grown.Load() > l.freeBytes.Load() {
 		sleep.Wake(l.due)
 	}
 	return err
@@ -152,7 +152,7 @@ func (d *Database) reconcileLimit(ctx context.Context, last *basis) error {
 
 // A keyCensus sums the sizes of the keys in the tier, and keeps a uniform sample of those that the
 // policy may evict.
-type census struct {
+type keyCensus struct {
 	policy eviction.Policy
 	table  *store.Table
 	seed   maphash.Seed
@@ -166,7 +166,7 @@ type candidate struct{ order, bytes int64 }
 
 const sampleSize = 4096
 
-func (c *census) add(h *Head) {
+func (c *keyCensus) add(h *Head) {
 	bytes := counted(h.Key, h.Size)
 	c.bytes += bytes
 	if !c.takes(h) {
@@ -181,14 +181,14 @@ func (c *census) add(h *Head) {
 	}
 }
 
-func (c *census) takes(h *Head) bool {
+func (c *keyCensus) takes(h *Head) bool {
 	return c.policy.Takes(store.IsVolatile(h.Attr)) && h.Key != store.ImportMarker
 }
 
 // orderOf returns a key's eviction rank; the lowest rank is evicted first. The tier does not see
 // reads, so LFU falls back to recency, and only keys in memory have an up-to-date time of last
 // access.
-func (c *census) orderOf(h *Head) int64 {
+func (c *keyCensus) orderOf(h *Head) int64 {
 	switch c.policy.Order {
 	case eviction.Random:
 		return int64(maphash.String(c.seed, h.Key) >> 1)
@@ -204,7 +204,7 @@ func (c *census) orderOf(h *Head) int64 {
 
 // threshold estimates from the sample the eviction rank up to which keys must be evicted to free
 // the given bytes.
-func (c *census) threshold(bytes int64) int64 {
+func (c *keyCensus) threshold(bytes int64) int64 {
 	slices.SortFunc(c.sample, func(a, b candidate) int { return cmp.Compare(a.order, b.order) })
 	var sampled int64
 	for _, x := range c.sample {
@@ -223,7 +223,7 @@ func (c *census) threshold(bytes int64) int64 {
 var errEnough = errors.New("enough keys have been evicted")
 
 // evict removes keys with a low eviction rank until the given bytes are freed.
-func (d *Database) evict(ctx context.Context, term *replication.Term, c *census, bytes int64) (freed int64, _ error) {
+func (d *Database) evict(ctx context.Context, term *replication.Term, c *keyCensus, bytes int64) (freed int64, _ error) {
 	threshold := c.threshold(bytes)
 	err := d.Walk(ctx, func(keys []string) error {
 		generations := d.generations(keys)

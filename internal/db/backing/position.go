@@ -55,10 +55,10 @@ const positionNote = 4
 // the watermark of each master.
 type checkpoint struct {
 	watermarks watermarks
-	databases  map[*Database]*progress
+	databases  map[*Database]*databaseProgress
 }
 
-type progress struct {
+type databaseProgress struct {
 	store.Position
 	complete uint64 // Valkey has all changes up to this time, without an exception
 }
@@ -66,7 +66,7 @@ type progress struct {
 // now returns a version time that is later than all changes so far.
 func (t *Tier) now() uint64 { return t.c.Clock.Next(t.c.Now()).Time }
 
-func (w *writer) hurry() {
+func (w *writer) hurryCheckpoint() {
 	sleep.Wake(w.checkpointDue)
 	sleep.Wake(w.checkpointUrgent)
 }
@@ -95,7 +95,7 @@ func (w *writer) logCheckpoints(ctx context.Context) {
 			return
 		case <-w.checkpointDue:
 		}
-		w.tier.inGroup(w.term, w.logCheckpoint) // fails only when the term has ended
+		w.tier.runExclusive(w.term, w.logCheckpoint) // fails only when the term has ended
 		w.tier.c.Replicator.Calls.Flush()
 		pause := checkpointEvery
 		for _, d := range *w.tier.databases.Load() {
@@ -122,7 +122,7 @@ func (w *writer) logCheckpoint() error {
 	if w.prepared != nil {
 		sleep.Wake(w.checkpointDue)
 	}
-	if due == nil || w != w.tier.current() {
+	if due == nil || w != w.tier.currentWriter() {
 		return nil
 	}
 	for _, b := range due.watermarks.All {
@@ -150,11 +150,11 @@ func (w *writer) logCheckpoint() error {
 // Otherwise one master that is down would keep the keys of all other masters in memory.
 func (w *writer) prepareLocked() *checkpoint {
 	now, overdue := w.tier.now(), time.Now().Add(-checkpointEvery)
-	next := &checkpoint{watermarks{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*progress{}}
+	next := &checkpoint{watermarks{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*databaseProgress{}}
 	for _, d := range *w.tier.databases.Load() {
 		moved := d.scanned.Load() == w.pass.Load() && !d.damaged.Load() && d.moved.Swap(false)
 		if moved {
-			next.databases[d] = &progress{store.Position{Time: now, Except: map[uint32]bool{}}, now}
+			next.databases[d] = &databaseProgress{store.Position{Time: now, Except: map[uint32]bool{}}, now}
 		}
 	}
 	if len(next.databases) == 0 {
@@ -187,7 +187,7 @@ func (w *writer) prepareLocked() *checkpoint {
 
 // exclude keeps a checkpoint from covering the write of a key at a version time. A recent (young)
 // write holds back the position. An older write is listed as an exception, unless the list is full.
-func (cp *checkpoint) exclude(c *change, time uint64, young bool) {
+func (cp *checkpoint) exclude(c *keyChange, time uint64, young bool) {
 	p := cp.databases[c.db]
 	if p == nil {
 		return

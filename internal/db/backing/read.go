@@ -27,7 +27,7 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 		return cache.Element{}, false, nil
 	}
 	d.db.LogWholeUpTo(e.Stamp.Time)
-	w := d.tier.current()
+	w := d.tier.currentWriter()
 	// The version is newer than the position, so it could not be evicted until a new position is
 	// logged.
 	if w != nil && d.table.TierPosition().Lacks(key, e.Stamp.Time) {
@@ -40,7 +40,7 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 		defer cancel()
 		w.await(ctx, 0)
 	}
-	if w != nil && idles(&e) && w.isBehind() {
+	if w != nil && hasIdleTimeout(&e) && w.isBehind() {
 		return cache.Element{}, false, errBehind
 	}
 	return e, true, nil
@@ -50,7 +50,7 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 // Valkey may not have that version yet.
 func (d *Database) Look(ctx context.Context, key string) (e cache.Element, state cache.KnownState, unwritten bool, err error) {
 	orphans := d.old.orphansOf(key)
-	e, unwritten = d.tier.current().lookUp(d.nameOf(key))
+	e, unwritten = d.tier.currentWriter().lookUp(d.nameOf(key))
 	if unwritten {
 		return e, d.stateOf(&e), true, nil
 	}
@@ -84,7 +84,7 @@ func (d *Database) Heads(ctx context.Context, keys []string, sized bool) ([]Head
 	// Take unwritten versions from the writer, and ask Valkey for the other keys.
 	var asked []string
 	for _, key := range keys {
-		if e, unwritten := d.tier.current().lookUp(d.nameOf(key)); unwritten {
+		if e, unwritten := d.tier.currentWriter().lookUp(d.nameOf(key)); unwritten {
 			heads = append(heads, Head{Element: e, Size: e.Value.Size()})
 		} else {
 			asked = append(asked, key)
@@ -142,7 +142,7 @@ func (d *Database) Load(ctx context.Context, keys []string, part func([]cache.El
 // empty.
 func (d *Database) unwrittenKeys(ctx context.Context) (keys []string, err error) {
 	w, err := d.awaitWriter(ctx)
-	w.each(d, func(c *change) {
+	w.each(d, func(c *keyChange) {
 		if c.element.Key != "" {
 			keys = append(keys, c.element.Key)
 		}

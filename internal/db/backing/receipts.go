@@ -21,13 +21,13 @@ type receipt struct {
 }
 
 type storedWrite struct {
-	change *change
+	change *keyChange
 	unwritten
 }
 
 // confirmReplication releases the receipts that Valkey's replicas have acknowledged. info is the
 // reply to an INFO that directly followed a check of the lane's watermark.
-func (w *writer) confirm(ctx context.Context, l *lane, addr string, info *masters.Reply) {
+func (w *writer) confirmReplication(ctx context.Context, l *lane, addr string, info *masters.Reply) {
 	if info.Err != nil && !masters.IsDenied(info.Err) {
 		return
 	}
@@ -96,7 +96,7 @@ func (w *writer) resendLocked(l *lane) {
 			case c == nil:
 			case c.isStored():
 				w.countLocked(c, -1)
-				c.first = unwritten{write.time, &round{began: write.round.began, left: 1}} // no reply waits for this round
+				c.first = unwritten{write.time, &changeRound{began: write.round.began, left: 1}} // no reply waits for this round
 				w.countLocked(c, 1)
 				w.routeLocked(c)
 			default:

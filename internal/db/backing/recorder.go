@@ -16,31 +16,31 @@ type recorder struct {
 	budget *store.Budget
 
 	mu         sync.Mutex // guards the fields below; it is taken under the lock of a shard
-	changes    changes
+	changes    recordedChanges
 	keepValues bool
 	failed     bool  // some changes were not recorded
 	charged    int64 // bytes added to budget
 }
 
-type changes struct {
+type recordedChanges struct {
 	// the latest value of each changed key; nil if it must be read from the tier
 	keys   map[string]*cache.Element
-	ranges []removal
+	ranges []rangeRemoval
 }
 
 // A rangeRemoval removes all keys, or those of a prefix, group or tag, up to a version time.
-type removal struct {
+type rangeRemoval struct {
 	op   cache.Op
 	name string
 	time uint64
 }
 
-func (r removal) covers(e *cache.Element) bool {
+func (r rangeRemoval) covers(e *cache.Element) bool {
 	return e.Stamp.Time <= r.time && store.InRange(r.op, r.name, e.Key, e.Attr)
 }
 
 func (d *Database) beginRecording() *recorder {
-	r := &recorder{budget: d.table.Budget(), changes: changes{keys: map[string]*cache.Element{}}}
+	r := &recorder{budget: d.table.Budget(), changes: recordedChanges{keys: map[string]*cache.Element{}}}
 	d.recording.Lock()
 	defer d.recording.Unlock()
 	d.recorders.Store(new(append(slices.Clone(*d.recorders.Load()), r)))
@@ -68,7 +68,7 @@ func (r *recorder) note(op cache.Op, e cache.Element) {
 	}
 	key := strings.Clone(e.Key) // copied, because the key may share its allocation with the value
 	if removesMany(op, key) {
-		r.changes.ranges = append(r.changes.ranges, removal{op, key, e.Stamp.Time})
+		r.changes.ranges = append(r.changes.ranges, rangeRemoval{op, key, e.Stamp.Time})
 		return
 	}
 	if _, known := r.changes.keys[key]; !known {
@@ -100,9 +100,9 @@ func (r *recorder) pending() int {
 }
 
 // take returns the changes since its last call. whole is false if some were missed.
-func (r *recorder) take() (c changes, whole bool) {
+func (r *recorder) take() (c recordedChanges, whole bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c, r.changes = r.changes, changes{keys: map[string]*cache.Element{}}
+	c, r.changes = r.changes, recordedChanges{keys: map[string]*cache.Element{}}
 	return c, !r.failed
 }

@@ -13,11 +13,11 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-type counts struct {
+type tierCounters struct {
 	hits, misses, expired, written, removed, failures atomic.Uint64
 }
 
-func (c *counts) noteRead(state cache.KnownState) {
+func (c *tierCounters) noteRead(state cache.KnownState) {
 	if state == cache.KnownExpired {
 		c.expired.Add(1)
 	}
@@ -28,7 +28,7 @@ func (c *counts) noteRead(state cache.KnownState) {
 	}
 }
 
-func (c *counts) noteWritten(e *cache.Element) {
+func (c *tierCounters) noteWritten(e *cache.Element) {
 	if e.State == cache.Live {
 		c.written.Add(1)
 	} else {
@@ -38,7 +38,7 @@ func (c *counts) noteWritten(e *cache.Element) {
 
 // Status describes the tier, without its name and stage.
 func (d *Database) Status() cache.RemoteStatus {
-	st, c, w := d.tier.Client().Status(), &d.counts, d.tier.current()
+	st, c, w := d.tier.Client().Status(), &d.counts, d.tier.currentWriter()
 	st.Hits, st.Misses, st.Expired = c.hits.Load(), c.misses.Load(), c.expired.Load()
 	st.Written, st.Removed, st.Failures = c.written.Load(), c.removed.Load(), c.failures.Load()
 	if w == nil {
@@ -51,7 +51,7 @@ func (d *Database) Status() cache.RemoteStatus {
 		}
 	}
 	now := time.Now()
-	w.each(d, func(c *change) {
+	w.each(d, func(c *keyChange) {
 		if c.isStored() {
 			return
 		}

@@ -89,7 +89,7 @@ func (w *writer) sweepPage(ctx context.Context, names []string) error {
 	}
 	// Wait for running commands, and then for the commit, so that no deletion relies on a flush
 	// that a failover could undo.
-	w.tier.inGroup(w.term, func() error { return nil })
+	w.tier.runExclusive(w.term, func() error { return nil })
 	if err := w.awaitCommit(ctx); err != nil {
 		return err
 	}

@@ -101,7 +101,7 @@ func (t *Tier) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		reconciled := t.c.Replicator.Changed()
 		if term := CurrentTerm(t.c.Replicator); term != nil {
-			t.write(ctx, term)
+			t.runWriter(ctx, term)
 		} else {
 			sleep.Until(ctx, reconciled, time.Second)
 		}
@@ -110,7 +110,7 @@ func (t *Tier) Run(ctx context.Context) {
 }
 
 // currentWriter returns the writer of the current term and setting, or nil.
-func (t *Tier) current() *writer {
+func (t *Tier) currentWriter() *writer {
 	w := t.writer.Load()
 	if w == nil || !w.term.IsActive() || w.link != t.link.Load() {
 		return nil
@@ -125,7 +125,7 @@ const poll = 2 * time.Millisecond
 // nil on a replica.
 func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
 	for began := time.Now(); d.replicator.IsActivePrimary(); sleep.For(ctx, poll) {
-		if w := d.tier.current(); w != nil && d.scanned.Load() == w.pass.Load() {
+		if w := d.tier.currentWriter(); w != nil && d.scanned.Load() == w.pass.Load() {
 			return w, nil
 		}
 		l := d.tier.link.Load()
@@ -149,7 +149,7 @@ var errDeposed = errors.New("this host is no longer the primary")
 
 // runExclusive calls f under the exclusive command lock, as one group of log entries. It returns
 // errDeposed if the term has ended.
-func (t *Tier) inGroup(term *replication.Term, f func() error) error {
+func (t *Tier) runExclusive(term *replication.Term, f func() error) error {
 	o := t.c.Replicator
 	o.CommandLock().Lock()
 	defer o.CommandLock().Unlock()

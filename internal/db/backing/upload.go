@@ -36,10 +36,10 @@ func (w *writer) runUploader(ctx context.Context, l *lane) {
 	}
 }
 
-func (w *writer) takeUploads(l *lane, abort context.CancelFunc) batch {
+func (w *writer) takeUploads(l *lane, abort context.CancelFunc) writeBatch {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	b, n := batch{addr: l.addr}, 0
+	b, n := writeBatch{addr: l.addr}, 0
 	for bytes := 0; n < len(l.uploads) && bytes < maxBatchBytes; n++ {
 		if c := l.uploads[n]; !c.dropped {
 			bytes += c.element.Value.Size()
@@ -53,28 +53,28 @@ func (w *writer) takeUploads(l *lane, abort context.CancelFunc) batch {
 
 // upload sends a batch of large values, and sets the error of each item. A returned error fails all
 // items.
-func (w *writer) upload(ctx context.Context, l *lane, b *batch) error {
+func (w *writer) upload(ctx context.Context, l *lane, b *writeBatch) error {
 	var commands []masters.Command
 	for i := range b.items {
 		store, err := w.storeCommand(ctx, &b.items[i])
 		if err != nil {
 			return err
 		}
-		commands = append(commands, w.keepForever(b.items[i].change.name), store)
+		commands = append(commands, w.persistCommand(b.items[i].change.name), store)
 	}
 	if err := w.awaitCommit(ctx); err != nil {
 		return err
 	}
 	replies := w.Upload(ctx, b.addr, commands...)
 	for i := range b.items {
-		w.noteKept(commands[2*i], replies[2*i].Err)
-		l.noteReplaced(commands[2*i+1], replies[2*i+1].Err)
+		w.notePersistResult(commands[2*i], replies[2*i].Err)
+		l.noteScriptResult(commands[2*i+1], replies[2*i+1].Err)
 		b.items[i].err = masters.FirstError(replies[2*i : 2*i+2])
 	}
 	return nil
 }
 
-func (w *writer) finishUploads(b *batch, err error) {
+func (w *writer) finishUploads(b *writeBatch, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, it := range b.items {
@@ -96,7 +96,7 @@ func (w *writer) finishUploads(b *batch, err error) {
 
 // checkUploaded returns errUploadLost unless the master has the uploaded version or a later one.
 // fields are the versions that the master has of the key.
-func (w *writer) checkUploaded(it *item, fields []string) error {
+func (w *writer) checkUploaded(it *batchItem, fields []string) error {
 	if slices.Contains(fields, it.field) {
 		return nil
 	}

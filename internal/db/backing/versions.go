@@ -41,7 +41,7 @@ func (l *link) fieldOf(e *cache.Element) string {
 	if e.State != cache.Live {
 		return format.Field(&stored)
 	}
-	if !idles(e) {
+	if !hasIdleTimeout(e) {
 		stored.Accessed = e.LifeBegan()
 	}
 	stored.Accessed = max(stored.Accessed, l.since)
@@ -55,7 +55,7 @@ func (l *link) fieldOf(e *cache.Element) string {
 }
 
 // hasIdleTimeout reports whether reads extend the life of a value.
-func idles(e *cache.Element) bool { return !e.Attr.Eternal && e.Attr.MaxIdle > 0 }
+func hasIdleTimeout(e *cache.Element) bool { return !e.Attr.Eternal && e.Attr.MaxIdle > 0 }
 
 // newest returns the winning version among the fields of a hash, or zero if there is none, and the
 // fields of the other versions.

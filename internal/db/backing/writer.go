@@ -28,29 +28,29 @@ type writer struct {
 	tasks sync.WaitGroup
 	ended <-chan struct{}
 	// pass is replaced when Valkey may have lost writes. Each database is then scanned and compared again.
-	pass         atomic.Pointer[pass]
+	pass         atomic.Pointer[scanPass]
 	lacksPersist atomic.Bool // the ACL forbids PERSIST; see persistCommand
 
 	// These channels wake the writer's goroutines. Each has capacity 1.
 	rerouteDue, scanDue, compareDue, sweepDue, checkpointDue, checkpointUrgent chan struct{}
 
-	mu      sync.Mutex         // guards what follows, and all changes, rounds and lanes; it is taken under the lock of a shard
-	changes map[string]*change // by the name of the key in Valkey
-	parked  []*change          // changes that wait for a lane, or for a retry
-	large   map[*change]bool   // the pending changes of more than masters.LargeBytes
-	bytes   int                // size of all pending changes
-	flowing int                // size of the pending changes that have not failed
+	mu            sync.Mutex            // guards what follows, and all changes, rounds and lanes; it is taken under the lock of a shard
+	changes       map[string]*keyChange // by the name of the key in Valkey
+	parked        []*keyChange          // changes that wait for a lane, or for a retry
+	large         map[*keyChange]bool   // the pending changes of more than masters.LargeBytes
+	bytes         int                   // size of all pending changes
+	unfailedBytes int                   // size of the pending changes that have not failed
 	// number of pending changes from a scan or comparison that have not failed
-	backlog  int
-	found    int      // number of pending changes from a scan or comparison, failed or not
-	unlogged int      // bytes that have changed since the last checkpoint
-	rounds   []*round // the rounds that a reply may wait for, oldest first
-	open     *round   // the round that new changes join; may be nil
-	layout   *masters.Layout
-	lanes    map[int]*lane // by the slot of their watermark
-	byMaster map[string]*lane
-	losses   uint64      // see watermarks.Losses
-	prepared *checkpoint // the next checkpoint to log, or nil
+	backlog           int
+	backgroundChanges int            // number of pending changes from a scan or comparison, failed or not
+	unlogged          int            // bytes that have changed since the last checkpoint
+	rounds            []*changeRound // the rounds that a reply may wait for, oldest first
+	open              *changeRound   // the round that new changes join; may be nil
+	layout            *masters.Layout
+	lanes             map[int]*lane // by the slot of their watermark
+	byMaster          map[string]*lane
+	losses            uint64      // see watermarks.Losses
+	prepared          *checkpoint // the next checkpoint to log, or nil
 
 	stored           int           // number of changes that wait only for Valkey's replicas
 	unreplicated     int           // size of the changes that wait only for Valkey's replicas
@@ -59,14 +59,14 @@ type writer struct {
 }
 
 // A scanPass identifies one scan and comparison of all databases.
-type pass struct {
+type scanPass struct {
 	repairs bool // Valkey is new, or has lost keys
 }
 
 // A keyChange tracks a key whose latest version Valkey may not have. It is "pending" until the
 // master has the latest element, and then "stored" until the master's replicas have it too. An
 // element without a key represents the range tombstones of its database.
-type change struct {
+type keyChange struct {
 	db      *Database
 	name    string
 	element cache.Element // the latest version, which shares its value with the table
@@ -81,14 +81,14 @@ type change struct {
 	receipts         int  // how many receipts list it
 	dropped          bool // see dropLocked
 
-	abortUpload func() // nil unless the uploader is sending it
-	uploaded    *item  // what the uploader has sent, until a batch takes it
+	abortUpload func()     // nil unless the uploader is sending it
+	uploaded    *batchItem // what the uploader has sent, until a batch takes it
 }
 
-func (c *change) isStored() bool { return c.first.round == nil }
+func (c *keyChange) isStored() bool { return c.first.round == nil }
 
 // oldest returns the version time of the oldest write of a pending change.
-func (c *change) oldest() uint64 {
+func (c *keyChange) oldest() uint64 {
 	if c.later.round == nil {
 		return c.first.time
 	}
@@ -97,12 +97,12 @@ func (c *change) oldest() uint64 {
 
 type unwritten struct {
 	time  uint64 // the version time of the write
-	round *round
+	round *changeRound
 }
 
 // A changeRound groups the changes of about one millisecond. A reply waits only for the rounds
 // since its request began, so the keys of a master that is down do not delay later requests.
-type round struct {
+type changeRound struct {
 	began time.Time
 	last  int64 // Config.Now at its last change
 	// left counts the writes of the round that no master has stored yet.
@@ -111,17 +111,17 @@ type round struct {
 }
 
 // runWriter runs a writer until the term ends, the setting is replaced, or ctx ends.
-func (t *Tier) write(ctx context.Context, term *replication.Term) {
+func (t *Tier) runWriter(ctx context.Context, term *replication.Term) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := &writer{link: t.link.Load(), tier: t, term: term, began: time.Now(), ended: ctx.Done(), changes: map[string]*change{},
-		large: map[*change]bool{}, layout: new(masters.Layout), lanes: map[int]*lane{}}
+	w := &writer{link: t.link.Load(), tier: t, term: term, began: time.Now(), ended: ctx.Done(), changes: map[string]*keyChange{},
+		large: map[*keyChange]bool{}, layout: new(masters.Layout), lanes: map[int]*lane{}}
 	for _, due := range []*chan struct{}{&w.rerouteDue, &w.scanDue, &w.compareDue, &w.sweepDue, &w.checkpointDue, &w.checkpointUrgent} {
 		*due = make(chan struct{}, 1)
 	}
 	defer context.AfterFunc(term.Context(), cancel)()
 	defer context.AfterFunc(w.replaced, cancel)()
-	w.pass.Store(&pass{repairs: t.watermarks.Load().Owner != w.owner})
+	w.pass.Store(&scanPass{repairs: t.watermarks.Load().Owner != w.owner})
 	t.writer.Store(w)
 	defer t.writer.Store(nil)
 	defer w.tasks.Wait()
@@ -162,7 +162,7 @@ func (w *writer) add(d *Database, e cache.Element, time uint64, background bool)
 	}
 
 	if c == nil {
-		c = &change{db: d, name: name}
+		c = &keyChange{db: d, name: name}
 		w.changes[name] = c
 	} else {
 		w.countLocked(c, -1)
@@ -172,9 +172,9 @@ func (w *writer) add(d *Database, e cache.Element, time uint64, background bool)
 	queued := !c.isStored()
 	c.element, c.bytes, c.outdated = e, bytes, false
 	if c.sent {
-		w.joinLocked(&c.later, time)
+		w.joinRoundLocked(&c.later, time)
 	} else {
-		w.joinLocked(&c.first, time)
+		w.joinRoundLocked(&c.first, time)
 	}
 	if !queued {
 		c.background = background
@@ -183,7 +183,7 @@ func (w *writer) add(d *Database, e cache.Element, time uint64, background bool)
 	w.countLocked(c, 1)
 	w.unlogged += bytes
 	if w.unlogged > checkpointBytes {
-		w.hurry()
+		w.hurryCheckpoint()
 	}
 }
 
@@ -194,7 +194,7 @@ func weightOf(e *cache.Element) int { return len(e.Key) + e.Value.Size() + chang
 
 // countLocked adds a change to the writer's totals (sign 1) or subtracts it (sign -1). Callers
 // subtract a change before modifying it, and add it again afterwards.
-func (w *writer) countLocked(c *change, sign int) {
+func (w *writer) countLocked(c *keyChange, sign int) {
 	if c.isStored() {
 		w.stored += sign
 		w.unreplicated += sign * c.bytes
@@ -202,10 +202,10 @@ func (w *writer) countLocked(c *change, sign int) {
 	}
 	w.bytes += sign * c.bytes
 	if c.err == nil {
-		w.flowing += sign * c.bytes
+		w.unfailedBytes += sign * c.bytes
 	}
 	if c.background {
-		w.found += sign
+		w.backgroundChanges += sign
 	}
 	if c.err == nil && c.background {
 		w.backlog += sign
@@ -218,12 +218,12 @@ func (w *writer) countLocked(c *change, sign int) {
 }
 
 // dropLocked discards a change that a later write has made pointless. Queues and batches skip it from now on.
-func (w *writer) dropLocked(c *change) {
+func (w *writer) dropLocked(c *keyChange) {
 	w.countLocked(c, -1)
 	delete(w.changes, c.name)
-	for _, r := range []*round{c.first.round, c.later.round} {
+	for _, r := range []*changeRound{c.first.round, c.later.round} {
 		if r != nil {
-			w.leaveLocked(r)
+			w.leaveRoundLocked(r)
 		}
 	}
 	// Delay the abort, since finishing a nearly complete upload costs less than a new connection.
@@ -238,7 +238,7 @@ func (w *writer) dropLocked(c *change) {
 // tombstone hides whatever Valkey has of those keys, and precedes any later position in the log.
 func (w *writer) dropFlushed(d *Database) {
 	flushed := d.floors.get()[format.Floor{Op: cache.RemoveAll}]
-	w.each(d, func(c *change) {
+	w.each(d, func(c *keyChange) {
 		if e := &c.element; e.Key != "" && e.State != cache.Forgotten && e.Stamp.Before(flushed) {
 			w.dropLocked(c)
 		}
@@ -247,25 +247,25 @@ func (w *writer) dropFlushed(d *Database) {
 
 // joinRoundLocked records a write in u, and adds it to the current round unless u already belongs
 // to a round.
-func (w *writer) joinLocked(u *unwritten, version uint64) {
+func (w *writer) joinRoundLocked(u *unwritten, version uint64) {
 	now := w.tier.c.Now()
 	if u.round != nil {
 		u.time, u.round.last = min(u.time, version), now
 		return
 	}
 	if w.open == nil || w.open.last != now {
-		w.open = &round{began: time.Now(), last: now, done: make(chan struct{})}
+		w.open = &changeRound{began: time.Now(), last: now, done: make(chan struct{})}
 		w.rounds = append(w.rounds, w.open)
 	}
 	for w.open.began.Sub(w.rounds[0].began) > w.Timeout && len(w.rounds) > 1 {
-		w.releaseLocked(w.rounds[0])
+		w.releaseRoundLocked(w.rounds[0])
 	}
 	w.open.left++
 	*u = unwritten{version, w.open}
 }
 
 // releaseRoundLocked wakes the replies that wait for a round.
-func (w *writer) releaseLocked(r *round) {
+func (w *writer) releaseRoundLocked(r *changeRound) {
 	if i := slices.Index(w.rounds, r); i >= 0 {
 		w.rounds = slices.Delete(w.rounds, i, i+1)
 		close(r.done)
@@ -276,15 +276,15 @@ func (w *writer) releaseLocked(r *round) {
 }
 
 // leaveRoundLocked takes one write out of a round, and releases the round after its last write.
-func (w *writer) leaveLocked(r *round) {
+func (w *writer) leaveRoundLocked(r *changeRound) {
 	r.left--
 	if r.left == 0 {
-		w.releaseLocked(r)
+		w.releaseRoundLocked(r)
 	}
 }
 
 // failLocked records a failed attempt to write a change, and schedules a retry.
-func (w *writer) failLocked(c *change, err error) {
+func (w *writer) failLocked(c *keyChange, err error) {
 	w.countLocked(c, -1)
 	c.err, c.sent = err, c.later.round != nil
 	w.countLocked(c, 1)
@@ -297,19 +297,19 @@ func (w *writer) failLocked(c *change, err error) {
 	// A full master tends to stay full, so release the replies. Otherwise a client that deletes
 	// keys would wait for a timeout on each key.
 	if masters.IsFull(err) {
-		w.releaseLocked(r)
+		w.releaseRoundLocked(r)
 		if c.later.round != nil {
-			w.releaseLocked(c.later.round)
+			w.releaseRoundLocked(c.later.round)
 		}
 	}
 }
 
 // succeedLocked records that the master has stored a change, and queues the change again if its key
 // was written meanwhile. The caller puts the result in a receipt.
-func (w *writer) succeedLocked(c *change) storedWrite {
+func (w *writer) succeedLocked(c *keyChange) storedWrite {
 	write := storedWrite{c, c.first}
 	c.db.counts.noteWritten(&c.element)
-	w.leaveLocked(c.first.round)
+	w.leaveRoundLocked(c.first.round)
 	w.countLocked(c, -1)
 	c.first, c.later = c.later, unwritten{}
 	c.err, c.sent, c.background, c.bytes = nil, false, false, weightOf(&c.element)
@@ -379,7 +379,7 @@ func (w *writer) outdate(name string, version cache.Stamp) {
 }
 
 // each visits the changes of a database under the lock. The writer may be nil.
-func (w *writer) each(d *Database, visit func(*change)) {
+func (w *writer) each(d *Database, visit func(*keyChange)) {
 	if w == nil {
 		return
 	}

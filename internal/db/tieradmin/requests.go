@@ -61,7 +61,7 @@ func (t *Cluster) Serve(request *replication.Request) {
 	}
 	request.AnswerAfter(func() []byte {
 		var warning string
-		err := t.carryOutTier(t.Process.Life, r, m, &warning)
+		err := t.handleRequest(t.Process.Life, r, m, &warning)
 		report := t.tierReport()
 		report.Warning = warning
 		if err != nil {
@@ -75,7 +75,7 @@ func (t *Cluster) Serve(request *replication.Request) {
 	})
 }
 
-func (t *Cluster) carryOutTier(ctx context.Context, r backing.Request, m *localdb.Database, warning *string) error {
+func (t *Cluster) handleRequest(ctx context.Context, r backing.Request, m *localdb.Database, warning *string) error {
 	switch r.Action {
 	case backing.Show:
 		return nil
@@ -97,9 +97,9 @@ func (t *Cluster) carryOutTier(ctx context.Context, r backing.Request, m *locald
 	var next backing.Setting
 	var err error
 	if r.Action == backing.TurnOn {
-		next, err = t.turnedOn(ctx, state, r, warning)
+		next, err = t.settingAfterTurnOn(ctx, state, r, warning)
 	} else {
-		next, err = t.turnedOff(ctx, state, r.Force)
+		next, err = t.settingAfterTurnOff(ctx, state, r.Force)
 	}
 	if err != nil || next.Text() == state.Text() {
 		return err
@@ -159,7 +159,7 @@ func (t *Cluster) tierReport() backing.Report {
 // settingAfterTurnOn returns the setting that results from a TurnOn request, and prepares the
 // server. If a tier is already on, the request changes how it is reached, or with Force replaces
 // it.
-func (t *Cluster) turnedOn(ctx context.Context, state *tierState, r backing.Request, warning *string) (backing.Setting, error) {
+func (t *Cluster) settingAfterTurnOn(ctx context.Context, state *tierState, r backing.Request, warning *string) (backing.Setting, error) {
 	const timeout, drain = 5 * time.Second, 5 * time.Second
 	r.Server.Backing, r.Server.WriteThrough, r.Server.GetOnly = true, true, false
 	r.Server.GetTimeout, r.Server.DrainTimeout = cmp.Or(r.Server.GetTimeout, timeout), drain
@@ -180,7 +180,7 @@ func (t *Cluster) turnedOn(ctx context.Context, state *tierState, r backing.Requ
 		}
 		next.Stage, prepare = backing.Copying, t.claimTier
 	}
-	err := t.visitTier(ctx, r.Server, func(c *masters.Client, owner string) (err error) {
+	err := t.withTierClient(ctx, r.Server, func(c *masters.Client, owner string) (err error) {
 		*warning, err = c.Examine(ctx)
 		if err != nil || owner == next.Owner { // it is the same tier, by another address
 			return err
@@ -223,7 +223,7 @@ func moveTier(_ context.Context, _ *masters.Client, r backing.Request, _ *backin
 }
 
 func (t *Cluster) ownerOfTier(ctx context.Context, server backing.Server) (owner string, err error) {
-	err = t.visitTier(ctx, server, func(_ *masters.Client, stored string) error {
+	err = t.withTierClient(ctx, server, func(_ *masters.Client, stored string) error {
 		owner = stored
 		return nil
 	})
@@ -232,7 +232,7 @@ func (t *Cluster) ownerOfTier(ctx context.Context, server backing.Server) (owner
 
 // withTierClient opens a temporary connection to a server, and calls use with the owner ID that is
 // stored under the prefix. It adds a remedy to common connection errors.
-func (t *Cluster) visitTier(ctx context.Context, server backing.Server, use func(c *masters.Client, owner string) error) error {
+func (t *Cluster) withTierClient(ctx context.Context, server backing.Server, use func(c *masters.Client, owner string) error) error {
 	c, _, err := t.backingConfig(server)
 	if err != nil {
 		return err
@@ -292,7 +292,7 @@ func describeMonitored(names []string) string {
 
 // settingAfterTurnOff returns the setting that results from a TurnOff request. force has an effect
 // only if a master is failing, or if the stage is already Returning and is stuck.
-func (t *Cluster) turnedOff(ctx context.Context, state *tierState, force bool) (backing.Setting, error) {
+func (t *Cluster) settingAfterTurnOff(ctx context.Context, state *tierState, force bool) (backing.Setting, error) {
 	next := state.Setting
 	switch {
 	case state.Stage == backing.Off, state.Stage == backing.Returning && !force:

@@ -46,12 +46,12 @@ func TestKeyExpiresDuringItsWrite(t *testing.T) {
 
 func TestEndedVersionLeavesTimeForANewerOne(t *testing.T) {
 	r := run(t, quick(redistest.Start(t).Addr()), false).works()
-	cl, err := r.s.data()
+	cl, err := r.s.dataClient()
 	if err != nil {
 		t.Fatal(err)
 	}
 	ended := cache.Element{Key: "k", Attr: &cache.Attributes{MaxLife: time.Millisecond}, Stamp: cache.StampAt(1000, 1)}
-	command := r.expiring(cl, "k", &ended, 5000)
+	command := r.expireCommand(cl, "k", &ended, 5000)
 	if ms, _ := strconv.Atoi(command.Commands()[2]); ms < 1000 {
 		t.Errorf("the key ends in %d ms", ms)
 	}

@@ -71,7 +71,7 @@ const redialEvery = 2 * time.Second
 // followFailover reconnects after a failover. If the server has become a replica, its address may
 // lead to the new master, as with a managed service, while open connections stay with the old
 // server. With several standalone servers, it switches to another if the current server is lost.
-func (s *Server) follow() {
+func (s *Server) followFailover() {
 	away := s.single != "" && !s.tracked(s.single)
 	if !s.replica.Load() && !away || s.c.GetOnly && !away || time.Since(s.redialled) < redialEvery {
 		return
@@ -88,7 +88,7 @@ func (s *Server) follow() {
 	}
 	// A server that was never a replica has missed the writes to its predecessor, so ignore its
 	// data from before the outage.
-	if since := s.down.Load(); s.single != before && !s.promoted(cl) {
+	if since := s.down.Load(); s.single != before && !s.wasPromoted(cl) {
 		up := time.Now()
 		if since != nil {
 			up = *since
@@ -96,7 +96,7 @@ func (s *Server) follow() {
 		s.distrust(cache.StampAt(s.c.Now().Add(time.Until(up)-s.c.Silent).UnixMilli(), 0))
 	}
 	s.replica.Store(false)
-	s.renew(cl)
+	s.replaceClient(cl)
 }
 
 // tracked reports whether a master's invalidations are arriving, or its tracking connection has not
@@ -110,7 +110,7 @@ func (s *Server) tracked(addr string) bool {
 
 // wasPromoted reports whether a server was a replica before, in which case it has the data of its
 // predecessor.
-func (s *Server) promoted(cl valkey.Client) bool {
+func (s *Server) wasPromoted(cl valkey.Client) bool {
 	info := s.info(cl, "replication")
 	return strings.Contains(info, "second_repl_offset:") && !strings.Contains(info, "second_repl_offset:-1")
 }
@@ -166,13 +166,13 @@ func (s *Server) distrust(upTo cache.Stamp) {
 
 // replaceClient switches to a new client, and stops all trackers so that they are reopened for the
 // new server.
-func (s *Server) renew(cl valkey.Client) {
+func (s *Server) replaceClient(cl valkey.Client) {
 	old := s.client.Swap(&cl)
 	s.mu.Lock()
 	over := s.trackers
 	s.trackers, s.mode = map[string]*tracker{}, string(cl.Mode())
 	s.mu.Unlock()
-	s.lost()
+	s.beginGap()
 	for _, t := range over {
 		t.end()
 	}

@@ -36,7 +36,7 @@ func FuzzField(f *testing.F) {
 			if text, _, _ := strings.Cut(format.Field(&e), " "); text != e.Stamp.String() {
 				t.Errorf("%s is written as %s", e.Stamp, text)
 			}
-			ends(&e, time.Now().UnixMilli(), time.Hour)
+			expiryTime(&e, time.Now().UnixMilli(), time.Hour)
 		}
 		if k, s, ok := format.ParseFloor(field); ok {
 			if k2, s2, ok := format.ParseFloor(k.Field(s)); !ok || k2 != k || s2 != s {

@@ -37,9 +37,9 @@ func (t *Tier) invalidated(key string) {
 	mine = mine && t.s.c.Now().Sub(at) < ownFor
 	if !mine {
 		delete(t.own, key)
-		_, mine = t.waitingLocked(key)
+		_, mine = t.queuedVersionLocked(key)
 		onlyCopy := here.Value.Size() > t.s.c.MaxValue
-		mine = mine || ok && (idled(&here, now) || onlyCopy)
+		mine = mine || ok && (mayHaveIdledOut(&here, now) || onlyCopy)
 	}
 	verify := mine && len(t.check) < maxChecks
 	// A replicated region always compares. If too many keys are waiting, it compares all of its
@@ -97,7 +97,7 @@ func (t *Tier) gap() {
 
 // verifyLoop compares invalidated elements that may still be current with the server, until ctx
 // ends.
-func (t *Tier) verifies(ctx context.Context) {
+func (t *Tier) verifyLoop(ctx context.Context) {
 	tick := time.NewTicker(t.s.c.Heartbeat) // retries the keys that could not be verified
 	defer tick.Stop()
 	for {
@@ -128,7 +128,7 @@ func (t *Tier) verify(ctx context.Context) bool {
 	}
 	t.mu.Unlock()
 	if !known && t.s.tracking() {
-		ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+		ctx, cancel := t.s.requestContext(ctx, t.s.c.Silent)
 		err := t.readFloors(ctx)
 		cancel()
 		if err != nil && !t.c.ByStamp {
@@ -162,9 +162,9 @@ func (t *Tier) verifyAll(ctx context.Context) bool {
 // replicated region queues the keys for a retry and verifyKeys returns false. Any other region
 // drops them.
 func (t *Tier) verifyKeys(ctx context.Context, keys []string) bool {
-	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+	ctx, cancel := t.s.requestContext(ctx, t.s.c.Silent)
 	defer cancel()
-	cl, err := t.s.data()
+	cl, err := t.s.dataClient()
 	var res []valkey.ValkeyResult
 	if err == nil {
 		cmds := make([]valkey.Completed, 0, len(keys))
@@ -182,9 +182,9 @@ func (t *Tier) verifyKeys(ctx context.Context, keys []string) bool {
 		_, there, _ := format.Newest(names)
 		switch {
 		case isKind(ierr, "WRONGTYPE"):
-			t.differs(ctx, key)
+			t.handleMismatch(ctx, key)
 		case ierr != nil && t.c.ByStamp:
-			t.again(keys[i:])
+			t.retryVerification(keys[i:])
 			t.s.failed(ierr)
 			return false
 		case ierr != nil:
@@ -196,7 +196,7 @@ func (t *Tier) verifyKeys(ctx context.Context, keys []string) bool {
 	return true
 }
 
-func (t *Tier) again(keys []string) {
+func (t *Tier) retryVerification(keys []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, k := range keys {
@@ -209,7 +209,7 @@ func (t *Tier) again(keys []string) {
 func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	here, ok := t.c.Hear.Look(key)
 	t.mu.Lock()
-	waits, queued := t.waitingLocked(key)
+	waits, queued := t.queuedVersionLocked(key)
 	keep := leadsTo(there.Stamp, here.Stamp) || queued && there.Stamp.Before(waits.Stamp) && leadsTo(here.Stamp, waits.Stamp)
 	if t.c.ByStamp {
 		keep = !here.Stamp.Before(there.Stamp)
@@ -225,9 +225,9 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	now := t.s.c.Now().UnixMilli()
 	// Write the element again if the server has expired it as idle while it is still being read on
 	// this node.
-	renew := ok && there.Stamp.IsZero() && !queued && !t.s.c.GetOnly && idled(&here, now)
+	renew := ok && there.Stamp.IsZero() && !queued && !t.s.c.GetOnly && mayHaveIdledOut(&here, now)
 	if renew {
-		t.beginLocked()
+		t.nextSeqLocked()
 		t.noteLocked(here)
 		sleep.Wake(t.wake)
 		keep = true
@@ -237,7 +237,7 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 		t.c.Hear.Drop(key) // a value that is being loaded must not be kept
 	}
 	if ok && !keep {
-		t.differs(ctx, key)
+		t.handleMismatch(ctx, key)
 	}
 }
 
@@ -251,7 +251,7 @@ func leadsTo(earlier, later cache.Stamp) bool {
 
 // handleMismatch handles a key whose version on the server differs from memory. A replicated region
 // merges the server's version, and any other region drops the key.
-func (t *Tier) differs(ctx context.Context, key string) {
+func (t *Tier) handleMismatch(ctx context.Context, key string) {
 	if !t.c.ByStamp {
 		t.drop(key)
 		return
@@ -266,7 +266,7 @@ func (t *Tier) differs(ctx context.Context, key string) {
 	t.mu.Unlock()
 	switch {
 	case err != nil:
-		t.again([]string{key})
+		t.retryVerification([]string{key})
 	case e.Stamp.IsZero() || void:
 	case hasMembers(&e):
 		t.joinMemory(e)
@@ -299,12 +299,12 @@ func (t *Tier) joinMemory(there cache.Element) {
 			return
 		}
 	}
-	t.again([]string{there.Key})
+	t.retryVerification([]string{there.Key})
 }
 
 // mayHaveIdledOut reports whether the server may have expired an element as idle although it is in
 // use on this node. This can happen because local reads are not reported to the server.
-func idled(e *cache.Element, now int64) bool {
+func mayHaveIdledOut(e *cache.Element, now int64) bool {
 	a := e.Attr
 	return e.State == cache.Live && a != nil && !a.Eternal && a.MaxIdle > 0 && !a.Expired(e.Stamp.UnixMilli(), e.Accessed, now) &&
 		now >= e.Stamp.UnixMilli()+a.MaxIdle.Milliseconds()

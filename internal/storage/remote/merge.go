@@ -49,7 +49,7 @@ func isCollection(value string) bool {
 
 // concurrentVersions sorts versions, oldest first, and drops each version that a later version
 // includes. Among duplicates it keeps the last.
-func concurrent(versions []cache.Element) []cache.Element {
+func concurrentVersions(versions []cache.Element) []cache.Element {
 	slices.SortStableFunc(versions, func(a, b cache.Element) int {
 		return cmp.Or(a.Stamp.Compare(b.Stamp), cmp.Compare(a.Accessed, b.Accessed))
 	})
@@ -74,7 +74,7 @@ func continues(later, older *cache.Element) bool {
 
 // resolve merges the versions of a key into one element, which is zero if there are no versions.
 func resolve(versions []cache.Element) (e cache.Element) {
-	for i, next := range concurrent(versions) {
+	for i, next := range concurrentVersions(versions) {
 		if i == 0 {
 			e = next
 			continue
@@ -131,7 +131,7 @@ func join(older, newer cache.Element) cache.Element {
 	if len(joined.Value.Bytes) > cache.MaxValue {
 		return newer
 	}
-	joined.Stamp = above(newer.Stamp, after.Checksum()+uint64(len(joined.Value.Bytes)))
+	joined.Stamp = stampAbove(newer.Stamp, after.Checksum()+uint64(len(joined.Value.Bytes)))
 	return joined
 }
 
@@ -168,14 +168,14 @@ func withOwnLife(joined cache.Element, own *cache.Element) cache.Element {
 	}
 	attr := joinLife(own, &joined)
 	if attr != joined.Attr {
-		joined.Attr, joined.Stamp = attr, above(joined.Stamp, 0)
+		joined.Attr, joined.Stamp = attr, stampAbove(joined.Stamp, 0)
 	}
 	return joined
 }
 
 // stampAbove returns a stamp that is larger than s, but smaller than the next stamp of the node
 // that wrote s. The checksum determines the result.
-func above(s cache.Stamp, checksum uint64) cache.Stamp {
+func stampAbove(s cache.Stamp, checksum uint64) cache.Stamp {
 	node := s.Node + cache.NodeID(1+checksum>>24+checksum&(1<<24-1))
 	if node < s.Node {
 		s.Time++
@@ -194,7 +194,7 @@ func needsJoin(written *cache.Element, names []string) bool {
 			versions = append(versions, e)
 		}
 	}
-	versions = concurrent(append(versions, *written))
+	versions = concurrentVersions(append(versions, *written))
 	top := &versions[len(versions)-1]
 	mayBeEmptied := top.State == cache.Tombstone && top.Stamp != written.Stamp && hasMembers(written)
 	return len(versions) > 1 && (hasMembers(top) || mayBeEmptied)
@@ -235,7 +235,7 @@ func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.
 	for i, reply := range cl.DoMulti(ctx, adds...) {
 		if reply.Error() == nil {
 			k := t.key(joins[i].Key)
-			cleanup = append(cleanup, cl.B().Hdel().Key(k).Field(replaced[i]...).Build(), t.expiring(cl, k, &joins[i], now))
+			cleanup = append(cleanup, cl.B().Hdel().Key(k).Field(replaced[i]...).Build(), t.expireCommand(cl, k, &joins[i], now))
 		}
 	}
 	if len(cleanup) > 0 {
@@ -245,7 +245,7 @@ func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.
 	for i := range joins {
 		if !slices.ContainsFunc(written, func(e cache.Element) bool { return e.Stamp == joins[i].Stamp }) {
 			// update memory now, since a key that is written constantly would never be compared
-			t.differs(ctx, joins[i].Key)
+			t.handleMismatch(ctx, joins[i].Key)
 		}
 	}
 }

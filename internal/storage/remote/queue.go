@@ -34,11 +34,11 @@ func (t *Tier) Note(c cache.Change) {
 	switch {
 	case c.Op == cache.Put && c.Element.State == cache.Forgotten:
 		if !t.s.c.GetOnly {
-			t.beginLocked()
-			t.noteLocked(void(c.Element))
+			t.nextSeqLocked()
+			t.noteLocked(tombstoneFor(c.Element))
 		}
 	case c.Element.State == cache.Forgotten && many:
-		t.peersLocked(k, c.Element.Stamp)
+		t.notePeerFloorLocked(k, c.Element.Stamp)
 		return
 	case c.Element.State == cache.Forgotten:
 		t.goneLocked(c.Element.Key, c.Element.Stamp)
@@ -46,14 +46,14 @@ func (t *Tier) Note(c cache.Change) {
 	case t.s.c.GetOnly:
 		return
 	case many:
-		t.beginLocked()
+		t.nextSeqLocked()
 		t.queue.floors.Raise(k, c.Element.Stamp)
 		t.strings.Raise(k, c.Element.Stamp)
 		if len(t.queue.floors) > format.MaxFloors {
 			t.wipeLocked(c.Element.Stamp)
 		}
 	default:
-		t.beginLocked()
+		t.nextSeqLocked()
 		t.noteLocked(c.Element)
 	}
 	sleep.Wake(t.wake)
@@ -62,7 +62,7 @@ func (t *Tier) Note(c cache.Change) {
 // notePeerFloorLocked remembers a range tombstone that another node has issued. If there are too
 // many, it first drops those that have reached the server. If that is not enough, it replaces the
 // older half by one tombstone for all keys.
-func (t *Tier) peersLocked(k format.Floor, s cache.Stamp) {
+func (t *Tier) notePeerFloorLocked(k format.Floor, s cache.Stamp) {
 	t.peers.Raise(k, s)
 	if len(t.peers) <= format.MaxFloors {
 		return
@@ -85,7 +85,7 @@ func (t *Tier) peersLocked(k format.Floor, s cache.Stamp) {
 }
 
 // nextSeqLocked assigns the next sequence number to a change that is about to be queued.
-func (t *Tier) beginLocked() {
+func (t *Tier) nextSeqLocked() {
 	if t.queue.size()+t.writing.size() == 0 {
 		t.oldest = t.s.c.Now()
 	}
@@ -110,7 +110,7 @@ func (t *Tier) noteLocked(e cache.Element) {
 	t.weighLocked(&old, -1)
 	if e.State == cache.Live && (e.Value.Size() > t.s.c.MaxValue || t.values >= t.s.c.MaxQueued || t.bytes+weight(&e) > t.s.c.MaxQueuedBytes) {
 		t.count.lost++
-		e = void(e)
+		e = tombstoneFor(e)
 	}
 	if !there && len(t.queue.notes) >= t.s.c.MaxQueued+maxMore {
 		t.wipeLocked(e.Stamp)
@@ -141,7 +141,7 @@ func (t *Tier) keepEndLocked(old cache.Element) {
 		return
 	}
 	if !hasMembers(&old) {
-		old = void(old)
+		old = tombstoneFor(old)
 	}
 	if end, ok := t.queue.ends[old.Key]; ok {
 		old = resolve([]cache.Element{end, old})
@@ -160,7 +160,7 @@ func (t *Tier) weighLocked(e *cache.Element, n int) {
 
 // tombstoneFor returns a tombstone with the stamp of a version that will not be written. It hides
 // all older versions.
-func void(e cache.Element) cache.Element {
+func tombstoneFor(e cache.Element) cache.Element {
 	return cache.Element{Key: e.Key, Stamp: e.Stamp, State: cache.Tombstone}
 }
 
@@ -218,7 +218,7 @@ func (t *Tier) take() bool {
 
 // finish completes the batch in t.writing. The changes in left could not be written, and return to
 // the queue unless it has newer versions.
-func (t *Tier) finish(left batch) {
+func (t *Tier) finish(left changeBatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	seq, ends := t.writing.seq, t.writing.ends
@@ -238,9 +238,9 @@ func (t *Tier) finish(left batch) {
 			continue
 		}
 		// Do not write a value that is so old that a tombstone meant to hide it may have expired.
-		if e.State == cache.Live && now-e.Stamp.UnixMilli() > late.Milliseconds() {
+		if e.State == cache.Live && now-e.Stamp.UnixMilli() > maxWriteDelay.Milliseconds() {
 			t.count.lost++
-			e = void(e)
+			e = tombstoneFor(e)
 		}
 		t.noteLocked(e)
 	}

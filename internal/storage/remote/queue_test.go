@@ -53,7 +53,7 @@ func TestQueueBounds(t *testing.T) {
 			if i >= held {
 				want = cache.Tombstone
 			}
-			if e, ok := tier.waiting(fmt.Sprint("k", i)); !ok || e.State != want || e.Stamp != cache.StampAt(now+int64(i), 1) {
+			if e, ok := tier.queuedVersion(fmt.Sprint("k", i)); !ok || e.State != want || e.Stamp != cache.StampAt(now+int64(i), 1) {
 				t.Errorf("%s: k%d waits as %+v", name, i, e)
 			}
 		}
@@ -76,7 +76,7 @@ func TestTooManyRemovals(t *testing.T) {
 		t.Errorf("%+v, everything up to %v", st, s)
 	}
 	old := cache.Element{Key: "last", Attr: &cache.DefaultAttributes, Stamp: at(199_999)}
-	if _, ok, _ := tier.judge(old); ok {
+	if _, ok, _ := tier.serveIfLive(old); ok {
 		t.Error("what was removed is believed")
 	}
 	for i := range format.MaxFloors + 10 { // the same for range tombstones
@@ -103,11 +103,11 @@ func TestManyOfPeers(t *testing.T) {
 	}
 	for i := range n {
 		e := cache.Element{Key: fmt.Sprint("p", i, ":k"), Attr: &cache.DefaultAttributes, Stamp: at(i - 1)}
-		if _, ok, _ := tier.judge(e); ok {
+		if _, ok, _ := tier.serveIfLive(e); ok {
 			t.Fatalf("%s is believed, whose prefix was removed", e.Key)
 		}
 	}
-	if _, ok, _ := tier.judge(cache.Element{Key: "other", Attr: &cache.DefaultAttributes, Stamp: at(n - 1)}); !ok {
+	if _, ok, _ := tier.serveIfLive(cache.Element{Key: "other", Attr: &cache.DefaultAttributes, Stamp: at(n - 1)}); !ok {
 		t.Error("all are taken for removed")
 	}
 	tier = away(t, Config{})

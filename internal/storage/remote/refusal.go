@@ -22,7 +22,7 @@ var refusals = []string{"READONLY", "NOREPLICAS", "MISCONF", "NOPERM", "OOM", "L
 
 // recordWriteResult records whether the server accepts writes, given the error of a write, and logs
 // any change.
-func (s *Server) judge(err error) {
+func (s *Server) recordWriteResult(err error) {
 	old := s.refused.Load()
 	if err == nil {
 		if old != nil && s.refused.CompareAndSwap(old, nil) {

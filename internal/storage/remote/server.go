@@ -145,9 +145,9 @@ func (t *Tier) Attach() {
 // Changes that are still queued then are lost, so call Flush first.
 func (t *Tier) Run(ctx context.Context) {
 	var loops sync.WaitGroup
-	loops.Go(func() { t.writes(ctx) })
-	loops.Go(func() { t.verifies(ctx) })
-	loops.Go(func() { t.sweepsUp(ctx) })
+	loops.Go(func() { t.writeLoop(ctx) })
+	loops.Go(func() { t.verifyLoop(ctx) })
+	loops.Go(func() { t.sweepLoop(ctx) })
 	loops.Wait()
 	t.s.mu.Lock()
 	delete(t.s.tiers, format.RegionName(t.c.Region))
@@ -159,7 +159,7 @@ func (s *Server) Run(ctx context.Context) {
 	tick := time.NewTicker(s.c.Heartbeat)
 	defer tick.Stop()
 	for ctx.Err() == nil {
-		s.look(ctx)
+		s.maintain(ctx)
 		select {
 		case <-ctx.Done():
 		case <-s.wake:
@@ -179,11 +179,11 @@ func (s *Server) Run(ctx context.Context) {
 
 // maintain connects if necessary, and keeps a tracking connection to each current master. Once all
 // masters are tracked, it marks the server as working.
-func (s *Server) look(ctx context.Context) {
+func (s *Server) maintain(ctx context.Context) {
 	if s.client.Load() == nil {
 		cl, err := s.connect()
 		if err != nil {
-			s.say(err)
+			s.recordFailure(err)
 			return
 		}
 		s.client.Store(&cl)
@@ -192,10 +192,10 @@ func (s *Server) look(ctx context.Context) {
 		s.mu.Unlock()
 		s.warnEvicts(cl)
 	}
-	s.follow()
+	s.followFailover()
 	masters, err := s.masters(ctx)
 	if err != nil {
-		s.say(err)
+		s.recordFailure(err)
 		if len(masters) == 0 {
 			return
 		}
@@ -223,7 +223,7 @@ func (s *Server) track(ctx context.Context, masters []string) {
 	}
 	s.mu.Unlock()
 	if changed {
-		s.lost()
+		s.beginGap()
 	}
 	for _, t := range over {
 		t.end()
@@ -249,7 +249,7 @@ func (s *Server) settle(masters []string) {
 	tiers := slices.Collect(maps.Values(s.tiers))
 	s.mu.Unlock()
 	if why != "" {
-		s.say(errors.New(why))
+		s.recordFailure(errors.New(why))
 	}
 	if !whole || since == nil {
 		return
@@ -271,7 +271,7 @@ func (s *Server) settle(masters []string) {
 }
 
 // beginGap records that invalidations may have been missed, or will be from now on.
-func (s *Server) lost() {
+func (s *Server) beginGap() {
 	now := time.Now()
 	// excludes settle, which could otherwise end the gap right after it began
 	s.mu.Lock()
@@ -281,7 +281,7 @@ func (s *Server) lost() {
 }
 
 // recordFailure records why the server is unusable, and logs the reason if it has changed.
-func (s *Server) say(err error) {
+func (s *Server) recordFailure(err error) {
 	s.mu.Lock()
 	news := s.why != err.Error()
 	s.why = err.Error()
@@ -318,7 +318,7 @@ func (s *Server) Silence() (d time.Duration, ok bool) {
 
 // dataClient returns the client for reads and writes. The error wraps ErrDown if there is no
 // connection, or if a recent request got no answer.
-func (s *Server) data() (valkey.Client, error) {
+func (s *Server) dataClient() (valkey.Client, error) {
 	p := s.client.Load()
 	if p == nil {
 		s.mu.Lock()
@@ -339,13 +339,13 @@ func (s *Server) failed(err error) error {
 	}
 	// A context error may come from the caller, and says nothing about the server.
 	if !errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded) {
-		s.rest()
+		s.suspendRequests()
 	}
 	return fmt.Errorf("%w: %w", ErrDown, err)
 }
 
 // suspendRequests makes requests fail at once for half of Config.Timeout.
-func (s *Server) rest() { s.broken.Store(time.Now().Add(s.c.Timeout / 2).UnixNano()) }
+func (s *Server) suspendRequests() { s.broken.Store(time.Now().Add(s.c.Timeout / 2).UnixNano()) }
 
 // resume admits requests again when the server is back. The caller holds mu.
 func (s *Server) resume() {
@@ -359,7 +359,7 @@ func (s *Server) timedOut(resumedAtStart uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.resumed.Load() == resumedAtStart {
-		s.rest()
+		s.suspendRequests()
 	}
 }
 
@@ -368,7 +368,7 @@ var errSlow = errors.New("no answer in time")
 
 // requestContext returns a context with a timeout for one request. The caller must call end
 // afterwards, which suspends further requests if this request timed out.
-func (s *Server) within(ctx context.Context, d time.Duration) (_ context.Context, end func()) {
+func (s *Server) requestContext(ctx context.Context, d time.Duration) (_ context.Context, end func()) {
 	resumed := s.resumed.Load()
 	ctx, cancel := context.WithTimeoutCause(ctx, d, errSlow)
 	return ctx, func() {

@@ -60,7 +60,7 @@ func TestReadable(t *testing.T) {
 	if got := srv.CLI("HGETALL", "lateral:aux:4711"); got != s.String()+" removed" {
 		t.Errorf("its removal: %q", got)
 	}
-	if fmt.Sscan(srv.CLI("PTTL", "lateral:aux:4711"), &ms); ms < late.Milliseconds() || ms > 2*late.Milliseconds()+1 {
+	if fmt.Sscan(srv.CLI("PTTL", "lateral:aux:4711"), &ms); ms < maxWriteDelay.Milliseconds() || ms > 2*maxWriteDelay.Milliseconds()+1 {
 		t.Errorf("the removal is remembered for %d ms", ms)
 	}
 }
@@ -233,7 +233,7 @@ func TestSlow(t *testing.T) {
 // no requests. One that began afterwards does.
 func TestTimeoutAfterReturn(t *testing.T) {
 	s := Open(quick("127.0.0.1:1"))
-	_, end := s.within(t.Context(), 0)
+	_, end := s.requestContext(t.Context(), 0)
 	s.mu.Lock()
 	s.resume()
 	s.mu.Unlock()
@@ -241,7 +241,7 @@ func TestTimeoutAfterReturn(t *testing.T) {
 	if s.broken.Load() != 0 {
 		t.Error("requests are suspended for an outage that is over")
 	}
-	_, end = s.within(t.Context(), 0)
+	_, end = s.requestContext(t.Context(), 0)
 	end()
 	if s.broken.Load() == 0 {
 		t.Error("requests are not suspended after a timeout")

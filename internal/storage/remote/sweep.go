@@ -17,7 +17,7 @@ import (
 // sweepLoop deletes the keys that range tombstones cover, until ctx ends. For versioned elements
 // this only frees memory, since they are not served anyway. Plain strings have no version, so other
 // nodes serve them until they are deleted.
-func (t *Tier) sweepsUp(ctx context.Context) {
+func (t *Tier) sweepLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -41,7 +41,7 @@ func (t *Tier) awaitsSweep(key string) bool {
 
 // sweepAll deletes the removed keys on all masters, and reports whether it has completed.
 func (t *Tier) sweepAll(ctx context.Context) bool {
-	cl, err := t.s.data()
+	cl, err := t.s.dataClient()
 	if err != nil {
 		return false
 	}

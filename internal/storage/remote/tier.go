@@ -61,8 +61,8 @@ type Tier struct {
 	sweeps chan struct{}
 
 	mu      sync.Mutex // guards the fields below
-	queue   batch
-	writing batch
+	queue   changeBatch
+	writing changeBatch
 	bytes   int64  // size of the keys and values in queue
 	values  int    // number of values in the queue, without removals
 	seq     uint64 // sequence number of the last queued change
@@ -92,7 +92,7 @@ type counters struct {
 }
 
 // A changeBatch holds queued changes, with only the newest version of each key.
-type batch struct {
+type changeBatch struct {
 	notes map[string]cache.Element
 	// ends holds, for a queued collection, the earlier removal of its key. The removal is written
 	// too, since the server may have older members that would otherwise be merged into the
@@ -102,18 +102,18 @@ type batch struct {
 	seq    uint64
 }
 
-func newBatch() batch {
-	return batch{notes: map[string]cache.Element{}, ends: map[string]cache.Element{}, floors: format.Floors{}}
+func newBatch() changeBatch {
+	return changeBatch{notes: map[string]cache.Element{}, ends: map[string]cache.Element{}, floors: format.Floors{}}
 }
 
-func (b *batch) size() int { return len(b.notes) + len(b.floors) }
+func (b *changeBatch) size() int { return len(b.notes) + len(b.floors) }
 
 // tombstoneTTL returns how long the server keeps the tombstone of a key.
-func (t *Tier) forget() time.Duration {
+func (t *Tier) tombstoneTTL() time.Duration {
 	if t.c.ByStamp {
-		return max(t.c.Retention, 2*late)
+		return max(t.c.Retention, 2*maxWriteDelay)
 	}
-	return 2 * late
+	return 2 * maxWriteDelay
 }
 
 func (t *Tier) key(key string) string { return t.hash + ":" + key }
@@ -124,11 +124,11 @@ var ErrDown = errors.New("the remote tier does not answer")
 // Fetch looks up a key in the write queue, and then on the server. It waits for Config.Timeout at
 // most.
 func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
-	own, queued := t.waiting(key)
+	own, queued := t.queuedVersion(key)
 	if queued && !hasMembers(&own) {
-		return t.judge(own)
+		return t.serveIfLive(own)
 	}
-	ctx, cancel := t.s.within(ctx, t.s.c.Timeout)
+	ctx, cancel := t.s.requestContext(ctx, t.s.c.Timeout)
 	defer cancel()
 	var e cache.Element
 	err := t.learnFloors(ctx)
@@ -137,10 +137,10 @@ func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, e
 	}
 	switch {
 	case err == nil:
-		return t.judge(e)
+		return t.serveIfLive(e)
 	// The server failed, so serve the queued collection, which misses only other nodes' changes.
 	case queued:
-		return t.judge(own)
+		return t.serveIfLive(own)
 	}
 	return cache.Element{}, false, err
 }
@@ -149,7 +149,7 @@ func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, e
 func (t *Tier) unwritten(key string) (versions []cache.Element) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, b := range []*batch{&t.writing, &t.queue} {
+	for _, b := range []*changeBatch{&t.writing, &t.queue} {
 		for _, of := range []map[string]cache.Element{b.ends, b.notes} {
 			if e, ok := of[key]; ok {
 				versions = append(versions, e)
@@ -165,7 +165,7 @@ func (t *Tier) unwritten(key string) (versions []cache.Element) {
 func (t *Tier) Look(ctx context.Context, key string) (e cache.Element, state cache.KnownState, waits bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.s.c.Timeout)
 	defer cancel()
-	if e, waits = t.waiting(key); !waits {
+	if e, waits = t.queuedVersion(key); !waits {
 		if err := t.learnFloors(ctx); err != nil {
 			return cache.Element{}, "", false, err
 		}
@@ -181,27 +181,27 @@ func (t *Tier) Look(ctx context.Context, key string) (e cache.Element, state cac
 		return e, cache.KnownAbsent, waits, nil
 	case e.Attr == nil || e.State != cache.Live || t.voidLocked(&e):
 		return e, cache.KnownTombstone, waits, nil
-	case t.over(&e, now):
+	case t.hasExpired(&e, now):
 		return e, cache.KnownExpired, waits, nil
 	}
 	return e, cache.KnownLive, waits, nil
 }
 
 // hasExpired reports whether an element has expired.
-func (t *Tier) over(e *cache.Element, now int64) bool {
+func (t *Tier) hasExpired(e *cache.Element, now int64) bool {
 	return e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, now)
 }
 
 // queuedVersion returns the queued element of a key. ok is false if there is none, if the server is
 // known to have a newer version, or if a peer has removed the key.
-func (t *Tier) waiting(key string) (e cache.Element, ok bool) {
+func (t *Tier) queuedVersion(key string) (e cache.Element, ok bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e, ok = t.waitingLocked(key)
+	e, ok = t.queuedVersionLocked(key)
 	return e, ok && !t.goneByLocked(&e)
 }
 
-func (t *Tier) waitingLocked(key string) (e cache.Element, ok bool) {
+func (t *Tier) queuedVersionLocked(key string) (e cache.Element, ok bool) {
 	e, ok = t.queue.notes[key]
 	if !ok {
 		e, ok = t.writing.notes[key]
@@ -210,9 +210,9 @@ func (t *Tier) waitingLocked(key string) (e cache.Element, ok bool) {
 }
 
 // serveIfLive returns a version unless it is removed or expired, and counts the hit or miss.
-func (t *Tier) judge(e cache.Element) (cache.Element, bool, error) {
+func (t *Tier) serveIfLive(e cache.Element) (cache.Element, bool, error) {
 	now := t.s.c.Now().UnixMilli()
-	over := e.Attr != nil && t.over(&e, now)
+	over := e.Attr != nil && t.hasExpired(&e, now)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -254,7 +254,7 @@ func (t *Tier) goneByLocked(e *cache.Element) bool {
 // read fetches the versions of a key from the server, and merges them with the given unwritten
 // versions. The result has a nil Attr if the key is absent or removed.
 func (t *Tier) read(ctx context.Context, key string, unwritten ...cache.Element) (e cache.Element, err error) {
-	cl, err := t.s.data()
+	cl, err := t.s.dataClient()
 	if err != nil {
 		return e, err
 	}
@@ -287,7 +287,7 @@ func (t *Tier) read(ctx context.Context, key string, unwritten ...cache.Element)
 // readString reads a plain string that another program has written. A string has no stamp, so it
 // gets a new stamp as if it had just been written.
 func (t *Tier) readString(ctx context.Context, key string) (e cache.Element, err error) {
-	cl, err := t.s.data()
+	cl, err := t.s.dataClient()
 	if err != nil {
 		return e, err
 	}
@@ -335,7 +335,7 @@ func (t *Tier) readFloors(ctx context.Context) error {
 	t.mu.Lock()
 	asked := t.asked
 	t.mu.Unlock()
-	cl, err := t.s.data()
+	cl, err := t.s.dataClient()
 	if err != nil {
 		return err
 	}
@@ -344,14 +344,14 @@ func (t *Tier) readFloors(ctx context.Context) error {
 		return t.s.failed(fmt.Errorf("range tombstones: %w", err))
 	}
 	f, _ := format.ParseFloors(names)
-	t.adopt(f, asked)
+	t.adoptFloors(f, asked)
 	return nil
 }
 
 // adoptFloors stores the range tombstones read from the server, and passes the new ones to the
 // region. asked is the value of t.asked before the request; if it has changed, the reply may
 // already be outdated.
-func (t *Tier) adopt(f format.Floors, asked uint64) {
+func (t *Tier) adoptFloors(f format.Floors, asked uint64) {
 	t.mu.Lock()
 	var news []cache.Element
 	for k, s := range f {

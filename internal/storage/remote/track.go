@@ -61,16 +61,16 @@ func (t *tracker) run(ctx context.Context) {
 			if over.Load() {
 				return
 			}
-			t.hear(keys)
+			t.handleInvalidations(keys)
 		}
 		asked := time.Now()
 		cl, err := valkey.NewClient(o)
 		if err != nil {
-			t.missed(err)
+			t.connectionFailed(err)
 			sleep.For(ctx, retry)
 			continue
 		}
-		t.beat(ctx, cl, asked)
+		t.heartbeat(ctx, cl, asked)
 		over.Store(true)
 		cl.Close()
 	}
@@ -79,20 +79,20 @@ func (t *tracker) run(ctx context.Context) {
 
 // heartbeat checks the master at intervals, until a check fails or ctx ends. A silent reconnect by
 // the client cannot go unnoticed, because the client first calls handleInvalidations with nil.
-func (t *tracker) beat(ctx context.Context, cl valkey.Client, asked time.Time) {
+func (t *tracker) heartbeat(ctx context.Context, cl valkey.Client, asked time.Time) {
 	tick := time.NewTicker(t.s.c.Heartbeat)
 	defer tick.Stop()
 	last := asked
 	for {
 		asked := time.Now()
 		pctx, cancel := context.WithDeadline(ctx, last.Add(t.s.c.Silent))
-		err := t.sign(pctx, cl)
+		err := t.checkMaster(pctx, cl)
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
 		if err != nil {
-			t.missed(err)
+			t.connectionFailed(err)
 			return
 		}
 		last = asked
@@ -112,10 +112,10 @@ func (t *tracker) beat(ctx context.Context, cl valkey.Client, asked time.Time) {
 
 // handleInvalidations passes changed keys to their tiers. keys is nil if the connection was lost or
 // the server was flushed.
-func (t *tracker) hear(keys []valkey.ValkeyMessage) {
+func (t *tracker) handleInvalidations(keys []valkey.ValkeyMessage) {
 	if keys == nil {
 		t.up.Store(false)
-		t.s.lost()
+		t.s.beginGap()
 		sleep.Wake(t.kick)
 		return
 	}
@@ -143,11 +143,11 @@ func (t *tracker) hear(keys []valkey.ValkeyMessage) {
 
 // connectionFailed records that the tracking connection could not be opened, or has stopped
 // answering.
-func (t *tracker) missed(err error) {
+func (t *tracker) connectionFailed(err error) {
 	why := err.Error()
 	t.why.Store(&why)
 	t.up.Store(false)
-	t.s.lost()
+	t.s.beginGap()
 	sleep.Wake(t.s.wake)
 }
 
@@ -159,7 +159,7 @@ func (s *Server) ownKey() string { return s.c.Prefix + ":%" }
 
 // checkMaster checks that the master answers, with a PING. Where SWAPDB is possible it reads the
 // database's random ID instead, because SWAPDB changes every key without sending invalidations.
-func (t *tracker) sign(ctx context.Context, cl valkey.Client) error {
+func (t *tracker) checkMaster(ctx context.Context, cl valkey.Client) error {
 	if !t.swaps {
 		return cl.Do(ctx, cl.B().Ping().Build()).Error()
 	}
@@ -167,14 +167,14 @@ func (t *tracker) sign(ctx context.Context, cl valkey.Client) error {
 	ask := func() (string, error) { return cl.Do(ctx, cl.B().Hget().Key(k).Field(datasetField).Build()).ToString() }
 	name, err := ask()
 	if isNil(err) && !t.s.c.GetOnly {
-		cl.DoMulti(ctx, cl.B().Hsetnx().Key(k).Field(datasetField).Value(rand.Text()).Build(), cl.B().Pexpire().Key(k).Milliseconds(never.Milliseconds()).Build())
+		cl.DoMulti(ctx, cl.B().Hsetnx().Key(k).Field(datasetField).Value(rand.Text()).Build(), cl.B().Pexpire().Key(k).Milliseconds(eternalTTL.Milliseconds()).Build())
 		name, err = ask()
 	}
 	if _, answered := valkey.IsValkeyErr(err); err != nil && !answered && !isNil(err) {
 		return err
 	}
 	if t.dataset != "" && name != t.dataset {
-		t.s.lost()
+		t.s.beginGap()
 		sleep.Wake(t.s.wake)
 	}
 	t.dataset = name

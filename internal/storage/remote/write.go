@@ -29,7 +29,7 @@ const (
 )
 
 // writeLoop writes the queued changes, with backoff after failures, until ctx ends.
-func (t *Tier) writes(ctx context.Context) {
+func (t *Tier) writeLoop(ctx context.Context) {
 	pause := retry
 	for ctx.Err() == nil {
 		taken := t.take()
@@ -53,7 +53,7 @@ func (t *Tier) writes(ctx context.Context) {
 
 // write writes t.writing, and returns the changes that must be retried. It reads t.writing without
 // the lock, since only the goroutine of writeLoop changes it.
-func (t *Tier) write(ctx context.Context) (left batch) {
+func (t *Tier) write(ctx context.Context) (left changeBatch) {
 	left = newBatch()
 	b := t.writing
 	if len(b.floors) > 0 && t.writeFloors(ctx, b.floors) != nil {
@@ -86,18 +86,18 @@ const perElement = 3
 // writePart writes elements in one pipeline, and then deletes the superseded versions of their
 // keys. It returns the elements that must be retried.
 func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cache.Element) {
-	cl, err := t.s.data()
+	cl, err := t.s.dataClient()
 	if err != nil {
 		return slices.Clone(part)
 	}
-	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+	ctx, cancel := t.s.requestContext(ctx, t.s.c.Silent)
 	defer cancel()
 	now := t.s.c.Now().UnixMilli()
 	fields := make([]string, len(part))
 	cmds := make([]valkey.Completed, 0, perElement*len(part))
 	for i := range part {
 		fields[i] = format.Field(&part[i])
-		cmds = t.appendAdding(cmds, cl, &part[i], fields[i], now)
+		cmds = t.appendWrite(cmds, cl, &part[i], fields[i], now)
 	}
 	res := cl.DoMulti(ctx, cmds...)
 	var written []*cache.Element
@@ -136,11 +136,11 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 		case needsJoin(e, names):
 			diverged = append(diverged, *e)
 		default:
-			clean = append(clean, t.cleaning(cl, e, fields[i], names, now)...)
+			clean = append(clean, t.cleanupCommands(cl, e, fields[i], names, now)...)
 		}
 	}
 	t.wrote(written)
-	t.s.judge(refused)
+	t.s.recordWriteResult(refused)
 	t.countLeft(len(left))
 	if len(clean) > 0 {
 		cl.DoMulti(ctx, clean...) // on failure, the next write of the key deletes the old versions
@@ -154,13 +154,13 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 
 // appendWrite appends the perElement commands that write an element: HSET, PEXPIRE and HKEYS. field
 // is the element's encoded field name.
-func (t *Tier) appendAdding(cmds []valkey.Completed, cl valkey.Client, e *cache.Element, field string, now int64) []valkey.Completed {
+func (t *Tier) appendWrite(cmds []valkey.Completed, cl valkey.Client, e *cache.Element, field string, now int64) []valkey.Completed {
 	k := t.key(e.Key)
 	set := cl.B().Hset().Key(k).FieldValue().FieldValue(field, format.Value(e))
 	if end, ok := t.writing.ends[e.Key]; ok {
 		set = set.FieldValue(format.Field(&end), format.Value(&end))
 	}
-	return append(cmds, set.Build(), t.expiring(cl, k, e, now), cl.B().Hkeys().Key(k).Build())
+	return append(cmds, set.Build(), t.expireCommand(cl, k, e, now), cl.B().Hkeys().Key(k).Build())
 }
 
 // replace deletes a key after a failed write, and then writes the element again. If the server is
@@ -177,12 +177,12 @@ func (t *Tier) replace(ctx context.Context, cl valkey.Client, e *cache.Element, 
 		}
 		return nil
 	}
-	return cl.DoMulti(ctx, t.appendAdding(nil, cl, e, format.Field(e), now)...)[0].Error()
+	return cl.DoMulti(ctx, t.appendWrite(nil, cl, e, format.Field(e), now)...)[0].Error()
 }
 
 // cleanupCommands returns commands that delete all versions of a key except the newest. own is the
 // field that was just written.
-func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, own string, names []string, now int64) (cmds []valkey.Completed) {
+func (t *Tier) cleanupCommands(cl valkey.Client, e *cache.Element, own string, names []string, now int64) (cmds []valkey.Completed) {
 	// If two TTLs of one version were set within a millisecond, the first in names wins, so move
 	// the field just written to the front.
 	if i := slices.Index(names, own); i > 0 {
@@ -200,15 +200,15 @@ func (t *Tier) cleaning(cl valkey.Client, e *cache.Element, own string, names []
 	// This write has replaced the TTL of a newer version, so restore that TTL.
 	if field != own {
 		top.Key = e.Key
-		cmds = append(cmds, t.expiring(cl, k, &top, now))
+		cmds = append(cmds, t.expireCommand(cl, k, &top, now))
 	}
 	return cmds
 }
 
 // expireCommand returns the PEXPIRE for a version. The TTL is relative, because the server's clock
 // may differ.
-func (t *Tier) expiring(cl valkey.Client, k string, e *cache.Element, now int64) valkey.Completed {
-	left := ends(e, now, t.forget()) - now
+func (t *Tier) expireCommand(cl valkey.Client, k string, e *cache.Element, now int64) valkey.Completed {
+	left := expiryTime(e, now, t.tombstoneTTL()) - now
 	return cl.B().Pexpire().Key(k).Milliseconds(max(left, minExpiry.Milliseconds())).Build()
 }
 
@@ -256,11 +256,11 @@ func (t *Tier) writeFloors(ctx context.Context, fs format.Floors) error {
 }
 
 func (t *Tier) addFloors(ctx context.Context, fs format.Floors) error {
-	cl, err := t.s.data()
+	cl, err := t.s.dataClient()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := t.s.within(ctx, t.s.c.Silent)
+	ctx, cancel := t.s.requestContext(ctx, t.s.c.Silent)
 	defer cancel()
 	t.mu.Lock()
 	asked := t.asked
@@ -269,10 +269,10 @@ func (t *Tier) addFloors(ctx context.Context, fs format.Floors) error {
 	for k, s := range fs {
 		set = set.FieldValue(k.Field(s), "")
 	}
-	res := cl.DoMulti(ctx, set.Build(), cl.B().Pexpire().Key(t.hash).Milliseconds(never.Milliseconds()).Build(), cl.B().Hkeys().Key(t.hash).Build())
+	res := cl.DoMulti(ctx, set.Build(), cl.B().Pexpire().Key(t.hash).Milliseconds(eternalTTL.Milliseconds()).Build(), cl.B().Hkeys().Key(t.hash).Build())
 	for _, r := range res[:2] {
 		if err := r.Error(); err != nil {
-			t.s.judge(err)
+			t.s.recordWriteResult(err)
 			return t.s.failed(err)
 		}
 	}
@@ -292,7 +292,7 @@ func (t *Tier) addFloors(ctx context.Context, fs format.Floors) error {
 	if len(idle) > 0 {
 		cl.Do(ctx, cl.B().Hdel().Key(t.hash).Field(idle...).Build())
 	}
-	t.adopt(all, asked)
+	t.adoptFloors(all, asked)
 	t.mu.Lock()
 	t.count.removed += uint64(len(fs))
 	t.swept = format.Floors{}
@@ -320,19 +320,19 @@ func (t *Tier) makeRoom(ctx context.Context, fs format.Floors) {
 
 // maxWriteDelay is how long a value may wait to be written. An older value is discarded, which
 // bounds how long tombstones must be kept to hide late writes.
-const late = 30 * time.Minute
+const maxWriteDelay = 30 * time.Minute
 
 // eternalTTL is the TTL of a key that never expires: about 292 years. Unlike PERSIST it needs no
 // further permission, and it lets a server with a volatile-* policy evict the key.
-const never = time.Duration(1<<63 - 1)
+const eternalTTL = time.Duration(1<<63 - 1)
 
 // expiryTime returns when a version may be deleted, in Unix ms. forget is the TTL of tombstones.
-func ends(e *cache.Element, now int64, forget time.Duration) int64 {
+func expiryTime(e *cache.Element, now int64, forget time.Duration) int64 {
 	at := e.Stamp.UnixMilli()
 	if e.State == cache.Tombstone {
 		return max(at, now) + forget.Milliseconds()
 	}
-	end := at + never.Milliseconds()
+	end := at + eternalTTL.Milliseconds()
 	if a := e.Attr; a != nil && !a.Eternal {
 		if a.MaxLife > 0 {
 			end = min(end, at+a.MaxLife.Milliseconds())

@@ -91,7 +91,7 @@ func (c *Client) Run(ctx context.Context) {
 		err := c.Discover(ctx)
 		c.endLookup(began, err)
 		if c.Layout().Mode == "" {
-			c.note("", began, err)
+			c.recordAttempt("", began, err)
 		}
 		for _, addr := range c.Layout().Masters {
 			c.tasks.Go(func() { c.ping(ctx, addr) })
@@ -133,11 +133,11 @@ func (c *Client) ping(ctx context.Context, addr string) {
 		err = nil
 	}
 	if ctx.Err() == nil {
-		c.note(addr, began, err)
+		c.recordAttempt(addr, began, err)
 	}
 }
 
-func (c *Client) note(addr string, began time.Time, err error) {
+func (c *Client) recordAttempt(addr string, began time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.failures[addr]

@@ -119,7 +119,7 @@ func (c *Client) Discover(ctx context.Context) (first error) {
 			err = c.checkOwner(ctx, addr, next)
 		}
 		if err == nil {
-			c.adopt(addr, next)
+			c.adoptLayout(addr, next)
 			return nil
 		}
 		first = cmp.Or(first, err)
@@ -236,7 +236,7 @@ func (c *Client) checkOwner(ctx context.Context, addr string, next *Layout) erro
 	return nil
 }
 
-func (c *Client) adopt(source string, next *Layout) {
+func (c *Client) adoptLayout(source string, next *Layout) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.Layout()

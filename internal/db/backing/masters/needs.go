@@ -16,11 +16,11 @@ import (
 // requiredCommands lists each command that a backing tier sends, with arguments for a trial run
 // that leaves no data behind. K is replaced by a key under the prefix. Connecting also needs HELLO,
 // and SELECT for a database other than 0.
-var needs = []string{"ping", "info server", "scan 0 COUNT 1", "hset K f v", "hkeys K", "hgetall K", "hstrlen K f", "persist K", "hdel K f", "del K"}
+var requiredCommands = []string{"ping", "info server", "scan 0 COUNT 1", "hset K f v", "hkeys K", "hgetall K", "hstrlen K f", "persist K", "hdel K f", "del K"}
 
 // clusterCommands lists the commands that are sent only to a Cluster. ASKING must not be last,
 // since it affects the next command.
-var clusterNeeds = []string{"asking", "cluster|slots", "cluster|nodes"}
+var clusterCommands = []string{"asking", "cluster|slots", "cluster|nodes"}
 
 // The tier works without these commands, and uses each only in some set-ups.
 const (
@@ -35,7 +35,7 @@ func isOptional(rule string) bool { return rule == ruleFor(waitNeed) || rule == 
 // Permissions returns the rules of an ACL that allow what a backing tier sends.
 func Permissions() string {
 	rules := "+hello +select"
-	for _, trial := range slices.Concat(needs, []string{waitNeed, evalNeed}, clusterNeeds) {
+	for _, trial := range slices.Concat(requiredCommands, []string{waitNeed, evalNeed}, clusterCommands) {
 		rules += " " + ruleFor(trial)
 	}
 	return rules
@@ -44,7 +44,7 @@ func Permissions() string {
 // Denied tries each command that the tier uses on a master with the given INFO, and returns the rules of an ACL that
 // would allow the refused ones.
 func (c *Client) Denied(ctx context.Context, addr string, info Info) (rules []string) {
-	trials, layout := slices.Clone(needs), c.Layout()
+	trials, layout := slices.Clone(requiredCommands), c.Layout()
 	if layout.Mode == "sentinel" || len(layout.Nodes) > len(layout.Masters) || info.Number("connected_slaves") > 0 {
 		trials = append(trials, waitNeed)
 	}
@@ -52,7 +52,7 @@ func (c *Client) Denied(ctx context.Context, addr string, info Info) (rules []st
 		trials = append(trials, evalNeed)
 	}
 	if layout.Mode == "cluster" {
-		trials = append(trials, clusterNeeds...)
+		trials = append(trials, clusterCommands...)
 	}
 	fill := strings.NewReplacer("K", c.KeyInSlot(layout.LastSlot(addr))+"trial", "|", " ")
 	var commands []Command
