@@ -9,7 +9,7 @@
 //   - writer.go: how the primary tracks the keys that Valkey does not have yet.
 //   - lane.go and batch.go: how those keys are sent to each master.
 //   - position.go: how the hosts learn which keys they may evict.
-//   - beacon.go: how the primary detects that a master has lost data.
+//   - watermark.go: how the primary detects that a master has lost data.
 //
 // # The position
 //
@@ -30,7 +30,7 @@
 // command (pins.go). A replica forwards commands for keys that are not in its memory.
 //
 // A lane sends small values in batches (batch.go), and large values on a separate connection
-// (upload.go). admit.go decides which writes the primary accepts while Valkey is slow, full or
+// (upload.go). admission.go decides which writes the primary accepts while Valkey is slow, full or
 // down.
 //
 // # Valkey's replicas
@@ -55,7 +55,7 @@
 //
 // # Losses
 //
-// Each logged position includes the watermark of each master (beacon.go). If a master rolls back,
+// Each logged position includes the watermark of each master (watermark.go). If a master rolls back,
 // but still has its logged watermark, the missing writes are sent again from memory. A master that
 // rolls back further has lost keys. The loss is reported, and all hosts compare their memory with
 // Valkey (compare.go). Watermarks do not cover the keys of a slot that is moving, so a crash or a

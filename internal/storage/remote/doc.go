@@ -17,7 +17,7 @@
 //   - tier.go: the Tier, and how a key is read.
 //   - queue.go and write.go: how changes are queued and written.
 //   - server.go and track.go: the connections, and how missed invalidations are detected.
-//   - hear.go: what happens when an invalidation arrives.
+//   - invalidation.go: what happens when an invalidation arrives.
 //   - merge.go: how concurrent versions of a collection are merged.
 //
 // # Keys
