@@ -170,8 +170,8 @@ func (w *writer) storeCommand(ctx context.Context, it *batchItem) (store masters
 	return masters.Command{"HSET", c.name, it.field, format.Value(e)}, err
 }
 
-// noteScriptResult stops the lane from using EVAL if the server has refused that command. err is
-// the reply to sent.
+// noteScriptResult stops the lane from using EVAL if the server has refused that command. It takes
+// a command that was sent, and the error of its reply.
 func (l *lane) noteScriptResult(sent masters.Command, err error) {
 	if sent[0] == "EVAL" && masters.IsDenied(err) {
 		l.lacksEval.Store(true)

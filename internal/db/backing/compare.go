@@ -125,8 +125,8 @@ func (w *writer) compareDatabase(ctx context.Context, d *Database) error {
 }
 
 // compare calls differs for each element in memory whose version differs from Valkey's, while
-// holding the lock of its key. isOlder means that the version in memory is the stale one. endPage
-// is called after every few hundred keys.
+// holding the lock of its key. isOlder means that the version in memory is stale. endPage is called
+// after every few hundred keys.
 func (d *Database) compare(ctx context.Context, differs func(here cache.Element, isOlder bool), endPage func() error) error {
 	const page = 256
 	if err := d.readFloors(ctx, true); err != nil {
@@ -185,7 +185,7 @@ func sameVersion(here, there *cache.Element) bool {
 	return life.Eternal == there.Attr.Eternal && life.MaxLife == there.Attr.MaxLife
 }
 
-// Recompare has the primary compare its memory with Valkey again.
+// Recompare makes the primary compare its memory with Valkey again.
 func (d *Database) Recompare(context.Context) error {
 	// Without a writer there is nothing to do, since the next writer compares anyway.
 	if w := d.tier.currentWriter(); w != nil {

@@ -232,8 +232,8 @@ func (o *oldChanges) readPart(in *valuecodec.Reader) (*cache.Change, error) {
 	return &c, nil
 }
 
-// restoreOld handles a restored record for release 173fc03f. If the record evicts a value that
-// Valkey may not have, the value is kept as an orphan.
+// restoreOld inspects a record from the files of release 173fc03f. If the record evicts a value
+// that Valkey may not have, the value is kept outside the table until it is written.
 func (d *Database) restoreOld(kind byte, c *cache.Change) {
 	o, e := &d.old, &c.Element
 	if kind != journal.Dropped && kind != journal.Touched {

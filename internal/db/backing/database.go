@@ -41,9 +41,9 @@ type Database struct {
 	damaged atomic.Bool // see NoteDamage
 
 	// The primary's writer maintains these fields.
-	scanned, compared atomic.Pointer[scanPass] // the last pass whose scan, and whose comparison, has finished
+	scanned, compared atomic.Pointer[scanPass] // the last pass in which this database was scanned, and compared
 	comparedKeys      atomic.Int64
-	moved             atomic.Bool // the next checkpoint is to cover this database
+	moved             atomic.Bool // include this database in the next checkpoint
 	// the version time up to which Valkey has all changes, without exceptions
 	complete atomic.Uint64
 

@@ -152,7 +152,7 @@ func (w *writer) firstWatermarkLocked(addr string) (first watermark) {
 // runLane sends a lane's batches and monitors its master. It returns when ctx ends, or when another
 // lane serves the same master and this lane's watermark has been checked.
 func (w *writer) runLane(ctx context.Context, l *lane) {
-	const trialEvery = 10 // heartbeats
+	const trialEvery = 10 // test the ACL permissions once in this many heartbeats
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	w.tasks.Go(func() { w.runUploader(ctx, l) })
@@ -239,8 +239,8 @@ func (l *lane) noteAttempt(sent time.Time, waited time.Duration, err error, limi
 		l.failure.Since = l.failure.Since.Add(waited)
 	}
 	answered := func(err error) bool { return err != nil && !errors.Is(err, remote.ErrDown) }
-	// Time a first error reply from now, so that a pause of this process cannot make it look like a
-	// long failure.
+	// Start the failure clock at the first error reply, and not when the batch was sent. Otherwise
+	// a pause of this process would look like a long failure of the master.
 	if answered(err) && !answered(l.failure.Err) {
 		l.failure, sent = masters.Failure{}, time.Now()
 	}

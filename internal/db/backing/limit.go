@@ -37,7 +37,7 @@ type sizeLimit struct {
 	freeBytes atomic.Int64 // left at the last count; math.MaxInt64 without a limit, and on replicas
 	// slack is how far writers may exceed the limit before they have to wait.
 	slack atomic.Int64
-	full  atomic.Bool // the last count was above the limit, and the policy allows no eviction
+	full  atomic.Bool // at the last count, the keys that may not be evicted exceeded the limit
 
 	due        chan struct{}                 // wakes Database.Run; capacity 1
 	reconciled atomic.Pointer[chan struct{}] // closed and replaced after each check of the limit
@@ -77,7 +77,7 @@ func (l *sizeLimit) awaitRoom(ctx context.Context) {
 	}
 }
 
-// Full reports whether the keys exceed the limit of the database, and none may be evicted.
+// Full reports whether the keys that may not be evicted exceed the size limit of the database.
 func (d *Database) Full() bool { return d.limit.full.Load() }
 
 // RuleChanged triggers a check of the size limit after the table's eviction rule has changed.

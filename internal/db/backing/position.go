@@ -319,8 +319,9 @@ func (d *Database) Restore(kind byte, c *cache.Change, stage Stage) error {
 }
 
 // NoteDamage records that the files have lost records. A range tombstone may be missing, and a
-// collection may be incomplete although its stamp is current. The scan therefore skips collections,
-// and leaves them to the comparison, which never overwrites a version that Valkey has.
+// collection may be incomplete although its stamp is current. The scan for unwritten keys therefore
+// skips collections. They are left to the comparison with Valkey, which does not rewrite a version
+// that Valkey already has.
 func (d *Database) NoteDamage() {
 	d.floors.whole.Store(false)
 	d.damaged.Store(true)

@@ -32,10 +32,12 @@ type Head struct {
 	field string
 }
 
-// fieldOf returns the name of the hash field for a version. Changing a TTL keeps the value's stamp,
-// so several fields can share a stamp. They are ordered by their last "used=" word, in ms, and then
-// by name. To order changes within one millisecond, the name begins with an extra "used=" word that
-// holds the TTL's version time. Other builds ignore that word, because the last one overrides it.
+// fieldOf returns the name of the hash field for a version.
+//
+// Changing a TTL keeps the value's stamp, so several fields can share a stamp. They are ordered by
+// their last "used=" word, in ms, and then by name. To order changes within one millisecond, an
+// extra "used=" word with the TTL's version time follows the stamp. Parsers ignore the extra word,
+// because the last "used=" overrides it.
 func (l *link) fieldOf(e *cache.Element) string {
 	stored := asStored(*e)
 	if e.State != cache.Live {
@@ -80,10 +82,10 @@ func (l *link) newest(fields []string) (top Head, others []string) {
 	return top, others
 }
 
-// outlives reports whether a field has renewed the TTL whose expiry produced a tombstone, in which
-// case the tombstone is invalid. This happens when the files lose the renewal in a power failure,
-// and the key then expires by its old TTL. The stamp of such a tombstone is the successor of the
-// old TTL's version.
+// outlives reports whether a tombstone is invalid because the version in field has renewed the
+// key's TTL. For example, the hosts' files lose an EXPIRE in a power failure, while Valkey has it.
+// The key then expires by its old TTL, which produces a tombstone whose stamp is the successor of
+// the old TTL's version.
 func outlives(field string, tombstone cache.Stamp) bool {
 	_, words, _ := strings.Cut(field, " used=")
 	word, _, _ := strings.Cut(words, " ")
@@ -143,8 +145,8 @@ func (d *Database) read(ctx context.Context, keys ...string) ([]cache.Element, e
 // tag. They hide older versions until the sweep has deleted them. Every host learns the floors from
 // the log, so a read needs only the master of its own key.
 type floors struct {
-	whole atomic.Bool // all includes every range tombstone that Valkey has
-	mu    sync.Mutex  // guards all
+	whole atomic.Bool // every range tombstone that Valkey has is known
+	mu    sync.Mutex  // guards the map below
 	all   format.Floors
 }
 

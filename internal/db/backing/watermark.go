@@ -27,7 +27,7 @@ type watermark struct {
 	Slot int    `json:"slot"`
 	Time uint64 `json:"time"`
 
-	Addr    string `json:"addr,omitempty"`    // of the master that the following fields describe
+	Addr    string `json:"addr,omitempty"`    // the master's address; Run, History and Evicted describe this master
 	Run     string `json:"run,omitempty"`     // run_id of the master's process
 	History string `json:"history,omitempty"` // its master_replid
 	Evicted uint64 `json:"evicted,omitempty"` // its evicted_keys
@@ -60,7 +60,9 @@ func (w *writer) appendWatermark(commands []masters.Command, l *lane, b *writeBa
 		next = max(w.tier.now(), last+1)
 		field, predecessor := strconv.FormatUint(next, 10), strconv.FormatUint(last, 10)
 		commands = append(commands, masters.Command{"HSET", key, field, predecessor})
-		if b.full && !l.lacksEval.Load() { // the HSET then only tests whether the master is still full
+		// On a full master the script stores the field, and the plain HSET only tests whether the
+		// master is still full.
+		if b.full && !l.lacksEval.Load() {
 			commands = append(commands, masters.ReplaceField(key, field, predecessor))
 		}
 	}
@@ -179,7 +181,9 @@ func (w *writer) examineMaster(ctx context.Context, l *lane, addr string, tested
 	nodes := w.Nodes(ctx, addr)
 	info := w.Info(ctx, addr)
 	replication, known := info.Replication()
-	if known && !replication.IsMaster { // it has been demoted since the test, and no longer describes the lane's master
+	// The server has been demoted since its watermark was checked, so its INFO does not describe
+	// the lane's master.
+	if known && !replication.IsMaster {
 		return false
 	}
 	if withTrial {

@@ -142,9 +142,9 @@ func (t *Tier) runWriter(ctx context.Context, term *replication.Term) {
 	}
 }
 
-// add queues an element for Valkey. The position does not cover the given version time until Valkey
-// has the element. background marks a key from a scan or comparison, as opposed to a client's
-// write. The caller holds the lock of the key.
+// add queues an element for Valkey. The key stays in memory, and counts as unwritten from the given
+// version time, until Valkey has the element. background marks a key from a scan or comparison, as
+// opposed to a client's write. The caller holds the lock of the key.
 func (w *writer) add(d *Database, e cache.Element, time uint64, background bool) {
 	name, bytes := d.nameOf(e.Key), 0
 	if !background {

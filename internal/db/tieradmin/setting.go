@@ -181,7 +181,8 @@ func (t *Cluster) Follow(ctx context.Context) {
 	}
 }
 
-// tierPoll is the initial interval for checking whether the stage Copying or Returning can finish.
+// tierPoll is how often a host announces its state during Copying. It is also the primary's first
+// delay before it retries the work of a stage.
 const tierPoll = 50 * time.Millisecond
 
 func (t *Cluster) applyTier() {

@@ -63,8 +63,9 @@ func concurrentVersions(versions []cache.Element) []cache.Element {
 	return rest
 }
 
-// continues reports whether later equals older or was derived from it. A node reads a key before it
-// changes members, so this holds for two live collections written by the same node.
+// continues reports whether the later version is the same as the older version, or was derived from
+// it. A node reads a key before it changes members, so this holds for two live collections written
+// by the same node.
 func continues(later, older *cache.Element) bool {
 	if later.Stamp == older.Stamp {
 		return true
@@ -106,7 +107,8 @@ func join(older, newer cache.Element) cache.Element {
 		}
 		after = theirs.Join(ours)
 		joined.Attr, joined.Accessed = joinLife(&older, &newer), max(older.Accessed, newer.Accessed)
-	// older is a removal or a different value, which deletes all members written before it.
+	// The older version is a removal or a different kind of value, so drop the members written
+	// before it.
 	case older.Stamp.Before(before.Born()):
 		after = before.Cut(older.Stamp)
 	default:

@@ -273,7 +273,7 @@ func (s *Server) settle(masters []string) {
 // beginGap records that invalidations may have been missed, or will be from now on.
 func (s *Server) beginGap() {
 	now := time.Now()
-	// excludes settle, which could otherwise end the gap right after it began
+	// Take the lock so that settle, which marks the server as working, cannot miss this event.
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.losses.Add(1)

@@ -52,9 +52,10 @@ func (t *tracker) run(ctx context.Context) {
 		o.DisableCache = false
 		o.CacheSizeEachConn = 1 // the client's own cache is not used
 		o.RingScaleEachConn = 4 // it has one request at a time
-		// BCAST, because memory also holds keys that were written here and never read, and a server
-		// forgets tracked keys beyond tracking-table-max-keys. No NOLOOP: with it Redis 7 omits a key
-		// that this and then another connection changed in one turn of its event loop.
+		// Use BCAST, because memory also holds keys that this node wrote and never read, and
+		// because a server forgets tracked keys beyond tracking-table-max-keys. Do not use NOLOOP:
+		// Redis 7 then omits a key that this connection and then another changed in one turn of its
+		// event loop.
 		o.ClientTrackingOptions = []string{"BCAST", "PREFIX", t.s.c.Prefix + ":"}
 		var over atomic.Bool
 		o.OnInvalidations = func(keys []valkey.ValkeyMessage) {

@@ -150,7 +150,8 @@ func (c *Client) sources() []string {
 // ErrSentinel is the error for an address that was expected to be a server with keys.
 var ErrSentinel = errors.New("is a Sentinel")
 
-// SentinelMasters returns the names that the first reachable address monitors. It fails if that is not a Sentinel.
+// SentinelMasters returns the names of the masters that the first Sentinel to answer monitors. It
+// fails if no configured address is a Sentinel.
 func (c *Client) SentinelMasters(ctx context.Context) ([]string, error) {
 	return c.dialer.SentinelMasters(ctx)
 }
