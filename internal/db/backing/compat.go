@@ -31,7 +31,10 @@ import (
 const (
 	beginNote      = iota + 1 // Valkey may lack the records from here on
 	checkpointNote            // Valkey has all records before the previous checkpoint
-	changeNote                // uvarint length of the whole, uvarint offset, and a part of: a record without its value, the value
+	// changeNote holds one part of a change: the total length and the part's offset as uvarints,
+	// and then the part. The parts together are a log record without its value, followed by the
+	// value.
+	changeNote
 )
 
 // oldChanges holds the orphans of one database (changes from release 173fc03f that neither memory

@@ -40,12 +40,12 @@ type lane struct {
 	evicts   error    // see masters.Info.CheckPolicy
 
 	lacksEval        atomic.Bool               // the server refuses EVAL, so masters.ReplaceField cannot be used
-	checkedPromotion atomic.Pointer[promotion] // the last one for which checkPromotion has ended, or nil
+	checkedPromotion atomic.Pointer[promotion] // the last promotion that checkPromotion has finished, or nil
 
 	// Only the lane's goroutine uses these fields.
 	garbage          []masters.Command // deletions of replaced fields, for the next request
 	hasEvicted       bool              // the master has evicted keys, and the repair has not started yet
-	startedPromotion promotion         // the last one for which checkPromotion has begun
+	startedPromotion promotion         // the last promotion passed to checkPromotion
 }
 
 // resumeLanes starts a lane for each watermark in the log. Each lane checks its watermark on the
@@ -142,7 +142,9 @@ func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 func (w *writer) firstWatermarkLocked(addr string) (first watermark) {
 	for slot, l := range w.lanes {
 		if b := l.confirmed; b.Addr != w.layout.Master(slot) && first.Addr != addr {
-			first = b // one with another address is a fallback, as it may predate a failover
+			// Prefer a watermark with this address. Otherwise take another, whose address may
+			// predate a failover.
+			first = b
 		}
 	}
 	first.Slot, first.Time = w.layout.LastSlot(addr), 0

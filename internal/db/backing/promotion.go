@@ -40,8 +40,9 @@ func (p promotion) outcome(old masters.Replication) (complete, decided bool) {
 	return old.Run == p.Run && !old.IsMaster && old.PreviousHistory == p.History, true
 }
 
-// wasPromotedSince reports whether a master has taken over from the one that a watermark describes. That includes the same
-// process after two failovers, but not another shard to which the watermark's slot has moved.
+// wasPromotedSince reports whether master was promoted by a failover after the given watermark was
+// recorded. That includes the same process regaining its role after two failovers. It does not
+// include another shard's master to which the watermark's slot has moved.
 func wasPromotedSince(master masters.Replication, last watermark) bool {
 	if last.History == "" || master.History == last.History || master.PreviousHistory == "" {
 		return false

@@ -13,7 +13,7 @@ import (
 
 // A receipt lists the writes of a batch that the master has stored, but that its replicas may not
 // have yet. The writer keeps these changes, and sends them again if the master is replaced. Until
-// the receipt is released, the hosts may not evict the keys.
+// the receipt is released, the hosts keep the keys in memory.
 type receipt struct {
 	watermark uint64 // the time of the watermark that followed the batch
 	stored    time.Time

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// replicaGrace is how long writes wait for a Valkey replica to acknowledge them. A replica that
-	// Sentinel has promoted looks to its old master as if it had crashed, so the wait must outlast
-	// the few seconds until Sentinel reports the new master.
+	// replicaGrace is how long the writer keeps writes for a Valkey replica that has not
+	// acknowledged them. A replica that Sentinel has promoted looks to its old master as if it had
+	// crashed, so this must outlast the few seconds until Sentinel reports the new master.
 	replicaGrace = 10 * time.Second
 	// maxReplicaGrace bounds the wait for a replica while the master's role cannot be confirmed, as
 	// when all Sentinels are down.
@@ -35,8 +35,9 @@ type replicaSet struct {
 	Syncs    uint64 `json:"syncs,omitempty"` // how many of the master's syncs are accounted for
 	// CatchUp is the offset that a replica has to reach to count again. It is 0 unless a replica has exceeded replicaGrace.
 	CatchUp uint64 `json:"catch_up,omitempty"`
-	// MayBeDeposed is set if the process had lost a replica before it was first seen, since that replica may have been
-	// promoted. No write is safe until the replicas are back, or the process is still the master after replicaGrace.
+	// MayBeDeposed is set if the master had already lost a replica when the tracker first saw it.
+	// That replica may have been promoted in its place. No write then counts as replicated until
+	// the replicas are back, or the server is still the master after replicaGrace.
 	MayBeDeposed bool `json:"may_be_deposed,omitempty"`
 
 	// the normal number of replicas: the most seen in sync with this master or its predecessors

@@ -36,7 +36,9 @@ type watermark struct {
 	// that is written after the move covers them. Share holds the master's slots, to detect such
 	// moves.
 	Share masters.Share `json:"share,omitzero"`
-	Moved uint64        `json:"moved,omitempty"` // the last Time that does not cover a move; 0 once the log has a later one
+	// Moved is the latest Time that was written before a slot move had finished. It is reset to 0
+	// once a later Time is logged.
+	Moved uint64 `json:"moved,omitempty"`
 
 	Promotion promotion `json:"promotion,omitzero"` // a failover during a move, whose outcome is not known yet
 

@@ -75,7 +75,7 @@ type keyChange struct {
 	// the change was sent. The round of each is nil if there is no such write.
 	first, later     unwritten
 	sent, background bool
-	err              error // of the last attempt
+	err              error // the error of the last attempt, or nil
 	outdated         bool  // Valkey has a later version than the element
 	retryAt          time.Time
 	receipts         int  // how many receipts list it
@@ -187,7 +187,8 @@ func (w *writer) add(d *Database, e cache.Element, time uint64, background bool)
 	}
 }
 
-// changeWeight is about what a change takes in addition to its key and value.
+// changeWeight is the approximate memory overhead of a change in bytes, excluding its key and
+// value.
 const changeWeight = 256
 
 func weightOf(e *cache.Element) int { return len(e.Key) + e.Value.Size() + changeWeight }

@@ -262,7 +262,9 @@ func (t *Cluster) withTierClient(ctx context.Context, server backing.Server, use
 // Sentinel configuration. Examples are a Sentinel given as a server, or an unknown master name.
 // Otherwise it returns nil.
 func explainSentinel(ctx context.Context, c *masters.Client, failure error) error {
-	names, err := c.SentinelMasters(ctx) // a Sentinel rejects Valkey's user, so the failure alone may not show what it is
+	// Ask the addresses directly. A Sentinel rejects the login of Valkey's user, so the original
+	// error may not reveal that the address is a Sentinel.
+	names, err := c.SentinelMasters(ctx)
 	isSentinel := err == nil || errors.Is(failure, masters.ErrSentinel)
 	name := "NAME"
 	if len(names) == 1 {
@@ -306,7 +308,8 @@ func (t *Cluster) settingAfterTurnOff(ctx context.Context, state *tierState, for
 	next.Stage, next.Undone, next.Owner = backing.Returning, "", cmp.Or(next.Owner, newTierOwner())
 	err := tierWork{t: t, state: state}.checkFit(ctx)
 	if _, tooLarge := err.(tierRefusal); err == nil || tooLarge || (force && state.client.Failure().Err == nil) || errors.Is(err, masters.ErrMoved) {
-		// forcing a stuck return, in which Valkey answers reads but refuses writes
+		// Valkey answers reads, so force matters only if Returning is already stuck, as when Valkey
+		// refuses writes.
 		next.Forced = force && err == nil && state.Stage == backing.Returning
 		return next, err
 	}

@@ -204,8 +204,8 @@ func (t *Tier) retryVerification(keys []string) {
 	}
 }
 
-// compare compares the cached element of a key with there, the newest version on the server, and
-// drops or updates the element if it is stale.
+// compare checks the cached element of a key against the newest version on the server, and drops or
+// updates the element if it is stale.
 func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	here, ok := t.c.Hear.Look(key)
 	t.mu.Lock()

@@ -187,8 +187,8 @@ func stampAbove(s cache.Stamp, checksum uint64) cache.Stamp {
 }
 
 // needsJoin reports whether the versions of a key must be merged, because an older version may have
-// members that the newest does not. names are the fields of the key's hash after the element
-// written was added.
+// members that the newest does not. It takes the element that was just written, and the field names
+// of the key's hash after that write.
 func needsJoin(written *cache.Element, names []string) bool {
 	var versions []cache.Element
 	for _, name := range names {

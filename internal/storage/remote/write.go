@@ -183,8 +183,8 @@ func (t *Tier) replace(ctx context.Context, cl valkey.Client, e *cache.Element, 
 // cleanupCommands returns commands that delete all versions of a key except the newest. own is the
 // field that was just written.
 func (t *Tier) cleanupCommands(cl valkey.Client, e *cache.Element, own string, names []string, now int64) (cmds []valkey.Completed) {
-	// If two TTLs of one version were set within a millisecond, the first in names wins, so move
-	// the field just written to the front.
+	// Among equal versions, such as two TTLs set within one millisecond, format.Newest picks the
+	// first. Move the field just written to the front so that it wins.
 	if i := slices.Index(names, own); i > 0 {
 		names[0], names[i] = names[i], names[0]
 	}
@@ -318,8 +318,8 @@ func (t *Tier) makeRoom(ctx context.Context, fs format.Floors) {
 	}
 }
 
-// maxWriteDelay is how long a value may wait to be written. An older value is discarded, which
-// bounds how long tombstones must be kept to hide late writes.
+// maxWriteDelay is how long a failed write of a value is retried. An older value is discarded,
+// which bounds how long tombstones must be kept to hide late writes.
 const maxWriteDelay = 30 * time.Minute
 
 // eternalTTL is the TTL of a key that never expires: about 292 years. Unlike PERSIST it needs no

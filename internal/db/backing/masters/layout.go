@@ -147,7 +147,7 @@ func (c *Client) sources() []string {
 	return slices.Concat(all[first:], all[:first])
 }
 
-// ErrSentinel is the error for an address that was expected to be a server with keys.
+// ErrSentinel means that an address which should be a data server is a Sentinel.
 var ErrSentinel = errors.New("is a Sentinel")
 
 // SentinelMasters returns the names of the masters that the first Sentinel to answer monitors. It

@@ -299,7 +299,8 @@ func (c *Client) attempt(ctx context.Context, addr string, maxWait time.Duration
 	return c.send(ctx, to, maxWait, own), c.connectionTo(to) == nil
 }
 
-// isUpload reports whether commands store large values. Many reads may be as large, but must not wait behind an upload.
+// isUpload reports whether commands store large values. Size alone does not decide, because a
+// pipeline of many reads can be as large, and must not wait behind an upload.
 func isUpload(commands []Command) bool {
 	return commands[0][0] == "HSET" && sizeOf(commands) > LargeBytes
 }
