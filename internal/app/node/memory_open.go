@@ -112,7 +112,7 @@ func (n *Node) openMemory(c *ccf.Region) (*memoryEngine, error) {
 		m.openDatabase(files)
 	}
 	m.localDB.Keys, m.localDB.DB = m.Region.Dataset(), m.db
-	n.tier.Give(&m.localDB)
+	n.tier.AttachTier(&m.localDB)
 	n.applyEviction(m) // must be set before a disk tier can drop any key
 	if err := m.cached.Restore(); err != nil {
 		return nil, err
@@ -170,7 +170,7 @@ func (m *memoryEngine) bindAuxiliaries(c *ccf.Region, s *region.Settings, mode c
 			to.Kind, to.Aux = cache.Disk, d
 			to.Filters = region.Filters{UseDisk: c.UseDisk, DiskUpdate: c.DiskUpdate}
 		case server != nil && server.Config.Backing && m.replicator != nil && m.cached.UseRemote:
-			if name != n.tier.OfFile.Auxiliary {
+			if name != n.tier.FileSetting.Auxiliary {
 				m.localDB.OwnBacking = name
 			}
 			continue // a backing tier is attached later, by BindBacking

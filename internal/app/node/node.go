@@ -257,7 +257,7 @@ func (n *Node) start(ctx context.Context) {
 	g.Go(func() error { n.runSharedSettings(ctx); return nil })
 	g.Go(func() error { n.eviction.PublishFlags(ctx, n.Replicator()); return nil })
 	g.Go(func() error { n.tier.Follow(ctx); return nil })
-	g.Go(func() error { n.tier.Steer(ctx); return nil })
+	g.Go(func() error { n.tier.RunStages(ctx); return nil })
 	g.Go(func() error { n.sendUses(ctx); return nil })
 	g.Go(func() error { n.exact.Run(ctx); return nil })
 	// When they have all exited, close the tiers and the files. The data directory is unlocked

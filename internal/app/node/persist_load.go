@@ -92,11 +92,11 @@ func (n *Node) loadFiles() error {
 	}
 	p.afterMark, p.unused = loaded.AfterMark, len(loaded.Unused) > 0
 	// If records are missing from the middle of the files, their log position cannot be trusted.
-	if !loaded.Holes {
+	if !loaded.SnapshotDamaged {
 		p.mark = loaded.Mark
 	}
 	if loaded.End.IsZero() {
-		n.startFiles(loaded.Holes)
+		n.startFiles(loaded.SnapshotDamaged)
 		return nil
 	}
 	// Tell the repair protocol which members and version vectors the files have recorded. Then
@@ -104,7 +104,7 @@ func (n *Node) loadFiles() error {
 	for _, e := range n.endpoints {
 		e.Repairer.Restore(e.storedRepairState(&loaded))
 	}
-	n.startFiles(loaded.Holes)
+	n.startFiles(loaded.SnapshotDamaged)
 	n.dbs.RestoresCopy.Store(p.mark != "")
 	defer n.dbs.RestoresCopy.Store(false)
 	keys := 0
@@ -122,7 +122,7 @@ func (n *Node) loadFiles() error {
 		}
 	}
 	n.local.Log.Info("data restored", "dir", n.local.DataDir(), "keys", keys, "written", loaded.End.UTC().Format(time.RFC3339), "clean_stop", loaded.Clean,
-		"torn_bytes", loaded.Torn, "took", time.Since(began).Round(time.Millisecond))
+		"torn_bytes", loaded.TornBytes, "took", time.Since(began).Round(time.Millisecond))
 	return nil
 }
 
@@ -218,7 +218,7 @@ func (e *endpoint) storedRepairState(loaded *persist.Loaded) repair.Stored {
 		}
 		// If records are missing, the stored version vector lists writes that the files do not
 		// contain, so discard it.
-		if loaded.Holes {
+		if loaded.SnapshotDamaged {
 			all = converge.Coverage{}
 		}
 		settings, _ := e.n.local.CCF.Region(m.Region.Name())

@@ -51,10 +51,10 @@ type Database struct {
 	recorders atomic.Pointer[[]*recorder] // one for each running Snapshot; copied on write
 }
 
-// Back attaches the tier to a database. Keys that have changed after the version time given as
+// Attach attaches the tier to a database. Keys that have changed after the version time given as
 // stored stay in memory until Valkey has them. No write and no other call may run concurrently, and
 // the caller must then start Database.Run.
-func (t *Tier) Back(of *db.DB, files journal.Sink, generation func(key string) uint64, stored uint64) *Database {
+func (t *Tier) Attach(of *db.DB, files journal.Sink, generation func(key string) uint64, stored uint64) *Database {
 	name := of.Dataset().Name
 	d := &Database{tier: t, replicator: t.c.Replicator, db: of, table: of.Dataset().Table, files: files, generation: generation, name: name, escaped: format.RegionName(name)}
 	d.recorders.Store(new([]*recorder))
@@ -142,8 +142,8 @@ func (w *writer) writesBack(d *Database, e *cache.Element) bool {
 	return hasIdleTimeout(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), &cache.Command{Op: cache.Merge}) == nil)
 }
 
-// Crowded reports whether a client has to call Await before its next write.
-func (d *Database) Crowded() bool {
+// NeedsBackpressure reports whether a client has to call Await before its next write.
+func (d *Database) NeedsBackpressure() bool {
 	w := d.tier.currentWriter()
 	return w != nil && (w.crowded() || d.limit.overrun())
 }
@@ -196,7 +196,7 @@ func (d *Database) Sync(ctx context.Context) error {
 // waitUntil polls a condition on the primary's writer. It fails if this host is not the primary, or
 // if Valkey fails for longer than the timeout.
 func (d *Database) waitUntil(ctx context.Context, holds func(*writer) bool) error {
-	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, max(poll, masters.Pause(began)/4)) {
+	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, max(poll, masters.RetryDelay(began)/4)) {
 		w := d.tier.currentWriter()
 		if w == nil && (!d.replicator.IsActivePrimary() || d.tier.link.Load().replaced.Err() != nil) {
 			return errDeposed

@@ -197,7 +197,7 @@ func (w *writer) runLane(ctx context.Context, l *lane) {
 		}
 		finished = time.Now()
 		if err != nil {
-			sleep.For(ctx, masters.Pause(failure.Since))
+			sleep.For(ctx, masters.RetryDelay(failure.Since))
 		}
 	}
 }

@@ -98,7 +98,7 @@ func (w *writer) startPromotionCheck(ctx context.Context, l *lane, p promotion) 
 // because the old master may not answer, and the lane's writes must not wait for that.
 func (w *writer) checkPromotion(ctx context.Context, l *lane, p promotion) {
 	if !w.awaitPartialSync(ctx, p) {
-		for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, masters.Pause(began)) {
+		for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, masters.RetryDelay(began)) {
 			if w.reportMovedKeys(ctx, p.Addr+" was replaced by a forced or unconfirmed failover") == nil {
 				break
 			}
@@ -115,7 +115,7 @@ func (w *writer) checkPromotion(ctx context.Context, l *lane, p promotion) {
 
 // awaitPartialSync reports whether the old master rejoins its shard by a partial sync within maxRejoinWait.
 func (w *writer) awaitPartialSync(ctx context.Context, p promotion) bool {
-	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, masters.Pause(began)) {
+	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, masters.RetryDelay(began)) {
 		// Give up only after a successful lookup, since this host may be the one that is disconnected.
 		lastAttempt := w.ConfirmedAt().Sub(began) > maxRejoinWait
 		if old, known := w.Info(ctx, p.Addr).Replication(); known {

@@ -131,9 +131,9 @@ func (w *writer) probeIntervalLocked(l *lane) time.Duration {
 	const relaxed = 10 * poll // well within checkpointEvery
 	switch {
 	case len(l.receipts) > 0 && w.unreplicated > checkpointBytes:
-		return masters.Pause(l.receipts[0].stored) / 2
+		return masters.RetryDelay(l.receipts[0].stored) / 2
 	case len(l.receipts) > 0:
-		return max(masters.Pause(l.receipts[0].stored)/2, relaxed)
+		return max(masters.RetryDelay(l.receipts[0].stored)/2, relaxed)
 	case len(l.queue) > 0:
 		return relaxed
 	case l.replicated < l.confirmed.Time, l.full:

@@ -88,9 +88,9 @@ func (i *Snapshot) add(elements []cache.Element, changed bool) error {
 	return nil
 }
 
-// Approach rereads the keys that clients have changed, until few are left. From then on changed
+// CatchUpWithWriters rereads the keys that clients have changed, until few are left. From then on changed
 // values are kept in memory, so Take, or another call of Approach, must follow soon.
-func (i *Snapshot) Approach() error {
+func (i *Snapshot) CatchUpWithWriters() error {
 	const fewKeys, maxRounds = 1024, 8
 	for round := 0; round < maxRounds && i.recorder.pending() > fewKeys; round++ {
 		if err := i.catchUp(); err != nil {

@@ -292,7 +292,7 @@ func (w *writer) failLocked(c *keyChange, err error) {
 	c.db.counts.failures.Add(1)
 	r := c.first.round
 	// Retry large values less often, since each attempt sends the whole value.
-	pause := masters.Pause(r.began) * time.Duration(1+c.element.Value.Size()/maxBatchBytes)
+	pause := masters.RetryDelay(r.began) * time.Duration(1+c.element.Value.Size()/maxBatchBytes)
 	c.retryAt = time.Now().Add(pause)
 	w.parkLocked(c)
 	// A full master tends to stay full, so release the replies. Otherwise a client that deletes

@@ -64,7 +64,7 @@ func (m *Database) openBacking(tier *backing.Tier, stage backing.Stage) *backedR
 	if stage == backing.Copying {
 		stored = cache.StampAt(m.Set.Newest.Load(), 0).Time
 	}
-	database := tier.Back(m.DB, m.Files, m.RegionAdapter.Generation, stored)
+	database := tier.Attach(m.DB, m.Files, m.RegionAdapter.Generation, stored)
 	return &backedRegion{Database: database, stop: m.Set.Process.Remotes.Start(database.Run)}
 }
 
@@ -148,7 +148,7 @@ func (v BackingView) Pinned(key string) (e cache.Element, found, known bool) {
 // Crowded reports whether a writer has to wait for the tier before its next write.
 func (v BackingView) Crowded() bool {
 	b := v.Of.Backing()
-	return b != nil && b.Crowded()
+	return b != nil && b.NeedsBackpressure()
 }
 
 // IsOnlyAck reports whether a write has to wait for nothing but the backing tier: no peer and no

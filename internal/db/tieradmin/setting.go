@@ -40,8 +40,8 @@ type Cluster struct {
 	ownTiers map[string]func() *backing.Tier
 
 	// never nil after Open; replaced under the command lock and Databases.Creating
-	state  atomic.Pointer[tierState]
-	OfFile backing.Setting // the tier in the ccf file; its stage is Off if there is none
+	state       atomic.Pointer[tierState]
+	FileSetting backing.Setting // the tier in the ccf file; its stage is Off if there is none
 	// a semaphore, held while the primary serves a request that changes the setting
 	changes chan struct{}
 
@@ -70,7 +70,7 @@ func (t *Cluster) Open() error {
 			t.ownTiers[a.Name] = sync.OnceValue(func() *backing.Tier { return t.openOwnTier(a.Remote) })
 		}
 	}
-	t.OfFile, t.changes = tierOfFile(t.Process.CCF), make(chan struct{}, 1)
+	t.FileSetting, t.changes = tierOfFile(t.Process.CCF), make(chan struct{}, 1)
 	next, err := t.wantedTier(&tierState{})
 	if err != nil {
 		return err
@@ -112,7 +112,7 @@ func tierOfFile(c *ccf.Config) backing.Setting {
 // wantedTier returns the state for the current shared setting. It reuses the connections of the
 // previous state if the server is unchanged.
 func (t *Cluster) wantedTier(last *tierState) (*tierState, error) {
-	next := &tierState{Setting: t.OfFile}
+	next := &tierState{Setting: t.FileSetting}
 	next.text, _ = t.Shared.Get(backing.SettingName)
 	if next.text != "" {
 		var err error
@@ -130,8 +130,8 @@ func (t *Cluster) wantedTier(last *tierState) (*tierState, error) {
 		next.tier, next.stopTier = cmp.Or(last.tier, t.newTier()), last.stopTier
 		next.client, next.stopClient = t.connectTier(t.withOwnFiles(next.Setting))
 	}
-	if t.OfFile.Stage != backing.Off && next.Auxiliary == "" {
-		t.Process.Log.Warn("the tier in the cache.ccf has no effect, because lateral tier has changed that of the cluster", "auxiliary", t.OfFile.Auxiliary)
+	if t.FileSetting.Stage != backing.Off && next.Auxiliary == "" {
+		t.Process.Log.Warn("the tier in the cache.ccf has no effect, because lateral tier has changed that of the cluster", "auxiliary", t.FileSetting.Auxiliary)
 	}
 	next.replaced, next.replace = context.WithCancel(context.Background())
 	return next, nil
@@ -153,7 +153,7 @@ func (s *tierState) use(n *local.Process) {
 // passwords and certificates are taken from this host's ccf file, since they may differ between
 // hosts.
 func (t *Cluster) withOwnFiles(s backing.Setting) backing.Server {
-	if own := &t.OfFile; own.Stage != backing.Off && s.Auxiliary != "" {
+	if own := &t.FileSetting; own.Stage != backing.Off && s.Auxiliary != "" {
 		to, from := &s.Server, &own.Server
 		to.PasswordFile, to.SentinelPasswordFile = from.PasswordFile, from.SentinelPasswordFile
 		to.CAFile, to.CertFile, to.KeyFile = from.CAFile, from.CertFile, from.KeyFile
@@ -222,7 +222,7 @@ func (t *Cluster) switchTier(next *tierState) {
 		t.Databases.Replicator.Grants.RevokeGrants()
 	}
 	for _, m := range t.Databases.Owner.Databases() {
-		t.Give(m)
+		t.AttachTier(m)
 	}
 	t.Changed()
 	t.Process.Limiter.LimitToSmallestReplica()
@@ -243,7 +243,7 @@ func (t *Cluster) announceTier() {
 // Backed reports whether a remote tier may have keys of a region that this node has not opened.
 func (t *Cluster) Backed() bool {
 	backs := func(a ccf.Auxiliary) bool {
-		return a.Remote != nil && a.Remote.Backing && a.Name != t.OfFile.Auxiliary
+		return a.Remote != nil && a.Remote.Backing && a.Name != t.FileSetting.Auxiliary
 	}
 	return t.state.Load().tier != nil || slices.ContainsFunc(t.Process.CCF.Auxiliaries, backs)
 }
@@ -251,9 +251,9 @@ func (t *Cluster) Backed() bool {
 // newTierOwner returns a random ID for backing.Setting.Owner.
 func newTierOwner() string { return rand.Text() }
 
-// Give attaches the current tier to a database, or detaches it if the setting does not cover the
+// AttachTier attaches the current tier to a database, or detaches it if the setting does not cover the
 // database. The caller holds Databases.Creating, and no write may run concurrently.
-func (t *Cluster) Give(m *localdb.Database) {
+func (t *Cluster) AttachTier(m *localdb.Database) {
 	state := t.state.Load()
 	switch {
 	case m.Replicator == nil:

@@ -32,8 +32,8 @@ type tierWork struct {
 	state      *tierState
 }
 
-// Steer advances the tier through its stages whenever this host is the primary, until ctx ends.
-func (t *Cluster) Steer(ctx context.Context) {
+// RunStages advances the tier through its stages whenever this host is the primary, until ctx ends.
+func (t *Cluster) RunStages(ctx context.Context) {
 	o := t.Databases.Replicator
 	for o != nil && ctx.Err() == nil {
 		state := t.state.Load()
@@ -114,7 +114,7 @@ func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing
 // holds the same keys. An edit never takes the tier away from a database, since the database would
 // lose its keys.
 func (w tierWork) followFile(ctx context.Context) error {
-	own, next := w.t.OfFile, w.state.Setting
+	own, next := w.t.FileSetting, w.state.Setting
 	if own.Stage == backing.Off {
 		return nil
 	}

@@ -49,11 +49,11 @@ type Loaded struct {
 	Mark      string // the last replication position stored with Store.Mark, or ""
 	AfterMark bool   // true if a database has changed since Mark was stored
 
-	Torn   int64    // bytes of an incomplete last block that were truncated
-	Damage []string // descriptions of the first few damaged places, with file names
+	TornBytes int64    // bytes of an incomplete last block that were truncated
+	Damage    []string // descriptions of the first few damaged places, with file names
 	// true if parts of the snapshot were lost, so Notes may describe data that was not loaded
-	Holes  bool
-	Unused []string // regions that have records and no Target
+	SnapshotDamaged bool
+	Unused          []string // regions that have records and no Target
 	// the directory to which the files will be moved if Damage or Unused is not empty
 	AsideDir string
 }
@@ -224,7 +224,7 @@ func (l *loader) loadSnapshot(path string) error {
 	l.otherBytes = f.size
 	if damage != nil {
 		l.damaged(path, "%v", damage)
-		l.Holes = true
+		l.SnapshotDamaged = true
 		return nil
 	}
 	// Skip damaged blocks, and load all the others.
@@ -241,7 +241,7 @@ func (l *loader) loadSnapshot(path string) error {
 	if !l.Clean && len(l.Damage) == 0 {
 		l.damaged(path, "its end is missing")
 	}
-	l.Holes, l.Clean = len(l.Damage) > 0, false
+	l.SnapshotDamaged, l.Clean = len(l.Damage) > 0, false
 	return nil
 }
 
@@ -311,7 +311,7 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 		l.otherBytes += l.log.size
 		l.log.Close()
 	}
-	l.log, l.logNumber, l.Torn = f, number, 0
+	l.log, l.logNumber, l.TornBytes = f, number, 0
 	suspect := suspectLog{path: f.path}
 	for offset := int64(fileHeaderSize); offset < f.size; {
 		owner, stream := l.Owner, l.end.stream
@@ -327,7 +327,7 @@ func (l *loader) loadLog(f *file, number uint64) (damage error) {
 		if !incomplete || f.nextBlock(offset) < f.size {
 			return fmt.Errorf("at byte %d: %w", offset, err)
 		}
-		l.Torn, f.size = f.size-offset, offset
+		l.TornBytes, f.size = f.size-offset, offset
 	}
 	l.suspects = append(l.suspects, suspect)
 	return nil
@@ -413,7 +413,7 @@ func (l *loader) applyRecords(h *blockHead, records string) (err error) {
 			continue
 		}
 		restore := Target.Restore
-		if l.Holes {
+		if l.SnapshotDamaged {
 			restore = Target.Salvage
 		}
 		if err := restore(target, kind&^provisionalKind, &l.change); err != nil {

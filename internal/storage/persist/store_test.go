@@ -384,7 +384,7 @@ func TestEveryWrongByteIsFound(t *testing.T) {
 				g := open(t, disk)
 				found := g.loaded
 				g.close()
-				if len(found.Damage) == 0 && found.Torn > 0 && g.last == whole.last {
+				if len(found.Damage) == 0 && found.TornBytes > 0 && g.last == whole.last {
 					continue // the empty block at the end
 				}
 				if len(found.Damage) == 0 || !strings.HasSuffix(path, strings.Split(found.Damage[0], ":")[0]) {

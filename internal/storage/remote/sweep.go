@@ -36,7 +36,7 @@ func (t *Tier) sweepLoop(ctx context.Context) {
 func (t *Tier) awaitsSweep(key string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.strings.Means(key)
+	return t.strings.Matches(key)
 }
 
 // sweepAll deletes the removed keys on all masters, and reports whether it has completed.
@@ -94,7 +94,7 @@ func (t *Tier) sweepKeys(ctx context.Context, cl valkey.Client, keys []string, r
 		// A plain string has no version, so assume that it predates the removal, although it may
 		// have been set a moment later.
 		if isKind(err, "WRONGTYPE") {
-			if removed.Means(name) {
+			if removed.Matches(name) {
 				clean = append(clean, cl.B().Del().Key(keys[i]).Build())
 			}
 			continue

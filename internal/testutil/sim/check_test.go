@@ -45,7 +45,7 @@ func TestReadsDoNotGoBackwards(t *testing.T) {
 	}
 }
 
-func TestServiceIsJudged(t *testing.T) {
+func TestServiceIsChecked(t *testing.T) {
 	const s = time.Second
 	healthy, cutOff := &incarnation{}, &incarnation{}
 	cut := &episode{period: period{0, 10 * s}, calm: 6 * s, troubles: []trouble{{pause: pauseForSilence, sick: []*incarnation{cutOff}}}}
@@ -91,7 +91,7 @@ func TestWrongReplies(t *testing.T) {
 	}
 }
 
-func TestJobsAreJudged(t *testing.T) {
+func TestJobsAreChecked(t *testing.T) {
 	pushed, claimed := &call{kind: push, arg: "j", reply: "1"}, &call{kind: claim, reply: "j"}
 	finished, open := &call{kind: finish, arg: "j", reply: "1"}, &call{kind: claim, err: errKilled}
 	for name, x := range map[string]struct {

@@ -42,7 +42,7 @@ type DatabaseSnapshot interface {
 
 // A laggingSnapshot reads keys from outside memory ahead of time. Its Approach method catches up
 // with recent writes just before Take.
-type laggingSnapshot interface{ Approach() error }
+type laggingSnapshot interface{ CatchUpWithWriters() error }
 
 // A Source prepares the snapshot of a region. caveat, if not empty, describes what the snapshot may
 // lack, and is worded to follow the region's name.
@@ -144,7 +144,7 @@ func (s *Snapshot) catchUp() error {
 		if !lags {
 			continue
 		}
-		if err := snapshot.Approach(); err != nil {
+		if err := snapshot.CatchUpWithWriters(); err != nil {
 			return fmt.Errorf("%s: %w", textfmt.Region(p.region.Name()), err)
 		}
 	}

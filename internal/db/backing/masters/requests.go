@@ -60,9 +60,9 @@ func Is(err error, codes ...string) bool {
 	return slices.Contains(codes, code)
 }
 
-// IsPassing reports whether an error is transient, as is usual during a failover, a restart or a
+// IsTransient reports whether an error is transient, as is usual during a failover, a restart or a
 // resharding.
-func IsPassing(err error) bool {
+func IsTransient(err error) bool {
 	return errors.Is(err, remote.ErrDown) || Is(err, "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "LOADING", "MASTERDOWN", "READONLY")
 }
 
@@ -162,7 +162,7 @@ func (c *Client) send(ctx context.Context, first endpoint, maxWait time.Duration
 		case Is(err, "MOVED"): // the new master is the first to know its slots
 			c.setSource(redirectedTo(err, addr))
 			c.Refresh()
-		case IsPassing(err):
+		case IsTransient(err):
 			c.Refresh()
 		}
 	}
@@ -191,8 +191,8 @@ func redirectedTo(err error, from string) string {
 // leastPause and mostPause bound the backoff between retries.
 const leastPause, mostPause = 5 * time.Millisecond, 200 * time.Millisecond
 
-// Pause returns the backoff before retrying a request that was first made at the given time.
-func Pause(since time.Time) time.Duration {
+// RetryDelay returns the backoff before retrying a request that was first made at the given time.
+func RetryDelay(since time.Time) time.Duration {
 	return min(max(time.Since(since)/2, leastPause), mostPause)
 }
 
@@ -218,7 +218,7 @@ func (c *Client) Do(ctx context.Context, commands ...Command) []Reply {
 // Cluster that keeps redirecting or a server that is still loading is a tier that does not answer.
 // Other errors are returned unchanged.
 func asOutage(err error) error {
-	if err == nil || !IsPassing(err) || errors.Is(err, remote.ErrDown) {
+	if err == nil || !IsTransient(err) || errors.Is(err, remote.ErrDown) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", remote.ErrDown, err)
@@ -232,7 +232,7 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 	for ctx.Err() == nil && left() > 0 {
 		open := map[string][]int{}
 		for i, command := range commands {
-			if IsPassing(replies[i].Err) {
+			if IsTransient(replies[i].Err) {
 				addr := c.Layout().MasterOf(command[1])
 				open[addr] = append(open[addr], i)
 			}
@@ -245,13 +245,13 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 			}
 			c.followMoved(ctx, addr, maxWait, commands, replies, indexes, maxRedirections)
 			for _, i := range indexes {
-				again = again || (!final && IsPassing(replies[i].Err))
+				again = again || (!final && IsTransient(replies[i].Err))
 			}
 		}
 		if !again {
 			break
 		}
-		sleep.For(ctx, min(Pause(began), left()))
+		sleep.For(ctx, min(RetryDelay(began), left()))
 	}
 }
 

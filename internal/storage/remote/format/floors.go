@@ -95,26 +95,26 @@ func (f Floors) Median() cache.Stamp {
 // Covers reports whether an element is removed by a range tombstone.
 func (f Floors) Covers(e *cache.Element) bool {
 	for k, s := range f {
-		if e.Stamp.Compare(s) <= 0 && k.Means(e.Key, e.Attr) {
+		if e.Stamp.Compare(s) <= 0 && k.Matches(e.Key, e.Attr) {
 			return true
 		}
 	}
 	return false
 }
 
-// Means reports whether any range tombstone matches a key that has neither a version nor tags, such
+// Matches reports whether any range tombstone matches a key that has neither a version nor tags, such
 // as a plain string.
-func (f Floors) Means(key string) bool {
+func (f Floors) Matches(key string) bool {
 	for k := range f {
-		if k.Means(key, nil) {
+		if k.Matches(key, nil) {
 			return true
 		}
 	}
 	return false
 }
 
-// Means reports whether a key is in the range. Its attributes, which hold its tags, may be nil.
-func (k Floor) Means(key string, a *cache.Attributes) bool {
+// Matches reports whether a key is in the range. Its attributes, which hold its tags, may be nil.
+func (k Floor) Matches(key string, a *cache.Attributes) bool {
 	switch k.Op {
 	case cache.RemoveGroup:
 		g, _, ok := cache.SplitGroup(key)
