@@ -20,7 +20,7 @@ func TestDatabaseRegion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for name, x := range map[string]struct{ text, want, finding string }{ // want: Mode, auxiliaries, MaxObjects, MaxBytes, lifetime, Acks
+	for name, x := range map[string]struct{ text, want, finding string }{ // want: Mode, auxiliaries, MaxObjects, MaxBytes, TTL, Acks
 		"ordered":            {ordered, "ordered [LTCP] -1 0 0s 0", ""},
 		"ordered, limits":    {ordered + limits + ofDefault + "MaxObjects=5", "ordered [LTCP] 5 1048576 1m0s 0", ""},
 		"ordered, disk":      {ordered + "DiskPath=/d", "ordered [DC LTCP] -1 0 0s 0", ""},

@@ -43,7 +43,7 @@ func (h *host) mustMatch(name string, other *host, err error, withAccounts bool)
 	other.audit()
 }
 
-// A follower, the files of both, and a snapshot and a refill that were read between writes all give what the primary holds.
+// A replica, the files of both, and a snapshot and a full sync that were read between writes all give what the primary holds.
 func TestEffectsGiveEqualCopies(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](30, 5000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))

@@ -258,7 +258,7 @@ func (p *player) rewrite(value string) {
 	}
 }
 
-// readText returns the string of the key, or "", and the attributes that keep its lifetime.
+// readText returns the string of the key, or "", and the attributes that keep its TTL.
 func (p *player) readText() (string, *cache.Attributes) {
 	attrs := p.d.table.Attributes()
 	old, live := p.d.table.Probe(p.now, p.key)

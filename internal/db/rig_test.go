@@ -45,7 +45,7 @@ type host struct {
 	setup
 	t       testing.TB
 	now     int64
-	lagging bool // the time of the log has not advanced, so nothing is removed for its lifetime
+	lagging bool // the time of the log has not advanced, so nothing is removed for its TTL
 	merges  bool // the mirrors take the writes
 	clock   cache.Clock
 	budget  *store.Budget
@@ -288,7 +288,7 @@ func (q *request) end() {
 
 func poisoned(length int) string { return strings.Repeat(string([]byte{borrow.Poison}), length) }
 
-// follow applies the records of a log, among which may be those of a refill.
+// follow applies the records of a log, among which may be those of a full sync.
 func (h *host) follow(records tape) error { return h.replay(records, journal.FullSync) }
 
 // replay lends each record, so a string that is kept shows as a wrong value.

@@ -117,7 +117,7 @@ func TestJoinedPaddingReachesAReplica(t *testing.T) {
 	h.mustEqual("a follower", replica.contents(), h.contents())
 }
 
-// A new lifetime may come with a value that memory lacks.
+// A new TTL may come with a value that memory lacks.
 func TestRollbackDropsAFetchedValue(t *testing.T) {
 	h := newHost(t, setup{})
 	rep := h.dbs[0].apply(&db.Writer{Now: h.now, InTx: true}, cache.Command{Op: cache.Expire, Key: "k", Attr: lasting(time.Hour),

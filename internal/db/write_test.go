@@ -205,7 +205,7 @@ func (v view) learn(event *cache.Event) error {
 	return nil
 }
 
-// No event is lost or doubled, on the primary or on a follower.
+// No event is lost or doubled, on the primary or on a replica.
 func TestEventsDescribeTheKeys(t *testing.T) {
 	forSeeds(t, lab.Count[uint64](15, 3000), func(seed uint64) {
 		p := newPlayer(t, seed, sometimesBounded(seed))

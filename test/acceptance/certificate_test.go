@@ -135,7 +135,7 @@ func TestExpiredCertificate(t *testing.T) {
 }
 
 // runExpiring starts a service with a certificate that expires soon, and waits until it
-// is linked and warns of that. If the machine is too slow, it tries a longer lifetime.
+// is linked and warns of that. If the machine is too slow, it tries a longer TTL.
 func (s *site) runExpiring(ca *authority, h *lab.Host) *lab.Proc {
 	s.t.Helper()
 	for life := 10 * time.Second; ; life *= 2 {

@@ -28,7 +28,7 @@ type trial struct {
 const (
 	afterExit     = time.Second // of a process that has provably ended
 	afterSilence  = 3 * time.Second
-	takeoverAfter = 30 * time.Second // of the follower of two hosts
+	takeoverAfter = 30 * time.Second // of the replica of two hosts
 )
 
 // cutTime is long enough for the others to go on without a host.
@@ -48,8 +48,8 @@ type reach int
 const (
 	nobody   reach = iota
 	itself         // the host of the fault
-	minority       // that host, or of two the follower
-	silent         // that host, and of two the follower
+	minority       // that host, or of two the replica
+	silent         // that host, and of two the replica
 	linkEnd        // of that host and the next, the one that loses its link with the primary
 	everybody
 )
@@ -69,7 +69,7 @@ func (r *trial) excused(h *process.Host, far reach) []*process.Host {
 	return []*process.Host{h}
 }
 
-// undergoAll has a subtest for each fault of a follower, so that the results show which of them a run leaves out.
+// undergoAll has a subtest for each fault of a replica, so that the results show which of them a run leaves out.
 // All faults share one cluster and one history, so a failure is reported for the whole trial.
 func (r *trial) undergoAll(t *testing.T, onDisk bool) {
 	stop, kill := r.restart((*process.Host).Stop), (*process.Host).Kill
@@ -200,7 +200,7 @@ func (r *trial) pause(h *process.Host) {
 	r.resume(h, late)
 }
 
-// pauseLong lets the follower of two hosts take over. The primary must answer nothing by itself when it wakes.
+// pauseLong lets the replica of two hosts take over. The primary must answer nothing by itself when it wakes.
 func (r *trial) pauseLong(h *process.Host) {
 	late := r.connectLate(h)
 	r.toggle(r.After(h))

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// Keys with a lifetime may be evicted from Pages; those of Jobs have none.
+// Keys with a TTL may be evicted from Pages; those of Jobs have none.
 const limited = `jcs.default=
 jcs.default.cacheattributes.MaxObjects=100000
 jcs.region.Pages=

@@ -87,7 +87,7 @@ func put(value string, attr *cache.Attributes) action {
 	}
 }
 
-// get reads a value over HTTP, with its lifetimes and tags. The key stands as KEY in the tags.
+// get reads a value over HTTP, with its TTLs and tags. The key stands as KEY in the tags.
 func get(at target) (string, error) {
 	rep, err := at.http(cache.Command{Op: cache.Get, Key: at.key})
 	if err != nil || !rep.Found {

@@ -44,7 +44,7 @@ func awaitRefused(t *testing.T, at target, reason *node, actions ...action) {
 	}
 }
 
-// TestExtensionsInMesh has the release join two nodes that hold lifetimes, and leave again.
+// TestExtensionsInMesh has the release join two nodes that hold TTLs, and leave again.
 func TestExtensionsInMesh(t *testing.T) {
 	eachReleaseWithout(t, 0, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 2, regions: []region{plain}})
@@ -58,7 +58,7 @@ func TestExtensionsInMesh(t *testing.T) {
 		current.Proc.WaitLine("is not sent hash fields with a TTL", lab.MaxWait)
 		awaitRefused(t, here, old, setTimed, expireField)
 
-		// The log has a field with a lifetime, and then one without.
+		// The log has a field with a TTL, and then one without.
 		must(t, here, command("HINCRBY", "timed", 0), command("HSET", "later", "1"))
 		if p.Has(release.Collections) {
 			awaitAnswer(t, there, "map[later:1 plain:1]", fields)
@@ -120,7 +120,7 @@ func TestExtensionsInExactRegion(t *testing.T) {
 	})
 }
 
-// TestExtensionsInTiers rolls back a node with lifetimes on its disk and in its remote tier. The release
+// TestExtensionsInTiers rolls back a node with TTLs on its disk and in its remote tier. The release
 // finds no such hash, and keeps the others. One without collections treats it like any collection: it sets
 // the file aside, and takes the value in a remote tier for no hash.
 func TestExtensionsInTiers(t *testing.T) {

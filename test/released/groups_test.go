@@ -21,7 +21,7 @@ func xgroup(subcommand string, args ...any) action {
 // claim makes an entry pending in the group g.
 func claim(id string) action { return command("XCLAIM", "g", "worker", 0, id, "FORCE", "JUSTID") }
 
-// TestGroupsInExactRegion has a new leader and one follower of the release.
+// TestGroupsInExactRegion has a new leader and one replica of the release.
 func TestGroupsInExactRegion(t *testing.T) {
 	eachReleaseWithout(t, release.Exact, release.Extensions, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, regions: []region{exact}})

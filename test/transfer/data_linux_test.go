@@ -25,7 +25,7 @@ type writer struct {
 }
 
 // In a template a letter and # is a key of a type, and the other signs are: ? a word, ! a member, % a number,
-// ^ a score, @ a lifetime in seconds, & many members.
+// ^ a score, @ a TTL in seconds, & many members.
 var (
 	templates = strings.Split(`SET s# ?|SET s# ? EX @|APPEND s# ?|SETRANGE s# % ?|SETBIT s# % 1|INCRBY n# %|INCRBYFLOAT f# 0.25|MSET s# ? s# ?
 GETDEL s#|RENAME s# s#|COPY l# l# REPLACE|DEL h#|DEL z#|EXPIRE l# @|EXPIRE h# @|EXPIRE t# @|PERSIST h#|PFADD p# ! !|GEOADD g# 13.4 52.5 !
@@ -117,7 +117,7 @@ func (w *writer) fill(c *client, rounds int) {
 	}
 }
 
-// settle ends the race between short lifetimes and a comparison.
+// settle ends the race between short TTLs and a comparison.
 func settle(c *client) {
 	for _, database := range databases {
 		c.do("SELECT", strconv.Itoa(database))

@@ -14,7 +14,7 @@ import (
 	"lateral/cache"
 )
 
-// The wall clock is set back while a node runs: what was given a lifetime before and after ends when it should.
+// The wall clock is set back while a node runs: what was given a TTL before and after ends when it should.
 func TestClockSetBack(t *testing.T) {
 	for _, back := range []time.Duration{time.Minute, 24 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {

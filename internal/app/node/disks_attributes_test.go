@@ -76,7 +76,7 @@ func TestShutdownSpoolTimeLimit(t *testing.T) {
 	}
 }
 
-// What is over its lifetime is cleared away on disk, though it is not asked for.
+// What is over its TTL is cleared away on disk, though it is not asked for.
 func TestDiskExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newServices(t)

@@ -65,7 +65,7 @@ func (c *services) scanned(name, region string, between func()) []string {
 }
 
 // What is only on disk is listed: by keys and patterns, with values, piece by piece. Not what
-// is removed, over its lifetime, or not this node's.
+// is removed, over its TTL, or not this node's.
 func TestListsWhatIsOnDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, dir := newServices(t), t.TempDir()

@@ -69,7 +69,7 @@ func (w *walk) write() {
 	alive := w.alive()
 	n := alive[w.rnd.IntN(len(alive))]
 	// Of two concurrent writes the later may expire before it is replicated, and one of the
-	// writers may have the disk of an earlier life. So short lifetimes have one writer, and
+	// writers may have the disk of an earlier life. So short TTLs have one writer, and
 	// all nodes have been linked.
 	if w.apart != "" && i < 5 {
 		n = w.apart

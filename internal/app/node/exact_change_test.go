@@ -89,7 +89,7 @@ func (c *services) fillR(name string, plain int) (check func(name string)) {
 	if _, err := c.doR(name, cache.Command{Op: cache.Remove, Key: "removed"}); err != nil {
 		c.T.Fatal(err)
 	}
-	time.Sleep(10 * time.Second) // a lifetime that began anew would show
+	time.Sleep(10 * time.Second) // a TTL that began anew would show
 	return func(name string) {
 		c.T.Helper()
 		get := func(key string) cache.Element {

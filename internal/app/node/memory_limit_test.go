@@ -48,7 +48,7 @@ func (c *services) storeMany(name, region, prefix string, n int, attr *cache.Att
 	}
 }
 
-// storeUntilFull returns how many keys without a lifetime were taken, and the refusal.
+// storeUntilFull returns how many keys without a TTL were taken, and the refusal.
 func (c *services) storeUntilFull(name string) (n int, err error) {
 	c.T.Helper()
 	for ; n < 1000 && err == nil; n++ {

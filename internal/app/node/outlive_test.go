@@ -14,7 +14,7 @@ import (
 	"lateral/internal/testutil/lab"
 )
 
-// putFor is put with a lifetime.
+// putFor is put with a TTL.
 func (c *services) putFor(name, region, key, value string, life time.Duration) {
 	c.T.Helper()
 	a := cache.DefaultAttributes

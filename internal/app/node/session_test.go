@@ -88,7 +88,7 @@ func TestMissAsksPeers(t *testing.T) {
 	})
 }
 
-// What is over its lifetime when all peers have answered is not found, although the
+// What is over its TTL when all peers have answered is not found, although the
 // one that has it answered in time.
 func TestMissWaitsPastTTL(t *testing.T) {
 	for _, life := range []time.Duration{4 * far, 2*far - 5*time.Millisecond} {

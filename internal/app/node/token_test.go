@@ -103,7 +103,7 @@ func TestTokenOfRemoval(t *testing.T) {
 	}
 }
 
-// What no node has is an error, unless its lifetime is over; and a text that is no token is no
+// What no node has is an error, unless its TTL is over; and a text that is no token is no
 // get without one.
 func TestTokenOfLostWrite(t *testing.T) {
 	inBubble(t, func(c *services) {

@@ -41,7 +41,7 @@ func (c *services) here(name, key string) bool {
 }
 
 // A session that is used on one node does not idle out on another; one that
-// is not used does; and an absolute lifetime is over whatever is touched.
+// is not used does; and an absolute TTL is over whatever is touched.
 func TestTouchTravels(t *testing.T) {
 	inBubble(t, func(c *services) {
 		c.sessionNodes(3, idle(80, 500)...)

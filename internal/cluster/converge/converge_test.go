@@ -296,7 +296,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 // After settling, only what the other replica lacks remains, and what both have with different
-// lifetimes.
+// TTLs.
 func TestSettle(t *testing.T) {
 	r := newReplica()
 	own := map[string]cache.Stamp{}

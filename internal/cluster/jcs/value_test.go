@@ -132,7 +132,7 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// TestAttributes converts lifetimes to every generation and back.
+// TestAttributes converts TTLs to every generation and back.
 func TestAttributes(t *testing.T) {
 	created := time.UnixMilli(1795335015191).UTC()
 	for _, g := range Generations {

@@ -89,7 +89,7 @@ func TestReasonLetGo(t *testing.T) {
 	})
 }
 
-// The Meeting tells whether a link is the first, replaces another, or follows a gap.
+// The LinkHistory tells whether a link is the first, replaces another, or follows a gap.
 func TestMeeting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()

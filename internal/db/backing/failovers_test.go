@@ -100,7 +100,7 @@ func TestMasterIsReplacedBeforeItsFirstWrite(t *testing.T) {
 	})
 }
 
-// The follower cannot reach the Sentinel until just before it becomes the primary, and the old master still answers.
+// The replica cannot reach the Sentinel until just before it becomes the primary, and the old master still answers.
 func TestNextPrimaryLeavesTheOldMaster(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {
 		var failover sync.WaitGroup

@@ -61,7 +61,7 @@ func TestPipelinesShareRoundTrips(t *testing.T) {
 	})
 }
 
-// Each transaction moves an amount between two collections, of which the follower holds few.
+// Each transaction moves an amount between two collections, of which the replica holds few.
 func TestBackupHasAllKeysOfOneMoment(t *testing.T) {
 	const accounts = 200
 	lab.Long(t)

@@ -106,7 +106,7 @@ func TestMissHoldsUpNoOtherClient(t *testing.T) {
 	})
 }
 
-// The tier may be behind the log, so a follower must not read it.
+// The tier may be behind the log, so a replica must not read it.
 func TestReplicaRelaysWhatItLacks(t *testing.T) {
 	runWithFewKeys(t, func(r rig) {
 		r.Partition(2, tierHost)
@@ -194,7 +194,7 @@ func TestPutIfAbsentFindsAKeyOfTheTier(t *testing.T) {
 	})
 }
 
-// The follower lacks the key, and its version in the tier expires before the takeover.
+// The replica lacks the key, and its version in the tier expires before the takeover.
 func TestKeyThatIsRenewedInItsLastMomentOutlastsThePrimary(t *testing.T) {
 	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }
 	run(t, cluster.Options{File: file}, func(r rig) {
@@ -226,7 +226,7 @@ func TestExpiredKeyOfTheTierIsGone(t *testing.T) {
 	})
 }
 
-// The follower lacks the keys before their writes, and has no room for them afterwards.
+// The replica lacks the keys before their writes, and has no room for them afterwards.
 func TestNextPrimaryWritesWhatTheTierLacks(t *testing.T) {
 	file := func(host int) string { return holding(map[int]int{1: 1000, 2: fewKeys}[host]) }
 	run(t, cluster.Options{File: file}, func(r rig) {

@@ -75,7 +75,7 @@ func FuzzWatermark(f *testing.F) {
 	})
 }
 
-// The lifetimes have one stamp and one millisecond.
+// The TTLs have one stamp and one millisecond.
 func TestLastTTLWinsInAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := cache.Element{Stamp: cache.StampAt(1.8e12, 1)}

@@ -102,7 +102,7 @@ var mishaps = map[string][]func(rig){
 	"refilled and restarted follower":    {rig.refillReplica, rig.crashReplica, rig.losePrimary},
 }
 
-// Memory keeps the source of a move, so the next primary finds that half. The follower has never held the destination.
+// Memory keeps the source of a move, so the next primary finds that half. The replica has never held the destination.
 func TestUnansweredWriteStaysWhole(t *testing.T) {
 	for name, steps := range mishaps {
 		t.Run(name, func(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"lateral/internal/testutil/resptest"
 )
 
-// FuzzExport passes arbitrary bytes for each of the three things that an Export and its Guest exchange.
+// FuzzExport passes arbitrary bytes for each of the three things that an Export and its OriginKeyspace exchange.
 func FuzzExport(f *testing.F) {
 	n := resptest.NewNode(f)
 	k := resptest.Keyspace(f, "0=Local,r:*=Replicated", func(name string) keyspace.Backend {

@@ -144,7 +144,7 @@ func TestAgeRemovesNoKey(t *testing.T) {
 	}
 }
 
-// A key may outlive the lifetime that its region gives by default, and so must its removal.
+// A key may outlive the TTL that its region gives by default, and so must its removal.
 func TestLongTTLInShortLivedRegion(t *testing.T) {
 	inAgingCluster(t, 2, agingFile("replicate", "jcs.region.Aging.elementattributes.MaxLifeSeconds=3600"), func(c *agingCluster) {
 		c.run(2, "SET kept 1 EX "+untilNoon(365), "SET removed 1 EX "+untilNoon(365))

@@ -135,7 +135,7 @@ func TestFlippedByteIsMendedUnasked(t *testing.T) {
 	})
 }
 
-// One copy has come by the log, one by a refill, and the primary's from its files. Keys and fields expire meanwhile.
+// One copy has come by the log, one by a full sync, and the primary's from its files. Keys and fields expire meanwhile.
 func TestCopiesOfAnyOriginAreEqual(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		writes := slices.Concat(samples, []string{"SET counter 5 EX 1000", "SETBIT bits 99999 1", "PFADD hll a b", "XADD stream * f v", "XGROUP CREATE stream g 0",

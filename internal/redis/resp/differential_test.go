@@ -163,7 +163,7 @@ func TestAnswersAsRedisDoes(t *testing.T) {
 						args := request(rt)
 						switch args[0] {
 						case "EXPIRE":
-							// Between equal lifetimes, GT and LT depend on whether a server's clock has ticked.
+							// Between equal TTLs, GT and LT depend on whether a server's clock has ticked.
 							if len(args) == 4 && (args[3] == "GT" || args[3] == "LT") && strings.HasSuffix(args[2], "00") {
 								seconds, _ := strconv.Atoi(args[2])
 								args[2] = strconv.Itoa(seconds + apart)

@@ -30,7 +30,7 @@ func onThreeSmallHosts(t *testing.T, test func(c *cluster.Cluster)) {
 	})
 }
 
-// outrunLog writes so much that an absent host needs a refill.
+// outrunLog writes so much that an absent host needs a full sync.
 func outrunLog(conn *respconn.Conn) {
 	value := strings.Repeat("x", 1<<20)
 	for range 40 {

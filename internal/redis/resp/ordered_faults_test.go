@@ -250,7 +250,7 @@ func TestOrderedPartition(t *testing.T) {
 	}
 }
 
-// At this rate a refill would take twenty seconds.
+// At this rate a full sync would take twenty seconds.
 func TestOrderedHostResumesByPosition(t *testing.T) {
 	for name, end := range map[string]func(*cluster.Cluster, int){"stop": (*cluster.Cluster).Stop, "kill": (*cluster.Cluster).Kill} {
 		t.Run(name, func(t *testing.T) {

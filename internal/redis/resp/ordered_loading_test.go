@@ -139,7 +139,7 @@ func TestRelayedReadKeepsItsPlaceInAStream(t *testing.T) {
 
 func TestTrackingWithoutACopy(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
-		time.Sleep(time.Second) // the beginning of a refill clears all caches
+		time.Sleep(time.Second) // the beginning of a full sync clears all caches
 		two.Run("HELLO 3", "CLIENT TRACKING ON")
 		two.Expect("old", "GET", "k")
 		expectReplies(two, ">invalidate [k]<")

@@ -122,7 +122,7 @@ func TestStopEndsAForwardedScript(t *testing.T) {
 	})
 }
 
-// On a follower it would hold up the primary's log, and with that the request to end it.
+// On a replica it would hold up the primary's log, and with that the request to end it.
 func TestEndlessReadOfAReplicaIsKilledFromThePrimary(t *testing.T) {
 	script := []string{"EVAL_RO", withNap + "while true do nap(10) end", "0"}
 	for _, before := range [][]string{{"PING"}, {"HELLO 3", "CLIENT TRACKING on"}, {"MULTI"}, {"MULTI", "CLIENT ID"}} {

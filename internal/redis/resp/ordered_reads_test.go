@@ -20,7 +20,7 @@ import (
 // slowHop keeps a write under way for long, and its copy current.
 const slowHop = 50 * time.Millisecond
 
-// A read on the primary or on a quick follower that sees a write is answered only when the slow follower has it too.
+// A read on the primary or on a quick replica that sees a write is answered only when the slow replica has it too.
 func TestReadWaitsForTheWriteThatItSees(t *testing.T) {
 	reads := map[string]func(c *cluster.Cluster, host int){
 		"Get":       func(c *cluster.Cluster, host int) { textRegion(c, host, "A").Get(c.T.Context(), "k") },

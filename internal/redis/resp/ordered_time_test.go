@@ -20,7 +20,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// A specimen is a kind of key, with two writes that keep its lifetime.
+// A specimen is a kind of key, with two writes that keep its TTL.
 type specimen struct{ key, first, second string }
 
 var specimens = []specimen{
@@ -47,7 +47,7 @@ func withDeadlines(c *respconn.Conn) string {
 	return all
 }
 
-// The follower gets writes after the old lifetime has ended, and has been asked for the keys meanwhile.
+// The replica gets writes after the old TTL has ended, and has been asked for the keys meanwhile.
 func TestReplicaAppliesAtThePrimarysTime(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"renewed": 990 * time.Millisecond, "created again": 1010 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
@@ -167,7 +167,7 @@ func TestNothingIsEvictedWithinATransaction(t *testing.T) {
 	})
 }
 
-// randomProgram returns parts of a script, each of which leaves its key with a lifetime in Redis.
+// randomProgram returns parts of a script, each of which leaves its key with a TTL in Redis.
 func randomProgram(random *rand.Rand) (parts []string) {
 	for range 1 + random.IntN(4) {
 		s := specimens[random.IntN(len(specimens))]

@@ -145,7 +145,7 @@ func (s *site) client(i int, db string) *respconn.Conn {
 	return c
 }
 
-// expectTTL checks that a key was given a lifetime of so many seconds, not before since.
+// expectTTL checks that a key was given a TTL of so many seconds, not before since.
 func expectTTL(c *respconn.Conn, key string, seconds int, since time.Time) {
 	c.T.Helper()
 	got := c.Do("TTL", key)

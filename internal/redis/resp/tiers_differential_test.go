@@ -19,7 +19,7 @@ import (
 	"lateral/internal/testutil/respconn"
 )
 
-// tierShapes add flushes, lifetimes and transactions to typeShapes. A lifetime is either far longer
+// tierShapes add flushes, TTLs and transactions to typeShapes. A TTL is either far longer
 // than the test, or is waited out: PEXPIRE is followed by reads until the key has gone on both servers.
 const tierShapes = `EXPIRE $K 100000|EXPIRE $K 200000 XX|EXPIRE $K 300000 NX|PERSIST $K|PEXPIRE $K 1|SET $K $M EX 100000|SET $K $M KEEPTTL
 DEL $K $K|INCR count|APPEND b1 $M|HSET $H $M $M|HDEL $H $M $M|HGETALL $H|MSET w_a $I w_b $I o_b $M|GETDEL $K|SET $K $M NX
@@ -154,7 +154,7 @@ func (r *tierRun) transaction(shapes []string) {
 	r.both("EXEC")
 }
 
-// compareTTLs compares the lifetimes of the keys to within 10,000 s.
+// compareTTLs compares the TTLs of the keys to within 10,000 s.
 func (r *tierRun) compareTTLs() {
 	rounded := func(c *respconn.Conn, key string) string {
 		var ttl int

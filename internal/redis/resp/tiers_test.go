@@ -93,7 +93,7 @@ func TestConcurrentWritesOfEvictedKeys(t *testing.T) {
 	}
 }
 
-// A key gets its lifetime in memory or on disk, and is evicted afterwards.
+// A key gets its TTL in memory or on disk, and is evicted afterwards.
 func TestTTLReachesTheDisk(t *testing.T) {
 	for _, tier := range diskTiers {
 		t.Run(tier, func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 // ttlChanges change when a key expires, and nothing else.
 var ttlChanges = strings.Split(`EXPIRE K 5000|PEXPIRE K 5000000|EXPIRE K 5000 XX|EXPIREAT K AT|PEXPIREAT K AT000|PERSIST K|GETEX K EX 5000|GETEX K PERSIST|TOUCH K`, "|")
 
-// TestTTLsBesideWrites: while two nodes are disconnected, one changes the lifetime of a
+// TestTTLsBesideWrites: while two nodes are disconnected, one changes the TTL of a
 // key, and the other removes or rewrites it. Then the removal or the newer value wins on both,
 // whichever came first.
 func TestTTLsBesideWrites(t *testing.T) {
@@ -69,7 +69,7 @@ func TestTTLsBesideWrites(t *testing.T) {
 	})
 }
 
-// TestTTLOfHashWrittenAgain: a hash that is removed, written again and given a lifetime
+// TestTTLOfHashWrittenAgain: a hash that is removed, written again and given a TTL
 // has it on both nodes, also if only one of them has purged the tombstone.
 func TestTTLOfHashWrittenAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

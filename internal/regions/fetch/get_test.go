@@ -195,7 +195,7 @@ func TestFetchDuringSwap(t *testing.T) {
 	})
 }
 
-// A peer older than version 7 cannot read a record with a lifetime apart from the value, or
+// A peer older than version 7 cannot read a record with a TTL apart from the value, or
 // with Attributes.Written: its answers come without them.
 func TestAnswerToOldPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

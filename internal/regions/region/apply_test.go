@@ -108,7 +108,7 @@ func TestPutIfAbsent(t *testing.T) {
 			t.Errorf("after a removal: %+v", rep)
 		}
 		g.see("k", "2")
-		// What is over its lifetime is absent.
+		// What is over its TTL is absent.
 		g.do(cache.Command{Op: cache.Put, Key: "k", Value: text("3"), Attr: &cache.Attributes{MaxLife: 1e9, Lateral: true}})
 		g.pass(1001e6)
 		if rep := g.do(c); rep.Found {

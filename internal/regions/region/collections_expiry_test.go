@@ -77,7 +77,7 @@ func TestProlongedCollectionOutlivesExpiry(t *testing.T) {
 	}
 }
 
-// A small hash replaces a large one, which was given a lifetime after its last write.
+// A small hash replaces a large one, which was given a TTL after its last write.
 func TestReplacementVoidsTTL(t *testing.T) {
 	a, b := replicas(t, Settings{})
 	replace := func(fields int) {

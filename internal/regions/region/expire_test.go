@@ -256,7 +256,7 @@ func TestRenewalKeepsTheTTL(t *testing.T) {
 	g.mustAudit()
 }
 
-// What is over its lifetime here is not taken back from a peer that has not
+// What is over its TTL here is not taken back from a peer that has not
 // noticed yet: nothing is held, told or summed up. In place of an older
 // version it is taken, as that is not what the peers hold any more.
 func TestExpiredDoesNotComeBack(t *testing.T) {

@@ -99,7 +99,7 @@ func (h *hashNode) deliverSome(t rapid.TB, now int64, from *hashNode, n, most in
 }
 
 // sync makes two nodes compare the one key as the mesh does: the larger stamp
-// goes to the other side, or both if only the lifetimes differ (converge.Settle).
+// goes to the other side, or both if only the TTLs differ (converge.Settle).
 func (h *hashNode) sync(t rapid.TB, now int64, o *hashNode) {
 	a, ok := h.Lookup("k")
 	b, ok2 := o.Lookup("k")

@@ -91,7 +91,7 @@ func TestForgotten(t *testing.T) {
 	if e, _ := g.Lookup("k"); e.State != cache.Tombstone {
 		t.Errorf("%+v", e)
 	}
-	// A forgotten element goes when its peers' copies are over their lifetime.
+	// A forgotten element goes when its peers' copies are over their TTL.
 	g.do(cache.Command{Op: cache.Put, Key: "m", Value: text("v"), Attr: &cache.Attributes{Lateral: true, MaxLife: 60e9}})
 	g.removeLocal("m")
 	g.now += 60_000

@@ -101,6 +101,6 @@ func TestTouched(t *testing.T) {
 	news(16_001, "old", 16_000, true)
 	for now := int64(20_000); now <= 64_000; now += 4000 {
 		news(now, "old", now, true)
-		lives(now, "old", now <= 60_000) // an absolute lifetime does not look at accesses
+		lives(now, "old", now <= 60_000) // an absolute TTL does not look at accesses
 	}
 }

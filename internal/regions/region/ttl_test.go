@@ -114,7 +114,7 @@ func (g *rig) lives(key string, want time.Duration) {
 	}
 }
 
-// Of a lifetime and a write or a removal at the same time on another node the
+// Of a TTL and a write or a removal at the same time on another node the
 // value is what was written, or nothing; whatever the order of arrival.
 func TestTTLCarriesNoValue(t *testing.T) {
 	for name, other := range map[string]struct {
@@ -131,7 +131,7 @@ func TestTTLCarriesNoValue(t *testing.T) {
 				c.deliverAll()
 				c.pass(time.Second)
 				other.do(c.nodes[0])
-				c.pass(time.Second) // so that the lifetime has the larger stamp
+				c.pass(time.Second) // so that the TTL has the larger stamp
 				if !c.nodes[1].expireIn("k", time.Hour) {
 					t.Error("a node that has not heard of it has nothing to prolong")
 				}
@@ -153,8 +153,8 @@ func TestTTLCarriesNoValue(t *testing.T) {
 	}
 }
 
-// The later of two lifetimes counts on all nodes, also the shorter; a write that
-// keeps the lifetime takes over one that was set meanwhile, one that sets it does not.
+// The later of two TTLs counts on all nodes, also the shorter; a write that
+// keeps the TTL takes over one that was set meanwhile, one that sets it does not.
 func TestTTLsMerge(t *testing.T) {
 	c := openCluster(t, 3, Settings{MaxObjects: -1})
 	a, b := c.nodes[0], c.nodes[1]
@@ -217,7 +217,7 @@ func TestShortenedLifeStaysOver(t *testing.T) {
 	}
 }
 
-// With a member that knows no lifetime apart from the value it is written as
+// With a member that knows no TTL apart from the value it is written as
 // that member knows it.
 func TestTTLForOldMembers(t *testing.T) {
 	g := open(t, Replicate, Settings{MaxObjects: -1, Peers: merge.Peers{HasLegacyPeer: func() bool { return true }}})
@@ -257,7 +257,7 @@ func TestProlongedOutlivesRetention(t *testing.T) {
 	g.mustAudit()
 }
 
-// Of two writes of the same millisecond the later version stays with the lifetime that it was given, not with
+// Of two writes of the same millisecond the later version stays with the TTL that it was given, not with
 // the longer of the two: a lock would not end.
 func TestTTLsOfOneInstant(t *testing.T) {
 	c := openCluster(t, 2, Settings{MaxObjects: -1})
@@ -274,7 +274,7 @@ func TestTTLsOfOneInstant(t *testing.T) {
 }
 
 // Whatever nodes write, keep, prolong, shorten and remove, and however late it
-// arrives or is lost: after syncs they hold the same with the same lifetimes; of
+// arrives or is lost: after syncs they hold the same with the same TTLs; of
 // a key that value which was written last, and nothing if it was removed after that.
 func TestTTLsConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

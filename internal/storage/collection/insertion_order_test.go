@@ -21,7 +21,7 @@ func namesOf(c *Collection) (names []string) {
 	return names
 }
 
-// editFields writes and removes a few fields, some with long names, long values or lifetimes. It returns their new order.
+// editFields writes and removes a few fields, some with long names, long values or TTLs. It returns their new order.
 func editFields(e *Edit, rnd *rand.Rand, order []string) []string {
 	for _, n := range rnd.Perm(40)[:1+rnd.IntN(6)] {
 		name := fmt.Sprint(strings.Repeat("n", n/39*200), n)

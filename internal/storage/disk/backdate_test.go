@@ -15,7 +15,7 @@ import (
 )
 
 // TestClockBehindLastLife: if records are ahead of the clock when a file is opened, writes and
-// removals of this run win against them, and their remaining lifetimes do not grow.
+// removals of this run win against them, and their remaining TTLs do not grow.
 func TestClockBehindLastLife(t *testing.T) {
 	t.Parallel()
 	for _, behind := range []time.Duration{2 * time.Minute, 24 * time.Hour, 365 * 24 * time.Hour} {
@@ -38,7 +38,7 @@ func TestClockBehindLastLife(t *testing.T) {
 				ch := putOf("short", "v", ms(50*time.Second))
 				ch.Element.Attr = &short
 				d.Note(ch)
-				set := cache.DefaultAttributes // a lifetime that was set later
+				set := cache.DefaultAttributes // a TTL that was set later
 				set.Eternal, set.MaxLife, set.LifeFrom = false, time.Minute, at(ms(50*time.Second)).Time
 				ch = putOf("set", "v", ms(2*behind))
 				d.Note(ch)

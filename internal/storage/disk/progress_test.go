@@ -32,7 +32,7 @@ func TestWriteAfterRemovalOfEverything(t *testing.T) {
 	}
 }
 
-// Memory has prolonged a version, and evicts it while the record with the former lifetime is deleted.
+// Memory has prolonged a version, and evicts it while the record with the former TTL is deleted.
 func TestExpiredRecordSparesItsProlongedVersion(t *testing.T) {
 	t.Parallel()
 	short := cache.DefaultAttributes

@@ -77,7 +77,7 @@ type changes []cache.Change
 
 func (cs *changes) Append(_ byte, c cache.Change) { *cs = append(*cs, c) }
 
-// A journal may begin amid the parts of a value, which the snapshot then has. A refill may not.
+// A journal may begin amid the parts of a value, which the snapshot then has. A full sync may not.
 func TestRestoreOfParts(t *testing.T) {
 	long := cache.Element{Key: "k", Stamp: cache.StampAt(now, 1), Value: cache.Value{Bytes: strings.Repeat("v", 2*changelog.PartSize+1)}}
 	var parts changes

@@ -115,7 +115,7 @@ func TestJoinTakesLaterTTL(t *testing.T) {
 	}
 }
 
-// Within a millisecond a node creates a set, reads its join with the removal before it, and gives that a lifetime.
+// Within a millisecond a node creates a set, reads its join with the removal before it, and gives that a TTL.
 func TestOwnTTLWinsWithinAMillisecond(t *testing.T) {
 	end, created := deleted(1, 1), edited(cache.Element{}, 1, 2, "a")
 	own := stored(end, created)

@@ -150,7 +150,7 @@ func TestEvictingServer(t *testing.T) {
 	}
 }
 
-// TestServerIsAhead: lifetimes do not depend on the server's clock.
+// TestServerIsAhead: TTLs do not depend on the server's clock.
 func TestServerIsAhead(t *testing.T) {
 	t.Parallel()
 	srv := redistest.Start(t)

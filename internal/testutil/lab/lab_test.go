@@ -247,7 +247,7 @@ func TestLoseAndReset(t *testing.T) {
 			}
 			l.Heal()
 			heard := len(b.hearsUpTo(t, a, "end"))
-			if heard < 20 || heard > 180 { // by chance: never in the lifetime of the universe
+			if heard < 20 || heard > 180 { // by chance: never in the TTL of the universe
 				t.Errorf("%d of 200 came through a loss of 50 %%", heard)
 			}
 			for _, addr := range []string{"10.77.0.2", "fd77::2"} {

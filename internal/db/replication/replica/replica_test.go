@@ -153,7 +153,7 @@ func TestAnyCopyContinuesTheLog(t *testing.T) {
 	}
 }
 
-// Far more is written during the refill than the log holds.
+// Far more is written during the full sync than the log holds.
 func TestFullSyncBesideWrites(t *testing.T) {
 	const keys = 200
 	a, b, r := newStore(7, 32<<10), newStore(8, 0), rand.New(rand.NewPCG(1, 2))

@@ -197,7 +197,7 @@ func TestLoss(t *testing.T) {
 	}
 }
 
-// The primary still reaches one follower, while the other three elect its successor.
+// The primary still reaches one replica, while the other three elect its successor.
 func TestReplicaLeaseEndsWithThePrimarys(t *testing.T) {
 	w := newWorld("ddddd")
 	for other := 2; other < 5; other++ {

@@ -108,7 +108,7 @@ type message struct {
 	beat          *Heartbeat
 	log           string
 	leads, awaits bool
-	offers        bool // a refill
+	offers        bool // a full sync
 	follows       EpochID
 	vote          *ballot.Message
 	of            ID
