@@ -48,7 +48,7 @@ type Snapshot struct {
 // slots meanwhile.
 const maxPasses = 3
 
-// NewSnapshot reads all keys into a spool. The caller then calls Approach, Take, Detach, Each and
+// NewSnapshot reads all keys into a spool. The caller then calls CatchUpWithWriters, Take, Detach, Each and
 // Close, in that order.
 func (d *Database) NewSnapshot(ctx context.Context, to Spool) (*Snapshot, error) {
 	i := &Snapshot{d: d, ctx: ctx, spool: to, recorder: d.beginRecording(), latest: map[string]int{}}
@@ -89,7 +89,7 @@ func (i *Snapshot) add(elements []cache.Element, changed bool) error {
 }
 
 // CatchUpWithWriters rereads the keys that clients have changed, until few are left. From then on changed
-// values are kept in memory, so Take, or another call of Approach, must follow soon.
+// values are kept in memory, so Take, or another call of CatchUpWithWriters, must follow soon.
 func (i *Snapshot) CatchUpWithWriters() error {
 	const fewKeys, maxRounds = 1024, 8
 	for round := 0; round < maxRounds && i.recorder.pending() > fewKeys; round++ {

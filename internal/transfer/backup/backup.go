@@ -40,7 +40,7 @@ type DatabaseSnapshot interface {
 	Close()
 }
 
-// A laggingSnapshot reads keys from outside memory ahead of time. Its Approach method catches up
+// A laggingSnapshot reads keys from outside memory ahead of time. Its CatchUpWithWriters method catches up
 // with recent writes just before Take.
 type laggingSnapshot interface{ CatchUpWithWriters() error }
 
@@ -136,7 +136,7 @@ func (s *Snapshot) prepare(ctx context.Context, source Source) error {
 	return nil
 }
 
-// catchUp calls Approach on the lagging snapshots. It makes two rounds, because the first snapshots
+// catchUp calls CatchUpWithWriters on the lagging snapshots. It makes two rounds, because the first snapshots
 // fall behind again while the later ones catch up.
 func (s *Snapshot) catchUp() error {
 	for _, p := range slices.Concat(s.parts, s.parts) {
