@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -63,10 +64,14 @@ func (p *PKI) Reload() error {
 	if !n.roots.AppendCertsFromPEM(ca) {
 		return fmt.Errorf("%s: there is no certificate in it (PEM) to check peers with", p.ca)
 	}
+	chain, err := x509.ParseCertificates(slices.Concat(n.cert.Certificate...))
+	if err != nil {
+		return fmt.Errorf("%s: %w", p.cert, err)
+	}
 	// Verify this node's certificate against the CA for both roles, so that a mistake shows up here
 	// rather than on every link.
 	for _, role := range [...]x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth} {
-		if err := n.check([]*x509.Certificate{n.cert.Leaf}, role, p.now()); err != nil {
+		if err := n.check(chain, role, p.now()); err != nil {
 			return fmt.Errorf("%s: no peer would accept it (hosts dial and are dialled, so it needs clientAuth and serverAuth): %w", p.cert, err)
 		}
 	}
