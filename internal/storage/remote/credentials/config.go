@@ -26,14 +26,13 @@ import (
 func RemoteConfig(c *ccf.Remote) (rc remote.Config, cert *secret.Certificate, err error) {
 	rc = remote.Config{Addrs: c.Servers, Master: c.MasterName, Username: c.UserName, Database: c.Database, Prefix: c.KeyPrefix, Timeout: c.GetTimeout, Heartbeat: c.HeartbeatInterval,
 		Silent: c.LinkTimeout, GetOnly: c.GetOnly, MaxQueued: c.ZombieQueueMaxSize, MaxQueuedBytes: c.MaxQueuedBytes, MaxValue: int(min(c.MaxValueBytes, cache.MaxValue))}
-	for path, to := range map[string]*func() (string, error){c.PasswordFile: &rc.Password, c.SentinelPasswordFile: &rc.SentinelPassword} {
-		if path == "" {
-			continue
-		}
-		*to = func() (string, error) { return secret.ReadPassword(path) }
-		if _, err := (*to)(); err != nil {
-			return rc, nil, err
-		}
+	rc.Password, err = passwordReader(c.PasswordFile)
+	if err != nil {
+		return rc, nil, err
+	}
+	rc.SentinelPassword, err = passwordReader(c.SentinelPasswordFile)
+	if err != nil {
+		return rc, nil, err
 	}
 	if !c.UseTLS {
 		return rc, nil, nil
@@ -63,6 +62,17 @@ func RemoteConfig(c *ccf.Remote) (rc remote.Config, cert *secret.Certificate, er
 		rc.TLS.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return get(nil) }
 	}
 	return rc, cert, nil
+}
+
+// passwordReader returns a function that reads the password in the file at path, or nil if path is
+// empty. It reads the file once itself, to report an unusable file.
+func passwordReader(path string) (func() (string, error), error) {
+	if path == "" {
+		return nil, nil
+	}
+	read := func() (string, error) { return secret.ReadPassword(path) }
+	_, err := read()
+	return read, err
 }
 
 // Authorities parses PEM-encoded CA certificates. It fails if there are none.
