@@ -118,7 +118,8 @@ func applyOptions(c *cache.Command, q url.Values) error {
 	case ifAbsent:
 		c.Op = cache.PutIfAbsent
 	}
-	return errors.Join(bad, applyTTLOptions(c, q, is))
+	err := applyTTLOptions(c, q, is) // may set bad
+	return errors.Join(bad, err)
 }
 
 // unlimited is the value of max-life or max-idle that removes the region's limit.

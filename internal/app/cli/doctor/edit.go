@@ -19,8 +19,11 @@ import (
 // lineAt returns the line at a file position. It reports false if the line does not exist or
 // continues on the next line.
 func lineAt(p ccf.Pos) (string, bool) {
+	if p.Line < 1 {
+		return "", false
+	}
 	f, err := os.Open(p.File)
-	if err != nil || p.Line < 1 {
+	if err != nil {
 		return "", false
 	}
 	defer f.Close()
