@@ -11,8 +11,8 @@ import (
 	"lateral/internal/storage/collection"
 )
 
-// maxInterned limits how many distinct attribute values a table interns. Beyond the limit, each
-// element gets its own copy of its attributes.
+// maxInterned limits how many distinct attribute values a table interns. Beyond the limit, intern
+// returns a separate copy for each request of a value that is not interned yet.
 const maxInterned = 1024
 
 // Attributes deduplicates the cache.Attributes of a table's elements, so that elements with equal

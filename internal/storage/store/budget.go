@@ -22,8 +22,9 @@ import (
 //     Below this threshold the node relies on the evictions that the writing peer will send.
 //   - Above the ceilings, writes from peers are refused (see OverCeiling).
 //
-// The methods are safe for concurrent use. Unless documented otherwise, only Add may be called
-// under a shard's lock.
+// The methods are safe for concurrent use, unless documented otherwise. Methods that may evict or
+// visit the tables, such as Admit, MakeRoom, SetLimit, Reconcile and Thaw, must not be called under
+// a shard's lock. Add may be.
 type Budget struct {
 	// Every write reads the fields in this group, but they rarely change. The padding keeps them
 	// out of the cache line of the counters.
@@ -312,7 +313,7 @@ type Pressure uint8
 const (
 	Relaxed  Pressure = iota
 	HalfFull          // all members should report their reads
-	Full              // writes cause evictions
+	Full              // within 1/32 of the limit or above it; writes may cause evictions
 	Refusing          // over the limit, and nothing can be evicted
 	Overfull          // more than 1/64 over the limit, and nothing can be evicted
 )

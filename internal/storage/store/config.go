@@ -25,22 +25,24 @@ type Config struct {
 	Hooks Hooks
 }
 
-// Hooks tell the table's owner about expiry, eviction and other events that are not caused by a
-// write. They run under the lock of the element's shard. Expire and Evicted are required.
+// Hooks tell the table's owner about expiry, eviction and reads. They run under the lock of the
+// element's shard. For Pinned and Touched that may be the read lock, so their calls can overlap.
+// Expire and Evicted are required.
 type Hooks struct {
 	// Expire must remove the element under key if it has expired at time now. If only some fields
 	// of a hash have expired, it must remove those fields. The last argument limits how many.
 	Expire func(now int64, key string, hash uint64, fields int)
 
 	// Evicted is called for every element or tombstone that is evicted, or that is too large to be
-	// stored at all. It reports whether the table should keep an eviction marker: a placeholder
-	// with the evicted stamp, by which older versions of the key can be rejected (see
-	// Table.EvictedNewer).
+	// stored at all, unless Lost is called instead. It reports whether the table should keep an
+	// eviction marker: a placeholder with the evicted stamp, by which older versions of the key can
+	// be rejected (see Table.EvictedNewer). The table keeps no marker for a tombstone or an
+	// oversized element, or once half of the tombstone limit is in use.
 	Evicted func(rec Record) (leavesMarker bool)
 
-	// Lost, if set, is called instead of Evicted while the table's Role is Primary or Replica. No
-	// placeholder is kept for the evicted key, because the replication log is ordered and cannot
-	// deliver an older version afterwards.
+	// Lost, if set, is called instead of Evicted while the table's Role is Primary or Replica,
+	// except by Cursor.EvictIfOversized. No placeholder is kept for the evicted key, because the
+	// replication log is ordered and cannot deliver an older version afterwards.
 	//
 	// rec may come without its value, and rec.Key is valid only during the call. version is the
 	// result of Record.SharedVersion for the complete record.
@@ -51,8 +53,9 @@ type Hooks struct {
 	// calling Table.EvictOlder.
 	Chosen func(key string, stamp cache.Stamp, heat int64)
 
-	// Pinned, if set, is consulted when HasCopies is true. It reports whether an element must not
-	// be evicted, because no copy of it would be kept elsewhere.
+	// Pinned, if set, is consulted when HasCopies is true. It reports whether an element should be
+	// kept, because no copy of it would be kept elsewhere. The Budget and the eviction rule skip
+	// pinned elements. Eviction in the order of Config.Policy does not consult the hook.
 	Pinned func(key string, attr *cache.Attributes) bool
 
 	// Spared, if set, is called when Table.EvictOlder declines to evict an element.

@@ -19,7 +19,8 @@ import (
 // Defragmentation only allocates and copies. If a future runtime lays out its heap differently, it
 // will be less effective but still safe.
 
-// tinySize is the size up to which the runtime packs several objects into one allocation.
+// tinySize is the largest size class whose objects the runtime's tiny allocator combines into one
+// allocation.
 const tinySize = 8
 
 // movable returns the memory that holds the entry's key and value, or nil if moving it would not

@@ -4,9 +4,10 @@
 // table with TTLs, size bounds and eviction. A Budget enforces one memory limit across all tables
 // of a node.
 //
-// The package uses no sockets, files or clock, and never decides which of two versions of a key
-// wins. The table's owner (a database or a region) decides what a key holds, and learns through
-// Hooks when a key expires or is evicted.
+// The package uses no sockets or files, and gets the time from its callers or from the function
+// passed to NewBudget. It never decides which of two versions of a key wins. The table's owner (a
+// database or a region) decides what a key holds, and learns through Hooks when a key expires or is
+// evicted.
 //
 // Read methods take their own lock. A writer locks the key's shard, changes the key, unlocks the
 // shard, and then calls Table.Evict. There are two ways to change a key:
@@ -59,6 +60,8 @@
 //     shards.
 //  3. timeIndex.mu, Snapshot.mu, Attributes.mu, Watcher.mu, spares.mu, and any locks that the hooks
 //     take.
+//
+// Table.expiring is also taken before a shard's lock, and useReports.mu and keySample.mu after it.
 //
 // Builds with invariant checks enabled verify each write, and each shard after a sweep
 // (invariants.go).

@@ -60,8 +60,8 @@ func (e *Entry) share() any {
 	return e.extra.object
 }
 
-// Hidden returns the version that peers hold if this entry was written only locally, and nil
-// otherwise. See HiddenVersion.
+// Hidden returns the version that peers hold if this entry has overwritten that version with a
+// local-only write, and nil otherwise. See HiddenVersion.
 func (e *Entry) Hidden() *HiddenVersion {
 	if e.extra == nil {
 		return nil

@@ -39,10 +39,10 @@ const (
 	// keptKeyBit is set if the key may be referenced outside the shard's lock.
 	keptKeyBit = 1 << 30
 
-	// privateBit is set if the value, whether bytes or a collection, is not referenced outside the
-	// shard's lock. A write may then modify the value in place, which leaves no garbage. Code that
-	// keeps a value after unlocking must call Entry.share. Code that only lends a value uses
-	// package borrow.
+	// privateBit is set only while the value, whether bytes or a collection, is not referenced
+	// outside the shard's lock. A write may then modify the value in place, which leaves no
+	// garbage. Code that keeps a value after unlocking must call Entry.share. Code that only lends
+	// a value uses package borrow.
 	privateBit = 1 << 31
 )
 

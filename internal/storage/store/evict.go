@@ -9,8 +9,10 @@ import (
 	"lateral/internal/base/invariant"
 )
 
-// Evict evicts until the table is within its bounds. It also evicts for the node's Budget if usage
-// is more than 1/64 over the limit. The caller must not hold a shard's lock.
+// Evict evicts until the table is within its bounds, or nothing more may be evicted. For example, a
+// replica leaves the eviction of elements to the primary, and a Freeze postpones eviction until
+// Thaw. Evict also evicts for the node's Budget if usage is more than 1/64 over the limit, and may
+// throttle the caller. The caller must not hold a shard's lock.
 func (t *Table) Evict() {
 	if t.full() || t.exceedsRule() || t.tooManyTombstones() {
 		t.evictToBounds()
@@ -40,7 +42,8 @@ func (t *Table) evictToBounds() {
 	}
 }
 
-// evictTombstone evicts one tombstone, and returns false if none can be evicted.
+// evictTombstone tries to evict one tombstone, and reports whether the caller should continue. It
+// also returns true after skipping a stale reference in a purge queue.
 //
 // Tables that follow a replication log need not agree on which tombstone is oldest, so they take
 // the next one from the purge queues. Building the eviction heaps instead would delay a write for a
@@ -108,8 +111,8 @@ func (t *Table) evictForBounds(s *shard, slot uint32) {
 
 func (t *Table) evictsInLog() bool { return t.hooks.Lost != nil && t.Role() != Independent }
 
-// evictSlot evicts the entry in slot and calls the Lost or Evicted hook. The caller must hold the
-// shard's write lock.
+// evictSlot evicts the entry in slot. It calls the Lost or Evicted hook, unless the entry is an
+// eviction marker. The caller must hold the shard's write lock.
 func (t *Table) evictSlot(s *shard, slot uint32) {
 	e := s.at(slot)
 	if isLive(e.state) {
@@ -137,8 +140,10 @@ func (t *Table) evictSlot(s *shard, slot uint32) {
 	s.indexTombstone(e.time, e.time, slot)
 }
 
-// Reap removes the tombstones whose purge time is at most upTo, calls dropped for each, and returns
-// their number.
+// Reap removes tombstones whose purge time is at most upTo, calls dropped for each, and returns
+// their number. In each shard it stops at the first queued tombstone with a later purge time. It
+// keeps tombstones that the backing tier may not have yet. Eviction markers are removed too, but
+// are not reported or counted.
 func (t *Table) Reap(upTo uint64, dropped func(rec *Record)) (n int) {
 	if t.dead.Load() == 0 {
 		return 0
@@ -225,7 +230,7 @@ func (t *Table) lockSmallest(state cache.State) *shard {
 }
 
 // EvictedForBounds reports whether an element has ever been evicted because of MaxObjects or
-// MaxBytes.
+// MaxBytes. Victims of evictSampled, which serves the eviction rule, do not count.
 func (t *Table) EvictedForBounds() bool {
 	all := t.evictions.Load() // load this first, because writers increment budgetEvictions first
 	return all > t.budgetEvictions.Load()
@@ -240,9 +245,9 @@ func (t *Table) evictForBudget(s *shard, slot uint32) {
 }
 
 // EvictOlder repeats an eviction that a peer has chosen (see Hooks.Chosen). heat is the element's
-// eviction rank on that peer. The element is kept if its version is not older than stamp, or if it
-// was used here more recently than the peer knew. While eviction is suspended by Freeze, the call
-// is queued until Thaw.
+// eviction rank on that peer. The element is kept if its version is not older than stamp, if it is
+// local-only or may not be evicted here, or if it was used here more recently than the peer knew.
+// While eviction is suspended by Freeze, the call is queued until Thaw.
 func (t *Table) EvictOlder(now int64, key string, stamp cache.Stamp, heat int64) {
 	allowed := t.budget.freeze.beginOrPostpone(t, key, stamp, heat)
 	if !allowed {

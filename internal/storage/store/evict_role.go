@@ -25,8 +25,9 @@ type Order interface {
 	Leave()
 }
 
-// Role returns the table's current role. It is Independent if evicted elements survive elsewhere
-// (Config.HasCopies), because each replica can then evict on its own.
+// Role returns the table's current role. It is Independent if the table has no Config.Order, or if
+// evicted elements survive elsewhere (Config.HasCopies), because each replica can then evict on its
+// own.
 func (t *Table) Role() Role {
 	if t.replicationLog == nil || t.hasCopies.Load() {
 		return Independent

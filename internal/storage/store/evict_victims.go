@@ -30,15 +30,15 @@ const (
 	numClasses
 )
 
-// hotReserve protects recently read elements (see isHot) from eviction while their class of tables
-// uses at most 1/hotReserve of the limit. Above that share they can be evicted too, so that a class
-// in which every key is being read cannot keep the node full.
+// hotReserve protects recently read elements (see isHot) from eviction while the evictable elements
+// of the sampled tables use at most 1/hotReserve of the limit. Above that share they can be evicted
+// too, so that a class in which every key is being read cannot keep the node full.
 var hotReserve = [numClasses]int64{caches: 16, sessions: 2, replicatedCaches: 16, replicatedSessions: 2}
 
-// The smallest tables of a class are not sampled as long as they use at most 1/sparedPart of the
-// limit together. Evicting from them gains little, and a burst of writes to another table would
-// empty them within seconds, before their keys are even read. An example is a separate database for
-// sessions.
+// The smallest tables of a class, up to 1/sparedPart of the limit together, are sampled only if the
+// larger tables yield no victim. Evicting from them gains little, and a burst of writes to another
+// table would empty them within seconds, before their keys are even read. An example is a separate
+// database for sessions.
 const sparedPart = 8
 
 const (
@@ -89,7 +89,8 @@ func (t *Table) evictable(e *Entry) bool {
 	return t.rule.Load().Takes(IsVolatile(e.attr))
 }
 
-// evictableIn returns the number and the weight of a shard's evictable entries.
+// evictableIn returns upper bounds for the number and the weight of a shard's evictable entries.
+// The bounds include entries that are pinned, or not in the backing tier yet.
 func (t *Table) evictableIn(s *shard) (n int, bytes int64) {
 	switch r := t.rule.Load(); {
 	case t.hasCopies.Load(), r.AllKeys:

@@ -17,8 +17,8 @@ import (
 // elements, and would never again have space for a lock or a session. From then on it treats all
 // elements alike, until it is half empty.
 
-// permanentRank is set in the rank of an element without a TTL, so that the element sorts after all
-// elements with a TTL.
+// permanentRank is set in the rank of an element without a TTL while shard.sparesPermanent is true,
+// so that the element sorts after all elements with a TTL.
 const permanentRank = 1 << 62
 
 // sparesPermanent reports whether elements with a TTL are currently evicted before elements without

@@ -46,7 +46,8 @@ func (t *Table) MayExpire() bool { return t.hadVolatile.Load() || t.timedHashes.
 // time at.
 func (t *Table) ExpiredAfter(at int64) bool { return int64(t.expiredAt.Load()) > at }
 
-// Expire removes those of the given keys that have expired, and any expired fields of the others.
+// Expire passes each key to Hooks.Expire, which removes the element, or fields of it, if they had
+// expired by Horizon(now).
 func (t *Table) Expire(now int64, keys ...string) {
 	for _, key := range keys {
 		t.expire(now, key, t.Hash(key))
@@ -64,8 +65,8 @@ func (t *Table) expire(now int64, key string, hash uint64) {
 	t.hooks.Expire(t.Horizon(now), key, hash, math.MaxInt)
 }
 
-// ExpireDue removes all expired elements, and returns how many it found. It skips shards in which
-// nothing can have expired yet.
+// ExpireDue passes all elements that had expired by Horizon(now) to Hooks.Expire, and returns how
+// many it found. It skips shards in which nothing can have expired yet.
 func (t *Table) ExpireDue(now int64) (due int) {
 	horizon := t.Horizon(now)
 	for i := range t.shards {

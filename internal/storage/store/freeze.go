@@ -21,7 +21,7 @@ type freeze struct {
 	postponed  atomic.Bool  // an eviction was skipped, and Thaw must catch up
 	overBudget atomic.Bool  // a skipped eviction was for the Budget's limit
 
-	mu      sync.Mutex // guards waiting; no other lock is taken under it
+	mu      sync.Mutex // guards waiting; its holder never waits for another lock
 	waiting []postponedEviction
 }
 
@@ -38,9 +38,10 @@ type postponedEviction struct {
 	heat  int64
 }
 
-// Freeze suspends eviction and expiry, and returns the current time. Until Thaw, no element is
-// evicted, and no element that is live at the returned time expires. If the Budget is already
-// frozen, Freeze waits.
+// Freeze suspends eviction and expiry, and returns the current time. Until Thaw, no victim is
+// chosen to free memory, and no element that is live at the returned time expires. An element that
+// could never fit in its table is still evicted, and RepeatEviction still takes effect. If the
+// Budget is already frozen, Freeze waits.
 func (b *Budget) Freeze() (now int64) {
 	f := &b.freeze
 	f.evictions.Lock()

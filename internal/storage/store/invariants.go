@@ -123,7 +123,8 @@ func (y *shardTally) check() {
 }
 
 // checkVictim verifies that the memory limit does not evict an element that has neither a TTL nor a
-// copy elsewhere. It skips databases, whose eviction rule can change at any time.
+// copy elsewhere. It skips tables with a nonzero eviction rule, such as databases, because the rule
+// can change at any time.
 func (t *Table) checkVictim(e *Entry) {
 	if t.Rule() == (eviction.Rule{}) && !t.hasCopies.Load() && !IsVolatile(e.attr) {
 		invariant.Fail("the memory limit evicts %q, which has neither a lifetime nor a copy", e.LentKey())

@@ -32,8 +32,8 @@ type Record struct {
 	// It is meaningful only in a replicated region.
 	ShortensLife bool
 
-	// Hidden is the version that peers hold if this record was written only locally, and nil
-	// otherwise. Replicas compare that version instead of this record.
+	// Hidden is the version that peers hold if this record has overwritten that version with a
+	// local-only write, and nil otherwise. Replicas compare that version instead of this record.
 	Hidden *HiddenVersion
 
 	// Whole and PurgeAfter are inputs to Table.Store. They are zero in a record that was read from
@@ -139,7 +139,8 @@ type Write struct {
 	Merged *collection.Delta // the change from Prev's collection to the new collection, or nil
 }
 
-// FoundDead reports whether the key has a tombstone, a placeholder or an expired value.
+// FoundDead reports whether the key has an expired value, or a record without a value, such as a
+// tombstone. An eviction marker does not count.
 func (w *Write) FoundDead() bool { return w.Found && !w.Live }
 
 // LiveShared reports whether the key has a live value that peers hold too.

@@ -25,7 +25,8 @@ const chunkSize = 255
 
 // A shard is an independently locked part of a table. It stores entries in numbered slots, which
 // are grouped into chunks, and finds them through an open-addressing hash index. Two heaps hold the
-// eviction order. mu guards the entries and all non-atomic fields.
+// eviction order. mu guards the entries and the non-atomic fields, except for reports, which has
+// its own mutex.
 type shard struct {
 	entryLock    sync.Mutex // see shard_lock.go; taken before mu
 	mu           sync.RWMutex
@@ -39,7 +40,8 @@ type shard struct {
 	seed   uint64 // the table's hash seed
 	number int    // index in Table.shards
 	// index is a hash table with linear probing and one cell per entry. Its length is a power of
-	// two, and it is kept between 1/16 and 3/4 full.
+	// two. It is at most 3/4 full, and shrinks when it is less than 1/16 full and longer than
+	// smallIndex.
 	index []uint32
 	// slotMask selects the bits of a cell that hold the slot. It is the largest index length so
 	// far, minus 1.
@@ -233,7 +235,7 @@ func (s *shard) count() int { return int(s.used) - len(s.free) }
 func (s *shard) elements() int { return s.count() - s.valueless }
 
 // nextAccessTime returns a value for Entry.accessed that is based on now and larger than the values
-// returned before.
+// returned before. Readers that race under the read lock may get equal or slightly smaller values.
 func (s *shard) nextAccessTime(now int64) uint64 {
 	t := uint64(now) << tickBits
 	if last := s.tick.Load(); t > last {

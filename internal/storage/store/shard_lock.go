@@ -7,10 +7,10 @@ package store
 // lock for tens of microseconds before it is scheduled, and a waiting writer also blocks new
 // readers. The result is a lock convoy.
 //
-// To avoid this, a goroutine that finds a shard locked spins for a little longer than the typical
-// hold time. After that it queues on entryLock, a sync.Mutex, which is normally acquired only by
-// running goroutines. Single-key writers hold entryLock together with mu. Passes over a whole shard
-// need not hold it.
+// To avoid this, goroutines spin on mu for a little longer than the typical hold time, and queue on
+// entryLock, a sync.Mutex, which is normally acquired only by running goroutines. A reader spins
+// first, and queues on entryLock if that fails. A single-key writer takes entryLock first, then
+// spins, and holds both locks. Passes over a whole shard need not hold entryLock.
 const (
 	// spinTries has to cover a put into a large region, which has about five cache misses while it
 	// holds the lock.

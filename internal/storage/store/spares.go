@@ -12,8 +12,9 @@ import (
 
 // In a full cache each new key evicts an old one. If evicted entries were left to the garbage
 // collector, replacing a tenth of the cache would trigger a collection that visits all keys.
-// Instead, new entries reuse the allocations of evicted entries. So do entries that change size,
-// because many keys reach their final size in steps, such as HSET followed by EXPIRE.
+// Instead, new entries reuse the allocations of entries that were evicted through Hooks.Lost. So do
+// entries that change size, because many keys reach their final size in steps, such as HSET
+// followed by EXPIRE.
 
 // spares is a free list of allocations from evicted entries. Each allocation keeps a heap span in
 // use, so allocations that are not reused soon are dropped. No other lock is taken while mu is
@@ -29,7 +30,7 @@ type spares struct {
 }
 
 // The spares may use 1/sparesPart of the limit, up to maxSpares bytes. That is enough for one
-// evictionStep, unless the limit is very small.
+// evictionStep if the limit is at least 32 MiB.
 const sparesPart, maxSpares = 128, 4 * evictionStep
 
 // recycle removes an entry and offers its allocation for reuse. The caller must not use the entry's

@@ -59,8 +59,9 @@ func (t *Table) Sweep(judge func(rec *Record) Verdict) int { return t.SweepSome(
 
 // SweepSome calls judge for the entries that filter selects, applies each Verdict, and returns the
 // number of dropped entries. A nil filter selects all entries. Filtering is cheaper than judging,
-// which makes an entry's value immutable. The lock is released periodically, so a key that is
-// removed and written again meanwhile may be visited twice.
+// which makes an entry's value immutable. The lock is released periodically, except with a nil
+// filter in a ByStamp table. A key that is removed and written again meanwhile may be visited
+// twice.
 func (t *Table) SweepSome(filter func(*Entry) bool, judge func(rec *Record) Verdict) (n int) {
 	for i := range t.shards {
 		n += t.sweepShard(&t.shards[i], filter, judge)
@@ -149,7 +150,7 @@ func (t *Table) stripValue(s *shard, e *Entry, slot uint32, state cache.State) {
 	s.rerank(t.policy, e, slot, was)
 }
 
-// Clear removes all entries, and calls dropped for each.
+// Clear removes all elements and tombstones, and calls dropped for each. Eviction markers remain.
 func (t *Table) Clear(dropped func(rec *Record)) {
 	t.Sweep(func(rec *Record) Verdict {
 		dropped(rec)

@@ -53,8 +53,8 @@ type Table struct {
 	// deduplicates entry traits; its size also keeps the fields above off the counters' cache line
 	traits traitCache
 
-	// evicting serializes evictions, so that two writers that see one element too many do not evict
-	// two. It is taken before a shard's lock.
+	// evicting serializes the evictions of evictToBounds, so that two writers that see one element
+	// too many do not evict two. It is taken before a shard's lock.
 	evicting sync.Mutex
 	// nextShard is the round-robin position of evictCold and evictVolatile. It is guarded by
 	// evicting.
@@ -83,7 +83,7 @@ type Table struct {
 	timedHashes   atomic.Int64 // total number of hashes in the shards' deadline indexes
 	expiredFields atomic.Uint64
 
-	budgetEvictions atomic.Uint64 // the evictions that were not caused by MaxObjects or MaxBytes
+	budgetEvictions atomic.Uint64 // the evictions that EvictedForBounds ignores
 	overflowed      atomic.Bool   // elements without a TTL or a copy elsewhere are being evicted
 }
 
@@ -274,7 +274,8 @@ func (t *Table) PeekInto(rec *Record, key string, hash uint64) (found bool) {
 	return true
 }
 
-// EvictedNewer reports whether a version newer than s is known to have been evicted.
+// EvictedNewer reports whether a version newer than s is known to have been evicted. The caller
+// must have locked the key.
 func (t *Table) EvictedNewer(key string, hash uint64, s cache.Stamp) bool {
 	if t.markers.Load() == 0 {
 		return false
@@ -284,7 +285,8 @@ func (t *Table) EvictedNewer(key string, hash uint64, s cache.Stamp) bool {
 }
 
 // Store stores rec under its key, which the caller must have locked. An element that could never
-// fit in the table is evicted immediately.
+// fit in the table is evicted immediately, unless the table is a replica, has a backing tier, or
+// has an eviction rule that protects the element.
 func (t *Table) Store(rec Record, hash uint64, now int64) {
 	if isLive(rec.State) && t.neverFits(int64(len(rec.Key)+rec.Value.Size()), rec.Attr) {
 		t.Drop(rec.Key, hash) // otherwise all other elements would be evicted first
@@ -420,8 +422,8 @@ func (t *Table) uncount(e *Entry) {
 	bytes.Add(-e.Size())
 }
 
-// Default limits on the tombstones that have not been purged yet. With 40-byte keys, 64 Ki
-// tombstones take 10 MiB.
+// Limits on the tombstones that have not been purged yet. Config.MaxTombstones overrides the first.
+// With 40-byte keys, 64 Ki tombstones take 10 MiB.
 const (
 	maxTombstones     = 64 << 10
 	maxTombstoneBytes = 16 << 20
@@ -475,7 +477,8 @@ func (t *Table) Watchers() *Watchers { return &t.watchers }
 // because none was created or because it has been dropped.
 func (t *Table) Forgot() *HighWater { return &t.forgot }
 
-// AddStats adds the table's counters to st.
+// AddStats adds the table's puts, hits, misses and expired reads to st. It overwrites st.Evictions,
+// st.Removes and st.Received.
 func (t *Table) AddStats(st *cache.Stats) {
 	for i := range t.shards {
 		s := &t.shards[i]

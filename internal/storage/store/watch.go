@@ -27,8 +27,8 @@ const (
 )
 
 // Watchers is the set of subscribers to the events of a table, or of a region that stores its
-// elements outside this package. An event that no watcher wants costs the writer one atomic load.
-// The zero value is an empty set.
+// elements outside this package. One atomic load tells a writer whether any watcher wants an event
+// (see Want). The zero value is an empty set.
 type Watchers struct {
 	interest atomic.Uint32 // the highest Interest of any watcher
 
@@ -174,8 +174,10 @@ func (ws *Watchers) Notify(e cache.Event) {
 	ws.Send(&e)
 }
 
-// OnWrite registers f to be called with the key of every later put, under the key's lock. f must
-// not keep the key. Unlike a Watcher, a callback needs no queue.
+// OnWrite registers f to be called with the key of every later put that is reported to watchers. A
+// database replica also calls f for a key that it drops because its version may be outdated. f runs
+// under the key's lock, except in a database transaction, where it runs at the commit. f must not
+// keep the key. Unlike a Watcher, a callback needs no queue.
 func (ws *Watchers) OnWrite(f func(key string)) {
 	if borrow.Checked {
 		unchecked := f
@@ -190,8 +192,9 @@ func (ws *Watchers) OnWrite(f func(key string)) {
 	ws.onWrite.Store(&all)
 }
 
-// OnRemoval registers f to be called for every later removal, expiry and eviction. If many is true,
-// any key may have been removed. f runs synchronously, and must not keep the key.
+// OnRemoval registers f to be called for every later removal that finds a value, and for every
+// expiry and eviction that is passed to NotifyGone. If many is true, any key may have been removed.
+// f runs on the notifying goroutine, possibly under the key's lock, and must not keep the key.
 func (ws *Watchers) OnRemoval(f func(key string, many bool)) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

@@ -223,7 +223,8 @@ func (t *Table) Fingerprint() (sum uint64) {
 // load.
 func (t *Table) Marked() bool { return t.marked.Load() }
 
-// Evictable returns the part of Memory that the Budget may evict.
+// Evictable estimates the part of Memory that eviction could free, whether for the Budget or for
+// the bounds of a table that has overflowed (see Overflowed).
 func (t *Table) Evictable() (bytes int64) {
 	if t.Rule().Order == eviction.Never {
 		return 0
