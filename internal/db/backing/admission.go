@@ -59,9 +59,9 @@ func (w *writer) checkWrite(name string, write *cache.Command) error {
 	}
 	needsMemory := (store.Stores(write.Op) || write.Op == cache.Merge) && !write.AllowOOM
 
-	// A key with a pending change already occupies memory, and the new write may be one that Valkey
-	// can finally accept, so allow it. The exception is a write that grows the key while Valkey is
-	// full: otherwise nothing would stop the producers of a queue.
+	// Allow a write to a key that is already waiting for Valkey. The key occupies memory anyway,
+	// and its new value may be one that Valkey accepts. But refuse a write that may grow the key
+	// while Valkey is full, or clients could append to one list without limit.
 	if c := w.changes[name]; c != nil && !c.isStored() {
 		if (full || masters.IsFull(c.err)) && needsMemory && !replacesWithin(write, c.element.Value.Size()) {
 			return errFull
@@ -93,9 +93,10 @@ func (w *writer) isBehind() bool {
 	return w.isBehindLocked()
 }
 
-// isBehindLocked reports whether the pending changes have reached MaxQueued or MaxQueuedBytes.
-// Changes that have not failed count with half their size. The largest change is not counted, so
-// that one huge key cannot cause all other writes to be refused.
+// isBehindLocked reports whether the changes that wait for Valkey have reached MaxQueued or
+// MaxQueuedBytes. A change counts with half its size until an attempt to send it has failed. The
+// size of the largest change is left out, so that one huge key cannot cause all other writes to be
+// refused.
 func (w *writer) isBehindLocked() bool {
 	if len(w.changes)-w.backgroundChanges-w.stored >= w.MaxQueued {
 		return true

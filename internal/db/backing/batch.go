@@ -16,11 +16,12 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// A writeBatch is one pipeline of commands that a lane sends to its master.
+// A writeBatch is one pipeline of commands for one Valkey master. It ends with a watermark, a
+// timestamp that later shows whether the master still has the batch.
 type writeBatch struct {
 	addr     string
 	items    []batchItem
-	writes   bool // false if the batch only reads the watermark
+	writes   bool // whether the batch advances the master's watermark, or only reads it
 	outdated bool // the value of lane.outdated when the batch was taken
 	probes   bool // the pipeline ends with INFO
 	// the master is out of memory; copied from the lane, and updated from the reply
@@ -33,7 +34,7 @@ type writeBatch struct {
 // A batchItem is the change of one key in a batch.
 type batchItem struct {
 	change   *keyChange
-	element  cache.Element // as it was when the batch was taken
+	element  cache.Element // the key's element when the batch was built
 	field    string        // the hash field that stores this version in Valkey
 	replaces bool          // the master is full, so use masters.ReplaceField instead of HSET
 	uploaded bool          // the uploader has already sent the value, which is omitted from element
@@ -52,7 +53,9 @@ func (w *writer) takeBatch(l *lane) (_ writeBatch, probeInterval time.Duration) 
 	b := writeBatch{addr: l.addr, outdated: l.outdated, full: l.full}
 	probeInterval = w.probeIntervalLocked(l)
 	maxBytes := maxBatchBytes
-	if errors.Is(l.failure.Err, remote.ErrDown) { // the last batch may have been too much for a slow link
+	// Send less after a network error, which may mean that the last batch was too large for a slow
+	// link.
+	if errors.Is(l.failure.Err, remote.ErrDown) {
 		maxBytes /= 16
 	}
 	n, most := 0, min(len(l.queue), maxBatchKeys)
@@ -86,8 +89,9 @@ func (l *lane) itemLocked(c *keyChange) batchItem {
 // commandsPerKey is the number of commands that write one key.
 const commandsPerKey = 3
 
-// sendBatch writes a batch to the master, followed by the watermark on the same connection. It sets
-// the error of each item. A returned error fails all items.
+// sendBatch writes a batch of keys to a Valkey master. The same pipeline then advances the master's
+// watermark (a timestamp that marks the batch as received), and reads it back. sendBatch sets the
+// error of each item. A returned error fails all items.
 func (w *writer) sendBatch(ctx context.Context, l *lane, b *writeBatch) error {
 	// Send the deletions left from the previous batch first. For each key, clear its TTL, store the
 	// new version, and list its versions to find the superseded ones.
@@ -138,9 +142,11 @@ func (w *writer) sendBatch(ctx context.Context, l *lane, b *writeBatch) error {
 	return w.checkWatermark(ctx, l, b.addr, next, writeErr, &replies[watermarkTo-1])
 }
 
-// storeCommand returns the command that stores an item, and sets the item's field. The writer
-// learns of a write just before the write is appended to the log. Both happen under one lock, so
-// storeCommand briefly takes that lock to be sure that the log has the write.
+// storeCommand returns the command that stores an item in Valkey, and sets it.field.
+//
+// A write is queued for Valkey just before it is appended to the log, and both steps happen under
+// one lock. storeCommand briefly takes that lock to wait for the append, so that the caller's
+// awaitCommit covers the write.
 func (w *writer) storeCommand(ctx context.Context, it *batchItem) (store masters.Command, err error) {
 	c, e := it.change, &it.element
 	if it.uploaded { // a cheap placeholder, so that all items have the same number of commands
@@ -178,12 +184,16 @@ func (l *lane) noteScriptResult(sent masters.Command, err error) {
 	}
 }
 
-// replacedBy returns the fields of a key's hash that a write has superseded, and that can be
-// deleted. Without scripts, a full Valkey refuses to store a tombstone. The versions that the
-// tombstone would replace are returned anyway, so that deleting them frees memory.
+// replacedBy returns the fields of a key's hash that hold outdated versions after a write, and can
+// be deleted. err is the result of the write.
+//
+// A full Valkey refuses to store a tombstone unless Lua scripts are allowed. The versions older
+// than the refused tombstone are still returned, because deleting them frees memory.
 func (w *writer) replacedBy(it *batchItem, err error, fields []string) (useless []string) {
 	e, own := &it.element, it.field
-	if len(fields) == 2 && fields[0] == own { // Valkey does not keep the insertion order of a hash with long values.
+	// Put the field just written last, as the fast path below expects. Valkey does not keep the
+	// insertion order of a hash with long values.
+	if len(fields) == 2 && fields[0] == own {
 		slices.Reverse(fields)
 	}
 	switch {
@@ -200,8 +210,9 @@ func (w *writer) replacedBy(it *batchItem, err error, fields []string) (useless 
 	return useless
 }
 
-// finishBatch records the outcome of a batch; err is the result of sendBatch. Stored writes get a
-// receipt, and failed writes are scheduled for a retry.
+// finishBatch records the outcome of a batch; err is the result of sendBatch. Failed writes are
+// scheduled for a retry. Successful writes are listed in a receipt, which keeps them until Valkey's
+// replicas have them too.
 func (w *writer) finishBatch(l *lane, b *writeBatch, began time.Time, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -21,7 +21,9 @@ import (
 // comparison checks the other keys against Valkey, to find those that predate the tier or that
 // Valkey has lost.
 
-// scan queues the unwritten keys of each database once per pass, until ctx ends.
+// scan finds the keys in memory that Valkey does not have yet, and queues them. It scans each
+// database once, and again whenever w.pass is replaced after a possible data loss. It runs until
+// ctx ends.
 func (w *writer) scan(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep.Until(ctx, w.scanDue, time.Hour) {
 		for _, d := range *w.tier.databases.Load() {
@@ -49,18 +51,20 @@ func (w *writer) scanDatabase(ctx context.Context, d *Database) error {
 			w.add(d, e.Record().Element, e.ChangedAt(), true)
 		}
 	}
-	// The position cannot advance until the scan ends, so tolerate many failed changes.
+	// No changed key can be evicted until the scan has finished, so keep scanning even if many
+	// writes to Valkey fail.
 	return d.table.Walk(visit, func() error { return w.awaitBacklog(ctx, 2*w.MaxQueued) })
 }
 
-// awaitBacklog waits until a pass may queue more keys, so that the pass neither delays the writes
-// of clients nor queues all of memory at once. mayFail is how many failed changes may accumulate in
-// addition to the normal backlog.
+// awaitBacklog throttles a scan or comparison of memory. It waits until few of the keys that these
+// have queued are still pending, so that they neither delay the writes of clients nor queue all of
+// memory at once. The argument mayFail is the number of failed changes to tolerate on top of that
+// backlog.
 func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
 	const most = 1024
 	for ; ctx.Err() == nil; sleep.For(ctx, poll) {
-		// Keys without a master are never attempted, so the backlog would not shrink during an
-		// outage.
+		// Ignore the backlog during an outage. A key whose slot has no master is never sent, so it
+		// never fails and would stay in the backlog.
 		fails := w.Failure().Exceeds(w.Timeout)
 		w.mu.Lock()
 		hasRoom := (w.backlog < most || fails) && w.backgroundChanges < most+mayFail && !w.awaitsReplicasLocked()
@@ -72,8 +76,9 @@ func (w *writer) awaitBacklog(ctx context.Context, mayFail int) error {
 	return ctx.Err()
 }
 
-// compare compares each database with Valkey once per pass, after its scan, and stores the tier's
-// owner ID in Valkey. It runs until ctx ends.
+// compare checks the keys in memory against Valkey, and queues those that Valkey is missing. It
+// handles each database once per scanPass, after the database has been scanned. It also stores
+// Setting.Owner in Valkey. It runs until ctx ends.
 func (w *writer) compare(ctx context.Context) {
 	var signed *scanPass
 	for ; ctx.Err() == nil; sleep.Until(ctx, w.compareDue, w.Heartbeat) {
@@ -92,7 +97,8 @@ func (w *writer) compare(ctx context.Context) {
 			if err := w.compareDatabase(ctx, d); err == nil {
 				d.compared.Store(p)
 				d.damaged.Store(false)
-				// The logged position includes the range tombstones that the comparison has read.
+				// Log a checkpoint, which passes the range tombstones just read from Valkey on to
+				// the other hosts.
 				w.logPosition(d)
 			}
 		}
@@ -187,7 +193,7 @@ func sameVersion(here, there *cache.Element) bool {
 
 // Recompare makes the primary compare its memory with Valkey again.
 func (d *Database) Recompare(context.Context) error {
-	// Without a writer there is nothing to do, since the next writer compares anyway.
+	// Without a writer there is nothing to do, since each new writer starts with a comparison.
 	if w := d.tier.currentWriter(); w != nil {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -196,9 +202,10 @@ func (d *Database) Recompare(context.Context) error {
 	return nil
 }
 
-// repairAsReplica writes keys from this replica's memory back to Valkey after a loss, until ctx
-// ends. A replica may hold the only copy of a key, and would serve it while the other hosts report
-// a miss. After the keys are written, the primary drops any older versions that it has read.
+// repairAsReplica runs on a replica until ctx ends. After Valkey has lost keys, it writes the
+// missing keys from this host's memory back to Valkey. This host may hold the only copy of a key,
+// and would otherwise serve it while the other hosts report a miss. It then asks the primary to
+// compare its memory with Valkey, so that the primary drops any older versions of those keys.
 func (t *Tier) repairAsReplica(ctx context.Context) {
 	for ; ctx.Err() == nil; sleep.For(ctx, t.Client().Heartbeat) {
 		due := t.repairDue.Load() && t.c.Replicator.Reads.HasLease() && t.repairDue.Swap(false)
@@ -217,7 +224,8 @@ func (d *Database) repair(ctx context.Context) error {
 	l, written := d.tier.link.Load(), 0
 	var lost []cache.Element
 	err := d.compare(ctx, func(here cache.Element, isOlder bool) {
-		// Skip changes after the position, which may not be committed yet.
+		// Skip a change that the primary has not yet reported as stored in Valkey, since it may not
+		// be committed.
 		if !isOlder && !d.table.TierPosition().Lacks(here.Key, changelog.TimeOf(&here)) {
 			lost = append(lost, here)
 		}

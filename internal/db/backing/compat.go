@@ -22,12 +22,16 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// This file supports the files, the primaries and the Valkey ACL of release 173fc03f.
+// This file provides compatibility with the files, the primaries and the Valkey ACL of release
+// 173fc03f.
 //
-// That release logs no position. It evicts keys that Valkey does not have yet, and logs effects
-// (partial updates) on keys that a replica does not hold. Such a change is called an orphan. It is
-// kept outside the table until the position has passed it, and a primary applies it to the version
-// in Valkey. The files and full syncs of that release contain these kinds of notes:
+// That release does not log a position (the time up to which Valkey has all changes). It evicts
+// keys that Valkey does not have yet, and logs partial updates of keys that a replica does not
+// hold. Such a change, which may be neither in the table nor in Valkey, is called an orphan. Each
+// host keeps its orphans outside the table until Valkey has them, and the primary applies them to
+// the version in Valkey.
+//
+// The files and full syncs of that release contain these kinds of bookkeeping records (notes):
 const (
 	beginNote      = iota + 1 // Valkey may lack the records from here on
 	checkpointNote            // Valkey has all records before the previous checkpoint
@@ -40,12 +44,12 @@ const (
 // oldChanges holds the orphans of one database (changes from release 173fc03f that neither memory
 // nor Valkey may have), and the state for reading that release's notes.
 type oldChanges struct {
-	newest store.HighWater // the time of the latest change from the log or the files
+	newest store.HighWater // the version time of the latest change from the log or the files
 
-	// These belong to the goroutine that reads the files or the log.
+	// The next fields are used only by the goroutine that reads the files or the log.
 	begun bool
-	// The time of the latest record since beginNote: its current value, and its value at the last
-	// checkpointNote.
+	// sinceBegin is the version time of the latest record since beginNote. atCheckpoint is the
+	// value that sinceBegin had at the last checkpointNote.
 	sinceBegin, atCheckpoint uint64
 	parts                    []byte
 
@@ -94,8 +98,9 @@ func (o *oldChanges) dropStored(p *store.Position) {
 	}
 }
 
-// orphanTime returns a version time that is no earlier than the change. Release 173fc03f records
-// when a TTL was renewed only as the last access, so that time counts too.
+// orphanTime returns an upper bound for the version time of a change from release 173fc03f. That
+// release records the renewal of a TTL only by updating the last access time, so the access time is
+// considered too.
 func orphanTime(c *cache.Change) uint64 {
 	if changelog.IsEffect(c) || c.Element.Accessed <= c.Element.Stamp.UnixMilli() {
 		return changelog.TimeOf(&c.Element)
@@ -135,8 +140,9 @@ func renewedAtAccess(e *cache.Element) *cache.Attributes {
 	return &attr
 }
 
-// addOrphans queues a write for each key that has orphaned changes. It skips keys with an unwritten
-// version in memory, since that version is at least as new.
+// addOrphans queues a write for each key that has orphans (changes from release 173fc03f that are
+// kept outside the table). It skips a key if the table holds a version that still waits for Valkey,
+// since that version is at least as new.
 func (w *writer) addOrphans(d *Database) {
 	for key, changes := range d.old.all() {
 		hash := d.table.Hash(key)
@@ -149,8 +155,8 @@ func (w *writer) addOrphans(d *Database) {
 	}
 }
 
-// resolveOrphans reads a key from Valkey, applies its orphaned changes, and returns the element to
-// write back.
+// resolveOrphans reads a key from Valkey, applies the key's orphans (changes from release 173fc03f
+// that are kept outside the table), and returns the element to write back.
 func (d *Database) resolveOrphans(ctx context.Context, e cache.Element) (cache.Element, error) {
 	stored, err := d.read(ctx, e.Key)
 	result := applyOrphans(stored[0], d.old.orphansOf(e.Key))
@@ -252,14 +258,16 @@ func (d *Database) restoreOld(kind byte, c *cache.Change) {
 	}
 }
 
-// followOldPrimary advances the position while the primary runs release 173fc03f, which logs no
-// positions. It polls the primary for what Valkey has, until ctx ends.
+// followOldPrimary lets a replica evict keys while the primary runs release 173fc03f. That release
+// does not log which changes Valkey has, so followOldPrimary polls the primary for this, until ctx
+// ends.
 func (t *Tier) followOldPrimary(ctx context.Context) {
 	for ctx.Err() == nil {
 		pause := t.Client().Heartbeat / 4
 		for _, d := range *t.databases.Load() {
-			// Load this before checking the primary's release, so that the time cannot come from a
-			// later primary.
+			// Read the time of the latest change before checking the primary's release. In the
+			// opposite order, a failover in between could yield the time of a change by a newer
+			// primary.
 			newest := d.old.newest.Load()
 			if !t.c.Replicator.MemberList.PrimaryLogsNoPosition() || t.c.Replicator.Loading() {
 				break
@@ -283,9 +291,9 @@ func (d *Database) confirmAtOldPrimary(ctx context.Context, newest uint64) {
 	}
 }
 
-// persistCommand returns a command that removes the TTL which released builds set on every hash.
-// The ACL for those builds does not allow PERSIST, so the fallback is a TTL of 292 years. Both
-// commands are harmless if they arrive late.
+// persistCommand returns a command that removes the TTL which earlier releases set on every hash.
+// An ACL written for those releases does not allow PERSIST, so the fallback sets a TTL of 292
+// years. Both commands are harmless if they arrive late.
 func (w *writer) persistCommand(name string) masters.Command {
 	if w.lacksPersist.Load() {
 		return masters.Command{"PEXPIRE", name, "9223372036854"}

@@ -28,8 +28,9 @@ type Database struct {
 	replicator *replication.Replicator
 	db         *db.DB
 	table      *store.Table
-	files      journal.Sink            // may be nil
-	generation func(key string) uint64 // see cache.Command.SeenGeneration
+	files      journal.Sink // the journal on this host's disk; may be nil
+	// returns a counter that changes whenever the key does; see cache.Command.SeenGeneration
+	generation func(key string) uint64
 	name       string
 	escaped    string // the name as it appears in Valkey keys
 
@@ -38,22 +39,23 @@ type Database struct {
 	floors  floors
 	counts  tierCounters
 	old     oldChanges
-	damaged atomic.Bool // see NoteDamage
+	damaged atomic.Bool // the files have lost records; see NoteDamage
 
 	// The primary's writer maintains these fields.
-	scanned, compared atomic.Pointer[scanPass] // the last pass in which this database was scanned, and compared
+	scanned, compared atomic.Pointer[scanPass] // The last passes over memory that have finished for this database. The scan finds the keys that wait for Valkey, and the comparison finds the keys that Valkey has lost.
 	comparedKeys      atomic.Int64
-	moved             atomic.Bool // include this database in the next checkpoint
-	// the version time up to which Valkey has all changes, without exceptions
+	// Valkey's progress for this database must be logged with the next checkpoint
+	moved atomic.Bool
+	// complete is the version time up to which Valkey has every change of every key.
 	complete atomic.Uint64
 
 	recording sync.Mutex                  // held to replace recorders
 	recorders atomic.Pointer[[]*recorder] // one for each running Snapshot; copied on write
 }
 
-// Attach attaches the tier to a database. Keys that have changed after the version time given as
-// stored stay in memory until Valkey has them. No write and no other call may run concurrently, and
-// the caller must then start Database.Run.
+// Attach attaches the tier to a database. The argument "stored" is the version time up to which
+// Valkey has the database's changes. Keys that changed later stay in memory until Valkey has them.
+// No write and no other call may run concurrently, and the caller must then start Database.Run.
 func (t *Tier) Attach(of *db.DB, files journal.Sink, generation func(key string) uint64, stored uint64) *Database {
 	name := of.Dataset().Name
 	d := &Database{tier: t, replicator: t.c.Replicator, db: of, table: of.Dataset().Table, files: files, generation: generation, name: name, escaped: format.RegionName(name)}
@@ -134,9 +136,10 @@ func (d *Database) Evicting(e cache.Element) {
 }
 
 // writesBack reports whether an element must be written to Valkey when it is evicted, although its
-// last change was already stored. This applies if it has an idle timeout, since the reads that
-// extend its life are not logged. It also applies during the repair of a loss, when Valkey may not
-// have the element at all.
+// last change was already stored. There are two such cases:
+//
+//   - The element has an idle timeout. Reads extend its life, but are not sent to Valkey.
+//   - A data loss is still being repaired, so Valkey may not have the element at all.
 func (w *writer) writesBack(d *Database, e *cache.Element) bool {
 	p := w.pass.Load()
 	return hasIdleTimeout(e) || (p.repairs && d.compared.Load() != p && w.checkWrite(d.nameOf(e.Key), &cache.Command{Op: cache.Merge}) == nil)
@@ -148,9 +151,12 @@ func (d *Database) NeedsBackpressure() bool {
 	return w != nil && (w.crowded() || d.limit.overrun())
 }
 
-// Await delays a reply until Valkey has the changes made since the given Config.Now time, and until
-// evictions have brought the database back near its size limit. It returns no error on a timeout: a
-// write takes effect once the log has it, and memory keeps the write for as long as Valkey fails.
+// Await delays the reply to a write. It waits until Valkey has the changes made since the given
+// time (a value of Config.Now), and until evictions have brought the database back near its size
+// limit.
+//
+// A timeout is not an error, because the write took effect when it was logged, and stays in memory
+// until Valkey has it.
 func (d *Database) Await(ctx context.Context, since int64) {
 	w := d.tier.currentWriter()
 	if w == nil {
@@ -164,8 +170,8 @@ func (d *Database) Await(ctx context.Context, since int64) {
 	}
 }
 
-// Confirm waits until Valkey has all changes made so far, and the logged position says so. It fails
-// on a host that is not the primary.
+// Confirm waits until Valkey has all changes made so far, and a checkpoint in the log records this.
+// It fails on a host that is not the primary.
 func (d *Database) Confirm(ctx context.Context) error {
 	goal := d.tier.now()
 	return d.waitUntil(ctx, func(w *writer) bool {

@@ -15,41 +15,52 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// A lane queues and sends the writes for one Valkey master. It is identified by the slot that holds
-// its watermark, and follows that slot to a new master. Each lane has its own goroutine, so a
-// master that is down delays only its own keys.
+// A lane is the send queue for one Valkey master. Each lane has its own goroutine, so a master that
+// is down delays only its own keys.
+//
+// After each batch the lane updates a timestamp on the master, its watermark. The lane is
+// identified by the hash slot of the watermark's key, and follows that slot to a new master.
 type lane struct {
 	wake, uploadDue chan struct{}
-	addr            string // "" while the slot has no master
+	addr            string // the master's address; "" while the watermark's slot has no master
 	queue           []*keyChange
 	uploads         []*keyChange // large values; see upload.go
-	receipts        []receipt    // oldest first
-	replicas        replicaTracker
+	// the writes that the master has stored but its replicas have not acknowledged, oldest first
+	receipts []receipt
+	replicas replicaTracker
 
-	// Three stages of the watermark, with logged <= replicated <= confirmed.Time.
-	confirmed  watermark // what the master had after the last batch
-	replicated uint64    // the time that Valkey's replicas have acknowledged
-	logged     uint64    // the time in the log; memory still holds all later writes
+	// The watermark is a timestamp that is written to the master after each batch. The next three
+	// fields show how far it has come, with logged <= replicated <= confirmed.Time.
+	confirmed  watermark // the watermark read back from the master after the last batch
+	replicated uint64    // the latest watermark that Valkey's replicas have acknowledged
+	// the latest watermark in Lateral's log; memory still holds all later writes
+	logged uint64
 
-	full     bool      // the master refused the last watermark because it is out of memory
-	outdated bool      // write the watermark even if no key has changed
-	checked  time.Time // when the last completed check of the watermark began
+	// the master refused the lane's last write of its watermark for lack of memory
+	full bool
+	// send a batch even if no key has changed, to advance the master's watermark
+	outdated bool
+	checked  time.Time // when the last completed check of the master for lost keys began
 	failure  masters.Failure
-	stalled  bool     // attempts have been failing for longer than the timeout
-	denied   []string // see masters.Client.Denied
-	evicts   error    // see masters.Info.CheckPolicy
+	stalled  bool // attempts have been failing for longer than the timeout
+	// the ACL rules that the tier's user is missing on this master, such as "+wait"
+	denied []string
+	// non-nil if the master is configured to evict keys; see masters.Info.CheckPolicy
+	evicts error
 
-	lacksEval        atomic.Bool               // the server refuses EVAL, so masters.ReplaceField cannot be used
-	checkedPromotion atomic.Pointer[promotion] // the last promotion that checkPromotion has finished, or nil
+	lacksEval atomic.Bool // the server refuses EVAL, so masters.ReplaceField cannot be used
+	// the last Valkey failover that checkPromotion has checked for lost keys, or nil
+	checkedPromotion atomic.Pointer[promotion]
 
 	// Only the lane's goroutine uses these fields.
-	garbage          []masters.Command // deletions of replaced fields, for the next request
+	garbage          []masters.Command // commands that delete outdated versions, to be sent with the next request
 	hasEvicted       bool              // the master has evicted keys, and the repair has not started yet
-	startedPromotion promotion         // the last promotion passed to checkPromotion
+	startedPromotion promotion         // the last Valkey failover passed to checkPromotion
 }
 
-// resumeLanes starts a lane for each watermark in the log. Each lane checks its watermark on the
-// master that currently owns the slot.
+// resumeLanes restarts the send queues (lanes) recorded in the last checkpoint, provided that it
+// belongs to the same tier. Each lane then checks that its master still has the logged watermark,
+// which detects keys that Valkey has lost since.
 func (w *writer) resumeLanes(ctx context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -91,8 +102,8 @@ func (w *writer) parkLocked(c *keyChange) {
 	}
 }
 
-// reroute adapts the lanes to the current slot layout, and requeues the parked changes whose retry
-// is due. It returns how long to wait before the next call.
+// reroute gives each master of the current slot layout a send queue, and requeues the changes that
+// were waiting for a master or for a retry. It returns how long to wait before the next call.
 func (w *writer) reroute(ctx context.Context) (pause time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,8 +124,9 @@ func (w *writer) reroute(ctx context.Context) (pause time.Duration) {
 	return w.Heartbeat / 4
 }
 
-// assignLocked gives each master of a new layout one lane. Keys may have moved between masters, so
-// all watermarks are written again to cover them.
+// assignLocked gives each master of a new slot layout one send queue (lane), and sets the queued
+// changes aside to be routed again. Each lane then writes a new watermark, because its old
+// watermark does not vouch for keys that have moved to its master since.
 func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 	w.layout, w.byMaster = layout, map[string]*lane{}
 	for _, addr := range layout.Masters {
@@ -136,14 +148,16 @@ func (w *writer) assignLocked(ctx context.Context, layout *masters.Layout) {
 	delete(w.byMaster, "")
 }
 
-// firstWatermarkLocked returns the initial watermark for a master that has no lane. The master's
-// previous watermark may have moved away with its slot. The new watermark then inherits what was
-// known about the master's process, so that a crash in between is still reported.
+// firstWatermarkLocked returns the initial watermark for a master that has no send queue (lane).
+//
+// The master may have lost its lane because the slot of the lane's watermark moved to another
+// master. The new watermark then copies the run_id and other details from the old one, so that a
+// crash of the master in the meantime is still detected.
 func (w *writer) firstWatermarkLocked(addr string) (first watermark) {
 	for slot, l := range w.lanes {
 		if b := l.confirmed; b.Addr != w.layout.Master(slot) && first.Addr != addr {
-			// Prefer a watermark with this address. Otherwise take another, whose address may
-			// predate a failover.
+			// This watermark's slot has changed masters. Prefer a watermark that was recorded at
+			// addr, but accept another, since a failover may have changed the master's address.
 			first = b
 		}
 	}
@@ -151,8 +165,9 @@ func (w *writer) firstWatermarkLocked(addr string) (first watermark) {
 	return first
 }
 
-// runLane sends a lane's batches and monitors its master. It returns when ctx ends, or when another
-// lane serves the same master and this lane's watermark has been checked.
+// runLane sends the queued writes to one Valkey master, and monitors that master. It returns when
+// ctx ends, or when the lane has become redundant. That happens if slots have moved so that two
+// lanes serve one master; the extra lane first checks for lost keys once more.
 func (w *writer) runLane(ctx context.Context, l *lane) {
 	const trialEvery = 10 // test the ACL permissions once in this many heartbeats
 	ctx, cancel := context.WithCancel(ctx)
@@ -169,8 +184,9 @@ func (w *writer) runLane(ctx context.Context, l *lane) {
 			w.changeMaster(l)
 		}
 
-		// INFO normally travels with a batch. It is sent alone only after an idle period, since a
-		// new write would have to wait for it.
+		// If there is nothing to write, wait until a check of the master is due. INFO is normally
+		// appended to a batch of writes. It is sent alone only after an idle period, because it
+		// would delay the next write.
 		due := time.Since(examined) >= w.Heartbeat
 		untilProbe := probeInterval - time.Since(finished)
 		if b.addr == "" || (!b.writes && !due && untilProbe > 0) {
@@ -185,12 +201,13 @@ func (w *writer) runLane(ctx context.Context, l *lane) {
 		w.finishBatch(l, &b, began, err)
 		failure = failure.After(began, err)
 		reached := err == nil || masters.IsFull(err)
+		// Once per heartbeat, or on request, also check the master for evictions and moving slots.
 		if reached && (due || (b.outdated && len(b.items) == 0)) {
 			retired = w.examineMaster(ctx, l, b.addr, began, beats%trialEvery == 0)
 			examined, beats = began, beats+1
 		}
-		// Do this after examineMaster, so that a logged watermark carries the address of the master
-		// that has it.
+		// Check the progress of Valkey's replicas, which may cause the watermark to be logged. Do
+		// this after examineMaster, which stores the current master's address in the watermark.
 		if reached && b.probes && !retired {
 			w.confirmReplication(ctx, l, b.addr, &b.info)
 			probed = began
@@ -202,8 +219,9 @@ func (w *writer) runLane(ctx context.Context, l *lane) {
 	}
 }
 
-// changeMaster resends a lane's unreplicated writes, which the new master may not have, and
-// discards the deletions that were meant for the old master.
+// changeMaster is called when a lane gets a new master. It resends the writes that Valkey's
+// replicas had not acknowledged, since the new master may not have them. It also discards the
+// deletions that were meant for the old master.
 func (w *writer) changeMaster(l *lane) {
 	l.garbage = nil
 	w.mu.Lock()
@@ -230,9 +248,9 @@ func (w *writer) idleLane(ctx context.Context, l *lane, addr string, untilProbe 
 	}
 }
 
-// noteAttempt updates the lane's failure state after a batch. waited is the time spent waiting for
-// the log to commit, which is not the master's fault and does not count as failure time. An
-// unexpected watermark is no failure either, since the master has answered.
+// noteAttempt updates the lane's failure state after a batch. The argument "waited" is the time
+// spent waiting for Lateral's log to commit, which does not count toward the duration of the
+// master's failure. errOtherWatermark counts as a success, since the master has answered.
 func (l *lane) noteAttempt(sent time.Time, waited time.Duration, err error, limit time.Duration) {
 	if err == errOtherWatermark {
 		err = nil

@@ -23,21 +23,24 @@ import (
 )
 
 // The size limit of a database includes its keys in the tier. Keys expire there without the primary
-// noticing, so it cannot keep a running total. Instead it counts all keys, and counts again when
-// the writes since then could have reached the limit. It then evicts down to seven eighths of the
-// limit, so that these expensive counts are rare.
+// noticing, so the primary cannot keep a running total. Instead it measures all keys, and measures
+// again when the writes since then could have reached the limit. If the limit is exceeded, it
+// evicts down to seven eighths of the limit, so that these expensive measurements are rare.
 
-// limitPart is the divisor for the share of the limit (one eighth) that is evicted at once. Writers
-// may exceed the limit by the same share meanwhile.
+// limitPart sets the headroom around the size limit, which is limit/limitPart. An eviction frees
+// that much below the limit, and clients may exceed the limit by that much while it runs.
 const limitPart = 8
 
 // A sizeLimit tracks how close a database is to its size limit. The amounts are in bytes.
 type sizeLimit struct {
-	grown     atomic.Int64 // written since the last count
-	freeBytes atomic.Int64 // left at the last count; math.MaxInt64 without a limit, and on replicas
+	grown atomic.Int64 // bytes written since the keys were last measured
+	// bytes left below the limit when the keys were last measured; math.MaxInt64 without a limit,
+	// and on replicas
+	freeBytes atomic.Int64
 	// slack is how far writers may exceed the limit before they have to wait.
 	slack atomic.Int64
-	full  atomic.Bool // at the last count, the keys that may not be evicted exceeded the limit
+	// when the keys were last measured, those that may not be evicted exceeded the limit
+	full atomic.Bool
 
 	due        chan struct{}                 // wakes Database.Run; capacity 1
 	reconciled atomic.Pointer[chan struct{}] // closed and replaced after each check of the limit
@@ -185,9 +188,9 @@ func (c *keyCensus) takes(h *Head) bool {
 	return c.policy.Takes(store.IsVolatile(h.Attr)) && h.Key != store.ImportMarker
 }
 
-// orderOf returns a key's eviction rank; the lowest rank is evicted first. The tier does not see
-// reads, so LFU falls back to recency, and only keys in memory have an up-to-date time of last
-// access.
+// orderOf returns a key's eviction rank; the lowest rank is evicted first. Valkey stores no access
+// counts for the tier, so LFU is treated as LRU. The time of last access is up to date only for
+// keys in memory.
 func (c *keyCensus) orderOf(h *Head) int64 {
 	switch c.policy.Order {
 	case eviction.Random:

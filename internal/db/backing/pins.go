@@ -12,11 +12,13 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// No command waits for Valkey while holding the command lock. The primary pins the keys that are
-// not in memory, reads them without the lock, and then runs the command. A Pin tracks every change
-// of its key, so the command cannot miss the key a second time.
+// No command waits for Valkey while holding the command lock. Instead the primary pins the
+// command's keys that are not in memory, reads them from Valkey without the lock, and then runs the
+// command. A Pin keeps the key's current value through later writes and evictions, so the command
+// need not read Valkey again.
 
-// Pins returns the pins of the database. Only the primary may pin a key, since Valkey may be behind the log.
+// Pins returns the keys that are pinned for commands that have to read Valkey. Only the primary may
+// pin a key, because on a replica a read of Valkey could miss the latest writes.
 func (d *Database) Pins() *Pins { return &d.pins }
 
 // Pins holds the pinned keys of one database. The zero value is an empty set.
@@ -73,8 +75,9 @@ func (p *Pin) set(e cache.Element, found bool) {
 	}
 }
 
-// asStored converts an element to the form in which the tier stores it. The tier has no separate
-// version for a TTL, so the TTL becomes a plain attribute of the value.
+// asStored converts an element to the form in which the tier stores it. In memory a TTL can have a
+// version of its own. The tier does not store that version, so the TTL becomes a plain attribute of
+// the value.
 func asStored(e cache.Element) cache.Element {
 	if e.State != cache.Live {
 		return cache.Element{Key: e.Key, Stamp: e.Stamp, State: cache.Tombstone}
@@ -130,7 +133,9 @@ func (ps *Pins) Note(op cache.Op, e *cache.Element) {
 
 func (ps *Pins) noteRemoval(op cache.Op, name string) {
 	maps.DeleteFunc(ps.byKey, func(key string, p *Pin) (dropped bool) {
-		if op == cache.RemoveTag && !p.found { // the tags of a key that is being read are not known
+		// A pin without a value has no tags to match. Drop the pin if its read is still running,
+		// since the result may have the tag.
+		if op == cache.RemoveTag && !p.found {
 			return !p.known
 		}
 		if store.InRange(op, name, key, p.element.Attr) {

@@ -21,16 +21,18 @@ import (
 )
 
 const (
-	// checkpointEvery is the time between two checkpoints while keys change. Each checkpoint is
-	// logged one interval late, which delays the eviction of its keys. Memory thus still has the
-	// last writes if a master without a replica crashes. A busy collection also stays in memory on
-	// all hosts, so the log needs only its partial updates.
+	// checkpointEvery is the time between two checkpoints while keys change. A checkpoint tells the
+	// hosts which changes Valkey has, and so which keys they may evict.
+	//
+	// Each checkpoint is logged one interval late, for two reasons. If a Valkey master without a
+	// replica crashes, its last writes are still in memory. And a frequently changed collection
+	// stays in memory on all hosts, so the log needs only its partial updates.
 	checkpointEvery = 100 * time.Millisecond
-	// checkpointBytes is the volume of changes that triggers an early checkpoint, since changed
-	// keys cannot be evicted until then.
+	// checkpointBytes is the volume of changes that triggers an early checkpoint. A changed key
+	// cannot be evicted until a checkpoint reports that Valkey has it.
 	checkpointBytes = 512 << 10
-	// maxExceptions bounds how many keys a position may list as exceptions, meaning older changes
-	// that Valkey does not have yet.
+	// maxExceptions bounds the list of exceptions in a checkpoint. A checkpoint says that Valkey
+	// has all changes up to some time, except for those of the listed keys.
 	maxExceptions = 1 << 14
 	// replicaAckInterval is how often a replica of Valkey acknowledges its offset without being asked.
 	replicaAckInterval = time.Second
@@ -39,20 +41,24 @@ const (
 // A note carries the position of one database (the version time up to which Valkey has its changes)
 // through the log, the files and a full sync.
 type note struct {
-	Stored     uint64     `json:"stored"`
-	Except     []uint32   `json:"except,omitempty"` // see store.Position
+	Stored uint64 `json:"stored"`
+	// hashes of the keys with earlier changes that Valkey may not have; see store.Position
+	Except     []uint32   `json:"except,omitempty"`
 	Watermarks watermarks `json:"beacons"`
-	// range tombstones as hash fields; bytes, because a name need not be UTF-8
+	// Floors holds the range tombstones, encoded as hash fields. They are bytes because JSON
+	// strings must be UTF-8, and a key prefix need not be.
 	Floors    [][]byte `json:"floors,omitempty"`
 	AllFloors bool     `json:"all_floors,omitempty"`
 }
 
-// positionNote is the first byte of an encoded note, before its JSON. The value is stored on disk.
-// Lower values are the note kinds in compat.go.
+// positionNote is the first byte of an encoded value of type note, and precedes its JSON. The
+// number is stored on disk. Lower numbers identify the records of an earlier release; see
+// compat.go.
 const positionNote = 4
 
-// A checkpoint records which changes Valkey had at one moment: the position of each database, and
-// the watermark of each master.
+// A checkpoint records which changes Valkey had at one moment. For each database it holds the
+// position (the time up to which Valkey has all changes), and for each master the watermark (the
+// timestamp of its last replicated batch).
 type checkpoint struct {
 	watermarks watermarks
 	databases  map[*Database]*databaseProgress
@@ -60,7 +66,7 @@ type checkpoint struct {
 
 type databaseProgress struct {
 	store.Position
-	complete uint64 // Valkey has all changes up to this time, without an exception
+	complete uint64 // Valkey has every change of every key up to this version time
 }
 
 // now returns a version time that is later than all changes so far.
@@ -71,23 +77,23 @@ func (w *writer) hurryCheckpoint() {
 	sleep.Wake(w.checkpointUrgent)
 }
 
-// logPosition makes the next checkpoint include a database, even if none of its keys has been
-// written.
+// logPosition makes the next checkpoint log which changes of a database Valkey has, even if none of
+// the database's keys has been written.
 func (w *writer) logPosition(d *Database) {
 	d.moved.Store(true)
 	sleep.Wake(w.checkpointDue)
 }
 
-// logWatermarks requests a checkpoint in order to log the watermarks. Every database's note carries
-// all watermarks, so the first database will do.
+// logWatermarks requests a checkpoint in order to log the masters' watermarks. The log record of
+// any database includes all watermarks, so the first database will do.
 func (w *writer) logWatermarks() {
 	if all := *w.tier.databases.Load(); len(all) > 0 {
 		w.logPosition(all[0])
 	}
 }
 
-// logCheckpoints logs a checkpoint whenever one is requested, and then evicts the keys that it has
-// released. It runs until ctx ends.
+// logCheckpoints logs which changes Valkey has (a checkpoint) whenever that is requested. It then
+// lets each table evict keys, since more keys have become safe to evict. It runs until ctx ends.
 func (w *writer) logCheckpoints(ctx context.Context) {
 	for {
 		select {
@@ -100,8 +106,9 @@ func (w *writer) logCheckpoints(ctx context.Context) {
 		pause := checkpointEvery
 		for _, d := range *w.tier.databases.Load() {
 			d.table.Evict()
-			// Checkpoint again soon, since MaxObjects or MaxBytes may allow fewer keys than are
-			// written in one interval.
+			// The table is still over MaxObjects or MaxBytes, as when more keys change in one
+			// interval than it may hold. Only another checkpoint makes those keys evictable, so log
+			// it soon.
 			if d.table.Overfull() {
 				pause = poll
 			}
@@ -114,8 +121,8 @@ func (w *writer) logCheckpoints(ctx context.Context) {
 // lock exclusively.
 func (w *writer) logCheckpoint() error {
 	w.mu.Lock()
-	// Hold the lock throughout, so that rewindLocked never sees the new watermarks with the old
-	// positions.
+	// Hold w.mu throughout, so that a rescan started by rewindLocked never sees a partly applied
+	// checkpoint.
 	defer w.mu.Unlock()
 	due := w.prepared
 	w.prepared, w.unlogged = w.prepareLocked(), 0
@@ -145,9 +152,12 @@ func (w *writer) logCheckpoint() error {
 	return nil
 }
 
-// prepareLocked returns a checkpoint of what Valkey has now, or nil if no position has moved. A key
-// that has waited for long is listed as an exception instead of holding back the position.
-// Otherwise one master that is down would keep the keys of all other masters in memory.
+// prepareLocked returns a checkpoint, or nil if no database has progress to log. For each database,
+// the checkpoint gives the time up to which Valkey has all changes.
+//
+// A key that has waited long for Valkey does not hold that time back, but is listed as an
+// exception. Otherwise one master that is down would keep the keys of all other masters from being
+// evicted.
 func (w *writer) prepareLocked() *checkpoint {
 	now, overdue := w.tier.now(), time.Now().Add(-checkpointEvery)
 	next := &checkpoint{watermarks{Owner: w.owner, At: now, Losses: w.losses}, map[*Database]*databaseProgress{}}
@@ -185,8 +195,9 @@ func (w *writer) prepareLocked() *checkpoint {
 	return next
 }
 
-// exclude keeps a checkpoint from covering the write of a key at a version time. A recent (young)
-// write holds back the position. An older write is listed as an exception, unless the list is full.
+// exclude keeps a checkpoint from claiming that Valkey has the write of c at the given version
+// time. For a recent (young) write, it moves the checkpoint's time back to just before the write.
+// For an older write it lists the key as an exception instead, unless that list is full.
 func (cp *checkpoint) exclude(c *keyChange, time uint64, young bool) {
 	p := cp.databases[c.db]
 	if p == nil {
@@ -208,7 +219,8 @@ func (d *Database) setPosition(p *store.Position) {
 	d.old.dropStored(p)
 }
 
-// note encodes the database's current position, with the watermarks and range tombstones.
+// note encodes the database's position (the time up to which Valkey has all changes) for the log
+// and the files. It includes the masters' watermarks and the range tombstones.
 func (d *Database) note() string {
 	p := d.table.TierPosition()
 	n := note{Stored: p.Time, Except: slices.Collect(maps.Keys(p.Except)), Watermarks: *d.tier.watermarks.Load(), AllFloors: d.floors.whole.Load()}
@@ -227,7 +239,8 @@ func parseNote(text string) (n note, err error) {
 	return n, nil
 }
 
-// readNote applies an encoded position from the log, the files or a full sync.
+// readNote applies a record that says up to which time Valkey has the database's changes. The
+// record comes from the log, the files or a full sync.
 func (d *Database) readNote(text string) error {
 	body, isPosition := strings.CutPrefix(text, string(rune(positionNote)))
 	if !isPosition {
@@ -246,8 +259,8 @@ func (d *Database) readNote(text string) error {
 	if n.Watermarks.At >= d.tier.watermarks.Load().At {
 		d.tier.watermarks.Store(&n.Watermarks)
 	}
-	// Take the note's range tombstones. If the note is from a different tier, keep only those that
-	// are still unwritten.
+	// Adopt the record's range tombstones. If the record was written for an earlier tier, adopt
+	// only those that had not reached that tier yet.
 	sameTier := n.Watermarks.Owner == d.tier.link.Load().owner
 	for _, field := range n.Floors {
 		if k, stamp, ok := format.ParseFloor(string(field)); ok && (sameTier || p.Lacks("", stamp.Time)) {
@@ -258,15 +271,16 @@ func (d *Database) readNote(text string) error {
 	return nil
 }
 
-// appendNote writes a note to the journal, as a record that builds without notes ignore. The sink
-// may be nil.
+// appendNote writes the tier's bookkeeping text to the journal. It uses a journal.Touched record
+// without a key, which older builds ignore. The sink may be nil.
 func appendNote(to journal.Sink, text string) {
 	if to != nil {
 		to.Append(journal.Touched, cache.Change{Op: cache.Remove, Element: cache.Element{Value: cache.Value{Bytes: text}}})
 	}
 }
 
-// Follow applies a position from the primary's log on a replica. It does not retain text.
+// Follow applies, on a replica, the primary's log record of which changes Valkey has. It does not
+// retain text.
 func (d *Database) Follow(text string) error {
 	before := d.tier.watermarks.Load()
 	if err := d.readNote(text); err != nil {
@@ -289,8 +303,8 @@ func (d *Database) Follow(text string) error {
 	return nil
 }
 
-// Export writes the position before the keys of a snapshot or a full sync, so that the reader can
-// evict keys while it loads them.
+// Export writes a record of which changes Valkey has. The record precedes the keys of a snapshot or
+// a full sync, so that the reader knows which keys it may evict while loading them.
 func (d *Database) Export(to journal.Output) error {
 	to.Begin(d.name)
 	if d.table.TierPosition() != nil { // The position is nil if the tier has just been turned off.
@@ -318,10 +332,12 @@ func (d *Database) Restore(kind byte, c *cache.Change, stage Stage) error {
 	return nil
 }
 
-// NoteDamage records that the files have lost records. A range tombstone may be missing, and a
-// collection may be incomplete although its stamp is current. The scan for unwritten keys therefore
-// skips collections. They are left to the comparison with Valkey, which does not rewrite a version
-// that Valkey already has.
+// NoteDamage records that this host's files have lost records. A range tombstone may then be
+// missing, and a collection may lack members although its stamp is current.
+//
+// The scan for keys to send to Valkey therefore skips collections, which could overwrite a complete
+// copy. The later comparison with Valkey sends a collection only if Valkey does not have that
+// version.
 func (d *Database) NoteDamage() {
 	d.floors.whole.Store(false)
 	d.damaged.Store(true)

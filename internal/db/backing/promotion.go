@@ -10,9 +10,10 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// When slots move, Valkey copies their keys between masters without the writer. The hosts may not
-// have those keys in memory, and no watermark covers them until the move has finished. If a master
-// is replaced during a move, only Valkey can show whether the new master has the keys.
+// When slots move, Valkey itself copies their keys between masters. Lateral's hosts may not have
+// those keys in memory. The watermarks (timestamps written after each batch) cannot reveal their
+// loss until the move has finished. So if a master is replaced during a move, only Valkey can show
+// whether the new master has the keys.
 //
 // A plain CLUSTER FAILOVER waits until the replica has everything, whereas FORCE and TAKEOVER do not. The Cluster looks
 // the same after all three. The difference shows on the old master when it becomes a replica: Valkey allows it a partial
@@ -22,8 +23,9 @@ import (
 // maxRejoinWait is how long an old master may take to rejoin as a replica before a loss is reported.
 const maxRejoinWait = 10 * time.Second
 
-// A promotion identifies a master that was replaced while slots were moving, and whose successor may lack keys. It stays in
-// the watermark until that is decided, so that the next primary can finish the check.
+// A promotion identifies a Valkey master that was replaced by a failover while slots were moving,
+// so that its successor may be missing keys. It is logged with the master's watermark until the
+// outcome is known, so that the next Lateral primary can finish the check.
 type promotion struct {
 	Addr    string `json:"addr"`
 	Run     string `json:"run"`     // run_id of the old master
@@ -40,9 +42,9 @@ func (p promotion) outcome(old masters.Replication) (complete, decided bool) {
 	return old.Run == p.Run && !old.IsMaster && old.PreviousHistory == p.History, true
 }
 
-// wasPromotedSince reports whether master was promoted by a failover after the given watermark was
-// recorded. That includes the same process regaining its role after two failovers. It does not
-// include another shard's master to which the watermark's slot has moved.
+// wasPromotedSince reports whether a server has become master by a failover since the state in
+// "last" was recorded. That includes the same process regaining its role after two failovers. It
+// does not include another shard's master that has merely taken over the slot last.Slot.
 func wasPromotedSince(master masters.Replication, last watermark) bool {
 	if last.History == "" || master.History == last.History || master.PreviousHistory == "" {
 		return false
@@ -50,8 +52,10 @@ func wasPromotedSince(master masters.Replication, last watermark) bool {
 	return master.PreviousHistory == last.History || master.Run == last.Run
 }
 
-// checkMovedKeys compares the master that a lane has just examined with the previous one. If that master has failed while
-// slots were moving, it reports a loss. If it was replaced by a failover, it records a promotion in next.
+// checkMovedKeys checks whether a change of master may have lost the keys of a moving slot. "last"
+// and "next" describe the master at the previous and the current check. If the previous master
+// crashed during a move, it reports a loss. If a failover replaced that master during a move, it
+// sets next.Promotion, so that the outcome is checked later.
 func (w *writer) checkMovedKeys(ctx context.Context, last watermark, next *watermark, nodes masters.Nodes, master masters.Replication) error {
 	if last.Share.Node == "" || nodes == "" {
 		return nil
@@ -61,8 +65,8 @@ func (w *writer) checkMovedKeys(ctx context.Context, last watermark, next *water
 		return nil
 	}
 
-	// A move may have begun since the last examination, and a promoted replica may be unaware of
-	// it. Ask all masters, since the master at the other end of the move still knows.
+	// A slot move may have begun since the last check, and a promoted replica may be unaware of it.
+	// Ask all masters, since the master at the other end of the move still knows.
 	moving := next.Moved != 0 || w.IsMovingSlotsWith(ctx, last.Share.Node, next.Share.Node)
 	if !moving {
 		return nil
@@ -71,7 +75,8 @@ func (w *writer) checkMovedKeys(ctx context.Context, last watermark, next *water
 	switch {
 	case failed:
 		return w.reportMovedKeys(ctx, last.Addr+" has failed")
-	case next.Promotion != promotion{}: // the earlier failover is still undecided, and a watermark holds only one
+	// an earlier failover is still being checked, and only one can be tracked
+	case next.Promotion != promotion{}:
 		return w.reportMovedKeys(ctx, last.Addr+" was replaced right after another failover")
 	}
 	next.Promotion = promotion{last.Addr, last.Run, last.History}
@@ -86,7 +91,8 @@ func (w *writer) reportMovedKeys(ctx context.Context, event string) error {
 	return nil
 }
 
-// startPromotionCheck runs checkPromotion once for each promotion of a lane, including one that came with the log.
+// startPromotionCheck starts checking a Valkey failover for lost keys, unless the lane has already
+// started that check. The failover may have been logged by an earlier primary.
 func (w *writer) startPromotionCheck(ctx context.Context, l *lane, p promotion) {
 	if p != l.startedPromotion {
 		l.startedPromotion = p
@@ -106,7 +112,8 @@ func (w *writer) checkPromotion(ctx context.Context, l *lane, p promotion) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if ctx.Err() == nil { // the lane's next examination removes the promotion from the watermark
+	// Mark the failover as checked, and wake the lane so that examineMaster clears it.
+	if ctx.Err() == nil {
 		l.checkedPromotion.Store(&p)
 		l.outdated = true
 		sleep.Wake(l.wake)
@@ -116,7 +123,8 @@ func (w *writer) checkPromotion(ctx context.Context, l *lane, p promotion) {
 // awaitPartialSync reports whether the old master rejoins its shard by a partial sync within maxRejoinWait.
 func (w *writer) awaitPartialSync(ctx context.Context, p promotion) bool {
 	for began := time.Now(); ctx.Err() == nil; sleep.For(ctx, masters.RetryDelay(began)) {
-		// Give up only after a successful lookup, since this host may be the one that is disconnected.
+		// Give up only if the layout was read from Valkey after the deadline. Until then, it may be
+		// this host that is disconnected, and not the old master.
 		lastAttempt := w.ConfirmedAt().Sub(began) > maxRejoinWait
 		if old, known := w.Info(ctx, p.Addr).Replication(); known {
 			if complete, decided := p.outcome(old); decided {

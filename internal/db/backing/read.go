@@ -12,8 +12,8 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// Fetch reads a key that is not in memory. Only the primary may call it, since Valkey may be behind
-// the log.
+// Fetch reads a key that is not in memory. Only the primary may call it, because only the primary
+// tracks the writes that Valkey does not have yet.
 func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, bool, error) {
 	if e, found, known := d.pins.Pinned(key); known {
 		return e, found, nil
@@ -28,13 +28,13 @@ func (d *Database) Fetch(ctx context.Context, _, key string) (cache.Element, boo
 	}
 	d.db.LogWholeUpTo(e.Stamp.Time)
 	w := d.tier.currentWriter()
-	// The version is newer than the position, so it could not be evicted until a new position is
-	// logged.
+	// Valkey's version is newer than the last checkpoint, so the hosts would take it for a change
+	// that Valkey lacks, and never evict it. Request a new checkpoint.
 	if w != nil && d.table.TierPosition().Lacks(key, e.Stamp.Time) {
 		w.logPosition(d)
 	}
-	// Slow down the read, because it may evict another key that then has to be written back (see
-	// Evicting).
+	// Throttle reads while the write queue is crowded. Caching this key may evict another key,
+	// which may then have to be written to Valkey too (see Evicting).
 	if w != nil && w.writesBack(d, &e) && w.crowded() {
 		ctx, cancel := context.WithTimeout(ctx, checkpointEvery)
 		defer cancel()
@@ -75,7 +75,7 @@ func (d *Database) stateOf(e *cache.Element) cache.KnownState {
 }
 
 // Heads returns the metadata of the newest version of each key, and omits keys that are not live.
-// With sized it also fetches the sizes of the values.
+// If sized is true, it also fetches the sizes of the values.
 func (d *Database) Heads(ctx context.Context, keys []string, sized bool) ([]Head, error) {
 	if err := d.readFloors(ctx, false); err != nil {
 		return nil, err
@@ -115,7 +115,8 @@ func (d *Database) Heads(ctx context.Context, keys []string, sized bool) ([]Head
 	return heads, masters.FirstError(replies)
 }
 
-// Load reads the live elements of the keys, and passes them to part in chunks of about 1 MiB.
+// Load reads the live elements of the keys, and passes them to the callback in chunks of about 1
+// MiB.
 func (d *Database) Load(ctx context.Context, keys []string, part func([]cache.Element) error) error {
 	const partBytes = 1 << 20
 	heads, err := d.Heads(ctx, keys, true)
@@ -151,8 +152,8 @@ func (d *Database) unwrittenKeys(ctx context.Context) (keys []string, err error)
 	return keys, err
 }
 
-// Walk calls page with the keys of the database. Each key that exists throughout the walk is passed
-// once. Removed keys may be included.
+// Walk passes the keys of the database to the callback, one page at a time. Each key that exists
+// throughout the walk is passed once. Removed keys may be included.
 func (d *Database) Walk(ctx context.Context, page func(keys []string) error) error {
 	unwritten, err := d.unwrittenKeys(ctx)
 	if err == nil {
@@ -209,7 +210,8 @@ func (d *Database) Count(ctx context.Context, match func(key string) bool) (n in
 	return n, err
 }
 
-// repeatAfterFailover calls list again if it has failed while a master was replaced, which closes its connections.
+// repeatAfterFailover runs a listing, and repeats it if it failed while the set of masters changed.
+// Such a failure is expected, because the connections to a former master are closed.
 func (d *Database) repeatAfterFailover(list func() error) error {
 	for {
 		before := d.tier.Client().Layout()

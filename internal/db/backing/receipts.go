@@ -15,7 +15,8 @@ import (
 // have yet. The writer keeps these changes, and sends them again if the master is replaced. Until
 // the receipt is released, the hosts keep the keys in memory.
 type receipt struct {
-	watermark uint64 // the time of the watermark that followed the batch
+	// the timestamp written to the master after the batch; a replica that has it has the batch too
+	watermark uint64
 	stored    time.Time
 	writes    []storedWrite
 }
@@ -25,8 +26,9 @@ type storedWrite struct {
 	unwritten
 }
 
-// confirmReplication releases the receipts that Valkey's replicas have acknowledged. info is the
-// reply to an INFO that directly followed a check of the lane's watermark.
+// confirmReplication finds out which batches Valkey's replicas have acknowledged, and stops
+// tracking their writes. info is the master's reply to an INFO that was sent right after the lane's
+// last batch, on the same connection.
 func (w *writer) confirmReplication(ctx context.Context, l *lane, addr string, info *masters.Reply) {
 	if info.Err != nil && !masters.IsDenied(info.Err) {
 		return
@@ -56,7 +58,8 @@ func (w *writer) confirmReplication(ctx context.Context, l *lane, addr string, i
 
 	switch {
 	case l.replicated >= l.confirmed.Time:
-	case len(replication.Acked) < l.replicas.Required: // the missing replica may be the new master
+	// A replica has disconnected, perhaps because it was promoted, so look up the masters again.
+	case len(replication.Acked) < l.replicas.Required:
 		w.Refresh()
 	case !l.lacksWait():
 		w.RequestAcks(ctx, addr)
@@ -85,18 +88,22 @@ func (w *writer) releaseReceiptsLocked(l *lane) {
 	w.reconcileUnreplicatedLocked()
 }
 
-// resendLocked turns the writes in a lane's receipts into pending changes again. It is called
-// whenever the server that stored them may no longer be the master, or may have lost them.
+// resendLocked queues the writes again that a lane's master has stored, but that its replicas have
+// not acknowledged. It is called whenever that server may no longer be the master, or may have lost
+// the writes.
 func (w *writer) resendLocked(l *lane) {
 	for _, r := range l.receipts {
 		for _, write := range r.writes {
 			write.change.receipts--
-			c := w.changes[write.change.name] // a later change may have superseded it
+			// Look the change up again, since a later write of the key may have replaced it.
+			c := w.changes[write.change.name]
 			switch {
 			case c == nil:
 			case c.isStored():
 				w.countLocked(c, -1)
-				c.first = unwritten{write.time, &changeRound{began: write.round.began, left: 1}} // no reply waits for this round
+				// Use a changeRound of its own that is not in w.rounds, since no reply waits for a
+				// resend.
+				c.first = unwritten{write.time, &changeRound{began: write.round.began, left: 1}}
 				w.countLocked(c, 1)
 				w.routeLocked(c)
 			default:
@@ -128,7 +135,7 @@ func (w *writer) awaitsReplicasLocked() bool { return int64(w.unreplicated) > w.
 
 // probeIntervalLocked returns how often a lane should send INFO.
 func (w *writer) probeIntervalLocked(l *lane) time.Duration {
-	const relaxed = 10 * poll // well within checkpointEvery
+	const relaxed = 10 * poll // short enough for several INFO replies between two checkpoints
 	switch {
 	case len(l.receipts) > 0 && w.unreplicated > checkpointBytes:
 		return masters.RetryDelay(l.receipts[0].stored) / 2

@@ -27,13 +27,13 @@ type reload struct {
 	evicted   uint64 // the table's eviction count at the start
 }
 
-// Reload loads all keys from the tier into the memory of every host. The primary calls it in the
-// stage Returning. Meanwhile no host may evict independently, and the primary must not cache its
-// other reads from the tier. checkRoom returns an error if a host is full, and progress receives
-// the number of keys of each step.
+// Reload loads all keys from the tier into the memory of every host, before the tier is turned off.
+// The primary calls it in the stage Returning. Meanwhile no host may evict independently, and the
+// primary must not cache its other reads from the tier. checkRoom returns an error if a host is
+// full, and progress receives the number of keys of each step.
 //
-// With forced, the hosts must already hold identical keys. Reload then adds only the keys that
-// Valkey can still return and that fit into memory.
+// If forced is true, the hosts must already hold identical keys. Reload then adds only the keys
+// that Valkey can still return and that fit into memory.
 func (d *Database) Reload(ctx context.Context, term *replication.Term, forced bool, checkRoom func() error, progress func(keys int)) error {
 	r := reload{d, term, checkRoom, progress, d.evictions()}
 	if forced {
@@ -76,7 +76,8 @@ func (d *Database) evictions() uint64 {
 	return stats.Evictions
 }
 
-// logMemory logs the keys in the primary's memory, since the replicas may have evicted them.
+// logMemory writes every key in the primary's memory to the log, so that replicas which have
+// evicted the key get it back.
 func (r reload) logMemory(ctx context.Context) (err error) {
 	const stepKeys, stepBytes = 512, 1 << 20 // small, because clients wait during each step
 	keys := r.Database.table.Keys(r.Database.tier.c.Now(), func(string) bool { return true })
@@ -122,8 +123,8 @@ func (r reload) logStored(ctx context.Context, keys []string) (again []string, e
 	return again, err
 }
 
-// step calls log under the exclusive command lock, and waits for the commit. It returns ErrNoRoom
-// as soon as memory cannot hold what has been logged.
+// step calls the callback under the exclusive command lock, and waits until the keys that it has
+// logged are committed. It returns ErrNoRoom as soon as memory cannot hold the keys logged so far.
 func (r reload) step(ctx context.Context, log func(by *db.Writer) (keys int, err error)) error {
 	err := r.Database.write(ctx, r.term, func(by *db.Writer) error {
 		if r.Database.replicator.Notes.NotesWanted() {
@@ -136,8 +137,8 @@ func (r reload) step(ctx context.Context, log func(by *db.Writer) (keys int, err
 	if err != nil {
 		return err
 	}
-	// Evictions mean that memory is too small, unless the database has its own limit, which would
-	// evict keys from the tier too.
+	// An eviction during the reload means that the keys do not fit into memory. The exception is a
+	// database with a size limit of its own, whose keys would be evicted with a tier too.
 	lost := r.Database.evictions() > r.evicted && r.Database.table.Rule().Limit == 0
 	// An Independent table has a disk that keeps the evicted keys.
 	if lost && r.Database.table.Role() != store.Independent {

@@ -11,8 +11,9 @@ import (
 
 const (
 	// replicaGrace is how long the writer keeps writes for a Valkey replica that has not
-	// acknowledged them. A replica that Sentinel has promoted looks to its old master as if it had
-	// crashed, so this must outlast the few seconds until Sentinel reports the new master.
+	// acknowledged them. To its master, a replica that Sentinel has promoted looks like one that
+	// has crashed. The wait must outlast the few seconds until Sentinel reports the promotion, so
+	// that the writes can still be resent to the new master.
 	replicaGrace = 10 * time.Second
 	// maxReplicaGrace bounds the wait for a replica while the master's role cannot be confirmed, as
 	// when all Sentinels are down.
@@ -24,20 +25,25 @@ const (
 	missingReplicaReport = 24 * time.Hour
 )
 
-// A replicaSet is what is known about the replicas of one Valkey master. It is logged with the
-// master's watermark, so that the next primary can distinguish a master that has just lost its
+// A replicaSet is what is known about the replicas of one Valkey master. It is logged with each
+// checkpoint, so that the next Lateral primary can distinguish a master that has just lost its
 // replica from a master that never had one.
 type replicaSet struct {
-	Run string `json:"run"` // the master's process, to which Required, Syncs and CatchUp belong
-	// Required is how many replicas have to acknowledge a write. It covers all that are in sync, because a planned failover
-	// may promote any of them.
-	Required int    `json:"required,omitempty"`
-	Syncs    uint64 `json:"syncs,omitempty"` // how many of the master's syncs are accounted for
-	// CatchUp is the offset that a replica has to reach to count again. It is 0 unless a replica has exceeded replicaGrace.
+	Run string `json:"run"` // run_id of the master process that Required, Syncs and CatchUp describe
+	// Required is how many of the master's replicas have to acknowledge a write. It counts all
+	// in-sync replicas, because a planned failover may promote any of them.
+	Required int `json:"required,omitempty"`
+	// Syncs is how often a replica had attached to the master, as last noted from INFO. A higher
+	// count in a later INFO reveals a replica that has attached since, even if it has already left
+	// again.
+	Syncs uint64 `json:"syncs,omitempty"`
+	// CatchUp is the replication offset that a lagging replica must reach to count as in sync
+	// again. It is 0 unless a replica has lagged for longer than replicaGrace.
 	CatchUp uint64 `json:"catch_up,omitempty"`
-	// MayBeDeposed is set if the master had already lost a replica when the tracker first saw it.
-	// That replica may have been promoted in its place. No write then counts as replicated until
-	// the replicas are back, or the server is still the master after replicaGrace.
+	// MayBeDeposed is set if the master had already lost a replica when the tracker first saw the
+	// master. The missing replica may have been promoted, and this server's writes would then be
+	// discarded. So no write counts as replicated until the replicas are back, or until the server
+	// is confirmed as the master after replicaGrace.
 	MayBeDeposed bool `json:"may_be_deposed,omitempty"`
 
 	// the normal number of replicas: the most seen in sync with this master or its predecessors
@@ -45,25 +51,29 @@ type replicaSet struct {
 	ShortSince int64 `json:"short_since,omitempty"` // Unix ms since which fewer than Usual replicas work, or 0
 }
 
-// A replicaTracker determines which watermarks of a master its replicas have received. It does no
-// I/O, and reads no clock.
+// A replicaTracker determines which batches a Valkey master's replicas have received, from the
+// replication offsets in INFO. A batch is identified by its watermark, the timestamp written after
+// it. The tracker does no I/O, and reads no clock.
 type replicaTracker struct {
 	replicaSet
 	history string
-	marks   []offsetMark // the marks that the replicas have not reached yet, oldest first
+	// the replication offsets that the replicas have not reached yet, oldest first
+	marks []offsetMark
 }
 
-// An offsetMark records that a replica has a watermark once it has reached an offset in the
-// master's replication stream.
+// An offsetMark links a batch of writes to an offset in the master's replication stream. A replica
+// that has reached the offset has the batch, which is identified by its watermark (a timestamp).
 type offsetMark struct {
 	watermark, offset uint64
 	seen              time.Time
 }
 
-// observe updates the tracker from the INFO of a master that has the given watermark.
-// masterConfirmed is when Sentinel or the Cluster last reported that server as the master. It
-// returns the latest watermark that has become safe from a failover, or 0, and whether it has
-// stopped waiting for a replica.
+// observe updates the tracker from a master's INFO. watermark is the timestamp of the last batch
+// that the master has stored. masterConfirmed is when Sentinel or the Cluster last reported that
+// server as the master.
+//
+// It returns the timestamp of the latest batch that has now become safe from a failover, or 0.
+// timedOut is true if it has given up waiting for a replica.
 func (t *replicaTracker) observe(r masters.Replication, watermark uint64, now, masterConfirmed time.Time) (safe uint64, timedOut bool) {
 	t.followProcess(r)
 	inSync := countAtLeast(r.Acked, max(t.CatchUp, 1))
@@ -84,8 +94,8 @@ func (t *replicaTracker) observe(r masters.Replication, watermark uint64, now, m
 		t.MayBeDeposed = false
 	}
 
-	// Release the marks that enough replicas have reached. If a mark is overdue, stop waiting for
-	// the slow replicas until they catch up.
+	// A batch is safe once enough replicas have reached its offset. If that takes too long, stop
+	// waiting for the slow replicas until they catch up.
 	t.marks = append(t.marks, offsetMark{watermark, r.Offset, now})
 	for len(t.marks) > 0 {
 		mark := t.marks[0]
@@ -104,7 +114,8 @@ func (t *replicaTracker) observe(r masters.Replication, watermark uint64, now, m
 	return safe, timedOut
 }
 
-// followProcess starts over after a failover or a restart, since offsets and replicas belong to one process.
+// followProcess resets the tracker after the master has restarted or failed over, because the
+// recorded offsets and replica counts describe the previous process.
 func (t *replicaTracker) followProcess(r masters.Replication) {
 	if t.history != "" && t.history != r.History {
 		t.marks, t.CatchUp = nil, 0
@@ -135,8 +146,9 @@ func (t *replicaTracker) noteShortage(r masters.Replication, now time.Time) {
 	}
 }
 
-// forgetWatermarks clears the watermarks of the pending marks after the master has rolled back. The
-// marks are kept, because they still measure how long the replicas lag.
+// forgetWatermarks is called after the master has lost recent writes. It unlinks the pending
+// replication offsets from their batches, so that reaching an offset does not confirm a lost batch.
+// The offsets are kept, because they still measure how long the replicas lag.
 func (t *replicaTracker) forgetWatermarks() {
 	for i := range t.marks {
 		t.marks[i].watermark = 0

@@ -32,8 +32,8 @@ type Request struct {
 	Server  Server `json:"server,omitzero"`
 	Merge   bool   `json:"merge,omitempty"`   // adopt the keys that already exist under the prefix
 	Replace bool   `json:"replace,omitempty"` // delete the keys that already exist under the prefix
-	// switch to the server although it does not have the current tier's keys; for TurnOff see
-	// Setting.Forced
+	// Force switches to the new server even if it does not have the current tier's keys. With
+	// TurnOff, it allows keys to be discarded; see Setting.Forced.
 	Force bool `json:"force,omitempty"`
 
 	// These fields apply to Sync, Confirm and Recompare.
@@ -63,8 +63,9 @@ type Report struct {
 	Servers []string `json:"servers,omitempty"`
 	Prefix  string   `json:"prefix,omitempty"`
 	Progress
-	Undone string `json:"undone,omitempty"` // see Setting.Undone
-	// see Setting.Forced; in the stage Off, Keys then counts the keys that were kept
+	Undone string `json:"undone,omitempty"` // why the last attempt to turn the tier off was abandoned, or ""
+	// Forced reports that turning the tier off may discard keys; see Setting.Forced. Once the tier
+	// is off, Keys counts the keys that were kept.
 	Forced  bool   `json:"forced,omitempty"`
 	Warning string `json:"warning,omitempty"` // for TurnOn: server settings that risk losing keys
 
@@ -72,7 +73,8 @@ type Report struct {
 	Remedy  string `json:"remedy,omitempty"`
 }
 
-// Progress shows how far the stage Copying or Returning has come.
+// Progress shows how far the copying of keys into the tier (stage Copying) or back into memory
+// (stage Returning) has come.
 type Progress struct {
 	Keys    int    `json:"keys,omitempty"`
 	Total   int    `json:"total,omitempty"`   // 0 if it is not known

@@ -32,24 +32,27 @@ const (
 type Setting struct {
 	Stage  Stage  `json:"stage"`
 	Server Server `json:"server,omitzero"`
-	// Owner is a random ID that is also stored in Valkey. It shows whether another address leads to
-	// the same keys.
+	// Owner is a random ID of the tier's data, which is also stored in Valkey. If a server at
+	// another address has the same ID, it holds the same keys.
 	Owner string `json:"owner,omitempty"`
 	// Auxiliary is the tier's name in the ccf file that the setting comes from, or "".
 	Auxiliary string `json:"auxiliary,omitempty"`
 	// Regions says which databases use the tier. The entry "" is the default for those that are not
 	// listed. If the map is nil, all databases use the tier.
 	Regions map[string]bool `json:"regions,omitempty"`
-	// Since is when "lateral tier on" emptied the prefix, in Unix ms, or 0. Values from before that
-	// time are ignored, since commands for an earlier tier may still arrive.
+	// Since is when "lateral tier on" deleted all keys under the Valkey key prefix, in Unix ms, or 0.
+	// Values written before that time are ignored, since delayed writes from an earlier use of the
+	// prefix may still arrive.
 	Since int64 `json:"since,omitempty"`
-	// Began is the version time of "lateral tier on", or 0. The files may still contain an earlier
-	// flush, which must not hide the keys that --merge has adopted.
+	// Began is the version time at which "lateral tier on" ran, or 0. Flushes from before that
+	// time, which the hosts' files may still contain, are not applied to Valkey. They would hide
+	// the keys that --merge has adopted.
 	Began uint64 `json:"began,omitempty"`
-	// Forced makes the stage Returning discard the keys on failed masters, and the keys that do not
-	// fit into memory.
+	// Forced lets the tier be turned off with data loss. Keys on failed masters, and keys that do
+	// not fit into memory, are discarded.
 	Forced bool `json:"forced,omitempty"`
-	// Undone says why Returning has gone back to On.
+	// Undone says why an attempt to turn the tier off was abandoned, so that the stage went from
+	// Returning back to On.
 	Undone string `json:"undone,omitempty"`
 }
 

@@ -27,17 +27,19 @@ type Spool interface {
 //
 // Valkey offers no consistent view to read from, so the point in time is chosen last. The Snapshot
 // reads all keys, and then rereads those that have changed meanwhile, until few are left. It takes
-// these last changes from the log. The tier receives a change only when every in-sync host has it,
-// so nothing that was read is later than the chosen point.
+// these last changes from the log. Nothing that was read from Valkey can be later than the chosen
+// point, because Valkey receives a change only after every in-sync host has it.
 type Snapshot struct {
 	d        *Database
 	ctx      context.Context
 	spool    Spool
 	recorder *recorder
 
-	added  int            // number of elements in the spool
-	first  int            // spool entries before this index are from an abandoned pass
-	latest map[string]int // for each changed key, the spool index of its valid element, or -1
+	added int // number of elements in the spool
+	// spool entries before this index are ignored, because reading all keys had to start over
+	first int
+	// for each changed key, the spool index of its current element, or -1 if it has none
+	latest map[string]int
 	ranges []rangeRemoval
 
 	last  recordedChanges // the final changes, collected by Take
@@ -88,8 +90,9 @@ func (i *Snapshot) add(elements []cache.Element, changed bool) error {
 	return nil
 }
 
-// CatchUpWithWriters rereads the keys that clients have changed, until few are left. From then on changed
-// values are kept in memory, so Take, or another call of CatchUpWithWriters, must follow soon.
+// CatchUpWithWriters rereads the keys that clients have changed since the snapshot began, until few
+// are left. From then on the snapshot buffers each changed value in memory. To keep that buffer
+// small, call Take or CatchUpWithWriters again soon.
 func (i *Snapshot) CatchUpWithWriters() error {
 	const fewKeys, maxRounds = 1024, 8
 	for round := 0; round < maxRounds && i.recorder.pending() > fewKeys; round++ {

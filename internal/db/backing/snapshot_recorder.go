@@ -15,7 +15,7 @@ import (
 type recorder struct {
 	budget *store.Budget
 
-	mu         sync.Mutex // guards the fields below; it is taken under the lock of a shard
+	mu         sync.Mutex // guards the fields below; acquired while a shard of the table is locked
 	changes    recordedChanges
 	keepValues bool
 	failed     bool  // some changes were not recorded

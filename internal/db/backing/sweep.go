@@ -19,18 +19,19 @@ const (
 	// expiryGrace is how long an expired value stays in Valkey. It allows for clock skew, and for a
 	// replica of release 173fc03f, which needs the value to replay the renewal of a TTL.
 	expiryGrace = time.Minute
-	// maxLateness is how long after its write an expired version is kept, without its value. The
-	// version hides older writes that are still in transit, which TCP abandons after about this
-	// time.
+	// maxLateness is how long after its write an expired version is kept, without its value.
+	// Without that version, an older write that arrives late would bring the key back. TCP stops
+	// retransmitting after about this time.
 	maxLateness = 15 * time.Minute
-	// keptRemoved is how long a tombstone stays in Valkey. It hides older writes in transit, and
-	// also the stale keys of hosts that start from old files.
+	// keptRemoved is how long a tombstone stays in Valkey. It keeps the key from being brought back
+	// by an older write that arrives late, or by a host that starts from old files.
 	keptRemoved = time.Hour
-	// emptied is appended to the field name of an expired version whose value has been deleted. The
-	// new name sorts after the original, and has expired by any clock.
+	// emptied is a suffix for the field name of an expired version. The sweep frees the version's
+	// value by replacing its field with an empty field that has this suffix. The new name sorts
+	// after the original, and its TTL of 1 ms has expired by any host's clock.
 	emptied = " life=1ms"
-	// restPart is how many times longer the sweep pauses than it works, unless a flush has made it
-	// urgent.
+	// restPart throttles the sweep, which pauses this many times as long as it has worked. It does
+	// not pause after a flush.
 	restPart = 9
 )
 
@@ -57,7 +58,7 @@ func (w *writer) sweep(ctx context.Context) {
 }
 
 // splitName splits a Valkey key, without the prefix, into the region and the key. The key is "" for
-// the hashes of range tombstones and watermarks.
+// the tier's own bookkeeping hashes, such as a region's range tombstones.
 func splitName(name string) (region, key string) {
 	escaped, key, _ := strings.Cut(name, ":")
 	region, err := url.PathUnescape(escaped)
@@ -93,8 +94,8 @@ func (w *writer) sweepPage(ctx context.Context, names []string) error {
 	if err := w.awaitCommit(ctx); err != nil {
 		return err
 	}
-	// Delete an expired value once its empty replacement is stored, or if Valkey is too full to
-	// store the replacement.
+	// Freeing an expired value takes two steps: store an empty field for the same version, and then
+	// delete the original field. Delete it also if Valkey is too full to store the empty field.
 	var second []masters.Command
 	for i, reply := range w.Do(ctx, commands...) {
 		if c := commands[i]; c[0] == "HSET" && (reply.Err == nil || masters.IsFull(reply.Err)) {

@@ -25,8 +25,8 @@ type Config struct {
 	Observe func(time uint64)
 	// Open opens a region that has keys in Valkey, and returns its Database, or nil if it has no tier.
 	Open func(region string) *Database
-	// MayWrite reports whether every host has applied the setting, and so keeps the keys that
-	// Valkey does not have yet.
+	// MayWrite reports whether the primary may start writing to Valkey. That requires every host to
+	// have applied the tier's setting, so that no host evicts a key that Valkey does not have yet.
 	MayWrite func() bool
 	// Room returns the bytes available for keys on the smallest host that holds them, or 0 if there
 	// is no limit.
@@ -39,22 +39,31 @@ type Config struct {
 // A Tier is one host's handle on a Valkey deployment and the databases that it backs. Its methods
 // may be called concurrently.
 type Tier struct {
-	c          Config
-	link       atomic.Pointer[link]
-	writer     atomic.Pointer[writer]      // the writer of the latest term, or nil
-	databases  atomic.Pointer[[]*Database] // copied on write
-	watermarks atomic.Pointer[watermarks]  // the latest from the log or the files; never nil
-	// Valkey has lost keys, and this host has not compared its memory with Valkey since
+	c         Config
+	link      atomic.Pointer[link]
+	writer    atomic.Pointer[writer]      // sends changes to Valkey while this host is the primary; otherwise nil
+	databases atomic.Pointer[[]*Database] // copied on write
+	// how far each Valkey master had come at the latest checkpoint in the log or the files; never
+	// nil
+	watermarks atomic.Pointer[watermarks]
+	// repairDue is set when Valkey has lost keys, until this host starts to compare its memory with
+	// Valkey.
 	repairDue atomic.Bool
 }
 
-// A link is the Valkey client for one setting. owner, began and since are copied from the Setting,
-// and replaced is canceled when Tier.Use installs another link.
+// A link is a Valkey client, together with the parts of the Setting that identify the tier's data.
+// Tier.Use installs a new link when the client or the data changes.
 type link struct {
 	*masters.Client
-	owner    string
-	began    uint64
-	since    int64
+	// owner is the random ID of the tier's data; see Setting.Owner.
+	owner string
+	// began is the version time at which the tier was turned on. Earlier flushes do not apply to
+	// it.
+	began uint64
+	// since is when the tier's keys were last deleted by "lateral tier on", in Unix ms, or 0. Older
+	// values are ignored.
+	since int64
+	// replaced is a context that is canceled when this link goes out of use.
 	replaced context.Context
 	replace  context.CancelFunc
 }
@@ -109,7 +118,8 @@ func (t *Tier) Run(ctx context.Context) {
 	t.link.Load().replace()
 }
 
-// currentWriter returns the writer of the current term and setting, or nil.
+// currentWriter returns the writer, which sends changes to Valkey. It returns nil if this host is
+// not the primary, or if no writer has started yet for the current term and setting.
 func (t *Tier) currentWriter() *writer {
 	w := t.writer.Load()
 	if w == nil || !w.term.IsActive() || w.link != t.link.Load() {
@@ -121,8 +131,8 @@ func (t *Tier) currentWriter() *writer {
 // poll is the polling interval for waits that are rare, or that do not delay a client.
 const poll = 2 * time.Millisecond
 
-// awaitWriter returns the writer once it has found all unwritten keys of the database. It returns
-// nil on a replica.
+// awaitWriter returns the writer once it has scanned the database for all keys that Valkey does not
+// have yet. It returns nil on a replica.
 func (d *Database) awaitWriter(ctx context.Context) (*writer, error) {
 	for began := time.Now(); d.replicator.IsActivePrimary(); sleep.For(ctx, poll) {
 		if w := d.tier.currentWriter(); w != nil && d.scanned.Load() == w.pass.Load() {

@@ -13,10 +13,10 @@ import (
 	"lateral/internal/db/backing/masters"
 )
 
-// A large value is stored in two steps, so that it never delays the small writes of its lane. First
-// the lane's uploader sends the value on a separate connection. Then the change joins an ordinary
-// batch, which only checks that the master has the version. That check shares a connection with the
-// watermark, so the watermark covers the value like any other.
+// A large value is stored in two steps, so that it never delays the small writes to the same
+// master. First the uploader sends the value on a separate connection. Then the key joins an
+// ordinary batch, which only checks that the master has the uploaded version. From then on,
+// replication and loss are tracked for the value as for any other write of that batch.
 
 func isLarge(e *cache.Element) bool { return e.Value.Size() > masters.LargeBytes }
 

@@ -19,25 +19,27 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// In Valkey a key is a hash with one field for each version (see package format). A writer adds a
+// In Valkey a key is a hash with one field for each version (see package format). A write adds a
 // field, and deletes only fields for which it has seen a later version. Commands may therefore
-// arrive in any order, or twice. No hash has a TTL, since a TTL would also expire versions that its
-// sender does not know about.
+// arrive in any order, or twice. No hash has a TTL in Valkey, because a TTL command that arrived
+// late would also expire newer versions.
 
 // A Head is a version of a key without its value.
 type Head struct {
 	cache.Element
 	Size int // bytes of the stored value; 0 unless sizes were requested
-	// the hash field; "" for a version that is not written yet, which then includes its value
+	// field is the name of the version's hash field. It is "" for a version that is not in Valkey
+	// yet; only then does Element include the value.
 	field string
 }
 
-// fieldOf returns the name of the hash field for a version.
+// fieldOf returns the name of the hash field for a version. The name is the version's stamp
+// followed by its attributes, such as "used=" for the time of last use in Unix ms.
 //
-// Changing a TTL keeps the value's stamp, so several fields can share a stamp. They are ordered by
-// their last "used=" word, in ms, and then by name. To order changes within one millisecond, an
-// extra "used=" word with the TTL's version time follows the stamp. Parsers ignore the extra word,
-// because the last "used=" overrides it.
+// Changing a TTL keeps the value's stamp, so several fields can share a stamp. Among these, the
+// latest time of use wins, and then the greatest name. To order TTL changes within one millisecond,
+// an extra "used=" with the TTL's version time is inserted right after the stamp. It affects only
+// the order of names, because parsers keep the last "used=".
 func (l *link) fieldOf(e *cache.Element) string {
 	stored := asStored(*e)
 	if e.State != cache.Live {
@@ -66,7 +68,8 @@ func (l *link) newest(fields []string) (top Head, others []string) {
 		e, err := format.ParseField(field)
 		switch {
 		case err != nil: // a field of another program
-		// The version was written before the prefix was emptied; see Setting.Since.
+		// Treat a value as outdated if it was written before "lateral tier on" deleted all keys
+		// under the Valkey key prefix. It is a delayed write from an earlier use of the prefix.
 		case e.State == cache.Live && e.Accessed < l.since:
 			others = append(others, field)
 		case e.State == cache.Tombstone && slices.ContainsFunc(fields, func(f string) bool { return outlives(f, e.Stamp) }):
@@ -82,10 +85,12 @@ func (l *link) newest(fields []string) (top Head, others []string) {
 	return top, others
 }
 
-// outlives reports whether a tombstone is invalid because the version in field has renewed the
-// key's TTL. For example, the hosts' files lose an EXPIRE in a power failure, while Valkey has it.
-// The key then expires by its old TTL, which produces a tombstone whose stamp is the successor of
-// the old TTL's version.
+// outlives reports whether a tombstone came from an expiry that should not have happened, because
+// the version in the given hash field has a later TTL.
+//
+// For example, a power failure loses an EXPIRE from the hosts' files after Valkey has stored it.
+// The hosts then expire the key by its old TTL. Such a tombstone is recognized by its stamp, which
+// store.Successor derives from the expired version.
 func outlives(field string, tombstone cache.Stamp) bool {
 	_, words, _ := strings.Cut(field, " used=")
 	word, _, _ := strings.Cut(words, " ")
@@ -142,15 +147,17 @@ func (d *Database) read(ctx context.Context, keys ...string) ([]cache.Element, e
 }
 
 // floors holds the range tombstones of a database: removals of all keys, or of a prefix, group or
-// tag. They hide older versions until the sweep has deleted them. Every host learns the floors from
-// the log, so a read needs only the master of its own key.
+// tag. They hide older versions in Valkey until the sweep has deleted those versions. Every host
+// keeps them in memory, so that reading a key need not also contact the master that stores the
+// tombstones.
 type floors struct {
 	whole atomic.Bool // every range tombstone that Valkey has is known
 	mu    sync.Mutex  // guards the map below
 	all   format.Floors
 }
 
-// noteFloor records a range tombstone from the log or the files, unless it predates the tier.
+// noteFloor records a range tombstone from the log or the files, unless the removal happened before
+// the tier was turned on.
 func (d *Database) noteFloor(op cache.Op, e *cache.Element) {
 	if e.Stamp.Time > d.tier.link.Load().began {
 		k, _ := format.FloorOf(&cache.Change{Op: op, Element: cache.Element{Key: strings.Clone(e.Key)}})
@@ -166,8 +173,8 @@ func (f *floors) raise(k format.Floor, stamp cache.Stamp) {
 	})
 }
 
-// forget drops the range tombstones that Valkey has according to the position, or all of them if
-// stored is nil. They are read from Valkey when next needed.
+// forget drops the range tombstones that have already been written to Valkey according to the given
+// position, or all of them if the position is nil. They are read from Valkey when next needed.
 func (f *floors) forget(stored *store.Position) {
 	f.whole.Store(false)
 	f.change(func(all format.Floors) {
@@ -198,8 +205,8 @@ func (f *floors) fields() (fields []string) {
 	return fields
 }
 
-// readFloors merges the range tombstones from Valkey. Unless again is set, it does nothing if all
-// are already known.
+// readFloors reads the range tombstones from Valkey, and adds them to those in memory. It skips the
+// read if all are already known, unless the argument "again" is true.
 func (d *Database) readFloors(ctx context.Context, again bool) error {
 	if d.floors.whole.Load() && !again {
 		return nil

@@ -16,13 +16,13 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// A watermark shows how many of the writer's batches a master has. In Valkey it is a hash that gets
-// a new field after each batch, so an RDB snapshot, a replica or an append-only file that has the
-// field has the batch too.
+// A watermark is a timestamp that shows which batches of writes a Valkey master has. In Valkey it
+// is a hash that gets a new field after each batch. An RDB snapshot, a replica or an append-only
+// file that has the field therefore has the batch too.
 //
-// The name of a field is a version time, and its value is the name of the previous field that the
-// writer saw on the master. A field is valid only if that predecessor is present. A write that
-// arrives after a loss therefore cannot hide the loss.
+// The name of a field is a version time, and its value is the name of the previous field. A field
+// is valid only if that predecessor is present. So if the master loses fields 2 and 3, a field 4
+// that arrives afterwards is invalid, and cannot hide the loss.
 type watermark struct {
 	Slot int    `json:"slot"`
 	Time uint64 `json:"time"`
@@ -32,38 +32,45 @@ type watermark struct {
 	History string `json:"history,omitempty"` // its master_replid
 	Evicted uint64 `json:"evicted,omitempty"` // its evicted_keys
 
-	// Valkey copies the keys of a moving slot outside the writer's batches, so only a watermark
-	// that is written after the move covers them. Share holds the master's slots, to detect such
-	// moves.
+	// Share describes the master's slots, in order to detect slot moves. Valkey copies the keys of
+	// a moving slot outside the writer's batches, so only a watermark written after the move shows
+	// that the master has those keys.
 	Share masters.Share `json:"share,omitzero"`
-	// Moved is the latest Time that was written before a slot move had finished. It is reset to 0
-	// once a later Time is logged.
+	// Moved is the latest value of Time that was written before a slot move had finished, and that
+	// therefore does not vouch for the moved keys. It is reset to 0 once a later Time is logged.
 	Moved uint64 `json:"moved,omitempty"`
 
-	Promotion promotion `json:"promotion,omitzero"` // a failover during a move, whose outcome is not known yet
+	// a Valkey failover during a slot move, which is still being checked for lost keys
+	Promotion promotion `json:"promotion,omitzero"`
 
-	Replicas replicaSet `json:"replicas,omitzero"` // set only in a checkpoint; a lane keeps it in its replicaTracker
+	// the state of the master's replicas; set only in a checkpoint, and otherwise kept in
+	// lane.replicas
+	Replicas replicaSet `json:"replicas,omitzero"`
 }
 
-// watermarks holds the watermark of each master at one checkpoint.
+// watermarks holds, for one checkpoint, each Valkey master's watermark (the timestamp of its last
+// replicated batch).
 type watermarks struct {
-	Owner string      `json:"owner,omitempty"` // the Setting.Owner of the tier for which the watermarks are valid
-	At    uint64      `json:"at"`              // a version time, which orders the notes of different databases in the files
-	All   []watermark `json:"all"`
-	// incremented at each loss, which makes the replicas write their keys back to Valkey
+	Owner string `json:"owner,omitempty"` // the Setting.Owner of the tier for which the watermarks are valid
+	// the checkpoint's version time; the files hold a copy per database, and the latest copy wins
+	At  uint64      `json:"at"`
+	All []watermark `json:"all"`
+	// Losses counts how often Valkey has lost keys. When a Lateral replica sees it change, the
+	// replica writes the missing keys back from its memory.
 	Losses uint64 `json:"losses,omitempty"`
 }
 
-// appendWatermark appends the commands that advance the lane's watermark, if the batch writes, and
-// then read it back. next is the time of the new field, or 0 if none is written.
+// appendWatermark appends the commands that end a batch. If b.writes is set, they write a new
+// watermark (a timestamp that marks the batch as received). They always read the watermark back.
+// The result "next" is the new timestamp, or 0 if none is written.
 func (w *writer) appendWatermark(commands []masters.Command, l *lane, b *writeBatch) (_ []masters.Command, next uint64) {
 	key, last := w.KeyInSlot(l.confirmed.Slot), l.confirmed.Time
 	if b.writes {
 		next = max(w.tier.now(), last+1)
 		field, predecessor := strconv.FormatUint(next, 10), strconv.FormatUint(last, 10)
 		commands = append(commands, masters.Command{"HSET", key, field, predecessor})
-		// On a full master the script stores the field, and the plain HSET only tests whether the
-		// master is still full.
+		// A full master refuses HSET, so store the field with a script too. The HSET above then
+		// only tests whether the master is still full.
 		if b.full && !l.lacksEval.Load() {
 			commands = append(commands, masters.ReplaceField(key, field, predecessor))
 		}
@@ -88,8 +95,9 @@ func (l *lane) watermarkWriteError(b *writeBatch, writes []masters.Command, repl
 	return err
 }
 
-// headOf returns the latest valid field of a watermark, meaning the latest whose predecessor is
-// present or "0". It also returns the fields older than that predecessor, which can be deleted.
+// headOf returns the latest valid timestamp in a watermark's hash, in which each field's value is
+// the name of the previous field. A field is valid if that predecessor is present or "0". headOf
+// also returns the fields older than the predecessor, which can be deleted.
 func headOf(fields map[string]string) (head uint64, useless []string) {
 	var before uint64
 	for field, predecessor := range fields {
@@ -109,9 +117,12 @@ func headOf(fields map[string]string) (head uint64, useless []string) {
 
 var errOtherWatermark = errors.New("another primary or a loss has changed the master meanwhile")
 
-// checkWatermark compares the watermark that was read back from the master with what the lane
-// expects, and resends writes or reports a loss if the master has rolled back. written is the time
-// of the field just written, or 0. A nil result means that the master has stored the batch.
+// checkWatermark detects whether a master has lost writes, by comparing its watermark (the
+// timestamp of the last batch that it has) with the expected value. If so, it resends the writes
+// that are still in memory, and reports a loss if others are missing too.
+//
+// "written" is the timestamp that this batch has written, or 0, and "read" is the reply that holds
+// the watermark. A nil result means that the master has stored the batch.
 func (w *writer) checkWatermark(ctx context.Context, l *lane, addr string, written uint64, writeErr error, read *masters.Reply) error {
 	fields, err := read.AsStrMap()
 	if err != nil || read.Err != nil {
@@ -120,19 +131,21 @@ func (w *writer) checkWatermark(ctx context.Context, l *lane, addr string, writt
 	head, useless := headOf(fields)
 	w.mu.Lock()
 	lost := head < l.logged
-	// The watermark is unexpected, so the master may be missing batches that it has acknowledged.
+	// The master has neither the previous watermark nor the one just written, so it may have lost
+	// batches. Resend the writes that its replicas have not acknowledged.
 	if head != l.confirmed.Time && (head != written || written == 0) {
 		l.replicas.forgetWatermarks()
 		w.resendLocked(l)
 	}
-	// Receipts do not cover writes that the replicas had acknowledged, nor keys that came with a
-	// moving slot. If those may be missing, rescan memory.
+	// That resend omits the writes that the replicas had already acknowledged, and the keys that
+	// came with a moving slot. If the master may have lost those too, find them by rescanning
+	// memory.
 	if head < l.replicated || (head < l.confirmed.Time && l.confirmed.Moved != 0) {
 		w.rewindLocked()
 	}
 	w.mu.Unlock()
-	// Report the loss before a checkpoint accepts the master's new state. Otherwise a failover of
-	// the primary could drop the report.
+	// Report the loss before accepting the master's older watermark below. Once a checkpoint has
+	// logged that watermark, the next primary could no longer detect the loss.
 	if lost {
 		if err := w.tier.c.ReportLoss(ctx, describeLoss(addr, head)); err != nil {
 			return err
@@ -157,16 +170,17 @@ func describeLoss(addr string, head uint64) string {
 	return addr + " has gone back to its data of " + at.UTC().Format(time.DateTime) + " UTC"
 }
 
-// rewindLocked starts a new pass over memory, which sends Valkey every key that it is missing. That
-// includes every write after the position.
+// rewindLocked starts a new scan of memory and a new comparison with Valkey, which together resend
+// every key that Valkey is missing. It discards the prepared checkpoint, which may vouch for lost
+// writes.
 func (w *writer) rewindLocked() {
 	w.prepared = nil
 	w.pass.Store(&scanPass{repairs: true})
 	sleep.Wake(w.scanDue)
 }
 
-// repair counts a loss, which makes every host write back the keys that Valkey is missing, and
-// starts the primary's own pass.
+// repair makes every host write back the keys that Valkey has lost. The primary starts at once. The
+// replicas start when they see the increased loss count in the next checkpoint.
 func (w *writer) repair() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -174,17 +188,18 @@ func (w *writer) repair() {
 	w.rewindLocked()
 }
 
-// examineMaster checks a master for problems that its watermark does not show: evicted keys, moving
-// slots and, if withTrial is set, missing ACL permissions. tested is when the last check of the
-// watermark began. It reports whether the lane has been retired, because another lane serves the
-// same master.
+// examineMaster checks a master for evicted keys and moving slots. If withTrial is set, it also
+// checks for missing ACL permissions. The argument "tested" is when the lane's last batch began,
+// which has checked the master for lost writes.
+//
+// It returns true if the lane has been removed because another lane serves the same master.
 func (w *writer) examineMaster(ctx context.Context, l *lane, addr string, tested time.Time, withTrial bool) (retired bool) {
 	denied, next := l.denied, l.confirmed
 	nodes := w.Nodes(ctx, addr)
 	info := w.Info(ctx, addr)
 	replication, known := info.Replication()
-	// The server has been demoted since its watermark was checked, so its INFO does not describe
-	// the lane's master.
+	// The server has become a replica since the last batch, so its INFO does not describe the
+	// current master.
 	if known && !replication.IsMaster {
 		return false
 	}
@@ -194,14 +209,16 @@ func (w *writer) examineMaster(ctx context.Context, l *lane, addr string, tested
 		l.lacksEval.Store(slices.Contains(denied, "+eval"))
 	}
 	evicts := info.CheckPolicy(addr)
-	// In a Cluster, accept a new process only if both INFO and CLUSTER NODES were answered, since
-	// checkMovedKeys needs both.
+	// Record which process is the master. In a Cluster, do so only if both INFO and CLUSTER NODES
+	// were answered. checkMovedKeys needs both, and would otherwise never see the change of
+	// process.
 	if info != "" && (nodes != "" || next.Share.Node == "") {
 		next.Addr, next.Run, next.History = addr, replication.Run, replication.History
 		next.Evicted = info.Number("evicted_keys")
 	}
 	next.Share = cmp.Or(nodes.Own(), next.Share)
-	// If slots are moving or have moved, the current watermark does not cover their keys.
+	// If slots are moving or have moved, note that the current watermark does not show whether the
+	// master has their keys.
 	if next.Share.Moving || (l.confirmed.Share.Node != "" && next.Share.Slots != l.confirmed.Share.Slots) {
 		next.Moved = next.Time
 	}
@@ -212,8 +229,9 @@ func (w *writer) examineMaster(ctx context.Context, l *lane, addr string, tested
 		return false
 	}
 	before := l.confirmed.Evicted
-	// A new process may have evicted keys before it held any of ours, so ignore its count, unless
-	// its policy still evicts.
+	// Report a loss if the master's evicted_keys has grown. A new process may have evicted keys
+	// before it held any of ours, so ignore its initial count, unless it is still configured to
+	// evict.
 	if next.Run != l.confirmed.Run {
 		before = next.Evicted
 	}
@@ -226,8 +244,8 @@ func (w *writer) examineMaster(ctx context.Context, l *lane, addr string, tested
 		}
 		l.hasEvicted = true
 	}
-	// Repair only once the master has stopped evicting. Until then, each key that is written again
-	// would evict another.
+	// Repair only once the master is no longer configured to evict. Until then, each key that is
+	// written again could evict another.
 	if l.hasEvicted && evicts == nil {
 		l.hasEvicted = false
 		w.repair()
@@ -242,7 +260,8 @@ func (w *writer) examineMaster(ctx context.Context, l *lane, addr string, tested
 		w.logWatermarks()
 	}
 	l.confirmed, l.denied, l.evicts = next, denied, evicts
-	// A loss may still be reported, so the lane must neither count as checked nor retire yet.
+	// A Valkey failover is still being checked for lost keys. Until that ends, keep the lane
+	// running, and do not let Verify count the master as checked.
 	if next.Promotion != (promotion{}) {
 		w.startPromotionCheck(ctx, l, next.Promotion)
 		return false

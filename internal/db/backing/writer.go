@@ -16,10 +16,9 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// A writer sends Valkey the keys that have changed after the position (the time up to which Valkey
-// has all changes). It lives for one term, and hands nothing over. Its changes are only an index of
-// keys that every replica holds, so the next primary's writer finds the same keys in its own
-// memory.
+// A writer runs on the primary for one term, and sends Valkey the changes that it does not have
+// yet. A failover needs no handover of the writer's queues. Every replica keeps the changed keys in
+// memory until Valkey has them, so the next primary finds them by scanning its own memory.
 type writer struct {
 	*link
 	tier  *Tier
@@ -27,40 +26,48 @@ type writer struct {
 	began time.Time
 	tasks sync.WaitGroup
 	ended <-chan struct{}
-	// pass is replaced when Valkey may have lost writes. Each database is then scanned and compared again.
+	// pass identifies the current scan of memory and comparison with Valkey. It is replaced when
+	// Valkey may have lost writes, which makes both run again for each database.
 	pass         atomic.Pointer[scanPass]
 	lacksPersist atomic.Bool // the ACL forbids PERSIST; see persistCommand
 
 	// These channels wake the writer's goroutines. Each has capacity 1.
 	rerouteDue, scanDue, compareDue, sweepDue, checkpointDue, checkpointUrgent chan struct{}
 
-	mu            sync.Mutex            // guards what follows, and all changes, rounds and lanes; it is taken under the lock of a shard
+	// mu guards the fields below, and every keyChange, changeRound and lane. It is acquired while a
+	// shard of the table is locked.
+	mu            sync.Mutex
 	changes       map[string]*keyChange // by the name of the key in Valkey
-	parked        []*keyChange          // changes that wait for a lane, or for a retry
+	parked        []*keyChange          // changes that wait for their slot to have a master, or for a retry
 	large         map[*keyChange]bool   // the pending changes of more than masters.LargeBytes
 	bytes         int                   // size of all pending changes
 	unfailedBytes int                   // size of the pending changes that have not failed
-	// number of pending changes from a scan or comparison that have not failed
-	backlog           int
-	backgroundChanges int            // number of pending changes from a scan or comparison, failed or not
+	// backlog counts the pending changes that were queued by a scan or comparison of memory, and
+	// that have not failed.
+	backlog int
+	// number of pending changes queued by a scan or comparison of memory, failed or not
+	backgroundChanges int
 	unlogged          int            // bytes that have changed since the last checkpoint
-	rounds            []*changeRound // the rounds that a reply may wait for, oldest first
-	open              *changeRound   // the round that new changes join; may be nil
+	rounds            []*changeRound // changes grouped by millisecond, for replies to wait on; oldest first
+	open              *changeRound   // the group in rounds that new changes join; may be nil
 	layout            *masters.Layout
-	lanes             map[int]*lane // by the slot of their watermark
+	lanes             map[int]*lane // the send queue of each master, by the hash slot of its watermark key
 	byMaster          map[string]*lane
-	losses            uint64      // see watermarks.Losses
+	losses            uint64      // how often Valkey has lost keys; see watermarks.Losses
 	prepared          *checkpoint // the next checkpoint to log, or nil
 
-	stored           int           // number of changes that wait only for Valkey's replicas
-	unreplicated     int           // size of the changes that wait only for Valkey's replicas
-	maxUnreplicated  int64         // above this, clients wait for the replicas
+	stored       int // number of changes that wait only for Valkey's replicas
+	unreplicated int // size of the changes that wait only for Valkey's replicas
+	// the limit on w.unreplicated, above which clients wait for Valkey's replicas
+	maxUnreplicated  int64
 	replicasCaughtUp chan struct{} // closed when clients may continue; nil unless a client waits
 }
 
-// A scanPass identifies one scan and comparison of all databases.
+// A scanPass identifies one run over the memory of all databases, which finds the keys that must be
+// sent to Valkey.
 type scanPass struct {
-	repairs bool // Valkey is new, or has lost keys
+	// Valkey is new or has lost keys, so any key in memory may be missing there
+	repairs bool
 }
 
 // A keyChange tracks a key whose latest version Valkey may not have. It is "pending" until the
@@ -71,18 +78,22 @@ type keyChange struct {
 	name    string
 	element cache.Element // the latest version, which shares its value with the table
 	bytes   int
-	// first is the oldest write that the master does not have. later is the oldest write made since
-	// the change was sent. The round of each is nil if there is no such write.
+	// The field "first" is the key's oldest write that the master does not have. The field "later"
+	// is the oldest write made since the change was sent. Each has a nil round if there is no such
+	// write.
 	first, later     unwritten
 	sent, background bool
 	err              error // the error of the last attempt, or nil
 	outdated         bool  // Valkey has a later version than the element
 	retryAt          time.Time
-	receipts         int  // how many receipts list it
-	dropped          bool // see dropLocked
+	// number of batches with this change that Valkey's replicas have not acknowledged
+	receipts int
+	// a later write has made the change obsolete, so queues and batches skip it
+	dropped bool
 
-	abortUpload func()     // nil unless the uploader is sending it
-	uploaded    *batchItem // what the uploader has sent, until a batch takes it
+	abortUpload func() // cancels the upload of a large value; nil unless one is running
+	// a finished upload of a large value, until a batch takes it to verify it
+	uploaded *batchItem
 }
 
 func (c *keyChange) isStored() bool { return c.first.round == nil }
@@ -100,8 +111,9 @@ type unwritten struct {
 	round *changeRound
 }
 
-// A changeRound groups the changes of about one millisecond. A reply waits only for the rounds
-// since its request began, so the keys of a master that is down do not delay later requests.
+// A changeRound groups the changes of about one millisecond, so that replies can wait for them
+// together. A reply waits only for the rounds since its request began. Older changes that are stuck
+// on a failed master therefore do not delay it.
 type changeRound struct {
 	began time.Time
 	last  int64 // Config.Now at its last change
@@ -142,9 +154,9 @@ func (t *Tier) runWriter(ctx context.Context, term *replication.Term) {
 	}
 }
 
-// add queues an element for Valkey. The key stays in memory, and counts as unwritten from the given
-// version time, until Valkey has the element. background marks a key from a scan or comparison, as
-// opposed to a client's write. The caller holds the lock of the key.
+// add queues an element for Valkey. The argument "time" is the version time of the change, which no
+// checkpoint covers until Valkey has the element. background is true for a key found by a scan or
+// comparison of memory. The caller holds the lock of the key.
 func (w *writer) add(d *Database, e cache.Element, time uint64, background bool) {
 	name, bytes := d.nameOf(e.Key), 0
 	if !background {
@@ -235,8 +247,9 @@ func (w *writer) dropLocked(c *keyChange) {
 	c.db.moved.Store(true)
 }
 
-// dropFlushed discards the changes that a flush of their database has removed. The flush's range
-// tombstone hides whatever Valkey has of those keys, and precedes any later position in the log.
+// dropFlushed discards the queued changes of keys that a flush of their database has removed. They
+// need not be sent, because the flush's range tombstone hides whatever Valkey has of those keys.
+// Every host has that tombstone, since the flush is logged before any later checkpoint.
 func (w *writer) dropFlushed(d *Database) {
 	flushed := d.floors.get()[format.Floor{Op: cache.RemoveAll}]
 	w.each(d, func(c *keyChange) {
@@ -246,8 +259,8 @@ func (w *writer) dropFlushed(d *Database) {
 	})
 }
 
-// joinRoundLocked records a write in u, and adds it to the current round unless u already belongs
-// to a round.
+// joinRoundLocked records a write with the given version time in u. If u is still empty, it joins
+// the current round (the group of changes of this millisecond), which replies can wait for.
 func (w *writer) joinRoundLocked(u *unwritten, version uint64) {
 	now := w.tier.c.Now()
 	if u.round != nil {
@@ -265,7 +278,7 @@ func (w *writer) joinRoundLocked(u *unwritten, version uint64) {
 	*u = unwritten{version, w.open}
 }
 
-// releaseRoundLocked wakes the replies that wait for a round.
+// releaseRoundLocked wakes the replies that wait for a group of changes to reach Valkey.
 func (w *writer) releaseRoundLocked(r *changeRound) {
 	if i := slices.Index(w.rounds, r); i >= 0 {
 		w.rounds = slices.Delete(w.rounds, i, i+1)
@@ -276,7 +289,8 @@ func (w *writer) releaseRoundLocked(r *changeRound) {
 	}
 }
 
-// leaveRoundLocked takes one write out of a round, and releases the round after its last write.
+// leaveRoundLocked records that one write of a group no longer waits for Valkey. After the group's
+// last write, it wakes the replies that wait for the group.
 func (w *writer) leaveRoundLocked(r *changeRound) {
 	r.left--
 	if r.left == 0 {
@@ -295,8 +309,8 @@ func (w *writer) failLocked(c *keyChange, err error) {
 	pause := masters.RetryDelay(r.began) * time.Duration(1+c.element.Value.Size()/maxBatchBytes)
 	c.retryAt = time.Now().Add(pause)
 	w.parkLocked(c)
-	// A full master tends to stay full, so release the replies. Otherwise a client that deletes
-	// keys would wait for a timeout on each key.
+	// A full master tends to stay full, so stop delaying the replies to these writes. Otherwise a
+	// client that deletes keys to free memory would wait for a timeout on each key.
 	if masters.IsFull(err) {
 		w.releaseRoundLocked(r)
 		if c.later.round != nil {
@@ -306,7 +320,8 @@ func (w *writer) failLocked(c *keyChange, err error) {
 }
 
 // succeedLocked records that the master has stored a change, and queues the change again if its key
-// was written meanwhile. The caller puts the result in a receipt.
+// was written meanwhile. It returns the stored write, which the caller tracks until Valkey's
+// replicas have it too.
 func (w *writer) succeedLocked(c *keyChange) storedWrite {
 	write := storedWrite{c, c.first}
 	c.db.counts.noteWritten(&c.element)
@@ -332,7 +347,8 @@ func (w *writer) await(ctx context.Context, since int64) {
 			waits = append(waits, r.done)
 		}
 	}
-	w.open = nil // close the current round, so that later changes do not prolong the wait
+	// Put later changes into a new group, so that they do not prolong this wait.
+	w.open = nil
 	if w.awaitsReplicasLocked() {
 		if w.replicasCaughtUp == nil {
 			w.replicasCaughtUp = make(chan struct{})
@@ -357,7 +373,8 @@ func (w *writer) await(ctx context.Context, since int64) {
 	}
 }
 
-// lookUp returns the latest element of a key that Valkey may not have yet. The writer may be nil.
+// lookUp returns a key's latest element if the writer still tracks it, in which case Valkey may not
+// have it yet. The writer may be nil.
 func (w *writer) lookUp(name string) (e cache.Element, found bool) {
 	if w == nil {
 		return e, false
