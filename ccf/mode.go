@@ -167,9 +167,11 @@ func (r *reader) override(mode entry, b *block, k *key, value bool) {
 	b.imply(k, value, mode.pos)
 }
 
-// modeTTL makes a TTL take effect in a region with a Mode, without the IsEternal=false that JCS
-// requires. It warns if the region inherits a TTL from a jcs.default without a Mode, which may be
-// meant for other regions.
+// modeTTL sets IsEternal=false for a region that has a Mode and sets its own TTL. JCS ignores a TTL
+// unless that line is present; with a Mode the line is optional.
+//
+// modeTTL also warns if the region's elements would expire because of a TTL inherited from
+// jcs.default. If jcs.default has no Mode, that TTL may be meant for other regions.
 func (r *reader) modeTTL(mode entry, el *block) {
 	eternal := must(scopeElement, "IsEternal")
 	if st, ok := el.set[eternal]; ok && r.isWrittenIn(el, st) {

@@ -107,8 +107,8 @@ func (u User) fixCommand(path string, owner User, extraCommand string) string {
 	return run
 }
 
-// explainOpenError adds advice on the file's ownership to a permission error. It returns other
-// errors unchanged.
+// explainOpenError adds advice on the file's ownership to a permission error. It returns err
+// unchanged if err is another kind of error, or if the user is unknown (Owner).
 func (u User) explainOpenError(path string, err error) error {
 	if u == Owner || !errors.Is(err, fs.ErrPermission) {
 		return err

@@ -116,9 +116,9 @@ func (s *unixListener) Close() error {
 	return s.UnixListener.Close()
 }
 
-// Discover returns a client for each service that listens in the runtime directory, sorted by name.
-// It removes the sockets of dead processes if permissions allow. If the directory does not exist,
-// there are no services.
+// Discover returns a client for each service that listens in the runtime directory, sorted by
+// socket path. It removes the sockets of dead processes if permissions allow. If the directory does
+// not exist, there are no services.
 func Discover(dir string) ([]*Client, error) {
 	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*"+socketSuffix))
 	if err != nil {

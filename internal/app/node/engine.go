@@ -116,8 +116,8 @@ type writer interface {
 	// there is no need to call AwaitSince.
 	Awaits() bool
 	// AwaitSince waits until this node's writes have the acknowledgements that the region's
-	// settings require. The argument is a result of Node.Now. Large values that were written before
-	// that time are not waited for.
+	// settings require. began is a result of Node.Now. AwaitSince need not wait for large values
+	// that were written before that time.
 	AwaitSince(ctx context.Context, began int64) error
 	// Acked waits until the given number of peers hold this node's writes, or until ctx ends. It
 	// returns how many peers hold them.

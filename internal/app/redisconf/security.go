@@ -14,8 +14,8 @@ import (
 	"lateral/internal/redis/setting"
 )
 
-// A Password is the SHA-256 hash of a password. Only the hash is kept, since an ACL rule may give
-// no more than that.
+// A Password is the SHA-256 hash of a password. The plain text is not kept, because an ACL rule may
+// supply only the hash.
 type Password = [sha256.Size]byte
 
 // TLS holds the settings for the TLS port. All fields are zero if tls-port is 0.

@@ -36,7 +36,7 @@ var (
 )
 
 // A Lock is the cluster-wide right to change settings. Its holder has received all changes made
-// under earlier locks.
+// under earlier locks, unless one of those locks expired or was lost in a failover.
 type Lock struct {
 	store    *Store
 	ticket   uint64

@@ -30,7 +30,7 @@ type Socket struct {
 	Inode  uint64         `json:"inode"` // identifies the socket in /proc/PID/fd; 0 if no process has it open
 }
 
-// socketTables are the files in /proc/net that list sockets.
+// socketTables are the files in /proc/net that list TCP and UDP sockets.
 var socketTables = []string{"tcp", "tcp6", "udp", "udp6"}
 
 // ParseSockets parses one of the socket tables in /proc/net. proto is the table's file name, such

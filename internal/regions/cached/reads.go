@@ -202,7 +202,9 @@ func TokenOf(ctx context.Context, own cache.Token) (cache.Token, error) {
 // WithToken). asked is false if no token applies, in which case the caller should do an ordinary
 // get.
 func (m *Region) Current(ctx context.Context, key string) (e cache.Element, asked, ok bool, err error) {
-	if m.Digest == nil { // Tokens are meaningless unless the nodes share versions.
+	// Only a replicated region has a Digest. In other regions, a token from another node does not
+	// identify a version that this node could receive, so tokens are ignored.
+	if m.Digest == nil {
 		return e, false, false, nil
 	}
 	t, err := TokenOf(ctx, cache.Token{})

@@ -115,8 +115,10 @@ func (r *Region) needsPlainTTL(a *cache.Attributes, w *store.Write) bool {
 	if r.settings.HasLegacy() {
 		return true
 	}
-	// The write creates the key over an expired element, which a peer may still hold. A TTL marked
-	// OwnLife would lose the merge against that element's TTL.
+	// LifeFrom is OwnLife if the write would keep an existing TTL, as INCR does. In a merge, such a
+	// TTL loses against any TTL that was set explicitly. If the key's previous element has expired
+	// or been removed here, a peer may still hold it, and its old TTL would then be applied to the
+	// new value.
 	return a.LifeFrom == cache.OwnLife && w.FoundDead()
 }
 

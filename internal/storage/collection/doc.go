@@ -36,8 +36,11 @@
 //
 // For each member, the write or removal with the larger stamp wins. Removing or replacing the whole
 // key creates a range tombstone (Cleared), which removes every member whose stamp is at or below
-// it. A hash is treated as one object rather than an index. Removing it also removes fields that
-// were written later by nodes that had not yet received the removal, as in package fields.
+// it.
+//
+// Hashes have an additional rule, because the fields of a hash usually describe one object and
+// belong together. Removing a hash also removes fields with later stamps, if their writer had not
+// yet received the removal. Package fields merges its hashes by the same rule.
 //
 // The name of a list item is its position, which is unique across all nodes (list.go). The value of
 // a sorted set member is its encoded score (Score). A stream has members for its entries

@@ -40,7 +40,7 @@ func encode(e *cache.Element) []byte {
 }
 
 // decode verifies and decodes the record b, which is stored under key. The result does not alias b.
-// It shares attr if its attributes are equal.
+// If the record's attributes equal *attr, the element points to attr, which saves an allocation.
 func decode(key string, b []byte, attr *cache.Attributes) (e cache.Element, sum uint64, err error) {
 	if len(b) < sumBytes {
 		return e, 0, fmt.Errorf("%w: a record of %d bytes", ErrCorrupt, len(b))

@@ -24,8 +24,8 @@ type Record struct {
 	cache.Element
 
 	// Shared is true if peers hold this same version. The version is then part of the digest, the
-	// checksum by which replicas compare their contents. Shared is never set in a region that is
-	// not replicated.
+	// checksum by which replicas compare their contents. Shared is false for the values of a region
+	// that is not replicated.
 	Shared bool
 
 	// ShortensLife is true if a version that this record replaced may have had a later expiry time.

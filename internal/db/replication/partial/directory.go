@@ -194,9 +194,10 @@ func (d *Directory) Changing(region, key string, logEnd uint64) {
 	}
 }
 
-// ChangingMany must be called before a change to unknown keys is logged. It revokes every session
-// that has a lease or tracks changes, so that the light hosts empty their caches. Log records after
-// the index logEnd cannot be committed until the sessions with a lease have ended.
+// ChangingMany must be called before logging a change whose keys cannot be listed, such as a flush.
+// It revokes the session of every light host that may cache keys (holds a lease) or has asked to be
+// notified of all changes, so that these hosts empty their caches. Log records after the index
+// logEnd cannot be committed until the sessions with a lease have ended.
 func (d *Directory) ChangingMany(logEnd uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

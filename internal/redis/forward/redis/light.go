@@ -31,9 +31,10 @@ const maxCachedArgs = 4096
 // keys from their caches.
 var errInvalidating = errors.New("light hosts hold keys that the request writes")
 
-// invalidateNextUnits tells light hosts to drop the keys that the units will write. A request that
-// has already waited for this once runs its first units without waiting again. Otherwise readers
-// that keep caching the keys anew could starve the writer.
+// invalidateNextUnits tells light hosts to drop the keys that the given units (commands or
+// transactions) will write. The request then has to wait until the light hosts have confirmed. When
+// a request resumes after waiting, the first call does nothing, so that the request makes progress.
+// Otherwise readers that keep caching the keys again could starve the writer.
 func (s *primaryScope) invalidateNextUnits(units []forward.Unit) {
 	waited := s.request.Resumed() && !s.prepared
 	s.prepared = true

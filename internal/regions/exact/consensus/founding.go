@@ -14,14 +14,17 @@ import (
 
 // tryFound founds (bootstraps) the first group once enough processes are linked, none of them is in
 // a group, and all have announced the same set of IDs. That set is the initial Raft configuration,
-// and its hash is the group's ID. A Raft ID joins only one group, so of two attempts by the same
-// processes at most one gets a majority. The other attempt has no data, and is abandoned.
+// and its hash is the group's ID.
 //
-// Processes without data cannot see a group behind a network partition. So each process waits for
-// the members that its predecessor knew (see rememberMembers), or else for Config.Founders
-// processes. A second group can only be founded by processes that have no such record and know of
-// no other process, which is indistinguishable from a new cluster. rivalPeer detects when two
-// groups meet.
+// While links are still forming, the same processes may start two groups with different sets of
+// IDs. Each Raft ID joins only one group, so at most one of these groups gets a majority. The group
+// without a majority has committed no data, and is abandoned.
+//
+// Founding must also not duplicate a group that exists behind a network partition. Each process
+// therefore records the names of its group's members (see rememberMembers), and after a restart
+// waits for those members before it founds a group. If Config.Founders is set, it waits for that
+// many processes instead. Processes that have no recorded names and know of no other process cannot
+// be told from a new cluster, and may found a second group. rivalPeer detects when two groups meet.
 func (m *member) tryFound() {
 	ids, view := m.founders(), uint64(0)
 	if ids != nil {

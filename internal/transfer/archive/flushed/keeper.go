@@ -121,8 +121,10 @@ func (k *Keeper) End(f Flush) {
 		return
 	}
 	k.noted.Counts[f.Region]++
-	// Limit the list of flushes that wait for the log writer. Do so only at the first flush of a
-	// command, so that a FLUSHALL is not ranked while it is incomplete.
+	// Limit the list of flushes that wait for the log writer, by dropping the least valuable
+	// states. A FLUSHALL is recorded as one flush per database, all in one state. Enforce the limit
+	// only at the first flush of a state, so that a state is not evaluated while some of its
+	// flushes are missing.
 	if len(k.noted.States) >= maxNoted && k.grouping.first == f.Stamp {
 		k.noted.enforceLimits()
 	}
