@@ -13,21 +13,23 @@ import (
 	"lateral/internal/db/shared"
 )
 
-// The servers listed in the tier's setting may all be down when a host starts, so the primary
-// publishes the nodes that it finds in a Valkey Cluster. The nodes are a separate shared setting,
-// because any change of the tier's setting restarts the work of the current stage.
+// The servers listed in the tier's setting may all be down when a host starts. So the primary also
+// publishes the other nodes that it finds in a Valkey Cluster. They are a separate shared setting,
+// because any change of the tier's own setting would restart a running copy of the keys to or from
+// Valkey.
 
 const tierNodesSetting = "tier-nodes"
 
 // tierNodes is the JSON value of the shared setting tierNodesSetting.
 type tierNodes struct {
 	Named []string `json:"named"` // the configured servers through which the nodes were found
-	Owner string   `json:"owner"` // see backing.Setting
+	Owner string   `json:"owner"` // the random ID of the tier's data; see backing.Setting.Owner
 	Found []string `json:"found"`
 }
 
-// knownTierNodes implements masters.Known from the published nodes. The owner ID is published only
-// after it is stored in Valkey.
+// knownTierNodes returns the Valkey nodes and the owner ID that the primary has published for a
+// server; see masters.Known. Valkey can be expected to have that ID, because the primary stores it
+// there first.
 func (t *Cluster) knownTierNodes(server backing.Server) (addrs []string, owner string) {
 	text, _ := t.Shared.Get(tierNodesSetting)
 	var nodes tierNodes

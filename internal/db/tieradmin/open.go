@@ -46,7 +46,8 @@ func (t *Cluster) openOwnTier(c *ccf.Remote) *backing.Tier {
 	return tier
 }
 
-// openBacked implements backing.Config.Open. It creates the database if the tier covers it.
+// openBacked returns the tier's handle for a database, or nil if it has no tier. It creates the
+// database if the tier's setting applies to it. It implements backing.Config.Open.
 func (t *Cluster) openBacked(region string) *backing.Database {
 	m := t.Databases.Owner.Existing(region)
 	if m == nil && t.state.Load().Covers(region) {
@@ -58,8 +59,8 @@ func (t *Cluster) openBacked(region string) *backing.Database {
 	return m.Backing()
 }
 
-// hostsHaveTier implements backing.Config.MayWrite. In the stage Copying it is false until every
-// host has announced the tier.
+// hostsHaveTier reports whether the primary may write to Valkey (backing.Config.MayWrite). While
+// the tier is being turned on, that requires every host to have announced the new tier.
 func (t *Cluster) hostsHaveTier() bool {
 	state := t.state.Load()
 	lacks := func(other replication.Tier) bool { return other.Name != state.Server.Name() }
@@ -107,8 +108,8 @@ func probeTier(ctx context.Context, c remote.Config) ([]string, error) {
 }
 
 // Drain waits before shutdown, for DrainTimeout at most, until the tier has all pending writes. It
-// waits only if no replica is left: the last host may have no files, and the writes would then be
-// lost.
+// waits only if no replica is left that could send them later. Without files on this last host, the
+// writes would otherwise be lost.
 func (t *Cluster) Drain() {
 	if t.Databases.Replicator == nil {
 		return

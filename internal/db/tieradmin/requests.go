@@ -22,8 +22,8 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// This file handles the requests of the command "lateral tier", and those of snapshots and repairs.
-// The primary serves them all.
+// This file handles the requests of the command "lateral tier". It also handles the tier requests
+// that hosts send while they take a snapshot or repair a loss. The primary serves them all.
 
 // Ask sends a backing.Request to the primary, and returns its backing.Report. Both are JSON.
 func (t *Cluster) Ask(ctx context.Context, request []byte) ([]byte, error) {
@@ -126,7 +126,7 @@ func (t *Cluster) awaitTier(ctx context.Context) *tierState {
 		select {
 		case <-state.replaced.Done():
 		case <-ctx.Done():
-		case <-time.After(shared.ChangeTimeout): // the state is then stale, so publishTier fails
+		case <-time.After(shared.ChangeTimeout): // the caller then gets an outdated state, which publishTier rejects
 		}
 	}
 	return t.state.Load()
@@ -182,7 +182,7 @@ func (t *Cluster) settingAfterTurnOn(ctx context.Context, state *tierState, r ba
 	}
 	err := t.withTierClient(ctx, r.Server, func(c *masters.Client, owner string) (err error) {
 		*warning, err = c.Examine(ctx)
-		if err != nil || owner == next.Owner { // it is the same tier, by another address
+		if err != nil || owner == next.Owner { // the server has this tier's owner ID, so only the address is new
 			return err
 		}
 		next.Owner, next.Since = newTierOwner(), 0
@@ -194,8 +194,8 @@ func (t *Cluster) settingAfterTurnOn(ctx context.Context, state *tierState, r ba
 	return next, err
 }
 
-// claimTier prepares a server to receive the keys in memory. Existing keys under the prefix are
-// adopted with Merge, deleted with Replace, and otherwise cause a refusal.
+// claimTier prepares a server to become the tier. If it already has keys under the prefix, they are
+// adopted with r.Merge, deleted with r.Replace, and otherwise cause a refusal.
 func (t *Cluster) claimTier(ctx context.Context, c *masters.Client, r backing.Request, next *backing.Setting) error {
 	next.Began = t.Process.Clock.Next(t.Process.Now()).Time
 	regions, err := backing.Regions(ctx, c)

@@ -33,13 +33,15 @@ type Cluster struct {
 	Process   *local.Process
 	Databases *localdb.Set
 	Shared    *shared.Store
-	// called under the command lock after the setting was applied to the databases
+	// Changed is called under the command lock after a new setting has been applied to the
+	// databases.
 	Changed func()
 	Compact func() // requests a snapshot of the files soon; nil without files
 	// the backing tiers in the ccf file, by auxiliary name; each is opened at the first call
 	ownTiers map[string]func() *backing.Tier
 
-	// never nil after Open; replaced under the command lock and Databases.Creating
+	// state is the setting in effect on this host. It is never nil after Open, and is replaced
+	// under the command lock and Databases.Creating.
 	state       atomic.Pointer[tierState]
 	FileSetting backing.Setting // the tier in the ccf file; its stage is Off if there is none
 	// a semaphore, held while the primary serves a request that changes the setting
@@ -181,8 +183,9 @@ func (t *Cluster) Follow(ctx context.Context) {
 	}
 }
 
-// tierPoll is how often a host announces its state during Copying. It is also the primary's first
-// delay before it retries the work of a stage.
+// tierPoll is how often a host announces whether it reaches the tier, while the tier is being
+// turned on. It is also the primary's first delay before it retries a failed step of turning the
+// tier on or off.
 const tierPoll = 50 * time.Millisecond
 
 func (t *Cluster) applyTier() {
@@ -205,7 +208,8 @@ func (t *Cluster) applyTier() {
 	}
 	t.Process.Log.Info("the cluster's tier", "stage", next.Stage, "servers", next.Server.Servers, "prefix", next.Server.KeyPrefix)
 	if t.Compact != nil && last.Stage != backing.Off && next.Stage == backing.Off {
-		// otherwise a flush that is still in the files would look as if it could be undone
+		// Compact the files now that the tier is off. A flush that is still recorded there would
+		// otherwise look as if it could be undone.
 		t.Compact()
 	}
 }
@@ -218,7 +222,9 @@ func (t *Cluster) switchTier(next *tierState) {
 	defer t.Databases.Creating.Unlock()
 	last := t.state.Swap(next)
 	next.use(t.Process)
-	if next.client != nil && next.client != last.client { // The new server may have keys that light hosts have cached as absent.
+	// The new server may have keys that light hosts have cached as absent, so invalidate their
+	// caches.
+	if next.client != nil && next.client != last.client {
 		t.Databases.Replicator.Grants.RevokeGrants()
 	}
 	for _, m := range t.Databases.Owner.Databases() {

@@ -21,10 +21,12 @@ import (
 	"lateral/internal/storage/store"
 )
 
-// This file holds the primary's work on the tier. The primary publishes the tier of its ccf file,
-// and completes the stages Copying and Returning.
+// This file holds the primary's part of turning the tier on and off. The primary publishes a tier
+// from its ccf file as the cluster's setting, copies the keys to Valkey (stage Copying), and loads
+// them back into memory (stage Returning).
 
-// A tierWork is the primary's work on the tier for one setting in one term.
+// A tierWork holds the context in which the primary turns the tier on or off. It is replaced when
+// the setting or the term changes.
 type tierWork struct {
 	t          *Cluster
 	replicator *replication.Replicator
@@ -32,7 +34,8 @@ type tierWork struct {
 	state      *tierState
 }
 
-// RunStages advances the tier through its stages whenever this host is the primary, until ctx ends.
+// RunStages completes any pending change of the tier, such as turning it on or off, whenever this
+// host is the primary. It runs until ctx ends.
 func (t *Cluster) RunStages(ctx context.Context) {
 	o := t.Databases.Replicator
 	for o != nil && ctx.Err() == nil {
@@ -53,8 +56,9 @@ func (t *Cluster) RunStages(ctx context.Context) {
 	}
 }
 
-// run retries the work of the stage until it succeeds, and then keeps publishing the tier's nodes.
-// It returns when the term ends or the setting is replaced.
+// run retries the current stage's work, such as copying the keys to Valkey, until it succeeds. It
+// then keeps publishing the addresses of Valkey's nodes. It returns when the term ends or the
+// setting is replaced.
 func (w tierWork) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -98,7 +102,8 @@ func (w tierWork) step(ctx context.Context) error {
 // publishTier stores next as the shared setting. It returns localdb.ErrTierChanged if the setting
 // has changed since the given state was applied.
 func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing.Setting) error {
-	// Detach from the caller's context, which is canceled as soon as the new setting is applied.
+	// Detach from the caller's context. Applying the new setting cancels that context, which would
+	// make a successful change look failed.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shared.ChangeTimeout)
 	defer cancel()
 	defer context.AfterFunc(t.Process.Life, cancel)()
@@ -110,9 +115,9 @@ func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing
 	})
 }
 
-// followFile publishes edits to the tier in the primary's ccf file, provided the edited server
-// holds the same keys. An edit never takes the tier away from a database, since the database would
-// lose its keys.
+// followFile updates the cluster's setting after the tier was edited in the primary's ccf file,
+// provided that the edited server holds the same keys. An edit never takes the tier away from a
+// database, since the database would lose its keys.
 func (w tierWork) followFile(ctx context.Context) error {
 	own, next := w.t.FileSetting, w.state.Setting
 	if own.Stage == backing.Off {
@@ -241,8 +246,11 @@ func (w tierWork) endReturning(ctx context.Context) error {
 	if err := w.t.publishTier(ctx, w.state, backing.Setting{Stage: backing.Off, Forced: next.Forced}); err != nil {
 		return err
 	}
-	for _, m := range databases { // Compare the replicas, since one may hold a key that the tier has lost.
-		// a replica that differs gets a full sync; the comparison also runs periodically
+	// Compare each database with its replicas, since a replica may hold a key that the tier has
+	// lost.
+	for _, m := range databases {
+		// A replica that differs gets a full sync. If this comparison fails, the periodic one
+		// catches up.
 		w.replicator.Comparisons.Compare(w.t.Process.Life, m.Keys.Name)
 	}
 	return nil
@@ -254,8 +262,8 @@ func (w tierWork) reload(ctx context.Context) error {
 	if err := w.openStored(ctx); err != nil && (!forced || !errors.Is(err, masters.ErrSkipped)) {
 		return err
 	}
-	// Make the hosts identical first. Each caches different keys, and may not have enough memory
-	// for the primary's keys in addition.
+	// A forced reload first gives every host a full sync from the primary. Each host caches
+	// different keys, and may not have enough memory for the primary's keys on top of its own.
 	if forced {
 		if err := w.term.FullSyncAll(ctx); err != nil {
 			return err
@@ -278,8 +286,9 @@ func (w tierWork) reload(ctx context.Context) error {
 	return w.state.tier.Verify(ctx)
 }
 
-// awaitDisks waits until the reloaded keys are on the hosts' disks, so that no disk records the
-// stage Off without them. Errors are ignored, since a failing disk is reported separately.
+// awaitDisks waits until the keys loaded from the tier are on the hosts' disks, so that no host
+// restarts with the tier off but without those keys. Errors are ignored, since a failing disk is
+// reported separately.
 func (w tierWork) awaitDisks(ctx context.Context) {
 	if w.t.Databases.Files == nil {
 		return

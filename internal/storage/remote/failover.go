@@ -68,9 +68,11 @@ func (s *Server) hello(cl valkey.Client) (mode, role string) {
 // redialEvery is how often to look for a replacement for a lost server.
 const redialEvery = 2 * time.Second
 
-// followFailover reconnects after a failover. If the server has become a replica, its address may
-// lead to the new master, as with a managed service, while open connections stay with the old
-// server. With several standalone servers, it switches to another if the current server is lost.
+// followFailover reconnects after a failover, in two cases:
+//
+//   - The server has become a replica. With a managed service, its address then leads to the new
+//     master, but open connections stay with the old server.
+//   - Several standalone servers are configured, and the current one is unreachable.
 func (s *Server) followFailover() {
 	away := s.single != "" && !s.tracked(s.single)
 	if !s.replica.Load() && !away || s.c.GetOnly && !away || time.Since(s.redialled) < redialEvery {
@@ -86,8 +88,8 @@ func (s *Server) followFailover() {
 		cl.Close()
 		return
 	}
-	// A server that was never a replica has missed the writes to its predecessor, so ignore its
-	// data from before the outage.
+	// If the new server was never a replica, it has missed the writes to the previous server.
+	// Ignore its data from before the outage.
 	if since := s.down.Load(); s.single != before && !s.wasPromoted(cl) {
 		up := time.Now()
 		if since != nil {

@@ -31,8 +31,9 @@ func (t *Tier) invalidated(key string) {
 	now := t.s.c.Now().UnixMilli()
 	t.mu.Lock()
 	t.count.invalidations++
-	// An invalidated key is normally dropped. Compare it with the server instead if this node may
-	// have caused the change, or if memory may hold the only copy.
+	// An invalidated key is normally dropped from memory. Compare it with the server instead if
+	// this node's own write may have caused the invalidation. Do the same if memory may hold the
+	// only copy, because the value is too large for the server or has expired there as idle.
 	at, mine := t.own[key]
 	mine = mine && t.s.c.Now().Sub(at) < ownFor
 	if !mine {
@@ -42,8 +43,8 @@ func (t *Tier) invalidated(key string) {
 		mine = mine || ok && (mayHaveIdledOut(&here, now) || onlyCopy)
 	}
 	verify := mine && len(t.check) < maxChecks
-	// A replicated region always compares. If too many keys are waiting, it compares all of its
-	// keys.
+	// A replicated region never drops a key without comparing it. If too many keys wait for that,
+	// it compares all of its keys instead of listing them.
 	if t.c.ByStamp {
 		if verify = len(t.check) < maxChecks; !verify {
 			t.checkAll = true
@@ -217,8 +218,8 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	if ok && keep {
 		t.count.kept++
 	}
-	// The server has a newer version than the queue, so keep Fetch from returning the queued
-	// version.
+	// The server's version is newer than the one in the write queue. Mark the queued version as
+	// outdated, so that Fetch does not return it.
 	if queued && waits.Stamp.Before(there.Stamp) {
 		t.goneLocked(key, waits.Stamp)
 	}
@@ -234,17 +235,19 @@ func (t *Tier) compare(ctx context.Context, key string, there cache.Element) {
 	}
 	t.mu.Unlock()
 	if !ok && !t.c.ByStamp {
-		t.c.Hear.Drop(key) // a value that is being loaded must not be kept
+		// The key is not cached, but a read in progress may be about to cache a stale value.
+		t.c.Hear.Drop(key)
 	}
 	if ok && !keep {
 		t.handleMismatch(ctx, key)
 	}
 }
 
-// leadsTo reports whether earlier is the same version as later, or an older version by the same
-// node. Such a difference is harmless: the server, memory and the queue are read one after another,
-// while that node keeps writing. Dropping the element would lose a value that the server does not
-// accept.
+// leadsTo reports whether the first stamp equals the second, or is an older stamp of the same node.
+//
+// compare ignores such a difference. It reads the server, memory and the write queue one after
+// another, so it may see successive writes of one node. Dropping the element then could lose a
+// value that the server has not accepted.
 func leadsTo(earlier, later cache.Stamp) bool {
 	return earlier.Node == later.Node && earlier.Time <= later.Time
 }

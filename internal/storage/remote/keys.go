@@ -9,7 +9,7 @@ import (
 )
 
 // splitKey splits a key on the server into the escaped region name and the key within the region.
-// many is true for the region's hash of range tombstones.
+// The result "many" is true if the key is the region's hash of range tombstones.
 func splitKey(prefix, key string) (region, name string, many, ok bool) {
 	rest, ok := strings.CutPrefix(key, prefix+":")
 	if !ok || rest == "" {

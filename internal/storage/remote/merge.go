@@ -22,8 +22,9 @@ func hasMembers(e *cache.Element) bool {
 
 func liveWithMembers(e *cache.Element) bool { return e.State == cache.Live && hasMembers(e) }
 
-// versionsOf returns the versions among the fields of a hash, with their values. An emptied
-// collection is a removal that has its tombstones as the value.
+// versionsOf decodes the versions of a key from the fields and values of its hash. A collection
+// whose last member was removed is stored as a removal of the key, with the members' tombstones as
+// its value.
 func versionsOf(key string, hash map[string]string) (versions []cache.Element) {
 	for _, field := range slices.Sorted(maps.Keys(hash)) {
 		e, err := format.ParseField(field)
@@ -63,9 +64,9 @@ func concurrentVersions(versions []cache.Element) []cache.Element {
 	return rest
 }
 
-// continues reports whether the later version is the same as the older version, or was derived from
-// it. A node reads a key before it changes members, so this holds for two live collections written
-// by the same node.
+// continues reports whether the later version equals the older version, or was derived from it. Two
+// live collections from the same node count as derived, because a node reads a collection before it
+// changes its members.
 func continues(later, older *cache.Element) bool {
 	if later.Stamp == older.Stamp {
 		return true
@@ -123,7 +124,8 @@ func join(older, newer cache.Element) cache.Element {
 	switch {
 	case after.Len() == 0:
 		joined.State, joined.Attr = cache.Tombstone, nil
-	case joined.Attr == nil: // both were emptied
+	// neither version is live, so there are no attributes for the merged members
+	case joined.Attr == nil:
 		return newer
 	case newer.Value.Form == cache.FormHash:
 		if flat, ok := after.Flat(); ok {
@@ -142,9 +144,11 @@ func endedBefore(e, newer *cache.Element) bool {
 	return e.State == cache.Live && e.Attr.Expired(e.Stamp.UnixMilli(), e.Accessed, newer.Stamp.UnixMilli())
 }
 
-// joinLife returns the attributes for the merge of two versions. They are the newer version's,
-// unless the older version's TTL was set later. A merged version keeps the time of the version that
-// it was derived from, so equal times favor the older version.
+// joinLife returns the attributes, including the TTL, for the merge of two versions. They are the
+// newer version's, unless the older version's TTL was set later.
+//
+// If both have the same times, the older version's TTL wins. The newer version is then the result
+// of an earlier merge, which keeps the time of its source and only gets a slightly larger stamp.
 func joinLife(older, newer *cache.Element) *cache.Attributes {
 	if older.State != cache.Live {
 		return newer.Attr
@@ -161,9 +165,9 @@ func joinLife(older, newer *cache.Element) *cache.Attributes {
 	return attr
 }
 
-// withOwnLife gives a merged version the TTL of own, this node's latest version, unless another TTL
-// was set later. Stored times are in milliseconds, so only the writer knows the order of TTLs that
-// were set within one millisecond.
+// withOwnLife gives a merged version the TTL of this node's latest version, unless another TTL was
+// set later. The server's times are in milliseconds, so only the writing node knows which of two
+// TTLs set within one millisecond came last.
 func withOwnLife(joined cache.Element, own *cache.Element) cache.Element {
 	if !liveWithMembers(&joined) || joined.Stamp.Time != own.Stamp.Time {
 		return joined
@@ -176,7 +180,8 @@ func withOwnLife(joined cache.Element, own *cache.Element) cache.Element {
 }
 
 // stampAbove returns a stamp that is larger than s, but smaller than the next stamp of the node
-// that wrote s. The checksum determines the result.
+// that wrote s. It adds a number derived from the checksum to the stamp's node ID, so all nodes
+// compute the same stamp for the same content.
 func stampAbove(s cache.Stamp, checksum uint64) cache.Stamp {
 	node := s.Node + cache.NodeID(1+checksum>>24+checksum&(1<<24-1))
 	if node < s.Node {
@@ -223,7 +228,8 @@ func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.
 			continue
 		}
 		joins, replaced = append(joins, joined), append(replaced, fields)
-		// a placeholder that keeps one reply per key
+		// If the merged version is already stored, send a harmless HEXISTS in place of HSET, so
+		// that each key still gets one reply.
 		add := cl.B().Hexists().Key(t.key(joined.Key)).Field(format.Field(&joined)).Build()
 		if _, stored := hash[format.Field(&joined)]; !stored {
 			add = cl.B().Hset().Key(t.key(joined.Key)).FieldValue().FieldValue(format.Field(&joined), format.Value(&joined)).Build()
@@ -246,7 +252,8 @@ func (t *Tier) reconcile(ctx context.Context, cl valkey.Client, written []cache.
 	t.touched(written)
 	for i := range joins {
 		if !slices.ContainsFunc(written, func(e cache.Element) bool { return e.Stamp == joins[i].Stamp }) {
-			// update memory now, since a key that is written constantly would never be compared
+			// Apply the merge to memory now. A later comparison with the server would never do so
+			// for a key that this node writes constantly.
 			t.handleMismatch(ctx, joins[i].Key)
 		}
 	}

@@ -24,9 +24,12 @@ const (
 
 // Note queues a change, and never waits for the server; see cache.Auxiliary.
 //
-// The state cache.Forgotten has a special meaning. On a removal it means that another node writes
-// the removal, so this node only ignores older versions from the server. On a put it means that the
-// value must not be sent to the server, so only its older versions are removed there.
+// An element in the state cache.Forgotten is treated specially:
+//
+//   - For a removal, another node writes the removal to the server. This node only ignores older
+//     versions that it reads from there.
+//   - For a put, the value must not be sent to the server. This node only removes the key's older
+//     versions there.
 func (t *Tier) Note(c cache.Change) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,9 +131,10 @@ func (t *Tier) noteLocked(e cache.Element) {
 	t.ownLocked(e.Key)
 }
 
-// keepEndLocked handles old, a version that a queued collection has superseded. If old deleted the
-// key's earlier members, it is kept in the queue too, so that the server's stale members are not
-// merged into the new collection.
+// keepEndLocked is called when a queued change replaces an older version of its key. If the new
+// version is a collection and the older version had removed the key's members, that removal is
+// queued too. Otherwise the removed members, which are still on the server, would be merged into
+// the new collection.
 func (t *Tier) keepEndLocked(old cache.Element) {
 	note := t.queue.notes[old.Key]
 	if !hasMembers(&note) {
@@ -197,7 +201,8 @@ func later(a, b cache.Stamp) cache.Stamp {
 // ownLocked records that this node is changing a key on the server.
 func (t *Tier) ownLocked(key string) {
 	if len(t.own) >= maxGone {
-		clear(t.own) // forgetting a key only costs an extra read after its invalidation
+		// a forgotten key may be dropped at its next invalidation, which only costs an extra read
+		clear(t.own)
 	}
 	t.own[key] = t.s.c.Now()
 }
@@ -216,8 +221,8 @@ func (t *Tier) take() bool {
 	return true
 }
 
-// finish completes the batch in t.writing. The changes in left could not be written, and return to
-// the queue unless it has newer versions.
+// finish completes the batch in t.writing. Its argument holds the changes that could not be
+// written. They return to the queue, except for keys that have a newer version there.
 func (t *Tier) finish(left changeBatch) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -237,7 +242,9 @@ func (t *Tier) finish(left changeBatch) {
 			t.keepEndLocked(e)
 			continue
 		}
-		// Do not write a value that is so old that a tombstone meant to hide it may have expired.
+		// Discard a value that has been retried for too long. If another node has removed the key
+		// since, that tombstone may have expired on the server, and writing the value would bring
+		// the key back.
 		if e.State == cache.Live && now-e.Stamp.UnixMilli() > maxWriteDelay.Milliseconds() {
 			t.count.lost++
 			e = tombstoneFor(e)

@@ -39,7 +39,8 @@ type Config struct {
 	Prefix           string      // the prefix of all keys; "" means DefaultPrefix
 
 	Timeout time.Duration // the timeout of a request; 0 means DefaultTimeout
-	// the interval between checks of a tracking connection; 0 means one second
+	// Heartbeat is the interval between checks of a connection that receives invalidations; 0 means
+	// one second.
 	Heartbeat time.Duration
 	// how long a connection may stay silent before it counts as dead; 0 means DefaultSilent
 	Silent time.Duration
@@ -92,7 +93,8 @@ type Server struct {
 	// since when invalidations may have been missed; nil while all masters are tracked
 	down   atomic.Pointer[time.Time]
 	losses atomic.Uint64
-	broken atomic.Int64 // Unix ns until which requests fail at once, after one got no answer
+	// after a request got no answer, further requests fail at once until this time, in Unix ns
+	broken atomic.Int64
 	// how often the server has come back after an outage; changed only under mu
 	resumed atomic.Uint64
 
@@ -270,7 +272,8 @@ func (s *Server) settle(masters []string) {
 	s.why = ""
 }
 
-// beginGap records that invalidations may have been missed, or will be from now on.
+// beginGap records that invalidations from the server may be missed from now on, until settle finds
+// every master connected again.
 func (s *Server) beginGap() {
 	now := time.Now()
 	// Take the lock so that settle, which marks the server as working, cannot miss this event.
@@ -305,8 +308,9 @@ func (s *Server) Since() (since time.Time, ok bool) {
 // Losses counts the events after which invalidations may have been missed.
 func (s *Server) Losses() uint64 { return s.losses.Load() }
 
-// Silence returns the longest time since the start of any master's last successful check. ok is
-// false unless all masters are tracked.
+// Silence returns the longest time for which any master has not answered a heartbeat, measured from
+// when its last answered heartbeat was sent. ok is false unless invalidations are arriving from all
+// masters.
 func (s *Server) Silence() (d time.Duration, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,9 +14,9 @@ import (
 	"lateral/internal/storage/remote/format"
 )
 
-// sweepLoop deletes the keys that range tombstones cover, until ctx ends. For versioned elements
-// this only frees memory, since they are not served anyway. Plain strings have no version, so other
-// nodes serve them until they are deleted.
+// sweepLoop deletes the keys that range tombstones cover, until ctx ends. For Lateral's own
+// elements this only frees memory, since readers check their stamps against the tombstones. A plain
+// string set by another program has no stamp, so other nodes serve it until it is deleted.
 func (t *Tier) sweepLoop(ctx context.Context) {
 	for {
 		select {
@@ -31,8 +31,8 @@ func (t *Tier) sweepLoop(ctx context.Context) {
 	}
 }
 
-// awaitsSweep reports whether a range tombstone has removed a plain string with this key, which may
-// still be on the server.
+// awaitsSweep reports whether this node has removed a range of keys that includes the given key,
+// and has not yet deleted that range's plain strings from the server.
 func (t *Tier) awaitsSweep(key string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

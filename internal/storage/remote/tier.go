@@ -24,8 +24,8 @@ type Region interface {
 	// Merge applies a newer version from the server. That is a range tombstone (cache.Floor) or, in
 	// a replicated region, also an element or its tombstone.
 	Merge(e cache.Element)
-	// Replace merges e only if the key has not changed since Look returned old, and reports whether
-	// it was unchanged.
+	// Replace merges e into the region, provided that the key's element is still the one that Look
+	// returned ("old"). It reports whether that was the case.
 	Replace(old, e cache.Element) bool
 	// Gap is called after invalidations may have been missed, so any element read from the server
 	// may be stale.
@@ -54,7 +54,8 @@ type TierConfig struct {
 type Tier struct {
 	s *Server
 	c TierConfig
-	// the key of the range tombstones; with ':' appended, the prefix of the elements' keys
+	// hash is the server's key for the region's range tombstones. With ':' appended, it is the
+	// prefix of the region's other keys.
 	hash   string
 	wake   chan struct{}
 	checks chan struct{} // wakes verifyLoop
@@ -72,16 +73,17 @@ type Tier struct {
 	known   bool          // floors is up to date
 	asked   uint64        // incremented whenever floors becomes outdated, to detect stale replies
 	peers   format.Floors // range tombstones of peers, which may not be on the server yet
-	// this node's range tombstones, until the sweep has deleted the plain strings that they cover
+	// strings holds this node's range removals whose keys are still being deleted from the server.
+	// A plain string has no stamp, so any that they match counts as removed until then.
 	strings format.Floors
 	// range tombstones that a full server could not store, and whose keys were deleted directly
 	swept format.Floors
 	stale cache.Stamp // versions up to this stamp are ignored; see Server.distrust
-	// for each key, the stamp up to which its versions are ignored; the current and the previous
-	// generation
+	// gone holds, for each key, the stamp up to which its versions are ignored because they are
+	// removed or outdated. When gone[0] is full it replaces gone[1], which bounds their size.
 	gone     [2]map[string]cache.Stamp
 	own      map[string]time.Time // when this node last wrote each recently written key
-	check    map[string]struct{}  // keys to verify
+	check    map[string]struct{}  // invalidated keys that wait to be compared with the server
 	checkAll bool
 	count    counters
 	oldest   time.Time // when the oldest queued change was made
@@ -138,7 +140,8 @@ func (t *Tier) Fetch(ctx context.Context, _, key string) (cache.Element, bool, e
 	switch {
 	case err == nil:
 		return t.serveIfLive(e)
-	// The server failed, so serve the queued collection, which misses only other nodes' changes.
+	// The server failed, so serve the collection from the write queue. It lacks only the members
+	// that other nodes have changed.
 	case queued:
 		return t.serveIfLive(own)
 	}
@@ -291,8 +294,9 @@ func (t *Tier) readString(ctx context.Context, key string) (e cache.Element, err
 	if err != nil {
 		return e, err
 	}
-	// Check before the read as well as after, since the sweep may finish between the server's reply
-	// and the second check.
+	// Ignore a string that a pending range removal covers. Check before the read as well as after
+	// it. Otherwise the removal could finish just after the read, and the removed value would be
+	// served.
 	if t.awaitsSweep(key) {
 		return e, nil
 	}
@@ -349,8 +353,8 @@ func (t *Tier) readFloors(ctx context.Context) error {
 }
 
 // adoptFloors stores the range tombstones read from the server, and passes the new ones to the
-// region. asked is the value of t.asked before the request; if it has changed, the reply may
-// already be outdated.
+// region. The second argument is the value of t.asked before the read. If t.asked has changed
+// since, so have the server's tombstones, and they will be read again.
 func (t *Tier) adoptFloors(f format.Floors, asked uint64) {
 	t.mu.Lock()
 	var news []cache.Element

@@ -13,8 +13,9 @@ import (
 	"github.com/valkey-io/valkey-go"
 )
 
-// A tracker is the connection on which one master reports changed keys, in the order of the
-// changes. When checkMaster succeeds, all changes from before that check began have been reported.
+// A tracker is the connection on which one master reports changed keys (invalidations). Reports and
+// replies arrive in order, so a successful checkMaster shows that all earlier changes have been
+// reported.
 type tracker struct {
 	s    *Server
 	addr string
@@ -51,11 +52,11 @@ func (t *tracker) run(ctx context.Context) {
 		o.InitAddress, o.Sentinel, o.ForceSingleClient, o.PipelineMultiplex = []string{t.addr}, valkey.SentinelOption{}, true, -1
 		o.DisableCache = false
 		o.CacheSizeEachConn = 1 // the client's own cache is not used
-		o.RingScaleEachConn = 4 // it has one request at a time
-		// Use BCAST, because memory also holds keys that this node wrote and never read, and
-		// because a server forgets tracked keys beyond tracking-table-max-keys. Do not use NOLOOP:
-		// Redis 7 then omits a key that this connection and then another changed in one turn of its
-		// event loop.
+		o.RingScaleEachConn = 4 // a small queue suffices, since the connection has one request at a time
+		// Use BCAST, which reports every key under the prefix. Default tracking reports only keys
+		// that this node has read, and forgets keys beyond tracking-table-max-keys. Do not use
+		// NOLOOP: Redis 7 then omits a key that this connection and then another changed in one
+		// turn of its event loop.
 		o.ClientTrackingOptions = []string{"BCAST", "PREFIX", t.s.c.Prefix + ":"}
 		var over atomic.Bool
 		o.OnInvalidations = func(keys []valkey.ValkeyMessage) {

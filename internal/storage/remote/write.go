@@ -22,9 +22,10 @@ const (
 	chunkBytes = 1 << 20 // bytes per pipeline, which holds an encoded copy of each collection
 	retry      = 100 * time.Millisecond
 	retryMost  = time.Second
-	// minExpiry is the shortest TTL that is set on the server. It gives the writer of a short-lived
-	// version time to notice a newer version by another node, and to restore that version's TTL.
-	// Readers check expiry themselves, so nothing is served for longer.
+	// minExpiry is the shortest TTL that is set on the server. A write sets the TTL of the key's
+	// whole hash, which may also hold a newer version by another node. The minimum gives the writer
+	// time to notice that version and restore its TTL. Readers check expiry themselves, so nothing
+	// is served for longer.
 	minExpiry = time.Second
 )
 
@@ -124,7 +125,8 @@ func (t *Tier) writePart(ctx context.Context, part []cache.Element) (left []cach
 			continue
 		}
 		exists, _ := r[1].AsBool()
-		// The key expired by an older version's TTL between HSET and PEXPIRE, so write it again.
+		// PEXPIRE found no key, so an older version's TTL expired the hash right after HSET. Write
+		// the element again.
 		if added && !exists {
 			left = append(left, *e)
 			continue
@@ -197,7 +199,8 @@ func (t *Tier) cleanupCommands(cl valkey.Client, e *cache.Element, own string, n
 	}
 	k := t.key(e.Key)
 	cmds = append(cmds, cl.B().Hdel().Key(k).Field(older...).Build())
-	// This write has replaced the TTL of a newer version, so restore that TTL.
+	// Another node's version is newer than the one just written. This write has overwritten the
+	// hash's TTL, so restore the newer version's TTL.
 	if field != own {
 		top.Key = e.Key
 		cmds = append(cmds, t.expireCommand(cl, k, &top, now))
@@ -326,7 +329,8 @@ const maxWriteDelay = 30 * time.Minute
 // further permission, and it lets a server with a volatile-* policy evict the key.
 const eternalTTL = time.Duration(1<<63 - 1)
 
-// expiryTime returns when a version may be deleted, in Unix ms. forget is the TTL of tombstones.
+// expiryTime returns when a version may be deleted, in Unix ms. The last argument is how long
+// tombstones are kept.
 func expiryTime(e *cache.Element, now int64, forget time.Duration) int64 {
 	at := e.Stamp.UnixMilli()
 	if e.State == cache.Tombstone {

@@ -26,11 +26,13 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// Known returns the Cluster nodes that were found earlier, which are tried if no configured address
-// answers. It also returns the owner ID that is expected under OwnerKey, or "".
+// A Known function returns what the Lateral cluster has recorded about its tier. nodes are the
+// Valkey Cluster nodes found earlier, which are tried if no configured address answers. owner is
+// the ID that Valkey is expected to store under OwnerKey, or "".
 type Known func() (nodes []string, owner string)
 
-// NoneKnown is the Known function for a server that is not the tier yet.
+// NoneKnown is a Known function that returns nothing. It suits a server that is only being tested,
+// and is not in use as the tier.
 func NoneKnown() (nodes []string, owner string) { return nil, "" }
 
 // A Client sends commands to the masters, and tracks their layout while Run is running. Its methods
@@ -52,7 +54,7 @@ type Client struct {
 	lookups lookups
 }
 
-// A Failure says since when requests have failed, and why. The zero value is none.
+// A Failure says since when requests have failed, and why. The zero value means that they work.
 type Failure struct {
 	Since time.Time
 	Err   error

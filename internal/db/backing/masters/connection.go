@@ -21,7 +21,7 @@ type purpose int
 const (
 	forReads      purpose = iota // shared by all requests that have no other purpose
 	forSpareReads                // replaces forReads while that connection is receiving a large reply
-	forBatches                   // the writer's batches, and its checks of the master
+	forBatches                   // batches of small writes, and checks of the master's state
 	forUploads                   // large values
 	forAcks                      // WAIT, which blocks its connection
 )
@@ -41,7 +41,8 @@ type connection struct {
 	probing atomic.Bool                   // a ping or a WAIT is running
 
 	lastProgress atomic.Pointer[time.Time] // nil before the first byte
-	replyBytes   atomic.Int64              // received since a request last completed
+	// bytes received since a request last completed; a high count means a large reply is arriving
+	replyBytes atomic.Int64
 }
 
 // connectionTo returns the connection for an endpoint, and starts dialing if there is none. It

@@ -21,10 +21,10 @@ import (
 // Slots is the number of hash slots of a Cluster. A single server counts as the master of them all.
 const Slots = 16384
 
-// maxNodes limits how many connections the answer of a server can cause.
+// maxNodes bounds the nodes accepted from a server's reply, since each may cost connections.
 const maxNodes = 1000
 
-// A Layout says which master has which slots. It never changes.
+// A Layout says which master has which slots. It is immutable.
 type Layout struct {
 	Mode    string      // standalone, sentinel or cluster; "" before the first answer
 	Masters []string    // sorted
@@ -52,7 +52,8 @@ func (l *Layout) Master(slot int) string {
 // MasterOf returns the address of the master that owns a key, or "".
 func (l *Layout) MasterOf(key string) string { return l.Master(Slot(key)) }
 
-// LastSlot returns the highest slot of a master, which valkey-cli moves last.
+// LastSlot returns the highest slot of a master. A key in that slot stays on the master longest,
+// because valkey-cli moves the lowest slots first.
 func (l *Layout) LastSlot(master string) (slot int) {
 	for _, r := range l.ranges {
 		if r.master == master {
@@ -89,8 +90,8 @@ var tags = sync.OnceValue(func() *[Slots]int32 {
 	return &all
 })
 
-// OwnerField is the field of the hash OwnerKey that identifies the Lateral cluster which uses the
-// prefix.
+// OwnerField is the field of the hash OwnerKey that holds the owner ID. That random ID identifies
+// the Lateral cluster which uses the key prefix.
 const OwnerField = "owner"
 
 // OwnerKey returns the key that stores the owner ID. It is also the prefix of all other keys that
@@ -127,9 +128,9 @@ func (c *Client) Discover(ctx context.Context) (first error) {
 	return first
 }
 
-// sources returns the addresses to ask for the layout, starting with the node that answered last.
-// While a master of a Cluster is failing, the list starts one node later, since the last node may
-// be partitioned and unaware of a failover.
+// sources returns the addresses to ask for the layout, starting with the node that answered last
+// time. While a master of a Cluster is failing, the list starts with the next node instead, since
+// the previous source may be partitioned and unaware of a failover.
 func (c *Client) sources() []string {
 	all := slices.Clone(c.Addrs)
 	known, _ := c.known()
@@ -219,9 +220,10 @@ func parseSlots(reply *Reply, asked string) (*Layout, error) {
 	return l, nil
 }
 
-// checkOwner rejects an unfamiliar server that does not store this cluster's owner ID, since every
-// key would seem to be absent there. Examples are one of several standalone servers in a ccf file,
-// or a remembered address that another Cluster has taken over.
+// checkOwner returns an error if a newly found server does not store this Lateral cluster's owner
+// ID. Such a server holds other data, so every key would seem to be absent there. Examples are one
+// of several standalone servers in a ccf file, or a remembered address that another Valkey Cluster
+// has taken over.
 func (c *Client) checkOwner(ctx context.Context, addr string, next *Layout) error {
 	last := c.Layout()
 	_, owner := c.known()
@@ -241,7 +243,8 @@ func (c *Client) adoptLayout(source string, next *Layout) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := c.Layout()
-	if c.lookups.awaited == nil || c.lookups.started { // Keep the source if Expect has just chosen it for the next lookup.
+	// Ask the same node next time, unless Expect has just chosen another node for the next lookup.
+	if c.lookups.awaited == nil || c.lookups.started {
 		c.source = source
 	}
 	if reflect.DeepEqual(last, next) {

@@ -11,7 +11,8 @@ import (
 // answering for several seconds, and only a new lookup shows that it has been replaced.
 type lookups struct {
 	confirmed time.Time // when the last successful lookup began
-	// awaited is closed when the layout has been read again after a call of Expect. It is nil unless that is pending.
+	// awaited is non-nil while requests must wait for a fresh layout (see Client.Expect). It is
+	// closed when that lookup has finished.
 	awaited chan struct{}
 	started bool // the running lookup began after the last call of Expect
 }
@@ -35,7 +36,8 @@ func (c *Client) Expect(slot int, master string) {
 		c.lookups.awaited = make(chan struct{})
 	}
 	c.lookups.started = false
-	if c.Layout().Mode == "cluster" { // the new master is the first to know its slots
+	// Ask the new master for the layout, since other nodes may not know of the change yet.
+	if c.Layout().Mode == "cluster" {
 		c.source = master
 	}
 	c.Refresh()

@@ -43,7 +43,7 @@ func (n Nodes) withFlag(flag string) (shares []Share) {
 	return shares
 }
 
-// Own returns the Share of the node that has answered, or zero.
+// Own returns the ID and slots of the node that sent this reply, or zero.
 func (n Nodes) Own() Share { return cmp.Or(n.withFlag("myself")...) }
 
 // IsOwnOrFailed reports whether the node with the given ID is the node that answered, or is marked

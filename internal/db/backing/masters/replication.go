@@ -13,11 +13,12 @@ type Replication struct {
 	Run      string // run_id of the process
 	History  string // master_replid; offsets are comparable only within one history
 	IsMaster bool
-	Offset   uint64 // of the server's own replication stream
+	Offset   uint64 // master_repl_offset: the current end of the server's replication stream
 	Syncs    uint64 // how often a replica has attached to this process
 	// Acked has, for each connected replica, the offset that it has acknowledged. That is 0 during a full sync.
 	Acked []uint64
-	// PreviousHistory is master_replid2: the history that the server has continued without a full sync, or "".
+	// PreviousHistory is master_replid2, or "". It is the replication ID that the server had before
+	// a promotion or a partial sync gave it a new one.
 	PreviousHistory string
 }
 
@@ -42,11 +43,12 @@ func (i Info) Replication() (r Replication, known bool) {
 	return r, i.Field("role") != ""
 }
 
-// RequestAcks asks the replicas of a master to acknowledge their offsets now, which they otherwise do once a second. It
-// does not wait: the next INFO shows the result.
+// RequestAcks asks the replicas of a master to acknowledge their offsets now, which they otherwise
+// do once a second. It does not wait: the next INFO shows the result.
 //
-// WAIT sends that request whenever it has to block. It is given more replicas than can exist, since it would otherwise
-// count only the writes of its own connection, and return at once.
+// It sends WAIT, because a master requests acknowledgements whenever a WAIT blocks. WAIT would
+// normally return at once here, since this connection has written nothing. Asking for more replicas
+// than can exist makes it block.
 func (c *Client) RequestAcks(ctx context.Context, addr string) {
 	to := endpoint{addr, forAcks}
 	conn := c.connectionTo(to)

@@ -18,7 +18,8 @@ import (
 	"lateral/internal/storage/remote"
 )
 
-// A Command is a name and its arguments. Do takes the first argument for the key.
+// A Command is a command name followed by its arguments. Client.Do treats the first argument as the
+// key.
 type Command []string
 
 // A Reply has a message or an error. An error of the network wraps remote.ErrDown.
@@ -159,7 +160,8 @@ func (c *Client) send(ctx context.Context, first endpoint, maxWait time.Duration
 		case Is(err, "ASK"):
 			to := redirectedTo(err, addr)
 			asked[to] = append(asked[to], i)
-		case Is(err, "MOVED"): // the new master is the first to know its slots
+		// Ask the new master for the layout, since other nodes may not know of the change yet.
+		case Is(err, "MOVED"):
 			c.setSource(redirectedTo(err, addr))
 			c.Refresh()
 		case IsTransient(err):
@@ -258,10 +260,10 @@ func (c *Client) complete(ctx context.Context, commands []Command, replies []Rep
 // maxRedirections limits how often one attempt follows MOVED, since nodes that disagree may point at each other.
 const maxRedirections = 3
 
-// followMoved resends the commands at the given indexes that got a MOVED reply to the master named
-// in the reply, and updates their replies. It does not wait for a new layout, because the lookup
-// may be stuck on an unreachable node, or the redirection may have arrived just before the
-// request's deadline.
+// followMoved handles the MOVED replies among the commands at the given indexes. It resends each
+// such command to the master named in the reply, and updates the reply. It does not wait for a new
+// layout, because that lookup may be stuck on an unreachable node, or the request's deadline may be
+// near.
 func (c *Client) followMoved(ctx context.Context, from string, maxWait time.Duration, commands []Command, replies []Reply, indexes []int, hopsLeft int) {
 	if hopsLeft == 0 {
 		return

@@ -18,8 +18,8 @@ import (
 // and SELECT for a database other than 0.
 var requiredCommands = []string{"ping", "info server", "scan 0 COUNT 1", "hset K f v", "hkeys K", "hgetall K", "hstrlen K f", "persist K", "hdel K f", "del K"}
 
-// clusterCommands lists the commands that are sent only to a Cluster. ASKING must not be last,
-// since it affects the next command.
+// clusterCommands lists the commands that the tier sends only to a Cluster. Denied tries them in
+// this order. ASKING must not be last, or it would affect the next real command on the connection.
 var clusterCommands = []string{"asking", "cluster|slots", "cluster|nodes"}
 
 // The tier works without these commands, and uses each only in some set-ups.
@@ -41,8 +41,9 @@ func Permissions() string {
 	return rules
 }
 
-// Denied tries each command that the tier uses on a master with the given INFO, and returns the rules of an ACL that
-// would allow the refused ones.
+// Denied tries each command that the tier needs on one master, and returns the ACL rules that would
+// allow the refused commands, such as "+wait". The master's INFO determines which optional commands
+// are tried.
 func (c *Client) Denied(ctx context.Context, addr string, info Info) (rules []string) {
 	trials, layout := slices.Clone(requiredCommands), c.Layout()
 	if layout.Mode == "sentinel" || len(layout.Nodes) > len(layout.Masters) || info.Number("connected_slaves") > 0 {
@@ -109,8 +110,8 @@ func (i Info) CheckPolicy(addr string) error {
 	return fmt.Errorf("%s has maxmemory-policy %s, and would drop keys", addr, policy)
 }
 
-// Examine returns an error unless the servers are suitable as a backing tier, and a warning about
-// settings that risk losing keys. Call Discover first.
+// Examine returns an error unless the servers are suitable as a backing tier. It also returns a
+// warning about settings that risk losing keys. Call Discover first.
 func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 	layout := c.Layout()
 	for _, addr := range c.Addrs {
@@ -130,8 +131,8 @@ func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 			return "", fmt.Errorf("%w; set it to noeviction", err)
 		}
 		err := FirstError(c.Send(ctx, addr, Command{"HSET", key, "f", "v"}, Command{"HDEL", key, "f"}))
-		// Accept a full master, since --replace may free memory. Also accept a redirection, which
-		// means that the trial key's slot has just moved.
+		// Accept a full master, since "lateral tier on --replace" may free memory. Also accept a
+		// redirection, which means that the test key's slot has just moved.
 		if err != nil && !IsFull(err) && !Is(err, "MOVED", "ASK") {
 			return "", fmt.Errorf("a master takes no write: %w", err)
 		}

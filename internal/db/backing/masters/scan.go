@@ -25,7 +25,7 @@ const (
 	masterBits = 13
 	masterMask = 1<<masterBits - 1
 	cursorBits = 32
-	maxScanned = 4096 // keys of one request
+	maxScanned = 4096 // the largest COUNT of one SCAN request
 	walkPage   = 1024
 )
 
@@ -54,12 +54,16 @@ func (c *Client) Scan(ctx context.Context, prefix string, cursor uint64, n int) 
 	return keys, at<<masterBits | (index + sum), nil
 }
 
-// scanPage scans one master from a cursor on, and stops at a cursor that fits cursorBits, or at 0 if the scan is complete.
+// scanPage scans one master from the given cursor, and returns a next cursor that fits into
+// cursorBits, or 0 if the scan is complete.
 //
-// Valkey's cursor has 64 bits, and exceeds 32 when one slot of a Cluster has millions of keys. Clients need a cursor
-// that fits a double, so the page is extended instead. Valkey increments the highest bit of the bucket number first, so
-// with k bits too many, every 2^k-th bucket has a cursor that fits. For the same reason, clearing the high bits only moves
-// a cursor back to the last such bucket, which repeats keys but skips none.
+// Redis clients need a cursor that fits into a double. Valkey's cursor has 64 bits, and exceeds 32
+// when one slot of a Cluster has millions of keys. scanPage then keeps scanning until it reaches a
+// cursor that fits.
+//
+// That happens soon, because Valkey increments the highest bit of the bucket number first. With k
+// bits too many, every 2^k-th bucket has a cursor that fits. As a last resort scanPage clears the
+// high bits. This moves the cursor back to the last such bucket, which repeats keys but skips none.
 func scanPage(from uint64, count int, scan func(from uint64, count int) ([]string, uint64, error)) (keys []string, next uint64, err error) {
 	const singleSteps, mask = 32, 1<<cursorBits - 1
 	keys, next, err = scan(from, count)
@@ -121,8 +125,8 @@ var ErrMoved = errors.New("the remote tier has changed a master or is moving slo
 // no masters.
 var ErrSkipped = errors.New("not all keys can be read")
 
-// Walk calls page with each key that begins with prefix, once and with the prefix removed. If a
-// master fails, Walk continues with the other masters, and returns the error at the end.
+// Walk passes each key that begins with prefix to the callback, once and with the prefix removed.
+// If a master fails, Walk continues with the other masters, and returns the error at the end.
 func (c *Client) Walk(ctx context.Context, prefix string, page func(keys []string) error) error {
 	var failure, skipped error
 	masters, err := c.awaitMasters(ctx)
@@ -153,8 +157,8 @@ func (c *Client) Walk(ctx context.Context, prefix string, page func(keys []strin
 }
 
 // placement returns a fingerprint that changes when slots move or a master restarts. It asks each
-// master, since a master is the first to know its own slots. settled means that the masters agree,
-// and that no slot is moving.
+// master, since other nodes learn of a master's slot changes only later. settled means that the
+// masters agree, and that no slot is moving.
 func (c *Client) placement(ctx context.Context) (text string, settled bool) {
 	layout := c.Layout()
 	text, settled = fmt.Sprint(layout.ranges), c.Failure().Err == nil

@@ -76,7 +76,7 @@ func ParseFloors(fields []string) (f Floors, idle []string) {
 	return f, idle
 }
 
-// Raise merges a range tombstone and reports whether it is new.
+// Raise adds a range tombstone, or raises its stamp to s, and reports whether that changed f.
 func (f Floors) Raise(k Floor, s cache.Stamp) bool {
 	old := f[k]
 	if s.Compare(old) > 0 {
