@@ -19,18 +19,21 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// Datagrams returns the JCS datagrams to send along with a Lateral discovery message of kind k, for each
-// generation in use. A withdrawal becomes REMOVE. Any other message becomes PASSIVE with the
-// endpoint's regions, and a solicitation adds a REQUEST, which Java nodes answer at once.
+// Datagrams returns the JCS discovery messages to send along with a Lateral discovery message of
+// kind k, for each JCS version in use. A withdrawal becomes REMOVE. Any other message becomes
+// PASSIVE, which announces the endpoint's regions. A solicitation adds a REQUEST, which Java nodes
+// answer at once.
 //
-// The messages in front can share a datagram with Lateral's own message, because JCS ignores
-// trailing bytes. The messages in alone, such as encrypted ones, each get their own datagram.
+// The messages in the first result can precede Lateral's own message in one datagram, because JCS
+// ignores trailing bytes. Those in the second result, such as encrypted ones, each need their own
+// datagram.
 func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 	var names []string
 	for _, r := range j.regions.All() {
 		names = append(names, r.Name())
 	}
-	// An observer has no regions until Java nodes announce theirs, so it asks with a placeholder.
+	// A listen-only endpoint has no regions until Java nodes announce theirs. Java nodes ignore a
+	// REQUEST without regions, so send a placeholder name.
 	if len(names) == 0 && j.e.Config.ListenOnly && k == discovery.Solicit {
 		names, k = []string{placeholderRegion}, solicitOnly
 	}
@@ -43,7 +46,8 @@ func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 	j.mu.Unlock()
 	for _, g := range gens {
 		p := jcs.Packet{Gen: g, Kind: jcs.Passive, Host: j.host(), Port: port, Requester: j.Requester.Load(), Regions: names}
-		// JCS 1.3 is always given the endpoint's own port. See offerFreshPorts.
+		// Always announce the endpoint's own port to JCS 1.3. Any extra port is announced
+		// separately below.
 		if g.Family == jcs.JCS13.Family {
 			p.Port = j.e.Discoverer.Port()
 		}
@@ -77,9 +81,9 @@ func (j *Side) Datagrams(k discovery.Kind) (front, alone [][]byte) {
 	return front, alone
 }
 
-// placeholderRegion is the region name in the REQUEST of an observer that has no regions yet. Java
-// nodes ignore a REQUEST without regions, but accept any name. The placeholder is never announced
-// in a PASSIVE message.
+// placeholderRegion is the region name in the REQUEST of a listen-only endpoint that has no regions
+// yet. Java nodes ignore a REQUEST without regions, but accept any name. The placeholder is never
+// announced in a PASSIVE message.
 const placeholderRegion = "lateral.observer"
 
 // solicitOnly is a message kind local to this package. It sends a REQUEST without the PASSIVE
@@ -136,9 +140,11 @@ func (j *Side) HandleDatagram(from beacon.Source, b []byte) {
 }
 
 // dialAddr returns the address at which to dial the sender of a datagram. This is normally the
-// datagram's source, as in JCS 2 and later. For JCS 1.3 it is the host in the datagram, provided
-// that this is a unicast IP address, and is a loopback address exactly if the datagram arrived over
-// loopback.
+// datagram's source, as in JCS 2 and later.
+//
+// For JCS 1.3 it is the host named in the datagram, if that is a plausible unicast IP address. A
+// loopback address is plausible only in a datagram that arrived over loopback, and any other
+// address only in one that did not.
 func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip netip.Addr, err error) {
 	ip = source.Unmap()
 	if h, herr := netip.ParseAddr(p.Host); herr == nil && p.Gen.Family == jcs.JCS13.Family && !h.IsMulticast() && !h.IsUnspecified() && h.IsLoopback() == loopback {
@@ -153,10 +159,10 @@ func dialAddr(source netip.Addr, loopback bool, p *jcs.Packet) (addr string, ip 
 	return net.JoinHostPort(ip.String(), strconv.Itoa(p.Port)), ip, nil
 }
 
-// addGeneration adds g to the generations that this node announces itself to. A ccf file does not
-// distinguish JCS 1.3 from 1.3.3, so at first both get announcements. But each logs an error for
-// every datagram meant for the other. So once one of them has been heard, the other is dropped
-// until it is heard too.
+// addGeneration adds g to the JCS versions in whose format this node announces itself. A ccf file
+// does not distinguish JCS 1.3 from 1.3.3, so at first both get announcements. But each logs an
+// error for every datagram meant for the other. So once a datagram of one has arrived,
+// announcements for the other stop until it sends a datagram too.
 func (j *Side) addGeneration(g *jcs.Generation) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -263,9 +269,9 @@ func (j *Side) announcedNodes() (out []cache.JavaNode) {
 	return out
 }
 
-// createAnnouncedRegions lets an observer create the regions that a Java node announces, if the ccf
-// defaults assign new regions to this endpoint. Java nodes send changes only for regions that the
-// observer announces in turn.
+// createAnnouncedRegions lets a listen-only endpoint create the regions that a Java node announces,
+// if the ccf defaults assign new regions to this endpoint. The endpoint must have those regions in
+// order to announce them, since Java nodes send it changes only for announced regions.
 func (j *Side) createAnnouncedRegions(p *jcs.Packet) {
 	if !j.e.Config.ListenOnly || p.Kind != jcs.Passive || jcs.IsObserver(p.Requester) {
 		return

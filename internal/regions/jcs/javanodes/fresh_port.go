@@ -28,19 +28,24 @@ import (
 // a fresh port cannot help it.
 
 const (
-	// framedPatience is how long a node of JCS 3 or 4 may take to connect.
+	// framedPatience is how long a JCS 3 or 4 node may take to connect before a new port is
+	// announced to it.
 	framedPatience = 5 * time.Second
-	// jcs13Patience lets a JCS 1.3 node redial by itself first, because it never forgets a port.
+	// jcs13Patience is how long a JCS 1.3 node may take to connect before a new port is announced
+	// to it. It exceeds the node's own redial interval. A new port is a last resort, because the
+	// node never forgets the old one, and may then send each change twice.
 	jcs13Patience = 25 * time.Second
 	// firstRetryPause is the time after which a JCS 1.3 node that is still not connected gets
 	// another port. The pause doubles each time, because a firewall may be the cause.
 	firstRetryPause = 5 * time.Minute
-	// forgetWaiterAfter is how long a node must be connected or unreachable before it starts over
-	// with its patience. It outlasts the redial of a broken outgoing connection.
+	// forgetWaiterAfter is how long a node that had not connected must stay connected, or
+	// unreachable, before its wait for a new port is reset. It is longer than it takes this node to
+	// redial, so a broken outgoing connection does not reset the wait.
 	forgetWaiterAfter = 15 * time.Second
 )
 
-// A portSchedule decides when the unconnected nodes of some generations need a fresh port.
+// A portSchedule decides when to announce a new port to Java nodes that have not connected. There
+// is one for JCS 1.3, and one for JCS 3 and 4.
 type portSchedule struct {
 	patience   time.Duration
 	retryPause time.Duration      // 0 if a node gets only one fresh port
@@ -82,8 +87,8 @@ func (s *portSchedule) due(now time.Time, unconnected []string) (due bool) {
 	return true
 }
 
-// A freshPort is an additional port for the Java nodes of some generations. It is used only by the
-// goroutine that runs Side.watch.
+// A freshPort is an additional listening port, which is announced to make Java nodes reconnect. It
+// is used only by the goroutine that runs Side.watch.
 type freshPort struct {
 	schedule portSchedule
 	listener net.Listener // nil until a node needs it
@@ -104,7 +109,8 @@ func (j *Side) unconnected() []link.Unconnected {
 	return nodes
 }
 
-// offerFreshPorts announces a fresh port to the discovered nodes that have not connected in time.
+// offerFreshPorts opens and announces a new port if discovered Java nodes have not connected in
+// time. A node that does not redial a known port still dials a new one.
 func (j *Side) offerFreshPorts(ctx context.Context, g *errgroup.Group, forFramed, forJCS13 *freshPort) {
 	var framed, jcs13 []string
 	for _, n := range j.unconnected() {
@@ -126,8 +132,8 @@ func (j *Side) offerFreshPorts(ctx context.Context, g *errgroup.Group, forFramed
 		j.e.Discoverer.Announce()
 	}
 	// JCS 1.3 is offered the new port in addition to the endpoint's own, which a firewall is more
-	// likely to allow. Both stay in the announcements, because a node attaches a region that it
-	// creates later only to the ports that it hears of afterwards.
+	// likely to allow. Both ports keep being announced, because a region that the Java node creates
+	// later connects only to the ports announced after its creation.
 	if port := j.renew(ctx, g, forJCS13, jcs13); port != 0 {
 		j.Links.ExpectDuplicates()
 		j.setPort(&j.extraJCS13Port, port)
@@ -144,7 +150,7 @@ func (j *Side) renew(ctx context.Context, g *errgroup.Group, p *freshPort, uncon
 	ln, err := j.e.Process.Network.Listen(j.e.Config.TcpListenerHost, 0)
 	if err != nil {
 		j.e.Process.Log.Warn("cannot open a fresh port for Java nodes that do not reconnect", "endpoint", j.e.Name, "error", err)
-		clear(p.schedule.waiters) // try again after the patience
+		clear(p.schedule.waiters) // start the nodes' wait over, which retries later
 		return 0
 	}
 	if p.listener != nil {

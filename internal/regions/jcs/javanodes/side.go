@@ -31,16 +31,18 @@ type Side struct {
 	Links     *link.Links
 	Requester atomic.Int64 // the endpoint's ID, which identifies this node in JCS announcements
 	ser       jcs.Serializer
-	gen       *jcs.Generation // the generation configured in the ccf file
+	gen       *jcs.Generation // the JCS version configured in the ccf file
 
-	mu             sync.Mutex                // guards what follows
-	gens           []*jcs.Generation         // generations to announce to: the configured one and any that were heard
-	regionless     map[int64]*regionlessNode // by requester ID
+	mu sync.Mutex // guards what follows
+	// JCS versions to announce to: the configured one, and those of received datagrams
+	gens           []*jcs.Generation
+	regionless     map[int64]*regionlessNode // nodes that have announced no regions yet, by node ID
 	seen           map[int64]*cache.JavaNode // all recent senders, for the status report; by requester ID
 	port           int                       // the port announced to JCS 2 and later
 	extraJCS13Port int                       // announced to JCS 1.3 in addition to the endpoint's port, if not 0; see fresh_port.go
 
-	heardOwnFamily bool // a datagram from the same family as gen has arrived
+	// a datagram of the configured JCS version has arrived (1.3 and 1.3.3 count as one)
+	heardOwnFamily bool
 }
 
 // Regions gives access to the endpoint's regions. The fields correspond to Regions, Region and
@@ -156,7 +158,7 @@ func (j *Side) Status(st *cache.EndpointStatus) {
 		st.ListenOnly, st.Observed = true, j.Links.Observed()
 		st.Listen = j.e.Listener.Addr().String()
 		st.Members[0].Addr, st.Members[0].Receive, st.Members[0].Role = st.Listen, true, "observer"
-	} else { // an observer reports unconnected nodes in JavaDown
+	} else { // a listen-only endpoint reports its unconnected nodes in JavaDown instead
 		for _, n := range j.unconnected() {
 			st.JavaUnconnected = append(st.JavaUnconnected, n.UnconnectedJavaNode)
 		}

@@ -17,7 +17,8 @@ import (
 // the put would be lost. So before the first put on each connection, the form is tested with a get
 // request that carries attributes.
 
-// An attributeForm is a serialized form of ElementAttributes.
+// An attributeForm is one of the two serialized forms of the class ElementAttributes: that of stock
+// JCS, or that of Open-Xchange's build of JCS 1.3.
 type attributeForm uint8
 
 const (
@@ -34,20 +35,23 @@ func formOf(a *jcs.Attributes) attributeForm {
 }
 
 const (
-	// formProbeKey is the key of the get request that tests a form. No cache is expected to hold it.
+	// formProbeKey is the key of the get request that tests which serialized form of
+	// ElementAttributes a node can read. No cache is expected to hold it.
 	formProbeKey = "lateral?attributes"
-	// replyProbeTime limits the test when a Java node is waiting for a reply. JCS 1.3 waits for one
-	// second.
+	// replyProbeTime limits the test of a node's ElementAttributes format when that node is waiting
+	// for a reply. JCS 1.3 waits for one second.
 	replyProbeTime = 500 * time.Millisecond
 )
 
-// attributeForm returns the form that the peer reads, which it tests once per connection with a
-// request for region. If the test is inconclusive, the result is the likeliest form.
+// attributeForm returns the serialized form of ElementAttributes that the peer can read. It tests
+// this once per connection, with a get request in the given region. If the test is inconclusive, it
+// returns the likeliest form.
 func (p *peer) attributeForm(ctx context.Context, region string) attributeForm {
 	p.mu.Lock()
 	g, form, tested := p.gen, p.form, p.formTested
 	p.mu.Unlock()
-	if g.Family != jcs.JCS13.Family || jcs.IsObserver(p.id()) { // an observer reads both forms
+	// only JCS 1.3 has two forms, and a listen-only Lateral node reads both
+	if g.Family != jcs.JCS13.Family || jcs.IsObserver(p.id()) {
 		return stockForm
 	}
 	if tested {
@@ -77,7 +81,8 @@ func (p *peer) attributeForm(ctx context.Context, region string) attributeForm {
 	return candidates[0]
 }
 
-// formSentBy returns the form of the puts that have arrived from the host of a peer, or unknownForm.
+// formSentBy returns the form of ElementAttributes in the puts that have arrived from a peer's
+// host, or unknownForm.
 func (l *Links) formSentBy(p *peer) attributeForm {
 	for _, in := range l.inboundConns() {
 		if form := in.sentForm(); form != unknownForm && netconn.RemoteIP(in.conn) == p.host() {
@@ -93,9 +98,9 @@ func (in *inboundConn) sentForm() attributeForm {
 	return in.form
 }
 
-// replyForm returns the form for the elements in the reply to request m. This is the form of the
-// puts on the connection. Requests do not identify their sender, so without a put it is the form
-// of a node on the same host.
+// replyForm returns the serialized form of ElementAttributes to use in the reply to request m. It
+// is the form that earlier puts on this connection had. If there were none, it is the form of a
+// peer on the same host, since requests do not identify their sender.
 func (in *inboundConn) replyForm(m *jcs.Message) attributeForm {
 	if m.Gen.Family != jcs.JCS13.Family {
 		return stockForm
@@ -113,8 +118,9 @@ func (in *inboundConn) replyForm(m *jcs.Message) attributeForm {
 	return stockForm
 }
 
-// putForm returns the form for the puts of this session. An inconclusive test is not repeated,
-// because it would delay every put.
+// putForm returns the serialized form of ElementAttributes for this session's puts. It tests the
+// peer only at the first put, even if the test is inconclusive, because repeating it would delay
+// every put.
 func (s *session) putForm(ctx context.Context, region string) attributeForm {
 	if s.chosenForm == unknownForm {
 		ctx, cancel := context.WithTimeout(ctx, s.l.c.AnswerTime)

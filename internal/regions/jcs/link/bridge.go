@@ -9,10 +9,10 @@ import (
 	"lateral/internal/storage/changelog"
 )
 
-// A bridge relays changes between Java nodes of different generations, which cannot talk to each
-// other. Changes cannot loop, because a Java node never forwards what it receives, and a change is
-// never relayed to the generation that made it. Two bridges in one cluster would deliver every
-// change twice.
+// A bridge (Config.Bridge) relays changes between Java nodes of different JCS versions, which
+// cannot talk to each other. Changes cannot loop, because a Java node never forwards what it
+// receives, and a change is never relayed to nodes of the version that made it. Two bridges in one
+// cluster would deliver every change twice.
 
 // relayBytes bounds the size of each log of relayed changes, in which the changes wait for slow
 // Java nodes.
@@ -81,7 +81,7 @@ func (p *peer) feedsFor(g *jcs.Generation) []*feed {
 			f = &feed{log: log, from: other.Family, acked: log.Next() - 1}
 			p.relayed[log] = f
 		}
-		// JCS 1.3 and 1.3.3 share one feed, so do not add it twice.
+		// JCS 1.3 and 1.3.3 share one relay log, so do not add it twice.
 		if len(out) == 1 || out[len(out)-1] != f {
 			out = append(out, f)
 		}

@@ -28,8 +28,8 @@ func (p *peer) run(ctx context.Context) {
 		defer p.mu.Unlock()
 		p.pendingProbe.close()
 	}()
-	// Create the feeds before dialing, so that relayed changes are queued however long it takes to
-	// reach the node.
+	// Take the peer's position in the relay logs before dialing, so that it gets the changes
+	// relayed while the dial is in progress.
 	p.feedsFor(p.generation())
 	for ctx.Err() == nil {
 		if p.waitForStartup(ctx); ctx.Err() != nil {
@@ -59,7 +59,8 @@ func (p *peer) recordDisconnect(err error) {
 		p.downReason = why
 	}
 	if p.conn == nil {
-		p.suspectPut = nil // a dial has failed, so the previous connection ended with the process
+		// a failed dial suggests that the process has exited, and did not reject the last put
+		p.suspectPut = nil
 	}
 	p.conn = nil
 }
@@ -157,12 +158,14 @@ type session struct {
 	// changes that are written but not known to be acknowledged, oldest first
 	inFlight []inFlightChange
 
-	chosenForm attributeForm // the form of the puts; unknownForm before the first put
+	// the serialized form of ElementAttributes in puts; unknownForm before the first put
+	chosenForm attributeForm
 	lastPut    sentPut
 }
 
-// An inFlightChange records that change seq of a feed is delivered once the peer's kernel has
-// acknowledged the first end bytes of the connection.
+// An inFlightChange is a change that has been written to the connection, but may not have arrived.
+// It counts as delivered once the peer's kernel has acknowledged the stream up to the byte offset
+// in the field "end".
 type inFlightChange struct {
 	end  int64
 	feed *feed
@@ -174,13 +177,14 @@ var (
 	errHungUp  = errors.New("the Java node closed the connection: its process has ended, or it did not understand the messages")
 )
 
-// wrongGenerationTime is how long a JCS 1.3 or 2 node may take to close a connection after
-// receiving the classes of the other of these two generations.
+// wrongGenerationTime is how long a JCS 1.3 node may take to close a connection after receiving JCS
+// 2 messages, or vice versa.
 const wrongGenerationTime = time.Second
 
 // hungUp handles a connection that the Java node has closed. A probe cannot tell JCS 1.3 from JCS
 // 2, and each closes the connection when it receives the other's classes. So if a node that has
-// never announced itself closes the connection quickly, the next attempt uses the other generation.
+// never announced itself closes the connection quickly, the next attempt uses the other JCS
+// version.
 func (p *peer) hungUp(g *jcs.Generation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -220,7 +224,8 @@ func (r *magicReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// write sends the changes in the feeds until the connection fails or ctx is canceled.
+// write sends the peer this node's changes and any relayed changes, until the connection fails or
+// ctx is canceled.
 func (s *session) write(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() { s.conn.SetDeadline(time.Unix(1, 0)) })()
 	if err := s.sendProbe(); err != nil {
@@ -257,8 +262,9 @@ func (s *session) waitForRegions(ctx context.Context) error {
 	}
 	least := time.Duration(0)
 	if !s.g.Framed {
-		// Give a node of the wrong generation time to close the connection after the probe.
-		// Otherwise changes would be written to a node that never reads them.
+		// A probe cannot tell JCS 1.3 from JCS 2. If the guess was wrong, give the node time to
+		// close the connection after the first message. Otherwise changes would be written to a
+		// node that never reads them.
 		least = wrongGenerationTime / 2
 	}
 	sleep.For(ctx, max(s.l.c.Settle-time.Since(s.listening), least))
@@ -295,8 +301,8 @@ func (s *session) openCursor(f *feed) (err error) {
 	return err
 }
 
-// next sends one batch of pending changes from each feed. If there are none, it waits until there
-// may be some.
+// next sends the peer one batch of pending changes from each change log. If there are none, it
+// waits until there may be some.
 func (s *session) next(ctx context.Context) error {
 	wrote := false
 	for _, f := range s.feeds {
@@ -371,8 +377,9 @@ func (s *session) pollAcks() {
 	s.inFlight = append(s.inFlight[:0], s.inFlight[n:]...)
 }
 
-// writeMessages writes b, which holds whole messages, and tracks it as the changes of f up to seq.
-// f is nil for a message that is not from a log. A frame always starts a new TCP segment.
+// writeMessages writes b, which holds whole messages. It records that they carry the changes of f's
+// log up to seq, so that these count as delivered once TCP acknowledges them. f is nil for a
+// message that is not from a log. For JCS 3 and 4, each write starts a new TCP segment.
 func (s *session) writeMessages(ctx context.Context, b []byte, f *feed, seq uint64) error {
 	if s.g.Framed {
 		if err := s.waitUntilSent(ctx); err != nil {
@@ -397,9 +404,9 @@ func (s *session) writeMessages(ctx context.Context, b []byte, f *feed, seq uint
 // maxFlight is the number of in-flight changes above which each write polls for acknowledgements.
 const maxFlight = 256
 
-// waitUntilSent waits until the kernel has transmitted everything written so far. The next frame
-// then starts a new TCP segment, so its length field cannot be split. If the peer stops reading,
-// this blocks and the peer falls behind in the log.
+// waitUntilSent waits until the kernel has transmitted everything written so far. The next message
+// then starts a new TCP segment, so its length prefix cannot be split, which would kill a JCS 3.2.1
+// listener. If the peer stops reading, this blocks and the peer falls behind in the log.
 func (s *session) waitUntilSent(ctx context.Context) error {
 	for wait := 20 * time.Microsecond; ; wait = min(2*wait, 5*time.Millisecond) {
 		_, unsent, ok := sendQueueSize(s.conn)

@@ -26,8 +26,9 @@ import (
 // to open, and an announcement means that it is safe to dial.
 const (
 	// openingTime is how long to hold off dialing a host's JCS 1.3 nodes after a connection from
-	// that host. Milliseconds would do on an idle machine, but a node takes longer if it waits for
-	// other configured peers that do not respond.
+	// that host. The connection may come from a node that is about to open its port, and an early
+	// dial would kill its listener. Milliseconds would do on an idle machine, but a node takes
+	// longer if it waits for other configured peers that do not respond.
 	openingTime = time.Second
 	// greetTime is how long to wait for a probe message on an incoming connection before assuming
 	// that the client is a Java node. The wait can be short, because a Lateral node sends the probe
@@ -97,9 +98,10 @@ func (l *Links) markReachable(addr string) {
 	delete(l.unreachable, addr)
 }
 
-// startupDelay returns how much longer to wait before dialing a host from which a node has just
-// connected, and the time of that connection. The tried argument is the time of the last dial
-// attempt; the wait ends at most maxOpeningDelay after it.
+// startupDelay returns how much longer to hold off dialing a host, because a JCS 1.3 node that has
+// just connected from there may still be opening its port. It also returns the time of that
+// connection. The wait ends at most maxOpeningDelay after the last dial attempt, whose time is the
+// second argument.
 func (l *Links) startupDelay(host netip.Addr, tried time.Time) (d time.Duration, since time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

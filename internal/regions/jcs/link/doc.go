@@ -77,8 +77,8 @@
 // connection after replying on it. A connection is reused if its request got a reply, and closed
 // otherwise.
 //
-// Fetch requests one key after a local miss. Held lists what each Java node holds, or reports why
-// the node could not be asked (request_listing.go).
+// Fetch requests one key after a local miss. ListHeld lists what each Java node holds, or reports
+// why the node could not be asked (request_listing.go).
 //
 // # Choosing what to dial
 //

@@ -28,7 +28,7 @@ const (
 	// maxRedialDelay caps the backoff between dials, so that a returning node is found soon.
 	maxRedialDelay = 5 * time.Second
 	probeTime      = 300 * time.Millisecond // a Lateral node answers within a round trip plus this time
-	messageTime    = 2 * time.Minute        // enough for the largest message at 0.8 MB/s
+	messageTime    = 2 * time.Minute        // default of Config.Message; enough for the largest message at 0.8 MB/s
 )
 
 // A Region is the part of a cache region that this package uses.
@@ -42,13 +42,15 @@ type Region interface {
 // Config configures Links.
 type Config struct {
 	Requester  int64           // identifies this node to JCS nodes; random
-	Gen        *jcs.Generation // the generation of the classes in the ccf
+	Gen        *jcs.Generation // the JCS version whose class names the ccf file uses
 	Serializer jcs.Serializer
 	// Receive enables applying the changes that Java nodes send.
 	Receive bool
-	Filter  bool // FilterRemoveByHashCode
-	Bridge  bool // relay between generations
-	// never dial or send changes, and reply to requests with a miss; see Observed
+	// ignore a removal that carries the hashCode of the local value (FilterRemoveByHashCode in JCS)
+	Filter bool
+	Bridge bool // relay changes between Java nodes of different JCS versions
+	// ListenOnly makes this node a passive observer. It never dials or sends changes, and replies
+	// to requests with a miss; see Links.Observed.
 	ListenOnly bool
 
 	Log     *changelog.Log  // the changes to send; may be set later with Follow
@@ -60,14 +62,15 @@ type Config struct {
 	Now    func() time.Time
 
 	Dial       func(ctx context.Context, addr string) (net.Conn, error)
-	OpenTime   time.Duration // JCS: OpenTimeOut
-	AnswerTime time.Duration // JCS: SocketTimeOut
+	OpenTime   time.Duration // timeout for dialing (OpenTimeOut in JCS)
+	AnswerTime time.Duration // timeout for a request or a reply (SocketTimeOut in JCS)
 	Message    time.Duration // time limit from the first to the last byte of a message; 0 is 2 minutes
-	Fresh      time.Duration // how long after an announcement no probe is needed; 0 means freshTime
-	Settle     time.Duration // how long after opening its listener a node may still be creating its regions
-	Freed      func()        // called when an address no longer belongs to a Java node; may be nil
-	// Changed is called, with no lock held, when the result of Sharer may have changed because of a
-	// new node. It may be nil.
+	// how long after its announcement a node is dialed without a probe; 0 means freshTime
+	Fresh  time.Duration
+	Settle time.Duration // how long after opening its listener a node may still be creating its regions
+	Freed  func()        // called when an address no longer belongs to a Java node; may be nil
+	// Changed is called, with no lock held, when a Java node has announced itself or been
+	// configured, so that Links.Sharer may return a different result. It may be nil.
 	Changed func()
 	Logger  *slog.Logger
 }
@@ -86,18 +89,19 @@ type Links struct {
 	unreachable      map[string]time.Time      // time of the last failed probe, by configured address
 	opening          map[netip.Addr]time.Time  // hosts that must not be dialed until the given time; see dial_startup.go
 	lastRangeRemoval map[senderRegion]uint64   // stamp time of each sender's last range removal
-	relays           map[string]*changelog.Log // relay logs by generation family; see bridge.go
+	relays           map[string]*changelog.Log // changes to relay, by the JCS version that made them; see bridge.go
 	observer         *observer                 // nil without ListenOnly
 
 	counters       counters
 	ledger         lossLedger
 	removed        recentKeys    // keys that Java nodes have removed
-	listed         recentKeys    // keys that Held has returned, except plain Strings
+	listed         recentKeys    // keys that ListHeld has returned, except Strings outside groups
 	readAheadBytes atomic.Int64  // bytes buffered for all incoming connections
 	warnLimiter    *rate.Limiter // limits log lines that unauthenticated clients can cause
 	tagWarning     sync.Once     // logs once that JCS cannot remove by tag
 
-	duplicates atomic.Pointer[duplicateFilter] // nil until ExpectDuplicates
+	// drops changes that a JCS 1.3 node sends to two ports; nil until ExpectDuplicates
+	duplicates atomic.Pointer[duplicateFilter]
 
 	group *errgroup.Group // guarded by mu; nil while Run is not running
 	work  context.Context // the context of group; set by Run

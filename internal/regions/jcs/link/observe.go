@@ -15,7 +15,7 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// Limits of what an observer stores.
+// Limits on the statistics that a listen-only endpoint keeps.
 const (
 	// maxSources is the number of Java nodes tracked. A restarted process counts as a new node.
 	maxSources = 512
@@ -84,8 +84,8 @@ func (m *rateMeter) perSecond(now time.Time) float64 {
 	return sum / (rateTime.Seconds() * (1 - math.Exp(-float64(age)/float64(rateTime))))
 }
 
-// record counts a message, given the remote address that sent it. Requests may carry no requester
-// ID, so the caller passes in id the ID from earlier messages on the same connection.
+// record counts a message from the given remote address. A request may not identify its sender, so
+// the argument id gives the sender's ID from earlier messages on the same connection.
 func (o *observer) record(m *jcs.Message, from string, id int64) {
 	if m.Requester != 0 {
 		id = m.Requester

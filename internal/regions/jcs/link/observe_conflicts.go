@@ -234,9 +234,9 @@ func conflictGap(said []nodeChange) (gap time.Duration, ok bool) {
 	return 0, false
 }
 
-// reclassify marks a key as crossed if its newest change conflicts with another node's change made
-// within crossWindow, and otherwise as uncrossed. It moves the key to the front of the
-// corresponding list.
+// reclassify decides whether the latest writes of a key overlapped in transit ("crossed"). They did
+// if the newest change conflicts with another node's change made within crossWindow. It moves the
+// key to the front of t.crossed or t.uncrossed accordingly.
 func (t *keyTable) reclassify(el *list.Element) {
 	e := el.Value.(*keyHistory)
 	from := t.listOf(e)

@@ -33,35 +33,40 @@ type peer struct {
 	requestSlots chan struct{}      // semaphore that limits requests to maxConcurrentRequests
 	stop         context.CancelFunc // nil until started
 
-	hurry atomic.Bool   // set by dialSoon to interrupt waitToRedial
-	acked atomic.Uint64 // last change of this node that the peer's kernel has acknowledged
-	own   *feed         // this node's own changes; used only by the session
-	// changes of other generations; the map is guarded by l.mu, and the feeds are used only by the
-	// session
+	hurry atomic.Bool // set by dialSoon to interrupt waitToRedial
+	// sequence number of the last change in this node's log that the peer's kernel has acknowledged
+	acked atomic.Uint64
+	// the peer's position in this node's change log; used only by the sending goroutine
+	own *feed
+	// relayed holds the peer's position in each log of changes relayed from other JCS versions. The
+	// map is guarded by l.mu, and its values are used only by the sending goroutine.
 	relayed map[*changelog.Log]*feed
 
-	mu                sync.Mutex // guards what follows
-	gen               *jcs.Generation
-	regions           map[string]bool // the regions that it has announced
-	configured        bool            // its address is in the ccf, so it is sent all regions
-	requester         int64           // the peer's ID; 0 until it has announced itself
-	announcedAt       time.Time
-	remoteIP          netip.Addr // where it was last reached
-	tried             time.Time  // when it was last dialled
-	conn              net.Conn   // nil without a connection
-	since             time.Time
-	downReason        string         // why there is no connection
-	pendingProbe      *probeConn     // left by Links.Probe for detectGeneration
+	mu          sync.Mutex // guards what follows
+	gen         *jcs.Generation
+	regions     map[string]bool // the regions that it has announced
+	configured  bool            // its address is in the ccf, so it is sent all regions
+	requester   int64           // the peer's ID; 0 until it has announced itself
+	announcedAt time.Time
+	remoteIP    netip.Addr // where it was last reached
+	tried       time.Time  // when it was last dialled
+	conn        net.Conn   // nil without a connection
+	since       time.Time
+	downReason  string // why there is no connection
+	// the connection of an unanswered probe, which detectGeneration continues to use
+	pendingProbe      *probeConn
 	unansweredProbeAt time.Time      // when it last left a probe unanswered
 	useOtherStreamGen bool           // the peer seems to be JCS 2 although 1.3 is configured, or vice versa
 	idleConns         []*requestConn // request connections ready for reuse; see request.go
 	identified        bool           // a connection has shown that it is not a Lateral node
 	poolClosed        bool
 	readable          map[string]bool // cached results of Reads by key; reset on each connection
-	form              attributeForm   // the form that the peer was last found to read
-	formTested        bool            // form was tested during the current connection
-	suspectPut        *sentPut        // the put after which the last connection was closed; see rejected_puts.go
-	rejectedPut       *sentPut        // the latest suspectPut whose receiver turned out to be running
+	// the serialized form of ElementAttributes that the peer was last found to read
+	form       attributeForm
+	formTested bool     // p.form was tested during the current connection
+	suspectPut *sentPut // the put after which the last connection was closed; see rejected_puts.go
+	// the latest put that made the peer close the connection although its process kept running
+	rejectedPut *sentPut
 }
 
 // Announced records that a Java node listens at addr and has the regions in p. It returns true if
@@ -101,7 +106,7 @@ func (l *Links) Announced(addr string, p *jcs.Packet) (fresh bool) {
 }
 
 // configure starts dialing a Java node at a configured address, and shares all regions with it. It
-// takes ownership of asked, the connection of the probe, which may be nil.
+// takes ownership of the probe's connection, which may be nil.
 func (l *Links) configure(addr string, asked *probeConn) {
 	defer l.changed()
 	l.mu.Lock()
@@ -150,7 +155,8 @@ func (l *Links) addLocked(p *peer) {
 
 func (l *Links) startLocked(p *peer) {
 	if l.c.ListenOnly {
-		return // an observer never dials, and keeps the peer only for status reports
+		// a listen-only endpoint never dials, and keeps the peer only for status reports
+		return
 	}
 	ctx, stop := context.WithCancel(l.work)
 	p.stop = stop

@@ -55,8 +55,8 @@ const (
 	// and 4 close it within a millisecond unless the JVM is paused. A listener that keeps it open
 	// is taken for JCS 1.3 or 2.
 	halfCloseTimeout = 2 * time.Second
-	// streamPause is the pause between probes of a JCS 1.3 or 2 node when the configuration is for
-	// a later generation. It is long because the node logs each attempt.
+	// streamPause is the pause between probes of a JCS 1.3 or 2 node when the ccf file is for JCS 3
+	// or 4. It is long because the node logs each attempt.
 	streamPause = time.Minute
 	// silentProbeTime is how long an unanswered probe blocks an address when no Java nodes are
 	// expected.
@@ -234,8 +234,8 @@ func (l *Links) Probe(ctx context.Context, addr string) error {
 	if conn == nil {
 		return nil
 	}
-	// There was no reply, so treat the listener as a Java node. The peer uses the probe's
-	// connection to detect the generation.
+	// There was no reply, so treat the listener as a Java node. Hand over the probe's connection,
+	// on which detectGeneration finds out the JCS version.
 	l.configure(addr, &probeConn{conn, closed, time.Now()})
 	return ErrJava
 }

@@ -112,8 +112,8 @@ func (l *Links) Samples() (all []Sample) {
 	return all
 }
 
-// needsName reports whether a key differs from the text that listings show for it, which is the
-// case for group members and for keys that are not Strings.
+// needsName reports whether a key differs from the text that listings show for it. That is the case
+// for group members and for keys that are not Strings.
 func needsName(key string) bool {
 	_, _, grouped := cache.SplitGroup(key)
 	return grouped || jcs.IsTyped(key)

@@ -27,7 +27,8 @@ const (
 
 // A sentPut describes a put that was written to a peer.
 type sentPut struct {
-	from        string // as in feed
+	// the JCS version that made the put, if it was relayed; "" for Lateral's own
+	from        string
 	region, key string
 	at          time.Time
 }
@@ -39,7 +40,8 @@ func (s *session) suspectLastPut(err error) {
 		return
 	}
 	put := s.lastPut
-	put.key = strings.Clone(clip(cache.KeyText(put.key))) // the key is a slice of a whole batch of records
+	// Copy the key, which would otherwise keep a whole batch of log records in memory.
+	put.key = strings.Clone(clip(cache.KeyText(put.key)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.suspectPut = &put

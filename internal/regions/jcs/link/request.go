@@ -205,8 +205,8 @@ func (a *requestConn) roundTrip(ctx context.Context, m *jcs.Message, c *counters
 	return v, err
 }
 
-// takeIdleConn removes and returns an idle connection for generation g, or nil if there is none. It
-// closes the unusable connections that it encounters.
+// takeIdleConn removes and returns an idle connection that speaks JCS version g, or nil if there is
+// none. It closes the unusable connections that it encounters.
 func (p *peer) takeIdleConn(g *jcs.Generation) *requestConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -125,7 +125,7 @@ func (p *peer) fetchHeld(ctx context.Context, c *cache.Command, match func(strin
 	return err
 }
 
-// listingRequest returns the request that lists a region on a node of generation g.
+// listingRequest returns the request that lists a region on a node of JCS version g.
 func listingRequest(g *jcs.Generation, c *cache.Command) (m jcs.Message, err error) {
 	m.Element.Region = c.Region
 	switch {

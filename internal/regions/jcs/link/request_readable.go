@@ -36,7 +36,7 @@ func (l *Links) Receivers(region string) (connected, down int) {
 // Reads reports whether all connected Java nodes of a region can deserialize a key. A node that
 // cannot would close the connection, and lose the messages that follow the key. So the key is
 // tested with a get request, which uses a separate connection. This works only for JCS 1.3. Later
-// generations do not reply to a miss, and count as unable to read the key.
+// versions do not reply to a miss, and count as unable to read the key.
 //
 // A node logs each failure, so the results are cached for as long as it stays connected. The cache
 // is unbounded, so callers must test only a few keys.

@@ -13,15 +13,15 @@ import (
 	"lateral/javaser"
 )
 
-// writeBatchBytes is the size at which buffered messages are written to an unframed connection.
-// Frames are written one by one.
+// writeBatchBytes is the size at which buffered messages are written to a JCS 1.3 or 2 node.
+// Messages for JCS 3 and 4 are written one by one.
 const writeBatchBytes = 64 << 10
 
 // errNoTags reports a removal by tag, which JCS cannot express.
 var errNoTags = errors.New("the protocol has no tags")
 
 // sendChanges sends a batch of log records to the peer. seq is the sequence number of the first
-// record. A change that cannot be expressed in the peer's generation is counted and skipped.
+// record. A change that the peer's JCS version cannot express is counted and skipped.
 func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq uint64) error {
 	names := f.log.Names(0)
 	var buf []byte
@@ -31,7 +31,7 @@ func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq 
 			return err
 		}
 		records = rest
-		// Skip log marks, and changes to regions that the peer does not share.
+		// Skip the log's bookkeeping records, and changes to regions that the peer does not share.
 		if changelog.IsMark(&c) || region >= uint64(len(names)) || !s.shares(names[region]) {
 			s.skip(f, seq, len(buf))
 			continue
@@ -66,7 +66,8 @@ func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq 
 		if f.from != "" {
 			s.l.relayedTo(f.from, s.g, c.Region, c.Element.Key, c.Element.Value)
 		}
-		// Each frame needs its own write. Messages in an unframed stream are batched.
+		// JCS 3 and 4 need a separate write for each message. Messages for JCS 1.3 and 2 are
+		// batched.
 		if s.g.Framed {
 			if err := s.writeMessages(ctx, b, f, seq); err != nil {
 				return err
@@ -88,10 +89,11 @@ func (s *session) sendChanges(ctx context.Context, f *feed, records string, seq 
 }
 
 // skip accounts for a change that is not sent to the peer. The change counts as delivered once all
-// earlier changes are. waiting is the number of bytes that are buffered but not yet written.
+// earlier changes are. The last argument is the number of bytes that are buffered but not yet
+// written.
 func (s *session) skip(f *feed, seq uint64, waiting int) {
 	switch n := len(s.inFlight); {
-	case waiting > 0: // the next write covers this sequence number
+	case waiting > 0: // writing the buffer will record a sequence number at or after this one
 	case n == 0:
 		s.markDelivered(f, seq)
 	default:
@@ -109,7 +111,7 @@ func (s *session) send(m *jcs.Message) error {
 	return s.writeMessages(context.Background(), b, nil, 0)
 }
 
-// message translates a change into a message of a generation.
+// message translates a change into a message for JCS version g.
 func (l *Links) message(g *jcs.Generation, c *cache.Change) (*jcs.Message, error) {
 	m := &jcs.Message{Gen: g, Op: jcs.Remove, Requester: l.c.Requester, Hash: jcs.NoHash, Element: jcs.Element{Region: c.Region}}
 	var err error

@@ -27,19 +27,23 @@ type inboundConn struct {
 	since time.Time
 	ser   jcs.Serializer // encodes replies; used only by the reading goroutine
 
-	// the client has sent a probe, so it is a Lateral node; reading goroutine only
+	// probed is set once the client has sent a probe, which shows that it is a Lateral node. Only
+	// the reading goroutine uses it.
 	probed bool
-	// fires noteInboundStream unless a probe arrives first; nil for JCS 3 and 4
+	// greeting holds off dialing the client's host, where a JCS 1.3 node may be starting (see
+	// dial_startup.go). A probe from the client stops the timer. It is nil for JCS 3 and 4.
 	greeting *time.Timer
 
 	mu        sync.Mutex // guards what follows
 	gen       *jcs.Generation
 	requester int64
 	regions   map[string]bool
-	// behind is the age of the last element put, at its arrival. It estimates the clock skew.
+	// behind is how old the element of the last put was when it arrived, by its creation time. It
+	// estimates how far the sender's clock is behind.
 	behind time.Duration
-	form   attributeForm // of the last put
-	// by region; kept per connection, because a restarted node may use other classes
+	form   attributeForm // the serialized form of ElementAttributes in the last put
+	// samples holds examples of the keys received, by region. They are kept per connection, because
+	// a restarted node may use other key classes.
 	samples map[string]Sample
 }
 
@@ -148,7 +152,9 @@ func (in *inboundConn) run(head []byte) error {
 			in.l.countRefused(in.family(), "", "", err)
 			in.l.warn("invalid message", "from", in.conn.RemoteAddr().String(), "error", err)
 			if errors.Is(err, javaser.ErrForgotten) {
-				continue // not the sender's fault
+				// The message refers to an object that this node has discarded, so do not count it
+				// against the sender.
+				continue
 			}
 			if skipped++; skipped > maxSkipped {
 				return fmt.Errorf("%d invalid messages in a row; the last: %w", skipped, err)

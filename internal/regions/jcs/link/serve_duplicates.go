@@ -11,10 +11,11 @@ import (
 	"lateral/internal/cluster/jcs"
 )
 
-// JCS 1.3 cannot be told to forget a port. After this node has announced a fresh port (see package
-// javanodes), a Java node may therefore send each change twice, once to each port. Applying the
-// later copy could undo a newer change, so the copies are matched and only the first is applied.
-// Neither connection can simply be ignored, because JCS drops changes while it repairs one.
+// JCS 1.3 cannot be told to forget a port. After this node has announced an additional port (see
+// package javanodes), a Java node may therefore send each change twice, once to each port. Applying
+// the later copy could undo a newer change, so the copies are matched and only the first is
+// applied. Neither connection can simply be ignored, because JCS drops a connection's changes while
+// it reconnects.
 
 const (
 	// duplicateTime is how far apart the copies of a change may arrive and still be matched.
@@ -23,7 +24,8 @@ const (
 	maxTrackedChanges = 1 << 16
 )
 
-// A changeID is equal for the copies of a change. It is also equal for repeated removals of a key.
+// A changeID identifies a change from a Java node, in order to detect a second copy of it. Repeated
+// removals of one key also have the same ID.
 type changeID struct {
 	requester int64
 	op        jcs.Op
@@ -42,7 +44,7 @@ type delivery struct {
 type duplicateFilter struct {
 	mu         sync.Mutex
 	deliveries map[changeID][]delivery // oldest first
-	count      int                     // of all deliveries
+	count      int                     // total number of entries in f.deliveries
 	swept      time.Time
 }
 
@@ -57,8 +59,9 @@ func (f *duplicateFilter) seen(id changeID, in *inboundConn, now time.Time) bool
 	local := in.conn.LocalAddr().String()
 	samePort := func(other *inboundConn) bool { return other.conn.LocalAddr().String() == local }
 	list := f.deliveries[id]
-	// Find the deliveries that this port has not made yet. They are at the end of the list. A
-	// connection cannot carry a copy of a change that arrived before the connection was opened.
+	// Look for the oldest equal change that has arrived only on other ports, of which this would be
+	// the copy. Such changes are at the end of the list. Skip changes from before this connection
+	// was opened, since it cannot carry their copies.
 	first := len(list)
 	for first > 0 {
 		d := &list[first-1]

@@ -124,7 +124,7 @@ func (l *Links) matching(r Region, now int64, pattern string) (list []cache.Elem
 // errNull reports an element whose value is Java's null, which JCS treats as a missing element.
 var errNull = errors.New("its value is null")
 
-// javaElement converts a cached element to a CacheElement object of generation g.
+// javaElement converts a cached element to the CacheElement class of JCS version g.
 func javaElement(g *jcs.Generation, form attributeForm, region string, e *cache.Element) (*javaser.Object, error) {
 	key, err := g.JavaKey(region, e.Key)
 	if err != nil {

@@ -17,7 +17,8 @@ func (l *Links) Status() (links []cache.LinkStatus, down map[string]string) {
 	down = map[string]string{}
 	for _, p := range l.list() {
 		if l.c.ListenOnly {
-			continue // an observer has no outgoing connections; see reportUnconnected
+			// a listen-only endpoint has no outgoing connections; see reportUnconnected
+			continue
 		}
 		if st, why := p.status(); why != "" {
 			down[p.addr] = why
@@ -39,9 +40,10 @@ func (l *Links) Status() (links []cache.LinkStatus, down map[string]string) {
 	return append(links, came...), down
 }
 
-// reportUnconnected adds to down the nodes that have announced themselves but have not connected to
-// this observer. JCS 1.3 uses a different ID in its datagrams than on its connections, so a node is
-// reported only if its host also has fewer connections than announced nodes.
+// reportUnconnected adds an entry to the map for each node that has announced itself but has not
+// connected to this listen-only endpoint. JCS 1.3 uses a different ID in its datagrams than on its
+// connections, so a node is reported only if its host also has fewer connections than announced
+// nodes.
 func (l *Links) reportUnconnected(in []*inboundConn, down map[string]string) {
 	from, ids := map[string]int{}, map[int64]bool{}
 	for _, c := range in {

@@ -29,8 +29,8 @@ func (l *Links) Unconnected() (list []Unconnected) {
 	}
 	connected, ids := l.connectedByHost()
 	peers := l.list()
-	// Count the nodes that should have connected. An observer dials no node, so it cannot tell
-	// whether a node is reachable.
+	// Count the nodes that should have connected, which are those that this node can reach. A
+	// listen-only endpoint dials no node, so it assumes that all are reachable.
 	missing, knownHosts := map[netip.Addr]int{}, map[netip.Addr]bool{}
 	var candidates []*peer
 	for _, p := range peers {
@@ -44,8 +44,8 @@ func (l *Links) Unconnected() (list []Unconnected) {
 			candidates = append(candidates, p)
 		}
 	}
-	// A host with several addresses may connect from another one than it announces. Credit
-	// connections from unknown addresses to the hosts that lack some.
+	// A host with several addresses may connect from an address that it has not announced. So
+	// assume that connections from unknown addresses belong to hosts that have too few connections.
 	unassigned := 0
 	for host, n := range connected {
 		missing[host] -= n

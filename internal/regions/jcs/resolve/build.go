@@ -20,11 +20,12 @@ type keyEvidence struct {
 	example string // a non-String key that Java nodes have sent, or ""
 
 	inCluster   bool // the Java nodes are Open-Xchange processes
-	openXchange bool // the region belongs to Open-Xchange, and layout describes its keys
-	// unknown is set for a region in an Open-Xchange cluster that is not listed, and for which no
-	// Java node has sent a key. Its layout is a guess.
+	openXchange bool // the region's keys are Open-Xchange keys, as described by e.layout
+	// unknown is set if the key format in e.layout is only a guess. The cluster runs Open-Xchange,
+	// but the region is not in openxchange.Regions, and no Java node has sent one of its keys.
 	unknown bool
-	// layout comes from openxchange.Regions, and was not guessed from traffic
+	// listed is set if e.layout comes from the table openxchange.Regions, and was not guessed from
+	// traffic.
 	listed  bool
 	layout  openxchange.Region
 	forms   []openxchange.Form // versions of the key class seen in any region
@@ -60,8 +61,8 @@ func (r *Region) gatherEvidence() (e keyEvidence) {
 var allForms = slices.Concat(openxchange.Families...)
 
 // localCandidates returns the Open-Xchange keys that the operator's text may stand for on this
-// node. It does not contact Java nodes, so a form that no node has sent is included only if this
-// node holds the key.
+// node. It builds a key for each version of the key class that Java nodes have used. Keys of other
+// versions are included only if this node holds them.
 func (r *Region) localCandidates(typed string) []string {
 	if !openxchange.MayBeKey(typed) {
 		return nil
@@ -79,8 +80,9 @@ func (e *keyEvidence) mayUseKeyClass(typed string) bool {
 	return e.openXchange || e.unknown || (e.inCluster && openxchange.IsExact(typed))
 }
 
-// addJavaCandidates adds to res what must be removed on Java nodes in addition to the operator's
-// text itself. If the removal cannot match there, or may not, it says why in res.Unmatched.
+// addJavaCandidates adds to res the keys and groups that must be removed on Java nodes, in addition
+// to the operator's text itself. If the removal may match nothing on those nodes, it says why in
+// res.Unmatched.
 func (r *Region) addJavaCandidates(ctx context.Context, typed string, res *cache.Resolution) {
 	e := r.gatherEvidence()
 	keys, groups, err := r.buildKeys(ctx, &e, typed)
@@ -109,8 +111,8 @@ func (r *Region) addJavaCandidates(ctx context.Context, typed string, res *cache
 
 const spellOut = "If you know the key, spell it out as '[CONTEXT,ID,...]' or '42 (Integer)'; lateral clear removes all keys"
 
-// buildKeys builds the Java key objects and the groups that a removal of the operator's text stands
-// for, and probes the Java nodes if the form of the key class is still unknown. It returns no keys
+// buildKeys builds the Java key objects and the groups to remove for the operator's text. If the
+// version of Open-Xchange's key class is still unknown, it asks the Java nodes. It returns no keys
 // and no error if the region seems to use plain Strings.
 func (r *Region) buildKeys(ctx context.Context, e *keyEvidence, typed string) (keys, groups []string, err error) {
 	if !e.mayUseKeyClass(typed) {
@@ -136,7 +138,7 @@ func (r *Region) buildKeys(ctx context.Context, e *keyEvidence, typed string) (k
 	return invalidated.Encode(e.forms), groups, nil
 }
 
-// probe asks the Java nodes which forms of the key class they can read.
+// probe asks the Java nodes which versions of Open-Xchange's key class they can deserialize.
 func (r *Region) probe(ctx context.Context) ([]openxchange.Form, error) {
 	if connected, _ := r.receivers(); connected == 0 {
 		return nil, errors.New("no Java node is connected, so the version of Open-Xchange's key class is unknown")

@@ -33,12 +33,13 @@ type Java interface {
 // A Region holds what this node knows about the keys of one region.
 type Region struct {
 	Name        string
-	OpenXchange bool // the node runs with Open-Xchange's files
-	Database    bool // a database is not searched for key names, unless Java nodes share it
-	Java        []Java
-	Samples     func() []link.Sample // samples from all endpoints, since all regions share one key class
-	Do          cache.Do
-	Holds       func(key string) bool // checks memory and disk, without counting as an access
+	OpenXchange bool // this node is configured from Open-Xchange's files
+	// the region is a database, which is searched for key names only if Java nodes share it
+	Database bool
+	Java     []Java
+	Samples  func() []link.Sample // samples from all endpoints, since all regions share one key class
+	Do       cache.Do
+	Holds    func(key string) bool // checks memory and disk, without counting as an access
 }
 
 // Resolve returns the keys that c should be applied to, given that c.Key was typed by an operator.
@@ -56,8 +57,8 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 	if c.Op == cache.Put || c.Op == cache.PutIfAbsent {
 		return res, nil
 	}
-	// If the text is itself the key to use, other candidates matter only when Java nodes have to be
-	// invalidated.
+	// The text itself is the key to use if this is an update, or if this node holds that key. Other
+	// candidates then matter only if Java nodes must be told to remove them.
 	stores, holdsText := c.Op == cache.Update, r.Holds(c.Key)
 	invalidatesJava := hasJava && (stores || c.Op == cache.Remove)
 	if (stores || holdsText) && !invalidatesJava {
@@ -81,7 +82,9 @@ func (r *Region) Resolve(ctx context.Context, c cache.Command) (res cache.Resolu
 	switch {
 	case stores || holdsText:
 		res.Keys = append(res.Keys, objects...)
-	case hasJava && c.Token.IsZero(): // a get with a token would wait in vain for a key that was not written
+	// With Java nodes, try the object keys first. A get with a token is excluded, because it would
+	// wait in vain for a key that was not written.
+	case hasJava && c.Token.IsZero():
 		res.Keys = r.heldFirst(append(objects, c.Key))
 	default:
 		res.Keys = r.heldFirst(append(res.Keys, objects...))
@@ -122,9 +125,9 @@ var boxedName = regexp.MustCompile(` \((Byte|Character|Double|Float|Integer|Long
 // rarely has: a package, a built-in type, or fields.
 var likelyName = regexp.MustCompile(`java:([^:{[]+\.[^:{[]+[{[]|(String|Object|Class|byte|char|double|float|int|long|short|boolean)[{[]|[^:{[]+[{[].*[=(#])`)
 
-// listedAs returns the key whose Redis name is text, if that is a different key. Otherwise it reads
-// text as GROUP/KEY, and returns the matching group members that this node holds or has recently
-// seen.
+// listedAs returns the keys that a listing would show as the given text. If the text is the name
+// under which Redis clients see a different key, it returns that key. Otherwise it reads the text
+// as GROUP/KEY, and returns the matching group members that this node holds or has recently seen.
 func (r *Region) listedAs(text string) (keys []string) {
 	if key := jcs.NamedKey(text); key != text {
 		return []string{key}
@@ -141,8 +144,8 @@ func (r *Region) listedAs(text string) (keys []string) {
 	return slices.DeleteFunc(keys, func(key string) bool { return !r.Holds(key) && !slices.Contains(recent, key) })
 }
 
-// objectKeysNamed returns the non-String keys that listings show as text. isName reports whether
-// text looks like the name of such a key, even if no key was found.
+// objectKeysNamed returns the Java object keys whose display name is the given text, such as "42
+// (Integer)". isName reports whether the text looks like such a name, even if no key was found.
 func (r *Region) objectKeysNamed(ctx context.Context, text string, hasJava bool) (keys []string, isName bool, err error) {
 	// The name of a boxed primitive, such as "42 (Integer)", can be parsed directly. Limit the
 	// length, because KeysOfText copies the text once per slash.

@@ -19,7 +19,7 @@ import (
 	"lateral/javaser"
 )
 
-// A Form is one version of the key class.
+// A Form is one version of Open-Xchange's Java class for cache keys.
 type Form struct {
 	class string
 	ids   string // JVM signature of the field that holds the IDs
@@ -39,10 +39,12 @@ var arrayClasses = map[string]*javaser.Class{
 	stringArray: {Name: "[Ljava.lang.String;", UID: -5921575005990323385, Flags: javaser.Serializable},
 }
 
-// Families lists the known forms, grouped into families, in the order in which to probe for them.
-// Java skips serialized fields that its class does not have. So a node that can read the first form
-// of a family can read all of them, and may use any of them itself. The first two families can be
-// told apart because Java cannot store a Serializable[] in a String[] field.
+// Families lists the known versions of the key class. Each inner list holds versions that a test
+// request cannot tell apart, because Java skips serialized fields that its class does not have. A
+// node that can read the first version of a list may use any version of that list.
+//
+// The lists are in the order in which to test them. The first two can be told apart because Java
+// cannot store a Serializable[] in a String[] field.
 var Families = [][]Form{
 	{{usualClass, objectArray}, {usualClass, oneObject}},
 	{{usualClass, stringArray}},
@@ -124,12 +126,13 @@ func (f Form) hash(context int32, ids []javaser.Value) (hash int32, ok bool) {
 // the form.
 func (f Form) Probe() string { return f.keys(-1, []string{"lateral"})[0] }
 
-// maxMixedIDs is the number of IDs up to which all combinations of their types are built. Each ID
-// can double the number of keys.
+// maxMixedIDs bounds the IDs of a key for which every combination of Java types is tried. An ID
+// such as "3" may be an Integer or a String, so each ID can double the number of keys.
 const maxMixedIDs = 4
 
-// combinations returns the lists of Java values that the IDs may stand for. For many IDs there are
-// just two lists: one with every possible Integer or Boolean, and one of Strings.
+// combinations returns the lists of Java values that the IDs may stand for, since an ID such as "3"
+// may be an Integer or a String. Above maxMixedIDs it returns just two lists: one that uses Integer
+// or Boolean wherever possible, and one of Strings.
 func (f Form) combinations(ids []string) [][]javaser.Value {
 	if len(ids) > maxMixedIDs {
 		var boxed, texts []javaser.Value

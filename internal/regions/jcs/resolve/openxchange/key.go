@@ -17,8 +17,9 @@ const maxText = 1 << 10
 type Key struct {
 	context int32
 	ids     []string
-	integer bool // the key is the Integer context, and not an object of the key class
-	exact   bool // it was typed in brackets
+	// the key is just the context number as a java.lang.Integer, and not an object of the key class
+	integer bool
+	exact   bool // the key was typed in brackets, so no variants of it are tried
 	grouped bool
 	group   string
 }
@@ -72,8 +73,8 @@ func (k Key) inGroup(group string) Key {
 // contextGroup returns the name of the group in which Open-Xchange keeps the entries of k's context.
 func (k Key) contextGroup() string { return strconv.Itoa(int(k.context)) }
 
-// parse reads text typed by an operator as a key of the region. ok is false unless the text follows
-// r.Usage, has further IDs, or is in brackets.
+// parse reads text typed by an operator as a key of the region. ok is true if the text is in
+// brackets, or has the form in r.Usage, possibly with further IDs.
 func (r Region) parse(typed string) (k Key, ok bool) {
 	k, ok = parseKey(typed)
 	switch {
@@ -131,7 +132,8 @@ func (r Region) Invalidation(typed string) (keys Keys, groups []string) {
 // Keys is a list of keys.
 type Keys []Key
 
-// UseKeyClass reports whether the encoding of any key depends on the Form.
+// UseKeyClass reports whether any of the keys is an object of Open-Xchange's key class, as opposed
+// to an Integer.
 func (keys Keys) UseKeyClass() bool {
 	return slices.ContainsFunc(keys, func(k Key) bool { return !k.integer })
 }
