@@ -249,8 +249,7 @@ func (w tierWork) endReturning(ctx context.Context) error {
 	// Compare each database with its replicas, since a replica may hold a key that the tier has
 	// lost.
 	for _, m := range databases {
-		// A replica that differs gets a full sync. If this comparison fails, the periodic one
-		// catches up.
+		// A replica that differs gets a full sync. The same comparison also runs periodically.
 		w.replicator.Comparisons.Compare(w.t.Process.Life, m.Keys.Name)
 	}
 	return nil

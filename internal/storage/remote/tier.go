@@ -120,7 +120,8 @@ func (t *Tier) tombstoneTTL() time.Duration {
 
 func (t *Tier) key(key string) string { return t.hash + ":" + key }
 
-// ErrDown is wrapped by the errors of Fetch and Flush while the server does not answer.
+// ErrDown is wrapped by the errors of requests, such as Tier.Fetch, while the server does not
+// answer.
 var ErrDown = errors.New("the remote tier does not answer")
 
 // Fetch looks up a key in the write queue, and then on the server. It waits for Config.Timeout at

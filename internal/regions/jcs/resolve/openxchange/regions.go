@@ -59,7 +59,8 @@ var Regions = map[string]Region{
 	"CapabilitiesContext": {Usage: "CONTEXT", integers: true},
 }
 
-// inContextGroup returns k as a member of the group of its context, where later versions keep it.
+// inContextGroup returns k as a member of the cache group named after its context number, which is
+// where later Open-Xchange versions store the entry.
 func inContextGroup(k Key) []Key {
 	if k.grouped {
 		return nil
@@ -67,8 +68,8 @@ func inContextGroup(k Key) []Key {
 	return []Key{k.inGroup(k.contextGroup())}
 }
 
-// withContextAsGroup returns the key of a global folder in later versions, which use the context as
-// the group, and 1 in place of the context.
+// withContextAsGroup returns the key that later Open-Xchange versions use for a global folder. They
+// use the context number as the cache group, and put 1 in the key's context field.
 func withContextAsGroup(k Key) []Key {
 	if k.grouped {
 		return nil
@@ -78,11 +79,12 @@ func withContextAsGroup(k Key) []Key {
 	return []Key{k}
 }
 
-// inRealTree returns the key of the same folder in tree 0, from which the other trees are derived.
+// inRealTree returns the key of the same folder in Open-Xchange's folder tree 0, from which its
+// other folder trees are derived.
 func inRealTree(k Key) []Key { return []Key{k.withIDs(slices.Concat([]string{"0"}, k.ids[1:])...)} }
 
-// withoutServer returns the key of a context's database assignment in later versions, which leave
-// out the ID of the server. An ID that is not a number is the name of a schema.
+// withoutServer returns the key that later Open-Xchange versions use for a context's database
+// assignment, which leaves out the server ID. An ID that is not a number is the name of a schema.
 func withoutServer(k Key) []Key {
 	if len(k.ids) != 1 {
 		return nil
@@ -93,8 +95,8 @@ func withoutServer(k Key) []Key {
 	return []Key{k.withIDs()}
 }
 
-// withoutExtendedPermissions returns the key of a user's second configuration, which is cached
-// without the extended permissions.
+// withoutExtendedPermissions returns the key of a user's configuration without the extended
+// permissions, which Open-Xchange caches as a second entry.
 func withoutExtendedPermissions(k Key) []Key {
 	if len(k.ids) != 1 {
 		return nil
