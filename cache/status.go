@@ -40,6 +40,9 @@ type Status struct {
 type ClientAccess struct {
 	Password bool     `json:"password,omitempty"`  // Redis clients must log in
 	OpenHTTP []string `json:"open_http,omitempty"` // the addresses of --http, if the HTTP API requires no token
+	// FailoverObstacle says why Sentinel or Cluster clients on other hosts cannot use this host. It is
+	// "" if they can, or if the service offers neither protocol.
+	FailoverObstacle string `json:"failover_obstacle,omitempty"`
 }
 
 // EndpointStatus describes one endpoint of a node. An endpoint is what a lateral auxiliary in the

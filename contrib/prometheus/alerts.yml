@@ -135,6 +135,14 @@ groups:
           summary: "The exact region {{ $labels.region }} of {{ $labels.instance }} lacks {{ $value }} voters"
           description: "It works, but another failure may stop it. Start the host again, or remove it with lateral forget."
 
+      - alert: LateralFailoverUnreachable
+        expr: lateral_health_problems{code="failover-unreachable"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: No client failover"
+          description: "lateral status has the details. Why it matters: Sentinel and Cluster clients lose Redis while their own host is down. What to do: on that host, add --bind 0.0.0.0 or LATERAL_BIND=0.0.0.0 and restart it; the cluster also needs a password: lateral config set requirepass -."
+
       - alert: LateralFoundersMissing
         expr: lateral_health_problems{code="founders-missing"} > 0
         for: 10m

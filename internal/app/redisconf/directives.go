@@ -20,7 +20,7 @@ import (
 var (
 	// singleValued lists the directives that take one value, where that value decides whether the
 	// line is accepted, refused or reported as having no effect.
-	singleValued = strings.Fields(`appenddirname appendfilename cluster-enabled dbfilename daemonize enable-debug-command
+	singleValued = strings.Fields(`appenddirname appendfilename dbfilename daemonize enable-debug-command
 		enable-module-command enable-protected-configs include sanitize-dump-payload
 		tls-auth-clients-user tls-auto-reload-interval tls-ciphers tls-ciphersuites tls-client-cert-file tls-client-key-file
 		tls-client-key-file-pass tls-cluster tls-dh-params-file tls-key-file-pass tls-prefer-server-ciphers tls-replication
@@ -85,7 +85,7 @@ func ignoredPrefixOf(name string) string {
 
 // choices holds the allowed values of the singleValued directives that are enumerations.
 var choices = map[string]string{
-	"sanitize-dump-payload": "yes no clients", "cluster-enabled": "yes no", "daemonize": "yes no",
+	"sanitize-dump-payload": "yes no clients", "daemonize": "yes no",
 	"enable-debug-command": "yes no local", "enable-module-command": "yes no local", "enable-protected-configs": "yes no local",
 	"tls-cluster": "yes no", "tls-replication": "yes no", "tls-session-caching": "yes no",
 }
@@ -153,7 +153,7 @@ func (r *reader) applyNonSetting(l Line) (err error) {
 	case "loadmodule":
 		return errorWithRemedy("modules are not supported", "remove it; the error of each such command says what takes its place")
 	case "sentinel":
-		return errorWithRemedy("there is no Sentinel, since every host takes writes", "run lateral on each host, and add hosts with lateral invite")
+		return errorWithRemedy("Lateral needs no sentinel.conf, since the hosts fail over by themselves", "remove it; sentinel-port 26379 serves Sentinel clients")
 	case "enable-debug-command", "enable-module-command", "enable-protected-configs", "daemonize":
 		if value != "no" {
 			return errUnused

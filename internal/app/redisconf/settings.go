@@ -207,16 +207,12 @@ func (r *reader) finish() {
 	r.reportUnused()
 }
 
-// refuseRoles rejects the directives that ask for a different kind of server: a replica, a Redis
-// Cluster node, or a daemon.
+// refuseRoles rejects the directives that ask for a different kind of server: a replica or a
+// daemon.
 func (r *reader) refuseRoles() {
 	if r.Has("replicaof") && !r.is("replicaof", "no") {
 		r.fail(r.last["replicaof"], &console.Problem{Saw: "there are no replicas", Why: "every host takes writes, and holds all data",
 			Do: "add a host with lateral invite and lateral join; copy and follow a Redis with lateral import redis://HOST:PORT"})
-	}
-	if r.is("cluster-enabled", "yes") {
-		r.fail(r.last["cluster-enabled"], errorWithRemedy("this is no Redis Cluster: every host answers for every key",
-			"remove it, add hosts with lateral invite, and connect without cluster mode"))
 	}
 	// Refuse daemonize only as a flag, because a script that passes it would wait forever for the
 	// command to return. In a file it is reported as having no effect.

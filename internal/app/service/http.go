@@ -48,7 +48,7 @@ func (v *service) closeHTTP() {
 // access reports which credentials the service's client ports require.
 func (v *service) access() (a cache.ClientAccess) {
 	if server := v.resp.Load(); server != nil {
-		a.Password = server.HasPassword()
+		a.Password, a.FailoverObstacle = server.HasPassword(), v.failoverObstacle()
 	}
 	if v.http.auth == nil {
 		for _, ln := range v.http.lns {

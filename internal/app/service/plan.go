@@ -78,6 +78,10 @@ func (o *Options) Resolve() (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	err = o.checkClientFailover()
+	if err != nil {
+		return nil, err
+	}
 	// Read the ccf files, and check them against the flags.
 	p.Files, err = o.files()
 	if err != nil {

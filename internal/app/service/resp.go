@@ -26,6 +26,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/setting"
+	"lateral/internal/redis/topology"
 )
 
 // stopGrace is how long clients get at shutdown to finish a request. It is meant for clients that
@@ -66,10 +67,15 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	v.warnSmallRegions(v.databases.Mapped)
 	var api *resp.Server
 	names, err := v.listenRESP()
+	var failover *clientFailover
 	if err == nil {
-		api, err = v.openRESP(names)
+		failover, err = v.openClientFailover()
+	}
+	if err == nil {
+		api, err = v.openRESP(names, v.clusterDirectory(failover))
 	}
 	if err != nil {
+		failover.close()
 		v.sockets.release()
 		e.close()
 		cancel()
@@ -88,7 +94,7 @@ func (v *service) serveRESP(ctx context.Context) (*respServer, error) {
 	// Make the client listeners wait until Redis's data files are imported. The private socket must
 	// not wait, because the import connects through it.
 	v.holdForRedisData(ctx, g, lns[:len(e.lns)])
-	g.Go(func() error { return api.Run(ctx, lns...) })
+	g.Go(func() error { return failover.runAround(ctx, func() error { return api.Run(ctx, lns...) }) })
 	go func() {
 		defer close(c.done)
 		if err := g.Wait(); err != nil {
@@ -153,7 +159,7 @@ func (o *Options) listenAt(a address) (net.Listener, error) {
 	return ln, nil
 }
 
-func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
+func (v *service) openRESP(listeners map[string]string, cluster *topology.Directory) (*resp.Server, error) {
 	notify, err := v.notifications()
 	if err != nil {
 		return nil, err
@@ -166,7 +172,7 @@ func (v *service) openRESP(listeners map[string]string) (*resp.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Logins = v.logins()
+	c.Logins, c.Cluster = v.logins(), cluster
 	c.Notify = notify
 	if !c.Shared.IsPersisted() {
 		c.Notified = v.saveNotifications

@@ -49,7 +49,8 @@ type State struct {
 	Syncs    bool      `json:"syncs,omitempty"`    // it acknowledges only what it has synced to disk
 	AsksSync syncPoint `json:"asks_sync,omitzero"` // the log index that it last asked all hosts to sync
 
-	Tier Tier `json:"tier,omitzero"`
+	Tier    Tier    `json:"tier,omitzero"`
+	Contact Contact `json:"contact,omitzero"`
 
 	// The next two fields are zero except on the primary.
 	EpochNumber uint64 `json:"claim,omitempty"`  // the number of the epoch's first view

@@ -2,7 +2,11 @@
 
 package health
 
-import "time"
+import (
+	"time"
+
+	"lateral/cache"
+)
 
 // Codes of conditions that are based on the errors returned to Redis clients. Because they count
 // replies, they also catch causes that have no condition of their own.
@@ -26,6 +30,19 @@ var clientConditions = []*Condition{
 		Sentence: "{subject} has just refused commands with {value}",
 		Why:      "clients get errors for valid commands",
 		Remedy:   "the error that the application logs has the cause; this lists the limits:\n    lateral config show",
+	},
+	{
+		Code: "failover-unreachable", Level: Warning, Topic: TopicMesh, Headline: "No client failover", Delay: 15 * time.Minute,
+		Sentence: "clients cannot fail over to {node}, because {value}",
+		Why:      "Sentinel and Cluster clients lose Redis while their own host is down",
+		Remedy:   "on that host, add --bind 0.0.0.0 or LATERAL_BIND=0.0.0.0 and restart it; the cluster also needs a password:\n    lateral config set requirepass -",
+		Find: EachNode(func(n *cache.Status, report func(Problem)) {
+			// A single host has no other host whose clients could come.
+			hasPeers := n.Order != nil && len(n.Order.Hosts) > 1 && n.Order.Light == nil
+			if n.Access.FailoverObstacle != "" && hasPeers {
+				report(Problem{Value: n.Access.FailoverObstacle})
+			}
+		}),
 	},
 }
 

@@ -92,7 +92,7 @@ type verdict struct {
 // Check returns nil if the user may make the request, and a Denial otherwise. The request must have
 // a valid number of arguments.
 func (u *User) Check(cmd *command.Command, args [][]byte) *Denial {
-	if !u.Restricted || cmd.Has(command.NoAuth) {
+	if !u.Restricted || cmd.Has(command.NoAuth|command.NoACL) {
 		return nil
 	}
 	a, known := u.catalog.actionOf(cmd, args)

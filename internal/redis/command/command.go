@@ -123,6 +123,7 @@ const (
 	Configures // has subcommands that change settings or users
 	Connection // needs the client's connection, so it cannot be forwarded
 	Fast       // takes constant or logarithmic time; set by NewTable
+	NoACL      // every authenticated user may run it, and ACL rules do not know it
 )
 
 // Has reports whether the command has at least one of the given flags.

@@ -22,9 +22,9 @@ var Refusals = []Refusal{
 	{"function fcall fcall_ro",
 		"functions are not supported; send their Lua as a script, with EVAL or EVALSHA"},
 	{"cluster asking clusterscan restore-asking trimslots",
-		"this is no Redis Cluster; every host answers for every key: connect without cluster mode"},
+		"every host answers for every key: connect without cluster mode, or start the hosts with `--cluster-enabled yes`, which adds CLUSTER and ASKING"},
 	{"sentinel",
-		"there is no Sentinel, since every host takes writes: connect to the service on your host without sentinel mode"},
+		"this is the data port: connect without sentinel mode, or start the hosts with `--sentinel-port 26379` and connect there"},
 	{"replicaof slaveof",
 		"`lateral invite` adds a host; to copy the keys of a Redis, run `lateral import`, and to copy them out, `lateral backup`"},
 	// Keep this text short: a Redis replica reads 255 bytes of the error, and treats the rest as

@@ -5,6 +5,7 @@ package resp
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"lateral/cache"
 	"lateral/internal/redis/command"
@@ -15,12 +16,12 @@ import (
 )
 
 // newTable returns the full command table: the commands of package command, plus the commands that
-// need a connection.
-func newTable() *command.Table {
+// need a connection, plus the optional commands of that kind.
+func newTable(optional ...command.Command) *command.Table {
 	return command.NewTable(map[string][]command.Command{
 		command.GroupTransactions: transactionCommands(),
 		command.GroupPubSub:       pubsubCommands(),
-		command.GroupConnection:   append(connectionCommands(), diagnosisCommands()...),
+		command.GroupConnection:   slices.Concat(connectionCommands(), diagnosisCommands(), optional),
 		command.GroupBackup:       backupCommands(),
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"lateral/internal/db/replication"
 	"lateral/internal/db/shared"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/topology"
 	"lateral/internal/regions/exact"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
@@ -81,6 +82,9 @@ type Config struct {
 	// opened on first use.
 	OnDemand map[int]string
 	Exists   func(region string) bool
+
+	// Cluster provides the hosts for the CLUSTER command. It is nil without cluster-enabled.
+	Cluster *topology.Directory
 
 	Logins  Logins
 	Service string // the service's name, for INFO

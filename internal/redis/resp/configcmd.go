@@ -64,6 +64,10 @@ func (s *Server) reportedOptions() map[string]string {
 			all[row.Alias] = all[row.Name]
 		}
 	}
+	clusterEnabled := "no"
+	if s.config.Cluster != nil {
+		clusterEnabled = "yes"
+	}
 	memory, appendOnly := s.memoryStatus(), "no"
 	if s.nodeStatus().OnDisk() != nil {
 		appendOnly = "yes"
@@ -74,7 +78,7 @@ func (s *Server) reportedOptions() map[string]string {
 		"aclfile":            s.config.Logins.File,
 		"acllog-max-len":     strconv.FormatInt(s.users.denials.Limit.Load(), 10),
 		"appendonly":         appendOnly,
-		"cluster-enabled":    "no",
+		"cluster-enabled":    clusterEnabled,
 		"databases":          strconv.Itoa(s.countDatabases()),
 		"dbfilename":         dumpFile,
 		"dir":                s.config.SaveDir,

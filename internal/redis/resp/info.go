@@ -118,7 +118,14 @@ var infoSections = []infoSection{
 		}
 	}},
 	{"Latencystats", writeLatencyStats},
-	{"Cluster", func(s *Server, r *infoReport) { r.line("cluster_enabled", 0) }},
+	{"Cluster", func(s *Server, r *infoReport) {
+		// redis_mode stays standalone, so that clients which detect the mode keep all their databases.
+		enabled := 0
+		if s.config.Cluster != nil {
+			enabled = 1
+		}
+		r.line("cluster_enabled", enabled)
+	}},
 	{"Keyspace", func(s *Server, r *infoReport) {
 		s.eachUsedDatabase(func(d *keyspace.Database, keys int) {
 			// Add no other field: metrics exporters would ignore the line.

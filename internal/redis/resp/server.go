@@ -109,10 +109,14 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	var optional []command.Command
+	if c.Cluster != nil {
+		optional = clusterCommands()
+	}
 	s := &Server{
 		config:  c,
 		log:     c.Logger,
-		table:   newTable(),
+		table:   newTable(optional...),
 		loops:   eventloop.NewGroup(c.Logger),
 		started: time.Now(),
 		clients: map[uint64]*client{},

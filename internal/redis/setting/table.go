@@ -121,3 +121,19 @@ var (
 	TLSProtocols = add(Setting{Name: "tls-protocols", Type: text("VERSIONS"), Scope: Start,
 		Help: "TLSv1.3 refuses clients of TLS 1.2."})
 )
+
+// Failover of Sentinel and Cluster clients.
+var (
+	SentinelPort = add(Setting{Name: "sentinel-port", Type: port, Default: "0", Scope: Start,
+		Help: "Port for Sentinel clients, usually 26379, on the addresses of --bind; 0 is none."})
+	SentinelMasterName = add(Setting{Name: "sentinel-master-name", Type: masterNames, Default: "mymaster", Scope: Start,
+		Help: "Master names for clients that pick theirs from a list, such as redis-py. Other clients may use any name."})
+	ClusterEnabled = add(Setting{Name: "cluster-enabled", Type: yesOrNo, Default: "no", Scope: Start,
+		Help: "With yes, Cluster clients see the hosts as one shard."})
+	AnnounceIP = add(Setting{Name: "announce-ip", Alias: "cluster-announce-ip", Type: hostOrIP, Scope: Start,
+		Help: "IP address or DNS name at which Sentinel and Cluster clients reach this host; default that of --bind, or of its links."})
+	AnnouncePort = add(Setting{Name: "announce-port", Alias: "cluster-announce-port", Type: port, Default: "0", Scope: Start,
+		Help: "Port at which those clients reach --tls-port, or else --port, through NAT; 0 is the same port."})
+	AnnounceSentinelPort = add(Setting{Name: "announce-sentinel-port", Type: port, Default: "0", Scope: Start,
+		Help: "Port at which clients reach --sentinel-port through NAT; 0 is the same port."})
+)

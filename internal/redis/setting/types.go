@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -119,5 +121,29 @@ var (
 			return Value{}, err
 		}
 		return Value{Text: limits.String()}, nil
+	}}
+)
+
+var (
+	dnsName    = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,252}$`)
+	masterName = regexp.MustCompile(`^[!-~]{1,128}$`)
+
+	// hostOrIP accepts an address that clients can connect to, or "" for the default.
+	hostOrIP = Type{Placeholder: "HOST", Expected: "the IP address or DNS name of one host, without a port", Parse: func(text string) (Value, error) {
+		ip, err := netip.ParseAddr(text)
+		switch {
+		case err == nil && !ip.IsUnspecified() && ip.Zone() == "":
+			return Value{Text: ip.Unmap().String()}, nil
+		case text == "", err != nil && dnsName.MatchString(text):
+			return Value{Text: text}, nil
+		}
+		return Value{}, errors.New("argument must be an IP address or a DNS name")
+	}}
+	masterNames = Type{Placeholder: "NAME", Expected: "1 to 16 names of at most 128 ASCII characters", Several: true, Parse: func(text string) (Value, error) {
+		names := strings.Fields(text)
+		if len(names) == 0 || len(names) > 16 || slices.ContainsFunc(names, func(name string) bool { return !masterName.MatchString(name) }) {
+			return Value{}, errors.New("argument must be 1 to 16 names")
+		}
+		return Value{Text: strings.Join(names, " ")}, nil
 	}}
 )

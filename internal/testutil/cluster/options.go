@@ -45,6 +45,9 @@ type Options struct {
 	// Free sets Dedicated.Free, by host number.
 	Free map[int]func() int64
 
+	// ClientFailover gives each host --sentinel-port 26379 and --cluster-enabled yes.
+	ClientFailover bool
+
 	// File, if set, returns a host's cache.ccf, which replaces the regions that "lateral join"
 	// configures.
 	File func(host int) string
@@ -134,6 +137,10 @@ func (c *Cluster) serve(host int, plan databases.Plan) {
 	}
 	trusted, err := n.Edge.Listen("", TrustedPort)
 	c.check(err)
+	if c.ClientFailover {
+		c.serveWithDiscovery(n, config, public, resp.Trusted(trusted))
+		return
+	}
 	n.Serve(config, public, resp.Trusted(trusted))
 }
 

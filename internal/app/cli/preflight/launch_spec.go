@@ -112,7 +112,8 @@ func (f Finder) inspect(s launchSpec, v *Service) error {
 	if err != nil {
 		return err
 	}
-	v.Listeners = slices.Concat(listeners(Redis, o.Resp, s.origin), listeners(HTTP, o.HTTP, s.origin), listeners(Metrics, strings.Fields(o.Metrics), s.origin))
+	v.Listeners = slices.Concat(listeners(Redis, o.Resp, s.origin), listeners(Sentinel, o.SentinelAddresses(), s.origin),
+		listeners(HTTP, o.HTTP, s.origin), listeners(Metrics, strings.Fields(o.Metrics), s.origin))
 	for _, text := range plan.MapWarnings() {
 		v.Flags = append(v.Flags, ccf.Finding{File: s.origin, Severity: ccf.Warning, Saw: text,
 			Why: "the keys go to another region than on hosts with the right name", Do: "correct the name, or declare the region"})
@@ -139,9 +140,10 @@ func finding(at ccf.Pos, err error) ccf.Finding {
 
 // Values of Listener.API.
 const (
-	Redis   = "redis"
-	HTTP    = "http"
-	Metrics = "metrics"
+	Redis    = "redis"
+	HTTP     = "http"
+	Metrics  = "metrics"
+	Sentinel = "sentinel"
 )
 
 // A Listener is a socket for clients.

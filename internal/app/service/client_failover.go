@@ -1,0 +1,232 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package service
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"net"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+
+	"lateral/ccf"
+	"lateral/internal/app/node"
+	"lateral/internal/redis/script"
+	"lateral/internal/redis/sentinel"
+	"lateral/internal/redis/setting"
+	"lateral/internal/redis/topology"
+)
+
+// failoverDirective returns the setting that turns on discovery for Sentinel or Cluster clients, or
+// "" if both are off.
+func (o *Options) failoverDirective() string {
+	switch {
+	case o.redis.Get(setting.SentinelPort).Number != 0:
+		return setting.SentinelPort.Name
+	case o.redis.Get(setting.ClusterEnabled).Text == "yes":
+		return setting.ClusterEnabled.Name
+	}
+	return ""
+}
+
+// tcpAddresses returns the TCP addresses for Redis clients.
+func (o *Options) tcpAddresses() []address {
+	return slices.DeleteFunc(slices.Clone(o.respListeners().addresses), address.isSocket)
+}
+
+// listensBeyondLoopback reports whether other machines can connect to a port for Redis clients.
+func (o *Options) listensBeyondLoopback() bool {
+	return slices.ContainsFunc(o.tcpAddresses(), func(a address) bool { return !localOnly(a.target) })
+}
+
+// checkClientFailover refuses settings with which Sentinel or Cluster clients cannot work, and warns
+// if they cannot fail over to this host.
+func (o *Options) checkClientFailover() error {
+	directive := o.failoverDirective()
+	if directive == "" {
+		return nil
+	}
+	isSentinelPort := func(a address) bool {
+		_, port, _ := net.SplitHostPort(a.target)
+		return directive == setting.SentinelPort.Name && port == o.redis.Get(setting.SentinelPort).Text
+	}
+	switch tcp := o.tcpAddresses(); {
+	case len(tcp) == 0:
+		return o.directiveError(directive, "there is no TCP port for Redis clients", "clients would have no address to connect to", "set port or tls-port")
+	case slices.ContainsFunc(tcp, isSentinelPort):
+		return o.directiveError(directive, "Redis clients use the same port", "", "choose another port, usually 26379")
+	case !o.listensBeyondLoopback():
+		o.addFinding(ccf.Warning, directive, "the Redis port listens only on loopback, so clients on other hosts cannot fail over to this host",
+			"set a password with lateral config set requirepass -, and add --bind 0.0.0.0")
+	}
+	return nil
+}
+
+// SentinelAddresses returns where the Sentinel port listens, as HOST:PORT. It is valid after Resolve.
+func (o *Options) SentinelAddresses() []string { return targets(o.sentinelAddresses()) }
+
+// sentinelAddresses returns the Sentinel port on each address that has a port for Redis clients.
+func (o *Options) sentinelAddresses() (list []address) {
+	if o.redis == nil || o.redis.Get(setting.SentinelPort).Number == 0 {
+		return nil
+	}
+	var hosts []string
+	for _, a := range o.tcpAddresses() {
+		host, _, _ := net.SplitHostPort(a.target)
+		if host == "::" && o.isActivated(a.target) { // systemd's socket also accepts IPv4
+			host = ""
+		}
+		hosts = append(hosts, host)
+	}
+	// A wildcard covers the other addresses of its family, and binding those too would fail.
+	isCovered := func(host string) bool {
+		wildcard := "0.0.0.0"
+		if ip, err := netip.ParseAddr(host); err == nil && ip.Is6() {
+			wildcard = "::"
+		}
+		return host != "" && (slices.Contains(hosts, "") || (host != wildcard && slices.Contains(hosts, wildcard)))
+	}
+	for i, host := range hosts {
+		if !isCovered(host) && !slices.Contains(hosts[:i], host) {
+			list = append(list, address{origin: "--sentinel-port", target: net.JoinHostPort(host, o.redis.Get(setting.SentinelPort).Text), network: networkOf(host)})
+		}
+	}
+	return list
+}
+
+// failoverObstacle says why clients on other hosts cannot fail over to this host. It returns "" if
+// they can, or if neither Sentinel nor Cluster clients are served.
+func (v *service) failoverObstacle() string {
+	server := v.resp.Load()
+	switch o := v.options; {
+	case server == nil || o.failoverDirective() == "":
+		return ""
+	case !o.listensBeyondLoopback():
+		return "its Redis port listens only on loopback"
+	case !server.HasPassword() && !o.redis.Unprotected:
+		return "it has no password, and so refuses clients on other hosts"
+	}
+	return ""
+}
+
+// clientFailover serves discovery to Sentinel and Cluster clients.
+type clientFailover struct {
+	directory *topology.Directory
+	sentinel  *sentinel.Server // nil without sentinel-port
+	listeners []net.Listener   // of sentinel
+}
+
+// openClientFailover opens the Sentinel port. The listeners for Redis clients must be open. It returns
+// nil if neither Sentinel nor Cluster clients are served.
+func (v *service) openClientFailover() (*clientFailover, error) {
+	o := v.options
+	if o.failoverDirective() == "" {
+		return nil, nil
+	}
+	config := v.announcement()
+	f := &clientFailover{directory: topology.NewDirectory(config)}
+	for _, a := range o.sentinelAddresses() {
+		ln, err := net.Listen(a.network, a.target)
+		if err != nil {
+			f.close()
+			return nil, listenProblem(a, err, "Sentinel clients could not reach this service", "--sentinel-port")
+		}
+		v.log.Info("serving Sentinel clients", "addr", ln.Addr().String(), "tls", config.TLSPort != 0)
+		if config.TLSPort != 0 {
+			ln = tls.NewListener(ln, v.clientTLS)
+		}
+		f.listeners = append(f.listeners, ln)
+	}
+	if len(f.listeners) > 0 {
+		// Leave most file descriptors to the clients of the data port.
+		connections := min(sentinel.MaxConnections, (clientCeiling()+3)/4)
+		f.sentinel = sentinel.New(sentinel.Config{Directory: f.directory, MasterNames: strings.Fields(o.redis.Get(setting.SentinelMasterName).Text),
+			RedisVersion: script.RedisVersion, MaxConnections: connections, Logger: v.log})
+	}
+	return f, nil
+}
+
+// announcement describes this host's listeners for the other hosts and for clients.
+func (v *service) announcement() topology.Config {
+	o := v.options
+	c := topology.Config{
+		Replicator: node.OfNode(v.node).Replicator(), Cluster: o.redis.Get(setting.ClusterEnabled).Text == "yes",
+		Accepts:       func() bool { return !v.loadsRedisData.Load() },
+		AcceptsRemote: func() bool { return v.failoverObstacle() == "" },
+	}
+	// Announce the first address beyond loopback, or else the first address. It may have both a plain
+	// port and a TLS port.
+	var announced netip.Addr
+	external := o.listensBeyondLoopback()
+	for i, a := range v.clients.addresses {
+		at, err := netip.ParseAddrPort(v.clients.lns[i].Addr().String())
+		if err != nil || (external && localOnly(a.target)) {
+			continue
+		}
+		announced = cmp.Or(announced, at.Addr())
+		switch {
+		case at.Addr() != announced && !at.Addr().IsUnspecified():
+		case v.clients.encrypts(a):
+			c.TLSPort = cmp.Or(c.TLSPort, at.Port())
+		default:
+			c.Port = cmp.Or(c.Port, at.Port())
+		}
+	}
+	if !announced.IsUnspecified() {
+		c.Name = announced.String()
+	}
+
+	// Apply the overrides for a host behind NAT.
+	portOf := func(s *setting.Setting) uint16 { return uint16(o.redis.Get(s).Number) }
+	c.Name = cmp.Or(o.redis.Get(setting.AnnounceIP).Text, c.Name)
+	if c.TLSPort != 0 {
+		c.TLSPort = cmp.Or(portOf(setting.AnnouncePort), c.TLSPort)
+	} else {
+		c.Port = cmp.Or(portOf(setting.AnnouncePort), c.Port)
+	}
+	if port := portOf(setting.SentinelPort); port != 0 {
+		c.SentinelPort = cmp.Or(portOf(setting.AnnounceSentinelPort), port)
+	}
+	return c
+}
+
+// clusterDirectory returns the value of resp.Config.Cluster. f may be nil.
+func (v *service) clusterDirectory(f *clientFailover) *topology.Directory {
+	if v.options.redis.Get(setting.ClusterEnabled).Text != "yes" {
+		return nil
+	}
+	return f.directory
+}
+
+// runAround serves discovery while serveData runs, which must return soon after ctx is done. The
+// Sentinel port stays open until then, so that it can send this host's clients to another host.
+// f may be nil.
+func (f *clientFailover) runAround(ctx context.Context, serveData func() error) error {
+	if f == nil {
+		return serveData()
+	}
+	var running sync.WaitGroup
+	defer running.Wait()
+	sentinelCtx, stopSentinel := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopSentinel()
+	ctx, stopDirectory := context.WithCancel(ctx)
+	defer stopDirectory()
+	running.Go(func() { f.directory.Run(ctx) })
+	if f.sentinel != nil {
+		running.Go(func() { f.sentinel.Run(sentinelCtx, f.listeners...) })
+	}
+	return serveData()
+}
+
+// close closes the listeners if runAround is not going to be called. f may be nil.
+func (f *clientFailover) close() {
+	if f == nil {
+		return
+	}
+	for _, ln := range f.listeners {
+		ln.Close()
+	}
+}

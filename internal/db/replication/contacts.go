@@ -1,0 +1,69 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replication
+
+import (
+	"lateral/internal/db/replication/view"
+)
+
+// A Contact says where a host serves Redis clients. It travels in the host's heartbeats, so that
+// any host can direct a Sentinel or Cluster client to it. Replication itself does not use it. It is
+// zero on a host that offers neither protocol.
+type Contact struct {
+	Host   string `json:"host,omitempty"`    // the IP address or DNS name that clients should connect to
+	LinkIP string `json:"link_ip,omitempty"` // the host's own IP address on its links with other hosts
+
+	Port         uint16 `json:"port,omitempty"`
+	TLSPort      uint16 `json:"tls_port,omitempty"`
+	SentinelPort uint16 `json:"sentinel_port,omitempty"`
+	Cluster      bool   `json:"cluster,omitempty"` // the data ports answer CLUSTER
+
+	LocalOnly bool `json:"local_only,omitempty"` // clients on other machines cannot connect
+	Serves    bool `json:"serves,omitempty"`     // the host answers commands, locally or through the primary
+}
+
+// A HostContact is a host's last Contact, with what this host knows about the host's state.
+type HostContact struct {
+	Contact
+	ID       view.HostID
+	InSync   bool // the view lists the process as in sync
+	Responds bool // the process has a link to this host that is not silent
+	Light    bool
+	Witness  bool
+}
+
+// Contacts is what a host knows about where the cluster serves clients.
+type Contacts struct {
+	Self   HostContact
+	Others []HostContact // in no order; only processes that have announced a Contact and have not exited
+	// HasPrimary is true if this host holds a lease or follows an active primary. Otherwise its view
+	// may be outdated.
+	HasPrimary bool
+	LinkIPs    []string // this host's IP address on each of its links
+}
+
+// Announce sets the Contact that this host sends to the others.
+func (o *Replicator) Announce(c Contact) {
+	o.update(func() { o.state.Contact = c })
+}
+
+// Contacts returns the contacts of this host and of its peers.
+func (o *Replicator) Contacts() (all Contacts) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	leased, inForce := o.Reads.HasLease(), o.View()
+	all.HasPrimary = inForce != nil && !o.isRemoved() && (leased || o.MemberList.primaryActs())
+	all.Self = HostContact{Contact: o.state.Contact, ID: o.self, InSync: leased && inForce.IsInSync(o.config.Node), Responds: true,
+		Light: o.IsLight(), Witness: o.host.Witness}
+	for _, m := range o.MemberList.members {
+		if m.participates() {
+			all.LinkIPs = append(all.LinkIPs, m.localIP)
+		}
+		if m.state.Contact == (Contact{}) || m.peer.Ended() || o.MemberList.isOutsider(m) || inForce.HasRemoved(m.host) {
+			continue
+		}
+		all.Others = append(all.Others, HostContact{Contact: m.state.Contact, ID: m.host, InSync: inForce.IsInSync(m.process),
+			Responds: m.link != nil && m.link.Silence() < o.config.Silence, Light: m.state.Light, Witness: m.witness})
+	}
+	return all
+}

@@ -1,0 +1,174 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package clustermode answers the CLUSTER command. It presents the hosts as a Redis Cluster with one
+// shard: the host that package topology chooses for the client is the master of all slots, and the
+// other hosts that could serve the client are its replicas. Clients remember the replicas, and ask
+// them for the new master after a failure.
+//
+// Every host accepts every key, so no command is ever answered with MOVED, ASK or CROSSSLOT.
+package clustermode
+
+import (
+	"fmt"
+	"strings"
+
+	"lateral/internal/db/backing/masters"
+	"lateral/internal/redis/topology"
+	"lateral/internal/redis/wire"
+)
+
+// ErrDown is the reply while no host can be offered. Clients then ask another node.
+const ErrDown = wire.Error("CLUSTERDOWN this host knows no host that serves; ask another host")
+
+const (
+	lastSlot = masters.Slots - 1
+	// shardID identifies the only shard.
+	shardID = "0000000000000000000000000000000000000001"
+)
+
+// Reply writes the reply to a CLUSTER request, which must have a subcommand. If it returns an error,
+// it has written nothing.
+func Reply(w *wire.Writer, hosts topology.Map, c topology.Client, args [][]byte) error {
+	c.Protocol = topology.Cluster
+	s := shard{nodes: hosts.Rank(c), self: hosts.Self(), client: c}
+	is := func(name string, arguments int) bool { return wire.IsWord(args[1], name) && len(args) == 2+arguments }
+	switch {
+	case is("info", 0):
+		w.Verbatim(s.info())
+	case is("myid", 0):
+		w.Bulk(s.self.ID)
+	case is("myshardid", 0):
+		w.Bulk(shardID)
+	case is("keyslot", 1):
+		w.Int(int64(masters.Slot(string(args[2]))))
+	case is("slots", 0):
+		return s.ifUp(w, s.writeSlots)
+	case is("shards", 0):
+		return s.ifUp(w, s.writeShards)
+	case is("nodes", 0):
+		return s.ifUp(w, s.writeNodes)
+	case is("replicas", 1), is("slaves", 1):
+		return s.writeReplicas(w, string(args[2]))
+	default:
+		return wire.Error(fmt.Sprintf("ERR unknown subcommand or wrong number of arguments for '%.64s'; Lateral has one shard, "+
+			"and answers CLUSTER INFO, SLOTS, SHARDS, NODES, REPLICAS, MYID, MYSHARDID and KEYSLOT", args[1]))
+	}
+	return nil
+}
+
+// A shard is the cluster as one client sees it.
+type shard struct {
+	nodes  []topology.Host // the master, followed by its replicas; empty if the cluster is down
+	self   topology.Host
+	client topology.Client
+}
+
+func (s shard) ifUp(w *wire.Writer, write func(*wire.Writer)) error {
+	if len(s.nodes) == 0 {
+		return ErrDown
+	}
+	write(w)
+	return nil
+}
+
+func (s shard) info() string {
+	state, served := "ok", masters.Slots
+	if len(s.nodes) == 0 {
+		state, served = "fail", 0
+	}
+	return fmt.Sprintf("cluster_state:%s\r\ncluster_slots_assigned:%d\r\ncluster_slots_ok:%d\r\ncluster_slots_pfail:0\r\ncluster_slots_fail:%d\r\n"+
+		"cluster_known_nodes:%d\r\ncluster_size:1\r\ncluster_current_epoch:1\r\ncluster_my_epoch:1\r\n",
+		state, masters.Slots, served, masters.Slots-served, max(len(s.nodes), 1))
+}
+
+func (s shard) writeSlots(w *wire.Writer) {
+	w.Array(1)
+	w.Array(2 + len(s.nodes))
+	w.Int(0)
+	w.Int(lastSlot)
+	for _, h := range s.nodes {
+		addr := h.DataAddress(s.client)
+		w.Array(4)
+		w.Bulk(addr.Host)
+		w.Int(int64(addr.Port))
+		w.Bulk(h.ID)
+		w.Map(0) // further endpoints
+	}
+}
+
+func (s shard) writeShards(w *wire.Writer) {
+	portField := "port"
+	if s.client.TLS {
+		portField = "tls-port"
+	}
+	w.Array(1)
+	w.Map(2)
+	w.Bulk("slots")
+	w.Array(2)
+	w.Int(0)
+	w.Int(lastSlot)
+	w.Bulk("nodes")
+	w.Array(len(s.nodes))
+	for i, h := range s.nodes {
+		addr, role := h.DataAddress(s.client), "replica"
+		if i == 0 {
+			role = "master"
+		}
+		w.Map(7)
+		for _, field := range [][2]string{{"id", h.ID}, {"ip", addr.Host}, {"endpoint", addr.Host}, {"role", role}, {"health", "online"}} {
+			w.Bulk(field[0])
+			w.Bulk(field[1])
+		}
+		w.Bulk(portField)
+		w.Int(int64(addr.Port))
+		w.Bulk("replication-offset")
+		w.Int(replicationOffset)
+	}
+}
+
+// replicationOffset is reported for every node. Clients take a replica at offset 0 to be loading.
+const replicationOffset = 1
+
+func (s shard) writeNodes(w *wire.Writer) {
+	var text strings.Builder
+	listsSelf := false
+	for i, h := range s.nodes {
+		text.WriteString(s.nodeLine(i) + "\n")
+		listsSelf = listsSelf || h.Self
+	}
+	// Lettuce and Redisson need a line for the node that answers. If this host cannot serve the
+	// client, list it without an address.
+	if !listsSelf {
+		fmt.Fprintf(&text, "%s :0@0 myself,slave,noaddr %s 0 0 1 connected\n", s.self.ID, s.nodes[0].ID)
+	}
+	w.Verbatim(text.String())
+}
+
+// nodeLine returns the line of CLUSTER NODES for s.nodes[i]. As in Redis, an IPv6 address has no
+// brackets. The port of the cluster bus is 0, because there is none.
+func (s shard) nodeLine(i int) string {
+	h := s.nodes[i]
+	flags, master, slots := "slave", s.nodes[0].ID, ""
+	if i == 0 {
+		flags, master, slots = "master", "-", fmt.Sprint(" 0-", lastSlot)
+	}
+	if h.Self {
+		flags = "myself," + flags
+	}
+	addr := h.DataAddress(s.client)
+	return fmt.Sprintf("%s %s:%d@0 %s %s 0 0 1 connected%s", h.ID, addr.Host, addr.Port, flags, master, slots)
+}
+
+func (s shard) writeReplicas(w *wire.Writer, masterID string) error {
+	switch {
+	case len(s.nodes) == 0:
+		return ErrDown
+	case masterID != s.nodes[0].ID:
+		return wire.Error("ERR The specified node is not a master")
+	}
+	w.Array(len(s.nodes) - 1)
+	for i := 1; i < len(s.nodes); i++ {
+		w.Bulk(s.nodeLine(i))
+	}
+	return nil
+}

@@ -1,0 +1,254 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"lateral/internal/cluster/invitation"
+	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/respconn"
+)
+
+// outsiders are machines with clients but without a node.
+var outsiders = []int{101, 102, 103, 104, 105, 106, 107, 108, 109, 110, 111, 112}
+
+// runWithDiscovery runs a test once the hosts have exchanged their addresses.
+func runWithDiscovery(t *testing.T, o cluster.Options, test func(c *cluster.Cluster)) {
+	o.ClientFailover = true
+	cluster.Run(t, o, func(c *cluster.Cluster) {
+		time.Sleep(time.Second)
+		test(c)
+	})
+}
+
+// offeredTo returns the host that the host asked offers to a client on the machine from, or 0 for
+// none. It requires Sentinel and Cluster discovery to give the same answer.
+func offeredTo(c *cluster.Cluster, from, asked int) int {
+	c.T.Helper()
+	sentinel, data := c.ClientFrom(from, asked, cluster.SentinelPort), c.ClientFrom(from, asked, cluster.RedisPort)
+	defer sentinel.Close()
+	defer data.Close()
+	master, slots := sentinel.Do("SENTINEL", "get-master-addr-by-name", "shop"), data.Do("CLUSTER", "SLOTS")
+	if strings.HasPrefix(master, "-IDONTKNOW") && strings.HasPrefix(slots, "-CLUSTERDOWN") {
+		return 0
+	}
+	for _, host := range cluster.UpTo(9) {
+		ip := cluster.Addr(host)
+		if master == fmt.Sprintf("[%s 6379]", ip) && strings.HasPrefix(slots, fmt.Sprintf("[[#0 #16383 [%s #6379 ", ip)) {
+			return host
+		}
+	}
+	c.T.Fatalf("h%d answers a client on h%d with %s as a Sentinel, and %s as a Cluster", asked, from, master, slots)
+	return 0
+}
+
+// agreedHost returns the host that all the hosts asked offer to a client on the machine from.
+func agreedHost(c *cluster.Cluster, from int, asked ...int) int {
+	c.T.Helper()
+	first := offeredTo(c, from, asked[0])
+	for _, host := range asked[1:] {
+		if other := offeredTo(c, from, host); other != first {
+			c.T.Fatalf("a client on h%d gets h%d from h%d, but h%d from h%d", from, first, asked[0], other, host)
+		}
+	}
+	return first
+}
+
+func expectOffer(c *cluster.Cluster, want, from int, asked ...int) {
+	c.T.Helper()
+	if got := agreedHost(c, from, asked...); got != want {
+		c.T.Fatalf("a client on h%d gets h%d, want h%d", from, got, want)
+	}
+}
+
+// expectNeverOffered checks that the outsiders are served, but none of them by a certain host.
+func expectNeverOffered(c *cluster.Cluster, host int, asked ...int) {
+	c.T.Helper()
+	for _, from := range outsiders {
+		if got := agreedHost(c, from, asked...); got == host || got == 0 {
+			c.T.Fatalf("a client on h%d gets h%d", from, got)
+		}
+	}
+}
+
+func subscribeToSwitches(c *cluster.Cluster, from, to int) *respconn.Conn {
+	conn := c.ClientFrom(from, to, cluster.SentinelPort)
+	conn.Expect("[subscribe +switch-master #1]", "SUBSCRIBE", "+switch-master")
+	return conn
+}
+
+func expectSwitch(c *cluster.Cluster, subscriber *respconn.Conn, from, to int, within time.Duration) {
+	c.T.Helper()
+	subscriber.SetReadDeadline(time.Now().Add(within))
+	want := fmt.Sprintf("[message +switch-master mymaster %s 6379 %s 6379]", cluster.Addr(from), cluster.Addr(to))
+	if got := subscriber.Receive(); got != want {
+		c.T.Fatalf("got %s, want %s", got, want)
+	}
+}
+
+func expectNoSwitch(c *cluster.Cluster, subscriber *respconn.Conn) {
+	c.T.Helper()
+	subscriber.SetDeadline(time.Now().Add(time.Minute))
+	subscriber.Expect("[pong quiet]", "PING", "quiet")
+}
+
+func TestClientsGetTheirOwnHost(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		for _, host := range c.Running() {
+			expectOffer(c, host, host, 1, 2, 3)
+		}
+		used := map[int]bool{}
+		for _, from := range outsiders {
+			used[agreedHost(c, from, 1, 2, 3)] = true
+		}
+		if used[0] || len(used) < 2 {
+			t.Errorf("clients on other machines get the hosts %v", used)
+		}
+	})
+}
+
+func TestClientsFailOverAndReturn(t *testing.T) {
+	for _, stop := range []string{"kill", "stop"} {
+		for lost := 1; lost <= 2; lost++ {
+			t.Run(fmt.Sprint(stop, " h", lost), func(t *testing.T) {
+				runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+					other := 3 - lost
+					moved, unmoved := subscribeToSwitches(c, lost, other), subscribeToSwitches(c, other, other)
+					c.Client(lost).Expect("#1", "INCR", "n")
+					if stop == "kill" {
+						c.Kill(lost)
+					} else {
+						c.Stop(lost)
+					}
+					expectSwitch(c, moved, lost, other, time.Second)
+					c.ClientFrom(lost, other, cluster.RedisPort).Expect("#2", "INCR", "n")
+					expectOffer(c, other, lost, other)
+
+					// New connections return at once, and subscribers once the host is stable.
+					c.Boot(lost)
+					time.Sleep(time.Second)
+					expectOffer(c, lost, lost, 1, 2)
+					expectNoSwitch(c, moved)
+					expectSwitch(c, moved, other, lost, 3*time.Second)
+					expectNoSwitch(c, unmoved)
+				})
+			})
+		}
+	}
+}
+
+func TestUnresponsiveHostsAreNotOffered(t *testing.T) {
+	faults := map[string]func(c *cluster.Cluster, host int){
+		"paused":      func(c *cluster.Cluster, host int) { c.Throttle(host, time.Nanosecond, 20*time.Second) },
+		"partitioned": (*cluster.Cluster).Isolate,
+	}
+	for name, fault := range faults {
+		for role, lost := range map[string]int{"primary": 1, "replica": 3} {
+			t.Run(name+" "+role, func(t *testing.T) {
+				runWithDiscovery(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+					fault(c, lost)
+					time.Sleep(3 * time.Second)
+					expectNeverOffered(c, lost, 2, 4-lost)
+					expectOffer(c, 0, lost, lost)
+					time.Sleep(3 * time.Second)
+					if got := c.ClientFrom(lost, lost, cluster.SentinelPort).Do("HELLO", "3"); !strings.HasPrefix(got, "-LOADING") {
+						t.Errorf("the handshake with a Sentinel that has no answer: %s", got)
+					}
+
+					c.Throttle(lost, 0, 0)
+					c.Heal()
+					time.Sleep(2 * time.Minute) // a host that was slow is on probation
+					expectOffer(c, lost, lost, 1, 2, 3)
+				})
+			})
+		}
+	}
+}
+
+func TestHostsAgreeDespiteABrokenLink(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		before := map[int]int{}
+		for _, from := range outsiders {
+			before[from] = agreedHost(c, from, 1, 2, 3)
+		}
+		c.Partition(2, 3)
+		time.Sleep(20 * time.Second)
+		for _, from := range outsiders {
+			expectOffer(c, before[from], from, 1, 2, 3)
+		}
+	})
+}
+
+func TestHostWithoutPrimaryOffersNothing(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
+		c.PowerFail(1, 2, 3)
+		c.Start(2)
+		time.Sleep(5 * time.Second)
+		c.ClientFrom(2, 2, cluster.SentinelPort).Expect("[]", "SENTINEL", "masters")
+		expectOffer(c, 0, 2, 2)
+		c.Boot(1, 3)
+		c.AwaitPrimary()
+		time.Sleep(time.Second)
+		expectOffer(c, 2, 2, 1, 2, 3)
+	})
+}
+
+func TestWitnessIsNeverOffered(t *testing.T) {
+	file := func(host int) string { return fmt.Sprintf("%sWitness=%v\n", invitation.Regions, host == 3) }
+	runWithDiscovery(t, cluster.Options{Hosts: 3, File: file}, func(c *cluster.Cluster) {
+		expectNeverOffered(c, 3, 1, 2, 3)
+		if got := agreedHost(c, 3, 1, 2, 3); got != 1 && got != 2 {
+			t.Errorf("a client on the witness gets h%d", got)
+		}
+		if nodes := c.Client(3).Do("CLUSTER", "NODES"); strings.Contains(nodes, cluster.Addr(3).String()) {
+			t.Errorf("CLUSTER NODES has the address of the witness:\n%s", nodes)
+		}
+		subscriber := subscribeToSwitches(c, 1, 3)
+		c.Kill(1)
+		expectSwitch(c, subscriber, 1, 2, time.Second)
+	})
+}
+
+func TestLightHostIsOfferedToItsOwnClients(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
+		expectOffer(c, 3, 3, 1, 2, 3)
+		expectNeverOffered(c, 3, 1, 2, 3)
+		c.Kill(3)
+		time.Sleep(time.Second)
+		if got := agreedHost(c, 3, 1, 2); got != 1 && got != 2 {
+			t.Errorf("a client of the dead light host gets h%d", got)
+		}
+	})
+}
+
+func TestHostWithoutDiscoveryIsNotOffered(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+		c.ClientFailover = false
+		c.Restart(2)
+		time.Sleep(time.Second)
+		expectOffer(c, 1, 2, 1)
+		c.Client(2).Expect("-ERR This instance has cluster support disabled", "CLUSTER", "SLOTS")
+	})
+}
+
+func TestClusterModeKeepsOrdinaryClientsWorking(t *testing.T) {
+	runWithDiscovery(t, cluster.Options{}, func(c *cluster.Cluster) {
+		client := c.Client(2)
+		client.Run("SELECT 3", "MSET a 1 b 2", "ASKING", "ACL SETUSER app on >secret ~* +get")
+		client.Expect("[cluster-enabled yes]", "CONFIG", "GET", "cluster-enabled")
+		if info := client.Do("INFO", "cluster"); !strings.Contains(info, "cluster_enabled:1") {
+			t.Errorf("INFO cluster: %s", info)
+		}
+		client.Run("AUTH app secret")
+		client.Expect("#12182", "CLUSTER", "KEYSLOT", "foo")
+
+		c.Client(1).Run("CONFIG SET requirepass secret")
+		if got := c.Client(2).Do("CLUSTER", "SLOTS"); !strings.HasPrefix(got, "-NOAUTH") {
+			t.Errorf("CLUSTER SLOTS without a login: %s", got)
+		}
+	})
+}

@@ -1,0 +1,175 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package topology
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"lateral/internal/base/sleep"
+	"lateral/internal/db/replication"
+)
+
+const (
+	// pollInterval is how often a Directory looks for changes when no client asks.
+	pollInterval = 100 * time.Millisecond
+	// maxMapAge is how long a Map is reused. Making one takes the lock of replication, so a flood of
+	// queries must not make more of them.
+	maxMapAge = 20 * time.Millisecond
+)
+
+// Config describes how this host serves clients.
+type Config struct {
+	// Replicator is nil if the node has no replicated databases. It then offers only itself.
+	Replicator *replication.Replicator
+
+	// Name is the address to announce. If it is "", the host announces the address of its links.
+	Name                        string
+	Port, TLSPort, SentinelPort uint16
+	Cluster                     bool
+
+	// Accepts reports whether the data ports currently accept clients, and AcceptsRemote whether that
+	// includes clients on other machines. Neither may block.
+	Accepts, AcceptsRemote func() bool
+}
+
+// A Directory announces this host to the others, and keeps the Map of all hosts. It is safe for
+// concurrent use.
+type Directory struct {
+	config Config
+
+	mu        sync.Mutex
+	current   Map
+	madeAt    time.Time
+	changed   chan struct{} // closed and replaced when current changes
+	announced replication.Contact
+	stopped   bool
+}
+
+// NewDirectory returns a Directory. The caller must call Run.
+func NewDirectory(c Config) *Directory { return &Directory{config: c, changed: make(chan struct{})} }
+
+// Run keeps the announcement and the Map up to date until ctx is done. It then tells the other hosts
+// to stop sending clients here.
+func (d *Directory) Run(ctx context.Context) {
+	d.Map()
+	sleep.Every(ctx, pollInterval, func() { d.Map() })
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.stopped = true
+	d.refresh()
+}
+
+// Map returns the hosts, and a channel that is closed when they change. The caller must not modify
+// the Map.
+func (d *Directory) Map() (Map, <-chan struct{}) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if time.Since(d.madeAt) >= maxMapAge {
+		d.refresh()
+	}
+	return d.current, d.changed
+}
+
+// refresh announces this host's state if it has changed, and makes a new Map. The caller holds d.mu.
+func (d *Directory) refresh() {
+	contacts := replication.Contacts{Self: replication.HostContact{InSync: true, Responds: true}, HasPrimary: true}
+	r := d.config.Replicator
+	if r != nil {
+		contacts = r.Contacts()
+	}
+	own := d.ownContact(contacts)
+	if r != nil && own != d.announced {
+		r.Announce(own)
+	}
+	d.announced, contacts.Self.Contact = own, own
+
+	next := mapOf(contacts)
+	if !slices.Equal(next, d.current) {
+		close(d.changed)
+		d.current, d.changed = next, make(chan struct{})
+	}
+	d.madeAt = time.Now()
+}
+
+// ownContact returns what this host should announce now.
+func (d *Directory) ownContact(known replication.Contacts) replication.Contact {
+	c := d.config
+	own := replication.Contact{LinkIP: chooseLinkIP(d.announced.LinkIP, known.LinkIPs), Port: c.Port, TLSPort: c.TLSPort,
+		SentinelPort: c.SentinelPort, Cluster: c.Cluster, LocalOnly: !c.AcceptsRemote()}
+	own.Host = cmp.Or(c.Name, own.LinkIP)
+	if own.LocalOnly && !isLoopback(own.Host) {
+		own.Host = loopback
+	}
+	// Withdraw the ports while they accept no clients. Serves would not be enough, because the others
+	// go by the view for an in-sync host.
+	if d.stopped || !c.Accepts() {
+		own.Port, own.TLSPort = 0, 0
+	}
+	own.Serves = known.HasPrimary
+	return own
+}
+
+// chooseLinkIP picks one of the addresses that this host has on its links. It keeps the last choice
+// for as long as possible, because clients reconnect when the address changes.
+func chooseLinkIP(last string, linkIPs []string) string {
+	if external := slices.DeleteFunc(slices.Clone(linkIPs), isLoopback); len(external) > 0 {
+		linkIPs = external
+	}
+	if len(linkIPs) == 0 || slices.Contains(linkIPs, last) {
+		return last
+	}
+	return slices.Min(linkIPs)
+}
+
+func isLoopback(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return err == nil && ip.IsLoopback()
+}
+
+// mapOf derives the Map from what replication knows.
+func mapOf(known replication.Contacts) Map {
+	self := hostOf(known.Self, known.HasPrimary)
+	self.Self = true
+	m := Map{self}
+	for _, other := range known.Others {
+		// A host announces no name until it has noticed its first link.
+		if other.Host != "" && other.ID != known.Self.ID && (other.InSync || other.Responds) {
+			m = append(m, hostOf(other, known.HasPrimary))
+		}
+	}
+	// For a moment after a restart, a host may be known with two processes. Keep the better one.
+	slices.SortFunc(m, func(a, b Host) int { return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(b.Service, a.Service)) })
+	return slices.CompactFunc(m, func(a, b Host) bool { return a.ID == b.ID })
+}
+
+func hostOf(c replication.HostContact, hasPrimary bool) Host {
+	id := sha256.Sum256(fmt.Append(nil, uint64(c.ID)))
+	linkIP, _ := netip.ParseAddr(c.LinkIP)
+	return Host{ID: hex.EncodeToString(id[:20]), Name: c.Host, LinkIP: linkIP.Unmap().WithZone(""), Port: c.Port, TLSPort: c.TLSPort,
+		SentinelPort: c.SentinelPort, Cluster: c.Cluster, Service: serviceOf(c, hasPrimary), Private: c.Light || c.LocalOnly, Responds: c.Responds}
+}
+
+func serviceOf(c replication.HostContact, hasPrimary bool) Service {
+	switch {
+	// Without a primary, this host may be the one that is partitioned, and cannot vouch for any host.
+	case !hasPrimary, c.Witness:
+		return None
+	// The view alone decides about an in-sync host, even if this host's own link to it is down.
+	// Otherwise two hosts with a broken link between them would give different answers.
+	case c.InSync:
+		return Local
+	case !c.Responds, !c.Serves:
+		return None
+	case c.Light:
+		return Local
+	}
+	return Relaying
+}

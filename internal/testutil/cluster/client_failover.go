@@ -1,0 +1,50 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cluster
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"lateral/internal/redis/resp"
+	"lateral/internal/redis/sentinel"
+	"lateral/internal/redis/topology"
+	"lateral/internal/testutil/respconn"
+)
+
+// SentinelPort is where each host serves Sentinel clients, with Options.ClientFailover.
+const SentinelPort = 26379
+
+// serveWithDiscovery serves Redis clients on the listeners, with Sentinel and Cluster discovery.
+func (c *Cluster) serveWithDiscovery(n *Node, config resp.Config, listeners ...net.Listener) {
+	always := func() bool { return true }
+	config.Cluster = topology.NewDirectory(topology.Config{Replicator: config.Replicator, Port: RedisPort, SentinelPort: SentinelPort,
+		Cluster: true, Accepts: always, AcceptsRemote: always})
+	ln, err := n.Edge.Listen("", SentinelPort)
+	c.check(err)
+	n.Serve(config, listeners...)
+	server := sentinel.New(sentinel.Config{Directory: config.Cluster, MasterNames: []string{"mymaster"}, Logger: n.logger})
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { config.Cluster.Run(ctx) })
+	running.Go(func() { server.Run(ctx, ln) })
+	stopData := n.StopServer
+	n.StopServer = func() {
+		cancel()
+		stopData()
+		running.Wait()
+	}
+}
+
+// ClientFrom returns a new client on the machine from, connected to a port of the host to. The
+// machine need not run a node. The client has a deadline in ten minutes.
+func (c *Cluster) ClientFrom(from, to int, port uint16) *respconn.Conn {
+	c.T.Helper()
+	conn, err := c.Net.Host(Addr(from)).Dial(context.Background(), netip.AddrPortFrom(Addr(to), port).String())
+	c.check(err)
+	conn.SetDeadline(time.Now().Add(10 * time.Minute))
+	return respconn.New(c.T, conn)
+}
