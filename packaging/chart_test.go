@@ -334,6 +334,8 @@ func (in *installation) checkOptions(witness *statefulPod) {
 	p := in.served[0]
 	in.expect(p, "maxmemory-policy\nallkeys-lru", "config", "get", "maxmemory-policy")
 	in.expect(p, "timeout\n300", "config", "get", "timeout")
+	in.expect(p, "cluster-enabled\nyes", "config", "get", "cluster-enabled")
+	awaitReply(in.t, p.host, p.host.Addr.String()+"\n6379", "-h", witness.host.Addr.String(), "-p", "26379", "sentinel", "get-master-addr-by-name", "shop")
 	metrics := in.client.Run("curl", "-fsS", "--noproxy", "*", "http://"+p.host.Addr.String()+":8080/metrics")
 	if !strings.Contains(metrics, "\nlateral_mesh_complete 1") {
 		in.t.Errorf("metrics: %.300s", metrics)

@@ -56,6 +56,16 @@ service:
   port: 6379
   annotations: {}
 
+# For applications that are set up for Redis Sentinel or Redis Cluster. They are sent to the addresses
+# of the pods, so they must run in the same Kubernetes cluster.
+sentinel:
+  # Adds port 26379 to the Service.
+  enabled: false
+  # Only redis-py needs its master name here. Other clients may use any name.
+  masterName: mymaster
+cluster:
+  enabled: false
+
 # Each pod's port "http" serves /metrics. It needs no token, and shows no key.
 # If LATERAL_HTTP in extraEnv names that port, the HTTP API gets it instead.
 metrics:
@@ -70,7 +80,7 @@ metrics:
 # "lateral-light: NAME", where NAME is that of the Service.
 networkPolicy:
   enabled: false
-  # The "from" of the rule for the Redis and metrics ports. Empty admits everyone.
+  # The "from" of the rule for the Redis, Sentinel and metrics ports. Empty admits everyone.
   clients: []
 
 # The pods, and the witness, are spread evenly over the values of this label of nodes.

@@ -5,6 +5,8 @@ witness: {enabled: true}
 password: correct horse
 config: [maxmemory-policy allkeys-lru, timeout 300]
 extraEnv: [{name: LATERAL_LOG, value: json}]
+sentinel: {enabled: true, masterName: shop}
+cluster: {enabled: true}
 metrics: {enabled: true}
 networkPolicy:
   enabled: true

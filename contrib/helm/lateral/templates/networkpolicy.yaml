@@ -19,6 +19,9 @@ spec:
             matchLabels: {lateral-light: {{ include "lateral.name" . | quote }}}
     - ports:
         - {port: 6379}
+        {{- if (.Values.sentinel).enabled }}
+        - {port: 26379}
+        {{- end }}
         {{- if .Values.metrics.enabled }}
         - {port: {{ .Values.metrics.port }}}
         {{- end }}

@@ -14,6 +14,9 @@ spec:
     app.kubernetes.io/component: data
   ports:
     - {name: redis, port: {{ .Values.service.port }}, targetPort: redis}
+    {{- if (.Values.sentinel).enabled }}
+    - {name: sentinel, port: 26379, targetPort: sentinel}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service

@@ -80,6 +80,13 @@ spec:
             {{- else if not (include "lateral.portIsTaken" $) }}
             - {name: LATERAL_METRICS, value: ":{{ $values.metrics.port }}"}
             {{- end }}
+            {{- if ($values.sentinel).enabled }}
+            - {name: LATERAL_SENTINEL_PORT, value: "26379"}
+            - {name: LATERAL_SENTINEL_MASTER_NAME, value: {{ $values.sentinel.masterName | default "mymaster" | quote }}}
+            {{- end }}
+            {{- if ($values.cluster).enabled }}
+            - {name: LATERAL_CLUSTER_ENABLED, value: "yes"}
+            {{- end }}
             {{- if eq .component "witness" }}
             - {name: LATERAL_WITNESS, value: "true"}
             {{- end }}
@@ -91,6 +98,9 @@ spec:
             {{- end }}
           ports:
             - {name: redis, containerPort: 6379}
+            {{- if ($values.sentinel).enabled }}
+            - {name: sentinel, containerPort: 26379}
+            {{- end }}
             - {name: peers, containerPort: 7462}
             - {name: http, containerPort: {{ $values.metrics.port }}}
           {{- if eq .component "data" }}
