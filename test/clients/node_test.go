@@ -26,7 +26,7 @@ func needNode(t *testing.T) (dir string) {
 	t.Helper()
 	tool(t, "node", "apt-get install nodejs npm")
 	npm := tool(t, "npm", "apt-get install nodejs npm")
-	files := []string{source(t, "node/package.json"), source(t, "node/app.js"), source(t, "node/client.js")}
+	files := []string{source(t, "node/package.json"), source(t, "node/app.js"), source(t, "node/client.js"), source(t, "node/failover.js")}
 	sessions := snippet(t, "sessions.js")
 	node.do(t, func() error {
 		node.dir = filepath.Join(filepath.Dir(binary), "node")

@@ -1,5 +1,5 @@
 <!-- SPDX-License-Identifier: Apache-2.0 -->
-<!-- What test/clients/java needs, by profile: jedis, lettuce, spring (with Lettuce, too). Exact versions, so that results name them. -->
+<!-- What test/clients/java needs, by profile: jedis, lettuce, spring (with Lettuce, too), failover. Exact versions, so that results name them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>lateral</groupId>
@@ -24,6 +24,14 @@
       <dependencies>
         <dependency><groupId>org.springframework.session</groupId><artifactId>spring-session-data-redis</artifactId><version>3.5.7</version></dependency>
         <dependency><groupId>io.lettuce</groupId><artifactId>lettuce-core</artifactId><version>7.7.0.RELEASE</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>failover</id>
+      <dependencies>
+        <dependency><groupId>redis.clients</groupId><artifactId>jedis</artifactId><version>8.0.2</version></dependency>
+        <dependency><groupId>io.lettuce</groupId><artifactId>lettuce-core</artifactId><version>7.7.0.RELEASE</version></dependency>
+        <dependency><groupId>org.redisson</groupId><artifactId>redisson</artifactId><version>4.8.0</version></dependency>
       </dependencies>
     </profile>
   </profiles>

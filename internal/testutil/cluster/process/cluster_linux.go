@@ -19,6 +19,7 @@ type Options struct {
 	Program     string // the path of the lateral binary; "" uses program.Build
 	Hosts       int    // the number of hosts; 0 means 2
 	NoMulticast bool
+	Flags, Env  []string // of lateral run, on every host
 	// Clocks enables Host.SetClock. It requires the default Program, and slows the service down.
 	Clocks bool
 
@@ -93,7 +94,7 @@ func (c *Cluster) Others(h *Host) []*Host {
 }
 
 func (c *Cluster) wrapHost(machine *lab.Host) *Host {
-	h := &Host{Host: machine, T: c.T, Program: c.options.Program, service: "lateral"}
+	h := &Host{Host: machine, T: c.T, Program: c.options.Program, Flags: slices.Clone(c.options.Flags), Env: slices.Clone(c.options.Env), service: "lateral"}
 	if c.options.Clocks {
 		h.SetClock(0)
 		h.Env = append(h.Env, program.ClockFile+"="+h.Path("clock"))

@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci && linux
+
+package clients
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"lateral/internal/testutil/cluster/process"
+	"lateral/internal/testutil/lab"
+)
+
+// TestDiscoveryWithTLSAndNAT checks the addresses that clients are told when the hosts have both a plain
+// and a TLS port, and when one of them announces another address than its own.
+func TestDiscoveryWithTLSAndNAT(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	cli, openssl := tool(t, "redis-cli", "apt-get install redis-tools"), tool(t, "openssl", "apt-get install openssl")
+	dir := t.TempDir()
+	cert, key := filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+	c := process.New(t, process.Options{Program: binary, Flags: []string{"--requirepass", failoverPassword, "--sentinel-port", viaSentinel,
+		"--cluster-enabled", "yes", "--tls-port", "6380", "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no"}})
+	asked, behindNAT := c.Hosts[0], c.Hosts[1]
+	asked.Run(openssl, "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=lateral", "-keyout", key, "-out", cert)
+	behindNAT.Flags = append(behindNAT.Flags, "--announce-ip", "web2.example", "--announce-port", "16380", "--announce-sentinel-port", "36379")
+	invitation := asked.Invite()
+	asked.Boot()
+	behindNAT.Type(invitation)
+	behindNAT.Boot()
+
+	const secure, login = "--tls --insecure ", "--no-auth-warning -a " + failoverPassword + " "
+	expect := func(from *process.Host, request, want string) {
+		t.Helper()
+		eventually(t, func() error {
+			out, _ := from.Command(cli, strings.Fields("-h "+asked.Addr.String()+" "+request)...).CombinedOutput()
+			if got := strings.Join(strings.Fields(string(out)), " "); !strings.Contains(got, want) {
+				return fmt.Errorf("%s: got %q, want %q", request, got, want)
+			}
+			return nil
+		})
+	}
+	expect(asked, secure+"-p 26379 sentinel get-master-addr-by-name shop", asked.Addr.String()+" 6380")
+	expect(behindNAT, secure+"-p 26379 sentinel get-master-addr-by-name shop", "web2.example 16380")
+	expect(asked, secure+"-p 26379 sentinel sentinels shop", "ip web2.example port 36379")
+	expect(asked, "-p 26379 ping", "Error")
+	expect(behindNAT, secure+login+"-p 6380 cluster slots", "0 16383 web2.example 16380")
+	expect(behindNAT, login+"cluster slots", "0 16383 web2.example 6379")
+
+	// A host that listens only on loopback is of no use to the clients of other hosts.
+	asked.AwaitHealthy()
+	behindNAT.Flags = []string{"--requirepass", failoverPassword, "--bind", "127.0.0.1", "--sentinel-port", viaSentinel}
+	behindNAT.Restart()
+	asked.AwaitOutput("status", 1, "its Redis port listens only on loopback")
+}
