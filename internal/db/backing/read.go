@@ -6,9 +6,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"lateral/cache"
+	"lateral/internal/base/sleep"
 	"lateral/internal/db/backing/masters"
+	"lateral/internal/storage/remote"
 	"lateral/internal/storage/store"
 )
 
@@ -179,7 +182,7 @@ func (d *Database) Scan(ctx context.Context, cursor uint64, n int) (keys []strin
 		return nil, 0, err
 	}
 	var page []string
-	err = d.repeatAfterFailover(func() (err error) {
+	err = d.retryListing(ctx, func() (err error) {
 		page, next, err = d.tier.Client().Scan(ctx, d.nameOf("")+":", cursor, n)
 		return err
 	})
@@ -199,7 +202,7 @@ func (d *Database) Scan(ctx context.Context, cursor uint64, n int) (keys []strin
 
 // Count returns how many live keys match. It lists every key of the database in the tier.
 func (d *Database) Count(ctx context.Context, match func(key string) bool) (n int, err error) {
-	err = d.repeatAfterFailover(func() error {
+	err = d.retryListing(ctx, func() error {
 		n = 0
 		return d.eachHead(ctx, false, func(h *Head) {
 			if match(h.Key) {
@@ -210,13 +213,19 @@ func (d *Database) Count(ctx context.Context, match func(key string) bool) (n in
 	return n, err
 }
 
-// repeatAfterFailover runs a listing, and repeats it if it failed while the set of masters changed.
-// Such a failure is expected, because the connections to a former master are closed.
-func (d *Database) repeatAfterFailover(list func() error) error {
-	for {
-		before := d.tier.Client().Layout()
+// retryListing runs a listing, and repeats it if it failed while the set of masters changed, which
+// closes the connections to a former master. It also retries after any other broken connection, for
+// at most Config.Timeout. Each attempt starts from the beginning, because a master that has
+// restarted no longer knows its cursors.
+func (d *Database) retryListing(ctx context.Context, list func() error) error {
+	for began := time.Now(); ; sleep.For(ctx, masters.RetryDelay(began)) {
+		client := d.tier.Client()
+		before := client.Layout()
 		err := list()
-		if err == nil || slices.Equal(before.Masters, d.tier.Client().Layout().Masters) {
+		replaced := !slices.Equal(before.Masters, d.tier.Client().Layout().Masters)
+		overdue := time.Since(began) >= client.Timeout || client.Failure().Exceeds(client.Timeout)
+		mayRecover := errors.Is(err, remote.ErrDown) && !overdue && !client.IsClosed() // turning the tier off closes it
+		if err == nil || ctx.Err() != nil || !(replaced || mayRecover) {
 			return err
 		}
 	}

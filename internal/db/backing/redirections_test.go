@@ -46,3 +46,17 @@ func TestLastingRedirectionIsAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestListingOutlastsABrokenConnection(t *testing.T) {
+	runOnCluster(t, func(r rig) {
+		key := r.keysAt(0, 1)[0]
+		r.Client(2).Expect("OK", "SET", key, "v")
+		r.leaveToValkey(key)
+		for request, want := range map[string]string{"DBSIZE": "#1", "KEYS *": "[" + key + "]"} {
+			r.valkey.SetDown(0, true)
+			time.AfterFunc(100*time.Millisecond, func() { r.valkey.SetDown(0, false) })
+			r.Client(2).Expect(want, strings.Fields(request)...)
+			time.Sleep(5 * time.Second)
+		}
+	})
+}

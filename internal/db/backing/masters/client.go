@@ -122,6 +122,13 @@ func (c *Client) Close() {
 	c.tasks.Wait()
 }
 
+// IsClosed reports whether Close has been called, after which every request fails.
+func (c *Client) IsClosed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.connections == nil
+}
+
 // ping checks a master by reading a key, because a Cluster that is down still answers PING.
 func (c *Client) ping(ctx context.Context, addr string) {
 	conn, began := c.connectionTo(endpoint{addr, forReads}), time.Now()
