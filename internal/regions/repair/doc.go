@@ -84,7 +84,8 @@
 // receiver has no trace, the receiver must have removed it. Until both sides have completed a
 // round, the receiver answers with a tombstone in an elements frame. This is called a denial
 // (denial.go). For denials to be safe, a round must not end while a concurrent merge has hidden
-// elements from it (sync_repeat.go).
+// elements from it (sync_repeat.go). A key is not denied if its TTL may have been extended by a
+// change that the receiver has missed (received.go).
 //
 // After a restart, a node also waits for the other members that keep files (restart_wait.go).
 //

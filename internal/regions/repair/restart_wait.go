@@ -28,6 +28,9 @@ type StoredMember struct {
 	Node    string `json:"node"`              // ID of its last process; "" if it is known only from a peer's list
 	Until   int64  `json:"until,omitempty"`   // when the last link to it closed, in Unix ms; 0 while it is linked
 	Missing bool   `json:"missing,omitempty"` // this node serves without its data
+	// Received is the time (Unix ms) up to which this node has received the member's changes. It is 0
+	// while a link keeps this node up to date, and in the files of earlier releases. See received.go.
+	Received int64 `json:"received,omitempty"`
 }
 
 // Stored is the state of an endpoint that a node reads from its files at startup.
@@ -59,7 +62,8 @@ type restartWait struct {
 
 	mu      sync.Mutex // guards what follows
 	members map[string]*StoredMember
-	// by member name: when (Unix ms) the link to the member's previous process closed
+	// by member name: the time (Unix ms) up to which the changes of the member's earlier processes
+	// have been received
 	together map[string]int64
 	awaited  map[string]bool // names of the members still waited for; empty once the wait is over
 	// by member name: the ID of its last process with which this node has completed a round
@@ -159,16 +163,15 @@ func (u *restartWait) linked(l *link) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	h := &l.process
-	next := StoredMember{Name: l.memberName(), Node: h.Node.String()}
+	next := StoredMember{Name: l.memberName(), Node: h.Node.String(), Received: nothingReceived}
 	if was := u.members[next.Name]; was != nil {
 		next.Missing = was.Missing
-		_, seen := u.together[next.Name]
-		// If the member has restarted, remember until when its previous process was linked. Keep
-		// the older time if that process's link closed before a round completed, because not all of
-		// its data may have arrived.
-		merged := !seen || u.met[next.Name] == was.Node
-		if was.Node != next.Node && was.Node != "" && merged {
-			u.together[next.Name] = was.Until
+		// A link delivers nothing for certain until a round has completed, so carry the old time over.
+		if was.Node != "" {
+			next.Received = u.receivedFrom(was, l.rp.c.LinkTimeout)
+		}
+		if was.Node != next.Node {
+			u.together[next.Name] = next.Received
 		}
 	}
 	delete(u.members, next.Name)
@@ -179,12 +182,20 @@ func (u *restartWait) linked(l *link) {
 	}
 }
 
+// unlinked records when the link to a member has closed, and how far its changes have arrived.
 func (u *restartWait) unlinked(l *link) {
+	now := l.rp.c.Now().UnixMilli()
+	received := l.receivedUntil(now)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	member := u.members[l.memberName()]
-	if member != nil && member.Node == l.process.Node.String() {
-		member.Until = l.rp.c.Now().UnixMilli()
+	if member == nil || member.Node != l.process.Node.String() {
+		return
+	}
+	member.Until = now
+	// Without a complete round, older changes may be missing however far the log has been read.
+	if u.met[member.Name] == member.Node {
+		member.Received = max(member.Received, received)
 	}
 }
 
@@ -199,18 +210,11 @@ func (u *restartWait) merged(l *link) {
 	if member == nil {
 		return
 	}
-	u.met[name] = member.Node
+	u.met[name], member.Received = member.Node, 0
 	if member.Missing {
 		member.Missing = false
 		l.rp.c.Logger.Info("a host that was missing is back, and its data is merged", "node", name)
 	}
-}
-
-// lastTogether returns when (Unix ms) this node's link to an earlier process of the peer closed, or 0.
-func (u *restartWait) lastTogether(l *link) int64 {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.together[l.memberName()]
 }
 
 // Members returns the other nodes that keep files, sorted by name. Once this node has run for an

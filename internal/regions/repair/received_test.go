@@ -1,0 +1,53 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package repair
+
+import (
+	"testing"
+	"time"
+
+	"lateral/cache"
+	"lateral/internal/cluster/converge"
+	"lateral/internal/cluster/mesh"
+)
+
+// After a restart, a node must claim a peer's TTL changes only up to the time at which they are
+// known to have arrived.
+func TestLastTogetherAfterARestart(t *testing.T) {
+	const earlier, later = cache.NodeID(1), cache.NodeID(2) // two processes of the peer
+	const end = 100_000
+	peer := func(until, received int64) StoredMember {
+		return StoredMember{Name: "peer/s", Node: earlier.String(), Until: until, Received: received}
+	}
+	third := func(missing bool) StoredMember {
+		return StoredMember{Name: "third/s", Node: cache.NodeID(3).String(), Until: 50_000, Received: 49_000, Missing: missing}
+	}
+	for name, test := range map[string]struct {
+		members   []StoredMember
+		lastWrite int64 // the peer's newest write in the files
+		want      int64
+	}{
+		"link closed before a round":   {members: []StoredMember{peer(end, 70_000)}, want: 70_000},
+		"crash before a round":         {members: []StoredMember{peer(0, 70_000)}, lastWrite: 99_000, want: 70_000},
+		"crash with a silent peer":     {members: []StoredMember{peer(0, 0)}, lastWrite: 10_000, want: 90_000},
+		"crash with a busy peer":       {members: []StoredMember{peer(0, 0)}, lastWrite: 99_000, want: 99_000},
+		"files of an earlier release":  {members: []StoredMember{peer(80_000, 0)}, want: 70_000},
+		"known only from another list": {members: []StoredMember{{Name: "peer/s", Until: end}}, want: nothingReceived},
+		"third member awaited":         {members: []StoredMember{peer(end, end), third(false)}, want: 49_000},
+		"third member missing":         {members: []StoredMember{peer(end, end), third(true)}, want: 49_000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			rp := &Repairer{c: &mesh.Config{LinkTimeout: 5 * time.Second}}
+			var coverage converge.Coverage
+			coverage.Raise(earlier, cache.StampAt(test.lastWrite, 0).Time)
+			rp.Restore(Stored{End: time.UnixMilli(end), Members: test.members, Coverages: map[string]converge.Coverage{"r": coverage}})
+			l := &link{rp: rp}
+			l.process.Host, l.process.Service, l.process.Node = "peer", "s", later
+			l.process.Persists, l.process.Receive = true, true
+			rp.restartWait.linked(l)
+			if got := rp.restartWait.lastTogether(l); got != test.want {
+				t.Errorf("got %d, want %d", got, test.want)
+			}
+		})
+	}
+}
