@@ -44,7 +44,15 @@ func (l *link) denierFor(r mesh.Region) *denier {
 	merged := hasBothRounds(p.Member.State(), name)
 	p.mu.Unlock()
 	persistent, ok := r.(PersistentRegion)
-	if merged || theirs == nil || !ok {
+	if theirs == nil || !ok {
+		return nil
+	}
+	// A peer that evicts cannot tell a removed element from an evicted one, so it may accept the
+	// element back from a third node's files.
+	mayHaveTakenBack := latest.Evicted != 0 && latest.Restored
+	// That can happen whenever a third node returns, so a node with files keeps checking a small
+	// peer without files after their first rounds.
+	if merged && !(mayHaveTakenBack && latest.lossy && persistent.Persists()) {
 		return nil
 	}
 	// Removed elements can come back only from restored data, so skip the check if neither side has
@@ -54,12 +62,10 @@ func (l *link) denierFor(r mesh.Region) *denier {
 		return nil
 	}
 	d := &denier{l: l, region: persistent, own: l.rp.coveragesOf(r)[name]}
-	d.current = !latest.Exceeds(&d.own)
+	// A merged peer may be passing on a third node's TTL changes that its coverage does not show yet.
+	d.current = !merged && !latest.Exceeds(&d.own)
 	d.limitToRestored(theirs)
 	// Normally there is nothing to deny if the peer has received every write that this node has.
-	// But a peer that evicts cannot tell a removed element from an evicted one, and may have
-	// accepted it back from a third node's files.
-	mayHaveTakenBack := latest.Evicted != 0 && latest.Restored
 	if !d.own.Exceeds(&theirs.Coverage) && !lapsed && !mayHaveTakenBack {
 		return nil
 	}
