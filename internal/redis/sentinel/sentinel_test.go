@@ -259,6 +259,7 @@ func FuzzSession(f *testing.F) {
 		"*3\r\n$8\r\nSENTINEL\r\n$23\r\nget-master-addr-by-name\r\n$1\r\nx\r\n",
 		"PSUBSCRIBE * [-+]sdown \"\" [\r\nPING x\r\nPUNSUBSCRIBE\r\nCLIENT ID\r\n",
 		strings.Repeat("INFO\n", 500),
+		"UNSUBSCRIBE" + strings.Repeat(" x", 2000) + "\n",
 	} {
 		f.Add([]byte(input))
 	}
@@ -271,7 +272,7 @@ func FuzzSession(f *testing.F) {
 		s.run(ctx)
 		cancel()
 		s.notifying.Wait()
-		if conn.longestWrite > 16*maxRequestSize || s.subscriptions() > maxSubscriptions {
+		if conn.longestWrite > 4*maxRequestSize || s.subscriptions() > maxSubscriptions {
 			t.Fatalf("the session buffered %d bytes, and has %d subscriptions", conn.longestWrite, s.subscriptions())
 		}
 		s.announce(masterSwitch{failed: true}) // matches the patterns

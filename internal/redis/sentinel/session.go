@@ -106,6 +106,10 @@ func (s *session) execute(ctx context.Context, args [][]byte) error {
 		return nil
 	}
 	name, args := strings.ToLower(string(args[0])), args[1:]
+	// UNSUBSCRIBE confirms each argument, so its reply could be many times as long as the request.
+	if len(args) > maxSubscriptions {
+		return wrongArity(wire.Excerpt(name))
+	}
 	// These commands are also allowed in the subscriber mode of RESP2.
 	switch name {
 	case "ping":
