@@ -31,6 +31,9 @@ type site struct {
 
 	grow    func() (_ *process.Host, launch func(*process.Host)) // prepares a third host
 	hasCopy func(*process.Host) error
+
+	// clientsMove means that an application must be served by the other host while its own server is down.
+	clientsMove bool
 }
 
 type siteKind struct {
@@ -42,6 +45,7 @@ type siteKind struct {
 var sites = []siteKind{
 	{"two hosts", func(t *testing.T) *site { return startLateral(t, false) }, func(f fault) survivors { return f.pair }},
 	{"two and a witness", func(t *testing.T) *site { return startLateral(t, true) }, func(f fault) survivors { return f.witnessed }},
+	{"the same with Sentinel clients", startLateralAsSentinel, func(f fault) survivors { return f.witnessed }},
 	{"Sentinel, 30 s", func(t *testing.T) *site { return startSentinel(t, 30*time.Second) }, nil},
 	{"Sentinel, 5 s", func(t *testing.T) *site { return startSentinel(t, 5*time.Second) }, nil},
 }
@@ -52,6 +56,42 @@ func startLateral(t *testing.T, witness bool) *site {
 		c.AddWitness().Boot()
 	}
 	return lateralSite(c)
+}
+
+// startLateralAsSentinel starts two hosts and a witness, whose applications connect as Sentinel clients.
+// Like the Redis servers, the hosts have no password.
+func startLateralAsSentinel(t *testing.T) *site {
+	c := process.Start(t, process.Options{Flags: []string{"--protected-mode", "no", "--sentinel-port", sentinelPort}})
+	c.AddWitness().Boot()
+	s := lateralSite(c)
+	s.clientsMove = true
+	s.dial = func(_ context.Context, h *process.Host) (net.Conn, error) {
+		return dialOffered(h, append([]*process.Host{h}, c.Others(h)...))
+	}
+	return s
+}
+
+// dialOffered asks the Sentinel ports of the hosts in turn, and connects to the first master that one
+// of them offers. Each step may take dialTimeout.
+func dialOffered(from *process.Host, sentinels []*process.Host) (net.Conn, error) {
+	dial := func(addr string) (net.Conn, error) {
+		ctx, cancel := context.WithTimeout(from.T.Context(), dialTimeout)
+		defer cancel()
+		return dialFrom(ctx, from, addr)
+	}
+	for _, h := range sentinels {
+		conn, err := dial(net.JoinHostPort(h.Addr.String(), sentinelPort))
+		if err != nil {
+			continue
+		}
+		conn.SetDeadline(time.Now().Add(dialTimeout))
+		reply := respconn.New(from.T, conn).Try("SENTINEL get-master-addr-by-name main")
+		conn.Close()
+		if strings.HasPrefix(reply, "[") {
+			return dial(strings.Replace(strings.Trim(reply, "[]"), " ", ":", 1))
+		}
+	}
+	return nil, errors.New("no Sentinel offers a master")
 }
 
 func lateralSite(c *process.Cluster) *site {

@@ -7,6 +7,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -49,17 +50,29 @@ var (
 	bothApart  = survivors{primary: true, replica: true} // the only case in which answered writes are lost
 )
 
+// stopsOnlyServer reports whether the fault stops the primary's server, but leaves its machine able to
+// reach the other host.
+func (f fault) stopsOnlyServer() bool {
+	return slices.Contains([]string{primaryStopped, primaryKilled, primaryPaused}, f.name)
+}
+
+const (
+	primaryStopped = "primary stopped for 45 s"
+	primaryKilled  = "`kill -9` of the primary, for 45 s"
+	primaryPaused  = "primary paused for 10 s"
+)
+
 func launchPrimary(s *site) { s.launch(s.primary) }
 func launchReplica(s *site) { s.launch(s.replica) }
 
 var faults = []fault{
 	{"`kill -9` of both, for 1 s", time.Second, neither, neither,
 		func(s *site) { s.primary.Kill(); s.replica.Kill() }, func(s *site) { launchPrimary(s); launchReplica(s) }},
-	{"primary stopped for 45 s", outage, theReplica, theReplica, func(s *site) { s.primary.Stop() }, launchPrimary},
-	{"`kill -9` of the primary, for 45 s", outage, theReplica, theReplica, func(s *site) { s.primary.Kill() }, launchPrimary},
+	{primaryStopped, outage, theReplica, theReplica, func(s *site) { s.primary.Stop() }, launchPrimary},
+	{primaryKilled, outage, theReplica, theReplica, func(s *site) { s.primary.Kill() }, launchPrimary},
 	{"primary's host dead for 45 s", outage, theReplica, theReplica, func(s *site) { s.primary.PowerOff() }, launchPrimary},
 	{"other host dead for 45 s", outage, thePrimary, thePrimary, func(s *site) { s.replica.PowerOff() }, launchReplica},
-	{"primary paused for 10 s", blip, neither, theReplica, func(s *site) { s.primary.Pause() }, func(s *site) { s.primary.Resume() }},
+	{primaryPaused, blip, neither, theReplica, func(s *site) { s.primary.Pause() }, func(s *site) { s.primary.Resume() }},
 	{"primary's firewall rejects for 10 s", blip, thePrimary, theReplica, func(s *site) { s.Reject(s.primary) }, nil},
 	{"other host cut off for 10 s", blip, thePrimary, thePrimary, func(s *site) { s.Isolate(s.replica) }, nil},
 	{"primary cut off for 10 s", blip, thePrimary, theReplica, func(s *site) { s.Isolate(s.primary) }, nil},
@@ -147,7 +160,7 @@ func measureFault(s *site, f fault, goOn survivors) faultResult {
 	awaitWrites(atPrimary, atReplica)
 	f.begin(s)
 	over := time.After(f.lasts)
-	if goOn.primary {
+	if goOn.primary || (s.clientsMove && f.stopsOnlyServer()) {
 		awaitWrites(atPrimary)
 	}
 	if goOn.replica {
