@@ -112,8 +112,11 @@ func (j *Side) unconnected() []link.Unconnected {
 // offerFreshPorts opens and announces a new port if discovered Java nodes have not connected in
 // time. A node that does not redial a known port still dials a new one.
 func (j *Side) offerFreshPorts(ctx context.Context, g *errgroup.Group, forFramed, forJCS13 *freshPort) {
+	if javaLoopbackOnly(j.e.Config) { // no announcements are sent
+		return
+	}
 	var framed, jcs13 []string
-	for _, n := range j.unconnected() {
+	for _, n := range j.Links.FreshPortCandidates() {
 		switch {
 		case !n.Discovered:
 		case n.Gen.Framed:

@@ -26,6 +26,7 @@ type inboundConn struct {
 	conn  net.Conn
 	since time.Time
 	ser   jcs.Serializer // encodes replies; used only by the reading goroutine
+	puts  *appliedPuts   // guarded by duplicateFilter.mu; nil until a tracked put is applied
 
 	// probed is set once the client has sent a probe, which shows that it is a Lateral node. Only
 	// the reading goroutine uses it.
@@ -230,6 +231,9 @@ func (in *inboundConn) handleMessage(m *jcs.Message, framed bool) error {
 		return in.answer(m, framed)
 	}
 	in.apply(m)
+	if m.Op == jcs.Update {
+		in.noteAppliedPut(m)
+	}
 	return nil
 }
 

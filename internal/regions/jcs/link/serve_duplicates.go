@@ -16,6 +16,10 @@ import (
 // the later copy could undo a newer change, so the copies are matched and only the first is
 // applied. Neither connection can simply be ignored, because JCS drops a connection's changes while
 // it reconnects.
+//
+// A put that arrives too late to be matched is applied again, and overwrites the changes that
+// followed it. So a copy is dropped only if its own connection has applied no put since the
+// original arrived that could have undone the original.
 
 const (
 	// duplicateTime is how far apart the copies of a change may arrive and still be matched.
@@ -37,7 +41,32 @@ type changeID struct {
 // A delivery is a change that has been applied, with the connections that have delivered it.
 type delivery struct {
 	at  time.Time
+	seq uint64 // the value of duplicateFilter.seq for this change
 	via []*inboundConn
+}
+
+// appliedPuts records when one connection last applied puts, as values of duplicateFilter.seq.
+type appliedPuts struct {
+	latest uint64
+	// byTarget is indexed by the hash of the region and the key. A collision only causes a copy to
+	// be applied needlessly.
+	byTarget [1024]uint64
+}
+
+func (a *appliedPuts) slot(id changeID) *uint64 {
+	return &a.byTarget[id.target%uint64(len(a.byTarget))]
+}
+
+// mayHaveUndone reports whether a put may have overwritten the change that arrived at seq. Any put
+// counts against a removal, because a removal can cover many keys.
+func (a *appliedPuts) mayHaveUndone(id changeID, seq uint64) bool {
+	if a == nil {
+		return false
+	}
+	if id.op == jcs.Update {
+		return *a.slot(id) >= seq
+	}
+	return a.latest >= seq
 }
 
 // A duplicateFilter remembers the changes of the last few seconds. It is safe for concurrent use.
@@ -46,16 +75,18 @@ type duplicateFilter struct {
 	deliveries map[changeID][]delivery // oldest first
 	count      int                     // total number of entries in f.deliveries
 	swept      time.Time
+	seq        uint64 // counts the changes that have arrived
 }
 
 // seen records that a change has arrived on a connection, and reports whether it is a copy of a
-// change that has arrived on another port.
+// change that has arrived on another port and need not be applied again.
 func (f *duplicateFilter) seen(id changeID, in *inboundConn, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if now.Sub(f.swept) > duplicateTime {
 		f.sweepLocked(now)
 	}
+	f.seq++
 	local := in.conn.LocalAddr().String()
 	samePort := func(other *inboundConn) bool { return other.conn.LocalAddr().String() == local }
 	list := f.deliveries[id]
@@ -72,10 +103,10 @@ func (f *duplicateFilter) seen(id changeID, in *inboundConn, now time.Time) bool
 	}
 	if first < len(list) {
 		list[first].via = append(list[first].via, in)
-		return true
+		return !in.puts.mayHaveUndone(id, list[first].seq)
 	}
 	if f.count < maxTrackedChanges {
-		f.deliveries[id] = append(list, delivery{now, []*inboundConn{in}})
+		f.deliveries[id] = append(list, delivery{now, f.seq, []*inboundConn{in}})
 		f.count++
 	}
 	return false
@@ -102,13 +133,34 @@ var targetSeed = maphash.MakeSeed()
 
 // isDuplicate reports whether m is a change that its sender has already delivered to another port.
 func (in *inboundConn) isDuplicate(m *jcs.Message) bool {
-	filter := in.l.duplicates.Load()
+	filter, id := in.l.filterFor(m)
+	return filter != nil && filter.seen(id, in, time.Now())
+}
+
+// noteAppliedPut records that the connection has applied the put m. It must be called afterwards,
+// because another connection may apply later changes while the put is still being applied.
+func (in *inboundConn) noteAppliedPut(m *jcs.Message) {
+	filter, id := in.l.filterFor(m)
+	if filter == nil {
+		return
+	}
+	filter.mu.Lock()
+	defer filter.mu.Unlock()
+	if in.puts == nil {
+		in.puts = new(appliedPuts)
+	}
+	in.puts.latest, *in.puts.slot(id) = filter.seq, filter.seq
+}
+
+// filterFor returns the duplicate filter and the ID of m. The filter is nil if m is not tracked.
+func (l *Links) filterFor(m *jcs.Message) (*duplicateFilter, changeID) {
+	filter := l.duplicates.Load()
 	if filter == nil || m.Op.IsRequest() || m.Gen.Family != jcs.JCS13.Family {
-		return false
+		return nil, changeID{}
 	}
 	key, whole, err := jcs.KeyOf(m.Key)
 	if err != nil {
-		return false
+		return nil, changeID{}
 	}
 	type target struct {
 		region, key string
@@ -118,5 +170,5 @@ func (in *inboundConn) isDuplicate(m *jcs.Message) bool {
 	if m.Op == jcs.Update {
 		id.created = m.Attr.Created.UnixMilli()
 	}
-	return filter.seen(id, in, time.Now())
+	return filter, id
 }

@@ -11,32 +11,53 @@ import (
 	"lateral/internal/cluster/netconn"
 )
 
-// An Unconnected is a Java node that this node can reach, but that has no connection to this node
-// and therefore sends it no changes.
+// An Unconnected is a Java node that has no connection to this node, and therefore sends it no
+// changes.
 type Unconnected struct {
 	cache.UnconnectedJavaNode
 	Gen *jcs.Generation
 }
 
-// Unconnected returns the Java nodes that have not connected to this node.
+// Unconnected returns the Java nodes that this node can reach, but that have not connected to it.
+func (l *Links) Unconnected() []Unconnected { return l.unconnectedAmong((*peer).reachable) }
+
+// FreshPortCandidates returns the Java nodes that have not connected to this node and may need a
+// fresh port to do so. These are the reachable nodes, and the discovered JCS 3 and 4 nodes that
+// this node has never reached, for example because of a one-way firewall. A node that was reachable
+// earlier has probably crashed, which is no reason to move all other nodes to a new port.
+func (l *Links) FreshPortCandidates() []Unconnected {
+	return l.unconnectedAmong(func(p *peer) bool {
+		return p.reachable() || p.generation().Framed && p.announcedAfter(time.Time{}) && p.neverReached()
+	})
+}
+
+// reachable reports whether this node can reach the peer. A listen-only endpoint dials no node, so
+// it assumes that all are reachable.
+func (p *peer) reachable() bool { return p.connected() || p.l.c.ListenOnly }
+
+func (p *peer) neverReached() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.remoteIP.IsValid()
+}
+
+// unconnectedAmong returns the Java nodes that are expected to connect to this node but have not.
 //
 // A connection does not identify its node before the first message, and JCS 1.3 uses different IDs
 // in datagrams and in messages. So nodes and connections are counted by host. If a host has too few
 // connections, all its nodes that no connection has identified are returned.
-func (l *Links) Unconnected() (list []Unconnected) {
+func (l *Links) unconnectedAmong(expected func(*peer) bool) (list []Unconnected) {
 	if !l.c.Receive {
 		return nil
 	}
 	connected, ids := l.connectedByHost()
 	peers := l.list()
-	// Count the nodes that should have connected, which are those that this node can reach. A
-	// listen-only endpoint dials no node, so it assumes that all are reachable.
+	// Count the nodes that should have connected.
 	missing, knownHosts := map[netip.Addr]int{}, map[netip.Addr]bool{}
 	var candidates []*peer
 	for _, p := range peers {
 		knownHosts[p.host()] = true
-		reachable := p.connected() || l.c.ListenOnly
-		if !reachable || jcs.IsObserver(p.id()) {
+		if !expected(p) || jcs.IsObserver(p.id()) {
 			continue
 		}
 		missing[p.host()]++

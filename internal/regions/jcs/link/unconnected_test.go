@@ -4,8 +4,10 @@ package link
 
 import (
 	"context"
+	"errors"
 	"net"
 	"testing"
+	"time"
 
 	"lateral/internal/cluster/jcs"
 )
@@ -94,4 +96,67 @@ func TestChangesSentToTwoPortsApplyOnce(t *testing.T) {
 	// A connection that opens later carries only later changes.
 	step(slow, update("k", "newest", 2), "newest")
 	step(r.dialler(jcs.JCS13), remove(text("k")), "")
+}
+
+// A stalled connection delivers a put that is too old to be matched, so the put is applied again.
+// The change that followed the put must then be applied again too.
+func TestLateCopyOfPutDoesNotUndoLaterChange(t *testing.T) {
+	for name, c := range map[string]struct {
+		later jcs.Message
+		want  string
+	}{
+		"remove":     {remove(text("k")), ""},
+		"remove all": {jcs.Message{Op: jcs.RemoveAll, Hash: jcs.NoHash, Element: jcs.Element{Key: text("ALL")}}, ""},
+		"put":        {update("k", "new", 1), "new"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, nil)
+			r.ExpectDuplicates()
+			fast, stalled := r.dialler(jcs.JCS13), r.secondPort().dialler(jcs.JCS13)
+			stalled.fence()
+			fast.send(update("k", "old", 0))
+			fast.fence()
+			filter := r.duplicates.Load()
+			filter.mu.Lock()
+			filter.sweepLocked(time.Now().Add(2 * duplicateTime))
+			filter.mu.Unlock()
+			fast.send(c.later)
+			fast.fence()
+			stalled.send(update("k", "old", 0))
+			stalled.send(c.later)
+			stalled.fence()
+			if got := r.value("k"); got != c.want {
+				t.Errorf("the value is %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+func TestFirewalledFramedNodeNeedsFreshPort(t *testing.T) {
+	r := newRig(t, func(c *Config) {
+		c.Dial = func(context.Context, string) (net.Conn, error) { return nil, errors.New("blocked by a firewall") }
+	})
+	framed := newListener(t).addr()
+	r.Announced(framed, &jcs.Packet{Gen: jcs.JCS3, Requester: 5, Regions: []string{"alpha"}})
+	r.Announced(newListener(t).addr(), &jcs.Packet{Gen: jcs.JCS13, Requester: 6, Regions: []string{"alpha"}})
+	if list := r.FreshPortCandidates(); len(list) != 1 || list[0].Addr != framed || !list[0].Discovered {
+		t.Errorf("candidates for a fresh port: %+v", list)
+	}
+	if list := r.Unconnected(); len(list) != 0 {
+		t.Errorf("unreachable nodes are reported: %+v", list)
+	}
+	r.connect(5)
+	if list := r.FreshPortCandidates(); len(list) != 0 {
+		t.Errorf("after the node has connected: %+v", list)
+	}
+}
+
+func TestCrashedFramedNodeNeedsNoFreshPort(t *testing.T) {
+	r, node := newRig(t, nil), newListener(t)
+	r.Announced(node.addr(), &jcs.Packet{Gen: jcs.JCS3, Requester: 5, Regions: []string{"alpha"}})
+	conn, _ := node.accept()
+	await(t, "the node is reached", func() bool { return len(r.Unconnected()) == 1 })
+	node.down()
+	conn.Close()
+	await(t, "the crashed node is no candidate", func() bool { return len(r.FreshPortCandidates()) == 0 })
 }
