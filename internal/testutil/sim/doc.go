@@ -180,28 +180,22 @@
 //   - Commands wait or are refused on the host that has the fault (trouble.sick, isAble), since it cannot reach a
 //     quorum: "A host that is paused or disconnected from the primary serves again within five seconds of the end of that
 //     fault."
-//   - They do so on all hosts while faults overlap (episode.excuses), since no healthy majority may be left: "So do all
-//     hosts after faults that overlap."
+//   - They do so on all hosts while faults overlap (episode.excuses), since no healthy majority may be left: "After overlapping faults, all hosts serve again within five seconds of the end of the last fault."
 //   - A call of such a host stays in doubt (poorService), since outcomes are kept only in memory: "If the outcome of a write
 //     cannot be learned after a failure, the connection is closed". So does a call of a light host (outlastsRestart) "if the
 //     other hosts restart meanwhile".
 //   - A replica that was slow is in sync again only later (closeEpisode, checkRecovery), since a flapping host would
-//     otherwise stall writes again and again: "It counts again once it has been prompt for 2 s, or after
-//     relapses for up to 5 minutes."
+//     otherwise stall writes again and again: "The demotion ends once the host has responded promptly for 2 s, or for up to 5 minutes if it has been slow repeatedly."
 //   - Nil is answered during a fault (mayGiveUp), since the client's timeout runs on and a new primary has not seen the
-//     watched keys: "A `WATCH` may fail meanwhile, and a blocking pop may time out although an item waits."
+//     watched keys: "During a failure, a `WATCH` may fail, and a blocking pop may time out although an item is available."
 //   - Two hosts both accept writes (diverge, excuseNewPrimary), since neither can tell a partition from a dead peer:
-//     "Without a witness, both hosts accept writes once they have been apart for 30 seconds."
-//   - No host has a write any more (excuseUnheld, losses), since a healthy cluster does not sync each write: "If all lose
-//     their power at once, at most the last second is lost." The same holds if "The disks of all hosts with the latest writes
+//     "Without a witness, both hosts accept writes once they have been partitioned for 30 seconds."
+//   - No host has a write any more (excuseUnheld, losses), since a healthy cluster does not sync each write: "If all hosts lose power at once, at most the last second of writes is lost." The same holds if "The disks of all hosts with the latest writes
 //     are lost or damaged".
-//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever: "one
-//     loses power while all other hosts with the latest writes crash, and those stay down or have failing links for more
-//     than 30 seconds". The same holds if "A host is restored from an old image".
+//   - The next primary cannot know what it lacks (excuseNewPrimary, staysAway), and a majority must not wait for ever: "one host loses power while all other hosts with the latest writes crash. The crashed hosts then stay down or have failing links for more than 30 seconds". The same holds if "A host is restored from an old image".
 //   - Such lost writes return (hasWrittenSince), which is better than discarding them: "A host that returns with more writes
 //     brings them back, unless the others have written meanwhile."
-//   - No progress is required while a host that was handed votes is away (canGoOn), since it may be serving alone: "Hosts
-//     that you stop hand their votes over".
+//   - No progress is required while a host that was handed votes is away (canGoOn), since it may be serving alone: "A host that you stop hands its vote over".
 //   - No progress is required of a host with an old disk or a new address (isAble), since it may
 //     have forgotten a vote or be a clone: "A host that cannot know that it has the newest data".
 //   - Calls wait while the tier is slow, get -OOM while it is full if they need memory, and are
