@@ -26,7 +26,7 @@ func TestDiscoveryWithTLSAndNAT(t *testing.T) {
 		"--cluster-enabled", "yes", "--tls-port", "6380", "--tls-cert-file", cert, "--tls-key-file", key, "--tls-auth-clients", "no"}})
 	asked, behindNAT := c.Hosts[0], c.Hosts[1]
 	asked.Run(openssl, "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=lateral", "-keyout", key, "-out", cert)
-	behindNAT.Flags = append(behindNAT.Flags, "--announce-ip", "web2.example", "--announce-port", "16380", "--announce-sentinel-port", "36379")
+	behindNAT.Flags = append(behindNAT.Flags, "--announce-ip", "web2.example", "--announce-tls-port", "16380", "--announce-sentinel-port", "36379")
 	invitation := asked.Invite()
 	asked.Boot()
 	behindNAT.Type(invitation)

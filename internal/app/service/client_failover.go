@@ -42,6 +42,18 @@ func (o *Options) listensBeyondLoopback() bool {
 	return slices.ContainsFunc(o.tcpAddresses(), func(a address) bool { return !localOnly(a.target) })
 }
 
+// listensOnFamilyOf reports whether a port for Redis clients is open to other machines for the IP
+// version of ip. The wildcards 0.0.0.0 and :: each cover only their own version.
+func (o *Options) listensOnFamilyOf(ip netip.Addr) bool {
+	otherFamily := "tcp4"
+	if ip.Unmap().Is4() {
+		otherFamily = "tcp6"
+	}
+	return slices.ContainsFunc(o.tcpAddresses(), func(a address) bool {
+		return !localOnly(a.target) && (a.network != otherFamily || o.isActivated(a.target))
+	})
+}
+
 // checkClientFailover refuses settings with which Sentinel or Cluster clients cannot work, and warns
 // if they cannot fail over to this host.
 func (o *Options) checkClientFailover() error {
@@ -106,6 +118,8 @@ func (v *service) failoverObstacle() string {
 		return ""
 	case !o.listensBeyondLoopback():
 		return "its Redis port listens only on loopback"
+	case v.linkIPNotServed.Load():
+		return "it links with the other hosts over one IP version, but its Redis port listens only on the other; set --announce-ip"
 	case !server.HasPassword() && !o.redis.Unprotected:
 		return "it has no password, and so refuses clients on other hosts"
 	}
@@ -156,6 +170,7 @@ func (v *service) announcement() topology.Config {
 		Replicator: node.OfNode(v.node).Replicator(), Cluster: o.redis.Get(setting.ClusterEnabled).Text == "yes",
 		Accepts:       func() bool { return !v.loadsRedisData.Load() },
 		AcceptsRemote: func() bool { return v.failoverObstacle() == "" },
+		OnLinkIP:      func(ip netip.Addr) { v.linkIPNotServed.Store(!o.listensOnFamilyOf(ip)) },
 	}
 	// Announce the first address beyond loopback, or else the first address. It may have both a plain
 	// port and a TLS port.
@@ -178,19 +193,26 @@ func (v *service) announcement() topology.Config {
 	if !announced.IsUnspecified() {
 		c.Name = announced.String()
 	}
+	o.applyAnnounceSettings(&c)
+	return c
+}
 
-	// Apply the overrides for a host behind NAT.
+// applyAnnounceSettings replaces the announced address and ports with those that the operator has set
+// for a host behind NAT.
+func (o *Options) applyAnnounceSettings(c *topology.Config) {
 	portOf := func(s *setting.Setting) uint16 { return uint16(o.redis.Get(s).Number) }
 	c.Name = cmp.Or(o.redis.Get(setting.AnnounceIP).Text, c.Name)
-	if c.TLSPort != 0 {
-		c.TLSPort = cmp.Or(portOf(setting.AnnouncePort), c.TLSPort)
-	} else {
+	if c.Port != 0 {
 		c.Port = cmp.Or(portOf(setting.AnnouncePort), c.Port)
+	} else {
+		c.TLSPort = cmp.Or(portOf(setting.AnnouncePort), c.TLSPort)
+	}
+	if c.TLSPort != 0 {
+		c.TLSPort = cmp.Or(portOf(setting.AnnounceTLSPort), c.TLSPort)
 	}
 	if port := portOf(setting.SentinelPort); port != 0 {
 		c.SentinelPort = cmp.Or(portOf(setting.AnnounceSentinelPort), port)
 	}
-	return c
 }
 
 // clusterDirectory returns the value of resp.Config.Cluster. f may be nil.

@@ -4,8 +4,11 @@ package service
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
+
+	"lateral/internal/redis/topology"
 )
 
 func TestSentinelPortFollowsTheDataPort(t *testing.T) {
@@ -46,5 +49,37 @@ func TestClientFailoverMistakes(t *testing.T) {
 	_, p := resolved(t, "sentinel-port=26379 bind=0.0.0.0 requirepass=word")
 	if got := fmt.Sprint(p.Config.Findings); strings.Contains(got, "cannot fail over") {
 		t.Errorf("correct settings get %s", got)
+	}
+}
+
+func TestAnnouncedPorts(t *testing.T) {
+	inScratch(t)
+	for _, c := range []struct {
+		words      string
+		open, want [2]uint16 // the plain port and the TLS port
+	}{
+		{"announce-port=7001", [2]uint16{6379, 0}, [2]uint16{7001, 0}},
+		{"announce-port=7001", [2]uint16{0, 6380}, [2]uint16{0, 7001}},
+		{"announce-port=7001", [2]uint16{6379, 6380}, [2]uint16{7001, 6380}},
+		{"announce-port=7001 announce-tls-port=7002", [2]uint16{6379, 6380}, [2]uint16{7001, 7002}},
+		{"announce-tls-port=7002", [2]uint16{6379, 0}, [2]uint16{6379, 0}},
+	} {
+		o, _ := resolved(t, "cluster-enabled=yes "+c.words)
+		config := topology.Config{Port: c.open[0], TLSPort: c.open[1]}
+		o.applyAnnounceSettings(&config)
+		if got := [2]uint16{config.Port, config.TLSPort}; got != c.want {
+			t.Errorf("%s: the ports %v are announced as %v, want %v", c.words, c.open, got, c.want)
+		}
+	}
+}
+
+func TestWildcardsCoverOneIPVersion(t *testing.T) {
+	inScratch(t)
+	for bind, want := range map[string][2]bool{"0.0.0.0": {true, false}, "::": {false, true}} {
+		o, _ := resolved(t, "sentinel-port=26379 requirepass=word bind="+bind)
+		got := [2]bool{o.listensOnFamilyOf(netip.MustParseAddr("192.0.2.1")), o.listensOnFamilyOf(netip.MustParseAddr("2001:db8::1"))}
+		if got != want {
+			t.Errorf("bind %s: IPv4 and IPv6 are served: %v, want %v", bind, got, want)
+		}
 	}
 }

@@ -121,7 +121,10 @@ type service struct {
 	restarts       bool
 	stopping       atomic.Bool // shutdown has begun, though clients may still be served
 	loadsRedisData atomic.Bool
-	wasComplete    atomic.Bool // the mesh has been complete at least once; see unreadyReasons
+	// linkIPNotServed is set while this host would announce the address of its links to Sentinel and
+	// Cluster clients, although no Redis port listens on that IP version.
+	linkIPNotServed atomic.Bool
+	wasComplete     atomic.Bool // the mesh has been complete at least once; see unreadyReasons
 }
 
 // httpSockets are the Unix sockets of the HTTP API. all grants full rights, and view only allows

@@ -133,7 +133,9 @@ var (
 	AnnounceIP = add(Setting{Name: "announce-ip", Alias: "cluster-announce-ip", Type: hostOrIP, Scope: Start,
 		Help: "IP address or DNS name at which Sentinel and Cluster clients reach this host; default that of --bind, or of its links."})
 	AnnouncePort = add(Setting{Name: "announce-port", Alias: "cluster-announce-port", Type: port, Default: "0", Scope: Start,
-		Help: "Port at which those clients reach --tls-port, or else --port, through NAT; 0 is the same port."})
+		Help: "Port at which those clients reach --port through NAT, or --tls-port if there is only that; 0 is the same port."})
+	AnnounceTLSPort = add(Setting{Name: "announce-tls-port", Alias: "cluster-announce-tls-port", Type: port, Default: "0", Scope: Start,
+		Help: "Port at which those clients reach --tls-port through NAT; 0 is the same port."})
 	AnnounceSentinelPort = add(Setting{Name: "announce-sentinel-port", Type: port, Default: "0", Scope: Start,
 		Help: "Port at which clients reach --sentinel-port through NAT; 0 is the same port."})
 )

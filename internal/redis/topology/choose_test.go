@@ -152,3 +152,14 @@ func TestOwnContact(t *testing.T) {
 		t.Errorf("a host that accepts no clients announces %+v", c)
 	}
 }
+
+func TestLinkAddressThatIsNotServedIsNotAnnounced(t *testing.T) {
+	served := true
+	d := NewDirectory(Config{Port: 6379, Accepts: func() bool { return true }, AcceptsRemote: func() bool { return served },
+		OnLinkIP: func(ip netip.Addr) { served = ip.Is4() }})
+	for linkIP, want := range map[string]string{"2001:db8::5": "127.0.0.1", "192.0.2.5": "192.0.2.5"} {
+		if got := d.ownContact(replication.Contacts{LinkIPs: []string{linkIP}}).Host; got != want {
+			t.Errorf("with a link at %s the host announces %q, want %q", linkIP, got, want)
+		}
+	}
+}

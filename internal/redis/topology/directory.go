@@ -38,6 +38,9 @@ type Config struct {
 	// Accepts reports whether the data ports currently accept clients, and AcceptsRemote whether that
 	// includes clients on other machines. Neither may block.
 	Accepts, AcceptsRemote func() bool
+	// OnLinkIP may be nil. If Name is "", it is called before AcceptsRemote with the address that would
+	// be announced, so that AcceptsRemote can take it into account. It must not block.
+	OnLinkIP func(netip.Addr)
 }
 
 // A Directory announces this host to the others, and keeps the Map of all hosts. It is safe for
@@ -102,7 +105,11 @@ func (d *Directory) refresh() {
 // ownContact returns what this host should announce now.
 func (d *Directory) ownContact(known replication.Contacts) replication.Contact {
 	c := d.config
-	own := replication.Contact{LinkIP: chooseLinkIP(d.announced.LinkIP, known.LinkIPs), Port: c.Port, TLSPort: c.TLSPort,
+	linkIP := chooseLinkIP(d.announced.LinkIP, known.LinkIPs)
+	if ip, err := netip.ParseAddr(linkIP); err == nil && c.Name == "" && c.OnLinkIP != nil {
+		c.OnLinkIP(ip)
+	}
+	own := replication.Contact{LinkIP: linkIP, Port: c.Port, TLSPort: c.TLSPort,
 		SentinelPort: c.SentinelPort, Cluster: c.Cluster, LocalOnly: !c.AcceptsRemote()}
 	own.Host = cmp.Or(c.Name, own.LinkIP)
 	if own.LocalOnly && !isLoopback(own.Host) {
