@@ -27,7 +27,7 @@ func (l *Links) Unconnected() []Unconnected { return l.unconnectedAmong((*peer).
 // earlier has probably crashed, which is no reason to move all other nodes to a new port.
 func (l *Links) FreshPortCandidates() []Unconnected {
 	return l.unconnectedAmong(func(p *peer) bool {
-		return p.reachable() || p.generation().Framed && p.announcedAfter(time.Time{}) && p.neverReached()
+		return p.reachable() || (p.generation().Framed && p.announcedAfter(time.Time{}) && p.neverReached())
 	})
 }
 
