@@ -222,7 +222,7 @@ func (w *writer) finishBatch(l *lane, b *writeBatch, began time.Time, err error)
 		switch failure := cmp.Or(err, it.err); {
 		case it.change.dropped:
 		case failure != nil:
-			w.failLocked(it.change, failure)
+			w.failLocked(it.change, b.sent, failure)
 		default:
 			r.writes = append(r.writes, w.succeedLocked(it.change))
 		}

@@ -100,6 +100,26 @@ func TestMasterIsReplacedBeforeItsFirstWrite(t *testing.T) {
 	})
 }
 
+// A write waits for a slow host while Valkey fails over, so its first attempt goes to the old master.
+// The wait for the host must not lengthen the pause before the second attempt.
+func TestRetryIsPromptAfterASlowCommit(t *testing.T) {
+	const commit, retry = 600 * time.Millisecond, 100 * time.Millisecond
+	runUnderSentinel(t, func(r rig) {
+		conn := r.Client(1)
+		conn.Run("SET k old")
+		time.Sleep(time.Second)
+		r.Net.SetDelay(cluster.Addr(2), cluster.Addr(1), commit)
+		began := time.Now()
+		conn.Send("SET", "k", "new")
+		time.Sleep(10 * time.Millisecond)
+		r.valkey.Promote(0, 0, 0)
+		reply := conn.Receive()
+		if took := time.Since(began); reply != "OK" || took < commit || took > commit+retry {
+			t.Errorf("the reply is %q after %v, want OK within %v after the commit at %v", reply, took, retry, commit)
+		}
+	})
+}
+
 // The replica cannot reach the Sentinel until just before it becomes the primary, and the old master still answers.
 func TestNextPrimaryLeavesTheOldMaster(t *testing.T) {
 	runUnderSentinel(t, func(r rig) {

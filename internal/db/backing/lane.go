@@ -3,6 +3,7 @@
 package backing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -199,7 +200,8 @@ func (w *writer) runLane(ctx context.Context, l *lane) {
 		began := time.Now()
 		err := w.sendBatch(ctx, l, &b)
 		w.finishBatch(l, &b, began, err)
-		failure = failure.After(began, err)
+		// Do not count the wait for the log to commit, or a slow host would lengthen the pause below.
+		failure = failure.After(cmp.Or(b.sent, began), err)
 		reached := err == nil || masters.IsFull(err)
 		// Once per heartbeat, or on request, also check the master for evictions and moving slots.
 		if reached && (due || (b.outdated && len(b.items) == 0)) {

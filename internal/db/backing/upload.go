@@ -65,6 +65,7 @@ func (w *writer) upload(ctx context.Context, l *lane, b *writeBatch) error {
 	if err := w.awaitCommit(ctx); err != nil {
 		return err
 	}
+	b.sent = time.Now()
 	replies := w.Upload(ctx, b.addr, commands...)
 	for i := range b.items {
 		w.notePersistResult(commands[2*i], replies[2*i].Err)
@@ -83,9 +84,9 @@ func (w *writer) finishUploads(b *writeBatch, err error) {
 		switch {
 		case c.dropped:
 		case err != nil:
-			w.failLocked(c, err)
+			w.failLocked(c, b.sent, err)
 		case it.err != nil:
-			w.failLocked(c, it.err)
+			w.failLocked(c, b.sent, it.err)
 		default:
 			it.uploaded, it.element.Value = true, cache.Value{}
 			c.uploaded = &it

@@ -3,6 +3,7 @@
 package backing
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -86,6 +87,7 @@ type keyChange struct {
 	err              error // the error of the last attempt, or nil
 	outdated         bool  // Valkey has a later version than the element
 	retryAt          time.Time
+	failingSince     time.Time // when the first of the failed attempts was sent; valid if err is not nil
 	// number of batches with this change that Valkey's replicas have not acknowledged
 	receipts int
 	// a later write has made the change obsolete, so queues and batches skip it
@@ -298,15 +300,21 @@ func (w *writer) leaveRoundLocked(r *changeRound) {
 	}
 }
 
-// failLocked records a failed attempt to write a change, and schedules a retry.
-func (w *writer) failLocked(c *keyChange, err error) {
+// failLocked records a failed attempt to write a change, and schedules a retry. The argument "sent"
+// is when the attempt was sent to Valkey, or zero if it failed before that.
+func (w *writer) failLocked(c *keyChange, sent time.Time, err error) {
+	// The pause grows with the duration of the failure. That excludes an earlier wait for the log to
+	// commit, which says nothing about the master.
+	r := c.first.round
+	if c.err == nil {
+		c.failingSince = cmp.Or(sent, r.began)
+	}
 	w.countLocked(c, -1)
 	c.err, c.sent = err, c.later.round != nil
 	w.countLocked(c, 1)
 	c.db.counts.failures.Add(1)
-	r := c.first.round
 	// Retry large values less often, since each attempt sends the whole value.
-	pause := masters.RetryDelay(r.began) * time.Duration(1+c.element.Value.Size()/maxBatchBytes)
+	pause := masters.RetryDelay(c.failingSince) * time.Duration(1+c.element.Value.Size()/maxBatchBytes)
 	c.retryAt = time.Now().Add(pause)
 	w.parkLocked(c)
 	// A full master tends to stay full, so stop delaying the replies to these writes. Otherwise a
