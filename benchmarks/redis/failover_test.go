@@ -47,7 +47,7 @@ var (
 	neither    = survivors{}
 	thePrimary = survivors{primary: true}
 	theReplica = survivors{replica: true}
-	bothApart  = survivors{primary: true, replica: true} // the only case in which answered writes are lost
+	bothApart  = survivors{primary: true, replica: true} // the only case in which acknowledged writes are lost
 )
 
 // stopsOnlyServer reports whether the fault stops the primary's server, but leaves its machine able to
