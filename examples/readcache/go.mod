@@ -1,6 +1,6 @@
 module readcache
 
-go 1.26.8
+go 1.26.0
 
 require (
 	lateral v0.0.0

@@ -1,6 +1,6 @@
 module lateral/test/acceptance/queues/asynq
 
-go 1.26.8
+go 1.26.0
 
 require github.com/hibiken/asynq v0.26.0
 
