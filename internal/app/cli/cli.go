@@ -34,6 +34,7 @@ import (
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
+	"lateral/internal/storage/reclaim"
 )
 
 // A command is a leaf of the command tree. The parser has stored the flags and arguments in its
@@ -169,6 +170,11 @@ func Main(now func() time.Time) int {
 	// Call Run directly. Kong's own dispatch uses reflection that would add 12 MB to the
 	// executable; see parse.
 	err = line.Selected().Target.Addr().Interface().(command).Run(ctx, &s)
+	// Exiting would free the command's removed files at once, and stall a service on the same disk.
+	// The service itself does not wait, because that would prolong a restart.
+	if line.Selected().Name != "run" {
+		reclaim.Wait(ctx)
+	}
 	stop()
 	return s.Finish(err)
 }

@@ -24,6 +24,7 @@ import (
 	"lateral/internal/app/service"
 	"lateral/internal/base/password"
 	"lateral/internal/ops/inspect"
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
 )
@@ -117,7 +118,7 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 		file, err = c.openSourceFile(s.In)
 	}
 	if file != nil {
-		defer file.Close()
+		defer reclaim.Close(file)
 		err = checkIsRDB(file, c.Source)
 	}
 	// Connect to the local service only after the source has been accepted.

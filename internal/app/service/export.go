@@ -26,6 +26,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/storage/persist"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/backup"
 )
 
@@ -62,7 +63,7 @@ func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summ
 	if err != nil {
 		return summary, err
 	}
-	defer os.RemoveAll(state)
+	defer vfs.RemoveAll(vfs.OS{}, state)
 	if err := x.copyFiles(local.DataDir(state, DefaultName)); err != nil {
 		return summary, err
 	}

@@ -16,6 +16,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/restore"
 )
@@ -154,7 +155,7 @@ func appendUpload(c *client, part []byte) error {
 }
 
 func discardUpload(file *os.File) {
-	file.Close()
+	reclaim.Close(file)
 	// remove again, because some systems cannot remove a file while it is open
 	os.Remove(file.Name())
 }
@@ -166,7 +167,10 @@ func loadUpload(c *client, options []byte) error {
 	}
 	file := c.upload.file
 	c.upload.file = nil
-	c.upload.keep()
+	kept := c.upload.keep()
+	if !kept { // the connection has ended, and the file is being discarded
+		return context.Cause(c.session.Context())
+	}
 	return startImport(c, o, file, func() { discardUpload(file) })
 }
 

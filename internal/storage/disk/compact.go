@@ -5,11 +5,11 @@ package disk
 import (
 	"context"
 	"errors"
-	"os"
 
 	"go.etcd.io/bbolt"
 
 	"lateral/cache"
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 )
 
@@ -72,11 +72,11 @@ func (d *Disk) compact(ctx context.Context) {
 	default:
 		d.c.Log.Warn("disk: compaction failed", "region", d.c.Region, "file", s.path, "error", err)
 	}
-	os.Remove(d.file(compactSuffix))
+	reclaim.Remove(d.file(compactSuffix))
 }
 
 func (d *Disk) compactInto(ctx context.Context, s *boltStore, path string, cleared int) error {
-	if err := ignoreMissing(os.Remove(path)); err != nil {
+	if err := ignoreMissing(reclaim.Remove(path)); err != nil {
 		return err
 	}
 	to, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType, NoSync: true, NoGrowSync: s.unsynced})
@@ -172,7 +172,7 @@ func (d *Disk) swap(s *boltStore, path string) error {
 		return errBusy
 	}
 	s.close()
-	err := os.Rename(path, s.path)
+	err := reclaim.Rename(path, s.path)
 	// Sync the rename. Otherwise a power loss could bring back the old file, which lacks later
 	// acknowledged writes.
 	if err == nil && !s.unsynced {

@@ -19,6 +19,7 @@ import (
 	"lateral/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/reclaim"
 )
 
 // Config configures a Disk.
@@ -171,7 +172,7 @@ func (d *Disk) open(wipe, aside bool) error {
 		wipe = true
 	}
 	if err == nil {
-		os.Remove(d.file(compactSuffix)) // left over if a process was killed during compaction
+		reclaim.Remove(d.file(compactSuffix)) // left over if a process was killed during compaction
 	}
 	// Detect files that were copied or restored from a backup, and so may lack later removals.
 	if err == nil && !wipe && s.live+s.dead > 0 && (d.last.copied || !d.last.matchesRun(s.runID)) {
@@ -227,10 +228,10 @@ func (d *Disk) setAside(s *boltStore) (*boltStore, *storeIndex, error) {
 	d.count.unproven++
 	d.c.Log.Warn("disk: previous contents not used, as peers may have removed elements since",
 		"region", d.c.Region, "file", d.file(unproven), "elements", s.live)
-	err := os.Rename(d.file(""), d.file(unproven))
+	err := reclaim.Rename(d.file(""), d.file(unproven))
 	s.close()
 	if err != nil { // some systems cannot rename an open file
-		err = os.Rename(d.file(""), d.file(unproven))
+		err = reclaim.Rename(d.file(""), d.file(unproven))
 	}
 	if err != nil {
 		return nil, nil, err
@@ -244,9 +245,9 @@ func (d *Disk) quarantine(cause error) {
 	d.count.corrupt++
 	d.fault = faultOf(cause)
 	d.mu.Unlock()
-	err := os.Rename(d.file(""), d.file(badSuffix))
+	err := reclaim.Rename(d.file(""), d.file(badSuffix))
 	if err != nil {
-		err = os.Remove(d.file(""))
+		err = reclaim.Remove(d.file(""))
 	}
 	d.c.Log.Error("disk: corrupt file quarantined", "region", d.c.Region,
 		"file", d.file(badSuffix), "error", errors.Join(cause, err))

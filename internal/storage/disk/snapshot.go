@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"lateral/cache"
+	"lateral/internal/storage/reclaim"
 )
 
 // A Snapshot holds the contents of a Disk at one moment. It starts as a read transaction on the
@@ -171,7 +172,7 @@ func (m *Snapshot) endTransaction() {
 func (m *Snapshot) Close() {
 	m.endTransaction()
 	if m.file != nil {
-		m.file.Close()
+		reclaim.Close(m.file)
 		os.Remove(m.file.Name())
 	}
 }

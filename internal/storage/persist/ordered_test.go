@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"lateral/internal/storage/changelog"
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
@@ -291,5 +292,32 @@ func TestLargeTransactionsAreWrittenOut(t *testing.T) {
 			t.Error("WriteOut has given up on a disk that works")
 		}
 		g.abandon()
+	})
+}
+
+// A large tail file is removed rather than truncated, so that it is freed gradually. Later writes
+// must survive a crash all the same.
+func TestLargeTailIsRemovedWhenIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		g.writeMany(2)
+		g.write(0)
+		g.WriteOut()
+		// Pretend that a burst has made the file large, which is cheaper than writing that much.
+		g.tail.mu.Lock()
+		g.tail.files[0].length = reclaim.Large + 1
+		g.tail.mu.Unlock()
+		time.Sleep(3 * writeEvery)
+		if path, size := g.file(".tail"); path != "" {
+			t.Errorf("%s is still there, with %d bytes", path, size)
+		}
+		g.write(0)
+		g.WriteOut()
+		written := g.last
+		g = g.kill()
+		if g.last != written {
+			t.Errorf("write %d was restored, want %d", g.last, written)
+		}
+		g.close()
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"lateral/internal/base/burst"
 	"lateral/internal/base/sleep"
+	"lateral/internal/storage/reclaim"
 )
 
 const (
@@ -214,6 +215,10 @@ func (t *tail) append(x *tailExcerpt) (err error) {
 		f, t.current = other, 1-t.current
 	}
 	if f.file == nil {
+		// createFile would truncate a large file that the previous process has left, all at once.
+		if f.length > reclaim.Large {
+			t.store.c.FS.Remove(t.path(t.current))
+		}
 		f.file, err = createFile(t.store.c.FS, t.path(t.current), Version, followsBreak)
 		if err != nil {
 			return err
@@ -246,6 +251,11 @@ func (t *tail) shrink() {
 	for i := range t.files {
 		switch f := &t.files[i]; { // errors are ignored, because they only waste space
 		case f.length <= tailKept:
+		// Truncating a large file would stall the disk, whereas a removed file is freed gradually.
+		case f.file != nil && f.length > reclaim.Large:
+			f.Close()
+			t.store.c.FS.Remove(t.path(i))
+			f.file, f.length = nil, 0
 		case f.file != nil:
 			f.Truncate(fileHeaderSize)
 			f.size, f.length = fileHeaderSize, fileHeaderSize

@@ -5,7 +5,9 @@
 package snapshots
 
 import (
+	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"slices"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/store"
 )
 
@@ -39,13 +42,17 @@ type Spool struct {
 	failure error    // the first error from the file; later blocks stay in memory
 	// inMemory is the total size of the blocks kept in memory. It is counted against the budget.
 	inMemory int64
+
+	unsynced int           // bytes written to the file since the last call of sync
+	synced   chan struct{} // receives a value when the running sync has finished; nil if none is running
 }
 
 // A spooledBlock is a batch of records. It holds either the records themselves, or their length in
-// the file.
+// the file and their checksum.
 type spooledBlock struct {
-	records string
-	length  int
+	records  string
+	length   int
+	checksum uint32
 }
 
 const (
@@ -57,7 +64,13 @@ const (
 	// spoolTimeout limits how long one write to the file may take. On a node that is short of
 	// memory, client writes may be waiting for it.
 	spoolTimeout = 2 * time.Second
+	// The file is synced after every spoolSync bytes, and the writer waits up to spoolSyncWait for
+	// that.
+	spoolSync     = 4 << 20
+	spoolSyncWait = 50 * time.Millisecond
 )
+
+var errSpoolDamaged = errors.New("the disk has not stored the temporary copy of the keys correctly")
 
 // NewSpool returns an empty Spool that will create its temporary file in dir. limit is the memory
 // limit from which Longest is derived.
@@ -102,7 +115,11 @@ func (s *Spool) Flush() error {
 		s.records = nil // do not reuse the buffer, which a stalled write may still be reading
 	}
 	if s.failure == nil {
-		s.blocks = append(s.blocks, spooledBlock{length: len(records)})
+		s.blocks = append(s.blocks, spooledBlock{length: len(records), checksum: crc32.ChecksumIEEE(records)})
+		s.unsynced += len(records)
+		if s.unsynced >= spoolSync {
+			s.sync()
+		}
 		return nil
 	}
 	// A backup is needed most when the disk is failing, so fall back to memory. The spool's blocks
@@ -144,6 +161,27 @@ func (s *Spool) write(records []byte) (err error) {
 	}
 }
 
+// sync starts a sync of the file unless one is running, and waits briefly for it to finish. The file
+// need not be durable. But without syncs, the kernel would later write a gigabyte at once, and the
+// log would have to wait for that. A slow or failing sync is no error, because the blocks stay
+// readable in the page cache. Each detects a block that the kernel has dropped since.
+func (s *Spool) sync() {
+	s.unsynced = 0
+	if s.synced == nil {
+		file, synced := s.file, make(chan struct{}, 1)
+		s.synced = synced
+		go func() {
+			file.Sync()
+			synced <- struct{}{}
+		}()
+	}
+	select {
+	case <-s.synced:
+		s.synced = nil
+	case <-time.After(spoolSyncWait):
+	}
+}
+
 // Each calls yield with every element, in the same order on every call. An element is valid only
 // until yield returns, and its stamp has no writer.
 func (s *Spool) Each(yield func(*cache.Element) bool) error {
@@ -155,6 +193,9 @@ func (s *Spool) Each(yield func(*cache.Element) bool) error {
 			read = slices.Grow(read[:0], b.length)[:b.length]
 			if _, err := s.file.ReadAt(read, offset); err != nil {
 				return err
+			}
+			if crc32.ChecksumIEEE(read) != b.checksum {
+				return errSpoolDamaged
 			}
 			b.records, offset = borrow.String(read), offset+int64(b.length)
 		}
@@ -192,7 +233,7 @@ func eachRecord(records string, yield func(*cache.Element) bool) (more bool, err
 
 func (s *Spool) Close() {
 	if s.file != nil {
-		s.file.Close()
+		reclaim.Close(s.file)
 		os.Remove(s.file.Name())
 	}
 	for range s.large {

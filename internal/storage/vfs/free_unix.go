@@ -4,15 +4,22 @@
 
 package vfs
 
-import "golang.org/x/sys/unix"
+import (
+	"golang.org/x/sys/unix"
+
+	"lateral/internal/storage/reclaim"
+)
 
 func (OS) Free(dir string) (int64, error) {
+	// Read the pending bytes first, so that a step that is freed in between is counted twice rather
+	// than missed. Callers delete restore points if the result is too low.
+	pending := reclaim.Pending(dir)
 	var s unix.Statfs_t
 	err := unix.Statfs(dir, &s)
 	if err == nil && s.Blocks == 0 {
 		return Unlimited, nil
 	}
-	return min(int64(s.Bavail)*int64(s.Bsize), Unlimited), err
+	return min(int64(s.Bavail)*int64(s.Bsize)+pending, Unlimited), err
 }
 
 // OnDifferentDisks reports whether two paths are known to be in different file systems.

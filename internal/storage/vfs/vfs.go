@@ -13,6 +13,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+
+	"lateral/internal/storage/reclaim"
 )
 
 // ErrLocked is returned by Lock while another process or node holds the lock.
@@ -33,7 +35,8 @@ type FS interface {
 	Rename(from, to string) error
 	// Link creates a hard link, like os.Link. The new path must not exist.
 	Link(from, to string) error
-	// Free returns the bytes that can still be written in a directory.
+	// Free returns the bytes that can still be written in a directory. That includes the space of
+	// removed files that is still being freed.
 	Free(dir string) (int64, error)
 	// Remove removes a file or an empty directory.
 	Remove(path string) error
@@ -59,7 +62,8 @@ type File interface {
 	DropCache(offset, length int64)
 }
 
-// OS is the file system of the machine.
+// OS is the file system of the machine. It frees large files gradually when they are removed or
+// replaced (package reclaim).
 type OS struct{}
 
 type osFile struct{ *os.File }
@@ -80,9 +84,9 @@ func (OS) OpenFile(path string, flag int) (File, error) {
 	return osFile{f}, nil
 }
 
-func (OS) Rename(from, to string) error { return os.Rename(from, to) }
+func (OS) Rename(from, to string) error { return reclaim.Rename(from, to) }
 func (OS) Link(from, to string) error   { return os.Link(from, to) }
-func (OS) Remove(path string) error     { return os.Remove(path) }
+func (OS) Remove(path string) error     { return reclaim.Remove(path) }
 
 func (OS) ReadDir(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)

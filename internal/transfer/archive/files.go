@@ -104,7 +104,7 @@ func removeUnfinished(dir string, names []string) {
 			continue
 		}
 		if _, finished := slices.BinarySearch(names, match[1]+rdbSuffix); !finished {
-			os.Remove(filepath.Join(dir, name))
+			vfs.OS{}.Remove(filepath.Join(dir, name))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 )
 
@@ -19,7 +20,7 @@ func WriteFile(path string, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name())
+	defer reclaim.Remove(f.Name())
 	err = write(vfs.Incremental(f, f.Sync))
 	if err == nil {
 		err = f.Sync()
@@ -28,7 +29,7 @@ func WriteFile(path string, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Rename(f.Name(), path); err != nil {
+	if err := reclaim.Rename(f.Name(), path); err != nil {
 		return err
 	}
 	vfs.OS{}.SyncDir(dir) // not every system can sync a directory
@@ -43,7 +44,7 @@ func RemovePartial(dir string) {
 	files, _ := os.ReadDir(dir)
 	for _, f := range files {
 		if filepath.Ext(f.Name()) == partialSuffix {
-			os.Remove(filepath.Join(dir, f.Name()))
+			reclaim.Remove(filepath.Join(dir, f.Name()))
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/transfer/profile"
 	"lateral/internal/transfer/restore"
 )
@@ -173,8 +174,10 @@ func (j *importJob) note(format string, args ...any) {
 // that a crash leaves no data behind.
 type tempFile struct{ *os.File }
 
-func (j *importJob) newTempFile() (tempFile, error) {
-	f, err := os.CreateTemp(j.config.TempDir, "lateral-import")
+func (j *importJob) newTempFile() (tempFile, error) { return newTempFileIn(j.config.TempDir) }
+
+func newTempFileIn(dir string) (tempFile, error) {
+	f, err := os.CreateTemp(dir, "lateral-import")
 	if err != nil {
 		return tempFile{}, &Error{err, "name a directory with room for the data with --temp-dir"}
 	}
@@ -183,12 +186,13 @@ func (j *importJob) newTempFile() (tempFile, error) {
 }
 
 func (f tempFile) discard() {
-	f.Close()
+	reclaim.Close(f.File)
 	os.Remove(f.Name())
 }
 
 // Spool creates a temporary file in dir, fills it by calling write, and returns it. The file is
-// unlinked at once, so that a crash leaves no data behind.
+// unlinked at once, so that a crash leaves no data behind. The caller closes the file with
+// reclaim.Close.
 func Spool(dir, prefix string, write func(io.Writer) error) (*os.File, error) {
 	f, err := os.CreateTemp(dir, prefix)
 	if err != nil {
@@ -196,7 +200,7 @@ func Spool(dir, prefix string, write func(io.Writer) error) (*os.File, error) {
 	}
 	os.Remove(f.Name())
 	if err := write(f); err != nil {
-		f.Close()
+		reclaim.Close(f)
 		return nil, err
 	}
 	return f, nil

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
@@ -228,7 +229,7 @@ func (p *unitParser) next() (u streamUnit, err error) {
 }
 
 // A spoolQueue is a byte queue in a file, for one writer and one reader. Once the file is large, it
-// is truncated when the reader catches up.
+// is replaced by an empty file when the reader catches up.
 type spoolQueue struct {
 	file tempFile
 
@@ -278,7 +279,17 @@ func (b *spoolQueue) Read(p []byte) (int, error) {
 	const worthEmptying = 16 << 20
 	if b.read == b.written && b.read >= worthEmptying {
 		b.read, b.written = 0, 0
-		b.file.Truncate(0) // if this fails, the space is still reused
+		b.replaceFile()
 	}
 	return n, err
+}
+
+// replaceFile switches to an empty file. Truncating the old file would stall the disk, whereas a
+// discarded file is freed gradually. If no file can be created, the old file's space is reused.
+func (b *spoolQueue) replaceFile() {
+	empty, err := newTempFileIn(filepath.Dir(b.file.Name()))
+	if err == nil {
+		b.file.discard()
+		b.file = empty
+	}
 }

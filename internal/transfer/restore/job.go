@@ -19,6 +19,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/keyspace"
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/bulk"
@@ -295,11 +296,11 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 	defer func() {
 		switch {
 		case err == nil:
-			os.Remove(j.previousFile())
-			os.Remove(filepath.Join(j.config.Dir, intactFile))
+			reclaim.Remove(j.previousFile())
+			reclaim.Remove(filepath.Join(j.config.Dir, intactFile))
 			j.confirmUndo()
 		case j.needsSave() && !j.Status().Changed:
-			os.Remove(j.savedFile())
+			reclaim.Remove(j.savedFile())
 		}
 	}()
 	if ctx.Err() != nil {

@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/persist"
+	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/flushed"
@@ -87,7 +88,7 @@ func (c *Client) writeDirectory(ctx context.Context, h *hostCopy, to io.Writer) 
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer vfs.RemoveAll(vfs.OS{}, dir)
 	for name := range h.Files {
 		if !persist.IsDataFile(name) {
 			return fmt.Errorf("%.80q is no file of a data directory", name)
@@ -107,7 +108,7 @@ func (c *Client) writeFlushed(ctx context.Context, h *hostCopy, to io.Writer) er
 		if err != nil {
 			return err
 		}
-		defer f.Close()
+		defer reclaim.Close(f)
 		files[name] = f
 	}
 	now := time.Now().UnixMilli()

@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build ci
+
+package backup
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
+)
+
+// A file that was freed gradually has been shortened before it was closed. The test sees that
+// through an O_PATH descriptor, which does not count as a reader.
+func TestOldFilesAreFreedGradually(t *testing.T) {
+	writeNothing := func(io.Writer) error { return nil }
+	for name, remove := range map[string]func(path string) error{
+		"replaced by a backup": func(path string) error { return WriteFile(path, writeNothing) },
+		"left by a crash": func(path string) error {
+			RemovePartial(filepath.Dir(path))
+			return nil
+		},
+		"replaced through vfs":       func(path string) error { return vfs.WriteFile(vfs.OS{}, path, writeNothing) },
+		"removed with its directory": func(path string) error { return vfs.RemoveAll(vfs.OS{}, filepath.Dir(path)) },
+	} {
+		dir := t.TempDir()
+		if !reclaim.IsGradual(dir) {
+			t.Skip("the temporary directory is not on a local file system with enough free space")
+		}
+		path := filepath.Join(dir, "dump"+partialSuffix)
+		if err := errors.Join(os.WriteFile(path, []byte("data"), 0o600), os.Truncate(path, reclaim.Large+1)); err != nil {
+			t.Fatal(err)
+		}
+		handle, err := os.OpenFile(path, unix.O_PATH, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer handle.Close()
+		if err := remove(path); err != nil {
+			t.Fatal(err)
+		}
+		reclaim.Wait(t.Context())
+		if info, _ := handle.Stat(); info.Size() > reclaim.Large {
+			t.Errorf("a file that is %s was freed at once", name)
+		}
+	}
+}
