@@ -22,6 +22,7 @@ import (
 //	go run ./benchmarks/redis cluster -write                             all rows, into the page
 //	go run ./benchmarks/redis cluster -rows 'set-16|zadd.*' -rounds 3    some rows
 //	go run ./benchmarks/redis cluster -rows 'growth|fill' -keys 1000000  a smaller data set
+//	go run ./benchmarks/redis cluster -rows 'snapshot|backup'            the stalls that files cause
 //	go run ./benchmarks/redis cluster -rows bullmq -profile /tmp         with a CPU profile of each host
 //
 // Each row of rates has new processes. Within a round the clients use each host and each server in turn.

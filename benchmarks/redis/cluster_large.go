@@ -33,7 +33,11 @@ func (j *clusterJob) compareLarge() error {
 	if err != nil {
 		return err
 	}
-	small, smallErr := j.runPhases(j.lateral, j.keys/10, func(string) bool { return false })
+	var small map[string]outcome
+	var smallErr error
+	if j.chosen(growth) {
+		small, smallErr = j.runPhases(j.lateral, j.keys/10, func(string) bool { return false })
+	}
 	ours, ourErr := j.runPhases(j.lateral, j.keys, j.chosen)
 	theirs, theirErr := j.runPhases(rival, j.keys, j.chosen)
 	row := func(title, unit, rival string, ours, theirs float64) {
@@ -109,13 +113,16 @@ func (d *dataSet) measure(p phase) error {
 		addrs = addrs[:1]
 	}
 	var o outcome
+	alarms := d.countAlarms()
 	cpu, resident, began := d.cpu(), d.resident(), time.Now()
 	wait, err := paced(addrs, 5*time.Millisecond, session, func() error {
 		if err := p.run(d); err != nil {
 			return err
 		}
 		o.took = time.Since(began)
-		return d.settle()
+		// Clients may still stall while the files that the phase has removed are being freed.
+		err := d.await("the freeing of removed files", func() bool { return !d.holdsRemovedFiles() })
+		return errors.Join(err, d.settle())
 	})
 	if err != nil {
 		return err
@@ -124,6 +131,10 @@ func (d *dataSet) measure(p phase) error {
 	d.outcomes[p.name] = o
 	log.Printf("  %s, %s keys, %s: %.1f s, %.1f s of CPU, longest wait %d ms, then %d MiB resident",
 		d.name, figure(float64(d.keys)), p.name, o.took.Seconds(), o.cpu.Seconds(), wait.Milliseconds(), d.resident()>>20)
+	// An alarm fails the run, but the figures above stay in the table.
+	if p.name == snapshot || p.name == backup {
+		return d.checkAlarmsSince(alarms)
+	}
 	return nil
 }
 

@@ -27,12 +27,12 @@ type phase struct {
 	prepare, run func(*dataSet) error // prepare is not measured, and may be nil
 }
 
-const growth, fill = "growth", "fill"
+const growth, snapshot, backup, fill = "growth", "snapshot", "backup", "fill"
 
 var phases = []phase{
 	{growth, "growth", nil, (*dataSet).grow},
-	{"snapshot", "a snapshot", nil, (*dataSet).snapshot},
-	{"backup", "a backup", nil, (*dataSet).backup},
+	{snapshot, "a snapshot", nil, (*dataSet).snapshot},
+	{backup, "a backup", nil, (*dataSet).backup},
 	{fill, "a fill", (*dataSet).wipeReplica, (*dataSet).fill},
 	{"unlink", "UNLINK of a huge set", (*dataSet).writeHugeSet, (*dataSet).unlink},
 	{"expiry", "mass expiry", (*dataSet).writeExpiring, (*dataSet).expire},

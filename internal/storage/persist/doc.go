@@ -40,7 +40,8 @@
 //
 // The tail is written with an ordinary system call. A mapped file or a raw system call would be
 // cheaper, but if either hangs, Go's garbage collector waits for that thread, and all other threads
-// wait for the collector. A file in memory would not hang, but disappears with its container.
+// wait for the collector. A file in memory would not hang, but a reboot or a new container after a
+// crash would lose it. "The trace of one write" in benchmarks/README.md has the details.
 //
 // Sync writes the next block immediately, and waits until it is durable (sync.go).
 //
