@@ -87,12 +87,13 @@ func (m *maker) valkeyTrouble() (lasts time.Duration) {
 	case 1:
 		m.add(m.span, "tier", "twice", after, lasts)
 	case 2:
+		m.waitAfterTierStep("promote")
 		m.add(m.span, "tier", "reshard", m.oneOf("count", "lock", "c:queue", "c:log", fmt.Sprint(m.IntN(100))), lasts/20)
 	case 3:
 		m.add(m.span, "tier", "failover", m.IntN(3))
 	case 4:
 		lasts *= 3
-		m.waitForMoves()
+		m.waitAfterTierStep("reshard")
 		m.add(m.span, "tier", "promote", m.IntN(3), m.roughly(0, 300*time.Millisecond), lasts)
 	case 5:
 		m.add(m.span, "tier", "replica", m.IntN(3), m.oneOf("down", "stuck"), 3*lasts)
@@ -108,13 +109,15 @@ func (m *maker) valkeyTrouble() (lasts time.Duration) {
 	return lasts
 }
 
-// waitForMoves delays the next step until the tier's watermarks (its records of which writes are
-// safely stored) cover the last resharding. An earlier forced failover may lose keys, which only
-// tierLoss is meant to cause.
-func (m *maker) waitForMoves() {
+// waitAfterTierStep delays the next step until every earlier tier step of the given kind has
+// settled. It keeps a resharding and a forced failover apart, in either order. If the two overlap,
+// Valkey can lose keys that it is moving, which only tierLoss is meant to cause. If both happen
+// between two checks of the primary, it cannot know that they did not overlap, so it must report a
+// possible loss.
+func (m *maker) waitAfterTierStep(kind string) {
 	const settled = 5 * time.Second
 	for _, s := range m.p.Steps {
-		if s.Verb == "tier" && s.Args[0] == "reshard" {
+		if s.Verb == "tier" && s.Args[0] == kind {
 			m.span = max(m.span, s.At+settled)
 		}
 	}
