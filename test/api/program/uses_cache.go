@@ -37,6 +37,9 @@ var _ = func(x *cache.BackupStatus) (time.Duration, int, time.Time, string, int,
 	return x.Every, x.Keep, x.Last, x.File, x.Keys, x.Bytes, x.Error, x.Overdue
 }
 var _ = func(x *cache.Behind) (int64, int64) { return x.Millis, x.Heard }
+var _ = func(x *cache.BroughtSettings) ([]string, bool, []string, bool) {
+	return x.Names, x.Pending, x.Replaced, x.OwnPassword
+}
 var _ = func(x *cache.Cause) (string, string) { return x.Code, x.Subject }
 var _ = func(x *cache.Change) (cache.Op, string, cache.Element, uint64, cache.Stamp, bool) {
 	return x.Op, x.Region, x.Element, x.Hash, x.Replaced, x.More
@@ -107,8 +110,8 @@ var _ func(*cache.Element) uint64 = (*cache.Element).LifeTime
 var _ func(*cache.Element) *cache.Attributes = (*cache.Element).PlainAttr
 var _ func(*cache.Element) cache.Stamp = (*cache.Element).Version
 var _ func(*cache.Element) cache.Stamp = (*cache.Element).Written
-var _ = func(x *cache.EndpointStatus) (string, string, string, string, string, string, []cache.Member, []cache.LinkStatus, []cache.Row, cache.LogStatus, map[string]int64, cache.StableStatus, []cache.LeaseStatus, map[string]string, []cache.JavaNode, bool, bool, *cache.Observed, []cache.Relayed, []cache.JavaLoss, cache.Security, string, bool, map[string]string) {
-	return x.Endpoint, x.ID, x.Cluster, x.Listen, x.Group, x.Discovery, x.Members, x.Links, x.Matrix, x.Log, x.Counters, x.Stable, x.Leases, x.JavaDown, x.JavaNodes, x.ListenOnly, x.Standalone, x.Observed, x.Relayed, x.JavaLosses, x.Security, x.Apart, x.Served, x.Others
+var _ = func(x *cache.EndpointStatus) (string, string, string, string, string, string, []cache.Member, []cache.LinkStatus, []cache.Row, cache.LogStatus, map[string]int64, cache.StableStatus, []cache.LeaseStatus, map[string]string, []cache.JavaNode, bool, bool, *cache.Observed, []cache.Relayed, []cache.JavaLoss, cache.Security, string, bool, map[string]string, string) {
+	return x.Endpoint, x.ID, x.Cluster, x.Listen, x.Group, x.Discovery, x.Members, x.Links, x.Matrix, x.Log, x.Counters, x.Stable, x.Leases, x.JavaDown, x.JavaNodes, x.ListenOnly, x.Standalone, x.Observed, x.Relayed, x.JavaLosses, x.Security, x.Apart, x.Served, x.Others, x.MissingRoute
 }
 
 const _ cache.Sameness = cache.Equal
@@ -228,6 +231,8 @@ var _ func(cache.JavaLoss) string = cache.JavaLoss.Way
 var _ = func(x *cache.JavaNode) (string, string, string, string, string, []string, time.Time, time.Time, bool, bool) {
 	return x.Addr, x.Source, x.Announced, x.Generation, x.ID, x.Regions, x.First, x.Heard, x.Lateral, x.Observer
 }
+var _ = func(x *cache.JavaRemoval) (cache.KeyName, string, time.Time) { return x.KeyName, x.From, x.At }
+var _ func(cache.JavaRemoval) string = cache.JavaRemoval.String
 var _ func(...string) (string, error) = cache.JoinTags
 var _ = func(x *cache.KeyName) (string, string, string, string) {
 	return x.Key, x.Group, x.Removal, x.KeyEncoding
@@ -299,15 +304,15 @@ const _ = cache.MaxValue
 var _ = func(x *cache.Member) (string, string, string, string, string, []string, int, string, string, time.Time, bool, bool, string) {
 	return x.ID, x.Host, x.Service, x.Endpoint, x.Addr, x.Also, x.PID, x.Node, x.Source, x.Heard, x.Stale, x.Receive, x.Role
 }
-var _ = func(x *cache.MemoryStatus) (int64, int64, int64, int64, int64, int64, int64, int64, []cache.RegionMemory, string, bool, bool, bool, string, uint64, uint64, uint64) {
-	return x.Limit, x.DataLimit, x.LogLimit, x.ClientLimit, x.Data, x.Tombstones, x.Overhead, x.Log, x.Regions, x.Policy, x.Full, x.Refusing, x.RefusedLately, x.Peer, x.Evictions, x.SessionEvictions, x.Refusals
+var _ = func(x *cache.MemoryStatus) (int64, int64, int64, int64, int64, int64, int64, int64, []cache.RegionMemory, string, bool, bool, bool, bool, string, uint64, uint64, uint64) {
+	return x.Limit, x.DataLimit, x.LogLimit, x.ClientLimit, x.Data, x.Tombstones, x.Overhead, x.Log, x.Regions, x.Policy, x.Full, x.Backed, x.Refusing, x.RefusedLately, x.Peer, x.Evictions, x.SessionEvictions, x.Refusals
 }
 var _ func(*cache.MemoryStatus) int64 = (*cache.MemoryStatus).Used
 
 const _ cache.Op = cache.Merge
 
-var _ = func(x *cache.MeshStatus) (bool, int, int, int, []cache.LinkStatus, []cache.MissingLink, []cache.Fault, []string) {
-	return x.Complete, x.Expected, x.Present, x.Nodes, x.Links, x.Missing, x.Faults, x.Notes
+var _ = func(x *cache.MeshStatus) (bool, int, int, int, []cache.LinkStatus, []cache.MissingLink, []cache.Fault, []string, int) {
+	return x.Complete, x.Expected, x.Present, x.Nodes, x.Links, x.Missing, x.Faults, x.Notes, x.JavaNodes
 }
 
 const _ cache.EventKind = cache.Missed
@@ -343,8 +348,8 @@ const _ = cache.ObstacleUnrelated
 
 var _ = func(a cache.Op) uint8 { return uint8(a) }
 var _ func(cache.Op) string = cache.Op.String
-var _ = func(x *cache.OrderStatus) (string, string, bool, string, bool, uint64, []cache.HostStatus, []cache.HostStatus, *cache.LightStatus, int, int, int, time.Duration, string, string, bool, []cache.Partition) {
-	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.Relays, x.View, x.Hosts, x.LightHosts, x.Light, x.GrantedKeys, x.MinReplicas, x.UnmetMinReplicas, x.TakeoverAfter, x.Obstacle, x.Unsaved, x.Resetting, x.Partitions
+var _ = func(x *cache.OrderStatus) (string, string, bool, string, bool, uint64, []cache.HostStatus, []cache.HostStatus, *cache.LightStatus, int, int, int, time.Duration, string, string, bool, []cache.Partition, string, *cache.BroughtSettings) {
+	return x.Endpoint, x.Primary, x.IsPrimary, x.Problem, x.Relays, x.View, x.Hosts, x.LightHosts, x.Light, x.GrantedKeys, x.MinReplicas, x.UnmetMinReplicas, x.TakeoverAfter, x.Obstacle, x.Unsaved, x.Resetting, x.Partitions, x.TierLoss, x.Brought
 }
 var _ func(*cache.OrderStatus) string = (*cache.OrderStatus).PrimaryText
 var _ func(string) string = cache.OrderedLine
@@ -394,15 +399,15 @@ const _ cache.Acks = cache.RegionAcks
 
 var _ = func(x *cache.RegionLag) (uint64, uint64, int64) { return x.Changes, x.Bytes, x.Millis }
 var _ = func(x *cache.RegionMemory) (string, int64, int64) { return x.Region, x.Data, x.Tombstones }
-var _ = func(x *cache.RegionStatus) (string, string, []string, string, int, int, int, int64, string, bool, string, cache.Stats, string, string, string, []cache.Collision, string, time.Duration, time.Duration, []cache.DiskStatus, []cache.RemoteStatus, *cache.ExactStatus, bool, time.Duration) {
-	return x.Region, x.Mode, x.Auxiliaries, x.Policy, x.MaxObjects, x.Elements, x.Tombstones, x.Bytes, x.Digest, x.Ready, x.Unready, x.Stats, x.Incomplete, x.Unwritable, x.Full, x.Collisions, x.ModeAt, x.StaleMost, x.StaleNow, x.Disks, x.Remotes, x.Exact, x.Strict, x.Lease
+var _ = func(x *cache.RegionStatus) (string, string, []string, string, int, int, int, int64, string, bool, string, cache.Stats, string, string, string, string, []cache.Collision, string, time.Duration, time.Duration, []cache.DiskStatus, []cache.RemoteStatus, *cache.ExactStatus, bool, time.Duration) {
+	return x.Region, x.Mode, x.Auxiliaries, x.Policy, x.MaxObjects, x.Elements, x.Tombstones, x.Bytes, x.Digest, x.Ready, x.Unready, x.Stats, x.Incomplete, x.Unwritable, x.MergesWith, x.Full, x.Collisions, x.ModeAt, x.StaleMost, x.StaleNow, x.Disks, x.Remotes, x.Exact, x.Strict, x.Lease
 }
 var _ = func(x *cache.RegionVerdict) (string, string, cache.Sameness, time.Time, []cache.VerifyMember, []cache.Difference, int, bool, bool, bool, []cache.Dispute, int, []string, []string) {
 	return x.Region, x.Endpoint, x.Verdict, x.At, x.Members, x.Differences, x.Total, x.More, x.Repaired, x.Observed, x.Disputes, x.InTurn, x.Why, x.Settings
 }
 var _ = func(x *cache.Relayed) (string, string, int64) { return x.From, x.To, x.Changes }
-var _ = func(x *cache.RemoteStatus) (string, string, string, bool, string, time.Duration, []string, string, string, bool, string, int, time.Duration, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
-	return x.Name, x.Servers, x.Mode, x.Works, x.Why, x.Missing, x.Tracked, x.Refuses, x.Cause, x.Through, x.Stage, x.Queued, x.Lag, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Lost, x.Wiped, x.Failures, x.Invalidations, x.Kept, x.Dropped, x.Gaps, x.Odd
+var _ = func(x *cache.RemoteStatus) (string, string, string, bool, string, time.Duration, []string, string, string, bool, string, []string, string, int, time.Duration, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
+	return x.Name, x.Servers, x.Mode, x.Works, x.Why, x.Missing, x.Tracked, x.Refuses, x.Cause, x.Through, x.Stage, x.Denied, x.Evicts, x.Queued, x.Lag, x.Hits, x.Misses, x.Expired, x.Written, x.Removed, x.Lost, x.Wiped, x.Failures, x.Invalidations, x.Kept, x.Dropped, x.Gaps, x.Odd
 }
 
 const _ cache.Kind = cache.RemoteTier
@@ -415,11 +420,12 @@ const _ cache.EventKind = cache.Removed
 var _ = func(x *cache.Reply) (bool, cache.Element, []cache.Element, []string, int, cache.Stamp, bool, cache.Stamp) {
 	return x.Found, x.Element, x.Elements, x.Keys, x.Count, x.Stamp, x.Conflict, x.Gone
 }
+var _ = func(x *cache.Resolution) ([]string, int, int, string) { return x.Keys, x.Java, x.JavaDown, x.Unmatched }
 var _ = func(x *cache.RespStatus) (int, int, int, int, int, int, int, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, map[string]uint64, map[string]uint64) {
 	return x.Clients, x.MaxClients, x.Tracking, x.TrackedKeys, x.TrackedPairs, x.Channels, x.Patterns, x.Connections, x.Refused, x.Slow, x.Protocol, x.Over, x.Hits, x.Misses, x.In, x.Out, x.Commands, x.Errors
 }
-var _ = func(x *cache.Rotation) (string, bool, []cache.AwaitedHost, string, string, []string) {
-	return x.Fingerprint, x.Pending, x.Awaited, x.Problem, x.File, x.Volatile
+var _ = func(x *cache.Rotation) (string, bool, []cache.AwaitedHost, string, string, []string, []string) {
+	return x.Fingerprint, x.Pending, x.Awaited, x.Problem, x.File, x.Volatile, x.Reached
 }
 var _ = func(x *cache.Row) (string, time.Time, []string, map[string]string) {
 	return x.ID, x.Heard, x.Up, x.Down
@@ -463,8 +469,8 @@ var _ = func(a cache.State) uint8 { return uint8(a) }
 var _ = func(x *cache.Stats) (uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64, uint64) {
 	return x.Hits, x.AuxHits, x.Misses, x.Expired, x.Puts, x.Removes, x.Evictions, x.Shrunk, x.Received, x.Stale, x.Overwrites, x.Filtered, x.Skewed, x.Gaps, x.GapDrops, x.Fills, x.RejectedFills, x.Bypassed, x.Unleased, x.Collisions, x.SyncIn, x.SyncOut, x.SyncRounds, x.SyncBytesIn, x.SyncBytesOut, x.SyncLastBytes
 }
-var _ = func(x *cache.Status) (string, string, string, int, string, time.Time, time.Time, bool, []string, []cache.EndpointStatus, []cache.RegionStatus, []string, map[string]string, cache.MemoryStatus, *cache.OrderStatus, *cache.PersistenceStatus, []cache.HostDifference, []cache.Override, *cache.BackupStatus, cache.ClientAccess) {
-	return x.Version, x.Host, x.Service, x.PID, x.Node, x.Started, x.Now, x.Stopping, x.Files, x.Endpoints, x.Regions, x.Warnings, x.Databases, x.Memory, x.Order, x.Persistence, x.Differences, x.Overridden, x.Backup, x.Access
+var _ = func(x *cache.Status) (string, string, string, int, string, time.Time, time.Time, bool, []string, []cache.EndpointStatus, []cache.RegionStatus, []string, map[string]string, cache.MemoryStatus, *cache.OrderStatus, *cache.PersistenceStatus, []cache.HostDifference, []cache.Override, []string, *cache.BackupStatus, cache.ClientAccess) {
+	return x.Version, x.Host, x.Service, x.PID, x.Node, x.Started, x.Now, x.Stopping, x.Files, x.Endpoints, x.Regions, x.Warnings, x.Databases, x.Memory, x.Order, x.Persistence, x.Differences, x.Overridden, x.UnknownVariables, x.Backup, x.Access
 }
 var _ func(*cache.Status) []string = (*cache.Status).Alone
 var _ func(*cache.Status) *cache.PersistenceStatus = (*cache.Status).OnDisk

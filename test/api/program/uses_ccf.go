@@ -19,6 +19,7 @@ var _ = func(x *ccf.Auxiliary) (string, cache.Kind, string, string, *ccf.Lateral
 var _ func(...ccf.Service) []ccf.Finding = ccf.CheckHost
 
 const _ = ccf.CodeLateralDiffers
+const _ = ccf.CodeUnknownVariable
 const _ = ccf.CodeUnreadablePeer
 
 var _ = func(x *ccf.Config) ([]string, ccf.Region, []ccf.Region, []ccf.Auxiliary, []ccf.Finding, *int64, []ccf.Region, []ccf.Database, map[string]cache.Setting) {

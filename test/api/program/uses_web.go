@@ -36,6 +36,7 @@ var _ = func(x *web.Client) (string, string) { return x.Service, x.Socket }
 var _ func(*web.Client, context.Context) ([]cache.Partition, error) = (*web.Client).Acknowledge
 var _ func(*web.Client, context.Context) error = (*web.Client).Alive
 var _ func(*web.Client, context.Context, string, string, bool) ([]web.JavaHeld, error) = (*web.Client).AskJava
+var _ func(*web.Client, context.Context, cache.Command) (web.Done, error) = (*web.Client).Change
 var _ func(*web.Client) = (*web.Client).Close
 var _ func(*web.Client, context.Context) (web.ClusterStatus, error) = (*web.Client).Cluster
 var _ func(*web.Client, context.Context, string, any) error = (*web.Client).Dashboard
@@ -43,6 +44,7 @@ var _ func(*web.Client, context.Context, cache.Command) (cache.Reply, error) = (
 var _ func(*web.Client, context.Context, string, string) (cache.Explanation, error) = (*web.Client).Explain
 var _ func(*web.Client, context.Context, string) (cache.HostStatus, error) = (*web.Client).Failover
 var _ func(*web.Client, context.Context, string) ([]cache.SilentMember, error) = (*web.Client).Forget
+var _ func(*web.Client, context.Context, string, string) ([]cache.JavaRemoval, error) = (*web.Client).JavaRemovals
 var _ func(*web.Client, context.Context) error = (*web.Client).Leave
 var _ func(*web.Client, context.Context) (web.LogLevel, error) = (*web.Client).LogLevel
 var _ func(*web.Client, context.Context) (web.Ready, error) = (*web.Client).Ready
@@ -72,7 +74,9 @@ var _ func(string) ([]*web.Client, error) = web.Discover
 var _ = func(x *web.DisputeView) (string, string, string, []string, int64, time.Time) {
 	return x.Service, x.Region, x.Key, x.Nodes, x.Gap, x.Last
 }
-var _ = func(x *web.Done) (bool, int, string, string) { return x.Found, x.Count, x.Stamp, x.Token }
+var _ = func(x *web.Done) (bool, int, string, string, int, int, string) {
+	return x.Found, x.Count, x.Stamp, x.Token, x.Java, x.JavaDown, x.Unmatched
+}
 var _ func(cache.Op, *cache.Reply) web.Done = web.DoneOf
 var _ = func(x *web.Element) (string, string, string, *string, string, string, string, string, int, string, time.Time, time.Time, bool, float64, float64, bool, []string) {
 	return x.Key, x.KeyEncoding, x.Group, x.Value, x.ValueEncoding, x.Type, x.Text, x.Form, x.Bytes, x.Stamp, x.Written, x.Accessed, x.Eternal, x.MaxLife, x.MaxIdle, x.Lateral, x.Tags
@@ -94,8 +98,8 @@ var _ = func(x *web.FeedEvent) (time.Time, string, string, string, web.Name, boo
 }
 var _ func(web.FeedEvent) string = web.FeedEvent.String
 var _ = func(x *web.Folder) (web.Listed, int, int64) { return x.Listed, x.Keys, x.Bytes }
-var _ = func(x *web.Front) (cache.Do, func() cache.Status, func(string) (cache.Attributes, error), func(context.Context, string, bool) (cache.Verification, error), func(context.Context) []cache.Survey, func(context.Context, string, bool) (string, error), func(context.Context, string) (cache.HostStatus, error), func() ([]cache.Partition, error), func(context.Context, string, string) (cache.Explanation, error), func(context.Context, cache.Command) ([]cache.JavaHeld, error), func(cache.Value) web.Reading, func(*cache.Status) []cache.Reason, func(), http.Handler, web.Members, web.Hosts, web.Secrets, web.Level, *web.Dashboard) {
-	return x.Do, x.Status, x.Attributes, x.Verify, x.Survey, x.Recover, x.Failover, x.Acknowledge, x.Explain, x.AskJava, x.Read, x.Reasons, x.Probe, x.Metrics, x.Members, x.Hosts, x.Secrets, x.Level, x.Dashboard
+var _ = func(x *web.Front) (cache.Do, func() cache.Status, func(string) (cache.Attributes, error), func(context.Context, string, bool) (cache.Verification, error), func(context.Context) []cache.Survey, func(context.Context, string, bool) (string, error), func(context.Context, string) (cache.HostStatus, error), func() ([]cache.Partition, error), func(context.Context, string, string) (cache.Explanation, error), func(context.Context, cache.Command) ([]cache.JavaHeld, error), func(context.Context, cache.Command) (cache.Resolution, error), func(string, string) ([]cache.JavaRemoval, error), func(cache.Value) web.Reading, func(*cache.Status) []cache.Reason, func(), http.Handler, web.Members, web.Hosts, web.Secrets, web.Level, *web.Dashboard) {
+	return x.Do, x.Status, x.Attributes, x.Verify, x.Survey, x.Recover, x.Failover, x.Acknowledge, x.Explain, x.AskJava, x.Resolve, x.JavaRemovals, x.Read, x.Reasons, x.Probe, x.Metrics, x.Members, x.Hosts, x.Secrets, x.Level, x.Dashboard
 }
 var _ func(*web.Front) http.Handler = (*web.Front).Admin
 var _ func(*web.Front) http.Handler = (*web.Front).Handler
@@ -198,8 +202,8 @@ var _ = func(x *web.Takeover) (bool, string) { return x.Done, x.Risk }
 var _ = func(x *web.TreeLevel) ([]web.Folder, []web.Listed, int, int, string) {
 	return x.Folders, x.Keys, x.Omitted, x.Scanned, x.Next
 }
-var _ = func(x *web.View) (time.Time, string, string, string, bool, int, int, int, []web.Warning, []web.Grid, []web.MissingView, []web.JavaView, []web.LossView, []web.DisputeView, []web.HostView, []web.RegionView, []string, *cache.OrderStatus, bool, bool, bool) {
-	return x.Now, x.Host, x.Service, x.Version, x.Complete, x.Expected, x.Present, x.Nodes, x.Warnings, x.Grids, x.Missing, x.Java, x.Losses, x.Disputes, x.Hosts, x.Regions, x.Stable, x.Order, x.SettingsDiffer, x.Standalone, x.Redis
+var _ = func(x *web.View) (time.Time, string, string, string, bool, int, int, int, []web.Warning, []web.Grid, []web.MissingView, []web.JavaView, []web.LossView, []web.DisputeView, []web.HostView, []web.RegionView, []string, *cache.OrderStatus, bool, int, bool, bool) {
+	return x.Now, x.Host, x.Service, x.Version, x.Complete, x.Expected, x.Present, x.Nodes, x.Warnings, x.Grids, x.Missing, x.Java, x.Losses, x.Disputes, x.Hosts, x.Regions, x.Stable, x.Order, x.SettingsDiffer, x.JavaNodes, x.Standalone, x.Redis
 }
 var _ func(*web.View, *cache.Status) = (*web.View).AddJava
 var _ func(*web.View, *cache.Status) = (*web.View).AddOrder
