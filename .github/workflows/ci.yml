@@ -41,6 +41,20 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
+      - name: Find Go's caches
+        id: go
+        run: |
+          echo "build=$(go env GOCACHE)" >>"$GITHUB_OUTPUT"
+          echo "modules=$(go env GOMODCACHE)" >>"$GITHUB_OUTPUT"
+      # A key is saved only once, so each commit gets its own, and starts from the newest cache with the same dependencies.
+      - uses: actions/cache@v4
+        if: ${{ !startsWith(github.ref, 'refs/tags/') }} # the checks of a release take nothing from other runs
+        with:
+          path: |
+            ${{ steps.go.outputs.build }}
+            ${{ steps.go.outputs.modules }}
+          key: go-${{ matrix.level }}-${{ hashFiles('go.sum', '.ci/versions') }}-${{ github.sha }}
+          restore-keys: go-${{ matrix.level }}-${{ hashFiles('go.sum', '.ci/versions') }}-
       - name: Gate
         if: matrix.level == 'gate'
         run: .ci/run
