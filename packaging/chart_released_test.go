@@ -35,6 +35,7 @@ func TestChartTakesReleasedValues(t *testing.T) {
 		{"7ef80dee", "metrics", "metrics.enabled=true", "/healthz", "/v1/status"},
 		{"173fc03f", "defaults", "metrics.enabled=false", "/metrics", ""},
 		{"173fc03f", "metrics", "metrics.enabled=true", "/metrics", ""},
+		{"86bf055d", "defaults", "metrics.enabled=false", "/metrics", ""},
 	} {
 		t.Run(c.release+" "+c.name, func(t *testing.T) {
 			r := release.All[slices.IndexFunc(release.All, func(r release.Release) bool { return r.Name == c.release })]

@@ -33,8 +33,6 @@ type pair struct {
 	old, current build
 }
 
-func (p pair) isLatest() bool { return p.Release == release.Latest() }
-
 func currentBuild(t *testing.T) build { return build{"current", program.Build(t), 0} }
 
 func releasedBuild(t *testing.T, r release.Release) build {
@@ -51,14 +49,9 @@ func eachReleaseWithout(t *testing.T, needs, lacks release.Feature, test func(*t
 	eachReleaseThat(t, func(r release.Release) bool { return r.Has(needs) && r.Features&lacks == 0 }, test)
 }
 
-// latestRelease runs a subtest for the only release whose databases link with the working tree's.
-func latestRelease(t *testing.T, test func(*testing.T, pair)) {
-	eachReleaseThat(t, func(r release.Release) bool { return r == release.Latest() }, test)
-}
-
 // eachRefusedRelease runs a subtest for every release that has the features, and whose databases do not link.
 func eachRefusedRelease(t *testing.T, needs release.Feature, test func(*testing.T, pair)) {
-	eachReleaseThat(t, func(r release.Release) bool { return r.Has(needs) && r != release.Latest() }, test)
+	eachReleaseWithout(t, needs, release.SharedDatabases, test)
 }
 
 // eachReleaseThat leaves all releases but the latest to an exhaustive run.

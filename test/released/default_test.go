@@ -134,7 +134,7 @@ func databaseLedgers(t *testing.T, p pair) (ledgers []*ledger) {
 }
 
 func TestDefaultCluster(t *testing.T) {
-	latestRelease(t, func(t *testing.T, p pair) {
+	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
 		p.bothWays(t, func(t *testing.T, first, second build) {
 			c := newDefaultCluster(t, p.old, p.old)
 			for i, b := range []build{first, second} { // each stop passes the role on

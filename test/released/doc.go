@@ -21,11 +21,9 @@
 //     either host's files.
 //   - TestTierUpgrade: hosts that use a tier with the released ACL are upgraded one at a time, and
 //     one host is rolled back.
-//   - TestTierOf86bf055d: the two previous tests for build 86bf055d and its ACL, on a server with a
-//     replica and a memory limit.
 //   - TestLateRelease: a host that is rolled back to a release without views serves nothing, and is
 //     reported.
-//   - TestOlderPeer…: a release older than the latest exchanges no database keys, while cache
+//   - TestOlderPeer…: a release older than 173fc03f exchanges no database keys, while cache
 //     regions still work.
 //   - TestRefused…: if that older release has views, only one side serves, also with a witness and
 //     a light host.

@@ -7,12 +7,14 @@ package released
 import (
 	"strings"
 	"testing"
+
+	"lateral/internal/testutil/release"
 )
 
 // TestDefaultFeatures uses what a host asks of its peer's build: grants for a light host, values that the log does not
 // send back to their origin, comparisons, and a failover on request.
 func TestDefaultFeatures(t *testing.T) {
-	latestRelease(t, func(t *testing.T, p pair) {
+	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 4, regions: databases, invited: true, timeouts: patient})
 		builds, lights := []build{p.old, p.current}, c.nodes[2:]
 		c.nodes = c.nodes[:2]
@@ -43,7 +45,7 @@ func TestDefaultFeatures(t *testing.T) {
 
 // TestRotatedSecret upgrades a host whose only valid secret is in its state directory.
 func TestRotatedSecret(t *testing.T) {
-	latestRelease(t, func(t *testing.T, p pair) {
+	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
 		c := newDefaultCluster(t, p.old, p.old)
 		for _, b := range []build{p.current, p.old} {
 			c.nodes[1].awaitOutput("", "rotate")

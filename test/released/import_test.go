@@ -11,10 +11,10 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// The command of either build restores a backup by a node of either. With the latest release the two form a cluster.
+// The command of either build restores a backup by a node of either. If they can share databases, the two form a cluster.
 func TestImport(t *testing.T) {
 	eachRelease(t, release.Invitations, func(t *testing.T, p pair) {
-		if p.isLatest() {
+		if p.Has(release.SharedDatabases) {
 			importAtEach(t, p, newDefaultCluster(t, p.old, p.current))
 			return
 		}

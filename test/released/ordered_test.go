@@ -95,12 +95,12 @@ func (n *node) checkNothingRefused() {
 	}
 }
 
-// TestOrderedUpgrade replaces the processes of the latest release by the working tree's build and back, and takes those
+// TestOrderedUpgrade replaces the processes of a recent release by the working tree's build and back, and takes those
 // of an older one through its successors. A release without ordered regions hands only those with Acks over, so the
 // databases are not written to on a node while it stops.
 func TestOrderedUpgrade(t *testing.T) {
 	// The upgrade from the first release with views is a part of that from each earlier one.
-	begins := func(r release.Release) bool { return r == release.Latest() || !r.Has(release.Views) }
+	begins := func(r release.Release) bool { return r.Has(release.SharedDatabases) || !r.Has(release.Views) }
 	eachReleaseThat(t, begins, func(t *testing.T, p pair) {
 		c := newCluster(t, layout{hosts: 3, secured: true, regions: orderedRegions})
 		c.startAll(p.old)
@@ -132,7 +132,7 @@ func TestOrderedUpgrade(t *testing.T) {
 			steps = append(steps, releasedBuild(t, r))
 		}
 		steps = append(steps, p.current)
-		if p.isLatest() {
+		if p.Has(release.SharedDatabases) {
 			steps = append(steps, p.old)
 		}
 		replaceAll(steps[0])

@@ -71,7 +71,7 @@ func TestRefusedHostReturns(t *testing.T) {
 		staying.awaitTooOld(late)
 		late.checkServesNothing()
 		late.awaitFailure("status", "lacks the latest writes")
-		late.replace(releasedBuild(t, release.Latest()))
+		late.replace(releasedBuild(t, p.Successors()[0]))
 		c.awaitView()
 		awaitAnswer(t, late.probe(), "after", command("GET"))
 	})

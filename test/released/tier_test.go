@@ -14,13 +14,11 @@ import (
 	"lateral/internal/testutil/release"
 )
 
-// releasedACL is the user of the releases' manual.
+// releasedACL is the user in the manual of the releases without release.TierPositions.
 const releasedACL = "on >secret ~lateral:* -@all +@hash +get +del +pttl +pexpire +pexpireat +scan +ping +hello +auth +select +role " +
 	"+cluster|slots +cluster|nodes +cluster|shards +client|tracking +client|setname"
 
-// withPositions is the first build whose tier is a position in the log, and positionsACL is the user of its manual.
-var withPositions = release.Release{Name: "86bf055d", Commit: "86bf055dd6fde03f972183c7b20390c58c25a08b", Features: release.Latest().Features}
-
+// positionsACL is the user in the manual of the releases with release.TierPositions.
 const positionsACL = "on >secret ~lateral:* -@all +hello +select +ping +info +scan +hset +hkeys +hgetall +hstrlen +persist +hdel +del +asking " +
 	"+cluster|slots +cluster|nodes"
 
@@ -31,7 +29,7 @@ func newTierPair(t *testing.T, p pair, keys int) (c *cluster, tier func(words st
 	first.Start("redis-server", "--protected-mode", "no", "--port", "7000", "--save", "", "--dir", first.Dir).WaitLine("Ready to accept", lab.MaxWait)
 	tier = func(words string) string { return first.Run("redis-cli", strings.Fields("-p 7000 "+words)...) }
 	acl := releasedACL
-	if p.Name == withPositions.Name {
+	if p.Has(release.TierPositions) {
 		acl = positionsACL
 	}
 	tier("ACL SETUSER lateral " + acl)
@@ -101,11 +99,29 @@ func completeFromFiles(t *testing.T, p pair, survivor int) {
 	}
 }
 
+// TestTierUpgrade upgrades hosts that keep the release's ACL user. Their status must list the rules that it lacks.
 func TestTierUpgrade(t *testing.T) {
-	latestRelease(t, func(t *testing.T, p pair) {
-		c, _ := newTierPair(t, p, 8)
+	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
+		c, tier := newTierPair(t, p, 8)
+		first := c.nodes[0]
+		if !p.Has(release.TierPositions) { // its user may not run INFO, so the hosts cannot see a replica or a limit
+			upgradeWithTier(c, p)
+			first.awaitOutput("lacks +info +persist", "status")
+			return
+		}
+		tier("CONFIG SET maxmemory 1gb repl-diskless-sync-delay 0")
+		first.Start("redis-server", "--port", "7001", "--save", "", "--dir", first.Dir, "--replicaof", "127.0.0.1", "7000").WaitLine("Finished with success", lab.MaxWait)
 		upgradeWithTier(c, p)
-		c.nodes[0].awaitOutput("lacks +info +persist", "status")
+		first.awaitOutput("lacks +eval +wait", "status")
+
+		tier("ACL SETUSER lateral +eval +wait")
+		lab.Eventually(t, lab.MaxWait, func() error {
+			out, err := first.run(first.build, "status")
+			if err == nil && strings.Contains(out, "Valkey") {
+				return fmt.Errorf("the status still has a warning:\n%s", out)
+			}
+			return err
+		})
 	})
 }
 
@@ -125,32 +141,4 @@ func upgradeWithTier(c *cluster, p pair) {
 		l.check(c.nodes[0])
 		l.check(c.nodes[1])
 	}
-}
-
-func TestTierOf86bf055d(t *testing.T) {
-	lab.Long(t)
-	lab.Heavy(t)
-	t.Parallel()
-	p := pair{withPositions, releasedBuild(t, withPositions), currentBuild(t)}
-	for survivor := range 2 {
-		t.Run(fmt.Sprint("files/", survivor), func(t *testing.T) { completeFromFiles(t, p, survivor) })
-	}
-	t.Run("upgrade", func(t *testing.T) {
-		t.Parallel()
-		c, tier := newTierPair(t, p, 8)
-		first := c.nodes[0]
-		tier("CONFIG SET maxmemory 1gb repl-diskless-sync-delay 0")
-		first.Start("redis-server", "--port", "7001", "--save", "", "--dir", first.Dir, "--replicaof", "127.0.0.1", "7000").WaitLine("Finished with success", lab.MaxWait)
-		upgradeWithTier(c, p)
-		first.awaitOutput("lacks +eval +wait", "status")
-
-		tier("ACL SETUSER lateral +eval +wait")
-		lab.Eventually(t, lab.MaxWait, func() error {
-			out, err := first.run(first.build, "status")
-			if err == nil && strings.Contains(out, "Valkey") {
-				return fmt.Errorf("the status still has a warning:\n%s", out)
-			}
-			return err
-		})
-	})
 }

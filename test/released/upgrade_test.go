@@ -76,7 +76,7 @@ func (c *cluster) awaitView() {
 }
 
 func TestDefaultUpgrade(t *testing.T) {
-	latestRelease(t, func(t *testing.T, p pair) {
+	eachRelease(t, release.SharedDatabases, func(t *testing.T, p pair) {
 		for _, turns := range lab.Count([][]int{{0, 1}}, [][]int{{0, 1}, {1, 0}, {1, 0, 2}}) {
 			t.Run(fmt.Sprint(turns), func(t *testing.T) { upgradeInTurn(t, p, turns) })
 		}

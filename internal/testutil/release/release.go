@@ -37,6 +37,12 @@ const (
 	// ClusterTier covers "lateral tier", and the entries in the data files that record which writes
 	// may not have reached the tier.
 	ClusterTier
+	// TierPositions means that the tier is a position in the log. Such a release needs other ACL
+	// rules in Valkey than earlier releases.
+	TierPositions
+	// SharedDatabases means that the working tree can replicate ordered regions with the release.
+	// The latest release must have it.
+	SharedDatabases
 )
 
 // A Release is a commit with which later builds stay compatible.
@@ -55,18 +61,23 @@ var All = []Release{
 	{Name: "7ef80dee", Commit: "7ef80deed717f9a786a4a457dcb7a966725e140d", // mesh protocol 9; snapshot and log of version 2
 		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views},
 	{Name: "173fc03f", Commit: "173fc03f3b08338de5a6dca6b1ef156d279c58f0", // mesh protocol 9; log frame 7, tier notes, handed-over clients, rotated secrets
-		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier},
+		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier | SharedDatabases},
+	{Name: "86bf055d", Commit: "86bf055dd6fde03f972183c7b20390c58c25a08b", // mesh protocol 9; tier positions, log mark 5, file note 4
+		Features: Collections | TTLs | Exact | Databases | Ordered | Persist | Extensions | Invitations | Views | ClusterTier | SharedDatabases | TierPositions},
 }
 
-// Latest returns the newest release. It is the only release with which the working tree can
-// replicate ordered regions.
+// Latest returns the newest release.
 func Latest() Release { return All[len(All)-1] }
 
 // Successors returns the releases through which a running cluster with ordered regions must be
 // upgraded from r, oldest first. The first release with Views can link with all earlier releases,
-// and each later release with its direct predecessor.
+// and each later release with its direct predecessor. The list ends with the first release that
+// shares its databases with the working tree, and is empty if r does so itself.
 func (r Release) Successors() []Release {
-	return All[max(slices.Index(All, r)+1, indexOfFirst(Views)):]
+	if r.Has(SharedDatabases) {
+		return nil
+	}
+	return All[max(slices.Index(All, r)+1, indexOfFirst(Views)) : indexOfFirst(SharedDatabases)+1]
 }
 
 // LatestWithout returns the newest release that lacks a feature.
