@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"lateral/cache"
+	"lateral/internal/cluster/mesh"
 )
 
 // A key that is absent from this node may have expired here because a change that extended its TTL
@@ -23,15 +24,20 @@ const nothingReceived = 1
 // receivedUntil returns the time (Unix ms) up to which a closing link has delivered the peer's log,
 // or 0 if that is unknown.
 func (l *link) receivedUntil(now int64) int64 {
-	state := l.peer.Member.State()
 	heard, _ := l.rp.frontier.Progress(l.peer.Member.ID())
+	return deliveredUntil(l.peer.Member.State(), heard, now, l.rp.c.Heartbeat)
+}
+
+// deliveredUntil returns the time (Unix ms) up to which the log of a member in the given state has
+// arrived. "heard" is the version time in the member's last progress report.
+func deliveredUntil(state mesh.MemberState, heard uint64, now int64, heartbeat time.Duration) int64 {
 	if !state.Intact {
 		return min(now, max(cache.Stamp{Time: heard}.UnixMilli(), nothingReceived))
 	}
 	received := cache.Stamp{Time: max(heard, state.Written)}.UnixMilli()
 	// A peer reports its progress once per heartbeat. Unless it has a backlog, it sends the changes
 	// since its last report before its goodbye.
-	if state.Left && now-received <= 2*l.rp.c.Heartbeat.Milliseconds() {
+	if state.Left && now-received <= 2*heartbeat.Milliseconds() {
 		return now
 	}
 	return min(now, received)

@@ -51,3 +51,27 @@ func TestLastTogetherAfterARestart(t *testing.T) {
 		})
 	}
 }
+
+// A closing link vouches only for what the peer has reported or written, unless the peer has said
+// goodbye without a backlog.
+func TestDeliveredUntil(t *testing.T) {
+	const now = 100_000
+	at := func(milli int64) uint64 { return cache.StampAt(milli, 0).Time }
+	for name, test := range map[string]struct {
+		state mesh.MemberState
+		heard uint64
+		want  int64
+	}{
+		"link died unnoticed":         {mesh.MemberState{Intact: true}, at(95_000), 95_000},
+		"write after the last report": {mesh.MemberState{Intact: true, Written: at(95_500)}, at(95_000), 95_500},
+		"write behind a gap":          {mesh.MemberState{Written: at(99_000)}, at(95_000), 95_000},
+		"gap and no report":           {mesh.MemberState{Written: at(99_000)}, 0, nothingReceived},
+		"goodbye":                     {mesh.MemberState{Intact: true, Left: true}, at(99_000), now},
+		"goodbye with a backlog":      {mesh.MemberState{Intact: true, Left: true}, at(95_000), 95_000},
+		"peer's clock is ahead":       {mesh.MemberState{Intact: true}, at(now + 500), now},
+	} {
+		if got := deliveredUntil(test.state, test.heard, now, time.Second); got != test.want {
+			t.Errorf("%s: got %d, want %d", name, got, test.want)
+		}
+	}
+}
