@@ -187,3 +187,21 @@ func TestFlagOfAnEphemeralPrimaryLeavesWithIt(t *testing.T) {
 		c.Client(2).Expect("[lfu-log-factor 10]", "CONFIG", "GET", "lfu-log-factor")
 	})
 }
+
+// A key that alone outgrows the MaxBytes of its database is evicted, and the replica must drop it too.
+func TestOversizedKeyIsEvictedOnAllHosts(t *testing.T) {
+	o := cluster.Options{File: cluster.Same(invitation.Regions + "jcs.default.cacheattributes.MaxBytes=15000")}
+	cluster.Run(t, o, func(c *cluster.Cluster) {
+		conn := c.Client(2)
+		conn.Run("CONFIG SET maxmemory-policy allkeys-lru", "SET small v")
+		time.Sleep(2 * time.Second)
+		for _, command := range []string{"APPEND", "RPUSH"} {
+			conn.Do(command, "growing", tenKilobytes)
+			conn.Do(command, "growing", tenKilobytes)
+			for host := 1; host <= 2; host++ {
+				c.Client(host).Expect("#0", "EXISTS", "growing")
+				c.Client(host).Expect("#1", "EXISTS", "small")
+			}
+		}
+	})
+}

@@ -40,9 +40,9 @@ type Hooks struct {
 	// oversized element, or once half of the tombstone limit is in use.
 	Evicted func(rec Record) (leavesMarker bool)
 
-	// Lost, if set, is called instead of Evicted while the table's Role is Primary or Replica,
-	// except by Cursor.EvictIfOversized. No placeholder is kept for the evicted key, because the
-	// replication log is ordered and cannot deliver an older version afterwards.
+	// Lost, if set, is called instead of Evicted while the table's Role is Primary or Replica. No
+	// placeholder is kept for the evicted key, because the replication log is ordered and cannot
+	// deliver an older version afterwards.
 	//
 	// rec may come without its value, and rec.Key is valid only during the call. version is the
 	// result of Record.SharedVersion for the complete record.

@@ -83,7 +83,7 @@ func (c *Cursor) Drop() {
 // would evict all other elements first.
 func (c *Cursor) EvictIfOversized() {
 	if t := c.table; t.maxBytes > 0 && c.Live() && t.neverFits(c.Entry.Size(), c.Entry.attr) {
-		t.hooks.Evicted(c.Entry.Record())
+		t.reportOversized(c.Entry.Record())
 		c.Drop()
 	}
 }

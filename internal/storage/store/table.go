@@ -290,16 +290,22 @@ func (t *Table) EvictedNewer(key string, hash uint64, s cache.Stamp) bool {
 func (t *Table) Store(rec Record, hash uint64, now int64) {
 	if isLive(rec.State) && t.neverFits(int64(len(rec.Key)+rec.Value.Size()), rec.Attr) {
 		t.Drop(rec.Key, hash) // otherwise all other elements would be evicted first
-		if t.evictsInLog() {
-			t.hooks.Lost(rec, rec.SharedVersion())
-		} else {
-			t.hooks.Evicted(rec)
-		}
+		t.reportOversized(rec)
 		return
 	}
 	s := t.shard(hash)
 	e, slot := s.find(rec.Key, uint32(hash))
 	t.storeAt(s, e, slot, &rec, hash, now)
+}
+
+// reportOversized tells the owner that rec is evicted because it can never fit. On a primary the
+// eviction goes into the log, because replicas do not evict by themselves.
+func (t *Table) reportOversized(rec Record) {
+	if t.evictsInLog() {
+		t.hooks.Lost(rec, rec.SharedVersion())
+	} else {
+		t.hooks.Evicted(rec)
+	}
 }
 
 func (t *Table) neverFits(size int64, attr *cache.Attributes) bool {
