@@ -87,6 +87,19 @@ func (m *Machine) mayDropHealthyReplica(next *View) bool {
 	return slices.ContainsFunc(m.View.Hosts, wronged) && m.isUnsteady(memory)
 }
 
+// linksStallProposal reports whether the primary's proposal is undecided while its own links are
+// bad, and the other voters have a majority with good links among themselves. Over a link whose
+// round trip is longer than the interval between campaigns, the ballot would never end.
+func (m *Machine) linksStallProposal() bool {
+	hearsMajority := func(p peer) bool {
+		isHeard := func(h Host) bool {
+			return h.ID != m.Host && (h.Process == p.Process || slices.Contains(p.Hears, h.Process))
+		}
+		return m.isResponsive(&p) && m.View.hasMajority(isHeard)
+	}
+	return m.proposal != nil && m.isUnsteady(m.config.Lease) && slices.ContainsFunc(m.peers, hearsMajority)
+}
+
 // hasBadLinks reports whether the primary's links have blocked a view change for so long that
 // another host should try to lead.
 func (m *Machine) hasBadLinks() bool { return m.blockedFor >= m.config.Lease/2 }

@@ -166,8 +166,8 @@ type epochState struct {
 // viewState is the part of a Machine that is reset with each new view.
 type viewState struct {
 	installedAt Time
-	// unblockedAt is the last time at which the primary was not holding back a view change because
-	// of its own bad links.
+	// unblockedAt is the last time at which the primary's own bad links were not blocking a view
+	// change.
 	unblockedAt   Time
 	blockedFor    time.Duration // the time since unblockedAt, as of the last step as the primary
 	quorumSince   Time          // since when a majority has been ready to elect a new primary

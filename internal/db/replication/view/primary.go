@@ -18,9 +18,10 @@ func (m *Machine) stepPrimary(out *Output) {
 	next := m.nextView()
 	due := sealed || m.proposal != nil || m.pending != nil || !sameMembers(next, m.View)
 	// Hold the view change back if it would drop a replica that may only look slow because of this
-	// host's own links. If that lasts, this host resigns; see hasBadLinks.
+	// host's own links. If that lasts, or if those links stall the ballot, this host resigns; see
+	// hasBadLinks.
 	unfit := m.mayDropHealthyReplica(next)
-	if !unfit {
+	if !unfit && !m.linksStallProposal() {
 		m.unblockedAt = m.now
 	}
 	m.blockedFor = m.now - m.unblockedAt
