@@ -221,11 +221,12 @@ func (c *Shared) Follow(primaryTime time.Time, trip time.Duration) {
 }
 
 // DropLead sets the clock back to the primary's time if it is well ahead, without waiting for
-// leadTimeout. It is called when the node discards its own history.
+// leadTimeout. It is called when the node discards its own history. A smaller lead is left to
+// Follow, because a single late heartbeat looks the same, and would set a correct clock back.
 func (c *Shared) DropLead() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.aheadSince.IsZero() && c.lead > helloTolerance {
+	if !c.aheadSince.IsZero() && c.lead > leadTimeout {
 		c.shiftLocked(-c.lead)
 	}
 }

@@ -21,3 +21,17 @@ func TestLateHelloSetsNoClockBack(t *testing.T) {
 		}
 	})
 }
+
+// A full sync sets back a clock that is far ahead, but not one that has only seen a late heartbeat.
+func TestLateHeartbeatSetsNoClockBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for behind, want := range map[time.Duration]time.Duration{1500 * time.Millisecond: 0, time.Hour: -time.Hour} {
+			c := Shared{Suspended: func() time.Duration { return 0 }}
+			c.Follow(time.Now().Add(-behind), time.Millisecond)
+			c.DropLead()
+			if got := c.Offset(); got != want {
+				t.Errorf("a heartbeat that is %v behind moves the clock by %v", behind, got)
+			}
+		}
+	})
+}
