@@ -159,6 +159,9 @@ func (a *application) streamStages() map[string][]jobStage {
 
 // checkJobs checks that each job is in exactly one stage, and that the recorded calls explain that
 // stage. A call without an answer may have advanced one job by one stage.
+//
+// It marks the unanswered calls that evidently had no effect as notRun. The search for a linear
+// order then need not try them at every position.
 func (c *cluster) checkJobs(l *incarnation, object string, stages map[string][]jobStage) {
 	calls := slices.DeleteFunc(slices.Clone(c.ordered.calls), func(o *call) bool { return o.object != object || o.refused() })
 	// Index the calls by job. An unanswered claim may have taken any job, so these are only
@@ -180,6 +183,7 @@ func (c *cluster) checkJobs(l *incarnation, object string, stages map[string][]j
 			claims[o.claimed()] = o
 		}
 	}
+	unanswered := openClaims
 	for job := range stages {
 		if pushes[job] == nil {
 			c.reportViolation("%s: %s has %s, which was never accepted", object, l, job)
@@ -196,6 +200,7 @@ func (c *cluster) checkJobs(l *incarnation, object string, stages map[string][]j
 		case claims[job] != nil:
 			want = []jobStage{active}
 		case len(got) == 0 && !pushed.answered():
+			pushed.place = notRun
 			continue
 		case slices.Contains(got, active) && openClaims > 0:
 			openClaims--
@@ -203,6 +208,12 @@ func (c *cluster) checkJobs(l *incarnation, object string, stages map[string][]j
 		}
 		if len(got) != 1 || !slices.Contains(want, got[0]) {
 			c.reportViolation("%s: %s has %s as %v, want one of %v", object, l, job, got, want)
+		}
+	}
+	// If answered claims explain every active job, then no unanswered claim has taken one.
+	for _, o := range calls {
+		if o.kind == claim && o.err != nil && openClaims == unanswered {
+			o.place = notRun
 		}
 	}
 }
