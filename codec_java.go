@@ -34,7 +34,7 @@ import (
 var Java Codec[any] = &javaCodec{}
 
 // ErrJava means that a value is a Java object which the [Java] codec cannot convert to a Go value.
-var ErrJava = errors.New("an object of a class that does not come with Java")
+var ErrJava = errors.New("an object of a class that is not part of Java's standard library")
 
 type javaCodec struct{}
 
@@ -48,7 +48,7 @@ func (j *javaCodec) Decode(s string) (any, error) { return j.read(cache.Value{By
 func (*javaCodec) read(v cache.Value) (any, error) {
 	switch {
 	case collection.KindOf(&v) != collection.None:
-		return nil, fmt.Errorf("a %s of a client of the Redis protocol has no counterpart in Java", collection.KindOf(&v))
+		return nil, fmt.Errorf("a %s written by a Redis client has no equivalent in Java", collection.KindOf(&v))
 	case v.Form == cache.FormBytes && utf8.ValidString(v.Bytes):
 		return v.Bytes, nil
 	}

@@ -117,13 +117,13 @@ func (r RegionConfig) check(earlier []RegionConfig) error {
 	case r.Name == "":
 		return errors.New("it has no Name")
 	case strings.Contains(r.Name, "attributes"):
-		return fmt.Errorf(`the name %q contains "attributes", which no region's may`, r.Name)
+		return fmt.Errorf(`the name %q contains "attributes", which is not allowed in a region name`, r.Name)
 	case slices.ContainsFunc(earlier, func(e RegionConfig) bool { return e.Name == r.Name }):
-		return fmt.Errorf("%s is there twice", r.Name)
+		return fmt.Errorf("%s is listed twice", r.Name)
 	case r.MaxObjects < 0, r.MaxBytes < 0, r.MaxLife < 0, r.MaxIdle < 0:
 		return fmt.Errorf("%s has a negative limit; 0 is the default", r.Name)
 	case r.MaxLife%time.Second != 0, r.MaxIdle%time.Second != 0:
-		return fmt.Errorf("the lifetimes of %s are not whole seconds; write 30 * time.Second, for example", r.Name)
+		return fmt.Errorf("the TTLs of %s are not whole seconds; write 30 * time.Second, for example", r.Name)
 	}
 	return nil
 }

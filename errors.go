@@ -22,7 +22,7 @@ type PanicError struct {
 // Error returns the panic value and the stack trace.
 func (p *PanicError) Error() string {
 	if p.Value == nil {
-		return "the loader ended its goroutine"
+		return "the loader exited its goroutine"
 	}
 	return fmt.Sprintf("the loader panicked: %v\n\n%s", p.Value, p.Stack)
 }

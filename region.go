@@ -170,7 +170,7 @@ func (r *Region[V]) value(e cache.Element) (v V, ok bool, err error) {
 		v, err = r.codec.Decode(e.Value.Bytes)
 	}
 	if err != nil {
-		return v, false, fmt.Errorf("region %s, key %q: the bytes held do not decode: %w", r.b.Name(), e.Key, err)
+		return v, false, fmt.Errorf("region %s, key %q: the stored bytes cannot be decoded: %w", r.b.Name(), e.Key, err)
 	}
 	return v, true, nil
 }

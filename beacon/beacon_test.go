@@ -223,7 +223,7 @@ func TestOpenRefuses(t *testing.T) {
 		{Config{Group: group("10.0.0.1", 6780), Interfaces: []string{"lo"}}, "not a multicast address"},
 		{Config{Group: group("224.0.0.1", 0), Interfaces: []string{"lo"}}, "not a multicast address with a port"},
 		{Config{Interfaces: []string{"lo"}}, "not a multicast address"},
-		{Config{Group: group("224.0.0.1", 6780)}, "name an interface"},
+		{Config{Group: group("224.0.0.1", 6780)}, "specify an interface"},
 		{Config{Group: group("224.0.0.1", 6780), Interfaces: []string{"lo"}, TTL: 256}, "TTL 256"},
 		{Config{Group: group("224.0.0.1", 6780), Interfaces: []string{"lo"}, Source: netip.IPv6Loopback()}, "IPv6"},
 	} {

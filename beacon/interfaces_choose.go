@@ -124,7 +124,7 @@ func noRoute(group netip.Addr, err error, remedy string) string {
 	if err != nil {
 		text += fmt.Sprintf(" (%v)", err)
 	}
-	return fmt.Sprintf("%s, so only services of this host are found: %s, or name an interface", text, remedy)
+	return fmt.Sprintf("%s, so only services of this host are found: %s, or specify an interface", text, remedy)
 }
 
 // ipv6GroupAdvice is the remedy for a host without an IPv4 address.

@@ -126,7 +126,7 @@ func (b *Beacon) joinLocked(p *port, i *net.Interface) error {
 	if !errors.Is(err, syscall.ENOBUFS) {
 		return err
 	}
-	full := fmt.Errorf("a socket can join on no more interfaces (net.ipv4.igmp_max_memberships): name those that lead to peers, or run: sysctl -w net.ipv4.igmp_max_memberships=%d", 2*len(b.ports))
+	full := fmt.Errorf("the socket cannot join the group on more interfaces (net.ipv4.igmp_max_memberships): list only the interfaces that lead to peers, or run: sysctl -w net.ipv4.igmp_max_memberships=%d", 2*len(b.ports))
 	if b.cfg.RouteTo == nil {
 		return full
 	}

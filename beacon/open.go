@@ -46,7 +46,7 @@ func Open(c Config) (*Beacon, error) {
 		return nil, fmt.Errorf("beacon: %v is not a multicast address with a port: announcements need one, such as 224.0.0.1:6780", c.Group)
 	}
 	if len(c.Interfaces) == 0 && c.RouteTo == nil {
-		return nil, fmt.Errorf("beacon: neither interfaces nor a way to find the route to %v: name an interface", group)
+		return nil, fmt.Errorf("beacon: no interface is configured, and the route to %v cannot be looked up: specify an interface", group)
 	}
 	if c.Source.IsValid() && c.Source.Is4() != group.Is4() {
 		return nil, fmt.Errorf("beacon: source %v can't send to %v: one is IPv4 and the other IPv6", c.Source, group)

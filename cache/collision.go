@@ -58,7 +58,7 @@ func (c Collision) Action() string {
 func (c Collision) Effect() string {
 	switch c.Kind {
 	case Increments.String():
-		return "a number is given out twice, and an increment is lost"
+		return "the same number is returned twice, and an increment is lost"
 	case Locks.String():
 		return "a lock is granted twice"
 	case Pops.String():

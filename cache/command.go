@@ -211,7 +211,7 @@ type Change struct {
 var (
 	ErrNoRegion = errors.New("no such region")
 	ErrKey      = errors.New("bad key")
-	ErrNoMember = errors.New("no unreachable peer is called")
+	ErrNoMember = errors.New("no unreachable peer is named")
 	ErrTooLarge = errors.New("too large")
 	ErrClosed   = errors.New("node is closed")
 	// ErrStopping means that the node is handing its data over to peers before it stops. It no

@@ -63,11 +63,11 @@ var (
 	// ErrNoHost is the error for a name that is not in the list of hosts.
 	ErrNoHost = errors.New("no such host")
 	// ErrHostsUnchanged is wrapped by the error of a removal, takeover or failover that is refused.
-	ErrHostsUnchanged = errors.New("the hosts stay as they are")
+	ErrHostsUnchanged = errors.New("the list of hosts was not changed")
 	// ErrWitness is the error of a command for an ordered region on a witness.
 	ErrWitness = errors.New("this host is a witness and holds no data; connect to another host of the cluster")
 	// ErrLight is returned if a light host is asked for all data of an ordered region.
-	ErrLight = errors.New("this host is light and has only the keys that it has read; run this on a host with all keys")
+	ErrLight = errors.New("this is a light host, which has only the keys that it has read; run this on a host with all keys")
 )
 
 // Role returns "primary", "witness", "light", or "copy" for a replica.

@@ -34,7 +34,7 @@ func (r Reason) String() string {
 // Reasons returns why the node is not ready to serve, as far as it knows; none if it is ready.
 func (s *Status) Reasons() (why []Reason) {
 	if s.Stopping {
-		why = append(why, Reason{Name: ReasonStopping, Why: "it stops and hands its sessions over"})
+		why = append(why, Reason{Name: ReasonStopping, Why: "it is stopping, and is handing over its sessions"})
 	}
 	for _, e := range s.Endpoints {
 		if e.Apart != "" && !e.Served {

@@ -115,7 +115,7 @@ const (
 // PrimaryText says in words which node is the primary.
 func (o *OrderStatus) PrimaryText() string {
 	if o.Primary == "" {
-		return "a primary is being chosen"
+		return "a primary is being elected"
 	}
 	return "the primary is " + textfmt.Host(o.Primary)
 }
@@ -125,10 +125,10 @@ func (p *Partition) Outcome() string {
 	if p.Loser == "" {
 		return ""
 	}
-	text := fmt.Sprintf("the writes of %s were given up (keys changed: %d, deletions repeated: %d)", textfmt.Host(p.Loser), p.Changed, p.Revoked)
+	text := fmt.Sprintf("the writes of %s were discarded (keys changed: %d, deletions repeated: %d)", textfmt.Host(p.Loser), p.Changed, p.Revoked)
 	switch {
 	case len(p.Files) > 0:
-		text += "; that host has them in " + strings.Join(p.Files, ", ")
+		text += "; that host has saved them in " + strings.Join(p.Files, ", ")
 	case p.Changed > 0:
 		text += "; that host keeps no data on disk, so they are lost"
 	}

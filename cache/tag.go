@@ -33,7 +33,7 @@ func CheckTag(tag string) error {
 	case len(tag) > MaxTag:
 		return fmt.Errorf("%w %.40q: it has %d bytes, at most %d are allowed", ErrTag, tag, len(tag), MaxTag)
 	case strings.Contains(tag, tagSeparator) || !utf8.ValidString(tag):
-		return fmt.Errorf("%w %.40q: it is no UTF-8 text without NUL", ErrTag, tag)
+		return fmt.Errorf("%w %.40q: it must be UTF-8 text without NUL", ErrTag, tag)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func JoinTags(tags ...string) (string, error) {
 	slices.Sort(tags)
 	tags = slices.Compact(tags)
 	if len(tags) > MaxTags {
-		return "", fmt.Errorf("%w: %d of them, a key has at most %d", ErrTag, len(tags), MaxTags)
+		return "", fmt.Errorf("%w: %d tags, but a key can have at most %d", ErrTag, len(tags), MaxTags)
 	}
 	return strings.Join(tags, tagSeparator), nil
 }
@@ -73,11 +73,11 @@ func CheckTags(joined string) error {
 		return nil
 	}
 	if len(joined) > MaxTagsBytes {
-		return fmt.Errorf("%w: %d bytes of them, at most %d are allowed", ErrTag, len(joined), MaxTagsBytes)
+		return fmt.Errorf("%w: %d bytes of tags, but at most %d are allowed", ErrTag, len(joined), MaxTagsBytes)
 	}
 	again, err := JoinTags(SplitTags(joined)...)
 	if err == nil && again != joined {
-		err = fmt.Errorf("%w: %.80q is not in order, or not each once", ErrTag, joined)
+		err = fmt.Errorf("%w: %.80q is not sorted, or has duplicates", ErrTag, joined)
 	}
 	return err
 }

@@ -57,7 +57,7 @@ func (r *reader) readAuxiliaries() {
 				"did you mean jcs.auxiliary."+printable(base)+".attributes."+printable(rest[strings.LastIndexByte(rest, '.')+1:])+"?")
 			continue
 		}
-		r.report(Note, e, "no region uses this auxiliary", "it is not started", "name it in jcs.default or jcs.region.NAME, or remove it")
+		r.report(Note, e, "no region uses this auxiliary", "it is not started", "list it in jcs.default or jcs.region.NAME, or remove it")
 	}
 	// Report the names that regions use but no line defines.
 	for _, name := range slices.Sorted(maps.Keys(used)) {
@@ -130,7 +130,7 @@ func (r *reader) pruneLists(merged map[string]string) {
 		kept := prune(named)
 		b.value = strings.Join(kept, ",")
 		if b.native && slices.ContainsFunc(named, r.isLateral) && !slices.ContainsFunc(kept, r.isLateral) && b.written(scopeCache, "Mode") {
-			r.fs.add(Error, b.pos, b.head, "the region's lateral auxiliary cannot be used", "its Mode needs one", "run lateral config check, and fix its warning about that auxiliary")
+			r.fs.add(Error, b.pos, b.head, "the region's lateral auxiliary cannot be used", "the region's Mode needs a lateral auxiliary", "run lateral config check, and fix the warning about that auxiliary")
 		}
 	}
 }
@@ -160,7 +160,7 @@ func (r *reader) readAuxiliary(name string, e entry) {
 		m, g = &valkeyTierFactory, r.gen
 	}
 	if m == nil {
-		do := "remove " + printable(name) + " from the regions that name it"
+		do := "remove " + printable(name) + " from the regions that list it"
 		if near := Nearest(class, factoryClasses(g)); near != "" && distance(class, near) <= 3 {
 			do = "did you mean " + near + "?"
 		}
@@ -239,7 +239,7 @@ func factoryClasses(g gen) []string {
 // JCS 4 does not need it.
 func (r *reader) checkAttributesClass(e entry, l *lineGroup, g gen, m *factory) bool {
 	want := g.root() + "auxiliary." + m.attrs
-	why := "JCS " + g.String() + " leaves the auxiliary out, and so does Lateral: its regions run without it"
+	why := "JCS " + g.String() + " skips the auxiliary, and so does Lateral: its regions run without it"
 	if g == g4 {
 		why = "the line is ignored"
 	}
@@ -307,14 +307,14 @@ func (r *reader) shareListeners() map[string]string {
 		}
 		b := kept[i]
 		e := entry{key: a.key("TcpListenerPort"), pos: a.posOf("TcpListenerPort")}
-		saw := fmt.Sprintf("port %d, which %s has too, at %s", a.Lateral.TcpListenerPort, printable(b.Name), b.posOf("TcpListenerPort"))
+		saw := fmt.Sprintf("port %d, which %s also uses, at %s", a.Lateral.TcpListenerPort, printable(b.Name), b.posOf("TcpListenerPort"))
 		if x, y := a.Lateral, b.Lateral; x.Secured() || y.Secured() || x.ListenOnly != y.ListenOnly || x.meetingPoint() != y.meetingPoint() ||
 			x.TcpListenerHost != y.TcpListenerHost || a.Key != b.Key {
 			r.report(Error, e, saw, "they differ in group, address or security, so they cannot share a listener", "give each auxiliary its own port")
 			kept = append(kept, a)
 			continue
 		}
-		r.report(Warning, e, saw, "its regions use "+printable(b.Name)+", with the peers and settings of that", "name "+printable(b.Name)+" in those regions, and set their Mode where it differs")
+		r.report(Warning, e, saw, "its regions use "+printable(b.Name)+" instead, with that auxiliary's peers and settings", "list "+printable(b.Name)+" in those regions, and set their Mode where it differs")
 		merged[a.Name] = b.Name
 		r.c.blocks = slices.DeleteFunc(r.c.blocks, func(k *block) bool { return k.head == "jcs.auxiliary."+a.Name })
 	}

@@ -98,7 +98,7 @@ func (r *reader) fill(b *block, l *lineGroup) {
 		if first, twice := before[k]; twice {
 			r.files.ignored = append(r.files.ignored, first)
 			r.report(Warning, e, fmt.Sprintf("the same attribute as %s at %s", printable(first.key), first.pos),
-				"JCS uses either of them; here the last one applies", "remove one of the two lines")
+				"JCS may use either line; Lateral uses the last one", "remove one of the two lines")
 		}
 		before[k] = e
 		r.storeValue(b, k, sp, strict, e)

@@ -77,8 +77,8 @@ func checkSockets(fs *findings, x, y Service) {
 			l, m := a.Lateral, b.Lateral
 			if sameListener(l, m) {
 				fs.add(Error, b.posOf("TcpListenerPort"), b.key("TcpListenerPort"),
-					fmt.Sprintf("port %d, which service %s has too, at %s", m.TcpListenerPort, x.Name, a.posOf("TcpListenerPort")),
-					"on one host the second of the two cannot start", "give each service its own port")
+					fmt.Sprintf("port %d, which service %s also uses, at %s", m.TcpListenerPort, x.Name, a.posOf("TcpListenerPort")),
+					"if both run on one host, the second service cannot start", "give each service its own port")
 			}
 			if !l.UdpDiscoveryEnabled || !m.UdpDiscoveryEnabled || l.UdpDiscoveryPort != m.UdpDiscoveryPort {
 				continue
@@ -106,7 +106,7 @@ func checkWiring(fs *findings, x, y Service) {
 		}
 		key := "jcs.region." + r.Name
 		differsIn := func(code, saw, why string) {
-			fs.addCoded(code, Warning, r.Where, key, saw+" (service "+x.Name+", at "+q.Where.String()+")", why, "wire the region alike in both files")
+			fs.addCoded(code, Warning, r.Where, key, saw+" (service "+x.Name+", at "+q.Where.String()+")", why, "configure the region the same way in both files")
 		}
 		differs := func(saw, why string) { differsIn("", saw, why) }
 		// Either both services or neither should connect the region to peers.
@@ -114,10 +114,10 @@ func checkWiring(fs *findings, x, y Service) {
 		b, theirs := x.Config.lateralOf(q)
 		switch {
 		case mine != theirs && mine:
-			differs("the region has peers here, and none there", "the two services exchange no changes")
+			differs("the region has peers in this file, but none in the other", "the two services exchange no changes")
 			continue
 		case mine != theirs:
-			differs("the region has no peers here, and some there", "the two services exchange no changes")
+			differs("the region has no peers in this file, but has peers in the other", "the two services exchange no changes")
 			continue
 		case !mine:
 			continue
@@ -125,7 +125,7 @@ func checkWiring(fs *findings, x, y Service) {
 		// Both have peers, so check that they send the same kind of changes and can find each
 		// other.
 		if r.Attr.Lateral != q.Attr.Lateral {
-			differsIn(CodeLateralDiffers, fmt.Sprintf("IsLateral is %t here and %t there", r.Attr.Lateral, q.Attr.Lateral), "one sends values, the other does not")
+			differsIn(CodeLateralDiffers, fmt.Sprintf("IsLateral is %t here and %t there", r.Attr.Lateral, q.Attr.Lateral), "one service sends values, and the other does not")
 		}
 		here := a.Lateral.IssueRemoveOnPut && !coherence.Mode(r.Mode).Replicated()
 		there := b.Lateral.IssueRemoveOnPut && !coherence.Mode(q.Mode).Replicated()

@@ -91,15 +91,15 @@ func TestCheckHost(t *testing.T) {
 		key      string
 		want     string
 	}{
-		{inAdmin("TcpListenerPort=57461", "TcpListenerPort=57462"), ccf.Error, "jcs.auxiliary.LTCP.attributes.TcpListenerPort", "port 57462, which service groupware has too, at groupware/cache.ccf:280"},
+		{inAdmin("TcpListenerPort=57461", "TcpListenerPort=57462"), ccf.Error, "jcs.auxiliary.LTCP.attributes.TcpListenerPort", "port 57462, which service groupware also uses, at groupware/cache.ccf:280"},
 		{inAdmin("# jcs.auxiliary.LTCP.attributes.TcpServers", "jcs.auxiliary.LTCP.attributes.TcpServers"), ccf.Warning, "jcs.auxiliary.LTCP.attributes.TcpServers", "both are used"},
 		{inAdmin("UdpDiscoveryAddr=224.0.0.1", "UdpDiscoveryAddr=239.1.2.3"), ccf.Warning, "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr", "service groupware has group 224.0.0.1 on that port"},
 		{inAdmin("UdpDiscoveryAddr=224.0.0.1", "UdpDiscoveryAddr=10.0.0.1"), ccf.Warning, "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr", "not a multicast address"},
 		{same, ccf.Note, "jcs.auxiliary.LTCP.attributes.UdpDiscoveryAddr", "one network segment"},
 		{inAdmin("UdpDiscoveryPort=6780", "UdpDiscoveryPort=6781"), ccf.Warning, "jcs.region.User", "its peers meet at 224.0.0.1:6781 here and at 224.0.0.1:6780 there"},
 		{inAdmin("UdpDiscoveryEnabled=true", "UdpDiscoveryEnabled=false"), ccf.Warning, "jcs.region.User", "listed peers"},
-		{inAdmin("jcs.region.User=LTCP", "jcs.region.User="), ccf.Warning, "jcs.region.User", "no peers here, and some there"},
-		{inAdmin("jcs.region.CalendarCache=", "jcs.region.CalendarCache=LTCP"), ccf.Warning, "jcs.region.CalendarCache", "peers here, and none there"},
+		{inAdmin("jcs.region.User=LTCP", "jcs.region.User="), ccf.Warning, "jcs.region.User", "no peers in this file, but has peers in the other"},
+		{inAdmin("jcs.region.CalendarCache=", "jcs.region.CalendarCache=LTCP"), ccf.Warning, "jcs.region.CalendarCache", "peers in this file, but none in the other"},
 		{inAdmin("jcs.region.User.elementattributes.IsLateral=false", "jcs.region.User.elementattributes.IsLateral=true"), ccf.Warning, "jcs.region.User", "IsLateral is true here and false there"},
 		{inAdmin("IssueRemoveOnPut=true", "IssueRemoveOnPut=false"), ccf.Warning, "jcs.region.User", "IssueRemoveOnPut of its auxiliary is false here and true there"},
 		{inAdmin("TcpListenerPort=57461", "TcpListenerPort=0"), ccf.Warning, "jcs.auxiliary.LTCP.attributes.TcpListenerPort", "cannot reach it"},

@@ -31,7 +31,7 @@ func TestFindings(t *testing.T) {
 		{g13, c + "MaxObjects=3000000000", "warning: |whole number of 32 bits"},
 		{g4, c + "MaxObjects=5x", "error: |stops with an exception"},
 		{g4, a + "ZombieQueueMaxSize=5x", "warning: |the default applies"},
-		{g13, c + "MaxObjects=-1", "warning: |counts as 0"},
+		{g13, c + "MaxObjects=-1", "warning: |0 is used"},
 		{g13, e + "IsEternal=yes", "warning: |the default applies"},
 		{g13, e + "IsEternal= FALSE ", ""},
 		{g4, e + "IsLateral=yes", "warning: |reads it as false"},
@@ -50,14 +50,14 @@ func TestFindings(t *testing.T) {
 		{g13, c + "MemoryCacheName=org.apache.jcs.engine.memory.soft.SoftReferenceMemoryCache", "warning: |LRU is used"},
 		{g2, c + "MemoryCacheName=org.apache.commons.jcs.engine.memory.soft.SoftReferenceMemoryCache", "note: |no soft references"},
 		{g13, c + "MemoryCacheName= org.apache.jcs.engine.memory.mru.MRUMemoryCache ", ""},
-		{g2, c + "MemoryCacheName=org.apache.jcs.engine.memory.mru.MRUMemoryCache", "warning: |a class of JCS 1.3 beside one of JCS 2"},
+		{g2, c + "MemoryCacheName=org.apache.jcs.engine.memory.mru.MRUMemoryCache", "warning: |a class of JCS 1.3 together with a class of JCS 2"},
 		{g13, c + "DiskUsagePatternName=update please", ""},
 		{g13, c + "DiskUsagePatternName=never", "warning: |SWAP"},
 		{g13, c + "WhenLinkDown=Bypass\n" + c + "StaleMax=0", ""},
 		{g2, c + "WhenLinkDown=stop", "error: |write serve or bypass or drop"},
 		{g13, c + "Strict=true\n" + c + "Lease=500ms", ""},
 		{g13, c + "Lease=10ms", "error: |100ms"},
-		{g13, c + "Lease=2m", "warning: |counts as 1m0s"},
+		{g13, c + "Lease=2m", "warning: |1m0s is used"},
 		{g13, c + "StaleMax=soon", "error: |write it as 10s"},
 		{g4, c + "DiskUsagePattern=update", "warning: |wants exactly UPDATE"},
 		{g13, "jcs.region.r.cacheattributes=org.apache.jcs.engine.CacheAttributes", "warning: |not the class"},
@@ -71,7 +71,7 @@ func TestFindings(t *testing.T) {
 		{g13, a + "UdpDiscoveryAddr=ff15::6780", ""},
 		{g13, a + "UdpDiscoveryPort=70000", "error: |0 to 65535"},
 		{g13, a + "UdpDiscoveryPort=0", "warning: |discovery is off"},
-		{g13, a + "UdpDiscoveryEnabled=false", "warning: |finds no peer"},
+		{g13, a + "UdpDiscoveryEnabled=false", "warning: |cannot find peers"},
 		{g13, a + "AllowGet=true", "note: |PutOnlyMode"},
 		{g4, a + "AllowGet=true", ""},
 		{g4, a + "PutOnlyMode=false", "warning: |an attribute of JCS 1.3, 2, 3"},
@@ -82,7 +82,7 @@ func TestFindings(t *testing.T) {
 		{g13, a + "SocketTimeOut=0", "warning: |no timeout"},
 		{g13, a + "LogBytes=64X", "error: |not a size"},
 		{g13, a + "LogBytes=1", "error: |at least"},
-		{g13, a + "LinkTimeout=1s", "error: |healthy links would be cut"},
+		{g13, a + "LinkTimeout=1s", "error: |healthy links would be closed"},
 		{g13, a + "MemberTimeout=5s", "error: |between two announcements"},
 		{g13, a + "HeartbeatInterval=often", "error: |write it as 10s"},
 		{g13, a + "Clustername=x", "error: |write " + a + "ClusterName"},
@@ -98,11 +98,11 @@ func TestFindings(t *testing.T) {
 		{g13, a + "ListenOnly=true\n" + a + "ClusterSecretFile=s", "error: |ListenOnly=true with a cluster secret"},
 		{g13, a + "ListenOnly=true\n" + a + "ClusterSecretFile=s\n" + a + "AllowUnauthenticatedJCS=true", ""},
 		{g13, a + "ListenOnly=true\n" + a + "UdpDiscoveryEnabled=false", "warning: |ListenOnly=true without discovery"},
-		{g13, a + "DnsPeers=b:1\n" + a + "ListenOnly=true", "warning: |peers are listed beside ListenOnly=true"},
-		{g13, a + "IssueRemoveOnPut=true\n" + a + "ListenOnly=true", "note: |an observer puts nothing"},
+		{g13, a + "DnsPeers=b:1\n" + a + "ListenOnly=true", "warning: |peers are listed together with ListenOnly=true"},
+		{g13, a + "IssueRemoveOnPut=true\n" + a + "ListenOnly=true", "note: |an observer never writes"},
 		{g13, "jcs.region.q=LTCP,W\njcs.auxiliary.W=org.apache.jcs.auxiliary.lateral.socket.tcp.LateralTCPCacheFactory\n" +
 			"jcs.auxiliary.W.attributes=org.apache.jcs.auxiliary.lateral.socket.tcp.TCPLateralCacheAttributes\njcs.auxiliary.W.attributes.TcpListenerPort=1\n" + a + "ListenOnly=true",
-			"error: |LTCP, which only listens, beside W"},
+			"error: |LTCP, which only listens, together with W"},
 		{g13, a + "Interface=*, eth0", "warning: |already"},
 		{g13, "jcs.region.r2.MaxObjects=5", "warning: |did you mean jcs.region.r2.cacheattributes.MaxObjects?"},
 		{g13, "jcs.region.myattributes=LTCP", "warning: |does not see a region"},
@@ -276,7 +276,7 @@ func TestDuplicates(t *testing.T) {
 	if r, _ := c.Region("r"); r.MaxObjects != 6 || c.Auxiliaries[0].Lateral.Where["TcpListenerPort"] != (Pos{"f", 8}) {
 		t.Error("the last one does not count", r.MaxObjects)
 	}
-	for _, want := range []string{"f:8: jcs.auxiliary.LTCP.attributes.TcpListenerPort: written before, at f:5", "f:7: jcs.region.r.cacheattributes.maxObjects: the same attribute as jcs.region.r.cacheattributes.MaxObjects at f:6"} {
+	for _, want := range []string{"f:8: jcs.auxiliary.LTCP.attributes.TcpListenerPort: already set at f:5", "f:7: jcs.region.r.cacheattributes.maxObjects: the same attribute as jcs.region.r.cacheattributes.MaxObjects at f:6"} {
 		if !strings.Contains(Errors(c.Findings).Error(), want) {
 			t.Errorf("missing %q in\n%v", want, Errors(c.Findings))
 		}
@@ -329,7 +329,7 @@ func TestLoad(t *testing.T) {
 	if err := os.WriteFile(cut, []byte(strings.TrimSuffix(base(g13), "\n")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if c, err := Load(cut); err != nil || len(c.Findings) != 1 || c.Findings[0].Severity != Note || !strings.Contains(c.Findings[0].Saw, "does not end") {
+	if c, err := Load(cut); err != nil || len(c.Findings) != 1 || c.Findings[0].Severity != Note || !strings.Contains(c.Findings[0].Saw, "has no newline") {
 		t.Error("a file whose last line does not end:", c.Findings, err)
 	}
 	_, err := Load(gone, big, dir)

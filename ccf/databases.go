@@ -265,8 +265,8 @@ func (c *Config) notInherited(left []skippedLine) Finding {
 		do = "to apply them to databases too, leave out the prefix: " + strings.Join(short, ", ")
 	}
 	return Finding{File: first.pos.File, Line: first.pos.Line, Key: first.key, Severity: severity,
-		Saw: "Redis databases do not take " + strings.Join(lines, ", ") + " from jcs.default",
-		Why: "they are never invalidated, and take limits only from short keys or with Mode=ordered in jcs.default", Do: do}
+		Saw: "Redis databases do not inherit " + strings.Join(lines, ", ") + " from jcs.default",
+		Why: "databases are never invalidated, and inherit limits only from short keys or with Mode=ordered in jcs.default", Do: do}
 }
 
 // definesEndpoint reports whether a lateral auxiliary is defined with a JCS factory class. In such

@@ -95,12 +95,12 @@ func (r *reader) readDisk(b *block) *Disk {
 		b.dropped = true
 	}
 	if d.MaxPurgatorySize < 1 {
-		say(Warning, "MaxPurgatorySize", fmt.Sprint(d.MaxPurgatorySize), "the write queue needs room; it counts as 1", "write 5000, JCS's default")
+		say(Warning, "MaxPurgatorySize", fmt.Sprint(d.MaxPurgatorySize), "the write queue needs at least one slot, so 1 is used", "write 5000, JCS's default")
 		d.MaxPurgatorySize = 1
 		b.adjust(s, "MaxPurgatorySize", int64(1))
 	}
 	if d.MaxElements == 0 {
-		say(Warning, "DiskPath", "MaxKeySize=0", "nothing is kept on disk", "write how many elements, or -1 for no limit but MaxDiskBytes")
+		say(Warning, "DiskPath", "MaxKeySize=0", "nothing is kept on disk", "write the maximum number of elements, or -1 to limit only by MaxDiskBytes")
 	}
 	// With DiskLimitType=SIZE, MaxKeySize is a size in kB rather than a number of elements.
 	if b.text(s, "DiskLimitTypeName") == "SIZE" && d.MaxElements >= 0 {

@@ -59,7 +59,7 @@ func (r *reader) readEndpoint(b *block) *Lateral {
 	// UdpDiscoveryInterface is JCS 4's name for Interface.
 	if only := b.list(s, "UdpDiscoveryInterface"); len(only) > 0 {
 		if len(l.Interface) > 0 && !slices.Equal(l.Interface, only) {
-			r.reportKey(b, Warning, "UdpDiscoveryInterface", "Interface says something else, at "+l.Where["Interface"].String(), "Interface takes precedence", "remove one of the two lines")
+			r.reportKey(b, Warning, "UdpDiscoveryInterface", "Interface has a different value, at "+l.Where["Interface"].String(), "Interface takes precedence", "remove one of the two lines")
 		} else {
 			l.Interface, l.Where["Interface"] = only, l.Where["UdpDiscoveryInterface"]
 		}
@@ -101,14 +101,14 @@ func (r *reader) resolveDiscovery(b *block) {
 	k := must(scopeLateral, "UdpDiscoveryEnabled")
 	if !b.written(scopeLateral, "UdpDiscoveryEnabled") {
 		if !b.native {
-			r.reportKey(b, Note, "TcpServers", "peers are listed, and UdpDiscoveryEnabled is not written", "discovery is off here, while JCS's default is on",
+			r.reportKey(b, Note, "TcpServers", "peers are listed, and UdpDiscoveryEnabled is not set", "discovery is off here, while JCS's default is on",
 				"write "+b.prefix+".UdpDiscoveryEnabled=false to have JCS nodes do the same, or =true for both")
 		}
 		b.set[k] = setting{false, "false", servers.pos}
 		return
 	}
 	if b.bool(scopeLateral, "UdpDiscoveryEnabled") {
-		r.reportKey(b, Warning, "TcpServers", fmt.Sprintf("TcpServers beside UdpDiscoveryEnabled=true at %s", b.set[k].pos),
+		r.reportKey(b, Warning, "TcpServers", fmt.Sprintf("TcpServers together with UdpDiscoveryEnabled=true at %s", b.set[k].pos),
 			"both are used: the peers listed here and those that discovery finds", "comment out TcpServers to rely on discovery alone")
 	}
 }
@@ -117,16 +117,16 @@ func (r *reader) resolveDiscovery(b *block) {
 func (r *reader) checkPeers(b *block, l *Lateral) {
 	if l.UdpDiscoveryEnabled {
 		if l.UdpDiscoveryAddr.IsLinkLocalMulticast() {
-			r.reportKey(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never pass it on: hosts must be on one network segment",
+			r.reportKey(b, Note, "UdpDiscoveryAddr", l.UdpDiscoveryAddr.String(), "routers never forward this group, so the hosts must be on one network segment",
 				"choose a 239.x.x.x address and UdpTTL to reach further")
 		}
 	} else if !l.listsPeers() && !l.Standalone && len(b.failed) == 0 {
-		r.reportKey(b, Warning, "UdpDiscoveryEnabled", "no discovery, no TcpServers, no DnsPeers", "this host finds no peer; one that knows it may still connect",
+		r.reportKey(b, Warning, "UdpDiscoveryEnabled", "no discovery, no TcpServers, no DnsPeers", "this host cannot find peers, although a peer that lists it can still connect",
 			"enable discovery or list peers")
 	}
 	if l.Receive && l.TcpListenerPort == 0 {
-		r.reportKey(b, Warning, "TcpListenerPort", "port 0", "any free port is taken: peers that list this host cannot reach it, and firewalls cannot let it through",
-			"write "+b.prefix+".TcpListenerPort=… with a port of this service's own")
+		r.reportKey(b, Warning, "TcpListenerPort", "port 0", "a random free port is used, so peers that list this host cannot reach it, and firewalls cannot allow it",
+			"write "+b.prefix+".TcpListenerPort=… with a port that only this service uses")
 	}
 	if l.UdpTTL < 0 || l.UdpTTL > 255 {
 		r.reportKey(b, Error, "UdpTTL", fmt.Sprint(l.UdpTTL), "a TTL is 0 to 255", "write 1 for one network segment")
@@ -138,11 +138,11 @@ func (r *reader) checkPeers(b *block, l *Lateral) {
 		r.reportKey(b, Note, "TransmissionTypeName", w, "this factory always uses TCP", "write TCP")
 	}
 	if slices.Contains(l.Interface, "*") && len(l.Interface) > 1 {
-		r.reportKey(b, Warning, "Interface", strings.Join(l.Interface, ","), "* is every interface already", "write * alone, or the names alone")
+		r.reportKey(b, Warning, "Interface", strings.Join(l.Interface, ","), "* already includes every interface", "write either * or a list of names")
 	}
 	for _, p := range l.InvitedBy {
 		if _, bad := readServer(g4, p); bad != nil {
-			r.reportKey(b, Error, "InvitedBy", quote(p), "it is not host:port", "write the address as the invitation has it, such as 10.0.0.1:7462")
+			r.reportKey(b, Error, "InvitedBy", quote(p), "it is not host:port", "write the address as it appears in the invitation, such as 10.0.0.1:7462")
 		}
 	}
 	for _, p := range l.DnsPeers {
@@ -158,14 +158,14 @@ func (l *Lateral) listsPeers() bool { return len(l.TcpServers)+len(l.DnsPeers)+l
 // peers. It also rejects any endpoint that is both Light and Witness.
 func (r *reader) checkStandalone(b *block, l *Lateral) {
 	if l.Light && l.Witness {
-		r.reportKey(b, Error, "Light", "Light=true beside Witness=true", "a witness has a vote and no clients, and a light host the reverse", "remove one of the lines")
+		r.reportKey(b, Error, "Light", "Light=true together with Witness=true", "a witness votes and serves no clients, while a light host serves clients and does not vote", "remove one of the lines")
 	}
 	if !l.Standalone {
 		return
 	}
 	discovers := l.UdpDiscoveryEnabled && b.written(scopeLateral, "UdpDiscoveryEnabled")
 	if l.listsPeers() || discovers || l.ListenOnly {
-		r.reportKey(b, Error, "Standalone", "Standalone=true beside peers or discovery", "a standalone host links with no other", "remove one of the lines")
+		r.reportKey(b, Error, "Standalone", "Standalone=true together with peers or discovery", "a standalone host connects to no other host", "remove one of the lines")
 	}
 	if l.Witness {
 		r.reportKey(b, Error, "Witness", "Witness=true on a standalone host", "a witness votes in a cluster of other hosts", "give it the cluster's invitation: lateral join --witness")
@@ -174,7 +174,7 @@ func (r *reader) checkStandalone(b *block, l *Lateral) {
 		r.reportKey(b, Error, "Light", "Light=true on a standalone host", "a light host gets its keys from other hosts", "give it the cluster's invitation: lateral join --light")
 	}
 	if l.FoundingHosts > 1 {
-		r.reportKey(b, Error, "FoundingHosts", "several founding hosts on a standalone host", "it would wait for them for ever", "give it the cluster's invitation: lateral run --join")
+		r.reportKey(b, Error, "FoundingHosts", "several founding hosts on a standalone host", "it would wait forever for the other hosts", "give it the cluster's invitation: lateral run --join")
 	}
 	l.UdpDiscoveryEnabled = false
 	b.imply(must(scopeLateral, "UdpDiscoveryEnabled"), false, l.Where["Standalone"])
@@ -184,20 +184,20 @@ func (r *reader) checkStandalone(b *block, l *Lateral) {
 func (r *reader) checkTimes(b *block, l *Lateral) {
 	if l.LinkTimeout <= l.HeartbeatInterval {
 		r.reportKey(b, Error, "LinkTimeout", fmt.Sprintf("%s, with a heartbeat every %s", l.LinkTimeout, l.HeartbeatInterval),
-			"healthy links would be cut", "make LinkTimeout several times HeartbeatInterval")
+			"healthy links would be closed", "make LinkTimeout several times HeartbeatInterval")
 	}
 	if l.MemberTimeout <= l.AnnounceInterval {
 		r.reportKey(b, Error, "MemberTimeout", fmt.Sprintf("%s, with an announcement every %s", l.MemberTimeout, l.AnnounceInterval),
 			"peers would be forgotten between two announcements", "make MemberTimeout several times AnnounceInterval")
 	}
 	if l.SocketTimeOut <= 0 {
-		r.reportKey(b, Warning, "SocketTimeOut", "no timeout", "a get would wait forever on a silent peer", "write 1000, or what a caller can wait")
+		r.reportKey(b, Warning, "SocketTimeOut", "no timeout", "a get would wait forever for a peer that does not respond", "write 1000, or the longest time that a caller can wait")
 	}
 	if l.OpenTimeOut <= 0 {
-		r.reportKey(b, Warning, "OpenTimeOut", "no timeout", "a dial would wait forever on a silent host", "write 2000")
+		r.reportKey(b, Warning, "OpenTimeOut", "no timeout", "a connection attempt would wait forever for a host that does not respond", "write 2000")
 	}
 	if l.ZombieQueueMaxSize < 0 {
-		r.reportKey(b, Warning, "ZombieQueueMaxSize", fmt.Sprint(l.ZombieQueueMaxSize), "it counts as 0: a JCS peer that is down gets nothing afterwards", "write 0 or more")
+		r.reportKey(b, Warning, "ZombieQueueMaxSize", fmt.Sprint(l.ZombieQueueMaxSize), "0 is used, so a JCS peer does not receive the changes that it missed while it was down", "write 0 or more")
 		l.ZombieQueueMaxSize = 0
 		b.adjust(scopeLateral, "ZombieQueueMaxSize", int64(0))
 	}

@@ -26,14 +26,14 @@ func (r *reader) checkObserver(b *block, l *Lateral) {
 			"add "+b.prefix+".AllowUnauthenticatedJCS=true, or remove the secret from this endpoint, which sends no changes")
 	}
 	if l.IssueRemoveOnPut {
-		r.reportKey(b, Note, "IssueRemoveOnPut", "IssueRemoveOnPut=true beside ListenOnly=true", "an observer puts nothing", "leave it as the Java nodes have it, or remove it")
+		r.reportKey(b, Note, "IssueRemoveOnPut", "IssueRemoveOnPut=true together with ListenOnly=true", "an observer never writes", "keep it if the Java nodes have it, or remove it")
 	}
 	if n := len(l.TcpServers) + len(l.DnsPeers); n > 0 {
 		name := "TcpServers"
 		if len(l.TcpServers) == 0 {
 			name = "DnsPeers"
 		}
-		r.reportKey(b, Warning, name, "peers are listed beside ListenOnly=true", "an observer only accepts connections",
+		r.reportKey(b, Warning, name, "peers are listed together with ListenOnly=true", "an observer only accepts connections",
 			"list this node in the TcpServers of the Java nodes, or enable discovery; and remove the line here")
 	}
 	if !l.UdpDiscoveryEnabled {
@@ -60,7 +60,7 @@ func (r *reader) checkObserved() {
 		if observer == "" || len(others) == 0 {
 			continue
 		}
-		r.report(Error, entry{key: regionKey(g), pos: g.Where}, fmt.Sprintf("%s, which only listens, beside %s", printable(observer), strings.Join(others, ", ")),
-			"changes from other peers would mix with the observed cluster's data", "name one of them, or declare the region in another service")
+		r.report(Error, entry{key: regionKey(g), pos: g.Where}, fmt.Sprintf("%s, which only listens, together with %s", printable(observer), strings.Join(others, ", ")),
+			"changes from other peers would mix with the observed cluster's data", "list only one of them, or declare the region in another service")
 	}
 }

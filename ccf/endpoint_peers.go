@@ -97,7 +97,7 @@ func readServers(g gen, raw string) (peers []string, said []listProblem) {
 	}
 	list := strings.Split(raw, ",")
 	if len(list) > maxServers {
-		said = append(said, listProblem{problem: problem{fmt.Sprintf("%d peers", len(list)), "the limit is 1000", "list a few: the rest are found through them", Error}})
+		said = append(said, listProblem{problem: problem{fmt.Sprintf("%d peers", len(list)), "the limit is 1000", "list only a few; the other peers are found through them", Error}})
 		list = list[:maxServers]
 	}
 	for i, item := range list {

@@ -23,26 +23,26 @@ func (r *reader) readExact(g *Region, b *block) {
 	line := entry{b.prefix + ".Mode", g.Mode, b.set[must(scopeCache, "Mode")].pos}
 	switch {
 	case g.Name == "":
-		r.report(Error, line, "Mode=exact for all regions", "each exact region is a group of its own, formed at the start", "set it per region, as in jcs.region.Locks.cacheattributes.Mode=exact")
+		r.report(Error, line, "Mode=exact for all regions", "each exact region is a separate Raft group, which is formed at startup", "set it per region, as in jcs.region.Locks.cacheattributes.Mode=exact")
 	case len(g.Auxiliaries) > 1:
-		r.report(Error, line, "Mode=exact with the auxiliaries "+printable(b.value), "an exact region has one lateral auxiliary, no disk and no remote tier", "name only that in "+printable(b.head)+"=")
+		r.report(Error, line, "Mode=exact with the auxiliaries "+printable(b.value), "an exact region has one lateral auxiliary, no disk and no remote tier", "list only that auxiliary in "+printable(b.head)+"=")
 	case g.MaxBytes > MaxExactBytes:
-		r.report(Error, line, fmt.Sprintf("Mode=exact with MaxBytes=%d", g.MaxBytes), "an exact region holds at most 512M", "write less, or use several regions")
+		r.report(Error, line, fmt.Sprintf("Mode=exact with MaxBytes=%d", g.MaxBytes), "an exact region holds at most 512M", "write a smaller size, or use several regions")
 	case g.Founders < 0:
-		r.report(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "a number of processes is not negative", "remove the line, or write the number of processes that hold the region")
+		r.report(Error, line, fmt.Sprint("Mode=exact with Founders=", g.Founders), "the number of processes cannot be negative", "remove the line, or write the number of processes that hold the region")
 	case g.Witness && g.Founders != 0 && g.Founders < 3:
 		r.report(Error, line, fmt.Sprint("Witness=true with Founders=", g.Founders), "a witness is a third process, and counts among the founders", "remove Founders, or set it to the number of all processes in each of them")
 	case g.Witness:
-		r.report(Note, line, "Witness=true", "this process votes, but has no copy of the region and refuses its commands", "set it on one process only, on a host of its own")
+		r.report(Note, line, "Witness=true", "this process votes, but has no copy of the region and refuses its commands", "set it on one process only, on a separate host")
 	case g.Founders == 0:
 		r.exactWithoutFounders = append(r.exactWithoutFounders, exactLine{g.Name, line})
 	case g.Founders == 1:
 		r.report(Note, line, "Founders=1", "each process that starts without a link founds its own group and grants the same locks", "use it only where one process holds the region")
 	case g.Founders == 2:
-		r.report(Note, line, "Founders=2", "of two processes neither can go on when the other fails", "run a third on any other host and set Founders=3; with Witness=true it holds no data")
+		r.report(Note, line, "Founders=2", "if one of two processes fails, the other has no quorum", "run a third process on another host and set Founders=3; with Witness=true it holds no data")
 	default:
 		r.report(Note, line, "Mode=exact", fmt.Sprintf("commands are refused until %d processes with this region have met; on three hosts it survives the loss of one, on two it may not", g.Founders),
-			"set Founders to the number of processes, if that is another")
+			"if you run a different number of processes, set Founders to that number")
 	}
 }
 
@@ -60,8 +60,8 @@ func (r *reader) noteFounding() {
 		if slices.ContainsFunc(g.Auxiliaries, r.isStandalone) {
 			continue
 		}
-		r.report(Note, line.entry, "Mode=exact", "commands are refused until two hosts or three processes with this region have met; three hosts survive the loss of one, but of two neither can go on alone",
-			"beside two hosts run a third process anywhere, with Witness=true and no data; for a single process set Founders=1")
+		r.report(Note, line.entry, "Mode=exact", "commands are refused until two hosts or three processes with this region have met; three hosts survive the loss of one, but one of two hosts has no quorum alone",
+			"with two hosts, run a third process anywhere, with Witness=true and no data; for a single process set Founders=1")
 	}
 }
 

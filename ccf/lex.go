@@ -39,7 +39,7 @@ func (l *lexer) next() (entry, bool) {
 		}
 		if len(text) > maxLine {
 			l.bad(line, "a line of more than "+strconv.Itoa(maxLine)+" bytes",
-				"it is not read: no setting is that long", "look for a stray \\ at a line's end, or for binary data")
+				"the line is ignored, because no setting is that long", "look for a stray \\ at a line's end, or for binary data")
 			continue
 		}
 		l.text = text
@@ -49,7 +49,7 @@ func (l *lexer) next() (entry, bool) {
 		if kok && vok {
 			return entry{key: k, value: v, pos: Pos{Line: line}}, true
 		}
-		l.bad(line, `\u without four hexadecimal digits`, "Java refuses the whole file for it",
+		l.bad(line, `\u without four hexadecimal digits`, "Java refuses the whole file because of it",
 			`write \uXXXX, or \\u for a backslash and a u`)
 	}
 }

@@ -41,7 +41,7 @@ func TestOddTimes(t *testing.T) {
 	c := parse(base(g13) + "jcs.auxiliary.LTCP.attributes.OpenTimeOut=-1\njcs.auxiliary.LTCP.attributes.ZombieQueueMaxSize=-1\n" +
 		"jcs.region.r.cacheattributes.UseMemoryShrinker=true\njcs.region.r.cacheattributes.ShrinkerIntervalSeconds=0\n")
 	all := c.errs.Error() + Errors(c.Findings).Error()
-	for _, want := range []string{"f:6: jcs.auxiliary.LTCP.attributes.OpenTimeOut: no timeout", "f:7: jcs.auxiliary.LTCP.attributes.ZombieQueueMaxSize: -1; it counts as 0", `f:9: jcs.region.r.cacheattributes: the shrinker runs every "0"`} {
+	for _, want := range []string{"f:6: jcs.auxiliary.LTCP.attributes.OpenTimeOut: no timeout", "f:7: jcs.auxiliary.LTCP.attributes.ZombieQueueMaxSize: -1; 0 is used", `f:9: jcs.region.r.cacheattributes: the shrinker runs every "0"`} {
 		if !strings.Contains(all, want) {
 			t.Errorf("missing %q in\n%s", want, all)
 		}

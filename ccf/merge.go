@@ -160,7 +160,7 @@ func (s *mergedFiles) lastOfEach(lines []entry) []entry {
 	for _, e := range lines {
 		if i, twice := at[e.key]; twice {
 			s.ignored = append(s.ignored, list[i])
-			s.fs.add(Warning, e.pos, e.key, "written before, at "+list[i].pos.String(), "the last one applies", "remove one of the two lines")
+			s.fs.add(Warning, e.pos, e.key, "already set at "+list[i].pos.String(), "the last one applies", "remove one of the two lines")
 			list[i] = e
 			continue
 		}
@@ -195,7 +195,7 @@ func (s *mergedFiles) lex(name string, data []byte) []entry {
 			_, full := lookUpShort(last.key)
 			s.incomplete[cmp.Or(full, last.key)], s.incomplete[last.key] = true, true
 			s.fs.explain(last.pos, s.fs.warnOnce("next line", last, "the value is on the next line",
-				"the key is empty, as in JCS: an attribute has its default, and regions run without such an auxiliary", `put key and value on one line, or end the first with \`))
+				"the key gets an empty value, as in JCS: an attribute keeps its default, and regions run without such an auxiliary", `put key and value on one line, or end the first line with \`))
 			continue
 		}
 		list, last = append(list, e), e
@@ -223,12 +223,12 @@ func (s *mergedFiles) readText(f Source, first bool) (data []byte, isUTF8, ok bo
 		return nil, false, false
 	}
 	if len(f.Data) > maxFile {
-		s.fs.add(Error, Pos{File: f.Name}, "", fmt.Sprintf("more than %d bytes", maxFile), "that is the limit for a cache.ccf", "name the right file")
+		s.fs.add(Error, Pos{File: f.Name}, "", fmt.Sprintf("more than %d bytes", maxFile), "that is the limit for a cache.ccf", "check that this is the right file")
 		return nil, false, false
 	}
 	data, found := textfmt.Decode(f.Data)
 	if i := bytes.IndexByte(data, 0); i >= 0 {
-		s.fs.add(Error, Pos{f.Name, lineAt(data[:i])}, "", "a NUL byte", "the file is binary, damaged or in an unknown encoding", "name the right file, or save it as UTF-8")
+		s.fs.add(Error, Pos{f.Name, lineAt(data[:i])}, "", "a NUL byte", "the file is binary, damaged or in an unknown encoding", "check that this is the right file, or save it as UTF-8")
 		return nil, false, false
 	}
 	native := isNative(data, first)
@@ -310,7 +310,7 @@ func (s *mergedFiles) addLater(list []entry) {
 			continue
 		}
 		s.ignored = append(s.ignored, e)
-		s.fs.warnOnce("later file", e, saw, "what an earlier file defines is ignored here; the other lines apply",
-			"remove these lines; if this is a backup or another program's file, move it out of the directory or name the files one by one")
+		s.fs.warnOnce("later file", e, saw, "settings that an earlier file defines are ignored in this file; the other lines apply",
+			"remove these lines; if this is a backup or another program's file, move it out of the directory or specify the files one by one")
 	}
 }

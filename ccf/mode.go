@@ -188,7 +188,7 @@ func (r *reader) modeTTL(mode entry, el *block) {
 		}
 	}
 	if len(inherited) > 0 && !el.bool(scopeElement, "IsEternal") && r.c.Default.Mode == "" {
-		r.report(Warning, mode, "the region inherits a lifetime from jcs.default: "+strings.Join(inherited, ", "), "its elements expire after that time",
+		r.report(Warning, mode, "the region inherits a TTL from jcs.default: "+strings.Join(inherited, ", "), "its elements expire after that time",
 			"add "+el.prefix+".IsEternal=true to keep them, or =false to confirm it")
 	}
 }
@@ -207,7 +207,7 @@ func (r *reader) modeEndpoint(mode entry) []string {
 		return r.laterals
 	case len(r.laterals) > 1:
 		r.report(Error, mode, "several lateral auxiliaries are defined: "+printable(strings.Join(r.laterals, ", ")), "it is unclear which one the region uses",
-			"name it, as in "+printable(strings.TrimSuffix(mode.key, ".cacheattributes.Mode")+"="+r.laterals[0]))
+			"specify the auxiliary, as in "+printable(strings.TrimSuffix(mode.key, ".cacheattributes.Mode")+"="+r.laterals[0]))
 	case r.isLateral(builtinName):
 		return []string{builtinName}
 	default:

@@ -123,7 +123,7 @@ func (r *reader) generation() gen {
 			case found == 0:
 				found, first = g, e
 			default:
-				r.report(Warning, e, fmt.Sprintf("a class of JCS %s beside one of JCS %s at %s", g, found, first.pos),
+				r.report(Warning, e, fmt.Sprintf("a class of JCS %s together with a class of JCS %s at %s", g, found, first.pos),
 					"no JVM has both: JCS skips what it cannot load", "write "+found.root()+" throughout")
 			}
 		}
@@ -177,7 +177,7 @@ func (r *reader) checkSkeleton() bool {
 	case !slices.ContainsFunc(r.paths, func(p keyPath) bool { return p.part != partOther }):
 		first := r.files.entries[0]
 		r.report(Error, first, "no key in this file is a short key or starts with jcs.default, jcs.region or jcs.auxiliary", "this is not a cache.ccf",
-			cmp.Or(shortAdvice(first.key), "name the right file; keys are case-sensitive and have no quotes"))
+			cmp.Or(shortAdvice(first.key), "check that this is the right file; keys are case-sensitive and have no quotes"))
 		return false
 	case !r.files.has("jcs.default") && !r.anyMode && !r.diskAll:
 		r.fs.add(Warning, whole, "jcs.default", "missing", "regions that are not declared are memory only", "add the line jcs.default= to confirm that")
@@ -276,7 +276,7 @@ func (r *reader) reportUnusedLines() {
 			r.report(Warning, e, "neither cacheattributes nor elementattributes", "nothing reads the line",
 				didYouMean("jcs.default."+segment(e.key, 2), []string{"jcs.default.cacheattributes", "jcs.default.elementattributes"}, "write jcs.default.cacheattributes.X or jcs.default.elementattributes.X"))
 		case p.part == partHidden:
-			r.report(Warning, e, `a region's key with "attributes" in it`, "JCS does not see a region there, and reads no attribute from it",
+			r.report(Warning, e, `a region key that contains "attributes"`, "JCS does not see a region there, and reads no attribute from it",
 				"choose another name, or write .cacheattributes.X or .elementattributes.X")
 		case p.part == partOther && !r.files.usedVariables[e.key] && strings.Trim(e.key, " ") != "":
 			r.unknownKey(e)

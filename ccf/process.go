@@ -18,7 +18,7 @@ const maxMemoryHint = "write lateral.MaxMemory, which limits the whole process"
 
 var processKeys = []*key{
 	mine(scopeProcess, "MaxMemory", tSize, "",
-		"Memory limit of the process, at least 32M; 0 is none. A service derives the default from its cgroup, its rlimits or the RAM.").
+		"Memory limit of the process, at least 32M; 0 means no limit. By default, a service derives the limit from its cgroup, its rlimits or the RAM.").
 		shown("512M").least(MinMemory).orZero(),
 }
 

@@ -58,12 +58,12 @@ func Reference() []KeyDoc {
 const referenceHead = `# cache.ccf: every key that Lateral reads, with its default and its meaning.
 #
 # The format is Java's .properties: "#" starts a comment, at the start of a
-# line only; blanks around "=" do not count, blanks at the end of a line do;
-# "\" at its end continues it; text is ISO-8859-1, other letters are \uXXXX;
+# line only; blanks around "=" are ignored, blanks at the end of a line are not;
+# a final "\" continues the line; text is ISO-8859-1, other letters are \uXXXX;
 # ${name} is replaced by an override or by another key.
 #
-# Names are those of JCS 1.3; where another generation writes a key otherwise,
-# it says so. Which generation a file speaks is told by its class names:
+# Names are those of JCS 1.3; other spellings of later generations are noted
+# with each key. The class names in a file determine its JCS generation:
 # org.apache.jcs is 1.3, org.apache.commons.jcs 2, .jcs3 3 and .jcs4 4.
 #
 # Attributes of jcs.default can also be set for jcs.region.NAME.

@@ -30,7 +30,7 @@ func (r *reader) readRegions() {
 			}
 			if first, twice := declared[p.name]; twice {
 				if p.part == partRegion {
-					r.report(Warning, e, "the region is declared at "+first.pos.String()+" too", "the first one applies", "remove one of the two lines")
+					r.report(Warning, e, "the region is also declared at "+first.pos.String(), "the first one applies", "remove one of the two lines")
 				}
 				continue
 			}
@@ -204,8 +204,8 @@ func (r *reader) readAttributes(prefix string, s scope, base *block, native bool
 	}
 	if len(lost) > 0 {
 		slices.Sort(lost)
-		r.report(Note, *l.class, "with this class line the region does not start from jcs.default", "not taken from there: "+strings.Join(lost, ", "),
-			"remove the class line if they should be")
+		r.report(Note, *l.class, "because of this class line, the region does not inherit from jcs.default", "not inherited: "+strings.Join(lost, ", "),
+			"to inherit these settings, remove the class line")
 	}
 	return b
 }
@@ -249,7 +249,7 @@ func (r *reader) policy(b *block, st setting) string {
 			continue
 		}
 		if m.policy == "soft" && !inherited {
-			r.report(Note, e, "SoftReferenceMemoryCache", "Go has no soft references: Lateral evicts the least recently used", "bound it by MaxObjects or MaxBytes")
+			r.report(Note, e, "SoftReferenceMemoryCache", "Go has no soft references: Lateral evicts the least recently used elements", "limit the region with MaxObjects or MaxBytes")
 		}
 		return m.policy
 	}
@@ -278,7 +278,7 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 		for _, name := range []string{"MaxLifeSeconds", "IdleTime"} {
 			if st, ok := el.set[must(scopeElement, name)]; ok && st.v.(time.Duration) > 0 && r.isWrittenIn(el, st) {
 				sp := must(scopeElement, name).spelled(el.gen)
-				r.fs.add(Warning, st.pos, el.prefix+"."+sp.name, "a lifetime, while IsEternal is true", "nothing expires", "add "+el.prefix+".IsEternal=false")
+				r.fs.add(Warning, st.pos, el.prefix+"."+sp.name, "a TTL, although IsEternal is true", "nothing expires", "add "+el.prefix+".IsEternal=false")
 			}
 		}
 	}
@@ -293,7 +293,7 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 		low  int
 	}{{g.MaxObjects, "MaxObjects", leastObjects}, {g.SpoolChunk, "SpoolChunkSize", 1}} {
 		if st, ok := b.set[must(scopeCache, c.name)]; ok && c.n < c.low && r.isWrittenIn(b, st) {
-			r.fs.add(Warning, st.pos, b.prefix+"."+c.name, fmt.Sprint(c.n), fmt.Sprintf("less than %d is invalid and counts as %d", c.low, c.low), "write a positive number")
+			r.fs.add(Warning, st.pos, b.prefix+"."+c.name, fmt.Sprint(c.n), fmt.Sprintf("less than %d is invalid, so %d is used", c.low, c.low), "write a positive number")
 		}
 	}
 	g.MaxObjects, g.SpoolChunk = max(g.MaxObjects, leastObjects), max(g.SpoolChunk, 1)
@@ -302,7 +302,7 @@ func (r *reader) checkRegion(g *Region, b, el *block) {
 	r.checkRespMap(g, b)
 	if st, ok := b.set[must(scopeCache, "Lease")]; ok && g.Lease > maxLease {
 		if r.isWrittenIn(b, st) {
-			r.fs.add(Warning, st.pos, b.prefix+".Lease", st.text, "a removal would wait that long for a member that has died; it counts as "+maxLease.String(), "write less")
+			r.fs.add(Warning, st.pos, b.prefix+".Lease", st.text, "a removal would wait that long for a member that has died, so "+maxLease.String()+" is used", "write less")
 		}
 		g.Lease = maxLease
 		b.adjust(scopeCache, "Lease", maxLease)

@@ -35,7 +35,7 @@ func (r *reader) readRemote(b *block) *Remote {
 		c.UseTLS = true
 	}
 	if (c.CertFile == "") != (c.KeyFile == "") {
-		say(Error, "CertFile", "one of CertFile and KeyFile", "a client certificate needs both", "write the other one, or remove this one")
+		say(Error, "CertFile", "only one of CertFile and KeyFile", "a client certificate needs both", "set both keys, or neither")
 	}
 	if c.KeyPrefix == "" || len(c.KeyPrefix) > 64 || strings.Trim(c.KeyPrefix, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-") != "" {
 		say(Error, "KeyPrefix", quote(c.KeyPrefix), "keys are PREFIX:REGION:KEY, which must be unambiguous", "write 1 to 64 letters, digits, dots, dashes or underscores")
@@ -45,7 +45,7 @@ func (r *reader) readRemote(b *block) *Remote {
 	}
 	r.remoteTimes(c, say)
 	if c.ZombieQueueMaxSize < 1 {
-		say(Warning, "ZombieQueueMaxSize", fmt.Sprint(c.ZombieQueueMaxSize), "the write queue needs room; it counts as 1", "write 50000, the default")
+		say(Warning, "ZombieQueueMaxSize", fmt.Sprint(c.ZombieQueueMaxSize), "the write queue needs at least one slot, so 1 is used", "write 50000, the default")
 		c.ZombieQueueMaxSize = 1
 	}
 	// A backing tier holds all keys, so every write must reach it.
@@ -103,7 +103,7 @@ func (r *reader) remoteTimes(c *Remote, say reporter) {
 		c.GetTimeout = time.Second
 	}
 	if c.HeartbeatInterval*2 > c.LinkTimeout {
-		say(Warning, "LinkTimeout", c.LinkTimeout.String()+" with a HeartbeatInterval of "+c.HeartbeatInterval.String(), "one late heartbeat would close the connection; twice the interval is used", "write a longer one")
+		say(Warning, "LinkTimeout", c.LinkTimeout.String()+" with a HeartbeatInterval of "+c.HeartbeatInterval.String(), "one late heartbeat would close the connection; twice the interval is used", "write a longer timeout")
 		c.LinkTimeout = 2 * c.HeartbeatInterval
 	}
 }
@@ -117,7 +117,7 @@ func (r *reader) checkRemotes() {
 			if a.Remote == nil || !g.Strict {
 				continue
 			}
-			r.fs.add(Error, g.Where, "jcs.region."+g.Name, "Strict=true with "+printable(name)+", a remote tier", "what the server holds is under no lease: others would be served what was removed", "leave one of the two out")
+			r.fs.add(Error, g.Where, "jcs.region."+g.Name, "Strict=true with "+printable(name)+", a remote tier", "leases do not cover the server's data, so other nodes could read a value after its removal", "remove either Strict or the remote tier")
 		}
 	}
 }

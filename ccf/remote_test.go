@@ -82,7 +82,7 @@ func TestRemoteMeans(t *testing.T) {
 		}
 	}
 	c = parse(valkeyFile(g13, "FailoverServers=127.0.0.1:6379") + "jcs.region.S=A,B\njcs.region.S.cacheattributes.Strict=true\njcs.region.S.elementattributes.IsLateral=false\n")
-	if len(c.errs) != 1 || !strings.Contains(c.errs[0].String(), "under no lease") {
+	if len(c.errs) != 1 || !strings.Contains(c.errs[0].String(), "leases do not cover") {
 		t.Errorf("%v", c.errs)
 	}
 }

@@ -30,7 +30,7 @@ func (r *reader) readSecurity(b *block, l *Lateral) {
 	}
 	if len(have) > 0 && len(lack) > 0 {
 		r.reportKey(b, Error, have[0], strings.Join(have, " and ")+" without "+strings.Join(lack, " and "), "certificate authentication needs all three",
-			"write the missing ones, or rely on ClusterSecretFile alone")
+			"add the missing keys, or rely on ClusterSecretFile alone")
 	}
 	r.readSecret(b, l)
 	l.AllowUnauthenticatedPeers = b.bool(s, "AllowUnauthenticatedPeers")
@@ -78,10 +78,10 @@ func (r *reader) readSecret(b *block, l *Lateral) {
 	l.ClusterSecret = b.text(scopeLateral, "ClusterSecret")
 	if _, err := secret.Parse([]byte(l.ClusterSecret)); err != nil {
 		r.reportKey(b, Error, "ClusterSecret", strings.TrimPrefix(err.Error(), "line 1: "), "the node does not start without a usable secret",
-			"use the secret that lateral keygen wrote; to name its file, write ClusterSecretFile")
+			"use the secret that lateral keygen wrote; to read it from a file, set ClusterSecretFile")
 	}
 	if l.ClusterSecretFile != "" {
-		r.reportKey(b, Error, "ClusterSecret", "a secret beside ClusterSecretFile at "+l.Where["ClusterSecretFile"].String(),
-			"it is unclear which one the cluster has", "remove one of the two")
+		r.reportKey(b, Error, "ClusterSecret", "a secret in addition to ClusterSecretFile at "+l.Where["ClusterSecretFile"].String(),
+			"it is unclear which secret the cluster uses", "remove one of the two")
 	}
 }

@@ -127,9 +127,9 @@ func (r *reader) checkGuard(e entry, superseded bool) {
 		saw, do = "another line or an earlier file sets this key, so this line has no effect", "keep one of the lines"
 	case ofOtherEndpoint:
 		saw = "no region uses " + printable(p.name) + ", so this line has no effect"
-		do = "name that auxiliary in jcs.default or give the regions a Mode; or " + do
+		do = "list that auxiliary in jcs.default or give the regions a Mode; or " + do
 	}
-	r.fs.refuse(e, saw, "the service does not start without a protection that its files ask for", do)
+	r.fs.refuse(e, saw, "the service refuses to start if a security setting in its files has no effect", do)
 }
 
 // allProtected reports whether every endpoint already has the protection that the security key g

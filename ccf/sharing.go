@@ -47,7 +47,7 @@ func (c *Config) Unlinked() (f Finding, ok bool) {
 	if len(c.errs) > 0 || slices.ContainsFunc(c.Auxiliaries, func(a Auxiliary) bool { return a.Lateral != nil }) {
 		return f, false
 	}
-	f = Finding{Severity: Note, Saw: "no region is shared", Why: "this node links with no peer, and its data is its own",
+	f = Finding{Severity: Note, Saw: "no region is shared", Why: "this node connects to no peer, so its data is not replicated",
 		Do: "to share regions, write jcs.default.cacheattributes.Mode=ordered in a cache.ccf"}
 	if len(c.Files) == 0 {
 		f.Severity, f.Saw = Warning, "there is no configuration, so no region is shared"
@@ -109,7 +109,7 @@ func (r *reader) checkAcks(g Region, severity Severity) {
 	demanded := acks != int64(cache.LinkedAcks)
 	switch mode := r.c.effectiveMode(g); {
 	case mode == ModeOrdered && demanded:
-		r.report(Note, e, "Acks with Mode=ordered", "a write waits for all nodes that are ready, and succeeds if there is no other",
+		r.report(Note, e, "Acks with Mode=ordered", "a write waits for all nodes that are ready, and also succeeds if no other node is ready",
 			"remove the line, or write Mode=replicate to refuse writes without a peer")
 	case mode == ModeInvalidate, mode == ModeLocal && demanded:
 		r.report(severity, e, "Acks in a region that sends no values to peers", "no peer can acknowledge a write",
@@ -131,7 +131,7 @@ func (r *reader) checkKeepsNothing(g Region) {
 	})
 	if !tiered {
 		r.report(Warning, e, "MaxObjects=0 without a disk or remote tier", "the region keeps nothing: 0 does not mean unlimited",
-			"write how many elements it may hold")
+			"write the maximum number of elements")
 	}
 }
 
@@ -150,7 +150,7 @@ func (r *reader) checkNamesOfRegions() {
 		seen[folded] = first
 		if first != g.Name {
 			r.fs.add(Warning, g.Where, regionKey(g), "region "+printable(g.Name)+" differs from "+printable(first)+" only by case",
-				"they are two regions, each with its own settings and keys", "spell them alike, or choose another name")
+				"they are two regions, each with its own settings and keys", "use the same spelling, or choose another name")
 		}
 	}
 }

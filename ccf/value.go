@@ -181,7 +181,7 @@ func blockedWords(g gen) []string {
 func readAddr(raw string) (any, *problem) {
 	a, err := netip.ParseAddr(raw)
 	if err != nil {
-		return nil, &problem{fmt.Sprintf("%s is not an IP address", quote(raw)), "a discovery group has no name", "write a multicast address such as 239.1.2.3, with no blanks after it", Error}
+		return nil, &problem{fmt.Sprintf("%s is not an IP address", quote(raw)), "a discovery group must be an IP address, not a name", "write a multicast address such as 239.1.2.3, with no blanks after it", Error}
 	}
 	return a.Unmap(), nil
 }

@@ -56,7 +56,7 @@ func (s *mergedFiles) expand(o Options) {
 			s.incomplete[e.key] = true
 			s.fs.explain(e.pos, s.fs.add(Warning, e.pos, e.key, err.Error(), "the value is used as written, as in JCS", "add the }"))
 		case errTooLong:
-			s.fs.add(Error, e.pos, e.key, err.Error(), "no setting is that long; it counts as empty", "write the value itself")
+			s.fs.add(Error, e.pos, e.key, err.Error(), "no setting is that long, so the value is treated as empty", "write the value itself")
 		}
 		s.entries[i].value = value
 	}
@@ -113,7 +113,7 @@ func (s *mergedFiles) checkNested(e, definition entry) {
 		severity = Error
 	}
 	s.fs.explain(e.pos, s.fs.add(severity, e.pos, e.key, "${"+printable(definition.key)+"} has a ${} of its own, at "+definition.pos.String(),
-		"that is not replaced, as in JCS", "write it in this line"))
+		"nested variables are not expanded, as in JCS", "write it in this line"))
 }
 
 // withoutBlanks returns the value of a variable for use in line e. Trailing blanks in the
@@ -132,11 +132,11 @@ func (s *mergedFiles) withoutBlanks(e, definition entry) string {
 }
 
 func (s *mergedFiles) reportUndefined(e entry, name, value string) {
-	why := "it counts as empty"
+	why := "it is treated as empty"
 	if strings.HasSuffix(strings.ToLower(e.key), ".diskpath") {
 		why += ", so the regions run without a disk"
 		if value != "" {
-			why = "it counts as empty, so the files go to " + quote(value)
+			why = "it is treated as empty, so the files go to " + quote(value)
 		}
 	}
 	saw := "${" + name + "} is not defined"

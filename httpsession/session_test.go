@@ -337,7 +337,7 @@ func TestLate(t *testing.T) {
 		if w := s.ask(0, "/early"); !strings.Contains(w.Body.String(), "a=1") { // it panics if that was the response
 			s.t.Errorf("%q", w.Body)
 		}
-		for want, c := range map[string]httpsession.Config{"names no region": {}, "negative": {Region: "Sessions", Idle: -1}} {
+		for want, c := range map[string]httpsession.Config{"Region is empty": {}, "negative": {Region: "Sessions", Idle: -1}} {
 			if _, err := httpsession.New(s.c.Node(0), c); err == nil || !strings.Contains(err.Error(), want) {
 				s.t.Error(err)
 			}

@@ -29,10 +29,10 @@ const (
 // Errors of sessions.
 var (
 	// ErrLate means that the session cannot be changed, because the response header has been sent.
-	ErrLate = errors.New("the answer has begun")
+	ErrLate = errors.New("the response has already started")
 	// ErrBusy means that the session could not be written, because other requests changed it at
 	// every attempt.
-	ErrBusy = errors.New("the session is being written by others all the time")
+	ErrBusy = errors.New("the session has too many concurrent writes")
 )
 
 // Config configures Sessions.
@@ -71,7 +71,7 @@ type Sessions struct {
 // region.
 func New(n *lateral.Node, c Config) (*Sessions, error) {
 	if c.Region == "" {
-		return nil, errors.New("httpsession: Config names no region; set one, as in Region: \"SessionCache\"")
+		return nil, errors.New("httpsession: Config.Region is empty; set it, as in Region: \"SessionCache\"")
 	}
 	st, err := n.Store(c.Region)
 	if err != nil {
@@ -79,7 +79,7 @@ func New(n *lateral.Node, c Config) (*Sessions, error) {
 	}
 	c.Idle, c.Life, c.SameSite = cmp.Or(c.Idle, DefaultIdle), cmp.Or(c.Life, DefaultLife), cmp.Or(c.SameSite, http.SameSiteLaxMode)
 	if c.Idle < 0 || c.Life < 0 {
-		return nil, errors.New("httpsession: Idle or Life is negative; sessions must end")
+		return nil, errors.New("httpsession: Idle or Life is negative; sessions must expire")
 	}
 	if c.Fail == nil {
 		c.Fail = unavailable
@@ -95,7 +95,7 @@ func New(n *lateral.Node, c Config) (*Sessions, error) {
 func unavailable(w http.ResponseWriter, _ *http.Request, _ error) {
 	w.Header().Set("Retry-After", "1")
 	w.Header().Set("Cache-Control", "no-store")
-	http.Error(w, "the session cannot be read or kept at the moment; try again", http.StatusServiceUnavailable)
+	http.Error(w, "the session cannot be read or saved at the moment; try again", http.StatusServiceUnavailable)
 }
 
 // newID returns a random session ID. It cannot fail, because crypto/rand ends the program if the

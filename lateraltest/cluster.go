@@ -80,7 +80,7 @@ func (m machine) FS() vfs.FS { return m.fs }
 func New(t testing.TB, nodes int, files ...ccf.Source) *Cluster {
 	t.Helper()
 	if nodes < 1 || nodes > MaxNodes {
-		t.Fatalf("lateraltest: a cluster of %d nodes: 1 to %d can be had", nodes, MaxNodes)
+		t.Fatalf("lateraltest: a cluster of %d nodes: it must have 1 to %d", nodes, MaxNodes)
 	}
 	if len(files) == 0 {
 		files = []ccf.Source{{Name: "lateraltest.ccf", Data: []byte(Default)}}
@@ -135,7 +135,7 @@ func (c *Cluster) Node(i int) *lateral.Node {
 		c.t.Fatalf("lateraltest: node %d of %d: they are numbered from 0", i, len(c.nodes))
 	}
 	if c.nodes[i].node == nil {
-		c.t.Fatalf("lateraltest: node %d does not run: it was killed or stopped, Restart(%d) starts it", i, i)
+		c.t.Fatalf("lateraltest: node %d is not running: it was killed or stopped, Restart(%d) starts it", i, i)
 	}
 	return c.nodes[i].node
 }

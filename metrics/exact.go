@@ -41,12 +41,12 @@ func exactsOf(st *cache.Status) (out []exactGroup) {
 
 var exactFamilies = []family[exactGroup]{
 	boolGauge("exact_available", "1 if the exact region accepts commands here.", func(x *exactGroup) bool { return x.Problem == "" }),
-	boolGauge("exact_leader", "1 if this service leads it.", func(x *exactGroup) bool { return x.leads }),
-	gauge("exact_term", "Its Raft term, which grows with each election.", largest, func(x *exactGroup) float64 { return float64(x.Term) }),
-	gauge("exact_voters", "Its voters.", largest, func(x *exactGroup) float64 { return x.voters }),
-	gauge("exact_voters_missing", "Its unreachable voters.", largest, func(x *exactGroup) float64 { return x.missing }),
-	gauge("exact_spare_hosts", "Hosts whose loss it survives.", largest, func(x *exactGroup) float64 { return float64(x.SurvivesHosts) }),
-	gauge("exact_lag_entries", "Log entries that its slowest reachable member lacks.", largest, func(x *exactGroup) float64 { return x.lag }),
-	boolGauge("exact_disk_problem", "1 if its disk is full, fails or is slow here.", func(x *exactGroup) bool { return x.disk.Problem != "" }),
-	gauge("exact_disk_bytes", "Bytes of its files; 0 without Persist.", largest, func(x *exactGroup) float64 { return float64(x.disk.Bytes) }),
+	boolGauge("exact_leader", "1 if this service is the leader of the exact region.", func(x *exactGroup) bool { return x.leads }),
+	gauge("exact_term", "Raft term of the exact region, which grows with each election.", largest, func(x *exactGroup) float64 { return float64(x.Term) }),
+	gauge("exact_voters", "Voters of the exact region.", largest, func(x *exactGroup) float64 { return x.voters }),
+	gauge("exact_voters_missing", "Unreachable voters of the exact region.", largest, func(x *exactGroup) float64 { return x.missing }),
+	gauge("exact_spare_hosts", "Number of hosts that the exact region can lose and still work.", largest, func(x *exactGroup) float64 { return float64(x.SurvivesHosts) }),
+	gauge("exact_lag_entries", "Log entries that the slowest reachable member of the exact region lacks.", largest, func(x *exactGroup) float64 { return x.lag }),
+	boolGauge("exact_disk_problem", "1 if this service's disk for the exact region is full, failing or slow.", func(x *exactGroup) bool { return x.disk.Problem != "" }),
+	gauge("exact_disk_bytes", "Size of the exact region's files in bytes; 0 without Persist.", largest, func(x *exactGroup) float64 { return float64(x.disk.Bytes) }),
 }

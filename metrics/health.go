@@ -14,7 +14,7 @@ type condition struct {
 }
 
 var conditionFamilies = []family[condition]{
-	gauge("health_problems", "Problems that the node has or sees at present, by the code of their condition.", sum,
+	gauge("health_problems", "Current problems that the node has or sees, by health code.", sum,
 		func(c *condition) float64 { return float64(c.n) }),
 }
 

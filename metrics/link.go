@@ -35,7 +35,7 @@ var linkInfos = []info[link]{
 var linkFamilies = []family[link]{
 	gauge("links_up", "Links of this node that are up.", sum, func(l *link) float64 { return 1 }),
 	gauge("link_lag_changes", "Changes of this node that the peer has not acknowledged.", sum, func(l *link) float64 { return float64(l.Lag.Changes) }),
-	gauge("link_lag_bytes", "Bytes of link_lag_changes.", sum, func(l *link) float64 { return float64(l.Lag.Bytes) }),
+	gauge("link_lag_bytes", "Size in bytes of the changes counted by link_lag_changes.", sum, func(l *link) float64 { return float64(l.Lag.Bytes) }),
 	gauge("link_lag_seconds", "Age of the oldest change that the peer has not acknowledged; 0 if there is none.", most, func(l *link) float64 {
 		if l.Lag.Changes == 0 {
 			return 0
@@ -54,7 +54,7 @@ var linkFamilies = []family[link]{
 		}
 		return ms(l.Behind.Heard)
 	}),
-	gauge("link_clock_skew_seconds", "The peer's clock minus that of this node, at most.", largest, func(l *link) float64 {
+	gauge("link_clock_skew_seconds", "Upper bound of the peer's clock minus this node's clock.", largest, func(l *link) float64 {
 		if !l.native() {
 			return unknown
 		}

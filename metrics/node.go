@@ -18,22 +18,22 @@ type nodeState struct {
 }
 
 var nodeInfos = []info[nodeState]{
-	{name: "build_info", help: "The program; always 1.", labels: []string{"version"}, of: func(v *nodeState) []string { return []string{v.Version} }},
-	{name: "node_info", help: "The service, with the id of this incarnation; always 1.", labels: []string{"host", "service", "node"},
+	{name: "build_info", help: "Build information, as labels; always 1.", labels: []string{"version"}, of: func(v *nodeState) []string { return []string{v.Version} }},
+	{name: "node_info", help: "The service and the id of its current process, as labels; always 1.", labels: []string{"host", "service", "node"},
 		of: func(v *nodeState) []string { return []string{v.Host, v.Service, v.Node} }},
 }
 
 var nodeFamilies = []family[nodeState]{
 	gauge("start_time_seconds", "When the node started, in seconds since 1970.", most, func(v *nodeState) float64 { return unix(v.Started) }),
-	gauge("config_warnings", "Remarks on the ccf files (lateral config check).", sum, func(v *nodeState) float64 { return float64(len(v.Warnings)) }),
+	gauge("config_warnings", "Findings in the ccf files (lateral config check).", sum, func(v *nodeState) float64 { return float64(len(v.Warnings)) }),
 	boolGauge("healthy", "1 if no host of the cluster has a problem: lateral status exits with 0.", func(v *nodeState) bool { return v.healthy }),
 	boolGauge("ready", "1 if the node is ready for traffic (GET /readyz).", func(v *nodeState) bool { return len(v.reasons) == 0 }),
-	boolGauge("serving", "1 if the node answers its clients, from its own copy or through the primary (GET /readyz?serving).", func(v *nodeState) bool { return health.Serves(&v.Status, v.reasons) }),
-	boolGauge("mesh_complete", "1 if every link between all members that are known is up, at both ends, no setting that changes answers differs, every region takes writes, and the regions with Persist reach the disk.", func(v *nodeState) bool { return v.mesh.Complete }),
-	gauge("mesh_settings_differing", "Settings that differ at a linked peer and change answers; lateral mesh names their lines.", sum, differingSettings),
-	gauge("mesh_links_expected", "Links that members of the same groups should have, of all members.", sum, func(v *nodeState) float64 { return float64(v.mesh.Expected) }),
+	boolGauge("serving", "1 if the node answers its clients, from its own memory or through the primary (GET /readyz?serving).", func(v *nodeState) bool { return health.Serves(&v.Status, v.reasons) }),
+	boolGauge("mesh_complete", "1 if all links between known members are up at both ends, no setting that affects replies differs, every region accepts writes, and the regions with Persist can write to disk.", func(v *nodeState) bool { return v.mesh.Complete }),
+	gauge("mesh_settings_differing", "Settings that differ at a linked peer and affect replies; lateral mesh shows their lines.", sum, differingSettings),
+	gauge("mesh_links_expected", "Links that should exist between all members of the same groups.", sum, func(v *nodeState) float64 { return float64(v.mesh.Expected) }),
 	gauge("mesh_links_present", "Links of mesh_links_expected that are up at both ends.", sum, func(v *nodeState) float64 { return float64(v.mesh.Present) }),
-	gauge("mesh_nodes", "Processes that are known, this one included; 0 without any endpoint.", sum, func(v *nodeState) float64 { return float64(v.mesh.Nodes) }),
+	gauge("mesh_nodes", "Known processes, including this one; 0 if there is no endpoint.", sum, func(v *nodeState) float64 { return float64(v.mesh.Nodes) }),
 }
 
 func differingSettings(v *nodeState) float64 {
@@ -47,7 +47,7 @@ type reasonCount struct {
 }
 
 var reasonFamilies = []family[reasonCount]{
-	gauge("unready_reasons", "Why the node is not ready: how many reasons of each name (region, mesh, stopping) there are.", sum,
+	gauge("unready_reasons", "Number of reasons why the node is not ready, by kind (region, mesh, stopping).", sum,
 		func(w *reasonCount) float64 { return w.n }),
 }
 

@@ -12,10 +12,10 @@ var persistenceFamilies = []family[persistence]{
 	gauge("persist_behind_seconds", "Age of the oldest change that is not on the disk yet.", most,
 		func(p *persistence) float64 { return p.Behind.Seconds() }),
 	count("persist_snapshots_total", "Snapshots that have replaced the log.", func(p *persistence) uint64 { return p.Snapshots }),
-	boolGauge("persist_problem", "1 while the disk of the state directory is full, fails or does not keep up.",
+	boolGauge("persist_problem", "1 while the disk of the state directory is full, failing or too slow.",
 		func(p *persistence) bool { return len(p.Problems) > 0 }),
-	gauge("persist_missing_nodes", "Nodes that stayed off after all had stopped, and whose files have not been merged.", sum,
+	gauge("persist_missing_nodes", "Nodes that have not restarted since all nodes stopped, and whose files have not been merged.", sum,
 		func(p *persistence) float64 { return float64(len(p.Missing)) }),
-	gauge("persist_warnings", "Missing nodes, files that were set aside, and a state directory in memory; lateral stats names them.", sum,
+	gauge("persist_warnings", "Warnings about missing nodes, files that were moved to a backup directory, and a state directory in memory; lateral stats lists them.", sum,
 		func(p *persistence) float64 { return float64(len(p.Warnings)) }),
 }

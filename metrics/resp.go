@@ -14,22 +14,22 @@ import (
 // respFamilies are the metrics of the RESP API. They correspond to what exporters for Redis
 // provide.
 var respFamilies = []family[cache.RespStatus]{
-	gauge("resp_clients", "Connections of RESP clients.", sum, func(s *cache.RespStatus) float64 { return float64(s.Clients) }),
-	gauge("resp_max_clients", "Most connections of RESP clients at once.", sum, func(s *cache.RespStatus) float64 { return float64(s.MaxClients) }),
-	gauge("resp_tracking_clients", "RESP clients with client-side caching.", sum, func(s *cache.RespStatus) float64 { return float64(s.Tracking) }),
+	gauge("resp_clients", "Open connections of Redis clients.", sum, func(s *cache.RespStatus) float64 { return float64(s.Clients) }),
+	gauge("resp_max_clients", "Maximum number of simultaneous Redis connections.", sum, func(s *cache.RespStatus) float64 { return float64(s.MaxClients) }),
+	gauge("resp_tracking_clients", "Redis clients with client-side caching.", sum, func(s *cache.RespStatus) float64 { return float64(s.Tracking) }),
 	gauge("resp_tracked_keys", "Keys tracked for clients with client-side caching.", sum, func(s *cache.RespStatus) float64 { return float64(s.TrackedKeys) }),
-	gauge("resp_channels", "Channels that RESP clients of this node listen to.", sum, func(s *cache.RespStatus) float64 { return float64(s.Channels) }),
-	gauge("resp_patterns", "Patterns of channels that RESP clients of this node listen to.", sum, func(s *cache.RespStatus) float64 { return float64(s.Patterns) }),
+	gauge("resp_channels", "Channels that this host's Redis clients subscribe to.", sum, func(s *cache.RespStatus) float64 { return float64(s.Channels) }),
+	gauge("resp_patterns", "Channel patterns that this host's Redis clients subscribe to.", sum, func(s *cache.RespStatus) float64 { return float64(s.Patterns) }),
 
-	count("resp_connections_total", "Connections of RESP clients accepted.", func(s *cache.RespStatus) uint64 { return s.Connections }),
-	count("resp_rejected_connections_total", "Connections of RESP clients closed because there were too many.", func(s *cache.RespStatus) uint64 { return s.Refused }),
-	count("resp_slow_clients_total", "RESP clients disconnected because they did not read their output.", func(s *cache.RespStatus) uint64 { return s.Slow }),
-	count("resp_protocol_errors_total", "RESP clients disconnected because of malformed requests.", func(s *cache.RespStatus) uint64 { return s.Protocol }),
-	count("resp_over_limits_total", "Requests of RESP clients refused because of a limit.", func(s *cache.RespStatus) uint64 { return s.Over }),
-	count("resp_hits_total", "Keys that RESP clients asked for and found.", func(s *cache.RespStatus) uint64 { return s.Hits }),
-	count("resp_misses_total", "Keys that RESP clients asked for in vain.", func(s *cache.RespStatus) uint64 { return s.Misses }),
-	count("resp_received_bytes_total", "Bytes received from RESP clients.", func(s *cache.RespStatus) uint64 { return s.In }),
-	count("resp_sent_bytes_total", "Bytes sent to RESP clients.", func(s *cache.RespStatus) uint64 { return s.Out }),
+	count("resp_connections_total", "Redis connections accepted.", func(s *cache.RespStatus) uint64 { return s.Connections }),
+	count("resp_rejected_connections_total", "Redis connections closed because there were too many.", func(s *cache.RespStatus) uint64 { return s.Refused }),
+	count("resp_slow_clients_total", "Redis clients disconnected because they did not read their output.", func(s *cache.RespStatus) uint64 { return s.Slow }),
+	count("resp_protocol_errors_total", "Redis clients disconnected because of malformed requests.", func(s *cache.RespStatus) uint64 { return s.Protocol }),
+	count("resp_over_limits_total", "Redis requests refused because of a limit.", func(s *cache.RespStatus) uint64 { return s.Over }),
+	count("resp_hits_total", "Key lookups by Redis clients that found the key.", func(s *cache.RespStatus) uint64 { return s.Hits }),
+	count("resp_misses_total", "Key lookups by Redis clients that did not find the key.", func(s *cache.RespStatus) uint64 { return s.Misses }),
+	count("resp_received_bytes_total", "Bytes received from Redis clients.", func(s *cache.RespStatus) uint64 { return s.In }),
+	count("resp_sent_bytes_total", "Bytes sent to Redis clients.", func(s *cache.RespStatus) uint64 { return s.Out }),
 }
 
 // A namedCount is a counter with its name.
@@ -40,10 +40,10 @@ type namedCount struct {
 
 var (
 	respCommands = []family[namedCount]{
-		count("resp_commands_total", "RESP requests by lower-case command, or unknown. Commands in a transaction count when they are queued.", countValue),
+		count("resp_commands_total", "Redis requests by lower-case command, or unknown. Commands in a transaction count when they are queued.", countValue),
 	}
 	respErrors = []family[namedCount]{
-		count("resp_errors_total", "RESP error replies, by error code.", countValue),
+		count("resp_errors_total", "Redis error replies, by error code.", countValue),
 	}
 )
 

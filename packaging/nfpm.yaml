@@ -8,9 +8,10 @@ section: net
 priority: optional
 maintainer: The Lateral maintainers <maintainers@lateral.invalid>
 description: |
-  Redis-compatible clustered cache that assembles itself
-  A Redis server on each host, all with the same data. Nodes find each other by
-  multicast or by address, link over TCP, and also run the cache.ccf of JCS.
+  Redis-compatible clustered cache without a central server
+  Lateral runs a Redis server on each host, all with the same data. The hosts find
+  each other by multicast or by address, and replicate over TCP. Lateral can also
+  run an Apache JCS cluster from its cache.ccf.
 license: Apache-2.0
 umask: 0o022
 contents:

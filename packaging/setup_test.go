@@ -154,15 +154,15 @@ func TestLaterHostChangesNoSetting(t *testing.T) {
 	later.Install(deb)
 	line := func() string { return regexp.MustCompile(`lateral://\S+`).FindString(first.Lateral("invite")) }
 	later.Type("lateral config set timeout 300 && lateral config set requirepass " + password)
-	expectOutput(later, "lateral join --light "+line(), "gives up: requirepass, timeout")
+	expectOutput(later, "lateral join --light "+line(), "are discarded: requirepass, timeout")
 	expectOutput(first, "lateral rotate", first.Name+", "+later.Name+".")
 
 	later.Type("systemctl stop lateral")
 	expectOutput(first, "lateral rotate", ": "+first.Name+".")
 	expectOutput(later, "lateral join "+line(), "keeps the role --light")
-	expectOutput(later, "lateral join --light "+line(), "is linked with")
+	expectOutput(later, "lateral join --light "+line(), "is connected to")
 
-	expectOutput(later, "lateral join --full "+line(), "what this host had for: timeout.\nThis host keeps its password")
+	expectOutput(later, "lateral join --full "+line(), "these local settings: timeout.\nThis host keeps its password")
 	expectOutput(later, "systemctl restart lateral && redis-cli get login", "NOAUTH")
 	expectOutput(later, "redis-cli -a "+password+" set login anna", "OK")
 	expectOutput(first, "redis-cli config get timeout", "timeout\n0")

@@ -56,7 +56,7 @@ type Store struct {
 // region.
 func New(n *lateral.Node, region string) (*Store, error) {
 	if region == "" {
-		return nil, errors.New("scsstore: no region is named; name one, as in New(node, \"SessionCache\")")
+		return nil, errors.New("scsstore: the region name is empty; specify one, as in New(node, \"SessionCache\")")
 	}
 	st, err := n.Store(region)
 	if err != nil {

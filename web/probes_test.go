@@ -39,7 +39,7 @@ func TestReadyReasons(t *testing.T) {
 	st := cache.Status{Stopping: true, Regions: []cache.RegionStatus{{Region: "User", Ready: true}, {Region: "SessionCache", Unready: "filled by 2 peers"}}}
 	f := &Front{Status: func() cache.Status { return st }}
 	more := cache.Reason{Name: cache.ReasonMesh, Why: "1 of 4 nodes are known"}
-	want := []cache.Reason{{Name: "stopping", Why: "it stops and hands its sessions over"}, {Name: "region", Region: "SessionCache", Why: "filled by 2 peers"}}
+	want := []cache.Reason{{Name: "stopping", Why: "it is stopping, and is handing over its sessions"}, {Name: "region", Region: "SessionCache", Why: "filled by 2 peers"}}
 	for _, asks := range []func(*cache.Status) []cache.Reason{nil, func(st *cache.Status) []cache.Reason { return append(st.Reasons(), more) }} {
 		if f.Reasons = asks; asks != nil {
 			want = append(want, more)

@@ -31,7 +31,7 @@ func TestReadyWhileStopping(t *testing.T) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	st.Stopping = true
-	if w := ask(); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), `it stops`) {
+	if w := ask(); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), `it is stopping,`) {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }

@@ -151,7 +151,7 @@ func TestLargeString(t *testing.T) {
 	stage(c, "SET on the primary", func() { primary.Client().Expect("OK", "SET", "k", value) })
 	stage(c, "GETDEL on the other host", func() { expect(replica, "GETDEL") })
 	stage(c, "SET on the other host", func() { replica.Client().Expect("OK", "SET", "k", value) })
-	expectNotLogged(c, "writes go on without", "is refilled")
+	expectNotLogged(c, "writes continue without", "a full sync")
 	primary.Kill()
 	replica.Kill()
 	primary.Launch()

@@ -110,7 +110,7 @@ func TestExpiredCertificate(t *testing.T) {
 	s.runExpiring(ca, late).WaitLine("announcements are plain: they show names, and any host on the segment can forge them", lab.MaxWait)
 	s.whole(3, s.Hosts...)
 	lab.Eventually(t, lab.MaxWait, func() error {
-		if st, _ := s.mesh(late); !strings.Contains(strings.Join(st.Notes, "\n"), "has expired, at") || !st.Complete {
+		if st, _ := s.mesh(late); !strings.Contains(strings.Join(st.Notes, "\n"), "expired at") || !st.Complete {
 			return fmt.Errorf("complete %v, %q", st.Complete, st.Notes)
 		}
 		return nil
@@ -142,7 +142,7 @@ func (s *site) runExpiring(ca *authority, h *lab.Host) *lab.Proc {
 		ca.give(h, time.Now().Add(life))
 		p := s.run(h, "groupware")
 		out, code := s.lateral(h, "mesh", "--json", "--wait", life.String(), "--nodes", fmt.Sprint(len(s.Hosts)))
-		if code == 0 && strings.Contains(out, "is good until") {
+		if code == 0 && strings.Contains(out, "expires at") {
 			return p
 		}
 		if 2*life > lab.MaxWait {

@@ -232,7 +232,7 @@ func (d *door) guesses(evil *lab.Host) {
 		to, wrong, right, told, no string
 	}{
 		{d.http, request("GET", "/v1/status", "wrong"), request("GET", "/v1/status", httpWord), fmt.Sprintf("HTTP/1.1 %d %s", http.StatusTooManyRequests, http.StatusText(http.StatusTooManyRequests)), "HTTP/1.1 401 Unauthorized"},
-		{d.resp, "AUTH wrong\r\n", "AUTH " + respWord + "\r\n", "-WRONGPASS too many wrong passwords from this address; the right one is looked at again in a minute", "-WRONGPASS invalid username-password pair or user is disabled."},
+		{d.resp, "AUTH wrong\r\n", "AUTH " + respWord + "\r\n", "-WRONGPASS too many wrong passwords from this address; try again in a minute", "-WRONGPASS invalid username-password pair or user is disabled."},
 	} {
 		for i := range 10 {
 			if got := d.says(evil, f.to, strings.Replace(f.wrong, "wrong", fmt.Sprint("wrong", i), 1)); got != f.no {

@@ -162,7 +162,7 @@ func TestStrangers(t *testing.T) {
 	}
 	s.must(members[0], "put", "--service", "groupware", "SessionCache", "k", "v")
 	// It refuses its clients at first, and then finds nothing.
-	if out, code := s.lateral(evil, "get", "--service", "groupware", "SessionCache", "k"); code != 1 && !strings.Contains(out, "alone beside hosts") {
+	if out, code := s.lateral(evil, "get", "--service", "groupware", "SessionCache", "k"); code != 1 && !strings.Contains(out, "isolated from hosts") {
 		t.Errorf("a stranger reads: %d, %s", code, out)
 	}
 	p.Kill()

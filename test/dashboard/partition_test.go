@@ -74,7 +74,7 @@ func TestDashboardPartition(t *testing.T) {
 	}
 	lab.Eventually(t, maxWait, func() error {
 		doctor, _ := net.Hosts[0].Command("lateral", "doctor", "--runtime-dir", filepath.Dir(sockets[0])).Output() // warnings fail it
-		for _, want := range []string{"Jobs.cacheattributes.Mode=ordered", "cache.ccf:12", "were given up (keys changed: 2"} {
+		for _, want := range []string{"Jobs.cacheattributes.Mode=ordered", "cache.ccf:12", "were discarded (keys changed: 2"} {
 			if !strings.Contains(string(doctor), want) {
 				return fmt.Errorf("lateral doctor lacks %q:\n%s", want, doctor)
 			}

@@ -271,7 +271,7 @@ func (m *members) cut() {
 	m.survey(0, 2, "--json", func(r doctor.Report, _ string) error {
 		said, _ := bad(r)
 		for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; the other direction works",
-			"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; nor the other way round"} {
+			"tcp: oxgw01/groupware can't connect to oxgw03/groupware at 10.77.0.3:57462: i/o timeout; the other direction fails too"} {
 			if !slices.Contains(said, want) || !strings.Contains(text(r), "Only the multicast from oxgw01/groupware is lost between them") {
 				return fmt.Errorf("cut one way: the doctor says %q, not %q\n%s", said, want, text(r))
 			}
@@ -281,9 +281,9 @@ func (m *members) cut() {
 	m.lab.Partition(m.lab.Hosts[0], m.lab.Hosts[2])
 	m.survey(0, 2, "--json", func(r doctor.Report, table string) error {
 		said, _ := bad(r)
-		for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; nor the other way round",
-			"tcp: oxgw03/groupware can't connect to oxgw01/groupware at 10.77.0.1:57462: i/o timeout; nor the other way round"} {
-			if !slices.Contains(said, want) || !strings.Contains(table, "asked by way of oxgw02/groupware") {
+		for _, want := range []string{"multicast: oxgw03/groupware does not hear oxgw01/groupware by multicast; the other direction fails too",
+			"tcp: oxgw03/groupware can't connect to oxgw01/groupware at 10.77.0.1:57462: i/o timeout; the other direction fails too"} {
+			if !slices.Contains(said, want) || !strings.Contains(table, "asked through oxgw02/groupware") {
 				return fmt.Errorf("cut off: the doctor says %q, not %q\n%s", said, want, table)
 			}
 		}

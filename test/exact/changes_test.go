@@ -139,7 +139,7 @@ func TestAddingASecretByTheManual(t *testing.T) {
 	c.Hosts[1].Write("other", secret.New().Text())
 	restartWith(c, 1, replicatedX+"jcs.auxiliary.LTCP.attributes.ClusterSecretFile="+c.Hosts[1].Path("other"))
 	c.Hosts[1].AwaitOutput("ready", 1, "uses another secret")
-	c.Hosts[1].AwaitOutput("mesh", 1, "alone beside hosts")
+	c.Hosts[1].AwaitOutput("mesh", 1, "isolated from hosts")
 	answers(c, 1, "GET session -> LOADING")
 	c.Hosts[0].AwaitOutput("ready", 0, "")
 	answers(c, 0, "GET session -> anna")

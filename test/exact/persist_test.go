@@ -169,7 +169,7 @@ func TestCleanStopsOfAll(t *testing.T) {
 		c.Hosts[i].Write("clock", "1h")
 	}
 	c.Hosts[0].Launch()
-	c.Hosts[0].AwaitOutput("get X late", 2, "waits for oxgw02/s, where later writes may be")
+	c.Hosts[0].AwaitOutput("get X late", 2, "waits for oxgw02/s, which may have later writes")
 	c.Hosts[1].Launch()
 	expect(c, 0, "[<nil> v v]", "MGET", "brief", "lasting", "late")
 	awaitWhole(c)

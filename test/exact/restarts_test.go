@@ -151,14 +151,14 @@ func TestWholeClusterStops(t *testing.T) {
 		lines = append(lines, h.Proc.Lines()...)
 	}
 	if !slices.ContainsFunc(lines, func(l string) bool {
-		return strings.Contains(l, "region ends with this node") && strings.Contains(l, "keys=3")
+		return strings.Contains(l, "region stops with this node") && strings.Contains(l, "keys=3")
 	}) {
 		t.Error("no node warns of the loss")
 	}
 	for i := range c.Hosts {
 		c.Hosts[i].Launch()
 	}
-	c.Hosts[awaitWhole(c)].Proc.WaitLine("founded anew", time.Minute)
+	c.Hosts[awaitWhole(c)].Proc.WaitLine("was formed again", time.Minute)
 }
 
 // The stop comes at any moment between the start and the vote.

@@ -143,7 +143,7 @@ func TestAsks(t *testing.T) {
 					if h.Err == "" {
 						t.Fatalf("%s: %+v", op, h)
 					}
-					return strings.Contains(h.Err, "does not know the question")
+					return strings.Contains(h.Err, "does not support the request")
 				})
 			}
 		} else {

@@ -169,7 +169,7 @@ func onlyJava(t *testing.T, g generation, a *process, j *jvm) {
 		if status != 0 || !strings.Contains(out, "only Java  ") || !strings.Contains(out, addr+"  ArrayList [2]") || strings.Contains(out, "again") {
 			t.Errorf("status %d:\n%s", status, out)
 		}
-	case status != 2 || !strings.Contains(out, addr+" (jcs-1.3) could not be asked: JCS 1.3 has no question") || strings.Contains(out, "only Java"):
+	case status != 2 || !strings.Contains(out, addr+" (jcs-1.3) could not be asked: JCS 1.3 cannot be asked") || strings.Contains(out, "only Java"):
 		t.Errorf("status %d:\n%s", status, out)
 	}
 }

@@ -285,7 +285,7 @@ func (w *watched) shown() {
 func (w *watched) diagnosed(file string) {
 	w.t.Helper()
 	found := w.doctor(w.Hosts[2], file, "LATERAL_RUNTIME_DIR="+w.Hosts[2].Dir+"/run")
-	if f := found["jcs-nodes"]; len(f) != 1 || !strings.Contains(f[0].Saw, "6 Java nodes") || !strings.Contains(strings.Join(f[0].Details, "\n"), "jcs-3, regions alpha, beta; observer: it writes to the service alone") {
+	if f := found["jcs-nodes"]; len(f) != 1 || !strings.Contains(f[0].Saw, "6 Java nodes") || !strings.Contains(strings.Join(f[0].Details, "\n"), "jcs-3, regions alpha, beta; observer: only the node writes to the service") {
 		w.t.Errorf("%+v", f)
 	}
 	for _, check := range []string{"jcs-address", "jcs-regions"} {
@@ -307,7 +307,7 @@ func (w *watched) diagnosed(file string) {
 		found = w.doctor(h, file)
 		return len(found["jcs-listener"]) == 1 && found["jcs-listener"][0].Severity == doctor.Failure && found["jcs-regions"][0].Severity == doctor.Warning
 	})
-	if f := found["jcs-listener"][0]; !strings.Contains(f.Saw, fmt.Sprintf("port 22009 of this host, which %d/", os.Getpid())) {
+	if f := found["jcs-listener"][0]; !strings.Contains(f.Saw, fmt.Sprintf("port 22009 of this host, but the port is held by %d/", os.Getpid())) {
 		w.t.Errorf("%+v", f)
 	}
 	if f := found["jcs-regions"][0]; !strings.Contains(strings.Join(f.Details, "\n"), "region gamma: on "+h.Addr.String()+":22009") {

@@ -38,7 +38,7 @@ type javaTrap struct {
 var javaTraps = []javaTrap{
 	{check: "jcs-address", g: generations[0], nodes: []string{""}, setUp: `printf '127.0.0.1 localhost\n127.0.1.1 %s\n' $(hostname) >names && mount --bind names /etc/hosts`,
 		texts: []string{"announces 127.0.1.1, a loopback address", "see hostname", "restart the Java process"}, also: "hostname"},
-	{check: "jcs-listener", g: generations[0], nodes: []string{""}, taken: true, texts: []string{"port 22001 of this host, which", "keeps running without a listener", "restart the Java process"}},
+	{check: "jcs-listener", g: generations[0], nodes: []string{""}, taken: true, texts: []string{"port 22001 of this host, but the port is held by", "keeps running without a listener", "restart the Java process"}},
 	{check: "jcs-regions", g: generations[2], nodes: []string{"jcs.region.gamma=LTCP", ""}, texts: []string{"1 of 3 regions are missing", "restart the Java process"}, remedy: "jcs.region."},
 	{check: "jcs-nodes", g: generations[1], nodes: []string{""}, runs: true, texts: []string{"has sent service web nothing", "JCS 2 finds no nodes by discovery", "restart the Java process"}, remedy: "jcs.auxiliary."},
 }

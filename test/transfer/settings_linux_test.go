@@ -75,7 +75,7 @@ func TestBackupWithSettingsLoadsInEveryServer(t *testing.T) {
 
 	// As in a pod, where the chart sets the password.
 	pod := startService(t, "", "--requirepass", "chart", "--timeout", "60")
-	pod.run("restore", file, "--settings").expect(0, `maxmemory-policy is "allkeys-lfu"`, "the password here stays", `"60" here; that stays`)
+	pod.run("restore", file, "--settings").expect(0, `maxmemory-policy is "allkeys-lfu"`, "the password here is kept", `"60" here; the value here is kept`)
 	dial(t, pod.addr).script("AUTH shop secret; AUTH chart")
 	pod.run("status").expect(0)
 }

@@ -390,7 +390,7 @@ func TestToolsOfRedis(t *testing.T) {
 		c.script("SET own 1; REPLICAOF " + host + " " + port)
 		replica.Until("it is refused", func() bool {
 			log, _ := os.ReadFile(filepath.Join(replica.Dir, "log"))
-			return strings.Contains(string(log), "MASTER aborted replication with an error: ERR lateral has no replicas")
+			return strings.Contains(string(log), "MASTER aborted replication with an error: ERR Redis replicas cannot connect")
 		})
 		c.until("GET own", "1")
 	})

@@ -32,7 +32,7 @@ func Expand(paths []string) ([]string, error) {
 		}
 		files := In(p)
 		if len(files) == 0 {
-			return nil, &console.Problem{Saw: "directory " + p + " has no *.ccf file", Do: "name the file, or the directory that has it"}
+			return nil, &console.Problem{Saw: "directory " + p + " has no *.ccf file", Do: "specify the file, or the directory that contains it"}
 		}
 		out = append(out, files...)
 	}
@@ -108,7 +108,7 @@ func Sets(paths []string) ([]Set, error) {
 			}
 		}
 		if len(files) == 0 {
-			return nil, &console.Problem{Saw: "neither " + p + " nor a directory in it has a *.ccf file", Do: "name the files, or a directory such as /opt/open-xchange/etc"}
+			return nil, &console.Problem{Saw: "neither " + p + " nor a directory in it has a *.ccf file", Do: "specify the files, or a directory such as /opt/open-xchange/etc"}
 		}
 	}
 	// Within a directory, cache.ccf comes first. Files from different directories keep the given

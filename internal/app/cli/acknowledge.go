@@ -11,17 +11,17 @@ import (
 )
 
 type acknowledgeCmd struct {
-	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
+	Service string `placeholder:"NAME" help:"Only this service; by default all services on this host."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*acknowledgeCmd) Help() string {
-	return `If two hosts have both taken writes during a partition, the data of one is kept,
-and what the other has changed goes to an RDB file. All hosts show an alert
-until this command is run on one of them. It removes no file.
+	return `If two hosts both accepted writes during a network partition, one host's data is
+kept, and the other host's changes are saved to an RDB file. All hosts show an
+alert until you run this command on one of them. The command deletes no files.
 
-It also ends the alert about keys that the Valkey tier has lost.
+It also clears the alert about keys that the Valkey tier has lost.
 
 Exit status: 0 done or nothing to acknowledge, 2 error.
 

@@ -46,16 +46,16 @@ type command interface {
 // commands is the root of the command tree. The help lists the commands in the order of these
 // fields.
 type commands struct {
-	Run    runCmd    `cmd:"" group:"start" help:"Run the server of this host, in the foreground."`
-	Invite inviteCmd `cmd:"" group:"start" help:"Print the line that adds a host; the first time, make the cluster and its secret."`
-	Join   joinCmd   `cmd:"" group:"start" help:"Make this host a part of the cluster of an invitation."`
-	Leave  leaveCmd  `cmd:"" group:"start" help:"Take this host out of its cluster, and stop its server."`
-	Start  startCmd  `cmd:"" group:"start" help:"Start the server of the package, now and at every boot."`
-	Stop   stopCmd   `cmd:"" group:"start" help:"Stop the server of this host, and wait until it has ended."`
-	Init   initCmd   `cmd:"" group:"start" help:"Write a cache.ccf to start with."`
-	Demo   demo.Cmd  `cmd:"" group:"start" help:"Run a cluster of two hosts on loopback, to watch and to try."`
+	Run    runCmd    `cmd:"" group:"start" help:"Run this host's server in the foreground."`
+	Invite inviteCmd `cmd:"" group:"start" help:"Print the command that adds a host. The first run creates the cluster and its secret."`
+	Join   joinCmd   `cmd:"" group:"start" help:"Join a cluster with an invitation."`
+	Leave  leaveCmd  `cmd:"" group:"start" help:"Remove this host from its cluster, and stop its server."`
+	Start  startCmd  `cmd:"" group:"start" help:"Start the packaged service, now and at every boot."`
+	Stop   stopCmd   `cmd:"" group:"start" help:"Stop this host's server, and wait until it has exited."`
+	Init   initCmd   `cmd:"" group:"start" help:"Write an example cache.ccf."`
+	Demo   demo.Cmd  `cmd:"" group:"start" help:"Run a demo cluster of two hosts on loopback."`
 
-	Status    statusCmd    `cmd:"" group:"watch" help:"Show hosts, databases and problems; its exit status is the one to monitor."`
+	Status    statusCmd    `cmd:"" group:"watch" help:"Show hosts, databases and problems. Use its exit status for monitoring."`
 	Dashboard dashboardCmd `cmd:"" group:"watch" help:"Serve the dashboard on a loopback port, and print its address."`
 	Top       topCmd       `cmd:"" group:"watch" help:"Show regions and links, refreshed continuously."`
 	Stats     statsCmd     `cmd:"" group:"watch" help:"Show regions and endpoints: sizes, hits, lag."`
@@ -65,31 +65,31 @@ type commands struct {
 	Why       whyCmd       `cmd:"" group:"watch" help:"Explain the state of a key on every node."`
 
 	Backup  backupCmd  `cmd:"" group:"data" help:"Write the Redis databases to an RDB file."`
-	Restore restoreCmd `cmd:"" group:"data" help:"List backups and flushed data, or bring one back."`
+	Restore restoreCmd `cmd:"" group:"data" help:"List backups and flushed data, or restore them."`
 	Import  importCmd  `cmd:"" group:"data" help:"Load an RDB file, or copy and follow a running Redis."`
 	Get     getCmd     `cmd:"" group:"data" help:"Print the value of a key."`
 	Put     putCmd     `cmd:"" group:"data" help:"Store a value."`
 	Rm      rmCmd      `cmd:"" group:"data" help:"Remove a key, a prefix or a group."`
 	Keys    keysCmd    `cmd:"" group:"data" help:"List the keys of a database or region."`
-	Take    takeCmd    `cmd:"" group:"data" help:"Print the value of a key and remove it, for one caller only."`
+	Take    takeCmd    `cmd:"" group:"data" help:"Print the value of a key and remove it atomically."`
 	Touch   touchCmd   `cmd:"" group:"data" help:"Reset the idle time of a key."`
 	Clear   clearCmd   `cmd:"" group:"data" help:"Remove everything from a database or region."`
 
 	Doctor   doctor.Cmd  `cmd:"" group:"operate" help:"Check this host: interfaces, routes, multicast, ports, name, files."`
-	Config   configCmd   `cmd:"" group:"operate" help:"Show, change and check settings."`
+	Config   configCmd   `cmd:"" group:"operate" help:"Store the keys in a Valkey Cluster when they outgrow the hosts' memory."`
 	Tier     tierCmd     `cmd:"" group:"operate" help:"Keep the keys in a Valkey Cluster, beyond the memory of the hosts."`
 	Ports    portsCmd    `cmd:"" group:"operate" help:"List the configured ports, for firewalls."`
 	Rotate   rotateCmd   `cmd:"" group:"operate" help:"Replace the cluster's secret on all hosts."`
 	Keygen   keygenCmd   `cmd:"" group:"operate" help:"Create or edit a file of cluster secrets."`
-	Remove   removeCmd   `cmd:"" group:"operate" help:"Take a host out of the cluster, for good."`
-	Failover failoverCmd `cmd:"" group:"operate" help:"Have the primary hand its role to another host."`
-	Takeover takeoverCmd `cmd:"" group:"operate" help:"Let this host go on without the missing ones."`
+	Remove   removeCmd   `cmd:"" group:"operate" help:"Remove a host from the cluster permanently."`
+	Failover failoverCmd `cmd:"" group:"operate" help:"Make another host the primary."`
+	Takeover takeoverCmd `cmd:"" group:"operate" help:"Make this host the primary without the missing hosts."`
 	Forget   forgetCmd   `cmd:"" group:"operate" help:"List missing hosts and peers, or remove one from the cluster."`
-	Recover  recoverCmd  `cmd:"" group:"operate" help:"Let an exact region go on after the loss of its majority."`
+	Recover  recoverCmd  `cmd:"" group:"operate" help:"Recover an exact region that has lost its quorum."`
 	Loglevel loglevelCmd `cmd:"" group:"operate" help:"Show or change the log level of running services."`
-	Bench    bench.Cmd   `cmd:"" group:"operate" help:"Measure a cluster: throughput, propagation, recovery, what a failure loses."`
+	Bench    bench.Cmd   `cmd:"" group:"operate" help:"Measure a cluster's throughput, propagation, recovery and lost writes."`
 
-	Acknowledge acknowledgeCmd `cmd:"" group:"operate" help:"End the alert about writes that a partition or the tier has lost."`
+	Acknowledge acknowledgeCmd `cmd:"" group:"operate" help:"Clear the alert about writes lost in a partition or by the tier."`
 
 	Completion completionCmd `cmd:"" group:"other" help:"Print a shell completion script."`
 	Complete   completeCmd   `cmd:"" group:"other" hidden:"" help:"Print completions for the completion script."`
@@ -109,8 +109,8 @@ func newParser(cli *commands) *kong.Kong {
 
 const (
 	tagline     = "Lateral is one Redis for all your hosts, with no server in the middle."
-	description = `lateral run serves Redis clients at 127.0.0.1:6379, and lateral invite adds a host. It also runs the
-cluster of a cache.ccf (JCS). To see one at work: lateral demo --redis`
+	description = `lateral run serves Redis clients at 127.0.0.1:6379, and lateral invite adds a host. It can also run
+a JCS cluster from a cache.ccf. To try it: lateral demo --redis`
 )
 
 var commandGroups = kong.Groups{

@@ -15,7 +15,7 @@ import (
 
 type referenceCmd struct {
 	JSON     bool `name:"json" xor:"form" help:"Print JSON."`
-	Markdown bool `xor:"form" help:"Print tables: docs/jcs/configuration.md."`
+	Markdown bool `xor:"form" help:"Print the Markdown tables of docs/jcs/configuration.md."`
 }
 
 func (*referenceCmd) Help() string {
@@ -78,8 +78,8 @@ func referenceMarkdown(list []ccf.KeyDoc) string {
 		}
 	}
 	slices.Sort(names)
-	fmt.Fprintf(&b, "\n## Accepted and ignored\n\nAll keys of thread and scheduler pools, of the file and JDBC disk caches, and of JCS's remote cache and its server. Also %s.\n\n"+
-		"`lateral config reference` lists each with its reason; with `--markdown` it generates this page.\n", strings.Join(slices.Compact(names), ", "))
+	fmt.Fprintf(&b, "\n## Accepted and ignored\n\nLateral ignores all keys of thread and scheduler pools, of the file and JDBC disk caches, and of JCS's remote cache and its server. It also ignores %s.\n\n"+
+		"`lateral config reference` lists each of these keys with the reason. With `--markdown`, it generates this page.\n", strings.Join(slices.Compact(names), ", "))
 	return b.String()
 }
 

@@ -15,7 +15,7 @@ import (
 func (r *runningService) warnOpenHTTP(ctx context.Context, s *console.Streams) {
 	problems, err := r.problems(ctx)
 	if err != nil {
-		s.Err.Printf("lateral status shows whether a port bypasses the password; asking for it has failed: %v\n", err)
+		s.Err.Printf("could not check whether a port bypasses the password, so run lateral status: %v\n", err)
 	}
 	for _, p := range problems {
 		if p.Code == health.OpenHTTP {

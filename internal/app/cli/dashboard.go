@@ -20,17 +20,17 @@ import (
 )
 
 type dashboardCmd struct {
-	Port    *uint16 `placeholder:"N" help:"Port on 127.0.0.1; 0 is any free one. Default: 7480, or a free one if that is taken."`
-	Write   bool    `help:"Allow the actions: remove keys, flush and verify databases, run the doctor."`
-	Service string  `placeholder:"NAME" help:"The service to show, where this host has several."`
+	Port    *uint16 `placeholder:"N" help:"Port on 127.0.0.1; 0 picks any free port. Default: 7480, or a free port if 7480 is taken."`
+	Write   bool    `help:"Allow actions: removing keys, flushing and verifying databases, and running the doctor."`
+	Service string  `placeholder:"NAME" help:"The service to show, if this host has several."`
 	inspect.Locator
 }
 
 func (*dashboardCmd) Help() string {
-	return `Serves the dashboard of a node of this host on a loopback port, and prints its
-address. The address ends in a random token, without which other users and web
-pages see nothing. It is valid until Ctrl-C ends the command. lateral ui is the
-same. For a service of the system, run it with sudo.
+	return `Serves this host's dashboard on a loopback port, and prints its address. The
+address contains a random token, so other users and web pages cannot open it.
+The token is valid until you stop the command with Ctrl-C. lateral ui is an
+alias. For a system service, run the command with sudo.
 
 To see a remote host in your own browser, run the command there behind a tunnel:
 ssh -t -L 7480:127.0.0.1:7480 HOST sudo lateral dashboard --port 7480
@@ -77,7 +77,7 @@ func (c *dashboardCmd) listen() (net.Listener, error) {
 	}
 	ln, err := listen(*c.Port)
 	if err != nil {
-		return nil, &console.Problem{Saw: err.Error(), Do: "choose another --port, or 0 for any free one", Err: err}
+		return nil, &console.Problem{Saw: err.Error(), Do: "choose another --port, or 0 for any free port", Err: err}
 	}
 	return ln, nil
 }
@@ -90,7 +90,7 @@ func (c *dashboardCmd) printAddress(s *console.Screen, relay web.Relay, port int
 	s.Printf("Dashboard of %s, %s, until Ctrl-C:\n\n", relay.Service, rights)
 	s.Printf("  %s\n\n", s.Paint(console.Bold, fmt.Sprintf("http://127.0.0.1:%d/#token=%s", port, relay.Token)))
 	if len(others) > 0 {
-		s.Printf("For the keys and clients of another node of this host, add --service: %s\n", inspect.Names(others))
+		s.Printf("To see the keys and clients of another service on this host, add --service: %s\n", inspect.Names(others))
 	}
 	host, _ := os.Hostname() // only used in an example command
 	s.Printf("From another machine, first run: ssh -N -L %[1]d:127.0.0.1:%[1]d %[2]s\n", port, cmp.Or(host, "HOST"))

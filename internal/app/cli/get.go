@@ -19,7 +19,7 @@ type getCmd struct {
 	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" help:"Key."`
 	Group  string `placeholder:"GROUP" help:"Group of the key."`
-	Local  bool   `help:"Look in this service only, do not ask peers." xor:"whom"`
+	Local  bool   `help:"Look only in this service, without asking peers." xor:"whom"`
 	Tree   bool   `help:"Print a value that Java wrote as a tree." xor:"how"`
 	Raw    bool   `help:"Print the stored bytes, also on a terminal." xor:"how"`
 	Token  string `placeholder:"TOKEN" help:"Return this write or a newer one; put and rm print the token with --json." xor:"whom"`
@@ -27,12 +27,12 @@ type getCmd struct {
 }
 
 func (*getCmd) Help() string {
-	return `Prints only the value; --json adds lifetimes and tags. Java numbers, booleans,
+	return `Prints only the value; --json adds the TTL and tags. Java numbers, booleans,
 dates, lists, sets and maps are printed in the form that lateral put --as
 accepts, other Java objects as bytes or, with --tree, as a tree.
 A hash, set, list or stream is printed one member per line, with tabs between
 field and value. On a terminal, control characters are escaped.
-Keys that are Java objects are named as for lateral rm.
+Keys that are Java objects are written as for lateral rm.
 Exit status: 0 found, 1 not found, 2 error.
 
 Examples:
@@ -148,8 +148,8 @@ type takeCmd struct {
 }
 
 func (*takeCmd) Help() string {
-	return `Removes the key on all nodes and prints its value. Of concurrent callers, at most
-one gets it. A majority of the nodes that hold the region must agree.
+	return `Removes the key on all nodes and prints its value. If several callers race, at
+most one gets the value. A majority of the nodes that hold the region must agree.
 Exit status: 0 taken, 1 not found or taken by another caller, 2 no majority
 (the key may have been removed) or another error.
 
@@ -171,13 +171,14 @@ type touchCmd struct {
 	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key    string `arg:"" help:"Key."`
 	Group  string `placeholder:"GROUP" help:"Group of the key."`
-	Local  bool   `help:"Look in this service only, do not ask peers."`
+	Local  bool   `help:"Look only in this service, without asking peers."`
 	inspect.Selector
 }
 
 func (*touchCmd) Help() string {
-	return `Counts as an access: the key's idle time (IdleTime) restarts, on peers within an
-eighth of that time. Exit status: 0 found, 1 not found, 2 error.
+	return `Restarts the key's idle time (IdleTime), as any access does. Peers learn of the
+access within an eighth of that time.
+Exit status: 0 found, 1 not found, 2 error.
 
 Examples:
 

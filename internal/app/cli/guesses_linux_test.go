@@ -46,7 +46,7 @@ var guesses = []guess{
 	{"lateral run --bind '*' -::1 --requirepass x", "ss -ltnH4; ss -ltnH6", `\A.* 0.0.0.0:6379 .*\n.* \[::1\]:6379 .*\n\z`},
 	{"", "lateral run --join 10.77.0.2", "lateral invite"},
 	{"printf 'port 6380\\nrequirepass x\\n' > redis.conf; lateral run --config redis.conf", "redis-cli -p 6380 PING", "NOAUTH"},
-	{"", "printf 'hz 5\\n' > redis.conf; lateral config check redis.conf", "without effect here: hz"},
+	{"", "printf 'hz 5\\n' > redis.conf; lateral config check redis.conf", "these have no effect in Lateral: hz"},
 	{fmt.Sprintf("lateral init; mv cache.ccf my.ccf; %s=web %s=my.ccf %s=6380 lateral run", variableOf("service"), variableOf("config"), variableOf("resp")),
 		"redis-cli -p 6380 PING; lateral stats --service web --json", `(?s)PONG.*my\.ccf`},
 	{"", ccfOfPeers + "PEERS=10.77.0.2:7462 lateral config show cache.ccf", `TcpServers.*10\.77\.0\.2:7462`},

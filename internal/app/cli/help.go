@@ -47,7 +47,7 @@ func helpPrinter(all bool) kong.HelpPrinter {
 			flagNamed(command, s.flag).Hidden = true
 		}
 		err := kong.DefaultHelpPrinter(options, c)
-		fmt.Fprintln(c.Stdout, "\n\"lateral help --all run\" adds other spellings, and the flags for a cache.ccf.")
+		fmt.Fprintln(c.Stdout, "\n\"lateral help --all run\" also lists the aliases, and the flags for a cache.ccf.")
 		return err
 	}
 }
@@ -55,7 +55,7 @@ func helpPrinter(all bool) kong.HelpPrinter {
 func printProgramHelp(options kong.HelpOptions, c *kong.Context) error {
 	fmt.Fprintf(c.Stdout, "%s\n\n", tagline)
 	err := kong.DefaultHelpPrinter(options, c)
-	fmt.Fprintln(c.Stdout, "\nOther spellings among the flags of run, which \"lateral help --all run\" explains:")
+	fmt.Fprintln(c.Stdout, "\nAliases for flags of run, which \"lateral help --all run\" explains:")
 	for _, s := range flagAliases {
 		fmt.Fprintf(c.Stdout, "  --%-25s usually %s\n", s.flag, s.usual)
 	}

@@ -39,7 +39,7 @@ func directoryProblem(dir *os.File) error {
 		return &console.Problem{Saw: dir.Name() + " is a directory with an append-only file, not an RDB file",
 			Why: "nothing was changed", Do: appendOnlyRemedy}
 	}
-	return &console.Problem{Saw: dir.Name() + " is a directory, not an RDB file", Do: "name the dump.rdb in it"}
+	return &console.Problem{Saw: dir.Name() + " is a directory, not an RDB file", Do: "specify the dump.rdb in that directory"}
 }
 
 // checkIsRDB returns an error unless the file starts with an RDB signature.
@@ -57,16 +57,16 @@ func checkIsRDB(f io.ReaderAt, name string) error {
 		name = "standard input"
 	}
 	// Guess what kind of file it is instead, to give a useful remedy.
-	because, do := "it does not begin as an RDB file does", "name a file that SAVE or lateral backup has written, or a running server: redis://HOST:PORT"
+	because, do := "it does not start with an RDB header", "specify a file that SAVE or lateral backup has written, or a running server: redis://HOST:PORT"
 	switch {
 	case strings.HasPrefix(text, "\x1f\x8b"):
 		because, do = "it is compressed", "zcat FILE | lateral import -"
 	case firstCommand.MatchString(text):
-		because, do = "it has commands, as an append-only file does", appendOnlyRemedy
+		because, do = "it contains commands, like an append-only file", appendOnlyRemedy
 	case manifestLine.MatchString(text):
 		because, do = "it is the manifest of an append-only file", appendOnlyRemedy
 	case isAppendOnlyName(name):
-		because, do = "it is named as a part of an append-only file is", appendOnlyRemedy
+		because, do = "its name is that of a part of an append-only file", appendOnlyRemedy
 	case n == 0:
 		because = "it is empty"
 	}

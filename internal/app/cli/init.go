@@ -20,8 +20,8 @@ var initialConfig string
 
 const initAdvice = `wrote %[1]s; with this file on each host, run:
   lateral run%[2]s
-Any host of this network with such a file joins, staging too, and can read and flush everything.
-To keep others out, first give the cluster a name and a secret:
+Any host on this network that has such a file joins, even a staging host, and can read and flush everything.
+To keep other hosts out, first give the cluster a name and a secret:
   lateral invite%[2]s
 `
 
@@ -30,9 +30,10 @@ type initCmd struct {
 }
 
 func (*initCmd) Help() string {
-	return `Writes a configuration to edit, which works unchanged on two or more hosts of one
+	return `Writes an example configuration, which works unchanged on two or more hosts in one
 network. It has no secret, so every host that runs it joins; lateral invite adds
-one. An existing file is never overwritten. A Redis server needs no such file.
+a secret. An existing file is never overwritten. You do not need this file to
+use Lateral as a Redis server.
 
 Examples:
 
@@ -51,9 +52,9 @@ func (c *initCmd) Run(_ context.Context, s *console.Streams) error {
 	}
 	switch err := createFile(path, initialConfig); {
 	case errors.Is(err, fs.ErrExist):
-		return &console.Problem{Saw: path + " already exists", Do: "name another file, or print the template with: lateral init -", Err: err}
+		return &console.Problem{Saw: path + " already exists", Do: "choose another file, or print the template with: lateral init -", Err: err}
 	case err != nil:
-		return &console.Problem{Saw: err.Error(), Do: "name a file in a directory that you can write to", Err: err}
+		return &console.Problem{Saw: err.Error(), Do: "choose a file in a directory that you can write to", Err: err}
 	}
 	config := " --config " + shellWord(path)
 	if path == "cache.ccf" {

@@ -19,24 +19,25 @@ import (
 )
 
 type inviteCmd struct {
-	Address []string `placeholder:"HOST[:PORT]" help:"Where other hosts reach this one; default its own addresses. A DNS name may stand for all hosts."`
-	Name    string   `placeholder:"NAME" help:"Name of a new cluster; default a random one."`
-	Print   bool     `help:"Only print the invitation to a new cluster of the hosts in --address, for lateral join, LATERAL_JOIN or lateral.Config.Join. Nothing is written."`
+	Address []string `placeholder:"HOST[:PORT]" help:"Address at which other hosts reach this host; by default its own addresses. A DNS name may resolve to all hosts."`
+	Name    string   `placeholder:"NAME" help:"Name of a new cluster; random by default."`
+	Print   bool     `help:"Only print an invitation to a new cluster of the hosts in --address, for lateral join, LATERAL_JOIN or lateral.Config.Join. No files are written."`
 	memberFlags
 }
 
 func (*inviteCmd) Help() string {
-	return `Prints a line that makes another host a part of this one's cluster. The first time,
-it makes the cluster: it writes a name to cache.ccf and a secret to cluster.secret,
-and restarts the local server, which keeps its data. Later, and on any host of the
-cluster, it only prints the line. The line names all hosts but the ephemeral ones,
-and has the secret, so keep it private.
+	return `Prints a command that adds another host to this host's cluster. The first run
+creates the cluster: it writes a name to cache.ccf and a secret to cluster.secret,
+and restarts the local server, which keeps its data. Later runs, on any host of the
+cluster, only print the command. The invitation lists all hosts except ephemeral
+ones. It contains the secret, so keep it private.
 
-The exit status is 1 if the first time is on a reinstalled host, which its cluster
-still misses. Such a host needs lateral join.
+The exit status is 1 if the first run is on a reinstalled host that its old cluster
+is still waiting for. Run lateral join on such a host instead.
 
-With the package, run it with sudo: the files are in /etc/lateral. Otherwise they
-are ./cache.ccf if that exists, or in ~/.config/lateral, where lateral run looks.
+With the package, run the command with sudo, because the files are in /etc/lateral.
+Otherwise it uses ./cache.ccf if that exists, or else ~/.config/lateral, which is
+where lateral run looks.
 
 Examples:
 
@@ -76,7 +77,7 @@ func (c *inviteCmd) Run(ctx context.Context, s *console.Streams) error {
 	runs, err := m.apply(ctx, s, func() error {
 		changed, err := m.addClusterSettings(v, nil)
 		if changed {
-			m.change.addMessage("Made the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
+			m.change.addMessage("Created the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
 		}
 		c.noteIgnoredPort(m)
 		return err
@@ -130,7 +131,7 @@ func printInvitation(s *console.Streams, m *localMember, v invitation.Invitation
 	if m.customized {
 		s.Err.Printf("If the other host has no cache.ccf yet, copy %s to it first: all hosts need the same settings.\n", m.path)
 	}
-	s.Err.Printf("Allow TCP port %d between the hosts. Then paste this on each other host; it has the cluster's secret:\n\n", m.port())
+	s.Err.Printf("Allow TCP port %d between the hosts. Then run this command on each other host. It contains the cluster's secret:\n\n", m.port())
 	// sudo logs its arguments, so pass the secret on standard input.
 	if m.packaged {
 		s.Out.Printf("echo %s | sudo lateral join -\n", shellWord(v.Text()))
@@ -149,8 +150,8 @@ func isReinstalled(ctx context.Context, s *console.Streams, m *localMember) bool
 	if obstacleOf(st) != cache.ObstacleReinstalled {
 		return false
 	}
-	s.Err.Problem(&console.Problem{Saw: st.Order.Problem, Why: "this host serves nothing, since its clients would get another Redis than those of the other hosts",
-		Do: "to rejoin, run lateral invite on that host, and paste its line here; to begin a new cluster all the same, run lateral takeover"})
+	s.Err.Problem(&console.Problem{Saw: st.Order.Problem, Why: "this host refuses clients, because they would see different data than the clients of the other hosts",
+		Do: "to rejoin, run lateral invite on that host, and run the command that it prints here; to start a new cluster anyway, run lateral takeover"})
 	return true
 }
 
@@ -167,7 +168,7 @@ func (c *inviteCmd) invitationOf(m *localMember) (v invitation.Invitation, err e
 	}
 	name := m.clusterName()
 	if name != "" && c.Name != "" && name != c.Name {
-		return v, &console.Problem{Saw: fmt.Sprintf("--name %s, but %s makes this host a part of cluster %s", c.Name, m.path, name), Do: "leave out --name"}
+		return v, &console.Problem{Saw: fmt.Sprintf("--name %s, but according to %s this host belongs to cluster %s", c.Name, m.path, name), Do: "leave out --name"}
 	}
 	v = invitation.New(cmp.Or(name, c.Name), m.withPermanentHosts(own))
 	if len(secrets) > 0 {
@@ -239,5 +240,5 @@ func (c *inviteCmd) addresses(port int, configured string) ([]string, error) {
 	if own := invitation.OwnAddresses(interfaces, port); len(own) > 0 {
 		return own, nil
 	}
-	return nil, &console.Problem{Saw: "this host has no address that others could reach", Do: "bring its network up, or name an address with --address"}
+	return nil, &console.Problem{Saw: "this host has no address that other hosts can reach", Do: "bring its network up, or specify an address with --address"}
 }

@@ -18,35 +18,40 @@ import (
 )
 
 type joinCmd struct {
-	Invitation string `arg:"" optional:"" help:"What lateral invite has printed; @FILE; or - for standard input. Default: $$LATERAL_JOIN, else standard input."`
-	Witness    bool   `xor:"role" help:"Only vote, and hold no data. With it, two hosts never have two primaries."`
-	Light      bool   `xor:"role" help:"Keep only the keys that this host's clients read, with no disk and no vote."`
-	Ephemeral  bool   `xor:"role" help:"Hold all keys, but leave the cluster by stopping."`
-	Full       bool   `xor:"role" help:"Hold all keys, and vote. It is the default for a host that is new to the cluster."`
-	Force      bool   `help:"Set this host's keys aside even if the cluster has none. On a host of the cluster: take a changed secret."`
-	Again      bool   `help:"Without an invitation: bring a removed host, or one with unrelated data, back into its cluster as a new one."`
+	Invitation string `arg:"" optional:"" help:"The invitation from lateral invite, @FILE, or - for standard input. Default: $$LATERAL_JOIN, else standard input."`
+	Witness    bool   `xor:"role" help:"Only vote, and hold no data. A witness prevents a split brain between two hosts."`
+	Light      bool   `xor:"role" help:"Cache only the keys that this host's clients read. The host stores no keys on disk, and does not vote."`
+	Ephemeral  bool   `xor:"role" help:"Hold all keys, but leave the cluster when the server stops."`
+	Full       bool   `xor:"role" help:"Hold all keys, and vote. This is the default for a host that is new to the cluster."`
+	Force      bool   `help:"Join even if this host has keys and the cluster has none; lateral restore can bring the keys back. On a host of the cluster: accept a changed secret."`
+	Again      bool   `help:"Rejoin as a new host, without an invitation, after this host was removed or its data is unrelated to the cluster's."`
 	memberFlags
 }
 
 func (*joinCmd) Help() string {
-	return `Makes this host a part of the cluster of an invitation, for good: it writes cache.ccf
-and cluster.secret, where lateral invite does, and restarts the local server. That takes
-the cluster's data, and sets aside what it has held. The hosts connect by the
-invitation's addresses or by multicast, whichever works, and encrypt their links.
+	return `Joins the invitation's cluster permanently. The command writes cache.ccf and
+cluster.secret to the same place as lateral invite, and restarts the local server.
+The server loads the cluster's data, and moves its own data to a backup directory,
+from which lateral restore can bring it back. The hosts find each other through the
+invitation's addresses or by multicast, and encrypt their connections.
 
-The hosts that begin a cluster keep their settings and users. A later host takes the
-cluster's, and keeps its own password until the cluster has one.
+The hosts that start a cluster keep their settings and users. A host that joins later
+uses the cluster's settings and users, but keeps its own password until the cluster
+has a password.
 
-It can be repeated, and the host keeps its role in that cluster unless a flag names
-another. A host without data takes a corrected invitation, or another role, as a whole.
-On other hosts of that cluster it updates the addresses and a rotated secret, and brings
-a removed host back. To move such a host to another cluster, run lateral leave first.
-If the server cannot start with the new files, the host is left as it was.
+You can repeat the command. The host keeps its role in the cluster unless a flag sets
+another role. On a host without data, a corrected invitation or a new role replaces
+the previous one completely. On other hosts of the same cluster, the command updates
+the addresses and a rotated secret, and lets a removed host rejoin. To move such a
+host to another cluster, run lateral leave first. If the server cannot start with the
+new files, the host is left unchanged.
 
-The exit status is 1 if the files are written but the running server reaches no peer.
-It is 0 on a host that the invitation names, which waits for the other named ones:
-a new cluster begins when all of them, and at least two, have joined.
-Other users of a host can see arguments, but not a file or standard input.
+The exit status is 1 if the files were written but the running server reaches no peer.
+It is 0 on a host that is listed in the invitation and waits for the other listed
+hosts: a new cluster starts when all of them, and at least two, have joined.
+
+Other users of this host can see command-line arguments, so pass the invitation in a
+file or on standard input.
 
 Examples:
 
@@ -63,7 +68,7 @@ func (c *joinCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	v, err := c.readInvitation(ctx, s)
 	if err != nil {
-		return &console.Problem{Saw: err.Error(), Do: "run lateral invite on a host of the cluster, and paste the line that it prints", Err: err}
+		return &console.Problem{Saw: err.Error(), Do: "run lateral invite on a host of the cluster, and run the command that it prints", Err: err}
 	}
 	m, err := c.openMember(ctx)
 	if err != nil {
@@ -152,7 +157,7 @@ func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitat
 	isCorrection := m.clusterRemoved && !c.Light && (m.isListedIn(v) || isUnfounded(&m.status))
 	if errors.Is(unreached, invitation.ErrRefused) && !isCorrection {
 		return false, &console.Problem{Saw: unreached.Error(), Why: "the invitation is mistyped or outdated, or the clocks differ; nothing was changed", Err: unreached,
-			Do: "run lateral invite on that host again, and paste its line; if this invitation is to replace that host's, join that host first"}
+			Do: "run lateral invite on that host again, and use the new invitation; if this invitation should replace that host's, run lateral join on that host first"}
 	}
 	if err := c.checkDirection(ctx, m, v, answering); err != nil {
 		return false, err
@@ -172,14 +177,14 @@ func (c *joinCmd) join(ctx context.Context, m *localMember, v invitation.Invitat
 	}
 	m.change.addMessage("Joined the cluster %s: wrote %s and %s.", v.Cluster, m.path, m.secretPath())
 	if unreached != nil {
-		m.change.addMessage("No server of it answers yet: %s\nThe hosts link as soon as one runs, and a firewall allows TCP port %d.",
+		m.change.addMessage("No host of the cluster responds yet: %s\nThe hosts connect as soon as one is running and the firewall allows TCP port %d.",
 			strings.ReplaceAll(unreached.Error(), "\n", "; "), v.Port())
 	}
 	if keys := m.keyCount(); keys > 0 {
-		m.change.addMessage("The server sets aside what it has held (%s); lateral restore brings it back.", console.Count(keys, "key"))
+		m.change.addMessage("The server moves its previous data (%s) to a backup directory; lateral restore brings it back.", console.Count(keys, "key"))
 	}
 	if c.Light && len(before.StoredNames) > 0 {
-		m.change.addMessage("A light host stores no settings, so only the cluster's count. This host gives up: %s.", console.Escape(strings.Join(before.StoredNames, ", ")))
+		m.change.addMessage("A light host stores no settings, so only the cluster's settings apply. These local settings are discarded: %s.", console.Escape(strings.Join(before.StoredNames, ", ")))
 	}
 	return len(answering) > 0, nil
 }
@@ -199,7 +204,7 @@ func (c *joinCmd) keepRole(m *localMember) {
 	l := m.endpoint.Lateral
 	c.Witness, c.Light, c.Ephemeral = l.Witness, l.Light, l.Ephemeral
 	for _, s := range c.role().Settings() {
-		m.change.addMessage("This host keeps the role --%s; --full asks for an ordinary host.", strings.ToLower(s.Key))
+		m.change.addMessage("This host keeps the role --%s; use --full to make it an ordinary host.", strings.ToLower(s.Key))
 	}
 }
 
@@ -237,10 +242,10 @@ func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invit
 	case needsReset(&m.status):
 	case len(removed) > 0:
 		flag := "--" + strings.ToLower(removed[0])
-		return false, &console.Problem{Saw: "this host is a part of cluster " + v.Cluster + " in another role: it has joined with " + flag, Why: "nothing was changed",
+		return false, &console.Problem{Saw: "this host belongs to cluster " + v.Cluster + " in another role: it joined with " + flag, Why: "nothing was changed",
 			Do: "to keep that role, use " + flag + "; to change it, run lateral leave, and then this command again"}
 	case len(settings) > 0 && (m.node != nil || dropsKeys):
-		return false, &console.Problem{Saw: "this host is a part of cluster " + v.Cluster + " in another role", Why: "nothing was changed",
+		return false, &console.Problem{Saw: "this host belongs to cluster " + v.Cluster + " in another role", Why: "nothing was changed",
 			Do: "run lateral leave, and then this command again"}
 	}
 	var answering []string
@@ -252,7 +257,7 @@ func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invit
 	if slices.ContainsFunc(answering, func(address string) bool { return !slices.Contains(m.endpoint.Lateral.InvitedBy, address) }) {
 		settings = append(settings, m.peerSettings(v)...)
 	}
-	m.change.addMessage("This host has the files of cluster %s already: %s.", v.Cluster, m.path)
+	m.change.addMessage("This host already has the files of cluster %s: %s.", v.Cluster, m.path)
 	if len(settings)+len(removed) > 0 {
 		if err := m.replaceSettings(settings, removed); err != nil {
 			return false, err
@@ -273,7 +278,7 @@ func (c *joinCmd) update(ctx context.Context, m *localMember, v invitation.Invit
 
 func (m *localMember) reportRemovedRoles(keys []string) {
 	for _, key := range keys {
-		m.change.addMessage("This host gives up the role --%s.", strings.ToLower(key))
+		m.change.addMessage("This host no longer has the role --%s.", strings.ToLower(key))
 	}
 }
 
@@ -317,7 +322,7 @@ func (m *localMember) rejoinAsNew() {
 	if obstacleOf(&m.status) == cache.ObstacleUnrelated {
 		why = "The data of this host is unrelated to the cluster's."
 	}
-	m.change.addMessage("%s It joins as a new host, and sets its data aside; lateral restore brings that back.", why)
+	m.change.addMessage("%s It joins as a new host, and moves its data to a backup directory; lateral restore brings the data back.", why)
 	m.change.reset, m.change.rejoin = true, true
 }
 
@@ -325,7 +330,7 @@ func (m *localMember) rejoinAsNew() {
 // It needs no configuration file, so it also works in a container.
 func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	if c.hasRoleFlag() {
-		return &console.Problem{Saw: "--again keeps the role of the host", Do: "for another role, give the invitation in its place"}
+		return &console.Problem{Saw: "--again keeps the role of the host", Do: "to change the role, give the invitation instead of --again"}
 	}
 	running, err := c.Services("")
 	if err != nil {
@@ -333,7 +338,7 @@ func (c *joinCmd) rejoin(ctx context.Context, s *console.Streams) error {
 	}
 	removed := slices.DeleteFunc(inspect.Ask(ctx, running), func(a inspect.Answer) bool { return !needsReset(&a.Status) })
 	if len(removed) == 0 {
-		return &console.Problem{Saw: "this host has not been removed, and has no unrelated data, as far as it knows", Do: "lateral status shows its state"}
+		return &console.Problem{Saw: "as far as this host knows, it has not been removed, and has no unrelated data", Do: "lateral status shows its state"}
 	}
 	m := &localMember{Locator: c.Locator, node: removed[0].Client, status: removed[0].Status}
 	m.rejoinAsNew()

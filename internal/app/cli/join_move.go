@@ -129,11 +129,11 @@ func (c *joinCmd) move(ctx context.Context, m *localMember, v invitation.Invitat
 // secret might come from a reinstalled host that has started a new, empty cluster.
 func (c *joinCmd) adoptSecret(ctx context.Context, m *localMember, v invitation.Invitation) error {
 	if l := m.endpoint.Lateral; l.ClusterSecret != "" {
-		return &console.Problem{Saw: l.Where["ClusterSecret"].String() + " has the secret of this host", Do: "put the new one there, and restart the server"}
+		return &console.Problem{Saw: "the secret of this host is set at " + l.Where["ClusterSecret"].String(), Do: "put the new secret there, and restart the server"}
 	}
 	answering, _ := m.withoutOwnAddresses(v).Reach(ctx)
 	if v.Keys(ctx, answering) <= 0 {
-		return &console.Problem{Saw: "no host of the invitation answers and has keys", Why: "its secret may be that of a host that was set up again; nothing was changed",
+		return &console.Problem{Saw: "no host in the invitation both responds and has keys", Why: "the secret may come from a host that was reinstalled; nothing was changed",
 			Do: keepDataAdvice}
 	}
 	return m.writeSecret(v)
@@ -172,20 +172,20 @@ func (m *localMember) renewSecretFile(v invitation.Invitation) error {
 	return m.writeSecret(v)
 }
 
-const keepDataAdvice = "to keep the data of this host, run lateral invite here, and paste that line on the other host"
+const keepDataAdvice = "to keep the data of this host, run lateral invite here, and run the command that it prints on the other host"
 
 // otherClusterProblem returns the error for a join that is refused because the host has a different
 // cluster name or secret.
 func (m *localMember) otherClusterProblem(v invitation.Invitation, k clusterRelation) error {
 	p := &console.Problem{Saw: "this host has the name or secret of another cluster, " + cmp.Or(m.clusterName(), "in "+m.secretPath()),
-		Why: "the invitation may come from a host that was set up again; nothing was changed",
+		Why: "the invitation may come from a host that was reinstalled; nothing was changed",
 		Do:  keepDataAdvice + "; lateral join --help says how to move this host instead"}
 	if k == withOtherSecret {
-		p.Saw = "this host is a part of cluster " + v.Cluster + ", but has another secret than the invitation"
+		p.Saw = "this host belongs to cluster " + v.Cluster + ", but its secret differs from the invitation's"
 		p.Do = keepDataAdvice + "; if the other hosts have changed their secret, add --force"
 	}
 	if m.isAlone() {
-		p.Do = keepDataAdvice + "; to set its keys aside and join, add --force"
+		p.Do = keepDataAdvice + "; to join anyway and move this host's keys to a backup directory, add --force"
 	}
 	return p
 }

@@ -37,17 +37,17 @@ func awaitPeers(ctx context.Context, s *console.Streams, m *localMember, peerIsU
 	}
 	switch {
 	case len(peersOf(st)) > 0 && isUnfounded(st):
-		s.Out.Printf("%s is linked with %s, but serves nothing yet: %s\n", st.Host, strings.Join(peersOf(st), ", "), console.Escape(st.Order.Problem))
+		s.Out.Printf("%s is connected to %s, but does not serve clients yet: %s\n", st.Host, strings.Join(peersOf(st), ", "), console.Escape(st.Order.Problem))
 	case len(peersOf(st)) > 0:
-		s.Out.Printf("%s is linked with %s\n", st.Host, strings.Join(peersOf(st), ", "))
+		s.Out.Printf("%s is connected to %s\n", st.Host, strings.Join(peersOf(st), ", "))
 	case !canDoWithoutPeer(st):
-		s.Err.Problem(&console.Problem{Saw: "the server has not reached its cluster", Why: "it keeps trying; lateral status says what it waits for",
+		s.Err.Problem(&console.Problem{Saw: "the server has not reached its cluster", Why: "it keeps trying; lateral status shows what it is waiting for",
 			Do: "start the server on another host, and allow its TCP port (by default 7462) between the hosts; lateral doctor finds other causes"})
 		return console.No
 	case obstacleOf(st) == cache.ObstacleFounding:
-		s.Out.Printf("%s serves nothing yet: %s\n", st.Host, console.Escape(st.Order.Problem))
+		s.Out.Printf("%s does not serve clients yet: %s\n", st.Host, console.Escape(st.Order.Problem))
 	default:
-		s.Out.Printf("%s runs, and is linked with no other host yet\n", st.Host)
+		s.Out.Printf("%s is running, but is not connected to another host yet\n", st.Host)
 	}
 	return nil
 }
@@ -79,14 +79,14 @@ func (m *localMember) awaitEntry(ctx context.Context, st *cache.Status) *cache.S
 // joined.
 func printSettingsOutcome(s *console.Streams, b *cache.BroughtSettings) {
 	if b.Pending {
-		s.Err.Printf("A new cluster takes this host's settings: %s. If it gets other values, the log says so.\n", console.Escape(strings.Join(b.Names, ", ")))
+		s.Err.Printf("A new cluster adopts this host's settings: %s. If the cluster has other values, the log reports them.\n", console.Escape(strings.Join(b.Names, ", ")))
 		return
 	}
 	if len(b.Replaced) > 0 {
-		s.Err.Printf("The cluster's settings replace what this host had for: %s.\n", console.Escape(strings.Join(b.Replaced, ", ")))
+		s.Err.Printf("The cluster's settings replace these local settings: %s.\n", console.Escape(strings.Join(b.Replaced, ", ")))
 	}
 	if b.OwnPassword {
-		s.Err.Printf("This host keeps its password, but the cluster has stored none. To set one for all hosts: lateral config set requirepass -\n")
+		s.Err.Printf("This host keeps its password, but the cluster has no password. To set one for all hosts: lateral config set requirepass -\n")
 	}
 }
 

@@ -17,29 +17,29 @@ import (
 )
 
 type keygenCmd struct {
-	File string `arg:"" optional:"" default:"cluster.secret" help:"File of the cluster's secrets."`
-	Add  bool   `xor:"step" help:"Add a new secret: accepted, but not yet active."`
-	Turn bool   `xor:"step" help:"Make the newest secret the active one; older ones stay valid."`
+	File string `arg:"" optional:"" default:"cluster.secret" help:"File that holds the cluster's secrets."`
+	Add  bool   `xor:"step" help:"Add a new secret, which is accepted but not yet active."`
+	Turn bool   `xor:"step" help:"Activate the newest secret; older secrets stay valid."`
 	Drop bool   `xor:"step" help:"Remove all secrets but the active one."`
 	Show bool   `xor:"step" help:"Print the fingerprints of the file's secrets."`
 }
 
 func (*keygenCmd) Help() string {
-	return `For a new cluster, lateral invite makes the secret and takes it to the other hosts.
+	return `For a new cluster, lateral invite creates the secret and passes it to the other hosts.
 
 keygen writes a new 256-bit secret to FILE, readable by its owner only; in
-/etc/lateral, root gives it to the user lateral. An existing file is not
+/etc/lateral, root makes the user lateral its owner. An existing file is not
 overwritten. Running nodes reload the file when it changes. Copy it to every host,
-and name it in cache.ccf:
+and set it in cache.ccf:
 
   jcs.auxiliary.LTCP.attributes.ClusterSecretFile=FILE
 
 To add a secret to a running cluster without losing its data, restart host by
 host twice: first with AllowUnauthenticatedPeers=true as well, then without it.
 
-lateral rotate replaces the secret of a cluster with Redis databases. Any other takes
-three steps (--add, --turn, --drop), with a copy of the file to all nodes after each
-(docs/jcs/security.md). The last step reconnects links.
+lateral rotate replaces the secret of a cluster with Redis databases. In any other
+cluster, run three steps (--add, --turn, --drop), and copy the file to all nodes after
+each step (docs/jcs/security.md). The last step reconnects links.
 
 Examples:
 
@@ -49,7 +49,7 @@ Examples:
   lateral keygen --drop /etc/lateral/cluster.secret`
 }
 
-const addingSteps = `Copy it to every host and name it in cache.ccf:
+const addingSteps = `Copy it to every host and set it in cache.ccf:
   jcs.auxiliary.LTCP.attributes.ClusterSecretFile=%s
 If the cluster is running, keep its data this way (docs/jcs/security.md):
   1. set AllowUnauthenticatedPeers=true as well, and restart host by host;
@@ -61,7 +61,7 @@ func (c *keygenCmd) Run(_ context.Context, s *console.Streams) error {
 	if !c.Add && !c.Turn && !c.Drop && !c.Show {
 		k, err := secret.Create(c.File, time.Now())
 		if errors.Is(err, fs.ErrExist) {
-			return &console.Problem{Saw: c.File + " already exists", Why: "hosts that use it would be cut off from the cluster", Do: "name another file; or replace the secret step by step, with --add, --turn and --drop", Err: err}
+			return &console.Problem{Saw: c.File + " already exists", Why: "hosts that use it would be disconnected from the cluster", Do: "choose another file; or replace the secret step by step, with --add, --turn and --drop", Err: err}
 		}
 		if err != nil {
 			return err

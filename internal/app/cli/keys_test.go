@@ -27,20 +27,20 @@ func TestHolders(t *testing.T) {
 		if values {
 			one = cache.JavaHeld{Addr: "10.0.0.1:1", Elements: []cache.Element{{Key: "k", Value: list, Attr: attr}, {Key: cache.GroupKey("g", "x\x1b[2J"), Value: cache.Value{Bytes: "\x1b" + strings.Repeat("é", 90)}, Attr: attr}}}
 		}
-		two := cache.JavaHeld{Addr: "10.0.0.2:1", Generation: "jcs-1.3", Err: "JCS 1.3 has no question"}
+		two := cache.JavaHeld{Addr: "10.0.0.2:1", Generation: "jcs-1.3", Err: "JCS 1.3 cannot be asked"}
 		return []web.JavaHeld{web.JavaHeldOf(&one), web.JavaHeldOf(&two)}
 	}
 	for values, want := range map[bool]string{false: `key      held by
 g/x�[2J  10.0.0.1:1
 k        groupware, 10.0.0.1:1
 own      groupware
-10.0.0.2:1 (jcs-1.3) could not be asked: JCS 1.3 has no question
+10.0.0.2:1 (jcs-1.3) could not be asked: JCS 1.3 cannot be asked
 `, true: `key      held by     value
 g/x�[2J  10.0.0.1:1  �` + strings.Repeat("é", 59) + ` …
 k        groupware   -
 k        10.0.0.1:1  ArrayList [2] …
 own      groupware   -
-10.0.0.2:1 (jcs-1.3) could not be asked: JCS 1.3 has no question
+10.0.0.2:1 (jcs-1.3) could not be asked: JCS 1.3 cannot be asked
 `} {
 		var b bytes.Buffer
 		printHolders((&console.Screen{Writer: &b}), "groupware", &keyHolders{Keys: []web.Key{{Key: "own"}, {Key: "k"}}, Java: java(values)}, values)

@@ -13,7 +13,7 @@ import (
 
 type loglevelCmd struct {
 	Level   string `arg:"" optional:"" help:"debug, info, warn or error."`
-	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
+	Service string `placeholder:"NAME" help:"Only this service; by default all services on this host."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	inspect.Locator
 }

@@ -51,7 +51,7 @@ func manual(m *kong.Application, date time.Time) string {
 	p := &manPage{}
 	fmt.Fprintf(p, ".TH LATERAL 1 %s \"Lateral %s\"\n", date.Format(time.DateOnly), roff(lateral.Version)) // the date is not escaped
 	p.macro("SH", "NAME")
-	p.text("lateral - a Redis server and clustered cache that assembles itself")
+	p.text("lateral - a self-organizing Redis server and clustered cache")
 	p.macro("SH", "SYNOPSIS")
 	p.text("lateral COMMAND [ARGUMENTS] [FLAGS]")
 	p.macro("SH", "DESCRIPTION")
@@ -68,19 +68,19 @@ func manual(m *kong.Application, date time.Time) string {
 	})
 	p.macro("SH", "ENVIRONMENT")
 	p.terms([][2]string{
-		{"LATERAL_RUNTIME_DIR", "Directory of the services' sockets, in place of /run/lateral for root, $XDG_RUNTIME_DIR/lateral for others."},
-		{"LATERAL_SERVICE", "The name for lateral run, and the service that other commands ask."},
-		{"LATERAL_PORT, LATERAL_CONFIG, …", "The flags of lateral run name their variables, which count unless the flag is given. A misspelt one gets a warning. Commas separate several addresses or files."},
+		{"LATERAL_RUNTIME_DIR", "Directory of the services' sockets, instead of /run/lateral for root, $XDG_RUNTIME_DIR/lateral for others."},
+		{"LATERAL_SERVICE", "The service name for lateral run, and the service that other commands connect to."},
+		{"LATERAL_PORT, LATERAL_CONFIG, …", "The help of lateral run lists the variable of each flag. A flag takes precedence over its variable. A misspelled variable causes a warning. Commas separate several addresses or files."},
 		{"STATE_DIRECTORY", "State directory of lateral run without --state-dir; systemd sets it."},
-		{"XDG_STATE_HOME", "Takes the place of ~/.local/state, in which the default state directory is."},
+		{"XDG_STATE_HOME", "Replaces ~/.local/state, which contains the default state directory."},
 		{"NO_COLOR", "Disables colours if set and not empty. Colours are used only on a terminal."},
 	})
 	p.macro("SH", "FILES")
 	p.terms([][2]string{
-		{"./cache.ccf, ~/.config/lateral/*.ccf, /etc/lateral/*.ccf", "Configuration of lateral run without --config; the first place that has any counts."},
+		{"./cache.ccf, ~/.config/lateral/*.ccf, /etc/lateral/*.ccf", "Configuration of lateral run without --config. The first location that has any files is used."},
 		{"/etc/lateral/flags", "Flags and variables of the unit lateral.service."},
-		{"/etc/lateral/NAME/*.ccf", "Configuration of the service lateral@NAME of systemd; cache.ccf is read first. lateral config reference prints every key."},
-		{"/etc/lateral/NAME/flags", "LATERAL_FLAGS=…: further flags of its lateral run."},
+		{"/etc/lateral/NAME/*.ccf", "Configuration of the systemd service lateral@NAME; cache.ccf is read first. lateral config reference prints every key."},
+		{"/etc/lateral/NAME/flags", "LATERAL_FLAGS=…: additional flags for the service's lateral run."},
 		{"/run/lateral/NAME.sock", "Control socket of a running service; it grants full access."},
 		{"/var/lib/lateral/NAME/NAME.data", "Data of the regions with Persist=true. Outside systemd it is in ~/.local/state/lateral."},
 		{"/usr/share/doc/lateral/docs", "The manual; README.md there lists its pages."},

@@ -21,10 +21,10 @@ type portsCmd struct {
 }
 
 func (*portsCmd) Help() string {
-	return `Lists the ports of each service. Between cluster hosts a firewall must allow TCP
-to each port for peers from any source port, and UDP to each group and its port.
-The ports for Redis and HTTP clients are flags, so they are listed only without
-arguments, or for a directory with a flags file.
+	return `Lists the ports of each service. Between the hosts, the firewall must allow TCP
+to each peer port from any source port, and UDP to each multicast group and port.
+The ports for Redis and HTTP clients are set by flags, so they are listed only
+without arguments, or for a directory with a flags file.
 
 Examples:
 

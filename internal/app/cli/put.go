@@ -21,16 +21,16 @@ import (
 type putCmd struct {
 	Region   string        `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Key      string        `arg:"" help:"Key."`
-	Value    *string       `arg:"" optional:"" help:"Value; standard input if it is left out."`
+	Value    *string       `arg:"" optional:"" help:"The value; read from standard input if omitted."`
 	Group    string        `placeholder:"GROUP" help:"Group of the key."`
 	Update   bool          `xor:"how" help:"The value has changed at its source: peers drop their copies."`
 	IfAbsent bool          `xor:"how" help:"Only if the key is absent. Exit status 1 if it exists."`
 	Local    bool          `help:"Do not send the change to peers."`
 	As       string        `placeholder:"TYPE" enum:",string,int,long,short,byte,double,float,boolean,char,date,instant,duration,bytes,list,set,map" default:"" help:"Java type of the value, if not a String: int, long, short, byte, double, float, boolean, char, date or instant (RFC 3339), duration, bytes; list, set or map (JSON)."`
-	Acks     string        `placeholder:"K" help:"How many peers must hold it before the command returns: 0, a number, all, or linked. Default: the region's."`
-	MaxLife  time.Duration `placeholder:"DUR" help:"Lifetime. Default: the region's."`
-	MaxIdle  time.Duration `placeholder:"DUR" help:"Time without access after which it expires. Default: the region's."`
-	Tag      []string      `placeholder:"TAG" sep:"none" help:"Tag of the value, by which lateral clear --tag removes it; may be repeated."`
+	Acks     string        `placeholder:"K" help:"How many peers must acknowledge the write before the command returns: 0, a number, all, or linked. Default: the region's."`
+	MaxLife  time.Duration `placeholder:"DUR" help:"TTL. Default: the region's."`
+	MaxIdle  time.Duration `placeholder:"DUR" help:"Expire the key after this time without access. Default: the region's."`
+	Tag      []string      `placeholder:"TAG" sep:"none" help:"Tag the value, so that lateral clear --tag can remove it. May be repeated."`
 	inspect.Selector
 }
 
@@ -107,7 +107,7 @@ func (c *putCmd) value(s *console.Streams) (string, error) {
 		return *c.Value, nil
 	}
 	if s.Interactive() {
-		s.Err.Printf("reading the value from the terminal; end it with Ctrl-D\n")
+		s.Err.Printf("reading the value from the terminal; finish with Ctrl-D\n")
 	}
 	// Read one byte more than the limit, to detect a value that is too large.
 	b, err := io.ReadAll(io.LimitReader(s.In, cache.MaxValue+1))
@@ -116,7 +116,7 @@ func (c *putCmd) value(s *console.Streams) (string, error) {
 	}
 	if len(b) > cache.MaxValue {
 		return "", &console.Problem{Saw: fmt.Sprintf("the value on standard input has more than %d bytes", cache.MaxValue),
-			Why: "one frame must hold it", Do: "split it", Err: cache.ErrTooLarge}
+			Why: "the value must fit into one frame", Do: "split it", Err: cache.ErrTooLarge}
 	}
 	return string(b), nil
 }

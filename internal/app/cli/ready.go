@@ -17,18 +17,18 @@ import (
 
 type readyCmd struct {
 	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for readiness."`
-	Service string        `placeholder:"NAME" help:"This service only; default all on this host."`
-	Live    bool          `help:"Ask only whether it works at all, as GET /healthz does: yes while it loads, no if it hangs."`
-	Serving bool          `help:"Ask only whether it answers clients: yes while the primary does that for it."`
+	Service string        `placeholder:"NAME" help:"Only this service; by default all services on this host."`
+	Live    bool          `help:"Check only liveness, like GET /healthz: passes while the service is loading, fails if it hangs."`
+	Serving bool          `help:"Check only that the service answers clients, even if it relays their commands to the primary."`
 	JSON    bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*readyCmd) Help() string {
 	return `Equivalent to GET /readyz, for probes and start scripts. A service is ready once
-its peers have filled its regions. A complete mesh is required only with lateral
-run --ready-nodes. Exit status: 0 all are ready, 1 one is not (the reason is
-printed), 2 no service answered.
+it has synced its data with its peers. A complete mesh is required only with lateral
+run --ready-nodes. Exit status: 0 all are ready, 1 a service is not ready (the
+reason is printed), 2 no service answered.
 
 Examples:
 

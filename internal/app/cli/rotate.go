@@ -22,18 +22,20 @@ type rotateCmd struct {
 }
 
 func (*rotateCmd) Help() string {
-	return `Run it on any one host. The hosts pass a new secret over their links, and keep it in
-their state directories. The old one ends when all listed hosts have the new one, and
-all earlier invitations end with it. Clients only wait for a moment.
+	return `Run the command on any one host. The hosts distribute a new secret over their
+connections, and store it in their state directories. When all listed hosts have the
+new secret, the old secret and all earlier invitations become invalid. Clients see
+only a brief pause.
 
-If a host is off, the rotation ends by itself when that host returns or is removed.
-Until then, running the command again only waits for the same rotation.
-Light hosts get the new secret only if they run. The command names all hosts that have it.
+If a host is down, the rotation finishes automatically when that host returns or is
+removed. Until then, running the command again only waits for the same rotation.
+Light hosts get the new secret only if they are running. The command lists all hosts
+that have the new secret.
 
-On a host with --join or LATERAL_JOIN it prints the new invitation. Store that in the
-place of the old one: new hosts need it, and so do those that keep nothing on disk.
+On a host with --join or LATERAL_JOIN, the command prints the new invitation. Replace
+the stored invitation with it: new hosts need it, as do hosts that keep nothing on disk.
 
-Exit status: 0 the old secret has ended; 1 it still waits for a host; 2 refused.
+Exit status: 0 the old secret is invalid, 1 still waiting for a host, 2 refused.
 
 Examples:
 
@@ -61,7 +63,7 @@ func (c *rotateCmd) Run(ctx context.Context, s *console.Streams) error {
 		return r != nil && !r.Pending && len(r.Awaited) == 0
 	})
 	if r == nil {
-		return &console.Problem{Saw: "the rotation has begun, but the server does not answer any more", Do: "lateral status shows how far it has come"}
+		return &console.Problem{Saw: "the rotation has started, but the server no longer responds", Do: "lateral status shows its progress"}
 	}
 	printRotation(s, r, fresh.Invitation)
 	return console.NoUnless(!r.Pending)
@@ -80,24 +82,24 @@ func rotationOf(st *cache.Status) *cache.Rotation {
 // standard output, so that scripts can capture it.
 func printRotation(s *console.Streams, r *cache.Rotation, invitation string) {
 	if r.Pending {
-		s.Err.Printf("The old secret is still valid, because %s.\nThe rotation ends by itself when all hosts have the new one; lateral status shows that.\n",
+		s.Err.Printf("The old secret is still valid, because %s.\nThe rotation finishes automatically when all hosts have the new secret; lateral status shows its progress.\n",
 			console.Escape(health.RotationObstacle(r)))
 	} else {
-		s.Err.Printf("The old secret has ended, and so have all earlier invitations.\n")
+		s.Err.Printf("The old secret and all earlier invitations are no longer valid.\n")
 	}
 	// The list is empty if the server is of release 173fc03f, which does not report it.
 	if len(r.Reached) > 0 {
 		s.Err.Printf("These hosts have the new secret %s: %s.\n", r.Fingerprint, console.Escape(strings.Join(textfmt.Redis.Names(r.Reached), ", ")))
 	}
-	s.Err.Printf("A light host that is off is not waited for. It must join with the new invitation, and so must a host that loses its state directory.\n")
+	s.Err.Printf("The rotation does not wait for a light host that is down. Such a host must join with the new invitation, and so must a host that loses its state directory.\n")
 	if len(r.Volatile) > 0 {
-		s.Err.Printf("These keep nothing on disk, and need the new invitation for their next start: %s.\n",
+		s.Err.Printf("These hosts keep nothing on disk, and need the new invitation for their next start: %s.\n",
 			console.Escape(strings.Join(textfmt.Redis.Names(r.Volatile), ", ")))
 	}
 	if invitation == "" {
-		s.Err.Printf("lateral invite prints the new invitation. Join each host with it, so that its cluster.secret is current too.\n")
+		s.Err.Printf("lateral invite prints the new invitation. Run lateral join with it on each host, to update the host's cluster.secret.\n")
 		return
 	}
-	s.Err.Printf("Store this invitation in the place of the old one, for new hosts:\n")
+	s.Err.Printf("Replace the stored invitation with this one, which new hosts need:\n")
 	s.Out.Printf("%s\n", invitation)
 }

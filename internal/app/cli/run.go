@@ -15,23 +15,25 @@ import (
 type runCmd struct {
 	service.Options
 	inspect.Locator
-	ImageDefaults bool `help:"The command of the container image: with files in /etc/lateral, the same as --service web --config /etc/lateral."`
+	ImageDefaults bool `help:"Default of the container image: if /etc/lateral has files, the same as --service web --config /etc/lateral."`
 }
 
 func (*runCmd) Help() string {
-	return `Without flags it is a Redis server at 127.0.0.1:6379, which keeps its data on disk
-and joins no other host; lateral invite adds one. With both --service and a
-cache.ccf in --config, it serves Redis clients and keeps data only if asked to.
+	return `Without flags, this runs a standalone Redis server at 127.0.0.1:6379, which keeps its
+data on disk. Use lateral invite to add a host. With both --service and a cache.ccf in
+--config, the service serves Redis clients and keeps data on disk only if so configured.
 
-On SIGTERM or SIGINT the service delivers the answers under way, hands over what
-only it holds, and exits with status 0; it stays a member. It waits as long as a
-peer makes progress; if the hand-over does not finish, or with Persist the last
-changes cannot be written, the exit status is 1. A second signal stops it at once.
-SIGHUP reloads the files and logs each changed key and whether it needs a restart.
+On SIGTERM or SIGINT, the service sends its pending replies, hands over the data that
+no other host has, and exits with status 0. The host remains a member of the cluster.
+The service waits for as long as a peer makes progress. The exit status is 1 if the
+hand-over does not finish or, with Persist, the last changes cannot be written.
+A second signal stops the service immediately.
+
+SIGHUP reloads the files, and logs each changed key and whether it needs a restart.
 
 Under systemd it supports Type=notify and notify-reload, socket activation,
 WatchdogSec= and journal priorities (journalctl -p warning). If the unit has a
-store of descriptors, SIGINT leaves the Redis clients there for the next process.
+file descriptor store, SIGINT passes the Redis connections to the next process.
 
 Examples:
 

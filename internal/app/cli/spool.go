@@ -41,14 +41,14 @@ func spoolDir(ctx context.Context, given string, services *inspect.Selector) (di
 // loaded.
 func spool(dir string, in io.Reader) (*os.File, error) {
 	if f, isFile := in.(*os.File); isFile && term.IsTerminal(int(f.Fd())) {
-		return nil, &console.Problem{Saw: "standard input is a terminal", Do: "name a file, or redirect the input; kubectl exec needs -i without -t"}
+		return nil, &console.Problem{Saw: "standard input is a terminal", Do: "specify a file, or redirect the input; kubectl exec needs -i without -t"}
 	}
 	file, err := importer.Spool(dir, "lateral-import", func(to io.Writer) error {
 		_, err := io.Copy(to, in)
 		return err
 	})
 	if err != nil {
-		return nil, &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
+		return nil, &importer.Error{Err: err, Do: "use --temp-dir to choose a directory with enough free space"}
 	}
 	return file, nil
 }

@@ -15,8 +15,8 @@ import (
 type startCmd struct{}
 
 func (*startCmd) Help() string {
-	return `Starts lateral.service, and has it start at every boot. If the server cannot start,
-for example because Redis has its port, the unit is left stopped and is not enabled.
+	return `Starts lateral.service, and enables it for every boot. If the server cannot start,
+for example because Redis uses its port, the unit is left stopped and is not enabled.
 The package, lateral invite and lateral join start the server in the same way.
 Without the package, use lateral run.
 
@@ -45,7 +45,7 @@ func (*startCmd) Run(ctx context.Context, s *console.Streams) error {
 		err = systemctl(ctx, packagedUnit, "enable")
 	}
 	if err == nil {
-		s.Out.Printf("The server runs, and starts at every boot.\n")
+		s.Out.Printf("The server is running, and will start at every boot.\n")
 	}
 	return err
 }

@@ -23,14 +23,14 @@ import (
 )
 
 type stopCmd struct {
-	Service string `placeholder:"NAME" help:"The service to stop, if several run on this host."`
+	Service string `placeholder:"NAME" help:"The service to stop, if this host has several."`
 	inspect.Locator
 }
 
 func (*stopCmd) Help() string {
-	return `Sends SIGTERM, and waits until the service has handed its data over, written it
-and ended. Ctrl-C ends only the waiting. For a service of systemd it names the
-command of systemctl.
+	return `Sends SIGTERM, and waits until the service has handed over its data, written it to
+disk and exited. Ctrl-C only stops the waiting. For a systemd service, the command
+prints the systemctl command to use instead.
 
 Examples:
 
@@ -44,7 +44,7 @@ func (c *stopCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	if len(running) > 1 {
-		return &console.Problem{Saw: "several services run: " + inspect.Names(running), Do: "choose one with --service"}
+		return &console.Problem{Saw: "several services are running: " + inspect.Names(running), Do: "choose one with --service"}
 	}
 	return stop(ctx, s, inspect.Ask(ctx, running)[0])
 }
@@ -58,7 +58,7 @@ func stop(ctx context.Context, s *console.Streams, answer inspect.Answer) error 
 		return err
 	}
 	if command := systemctlStop(os.DirFS("/proc"), pid); command != "" {
-		return &console.Problem{Saw: "service " + client.Service + " belongs to systemd", Why: "systemd may start it again", Do: command}
+		return &console.Problem{Saw: "service " + client.Service + " is managed by systemd", Why: "systemd may start it again", Do: command}
 	}
 	process, err := os.FindProcess(pid)
 	if err != nil {
@@ -133,7 +133,7 @@ func awaitExit(ctx context.Context, process *os.Process, name string, s *console
 		case <-ctx.Done():
 			return errors.New("interrupted; service " + name + " is still stopping")
 		case <-notice:
-			s.Err.Printf("waiting for %s to hand its data over and write it\n", name)
+			s.Err.Printf("waiting for %s to hand over its data and write it to disk\n", name)
 		case <-poll.C:
 		}
 	}

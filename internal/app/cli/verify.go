@@ -157,7 +157,7 @@ func printVerdict(s *console.Screen, r *cache.RegionVerdict) {
 	}
 	// Different settings would undo a repair, so do not recommend one yet.
 	if len(r.Settings) > 0 {
-		s.Hint("do", "give all hosts the same settings and restart those that changed; a repair does not last before that")
+		s.Hint("do", "give all hosts the same settings and restart the changed hosts; until then, a repair would not last")
 		return
 	}
 	arg := textfmt.DatabaseNumber(r.Region)
@@ -175,7 +175,7 @@ func writerText(h cache.Holding, nouns textfmt.Nouns) string {
 // reports.
 const (
 	crossedMeans = "crossed: concurrent writes. JCS keeps the last to arrive, so each node probably holds the other's value until the key is written again"
-	inTurnMeans  = "in-turn: sequential writes. Both hold the later value if it was delivered, which an observer cannot check"
+	inTurnMeans  = "in-turn: sequential writes. Both nodes hold the later value if it was delivered, which an observer cannot check"
 )
 
 // printDisputes prints an observer's result for one region: the keys to which Java nodes wrote

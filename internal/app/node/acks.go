@@ -80,7 +80,7 @@ func (m *memoryEngine) awaitReplicas(ctx context.Context, want int) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cached.AckTimeout)
 	defer cancel()
 	if have := m.replicator.AwaitReplicas(ctx, want); have < want {
-		return fmt.Errorf("%w: %s: %d of %d other hosts hold the write", cache.ErrNotReplicated, textfmt.Region(m.Region.Name()), have, want)
+		return fmt.Errorf("%w: %s: %d of %d other hosts have the write", cache.ErrNotReplicated, textfmt.Region(m.Region.Name()), have, want)
 	}
 	return nil
 }

@@ -95,7 +95,7 @@ func (n *Node) rewind() {
 	for m, els := range taken {
 		n.rewrite(m, els, now, &at)
 	}
-	n.local.Log.Warn("the clock was ahead and has been corrected: writes of that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
+	n.local.Log.Warn("the clock was ahead and has been corrected: writes from that period get new versions", "ahead", time.Duration(by)*time.Millisecond, "elements", count)
 	for _, e := range n.endpoints {
 		e.mesh.Rejoin(limit)
 	}

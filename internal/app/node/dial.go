@@ -44,7 +44,7 @@ func (e *endpoint) expectsJava() bool {
 
 // errNoResponse replaces link.ErrJavaNotEnabled, whose text mentions Java nodes, where none is expected,
 // as in a cluster formed by invitation.
-var errNoResponse = errors.New("the process there accepts connections, but does not answer: it is frozen, or another program")
+var errNoResponse = errors.New("the process there accepts connections, but does not respond: it is frozen, or is a different program")
 
 // JavaNode reports whether the member with these addresses has turned out to be a Java node.
 func (e *endpoint) JavaNode(addrs []string) bool {

@@ -64,7 +64,7 @@ func (m *memoryEngine) handOverAfterLoss() {
 	defer cancel()
 	_, err := m.n.Hosts().Failover(ctx, "")
 	if err != nil {
-		m.n.local.Log.Error("the disk tier has lost keys, and no other host takes over; restore a backup", "region", m.Region.Name(), "error", err)
+		m.n.local.Log.Error("the disk tier has lost keys, and no other host can take over; restore a backup", "region", m.Region.Name(), "error", err)
 	}
 	m.diskLoss.CompareAndSwap(lossHandingOver, lossHandedOver)
 }

@@ -52,7 +52,7 @@ func (m *memoryEngine) isPinned(key string, attr *cache.Attributes) bool {
 	return !slices.ContainsFunc(m.cached.Disks, func(d *cached.Disk) bool { return d.CanStore(key) })
 }
 
-var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySize), does not keep up, or does not work", cache.ErrMemory)
+var errDiskFull = fmt.Errorf("%w: the disk tier is full (MaxDiskBytes, MaxKeySize), is too slow, or has failed", cache.ErrMemory)
 
 // checkDisks is called before a write that needs memory. If the disk tier protects keys, it waits
 // briefly for the disk to catch up, and returns an error if the disk is full.

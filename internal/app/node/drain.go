@@ -69,10 +69,10 @@ func (n *Node) handoverError(left []undrainedRegion) error {
 			log.Info("no peer took over the " + nouns.Region() + ": it is on disk for the next start")
 		case l.Last && l.elements == 0:
 		case l.Last:
-			log.Warn("this is the last " + nouns.Node() + " with the " + nouns.Region() + ": its keys in memory end with it; Persist=true or --persist would keep them")
+			log.Warn("this is the last " + nouns.Node() + " with the " + nouns.Region() + ": the keys in memory will be lost; Persist=true or --persist would keep them")
 		default:
 			log.Error("a "+nouns.Region()+" was not handed over", "held_by", l.Held, "lacking", l.Lacking, "unacknowledged", l.Changes)
-			errs = append(errs, fmt.Errorf("%w: %s, with %d keys, is held in full by %d peers, and not by %s: %d changes of this host have not been acknowledged",
+			errs = append(errs, fmt.Errorf("%w: %s, with %d keys, is complete on %d peers, but not on %s: %d changes of this host have not been acknowledged",
 				cache.ErrNotReplicated, textfmt.Region(l.Region), l.elements, l.Held, textfmt.Host(l.Lacking), l.Changes))
 		}
 	}

@@ -159,7 +159,7 @@ func TestLastNodeAndNextFoundingWarnOfTheLoss(t *testing.T) {
 			if err := errors.Join(err, n.WaitReady(t.Context()), r.Put(t.Context(), "k", "v"), n.Close()); err != nil {
 				t.Fatal(err)
 			}
-			if !log.has("region ends with this node") || !log.has("keys=1") || log.has("founded anew") != restarted {
+			if !log.has("region stops with this node") || !log.has("keys=1") || log.has("was formed again") != restarted {
 				t.Errorf("restarted: %t\n%s", restarted, &log.text)
 			}
 		}

@@ -172,7 +172,7 @@ func (n *Node) reportSplitBrain(p cache.Partition) {
 	if p.Acknowledged {
 		return
 	}
-	n.local.Log.Warn("two histories have met, and one was given up", "kept", p.With, "given_up", p.Loser, "changed_keys", p.Changed, "files", strings.Join(p.Files, ", "))
+	n.local.Log.Warn("a split brain has ended, and one host's writes were discarded", "kept", p.With, "given_up", p.Loser, "changed_keys", p.Changed, "files", strings.Join(p.Files, ", "))
 	if monitor := n.recording.monitor.Load(); monitor != nil {
 		monitor.Partition(p)
 	}

@@ -105,7 +105,7 @@ func (n *Node) AskJava(ctx context.Context, c cache.Command) ([]cache.JavaHeld, 
 		return nil, cache.ErrClosed
 	}
 	if c.Op != cache.Keys && c.Op != cache.GetMatching {
-		return nil, fmt.Errorf("%s is not asked of Java nodes: keys and get-matching are", c.Op)
+		return nil, fmt.Errorf("%s cannot be sent to Java nodes: only keys and get-matching can", c.Op)
 	}
 	r, err := n.regions.get(c.Region)
 	if err != nil {

@@ -87,7 +87,7 @@ func loadingError(e engine) error {
 	if why := e.ModeRefusal(); why != "" {
 		return fmt.Errorf("%w: %s: %s", cache.ErrModeChange, e.Name(), why)
 	}
-	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.WhyLoading(), e.WhyImporting(), "it is catching up"))
+	return fmt.Errorf("%w: %s: %s", cache.ErrLoading, textfmt.Database(e.Name()), cmp.Or(e.WhyLoading(), e.WhyImporting(), "it is syncing"))
 }
 
 // whyPartitioned explains why a recently started node may be partitioned from its cluster, or
@@ -130,7 +130,7 @@ func (m *memoryEngine) whyStarting() string {
 	}
 	for _, g := range m.servingFlags {
 		if g.Until() == 0 {
-			return "it is being loaded"
+			return "it is loading"
 		}
 	}
 	linkedOnce := slices.ContainsFunc(m.endpoints, func(e *endpoint) bool { return e.Net.Linkings.Load() > 0 })

@@ -288,7 +288,7 @@ func TestJoinerTooSmallForPermanentKeys(t *testing.T) {
 		if m := c.nodes["2"].Memory(); m.Used() > m.DataLimit+(1<<20)+(64<<10) || c.nodes["2"].Ready() == nil {
 			c.T.Fatalf("ready: %v; %+v", c.nodes["2"].Ready(), m)
 		}
-		if !c.logged("1", "too small for the cluster's keys") {
+		if !c.logged("1", "too little memory for the cluster's keys") {
 			c.T.Error("the reason is not logged")
 		}
 		c.nodes["2"].SetMaxMemory(8 * smallLimit)
@@ -344,7 +344,7 @@ func TestJoinerTooSmallForAnExactRegion(t *testing.T) {
 		joiner.SetMaxMemory(smallLimit)
 		time.Sleep(time.Minute)
 		err := joiner.Ready()
-		if m := joiner.Memory(); err == nil || !strings.Contains(err.Error(), "too small") || m.Data > 0 {
+		if m := joiner.Memory(); err == nil || !strings.Contains(err.Error(), "too little memory") || m.Data > 0 {
 			c.T.Fatalf("%d bytes of data, unready: %v", m.Data, err)
 		}
 		c.storeMany("1", "X", "meanwhile", 1, forEver)

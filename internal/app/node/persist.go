@@ -81,7 +81,7 @@ func (m *memoryEngine) CanFullSync() bool { return m.persists && len(m.endpoints
 func (m *memoryEngine) SetFilesAside(end time.Time) {
 	p := &m.n.persistence
 	dir := p.store.Supersede()
-	warning := fmt.Sprintf("this host has been off since %s, for longer than deletions are remembered, so it takes the data of the cluster; "+
+	warning := fmt.Sprintf("this host has been down since %s, which is longer than deletions are remembered, so it loads the cluster's data; "+
 		"its old files are kept in %s, and can be removed", end.UTC().Format(time.DateOnly), dir)
 	first := p.outdated.CompareAndSwap(nil, new(unrestored(warning).untilRemoved(&asideDir{fs: m.n.local.FS, path: dir})))
 	if first {
@@ -289,7 +289,7 @@ func (n *Node) persistenceStatus() *cache.PersistenceStatus {
 		for _, member := range e.storedMembers() {
 			if member.Missing && !slices.Contains(st.Missing, member.Name) {
 				st.Missing = append(st.Missing, member.Name)
-				text := member.Effect() + "; start it, or if it is gone for good, on each host: lateral forget " + member.Name
+				text := member.Effect() + "; start it, or if it is permanently gone, run on each host: lateral forget " + member.Name
 				diskWarning{text: text, cause: cache.Cause{Code: health.DataMissing, Subject: member.Name}}.addTo(st)
 			}
 		}

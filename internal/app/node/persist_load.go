@@ -80,7 +80,7 @@ func (n *Node) loadFiles() error {
 	stopped := n.local.Wall().Sub(loaded.End)
 	if !loaded.End.IsZero() && stopped < -maxFilesAhead && !n.local.Time.IsDetached() {
 		p.store.Abandon()
-		return fmt.Errorf("the clock says %s, but the data in %s is from %s: set the clock; or if it was wrong then, move that directory away",
+		return fmt.Errorf("the clock says %s, but the data in %s is from %s: correct the clock; or if the clock was wrong at that time, move that directory away",
 			n.local.Wall().UTC().Format(time.DateTime), n.local.DataDir(), loaded.End.UTC().Format(time.DateTime))
 	}
 	n.warnOfFiles(&loaded)
@@ -167,7 +167,7 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 	p := &n.persistence
 	aside := &asideDir{fs: n.local.FS, path: loaded.AsideDir}
 	if len(loaded.Damage) > 0 {
-		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); what they lack comes from peers, or is lost without any",
+		p.warnings = append(p.warnings, unrestored(fmt.Sprintf("damaged files are kept in %s (%s); the missing data is fetched from peers, or is lost if there are none",
 			loaded.AsideDir, strings.Join(loaded.Damage, "; "))).untilRemoved(aside))
 	}
 	if len(loaded.Unused) > 0 {
@@ -175,7 +175,7 @@ func (n *Node) warnOfFiles(loaded *persist.Loaded) {
 			strings.ReplaceAll(strings.Join(loaded.Unused, ", "), loggedPrefix, ""), loaded.AsideDir)).untilRemoved(aside))
 	}
 	if _, real := n.local.FS.(vfs.OS); real && sysinfo.InMemory(n.local.DataDir()) {
-		text := n.local.DataDir() + " is in memory, and does not outlast a reboot; choose a state directory on a disk"
+		text := n.local.DataDir() + " is in memory, and does not survive a reboot; choose a state directory on a disk"
 		p.warnings = append(p.warnings, diskWarning{text: text, cause: cache.Cause{Code: health.Volatile, Subject: n.local.DataDir()}})
 	}
 	for _, warning := range p.warnings {
@@ -243,7 +243,7 @@ func (n *Node) setFilesAside() {
 	n.registry.DropFlushes(n.local.DataDir())
 	dir, err := store.SetAside()
 	if err != nil {
-		n.local.Log.Warn("cannot set unused data aside; remove it before Persist is switched on again", "dir", n.local.DataDir(), "error", err)
+		n.local.Log.Warn("cannot move unused data to a backup directory; remove the data before you switch Persist on again", "dir", n.local.DataDir(), "error", err)
 		return
 	}
 	n.local.Log.Warn("Persist is off, so the data on disk is not restored; to get it back, move its files up one directory and switch Persist on", "kept_in", dir)

@@ -61,7 +61,7 @@ func (e *endpoint) CheckShared(name string) error {
 	if r != nil && r.Mode() != coherence.Local && !r.Mode().Invalidated() {
 		return nil
 	}
-	return fmt.Errorf("%.200s is ordered in the cluster, and not here; give it Mode=ordered", textfmt.Region(name))
+	return fmt.Errorf("%.200s is ordered in the cluster, but not on this host; give it Mode=ordered", textfmt.Region(name))
 }
 
 // ApplyLogged applies a batch of changes from the primary's log.

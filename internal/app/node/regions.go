@@ -171,7 +171,7 @@ func (n *Node) Do(ctx context.Context, c cache.Command) (cache.Reply, error) {
 // queue.
 func (n *Node) WatchRegion(name string, room int) (*store.Watcher, error) {
 	if room < 1 || room > store.MaxWatch {
-		return nil, fmt.Errorf("watch region %s: room for %d events; it has to be 1 to %d", name, room, store.MaxWatch)
+		return nil, fmt.Errorf("watch region %s: a buffer of %d events; it must be 1 to %d", name, room, store.MaxWatch)
 	}
 	r, err := n.regions.get(name)
 	if err != nil {

@@ -48,7 +48,7 @@ func TestStartBesideRejectedMembers(t *testing.T) {
 					n := c.run("3/web", file+lines[starting])
 					for _, wait := range []time.Duration{1100 * time.Millisecond, 25 * time.Second} {
 						time.Sleep(wait)
-						if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "alone beside hosts") || !strings.Contains(err.Error(), "neighbour 10.0.0.1") {
+						if err := n.Ready(); err == nil || !strings.Contains(err.Error(), "isolated from hosts") || !strings.Contains(err.Error(), "neighbour 10.0.0.1") {
 							t.Errorf("ready: %v", err)
 						}
 						if one, two := c.nodes["1/web"].Ready(), c.nodes["2/web"].Ready(); one != nil || two != nil {
@@ -57,7 +57,7 @@ func TestStartBesideRejectedMembers(t *testing.T) {
 					}
 					for _, wait := range []time.Duration{5 * time.Second, time.Minute} {
 						time.Sleep(wait)
-						if st := n.Mesh(); n.Ready() != nil || st.Complete || !strings.Contains(fmt.Sprint(st.Missing), "alone beside hosts") {
+						if st := n.Mesh(); n.Ready() != nil || st.Complete || !strings.Contains(fmt.Sprint(st.Missing), "isolated from hosts") {
 							t.Errorf("later: ready %v, missing %v", n.Ready(), st.Missing)
 						}
 					}

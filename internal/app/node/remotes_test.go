@@ -138,7 +138,7 @@ func TestWhyTellsOfRemote(t *testing.T) {
 	c.tracked("Near")
 	srv.Stop() // it takes connections, and does not answer
 	c.put("1", "Near", "k", "later")
-	if h, line := why("Near", "k"); h.State != cache.KnownLive || !h.Waiting || !strings.Contains(line, "has not got it yet") {
+	if h, line := why("Near", "k"); h.State != cache.KnownLive || !h.Waiting || !strings.Contains(line, "has not received it yet") {
 		t.Errorf("%+v, %s", h, line)
 	}
 	if h, line := why("Near", "other"); h.Err == "" || !strings.Contains(line, "could not be asked: ") {

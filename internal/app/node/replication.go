@@ -165,5 +165,5 @@ func (e *endpoint) whyNotFounding() string {
 	if len(absent) == 0 {
 		return ""
 	}
-	return "waiting for " + strings.Join(absent, ", ") + ", which may have newer data on disk; lateral takeover goes on with the data here"
+	return "waiting for " + strings.Join(absent, ", ") + ", which may have newer data on disk; lateral takeover continues with this host's data"
 }

@@ -64,7 +64,7 @@ func (n *Node) Rotate(ctx context.Context) error {
 	isListed := func(h replication.HostState) bool { return h.Self && h.Listed }
 	switch {
 	case e == nil:
-		return errors.New("this host has no list of hosts, so nothing says when all have the new secret; use lateral keygen")
+		return errors.New("this host has no list of hosts, so it cannot tell when all hosts have the new secret; use lateral keygen")
 	case e.Net.Auth.Ring == nil:
 		return errors.New("this host has no secret")
 	case !e.Net.Rotates():

@@ -33,7 +33,7 @@ func (n *Node) openShared() error {
 		var err error
 		c.Entries, err = membership.ReadShared(n.local.FS, n.local.DataDir())
 		if err != nil {
-			return fmt.Errorf("%s: %w; without this file the host takes the settings of the others, or else those of its flags", path, err)
+			return fmt.Errorf("%s: %w; without this file the host uses the settings of the other hosts, or else its flags", path, err)
 		}
 		c.Save = func(file []byte) error { return vfs.ReplaceFile(n.local.FS, path, file) }
 	}
@@ -104,7 +104,7 @@ func (n *Node) runSharedSettings(ctx context.Context) {
 			continue
 		}
 		if retry == nil {
-			n.local.Log.Warn("the shared settings cannot be stored; it is tried again", "error", err)
+			n.local.Log.Warn("the shared settings cannot be stored; retrying", "error", err)
 		}
 		retry = time.After(time.Second)
 	}
@@ -189,7 +189,7 @@ func (n *Node) logReplaced(reported []string) []string {
 	_, replaced := n.shared.ProposedSettings()
 	replaced = slices.DeleteFunc(replaced, func(name string) bool { return slices.Contains(reported, name) })
 	if len(replaced) > 0 {
-		n.local.Log.Warn("the cluster's settings take the place of some that this host has had before it joined", "settings", strings.Join(replaced, ", "))
+		n.local.Log.Warn("the cluster's settings replace some settings that this host had before it joined", "settings", strings.Join(replaced, ", "))
 	}
 	return append(reported, replaced...)
 }

@@ -67,7 +67,7 @@ func TestSlowPeerIsLeftOut(t *testing.T) {
 			}
 		}
 		for _, name := range []string{"1", "3"} {
-			if why := c.blamed(name); !strings.HasPrefix(why, "h3/s3.LTCP does not keep up") || strings.Contains(why, "h2") {
+			if why := c.blamed(name); !strings.HasPrefix(why, "h3/s3.LTCP is too slow") || strings.Contains(why, "h2") {
 				t.Errorf("the mesh of %s: %q", name, why)
 			}
 		}
@@ -132,10 +132,10 @@ func TestSickWriterStopsNoOther(t *testing.T) {
 					}
 					<-done
 					// Node 2 may obey until its own write is late, which its logins have measured.
-					if c.logged("3", "holding clients back") {
+					if c.logged("3", "blocking clients") {
 						t.Error("an idle node has held its clients back")
 					}
-					if !c.logged("1", "holding clients back") {
+					if !c.logged("1", "blocking clients") {
 						t.Error("the sick node does not know it")
 					}
 				})
@@ -258,7 +258,7 @@ func TestSessionsOvertakeBulk(t *testing.T) {
 							t.Errorf("%s: digests %s and %s, %d elements by sync, %d twice", region, a.Digest, b.Digest, b.Stats.SyncIn, b.Stats.Stale)
 						}
 					}
-					if c.logged("1", "does not keep up") {
+					if c.logged("1", "is too slow") {
 						t.Error("the peer was left out")
 					}
 				})
@@ -316,9 +316,9 @@ func TestOldCopyIsServedForABoundedTime(t *testing.T) {
 		c.fill("1", "Pages", 500)
 		time.Sleep(time.Millisecond) // the socket is full now
 		c.put("1", "Rep", "s", "new")
-		c.until(6*time.Second, "the link is given up", func() bool { return c.logged("1", "has not answered for 5s") })
+		c.until(6*time.Second, "the link is given up", func() bool { return c.logged("1", "has not responded for 5s") })
 		c.Net.SetRate(hostAddr(1), hostAddr(2), 0)
-		c.until(time.Minute, "it is told", func() bool { return c.logged("2", "holding clients back") })
+		c.until(time.Minute, "it is told", func() bool { return c.logged("2", "blocking clients") })
 	})
 }
 

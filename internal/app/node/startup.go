@@ -51,7 +51,7 @@ func (n *Node) beginLoad(ctx context.Context) error {
 	case <-s.Done:
 		return s.Err
 	case <-maxWait:
-		n.local.Log.Info("reading the data on disk; meanwhile the primary runs the commands of this host", "dir", n.local.DataDir())
+		n.local.Log.Info("loading the data from disk; meanwhile, this host relays its commands to the primary", "dir", n.local.DataDir())
 		return nil
 	}
 }
@@ -72,7 +72,7 @@ func (n *Node) mayLinkFirst() bool {
 // goroutine that reads the files may use the region.
 func (m *memoryEngine) isRestoring() bool { return m.replicator != nil && m.replicator.Loading() }
 
-var errRelink = errors.New("this host has read its files, and links anew")
+var errRelink = errors.New("this host has loaded its files, and is reconnecting")
 
 // relink is called once the data files have been read. It closes all links, so that their
 // handshakes are repeated, in two cases. One is that the clock is not synchronized yet, because

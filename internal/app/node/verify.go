@@ -65,7 +65,7 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 		return e.VerifyObserved(&m.cached)
 	}
 	if m.localDB.Backing() != nil {
-		why := []string{"the remote tier has its keys, and each host caches other ones, so there is nothing to compare"}
+		why := []string{"the remote tier holds its keys, and each host caches a different subset, so there is nothing to compare"}
 		return cache.RegionVerdict{Region: m.Region.Name(), Endpoint: e.name, Verdict: cache.Unknown, At: e.n.local.Wall().UTC(), Why: why}
 	}
 	if m.isLight() {
@@ -94,7 +94,7 @@ func (e *endpoint) Verify(ctx context.Context, m *memoryEngine, repair bool) cac
 	// Equal becomes Unknown.
 	links, _ := e.Java.Links.Status()
 	for _, l := range links {
-		v.Members = append(v.Members, cache.VerifyMember{Name: partyText(l.To), ID: l.PeerID, Why: "a Java node: it has no stamps"})
+		v.Members = append(v.Members, cache.VerifyMember{Name: partyText(l.To), ID: l.PeerID, Why: "a Java node, which has no versions"})
 		v.Why = append(v.Why, partyText(l.To)+" is a Java node, which applies what arrives last and cannot be compared")
 		if v.Verdict == cache.Equal {
 			v.Verdict = cache.Unknown

@@ -287,7 +287,7 @@ func TestExplain(t *testing.T) {
 		c.plant("2", cache.Put, "k3", "old", cache.StampAt(now-60_000, 9))
 		explain("1", "Rep", "k3", "a newer version is stored here")
 		c.plant("2", cache.Put, "k4", "far", cache.StampAt(now+120_000, 9))
-		explain("1", "Rep", "k4", "its clock is further ahead")
+		explain("1", "Rep", "k4", "its clock is ahead by more")
 		c.put("1", "Inv", "k", "v")
 		time.Sleep(10 * time.Millisecond)
 		explain("1", "Inv", "k", "each node caches its own copy")

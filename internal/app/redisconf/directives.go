@@ -148,12 +148,12 @@ func (r *reader) applyNonSetting(l Line) (err error) {
 		return r.renameCommand(l)
 	case "replicaof":
 		if len(l.Args) != 2 {
-			return errorWithRemedy("there are no replicas", "add a host with lateral invite; copy a Redis with lateral import redis://HOST:PORT")
+			return errorWithRemedy("Lateral cannot be a replica of another server", "add a host with lateral invite; copy a Redis with lateral import redis://HOST:PORT")
 		}
 	case "loadmodule":
-		return errorWithRemedy("modules are not supported", "remove it; the error of each such command says what takes its place")
+		return errorWithRemedy("modules are not supported", "remove the line; the error reply to each module command suggests an alternative")
 	case "sentinel":
-		return errorWithRemedy("Lateral needs no sentinel.conf, since the hosts fail over by themselves", "remove it; sentinel-port 26379 serves Sentinel clients")
+		return errorWithRemedy("Lateral needs no sentinel.conf, since the hosts fail over automatically", "remove it; sentinel-port 26379 serves Sentinel clients")
 	case "enable-debug-command", "enable-module-command", "enable-protected-configs", "daemonize":
 		if value != "no" {
 			return errUnused
@@ -180,7 +180,7 @@ func savePoints(args []string) (bool, error) {
 		return err != nil
 	}
 	if len(args)%2 != 0 || slices.ContainsFunc(args, invalid) {
-		return false, errorWithRemedy("these are not pairs of seconds and changes", `write save 60 1 to keep data on disk, or save "" not to`)
+		return false, errorWithRemedy("these are not pairs of seconds and changes", `write save 60 1 to keep data on disk, or save "" to keep it only in memory`)
 	}
 	return true, nil
 }

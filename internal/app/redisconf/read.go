@@ -164,7 +164,7 @@ func ParseLine(at ccf.Pos, text string) (Line, error) {
 	}
 	words, ok := wire.Split([]byte(text))
 	if !ok || len(words) == 0 {
-		return l, errorWithRemedy("unbalanced quotes", `close the quotes before a blank, and write \" for one within them`)
+		return l, errorWithRemedy("unbalanced quotes", `close the quotes before a blank, and write \" for a quote within them`)
 	}
 	if !strings.EqualFold(string(words[0]), l.Name) {
 		return l, errorWithRemedy("this is not a directive with its arguments", "write the name, a blank and the value, without = or :")
@@ -173,7 +173,7 @@ func ParseLine(at ccf.Pos, text string) (Line, error) {
 		l.Args = append(l.Args, string(word))
 	}
 	if slices.ContainsFunc(l.Args, hasCurlyQuotes) {
-		return l, errorWithRemedy("a value is in typographic quotes, which would be a part of it", `write "…" with plain quotes`)
+		return l, errorWithRemedy("a value is in typographic quotes, which would become part of the value", `write "…" with plain quotes`)
 	}
 	return l, nil
 }
@@ -290,8 +290,8 @@ func recognize(path string, data []byte) (bool, error) {
 		}
 	}
 	if keys > 0 && restriction.Name != "" {
-		return false, ccf.Errors{finding(ccf.Error, restriction, errorWithRemedy("a line of a redis.conf among the keys of a cache.ccf",
-			"move it to a file of its own, and give --config for each file"))}
+		return false, ccf.Errors{finding(ccf.Error, restriction, errorWithRemedy("a redis.conf directive among the keys of a cache.ccf",
+			"move it to a separate file, and give --config for each file"))}
 	}
 	// A file with nothing but comments is recognized by its name.
 	if settings == 0 {

@@ -117,11 +117,11 @@ func TestRefusals(t *testing.T) {
 		"user app on hunter2":                                 "rule 2: Syntax error",
 		"user app >hunter2 +@all -flushal":                    "rule 3: Unknown command",
 		"user app\nuser app >hunter2":                         "Duplicate user",
-		"user default on >a ~* &* +@all\nrequirepass hunter2": "another password",
+		"user default on >a ~* &* +@all\nrequirepass hunter2": "a different password",
 		"aclfile none":                                        "none",
 		"rename-command FLUSHAL hunter2":                      "no such command",
-		"rename-command CONFIG get":                           "has the new name already",
-		"tls-port 1":                                          "no authority",
+		"rename-command CONFIG get":                           "already has the new name",
+		"tls-port 1":                                          "no CA",
 		secure + "tls-ciphers HIGH":                           "ciphers",
 		secure + "tls-key-file-pass hunter2":                  "encrypted keys",
 		secure + "tls-auth-clients-user CN":                   "cannot be applied",
@@ -200,7 +200,7 @@ func TestUsualFileIsQuiet(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "without effect here: tcp-backlog, daemonize, logfile, repl-*, lazyfree-*, hz"
+	const want = "these have no effect in Lateral: tcp-backlog, daemonize, logfile, repl-*, lazyfree-*, hz"
 	if len(s.Findings) != 1 || s.Findings[0].Severity != ccf.Note || s.Findings[0].Saw != want {
 		t.Errorf("%v", s.Findings)
 	}

@@ -28,7 +28,7 @@ type TLS struct {
 	NoResumption      bool
 }
 
-var errCertificateUsers = &console.Problem{Saw: "this rule cannot be applied", Why: "a certificate logs no user in",
+var errCertificateUsers = &console.Problem{Saw: "this rule cannot be applied", Why: "Lateral does not log users in by their certificate",
 	Do: "remove it, and have the clients send AUTH"}
 
 var clientAuth = map[string]tls.ClientAuthType{
@@ -42,7 +42,7 @@ func (r *reader) finishTLS() {
 	if r.TLS.Port == 0 {
 		for _, name := range slices.Sorted(maps.Keys(r.last)) {
 			if strings.HasPrefix(name, "tls-") && !slices.Contains([]string{"tls-port", "tls-replication", "tls-cluster"}, name) {
-				r.Findings = append(r.Findings, r.Finding(ccf.Warning, name, "clients get no TLS from it without tls-port", "", "set tls-port"))
+				r.Findings = append(r.Findings, r.Finding(ccf.Warning, name, "this has no effect without tls-port, so clients get no TLS", "", "set tls-port"))
 				return
 			}
 		}
@@ -54,18 +54,18 @@ func (r *reader) finishTLS() {
 	t.ClientAuth = clientAuth[r.Get(setting.TLSAuthClients).Text]
 	t.NoResumption = r.is("tls-session-caching", "no") || r.Has("tls-session-cache-timeout")
 	if t.ClientAuth != tls.NoClientCert && t.CAFile+t.CADir == "" {
-		r.fail(r.last["tls-port"], errorWithRemedy("clients must show a certificate, as in Redis, and no authority is named",
-			"set tls-ca-cert-file or tls-auth-clients no, beside tls-cert-file and tls-key-file"))
+		r.fail(r.last["tls-port"], errorWithRemedy("clients must present a certificate, as in Redis, but no CA is configured",
+			"set tls-ca-cert-file or tls-auth-clients no, in addition to tls-cert-file and tls-key-file"))
 	}
 	r.chooseVersion()
 	// Reject the security settings that cannot be honoured, rather than silently ignoring them.
 	for _, name := range []string{"tls-ciphers", "tls-ciphersuites"} {
 		if r.lastValue(name) != "" {
-			r.fail(r.last[name], errorWithRemedy("ciphers cannot be chosen; all have forward secrecy", `remove it; tls-protocols "TLSv1.3" leaves the newest`))
+			r.fail(r.last[name], errorWithRemedy("ciphers cannot be chosen; all have forward secrecy", `remove it; tls-protocols "TLSv1.3" allows only the newest ciphers`))
 		}
 	}
 	if r.lastValue("tls-key-file-pass") != "" {
-		r.fail(r.last["tls-key-file-pass"], errorWithRemedy("encrypted keys are not read", "decrypt it with openssl pkey, into a file of mode 600"))
+		r.fail(r.last["tls-key-file-pass"], errorWithRemedy("encrypted keys are not supported", "decrypt it with openssl pkey, into a file of mode 600"))
 	}
 	if r.Has("tls-auth-clients-user") && !r.is("tls-auth-clients-user", "off") {
 		r.fail(r.last["tls-auth-clients-user"], errCertificateUsers)

@@ -159,7 +159,7 @@ func splitOnce(word string) []string {
 func checkArity(l Line) error {
 	switch {
 	case len(l.Args) == 0:
-		return errorWithRemedy("the value is missing", `write it after the name; "" is the empty one`)
+		return errorWithRemedy("the value is missing", `write it after the name; "" is the empty value`)
 	case len(l.Args) > 1 && !TakesSeveral(l.Name):
 		return errorWithRemedy("more than one value", "put a value with blanks in quotes, and a comment on a line of its own")
 	}
@@ -211,7 +211,7 @@ func (r *reader) finish() {
 // daemon.
 func (r *reader) refuseRoles() {
 	if r.Has("replicaof") && !r.is("replicaof", "no") {
-		r.fail(r.last["replicaof"], &console.Problem{Saw: "there are no replicas", Why: "every host takes writes, and holds all data",
+		r.fail(r.last["replicaof"], &console.Problem{Saw: "Lateral cannot be a replica of another server", Why: "every host accepts writes, and holds all data",
 			Do: "add a host with lateral invite and lateral join; copy and follow a Redis with lateral import redis://HOST:PORT"})
 	}
 	// Refuse daemonize only as a flag, because a script that passes it would wait forever for the
@@ -243,9 +243,9 @@ func (r *reader) reportDifferences() {
 	}
 	if 0 < r.MaxMemory && r.MaxMemory < ccf.MinMemory {
 		r.MaxMemory = ccf.MinMemory
-		warn("maxmemory", "raised to "+console.Bytes(ccf.MinMemory)+", the least for a process", "limit the data of database 0 with maxmemory-db0")
+		warn("maxmemory", "raised to "+console.Bytes(ccf.MinMemory)+", the minimum for a process", "limit the data of database 0 with maxmemory-db0")
 	} else if r.MaxMemory > 0 {
-		r.Findings = append(r.Findings, r.Finding(ccf.Note, "maxmemory", "it limits the whole process, and data gets a little over half", "", ""))
+		r.Findings = append(r.Findings, r.Finding(ccf.Note, "maxmemory", "it limits the whole process, of which a little over half is available for data", "", ""))
 	}
 }
 
@@ -260,7 +260,7 @@ func (r *reader) reportUnused() {
 			names = append(names, l.Name)
 		}
 	}
-	f := ccf.Finding{File: r.unused[0].Pos.File, Severity: ccf.Note, Saw: "without effect here: " + strings.Join(abbreviate(names), ", ")}
+	f := ccf.Finding{File: r.unused[0].Pos.File, Severity: ccf.Note, Saw: "these have no effect in Lateral: " + strings.Join(abbreviate(names), ", ")}
 	if slices.ContainsFunc(names, func(name string) bool { return slices.Contains(processDirectives, name) }) {
 		f.Why = "lateral run stays in the foreground and logs to standard error"
 		f.Do = "systemctl start lateral runs it in the background"

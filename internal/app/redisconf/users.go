@@ -63,7 +63,7 @@ func (r *reader) choosePassword() {
 	}
 	r.Password = new(sha256.Sum256([]byte(r.lastValue("requirepass"))))
 	if declared != nil && !slices.Contains(declared, *r.Password) && !r.HasFlag("requirepass") {
-		r.fail(r.last["requirepass"], errorWithRemedy("the line of the user default has another password", "remove one of the two"))
+		r.fail(r.last["requirepass"], errorWithRemedy("the line for the user default has a different password", "remove one of the two"))
 	}
 }
 

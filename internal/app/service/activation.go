@@ -40,7 +40,7 @@ func (o *Options) adoptSockets(files []*os.File) (inheritedListeners, error) {
 	for _, f := range files {
 		ln, err := listenerOf(f)
 		if err != nil {
-			return nil, &console.Problem{Saw: "socket " + f.Name() + " of systemd: " + err.Error(), Why: "the service takes only sockets that listen for stream connections",
+			return nil, &console.Problem{Saw: "systemd socket " + f.Name() + ": " + err.Error(), Why: "the service accepts only sockets that listen for stream connections",
 				Do: "use ListenStream= in the socket unit, without Accept=yes", Err: err}
 		}
 		addr := ln.Addr().String()

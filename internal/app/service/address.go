@@ -85,7 +85,7 @@ func parseAddresses(flag string, texts []string) (list []address, err error) {
 	for _, text := range texts {
 		a, err := parseAddress(flag, text)
 		if err == nil && a.isSocket() && flag != "--resp" {
-			err = errors.New("a path is no TCP address")
+			err = errors.New("a path is not a TCP address")
 		}
 		if err != nil {
 			return nil, &console.Problem{Saw: flag + ": " + err.Error(), Do: addressForms[flag], Err: errListener}
@@ -143,7 +143,7 @@ func parseURL(flag, text string) (address, error) {
 	// are served.
 	database := strings.Trim(u.Path, "/0123456789") == ""
 	if !database || u.RawQuery+u.Fragment != "" {
-		return address{}, errors.New("the URL has more than a server")
+		return address{}, errors.New("the URL has more than a server address")
 	}
 	a, err := tcpAddress(flag, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme])))
 	a.tls = use
@@ -153,7 +153,7 @@ func parseURL(flag, text string) (address, error) {
 	password, _ := u.User.Password()
 	ofDefault := cmp.Or(u.User.Username(), "default") == "default"
 	if flag != "--resp" || password == "" || !ofDefault {
-		return address{}, errors.New("the URL may have no user but default, as in redis://:PASSWORD@HOST")
+		return address{}, errors.New("the URL may only have the user default, as in redis://:PASSWORD@HOST")
 	}
 	sum := sha256.Sum256([]byte(password))
 	a.password = &sum
@@ -211,7 +211,7 @@ func listenProblem(a address, err error, why, portFlag string) error {
 	if hidden == nil {
 		p.Saw += fmt.Sprintf("; it is held by pid %d (%s)", owner.PID, owner.Name)
 	} else if errors.Is(hidden, sysinfo.ErrHidden) {
-		p.Saw += fmt.Sprintf("; it is held by a process of another user, which sudo ss -ltnp sport = :%d names", at.Port)
+		p.Saw += fmt.Sprintf("; it is held by a process of another user, which sudo ss -ltnp sport = :%d shows", at.Port)
 	}
 	return p
 }

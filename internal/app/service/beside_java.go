@@ -30,7 +30,7 @@ func (o *Options) prepareBeside() error {
 		return nil
 	}
 	if o.File == "" && len(o.Config) == 0 {
-		return &console.Problem{Saw: "--beside without the files of the Java process", Do: "name them: lateral run --beside /opt/open-xchange/etc/groupware"}
+		return &console.Problem{Saw: "--beside without the files of the Java process", Do: "specify them: lateral run --beside /opt/open-xchange/etc/groupware"}
 	}
 	o.Service = cmp.Or(o.Service, "beside")
 	return nil

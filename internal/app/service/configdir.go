@@ -90,7 +90,7 @@ func (o *Options) noteIgnoredFiles(p *Plan) {
 				continue
 			}
 			f := ccf.Finding{File: filepath.Join(dir, name), Severity: ccf.Note, Saw: "this file is not read",
-				Do: "a directory stands for its *.ccf and its redis.conf; name other files with --config, include or aclfile"}
+				Do: "a directory stands for its *.ccf and its redis.conf; load other files with --config, include or aclfile"}
 			if ofRedis, _ := redisconf.Recognize(f.File); ofRedis && slices.Contains([]string{".conf", ".acl"}, filepath.Ext(name)) {
 				f.Severity = ccf.Warning
 			}
@@ -117,7 +117,7 @@ func (o *Options) checkShadowing(p *Plan) error {
 	if err != nil || member == nil || !isAuthenticated(member) || !o.hasDataIn(dir) {
 		return nil
 	}
-	return &console.Problem{Saw: p.Files[0] + " would take the place of " + hidden[0] + ", which has the cluster of this host",
-		Why: "the data of that cluster would be served without its secret, and apart from the other hosts",
-		Do:  "start in another directory, or choose the file with --config; a server of its own also needs --state-dir"}
+	return &console.Problem{Saw: p.Files[0] + " would be used instead of " + hidden[0] + ", which defines this host's cluster",
+		Why: "the cluster's data would be served without its secret, and disconnected from the other hosts",
+		Do:  "start in another directory, or choose the file with --config; a separate server also needs --state-dir"}
 }

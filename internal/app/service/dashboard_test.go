@@ -179,9 +179,9 @@ func TestViewIncomplete(t *testing.T) {
 		t.Errorf("%+v", v.Hosts)
 	}
 	a := l.says("a")
-	a.Status.Regions[0].Ready, a.Status.Regions[0].Unready = false, "filling 42 %"
+	a.Status.Regions[0].Ready, a.Status.Regions[0].Unready = false, "syncing 42 %"
 	v = newView([]inspect.Answer{a})
-	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Text, "filling 42 %") || v.Hosts[0].Services[0].Unready[0] != "region R: filling 42 %" {
+	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Text, "syncing 42 %") || v.Hosts[0].Services[0].Unready[0] != "region R: syncing 42 %" {
 		t.Errorf("%+v %+v", v.Warnings, v.Hosts[0])
 	}
 }

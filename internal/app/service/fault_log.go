@@ -57,7 +57,7 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 			log.Error("the data is still not safe on disk", "because", text)
 			o.since = now
 		case fault.Kind == cache.FaultUnwritable && now.Sub(o.since) >= faultGrace:
-			log.Error(textfmt.NounsFor(fault.Region).Region()+" takes no writes", "region", fault.Region, "because", text)
+			log.Error(textfmt.NounsFor(fault.Region).Region()+" refuses writes", "region", fault.Region, "because", text)
 			o.since, o.logged = now, text
 		case fault.Kind != cache.FaultDisk && o.logged == "" && now.Sub(o.since) >= faultGrace:
 			log.Error("fault", "code", fault.Kind, "because", text)
@@ -69,11 +69,11 @@ func (f *faultLog) update(log *slog.Logger, now time.Time, faults []cache.Fault)
 		switch {
 		case o.logged == "":
 		case fault.Kind == cache.FaultSettings:
-			log.Info("no linked peer differs in the setting any more", "region", fault.Region, "key", fault.Key)
+			log.Info("all connected peers agree on the setting again", "region", fault.Region, "key", fault.Key)
 		case fault.Kind == cache.FaultUnwritable:
-			log.Info(textfmt.NounsFor(fault.Region).Region()+" takes writes again", "region", fault.Region)
+			log.Info(textfmt.NounsFor(fault.Region).Region()+" accepts writes again", "region", fault.Region)
 		default:
-			log.Info("fault has ended", "code", fault.Kind, "was", o.logged)
+			log.Info("fault resolved", "code", fault.Kind, "was", o.logged)
 		}
 	}
 }

@@ -27,12 +27,12 @@ func TestFaultsAreLoggedOnce(t *testing.T) {
 		{4, []cache.Fault{limit, replicas}, ""},
 		{5, []cache.Fault{limit, replicas}, `ERROR msg="region takes no writes" region=R because="too few replicas"`},
 		{60, []cache.Fault{limit, replicas}, ""},
-		{61, []cache.Fault{limit}, "region takes writes again"},
+		{61, []cache.Fault{limit}, "region accepts writes again"},
 		{62, nil, "key=MaxObjects"},
 		{70, []cache.Fault{other}, ""},
 		{73, []cache.Fault{other}, "ERROR msg=fault code=fever because=hot"},
 		{80, []cache.Fault{other}, ""},
-		{81, nil, `"fault has ended" code=fever`},
+		{81, nil, `"fault resolved" code=fever`},
 	} {
 		var out strings.Builder
 		f.update(slog.New(slog.NewTextHandler(&out, nil)), time.Unix(step.second, 0), step.faults)

@@ -41,6 +41,6 @@ func (v *service) consumeGrant(file string) {
 		err = os.Truncate(file, 0)
 	}
 	if err != nil {
-		v.log.Warn("delete this file; as long as it exists, this host begins an empty cluster when it loses its state directory", "file", file, "error", err)
+		v.log.Warn("delete this file; as long as it exists, this host starts an empty cluster if it loses its state directory", "file", file, "error", err)
 	}
 }

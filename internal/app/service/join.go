@@ -31,7 +31,7 @@ func HasStayedAlone(dir, cluster string) bool { return membership.HasStayedAlone
 // The parameter answering lists the cluster's addresses that have responded. force is the name of
 // the flag that overrides the check, for the error message.
 func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string, ownKeys func() int, force string) error {
-	state := "does not answer, and may be empty"
+	state := "does not respond, and may be empty"
 	if len(answering) > 0 {
 		switch theirs := v.Keys(ctx, answering); {
 		case theirs > 0:
@@ -39,7 +39,7 @@ func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string,
 		case theirs == 0:
 			state = "is empty"
 		default:
-			state = "does not say how many it has"
+			state = "does not report its number of keys"
 		}
 	}
 	keys := ownKeys()
@@ -47,8 +47,8 @@ func CheckJoin(ctx context.Context, v invitation.Invitation, answering []string,
 		return nil
 	}
 	return &console.Problem{Saw: fmt.Sprintf("this host has %s, and cluster %s %s", console.Count(keys, "key"), v.Cluster, state),
-		Why: "a host that joins takes the cluster's data in place of its own; nothing was changed",
-		Do:  "to keep the keys, run lateral invite here, and paste that line on the other host; to set them aside, add " + force}
+		Why: "joining replaces this host's data with the cluster's; nothing was changed",
+		Do:  "to keep the keys, run lateral invite here, and run the command that it prints on the other host; to move them to a backup directory, add " + force}
 }
 
 // checkJoin runs CheckJoin if --join makes this host join a new cluster.

@@ -84,10 +84,10 @@ func (l listenerOptions) authenticates() bool {
 
 func (l listenerOptions) check() error {
 	if len(l.addresses) == 0 && l.fullFile+l.readOnlyFile+l.cert+l.key != "" {
-		return listenerProblem("files for "+l.flag+", which is not set", "they would protect nothing", "say where to listen, with "+l.flag+" ADDR")
+		return listenerProblem("files for "+l.flag+", which is not set", "they would protect nothing", "set the address to listen on with "+l.flag+" ADDR")
 	}
 	if (l.cert == "") != (l.key == "") {
-		return listenerProblem("one of "+l.flag+"-cert and "+l.flag+"-key", "TLS needs both", "name the other file, too")
+		return listenerProblem("only one of "+l.flag+"-cert and "+l.flag+"-key", "TLS needs both", "specify both files")
 	}
 	tcp := slices.DeleteFunc(slices.Clone(l.addresses), address.isSocket)
 	mayEncrypt := func(a address) bool { return a.tls != tlsNever }
@@ -96,7 +96,7 @@ func (l listenerOptions) check() error {
 	}
 	for _, a := range tcp {
 		if a.tls == tlsAlways && l.cert == "" {
-			return listenerProblem("TLS at "+a.target+" without a certificate", "", "name one with "+l.flag+"-cert and "+l.flag+"-key")
+			return listenerProblem("TLS at "+a.target+" without a certificate", "", "specify a certificate with "+l.flag+"-cert and "+l.flag+"-key")
 		}
 		if !l.authenticates() && !localOnly(a.target) && !a.fromBind && !l.protectedModeOff {
 			return l.unprotected(a)
@@ -123,7 +123,7 @@ func (o *Options) checkAddress(a address) error {
 	if a.isSocket() {
 		dir := filepath.Dir(a.target)
 		if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && !o.madeAtStart(dir) {
-			return listenerProblem(a.String()+": there is no directory "+dir, "", "make it, or choose another path")
+			return listenerProblem(a.String()+": there is no directory "+dir, "", "create it, or choose another path")
 		}
 		return nil
 	}
@@ -132,7 +132,7 @@ func (o *Options) checkAddress(a address) error {
 		return nil
 	}
 	if err := probeHost(host); err != nil {
-		return listenerProblem(a.String()+": "+host+" is not an address of this host", err.Error(), "choose one that ip address shows")
+		return listenerProblem(a.String()+": "+host+" is not an address of this host", err.Error(), "choose an address that ip address shows")
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (o *Options) socketAccess() (resp.Access, error) {
 	hasSocket := slices.ContainsFunc(o.respAddresses, address.isSocket)
 	for _, name := range []string{"unixsocketperm", "unixsocketgroup"} {
 		if o.redis.HasFlag(name) && !hasSocket {
-			return access, o.directiveError(name, "there is no socket", "", "name one with --unixsocket")
+			return access, o.directiveError(name, "there is no socket", "", "specify a socket with --unixsocket")
 		}
 	}
 	name := o.redis.Get(setting.SocketGroup).Text
@@ -170,7 +170,7 @@ func (o *Options) socketAccess() (resp.Access, error) {
 	}
 	id, err := strconv.ParseUint(name, 10, 31)
 	if err != nil {
-		return access, o.directiveError("unixsocketgroup", "there is no group "+name, "", "name one of those that id shows, or its number")
+		return access, o.directiveError("unixsocketgroup", "there is no group "+name, "", "use the name or number of a group that id shows")
 	}
 	access.Group = int(id)
 	if !o.redis.Has("unixsocketperm") { // the default mode would give the group no access
@@ -231,7 +231,7 @@ func clientTLS(cert *secret.Certificate, t redisconf.TLS) (*tls.Config, error) {
 	// Like OpenSSL, trust only the files that are named after their hash.
 	files, _ := fs.Glob(os.DirFS(t.CADir), strings.Repeat("[0-9a-f]", 8)+".[0-9]*")
 	if len(files) == 0 && t.CAFile == "" {
-		return nil, fmt.Errorf("tls-ca-cert-dir: %s has no certificates; openssl rehash makes their links", t.CADir)
+		return nil, fmt.Errorf("tls-ca-cert-dir: %s has no certificates; openssl rehash creates the links to them", t.CADir)
 	}
 	for _, name := range files {
 		if err := addAuthorities(c.ClientCAs, filepath.Join(t.CADir, name)); err != nil {
@@ -256,7 +256,7 @@ func addAuthorities(pool *x509.CertPool, path string) error {
 // warnPlaintext warns if credentials cross a network without TLS.
 func (l *listeners) warnPlaintext(log *slog.Logger, flag string, a address) {
 	if !l.encrypts(a) && !localOnly(a.target) {
-		log.Warn(a.String() + " has no TLS: its password or token, keys and values can be read in transit; name a certificate with " +
+		log.Warn(a.String() + " has no TLS: its password or token, keys and values can be read in transit; specify a certificate with " +
 			flag + "-cert and " + flag + "-key")
 	}
 }

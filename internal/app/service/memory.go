@@ -65,7 +65,7 @@ func (all memoryBounds) tightest() (least sysinfo.MemoryBound) {
 func (all memoryBounds) defaultLimit() (limit int64, from string) {
 	tightest := all.tightest()
 	if tightest.Bytes == 0 {
-		return 0, "no bound is known on this system"
+		return 0, "no memory limit is known on this system"
 	}
 	limit, from = usable(tightest), tightest.Source
 	var ram, own int64 = 0, math.MaxInt64
@@ -209,7 +209,7 @@ func (v *service) adoptLimit(limit int64, from string) {
 	}
 	v.log.Info("memory limit", attrs...)
 	if b := v.bounds.tightest(); b.Bytes > 0 && limit > usable(b) {
-		v.log.Warn("maxmemory is more than the system allows, so the keys get less room",
+		v.log.Warn("maxmemory is more than the system allows, so less memory is available for keys",
 			"maxmemory", console.Bytes(limit), "available", console.Bytes(max(usable(b), 0)), "bound", b.Source)
 	}
 	if left := v.bounds.leftByOthers(sysinfo.MemoryBound.UsedByOthers); left < v.bounds.clamp(limit) {

@@ -62,7 +62,7 @@ func (l *memoryLog) update(log *slog.Logger, now time.Time, m *cache.MemoryStatu
 	}
 	switch is {
 	case belowLimit:
-		log.Info("memory has room again", attrs...)
+		log.Info("memory is no longer full", attrs...)
 	case evicts:
 		log.Warn("memory is full: "+health.WhenFull(m), attrs...)
 	case evictsSessions:

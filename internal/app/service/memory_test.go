@@ -32,7 +32,7 @@ func TestDefaultMemoryLimit(t *testing.T) {
 		bounds memoryBounds
 		want   string
 	}{
-		{nil, "0 no bound is known on this system"},
+		{nil, "0 no memory limit is known on this system"},
 		{memoryBounds{ram}, "4000 half of the RAM"},
 		{memoryBounds{ram, own(512)}, "512 own"},
 		{memoryBounds{ram, own(7000)}, "7000 own"},
@@ -225,7 +225,7 @@ func TestMemoryLog(t *testing.T) {
 	pass(5, "sessions are evicted", func() { m.SessionEvictions++ })
 	pass(5, "writes are refused", func() { m.Refusals++ })
 	pass(50, "", func() {})
-	pass(50, "room again", func() {})
+	pass(50, "no longer full", func() {})
 }
 
 func TestCollectorNearResourceLimit(t *testing.T) {

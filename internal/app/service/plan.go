@@ -168,7 +168,7 @@ func (o hostOptions) withHostKeys(overrides map[string]string, read func(ccf.Opt
 	c, err = read(ccf.Options{Overrides: overrides})
 	// Report the error in terms of the flag, since the user has never seen the ccf key.
 	if err != nil && strings.Contains(err.Error(), ".TakeoverAfter") {
-		err = &console.Problem{Saw: fmt.Sprintf("--takeover-after %q is not a time of 1s or more", o.TakeoverAfter), Do: "write one such as 30s, or never"}
+		err = &console.Problem{Saw: fmt.Sprintf("--takeover-after %q is not a duration of 1s or more", o.TakeoverAfter), Do: "write a duration such as 30s, or never"}
 	}
 	return c, err
 }
@@ -181,7 +181,7 @@ func (o *Options) joinKeys() (map[string]string, error) {
 	v, err := invitation.Read(o.Join)
 	if errors.Is(err, invitation.ErrNone) {
 		return nil, &console.Problem{Saw: "--join: " + err.Error(), Why: "an address is not enough: a host needs the cluster's name and secret", Err: err,
-			Do: "run lateral invite on a host of the cluster, and paste its line here; a cluster without a secret lists its hosts in TcpServers"}
+			Do: "run lateral invite on a host of the cluster, and use its invitation here; a cluster without a secret lists its hosts in TcpServers"}
 	}
 	if err != nil {
 		return nil, &console.Problem{Saw: "--join: " + err.Error(), Do: "lateral invite on a host of the cluster prints the invitation again", Err: err}

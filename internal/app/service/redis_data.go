@@ -58,17 +58,17 @@ func (o *Options) findRedisData() {
 	dir, _ := o.dirForData()
 	switch {
 	case o.hasDataIn(dir) && !exists(o.loadMarker()):
-		f.Saw, f.Do = "this data of Redis is not loaded, since the service has its own", "lateral import "+s.Snapshot+" adds a snapshot"
+		f.Saw, f.Do = "Redis's data is not loaded, because the service already has data", "lateral import "+s.Snapshot+" adds a snapshot"
 	case !exists(found[0]):
 		f.File, f.Severity = s.Dir, ccf.Warning
-		f.Saw, f.Do = "this user cannot look for data of Redis here", "once the service runs: sudo lateral import "+s.Snapshot
+		f.Saw, f.Do = "this user is not allowed to look for Redis's data here", "once the service is running: sudo lateral import "+s.Snapshot
 	case found[0] != s.Snapshot && s.Has("appendonly") && !s.AppendOnly:
-		f.Severity, f.Saw = ccf.Warning, "this data of Redis is not loaded, since appendonly is no"
+		f.Severity, f.Saw = ccf.Warning, "Redis's data is not loaded, because appendonly is no"
 	case found[0] == s.Snapshot && len(found) > 1:
 		o.redisData = found[0]
-		f.Severity, f.Saw, f.Do = ccf.Warning, "the first start loads this snapshot, though "+found[1]+" may be newer", "to load that, set appendonly yes"
+		f.Severity, f.Saw, f.Do = ccf.Warning, "the first start loads this snapshot, though "+found[1]+" may be newer", "to load the newer data, set appendonly yes"
 	default:
-		o.redisData, f.Saw = found[0], "the first start loads this data of Redis"
+		o.redisData, f.Saw = found[0], "the first start loads Redis's data"
 	}
 	o.findings = append(o.findings, f)
 }
@@ -89,7 +89,7 @@ func (v *service) prepareRedisData() error {
 	v.loadsRedisData.Store(o.redisData != "")
 	switch {
 	case len(begun) > 0 && o.redisData == "":
-		return &console.Problem{Saw: "the loading of " + string(begun) + " was cut off", Why: "the service has a part of its keys",
+		return &console.Problem{Saw: "loading " + string(begun) + " was interrupted", Why: "the service has only some of the keys",
 			Do: "start with the same flags again; or to start empty, remove " + o.loadMarker() + " and " + strings.TrimSuffix(o.loadMarker(), ".loading")}
 	case len(begun) > 0:
 		return nil
@@ -126,13 +126,13 @@ func (v *service) loadRedisData(ctx context.Context) error {
 	st := v.node.Status()
 	hasKeys := slices.ContainsFunc(st.Regions, func(r cache.RegionStatus) bool { return r.Elements > 0 })
 	if (st.Order != nil && !st.Order.IsPrimary) || (hasKeys && len(begun) == 0) {
-		v.log.Warn("this data of Redis is not loaded, since the host has joined a cluster; lateral import adds a snapshot", "file", o.redisData)
+		v.log.Warn("Redis's data is not loaded, because the host has joined a cluster; lateral import adds a snapshot", "file", o.redisData)
 		return v.unmarkLoad()
 	}
 	if err := v.markLoad(o.redisData); err != nil {
 		return err
 	}
-	v.log.Info("loading the data of Redis; clients wait", "file", o.redisData)
+	v.log.Info("loading Redis's data; clients wait", "file", o.redisData)
 	result, err := v.importRedisData(ctx, len(begun) > 0)
 	if err != nil {
 		// If no key was written, the service holds no partial data, so empty the marker again.
@@ -145,7 +145,7 @@ func (v *service) loadRedisData(ctx context.Context) error {
 	if err := node.OfNode(v.node).SyncFiles(ctx); err != nil {
 		return err
 	}
-	v.log.Info("the data of Redis is loaded, and its files are unchanged", "file", o.redisData, "keys", result.Keys, "commands", result.Commands)
+	v.log.Info("Redis's data is loaded, and its files are unchanged", "file", o.redisData, "keys", result.Keys, "commands", result.Commands)
 	return v.unmarkLoad()
 }
 
@@ -181,7 +181,7 @@ func redisDataProblem(file string, err error) error {
 func (v *service) importRedisData(ctx context.Context, again bool) (result importer.Result, err error) {
 	o := v.options
 	c := importer.Config{Evict: o.redis.MaxMemory > 0 || o.redis.Has(eviction.PolicyName), Progress: func(importer.Progress) {},
-		Note: func(text string) { v.log.Warn("data of Redis", "notes", text) }}
+		Note: func(text string) { v.log.Warn("Redis's data", "notes", text) }}
 	if local.Persists(v.config) {
 		c.TempDir = filepath.Dir(o.loadMarker())
 	}

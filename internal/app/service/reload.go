@@ -40,7 +40,7 @@ func (v *service) setLevel() error {
 func (v *service) reload() {
 	before := v.level.Level()
 	if err := v.setLevel(); err != nil {
-		v.log.Error("reload: the log level stays", "error", err)
+		v.log.Error("reload: the log level is unchanged", "error", err)
 	} else if l := v.level.Level(); l != before {
 		v.log.Log(context.Background(), max(l, slog.LevelInfo), "reload: applied", "setting", "log level", "was", before, "is", l)
 	}
@@ -63,10 +63,10 @@ func (v *service) reload() {
 		why := v.whyNoRestart(plan)
 		v.restarts = why == ""
 		if v.restarts {
-			v.log.Info("reload: the files name a cluster; restarting to be a part of it", "files", plan.Files)
+			v.log.Info("reload: the files define a cluster; restarting to join it", "files", plan.Files)
 			return
 		}
-		v.log.Warn("reload: the files name a cluster, but the host does not restart by itself", "because", why)
+		v.log.Warn("reload: the files define a cluster, but the host cannot restart itself", "because", why)
 	}
 	for _, f := range newFindings(slices.Concat(v.config.Findings, v.options.findings), now.Findings) {
 		level := slog.LevelWarn
@@ -121,10 +121,10 @@ func (v *service) whyNoRestart(next *Plan) string {
 	}
 	switch {
 	case len(v.inherited) > 0 || os.Getenv("NOTIFY_SOCKET") != "":
-		return "systemd runs it: use systemctl restart"
+		return "it is managed by systemd: use systemctl restart"
 	case isResetting(&st): // a reset discards the data anyway
 	case slices.ContainsFunc(st.Endpoints, func(e cache.EndpointStatus) bool { return len(e.Links) > 0 }):
-		return "it would lose its present peers"
+		return "it would be disconnected from its current peers"
 	case slices.ContainsFunc(st.Regions, inMemory):
 		return "it would lose the keys that are not kept on disk (Persist)"
 	}

@@ -207,9 +207,9 @@ func (v *service) notifications() (string, error) {
 		return classes, fmt.Errorf("keyspace notifications of the last start: %w", err)
 	case classes == "":
 		classes = before
-		v.log.Info("keyspace notifications are on as CONFIG SET has chosen before", "classes", classes)
+		v.log.Info("keyspace notifications are restored from an earlier CONFIG SET", "classes", classes)
 	case !sameNotifications(classes, before):
-		v.log.Warn("keyspace notifications are not those that CONFIG SET has chosen before: the configuration counts", "classes", classes, "before", before)
+		v.log.Warn("keyspace notifications differ from an earlier CONFIG SET: the configuration takes precedence", "classes", classes, "before", before)
 	}
 	return classes, nil
 }
@@ -229,7 +229,7 @@ func (v *service) saveNotifications(classes string) {
 		err = os.Rename(path+"~", path)
 	}
 	if err != nil {
-		v.log.Warn("keyspace notifications will end with a restart of the service; choose them with --resp-notify", "error", err)
+		v.log.Warn("keyspace notifications will be lost when the service restarts; set them with --resp-notify", "error", err)
 	}
 }
 
@@ -245,7 +245,7 @@ func (v *service) warnSmallRegions(m keyspace.Map) {
 		seen[x.Region] = true
 		settings, _ := v.config.Region(x.Region)
 		if most := settings.MaxObjects; most >= 0 && most <= few {
-			v.log.Warn("a "+textfmt.NounsFor(x.Region).Region()+" that RESP clients write to holds few keys, and evicts the others; set its MaxObjects", "region", x.Region, "MaxObjects", most)
+			v.log.Warn("a "+textfmt.NounsFor(x.Region).Region()+" that RESP clients write to has a small key limit, and evicts keys beyond it; set its MaxObjects", "region", x.Region, "MaxObjects", most)
 		}
 	}
 }
@@ -269,7 +269,7 @@ func undeclaredRegion(c *ccf.Config, region string) string {
 	if slices.Contains(names, region) {
 		return ""
 	}
-	text := "--resp-map: no file declares region " + region + ", which is made from jcs.default"
+	text := "--resp-map: no file declares region " + region + ", which is created from jcs.default"
 	if near := ccf.Nearest(region, names); near != "" {
 		text += "; did you mean " + near + "?"
 	}

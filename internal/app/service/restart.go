@@ -104,7 +104,7 @@ func (v *service) resumedClients() resp.Handover {
 	}
 	h, err := loadClients(bundle)
 	if err != nil {
-		v.log.Warn("RESP clients of the last process closed", "error", err)
+		v.log.Warn("RESP clients of the previous process closed", "error", err)
 	}
 	return h
 }

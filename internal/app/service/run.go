@@ -70,7 +70,7 @@ func Run(ctx context.Context, o *Options, stderr *console.Screen) error {
 }
 
 // errRestart is returned by run to make Run start the service again in the same process.
-var errRestart = errors.New("the service restarts")
+var errRestart = errors.New("the service is restarting")
 
 // run starts the service, waits until it must stop, and shuts it down.
 func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQueue, hup <-chan os.Signal) error {
@@ -126,15 +126,15 @@ func (o *Options) run(ctx context.Context, stderr *console.Screen, queue *logQue
 	case err != nil:
 		return errors.Join(err, closed)
 	case errors.Is(closed, cache.ErrNotPersisted):
-		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the files have an earlier state, so the last changes are lost unless a peer has them",
-			Do: "make room in the state directory or repair its disk, and start this service again while its peers are still running"})
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the files are out of date, so the last changes are lost unless a peer has them",
+			Do: "free disk space in the state directory or repair its disk, and start this service again while its peers are still running"})
 		return Reported{closed}
 	case errors.Is(closed, cache.ErrNotReplicated):
-		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so what only this host held is lost",
-			Do: "stop one service at a time, with lateral ready on the others before the next; or give a peer longer to make progress with DrainTimeout"})
+		o.report(stderr, &console.Problem{Saw: closed.Error(), Why: "the hand-over did not finish, so data that only this host held is lost",
+			Do: "stop one service at a time, and run lateral ready on the others before you stop the next; or raise DrainTimeout to give a peer more time"})
 		return Reported{closed}
 	case closed != nil:
-		return fmt.Errorf("service %s ended: %w", o.Service, closed)
+		return fmt.Errorf("service %s exited: %w", o.Service, closed)
 	case v.restarts && ctx.Err() == nil:
 		return errRestart
 	}
@@ -236,7 +236,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 		v.log.Info("keeping data on disk", "state_dir", dir)
 		// Ask systemd to keep waiting. The node cannot report progress yet, and a restart would
 		// only begin reading the files again.
-		_, end := v.notifySystemd(func() serviceCondition { return serviceCondition{unready: "reading the data in " + dir} })
+		_, end := v.notifySystemd(func() serviceCondition { return serviceCondition{unready: "loading the data in " + dir} })
 		defer end()
 	}
 	if err := v.checkJoin(context.Background(), dir); err != nil {
@@ -279,7 +279,7 @@ func (v *service) protectSecrets() {
 		return
 	}
 	if err := disableCoreDumps(); err != nil {
-		v.log.Warn("core files cannot be turned off: one would hold the secrets of this service; run it with ulimit -c 0", "error", err)
+		v.log.Warn("core dumps cannot be disabled, and would contain this service's secrets; run it with ulimit -c 0", "error", err)
 	}
 }
 

@@ -21,23 +21,23 @@ import (
 // run.
 type Options struct {
 	File      string         `arg:"" optional:"" help:"A cache.ccf or a redis.conf; the same as --config."`
-	Service   string         `placeholder:"NAME" help:"Name of this node on its host, and of its sockets and data; default lateral."`
-	Config    []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, a redis.conf, or a directory: all *.ccf in it, cache.ccf first. May be repeated. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
-	Beside    bool           `help:"Join the cluster of a Java process that runs on this host with the same files: listen 100 ports above each TcpListenerPort. The default of --service is then beside."`
-	Join      string         `placeholder:"INVITATION" help:"Be a node of the cluster of this invitation, without a file (lateral invite --print); @FILE reads it from a file."`
-	JoinForce bool           `help:"With --join: set this host's keys aside even if the cluster has none."`
-	Host      string         `placeholder:"NAME" help:"Name of this host in the cluster; default its hostname."`
+	Service   string         `placeholder:"NAME" help:"Name of this service, which also names its sockets and its data; default lateral."`
+	Config    []string       `placeholder:"FILE" sep:"none" help:"A cache.ccf, a redis.conf, or a directory, which stands for all *.ccf in it, cache.ccf first. May be repeated. Default: ./cache.ccf, else ~/.config/lateral, else /etc/lateral, else none."`
+	Beside    bool           `help:"Join the cluster of a Java process that runs on this host with the same files: listen 100 ports above each TcpListenerPort. The default service name is then beside."`
+	Join      string         `placeholder:"INVITATION" help:"Join the cluster of this invitation (from lateral invite --print) without writing configuration files. @FILE reads the invitation from a file."`
+	JoinForce bool           `help:"With --join: join even if this host has keys and the cluster has none. lateral restore can bring the keys back."`
+	Host      string         `placeholder:"NAME" help:"Name of this host in the cluster; by default its hostname."`
 	Log       string         `enum:"text,json" default:"text" help:"Log format on standard error: text or json."`
-	LogLevel  string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error; @FILE reads the word from a file, again at each SIGHUP."`
-	Persist   bool           `group:"Memory and disk:" help:"Keep the data in the state directory, so that it outlasts a stop or power failure of all hosts; as jcs.default.cacheattributes.Persist=true."`
-	StateDir  string         `group:"Memory and disk:" placeholder:"DIR" help:"Where the data and the voters of exact regions are kept; default $$STATE_DIRECTORY, else a runtime directory that was chosen and is on a disk, else ~/.local/state/lateral."`
+	LogLevel  string         `placeholder:"LEVEL" default:"info" help:"debug, info, warn or error. @FILE reads the level from a file, at startup and at each SIGHUP."`
+	Persist   bool           `group:"Memory and disk:" help:"Keep the data in the state directory, so that it survives a stop or power failure of all hosts; the same as jcs.default.cacheattributes.Persist=true."`
+	StateDir  string         `group:"Memory and disk:" placeholder:"DIR" help:"Directory for the data and for the voters of exact regions. Default: $$STATE_DIRECTORY, else an explicitly set runtime directory that is on a disk, else ~/.local/state/lateral."`
 	BusyPoll  *time.Duration `placeholder:"DUR" help:"How long a thread may poll for the next packet of an exact region before it sleeps: 0 to 1ms; default 200us, or 0 under a quota of less than 2 CPUs."`
 
-	MaxMemory string `group:"Memory and disk:" name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 is none. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
+	MaxMemory string `group:"Memory and disk:" name:"maxmemory" placeholder:"SIZE" help:"Memory limit of the process, such as 512M, 2gb or 25%; 0 means no limit. Default: lateral.MaxMemory in the ccf, else the limit of the cgroup or ulimit, else half of the RAM."`
 
 	ccffiles.Properties
 	readyOptions
-	hostOptions      `group:"Among the hosts:"`
+	hostOptions      `group:"Cluster:"`
 	redisFlagOptions `group:"Settings of this host:"`
 	respOptions      `group:"Redis clients:"`
 	httpOptions      `group:"HTTP API and dashboard:"`
@@ -60,15 +60,15 @@ type Options struct {
 // hostOptions are shortcuts for ccf keys that apply to all endpoints.
 type hostOptions struct {
 	Witness       bool   `help:"Only vote, and hold no data."`
-	Light         bool   `help:"Keep only the keys that this host's clients read, with no disk and no vote."`
-	Ephemeral     bool   `help:"Hold all keys, but leave the cluster by stopping."`
-	TakeoverAfter string `placeholder:"DUR" help:"Of two hosts, how long the other waits for a silent primary; or never. Default 30s. If set, it also limits the wait of a host that starts alone."`
-	FoundingHosts uint16 `placeholder:"N" help:"Begin a new cluster only when N hosts are linked, witnesses included. For an invitation with a DNS name that lists only running hosts."`
+	Light         bool   `help:"Cache only the keys that this host's clients read. The host stores no keys on disk, and does not vote."`
+	Ephemeral     bool   `help:"Hold all keys, but leave the cluster when the server stops."`
+	TakeoverAfter string `placeholder:"DUR" help:"In a cluster of two hosts, how long the replica waits for an unresponsive primary; or never. Default 30s. If set, it also limits how long a host that starts alone waits."`
+	FoundingHosts uint16 `placeholder:"N" help:"Start a new cluster only when N hosts are connected, including witnesses. Use it if the invitation has a DNS name that lists only running hosts."`
 }
 
 // readyOptions determine when a service is ready.
 type readyOptions struct {
-	ReadyNodes int `placeholder:"N" help:"Ready (GET /readyz) only once the mesh was complete with at least N nodes. Default: once its regions are filled."`
+	ReadyNodes int `placeholder:"N" help:"Report ready (GET /readyz) only after the mesh has been complete with at least N nodes. Default: as soon as the regions are synced."`
 }
 
 // httpOptions configure the HTTP API over TCP. It offers the same as the service's Unix socket,
@@ -78,21 +78,21 @@ type httpOptions struct {
 	HTTPTokenFile     string   `name:"http-token-file" placeholder:"FILE" help:"Private file whose first line is the bearer token for full access."`
 	HTTPReadTokenFile string   `name:"http-read-token-file" placeholder:"FILE" help:"Private file whose first line is a read-only token, for monitoring."`
 	HTTPCert          string   `name:"http-cert" placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --http. Reloaded when it changes."`
-	HTTPKey           string   `name:"http-key" placeholder:"FILE" help:"Its key, a private file."`
+	HTTPKey           string   `name:"http-key" placeholder:"FILE" help:"Private key for --http-cert, in a private file."`
 	Metrics           string   `placeholder:"ADDR" help:"Serve /metrics, /healthz and /readyz, and nothing else, at PORT on loopback, at :PORT on all addresses, or at HOST:PORT. It needs no token."`
 }
 
 // respOptions configure the RESP API.
 type respOptions struct {
-	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve Redis clients at PORT, HOST:PORT, a redis://, rediss:// or unix:// URL, or the path of a socket. :PORT is all addresses with a password, else loopback. May be repeated."`
-	RespMap              string        `placeholder:"MAP" help:"Which region a database or a key prefix is: 0=SessionCache,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
-	RespNotify           string        `placeholder:"CLASSES" help:"Keyspace notifications from the start on, as in Redis' notify-keyspace-events: Egx for expired and removed keys. Default: RespNotify of the regions in the ccf. CONFIG SET overrides both."`
-	RespPasswordFile     string        `placeholder:"FILE" help:"Private file whose first line RESP clients must AUTH with. Required beyond loopback."`
+	Resp                 []string      `placeholder:"ADDR" sep:"none" help:"Serve Redis clients at PORT, HOST:PORT, a redis://, rediss:// or unix:// URL, or the path of a socket. :PORT means all addresses if there is a password, else loopback. May be repeated."`
+	RespMap              string        `placeholder:"MAP" help:"Map databases and key prefixes to regions: 0=SessionCache,sess:*=SessionCache. Default: RespMap of the regions in the ccf."`
+	RespNotify           string        `placeholder:"CLASSES" help:"Keyspace notifications to enable at startup, as in Redis' notify-keyspace-events: Egx for expired and removed keys. Default: RespNotify of the regions in the ccf. CONFIG SET overrides both."`
+	RespPasswordFile     string        `placeholder:"FILE" help:"Private file whose first line is the password of Redis clients. Required beyond loopback."`
 	RespReadPasswordFile string        `placeholder:"FILE" help:"Private file with the password of the read-only user 'reader'."`
 	RespCert             string        `placeholder:"FILE" help:"TLS certificate (PEM, with its chain) for --resp over TCP. Reloaded when it changes."`
-	RespKey              string        `placeholder:"FILE" help:"Its key, a private file."`
+	RespKey              string        `placeholder:"FILE" help:"Private key for --resp-cert, in a private file."`
 	RespMaxClients       int           `placeholder:"N" help:"The same as --maxclients."`
-	RespIdle             time.Duration `placeholder:"DUR" help:"Close RESP connections after this idle time; default never."`
+	RespIdle             time.Duration `placeholder:"DUR" help:"Close Redis connections after this idle time; default never."`
 }
 
 // A service is a running node, together with the listeners, logs and metrics around it.

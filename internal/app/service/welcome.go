@@ -42,7 +42,7 @@ func (v *service) welcome(screen *console.Screen) {
 	} {
 		fmt.Fprintf(&text, "  %-12s%s\n", row[0], row[1])
 	}
-	screen.Printf("\nLateral %s runs; Ctrl-C stops it.\n%s\n", st.Version, text.String())
+	screen.Printf("\nLateral %s is running; Ctrl-C stops it.\n%s\n", st.Version, text.String())
 }
 
 func describeListeners(addresses []string) string {
@@ -80,7 +80,7 @@ func describeCluster(st *cache.Status) string {
 		files = " (" + strings.Join(st.Files, ", ") + ")"
 	}
 	if len(st.Endpoints) == 0 || st.Endpoints[0].Standalone {
-		return "none: this host joins no other" + files
+		return "none: this host is standalone" + files
 	}
 	e := &st.Endpoints[0]
 	access := "without a secret"
@@ -104,7 +104,7 @@ func (v *service) howToAddHost(st *cache.Status) string {
 	case len(v.options.Config) > 0:
 		return "lateral invite --config " + v.options.Config[0]
 	case os.Getpid() == 1: // PID 1 means a container, which would lose the files that invite writes
-		return "lateral invite --print --address NAME, and start all with that as LATERAL_JOIN"
+		return "lateral invite --print --address NAME, and start all hosts with the result as LATERAL_JOIN"
 	}
 	return "lateral invite"
 }

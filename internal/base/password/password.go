@@ -43,7 +43,7 @@ func Parse(text []byte) (string, error) {
 	lines := textfmt.Lines(text)
 	switch line := lines[0]; {
 	case line == "":
-		return "", errors.New("its first line is empty, and must have the password")
+		return "", errors.New("its first line is empty, but must contain the password")
 	case len(line) > maxLength:
 		return "", fmt.Errorf("its first line has more than %d bytes, which is too long for a password", maxLength)
 	case strings.ContainsRune(line, 0), !utf8.ValidString(line):

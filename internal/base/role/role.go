@@ -25,5 +25,5 @@ const (
 const Any = Removed
 
 func (r Role) String() string {
-	return [...]string{"without a role", "a removed host", "a witness", "a host with a copy"}[r]
+	return [...]string{"without a role", "a removed host", "a witness", "a host with all keys"}[r]
 }

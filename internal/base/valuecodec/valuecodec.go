@@ -124,7 +124,7 @@ func (r *ReaderOf[T]) uvarint(maxBytes int) (n uint64) {
 			return n
 		}
 	}
-	r.Fail("a number without an end")
+	r.Fail("an unterminated number")
 	return 0
 }
 

@@ -88,7 +88,7 @@ func (d *Discoverer) noteForeignLocked(from beacon.Source, p Packet) {
 		return
 	}
 	d.foreigners[addr] = p.Cluster
-	d.table.queueLog(slog.LevelInfo, "another cluster shares the group; it is ignored", "cluster", p.Cluster, "ours", d.cfg.Self.Cluster,
+	d.table.queueLog(slog.LevelInfo, "another cluster shares the group; ignoring it", "cluster", p.Cluster, "ours", d.cfg.Self.Cluster,
 		"from", from.Addr, "host", p.Host, "service", p.Service)
 }
 

@@ -63,7 +63,7 @@ func (d *Discoverer) resolveOne(ctx context.Context, name string) {
 	case err == nil:
 	// LookupSRV can return the valid records together with an error about invalid records
 	case len(addrs) > 0:
-		d.warnLimited("a part of the DNS answer can't be read", "name", name, "error", err)
+		d.warnLimited("part of the DNS answer can't be read", "name", name, "error", err)
 	case errors.As(err, &dns) && dns.IsNotFound:
 		d.warnLimited("DNS name does not exist", "name", name)
 	default:

@@ -152,9 +152,9 @@ const certWarnPeriod = 7 * 24 * time.Hour
 func expiryWarning(file string, ends, now time.Time) string {
 	switch left := ends.Sub(now); {
 	case left <= 0:
-		return fmt.Sprintf("the certificate %s has expired, at %s: links that are up go on, no new ones are made; put a new one in its place, it is read again by itself", file, ends.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("the certificate %s expired at %s: existing links stay up, but no new links can be made; replace the file, which is reloaded automatically", file, ends.UTC().Format(time.RFC3339))
 	case left < certWarnPeriod:
-		return fmt.Sprintf("the certificate %s is good until %s only: put a new one in its place, it is read again by itself", file, ends.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("the certificate %s expires at %s: replace the file, which is reloaded automatically", file, ends.UTC().Format(time.RFC3339))
 	}
 	return ""
 }

@@ -98,7 +98,7 @@ func (e *Endpoint) rejected() (why string, served bool) {
 	if first.Addr == "" {
 		return "", false
 	}
-	return fmt.Sprintf("alone beside hosts of cluster %q that do not share its secret or certificates, and without their data: %s; %s",
+	return fmt.Sprintf("isolated from hosts of cluster %q that do not share its secret or certificates, and without their data: %s; %s",
 		e.Cluster(), first.Stranger, first.advice), !holds
 }
 
@@ -111,8 +111,8 @@ func adviceFor(rejection error) string {
 
 // rejoiningAdvice is worded to suit both hosts, since neither knows which of them has the secret
 // that the operator wants.
-const rejoiningAdvice = "if one of the two was reinstalled or has missed a change of the secret, " +
-	"run lateral invite on the one that has the data, and paste its line on the other"
+const rejoiningAdvice = "if one of the two hosts was reinstalled or has missed a change of the secret, " +
+	"run lateral invite on the host that has the data, and run the command that it prints on the other host"
 
 // addingAdvice accompanies every recommendation to set a secret, because restarting one node with
 // only the secret added would separate it from the others.
@@ -151,8 +151,8 @@ func (e *Endpoint) IsolationReason() (why string, served bool) {
 	}
 	switch {
 	case len(addrs) > 0 && All(addrs, func(a string) bool { return e.Mesh.Dialer().DialOutcome(a) == mesh.OutcomeSelfViaProxy }):
-		return fmt.Sprintf("the only listed peer, %s, leads to this service itself, by an address that is not its own: that of a load balancer, or of a Service of Kubernetes "+
-			"which is not headless (set clusterIP: None); list addresses of the hosts themselves", strings.Join(addrs, ", ")), false
+		return fmt.Sprintf("the only listed peer, %s, leads back to this service through a load balancer, or through a Kubernetes Service that is not "+
+			"headless (set clusterIP: None); list the addresses of the hosts themselves", strings.Join(addrs, ", ")), false
 	case len(addrs) > 0 && e.serversUnresolved():
 		return fmt.Sprintf("no peer is known, as no name in TcpServers has an address: %s", strings.Join(addrs, ", ")), waited
 	case len(addrs) == 0 && len(e.Config.DnsPeers) == 0 && !e.Group.IsValid():

@@ -86,7 +86,7 @@ func Parse(text string) (Invitation, error) {
 	credentials, addresses, _ := strings.Cut(textfmt.Trim(found[1]), "@")
 	name, key, _ := strings.Cut(credentials, ":")
 	if addresses == "" {
-		return Invitation{}, errors.New("the invitation is cut off; copy it as one line")
+		return Invitation{}, errors.New("the invitation is truncated; copy it as one line")
 	}
 	cluster, err := url.QueryUnescape(name)
 	if err != nil || CheckName(cluster) != nil {
@@ -102,7 +102,7 @@ func Parse(text string) (Invitation, error) {
 	}
 	v.Addresses, err = Addresses(strings.Split(addresses, ","), 0)
 	if err != nil {
-		return Invitation{}, fmt.Errorf("the invitation is damaged or cut off: %w", err)
+		return Invitation{}, fmt.Errorf("the invitation is damaged or truncated: %w", err)
 	}
 	return v, nil
 }

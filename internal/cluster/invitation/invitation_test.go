@@ -43,7 +43,7 @@ func TestDamageIsNamedWithoutTheSecret(t *testing.T) {
 		line + strings.Repeat(" ", maxText):                "more than",
 	}
 	for end := len(scheme); end <= strings.LastIndex(line, ":")+1; end++ {
-		damaged[line[:end]] = "cut off"
+		damaged[line[:end]] = "truncated"
 	}
 	for text, want := range damaged {
 		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), key[1:20]) {

@@ -153,7 +153,7 @@ func parsePacket(v javaser.Value) (*Packet, error) {
 		kind = slices.Index(kindNames[:], k.Const.S)
 	}
 	if kind < 0 || kind > int(Withdrawal) {
-		return nil, fmt.Errorf("%w: a discovery message of no kind", ErrProtocol)
+		return nil, fmt.Errorf("%w: a discovery message without a type", ErrProtocol)
 	}
 	p.Kind = Kind(kind)
 	if p.Port < 0 || p.Port > 65535 {
@@ -166,7 +166,7 @@ func parsePacket(v javaser.Value) (*Packet, error) {
 	}
 	list, ok := javaser.Elements(f.value("cacheNames"))
 	if !ok && f.value("cacheNames") != nil || len(list) > maxPacketRegions {
-		return nil, fmt.Errorf("%w: a discovery message whose regions are no list, or more than %d", ErrProtocol, maxPacketRegions)
+		return nil, fmt.Errorf("%w: a discovery message whose regions are not a list, or number more than %d", ErrProtocol, maxPacketRegions)
 	}
 	for _, n := range list {
 		if s, ok := n.(*javaser.String); ok && s.S != "" && len(s.S) <= maxRegionName {

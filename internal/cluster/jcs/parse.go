@@ -32,7 +32,7 @@ const (
 )
 
 // ErrText is wrapped by the errors of Parse.
-var ErrText = errors.New("not the text of such a value")
+var ErrText = errors.New("not a valid value of this type")
 
 // Parse converts text to a Java value. The kind argument selects the Java type, and must be listed
 // in Types. The function Text does the reverse. A date may also be given in milliseconds since
@@ -56,7 +56,7 @@ func Parse(kind, text string) (cache.Value, error) {
 	case "instant":
 		t, err := parseTime(text)
 		if err != nil {
-			return cache.Value{}, fmt.Errorf("%w: %.40q is no instant (%w)", ErrText, text, err)
+			return cache.Value{}, fmt.Errorf("%w: %.40q is not an instant (%w)", ErrText, text, err)
 		}
 		return ValueOf(javaser.Instant(t))
 	}
@@ -140,9 +140,9 @@ func parseJSON(kind, text string) (any, error) {
 	case kind == "set" && isList:
 		return javaser.Set(list), checkDistinct(list)
 	case kind == "map":
-		return nil, errors.New("it wants a JSON object")
+		return nil, errors.New("a JSON object is expected")
 	}
-	return nil, errors.New("it wants a JSON array")
+	return nil, errors.New("a JSON array is expected")
 }
 
 // checkDistinct returns an error if two members of list have the same JSON text.
@@ -152,7 +152,7 @@ func checkDistinct(list []any) error {
 		w := jsonWriter{limit: MaxJSON}
 		w.value(p)
 		if seen[string(w.b)] {
-			return fmt.Errorf("%.40s is in it twice", w.b)
+			return fmt.Errorf("%.40s occurs twice", w.b)
 		}
 		seen[string(w.b)] = true
 	}
@@ -235,7 +235,7 @@ func (r *jsonReader) mapping(depth int) (any, error) {
 		}
 		key, _ := k.(string) // the decoder only allows strings as object keys
 		if seen[key] {
-			return nil, fmt.Errorf("key %.40q is in it twice", key)
+			return nil, fmt.Errorf("key %.40q occurs twice", key)
 		}
 		seen[key] = true
 		p, err := r.value(depth + 1)

@@ -75,7 +75,7 @@ func translatePattern(p string) (string, error) {
 			atom, n = len(out), escapeLength(p[i:])
 		case c == '[':
 			if n = charClassLength(p[i:]); n == 0 {
-				return "", fmt.Errorf("%w: a class has no end, or another within it", ErrPattern)
+				return "", fmt.Errorf("%w: a character class is unterminated or nested", ErrPattern)
 			}
 			atom = len(out)
 		case c == '(':
@@ -96,7 +96,7 @@ func translatePattern(p string) (string, error) {
 		case c == '{':
 			n, quantifier = strings.IndexByte(p[i:], '}')+1, true
 			if n == 0 {
-				return "", fmt.Errorf("%w: a repetition has no end", ErrPattern)
+				return "", fmt.Errorf("%w: a repetition is unterminated", ErrPattern)
 			}
 		default:
 			atom = len(out)

@@ -14,7 +14,7 @@ import (
 
 // ErrProtocol is wrapped by every error about input that is a valid Java object stream but not
 // a JCS message.
-var ErrProtocol = errors.New("not a message of JCS")
+var ErrProtocol = errors.New("not a JCS message")
 
 // ParseMessage reads a message from a decoded object. It accepts the field names of all
 // generations, skips unknown fields, and gives missing ones their default, as Java does.

@@ -54,7 +54,7 @@ func NewSerializer(class, preSharedKey, transformation string) (Serializer, erro
 		return Serializer{Compress: true}, nil
 	case serializerPackage + "EncryptingSerializer":
 		if preSharedKey == "" {
-			return Serializer{}, errors.New("an EncryptingSerializer without PreSharedKey: JCS can't make it either; add the key that the Java nodes have")
+			return Serializer{}, errors.New("an EncryptingSerializer without PreSharedKey: JCS can't create it either; add the key that the Java nodes have")
 		}
 		if transformation != "" && transformation != transECB && transformation != transGCM {
 			return Serializer{}, fmt.Errorf("AesCipherTransformation %q is not supported; use %s or %s", transformation, transECB, transGCM)
@@ -135,7 +135,7 @@ func (s *Serializer) cipher(salt []byte) (cipher.Block, error) {
 // openError wraps a decompression or decryption error with its likely cause: the peer uses a
 // different serializer or key.
 func (s *Serializer) openError(err error) error {
-	return fmt.Errorf("%w: it can't be opened with the %s (%w); the peer's serializer, or its key, is another", ErrProtocol, s, err)
+	return fmt.Errorf("%w: it can't be opened with the %s (%w); the peer uses a different serializer or key", ErrProtocol, s, err)
 }
 
 // String returns the name of the serializer in JCS.
@@ -178,7 +178,7 @@ func (s *Serializer) open(b []byte, most int64) ([]byte, error) {
 
 func (s *Serializer) decrypt(b []byte) ([]byte, error) {
 	if len(b) < ivSize+saltSize {
-		return nil, s.openError(fmt.Errorf("%d bytes are fewer than its vector and salt", len(b)))
+		return nil, s.openError(fmt.Errorf("%d bytes are too few for the initialization vector and the salt", len(b)))
 	}
 	// The sender chooses the salt, so derive the key for each message.
 	iv, salt, text := b[:ivSize], b[ivSize:ivSize+saltSize], b[ivSize+saltSize:]
@@ -198,7 +198,7 @@ func (s *Serializer) decrypt(b []byte) ([]byte, error) {
 	}
 	// ECB mode: decrypt each block, and strip the PKCS #5 padding.
 	if len(text) == 0 || len(text)%aes.BlockSize != 0 {
-		return nil, s.openError(fmt.Errorf("%d bytes are no whole blocks", len(text)))
+		return nil, s.openError(fmt.Errorf("%d bytes are not a whole number of blocks", len(text)))
 	}
 	out := make([]byte, len(text))
 	for i := 0; i < len(text); i += aes.BlockSize {

@@ -32,10 +32,10 @@ func ValueOf(v javaser.Value) (cache.Value, error) {
 }
 
 // ErrForm is returned for a value without a counterpart in Java.
-var ErrForm = errors.New("a hash of Redis's fields has no counterpart in Java")
+var ErrForm = errors.New("a Redis hash has no equivalent in Java")
 
 // ErrKey is returned for a key that is not a valid Java String.
-var ErrKey = errors.New("a key that is not UTF-8 is no String of Java's")
+var ErrKey = errors.New("a key that is not UTF-8 cannot be a Java String")
 
 // Java converts a cache value to a Java value that can be sent to a peer. Plain bytes become a
 // String if they are valid UTF-8, and otherwise a byte[].

@@ -74,7 +74,7 @@ func (n *Process) makePrivate(dir string) error {
 	}
 	err = os.Chmod(dir, 0o700) // #nosec G302 -- it is a directory
 	if err != nil {
-		return fmt.Errorf("other users have access to the data, and that cannot be changed: %w", err)
+		return fmt.Errorf("other users have access to the data, and its permissions cannot be changed: %w", err)
 	}
 	n.Log.Warn("other users had access to the data; its directory is now private", "dir", dir, "mode", info.Mode().Perm().String())
 	return nil

@@ -24,7 +24,7 @@ const maxHalfOpen = 256
 const maxHalfOpenPerAddr = 64
 
 // errTooManyHalfOpen is the error for a connection that was closed to make space for a newer one.
-var errTooManyHalfOpen = errors.New("too many connections are opened without a hello; the oldest make room")
+var errTooManyHalfOpen = errors.New("too many connections are open without a hello; the oldest are closed")
 
 // Limits on TLS handshakes. One costs the listener about half a millisecond of CPU, whether or
 // not the client is a member.
@@ -48,7 +48,7 @@ const (
 // These errors refuse a handshake that exceeds the per-address limit or the shared limit.
 var (
 	errHandshakeRate  = errors.New("it opens connections faster than it authenticates: 64 handshakes at once and 16 a second are accepted from one address; a peer needs the cluster's secret")
-	errHandshakeFlood = errors.New("too many addresses that have never authenticated open connections at once, so it has to wait; a peer is dialled from here all the same")
+	errHandshakeFlood = errors.New("too many addresses that have never authenticated are connecting at once, so it has to wait; this host still dials its peers")
 )
 
 // A handshakeLimiter limits the rate of TLS handshakes per address. The zero value is ready to use.

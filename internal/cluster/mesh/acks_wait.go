@@ -217,14 +217,14 @@ func unpausedHosts(peers []*Member) hostSet {
 
 func (w *ackWaiter) failure(t ackTally, cause error) error {
 	if w.isolated {
-		return fmt.Errorf("%w: stored here and on its way, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, textfmt.Host(w.s.c.name()), cause)
+		return fmt.Errorf("%w: stored locally and being replicated, but no peer acknowledges the changes of %s: %w", cache.ErrNotReplicated, textfmt.Host(w.s.c.name()), cause)
 	}
 	var names []string
 	for _, p := range t.late {
 		names = append(names, textfmt.Host(p.Name()))
 	}
 	slices.Sort(names)
-	return fmt.Errorf("%w: stored here and on its way, but only %d of %d peers have acknowledged it, and not %s: %w",
+	return fmt.Errorf("%w: stored locally and being replicated, but only %d of %d peers have acknowledged it, and not %s: %w",
 		cache.ErrNotReplicated, t.have, t.need, strings.Join(names[:min(len(names), handful)], ", "), cause)
 }
 

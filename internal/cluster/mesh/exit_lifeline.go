@@ -57,7 +57,7 @@ func (l *Link) startLifeline() {
 		for pause := minBackoff; ctx.Err() == nil && !l.ended(); pause = min(2*pause, maxBackoff) {
 			err := l.dialLifeline(ctx)
 			if errors.Is(err, errProxied) {
-				l.m.c.Logger.Info("a crash of this peer will be noticed only by a timeout", "peer", l.Name(), "error", err)
+				l.m.c.Logger.Info("a crash of this peer will be detected only by a timeout", "peer", l.Name(), "error", err)
 				return
 			}
 			sleep.For(ctx, pause)

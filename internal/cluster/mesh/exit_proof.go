@@ -26,7 +26,7 @@ func (p *Member) processEnded(proof string) {
 	p.exited = true
 	p.mu.Unlock()
 	if report && isLayer(p.m.layer) {
-		p.m.c.Logger.Debug("the process of a peer has ended", "peer", p.Name(), "proof", proof)
+		p.m.c.Logger.Debug("the process of a peer has exited", "peer", p.Name(), "proof", proof)
 		p.m.On.ProcessEnded.emit(p.Node())
 	}
 }
@@ -45,7 +45,7 @@ func (m *Mesh) endPredecessors(l *Link) {
 		succeeded := p.lastHello.ListenerID == h.ListenerID && p.dialAddr == at && p.lastHello.Node != h.Node
 		p.mu.Unlock()
 		if succeeded {
-			p.processEnded("another process has its listener")
+			p.processEnded("another process listens on its port")
 		}
 	}
 }

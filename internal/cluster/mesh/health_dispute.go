@@ -67,6 +67,6 @@ func (p *Member) excludeInReturnLocked(now time.Time, healthyPeers int, logged u
 	}
 	tied := p.active != nil && h.in.Excluded != "" && healthyPeers > 0 && healthyPeers == h.in.Others
 	if tied && h.exclusion.cause == "" && now.Sub(w.sentAt) > SettleTime {
-		p.excludeLocked("changes take long in both directions", 0)
+		p.excludeLocked("changes are slow in both directions", 0)
 	}
 }

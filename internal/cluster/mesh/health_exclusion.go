@@ -80,7 +80,7 @@ func (p *Member) exclude(cause string, timeout time.Duration) {
 	// If this node is blocking its own clients, it is the unhealthy one, so do not log a warning
 	// that blames the peer.
 	if fresh && !p.m.supervisor.isBlockingClients() {
-		p.m.c.Logger.Warn("a peer does not keep up: writes go on without it, and it holds its clients back", "peer", p.Name(), "because", cause)
+		p.m.c.Logger.Warn("a peer is too slow: writes continue without it, and it blocks its clients", "peer", p.Name(), "because", cause)
 	}
 	p.m.ackNotifier.Wake()
 	p.m.supervisor.wake()
@@ -271,7 +271,7 @@ func (p *Member) blockReasonLocked(now time.Time) string {
 	case h.in.Overruled && h.exclusion.cause != "":
 		return fmt.Sprintf("this host's changes do not reach %s in time", textfmt.Host(p.lastHello.name()))
 	case h.in.Excluded != "" && h.verdict == obey:
-		return fmt.Sprintf("this host does not keep up, so %s writes without it: %s", textfmt.Host(p.lastHello.name()), h.in.Excluded)
+		return fmt.Sprintf("this host is too slow, so %s writes without it: %s", textfmt.Host(p.lastHello.name()), h.in.Excluded)
 	}
 	return ""
 }
@@ -301,9 +301,9 @@ func (p *Member) trouble(l *Link) string {
 	case p.isRefusedLocked():
 		return p.refusalLocked()
 	case p.exclusionReasonLocked() != "":
-		return fmt.Sprintf("%s does not keep up, and holds its clients back: %s", textfmt.Host(p.lastHello.name()), h.exclusion.cause)
+		return fmt.Sprintf("%s is too slow, and blocks its clients: %s", textfmt.Host(p.lastHello.name()), h.exclusion.cause)
 	case p.blockReasonLocked(time.Now()) != "":
-		return fmt.Sprintf("%s does not keep up with %s, and holds its clients back", textfmt.Host(p.m.Name()), textfmt.Host(p.lastHello.name()))
+		return fmt.Sprintf("%s is too slow for %s, and blocks its clients", textfmt.Host(p.m.Name()), textfmt.Host(p.lastHello.name()))
 	case p.flapsLocked(l):
 		return fmt.Sprintf("the link has broken %d times in a row; lateral doctor --cluster tests whether large packets pass", h.failed)
 	}

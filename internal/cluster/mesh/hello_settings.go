@@ -239,7 +239,7 @@ func modeEffect(a, b coherence.Mode, here, there *endpointSettings) string {
 func limitEffect(mode coherence.Mode, tiered bool) string {
 	switch {
 	case mode.Consensus():
-		return "the leader's limit counts, so an election can make the region full"
+		return "the leader's limit applies, so the region can become full after an election"
 	case mode.Replicated() && !tiered:
 		return "the host with the smaller limit evicts keys that others still serve"
 	}

@@ -43,7 +43,7 @@ func (m *Mesh) handleLinkUp(l *Link) {
 func (m *Mesh) handleLinkDown(l *Link) {
 	m.On.LinkDown.emit(l)
 	if bye := (errGoodbye{}); errors.As(l.endReason(), &bye) && bye.Exits {
-		l.peer.processEnded("it has said goodbye")
+		l.peer.processEnded("it has shut down cleanly")
 	}
 	m.awaitSwap(l)
 	current := m.releaseLink(l)

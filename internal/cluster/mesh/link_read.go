@@ -184,7 +184,7 @@ const maxKeptBuffer = 1 << 20
 func (l *Link) readError(err error) error {
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET): // a process that dies with unread bytes sends a reset
-		return errors.New("the peer closed the connection without a clean shutdown: its process has ended, or a firewall cut it")
+		return errors.New("the peer closed the connection without a clean shutdown: its process has exited, or a firewall closed the connection")
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return fmt.Errorf("nothing was received for %v: the process is stopped or the network drops packets", l.m.c.LinkTimeout)
 	}

@@ -84,7 +84,7 @@ func (m *Mesh) Rejoin(validUntil uint64) {
 // rejoin makes this node rejoin with a new ID because a peer has declared it dead. peerName is for
 // the log.
 func (m *Mesh) rejoin(peerName string) {
-	m.rejoinAs(peerName, "taken for dead by a peer; rejoining with a new id")
+	m.rejoinAs(peerName, "declared dead by a peer; rejoining with a new id")
 }
 
 // rejoinAs starts a rejoin in the background, unless one is already in progress, the mesh is

@@ -24,7 +24,7 @@ import (
 func (l *Link) SetRole(r role.Role) {
 	was := role.Role(l.peer.role.Swap(int32(r)))
 	if r == role.Removed && was != r {
-		l.m.c.Logger.Info("a linked host has been removed from the cluster; it is told so, and is refused the databases", "peer", l.Name())
+		l.m.c.Logger.Info("a connected host has been removed from the cluster; it is notified, and gets no access to the databases", "peer", l.Name())
 	}
 }
 

@@ -211,7 +211,7 @@ func (s *Supervisor) reconcile(peers []*Member) (next time.Duration) {
 func (s *Supervisor) setBlockReason(why string) {
 	switch {
 	case why != "" && s.blockReason == "":
-		s.c.Logger.Warn("holding clients back until this host has caught up", "because", why)
+		s.c.Logger.Warn("blocking clients until this host has caught up", "because", why)
 	case why == "" && s.blockReason != "":
 		s.c.Logger.Info("serving clients again")
 	}
@@ -243,10 +243,10 @@ func (s *Supervisor) reconcilePeers(peers []*Member, now time.Time) (holding str
 		unreached := p.unresponsiveLinkLocked(now)
 		p.mu.Unlock()
 		if unreached != nil {
-			unreached.Abandon(fmt.Errorf("it does not keep up, and has not answered for %v", s.c.LinkTimeout))
+			unreached.Abandon(fmt.Errorf("it is too slow, and has not responded for %v", s.c.LinkTimeout))
 		}
 		if admitted {
-			s.c.Logger.Info("a peer keeps up again", "peer", p.Name())
+			s.c.Logger.Info("a peer is no longer slow", "peer", p.Name())
 		}
 	}
 	// Then build the reports, which need that count.

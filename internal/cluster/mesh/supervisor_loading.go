@@ -99,7 +99,7 @@ func (s *Supervisor) Unready(r Region) string {
 	// caught up. Report only a longer wait, so that a load balancer does not remove the node
 	// needlessly.
 	if why == "" && !s.resuming.IsZero() && now.Sub(s.resuming) > maxPause {
-		return "this process stood still, and is catching up"
+		return "this process was paused, and is catching up"
 	}
 	return why
 }

@@ -172,7 +172,7 @@ func (l *Link) AwaitRound(ctx context.Context, region string) error {
 	case !inTime:
 		return ctx.Err()
 	case !compared:
-		return ProtocolErrorf("the link with %s ended in a sync", textfmt.Host(p.Name()))
+		return ProtocolErrorf("the link with %s closed during a sync", textfmt.Host(p.Name()))
 	}
 	return nil
 }

@@ -149,7 +149,7 @@ func Export(conn net.Conn) (*os.File, error) {
 		s = Take(conn)
 	}
 	if s == nil {
-		return nil, errors.New("the connection is no open socket")
+		return nil, errors.New("the connection is not an open socket")
 	}
 	s.Unregister()
 	s.mu.Lock()

@@ -46,7 +46,7 @@ func (m message) encode() []byte {
 	return text
 }
 
-var errMalformed = errors.New("it is no state of a rotation")
+var errMalformed = errors.New("it is not a valid rotation state")
 
 // decode parses and validates a message. Its errors never quote the input, which contains secrets.
 func decode(text []byte) (m message, s state, err error) {

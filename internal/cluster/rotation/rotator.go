@@ -207,7 +207,7 @@ func (r *Rotator) adopt(s state) error {
 func (r *Rotator) noteFailure(err error) {
 	own := r.own.Load()
 	if err != nil && err.Error() != own.problem {
-		r.mesh.Config().Logger.Error("the rotation of the secret waits; it is tried again", "error", err)
+		r.mesh.Config().Logger.Error("the rotation of the secret is delayed; retrying", "error", err)
 		r.own.Store(&localState{own.Record, err.Error()})
 	}
 }
@@ -274,7 +274,7 @@ func (r *Rotator) begin() error {
 	}
 	for _, l := range r.links() {
 		if !l.Rotates() {
-			return errors.New(textfmt.Host(nameOf(l)) + " cannot take a new secret: " + cannotRotate)
+			return errors.New(textfmt.Host(nameOf(l)) + " cannot accept a new secret: " + cannotRotate)
 		}
 	}
 	return r.adopt(state{generation: own.generation + 1, phase: offered, newSecret: secret.New(), old: r.config.Ring.Secrets()})

@@ -19,7 +19,7 @@ import (
 // example by deleting keys.
 
 var (
-	errBehind = errors.New("the remote tier lacks too many writes (MaxQueuedBytes, ZombieQueueMaxSize)")
+	errBehind = errors.New("too many writes are queued for the remote tier (MaxQueuedBytes, ZombieQueueMaxSize)")
 	errFull   = fmt.Errorf("%w: the remote tier has no memory left", cache.ErrFull)
 )
 

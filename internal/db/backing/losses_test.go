@@ -36,7 +36,7 @@ func (r rig) expectProblems(host int, want ...string) {
 
 func TestLossIsReportedUntilAcknowledged(t *testing.T) {
 	losses := map[string]func(r rig){
-		"has gone back":    func(r rig) { r.valkey.Restart(1, 3*time.Second) },
+		"has reverted":     func(r rig) { r.valkey.Restart(1, 3*time.Second) },
 		"was found empty":  func(r rig) { r.valkey.Restart(1, time.Hour) },
 		"has evicted keys": func(r rig) { r.valkey.Evict(1, inValkey) },
 	}
@@ -99,7 +99,7 @@ func TestTierOnTriesWhatItNeeds(t *testing.T) {
 		_, plain := r.StartTier(tierHost+1, 1)
 		_, foreign := r.StartTier(tierHost+2, 2)
 		request.Server.Servers = []string{plain, r.server}
-		r.expectRefusal(request, "no Cluster")
+		r.expectRefusal(request, "do not form a Cluster")
 		request.Server.Servers = []string{r.server, foreign}
 		r.expectRefusal(request, "is not in the Cluster")
 		r.turnOn()

@@ -48,7 +48,7 @@ func (w *writer) confirmReplication(ctx context.Context, l *lane, addr string, i
 		safe, timedOut = l.replicas.observe(replication, l.confirmed.Time, time.Now(), masterConfirmed)
 	}
 	if timedOut {
-		w.Log.Warn("a replica of the tier is down or stuck, so writes no longer wait for it", "master", addr)
+		w.Log.Warn("a Valkey replica of the tier is down or stuck, so writes no longer wait for it", "master", addr)
 	}
 	if safe > l.replicated || l.replicas.replicaSet != before {
 		l.replicated = max(l.replicated, safe)

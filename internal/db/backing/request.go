@@ -81,7 +81,7 @@ type Progress struct {
 	Waiting string `json:"waiting,omitempty"` // why the stage cannot currently proceed
 }
 
-var errUnsuited = errors.New("this host has no copy of the data")
+var errUnsuited = errors.New("this host does not hold the data")
 
 // Ask sends a request to the primary, and returns its report.
 func Ask(ctx context.Context, o *replication.Replicator, r Request) (report Report, err error) {

@@ -96,7 +96,7 @@ const maxPrefix = 64
 // Check validates the addresses, the key prefix and the timeouts.
 func (s Server) Check() error {
 	if len(s.Servers) == 0 {
-		return errors.New("no server is named")
+		return errors.New("no server is specified")
 	}
 	for _, addr := range s.Servers {
 		host, port, err := net.SplitHostPort(addr)
@@ -110,7 +110,7 @@ func (s Server) Check() error {
 		return fmt.Errorf("a prefix has 1 to %d letters, digits, dots, dashes or underscores", maxPrefix)
 	}
 	if min(s.GetTimeout, s.HeartbeatInterval, s.LinkTimeout) < 0 {
-		return errors.New("a time is negative")
+		return errors.New("a duration is negative")
 	}
 	return nil
 }

@@ -107,7 +107,7 @@ func (i *Snapshot) CatchUpWithWriters() error {
 	return i.catchUp()
 }
 
-var errMissed = errors.New("this host has lost its copy or its tier meanwhile; try again")
+var errMissed = errors.New("this host has lost its data or its tier in the meantime; try again")
 
 func (i *Snapshot) catchUp() error {
 	c, whole := i.recorder.take()

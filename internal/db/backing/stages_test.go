@@ -31,13 +31,13 @@ func TestOnAndOffWhileClientsWork(t *testing.T) {
 		r.turnOn()
 		steps := stop()
 		writePages(r.Client(2), pages)
-		r.expectRefusal(offRequest, "has room for")
+		r.expectRefusal(offRequest, "can hold")
 
 		r.Boot(3) // it has no file that names the tier
 		r.Stop(1)
 		r.Stop(2)
 		expectPages(r.Client(3), pages)
-		r.expectRefusal(offRequest, "no current copy")
+		r.expectRefusal(offRequest, "not an in-sync replica")
 		r.Boot(1, 2)
 		r.AwaitPrimary()
 		total := fmt.Sprint("#", pages+typedKeys+51)
@@ -170,7 +170,7 @@ func TestKeysOfOtherClustersNeedAChoice(t *testing.T) {
 			r.turn(offRequest, backing.Off)
 			conn.Run("DEL gone")
 		}
-		r.expectRefusal(onRequest("198.51.100.9:1"), "does not reach")
+		r.expectRefusal(onRequest("198.51.100.9:1"), "cannot reach")
 	})
 }
 
@@ -195,7 +195,7 @@ func TestHostWithAnotherTierTakesNoCopy(t *testing.T) {
 		r.File = cluster.Same(invitation.Regions + tierLine)
 		r.Start(3)
 		time.Sleep(10 * time.Second)
-		if err := r.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "another tier") {
+		if err := r.Nodes[3].Ready(); err == nil || !strings.Contains(err.Error(), "a different tier") {
 			t.Errorf("its readiness: %v", err)
 		}
 		r.Client(3).Expect("v", "GET", "k")

@@ -20,7 +20,7 @@ import (
 
 func isLarge(e *cache.Element) bool { return e.Value.Size() > masters.LargeBytes }
 
-var errUploadLost = errors.New("the master has changed while a large value was sent")
+var errUploadLost = errors.New("the master changed while a large value was being sent")
 
 // runUploader sends a lane's large values, until ctx ends.
 func (w *writer) runUploader(ctx context.Context, l *lane) {

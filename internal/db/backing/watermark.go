@@ -115,7 +115,7 @@ func headOf(fields map[string]string) (head uint64, useless []string) {
 	return head, useless
 }
 
-var errOtherWatermark = errors.New("another primary or a loss has changed the master meanwhile")
+var errOtherWatermark = errors.New("another primary or a data loss has changed the master in the meantime")
 
 // checkWatermark detects whether a master has lost writes, by comparing its watermark (the
 // timestamp of the last batch that it has) with the expected value. If so, it resends the writes
@@ -167,7 +167,7 @@ func describeLoss(addr string, head uint64) string {
 		return addr + " was found empty"
 	}
 	at := time.UnixMilli(cache.Stamp{Time: head}.UnixMilli())
-	return addr + " has gone back to its data of " + at.UTC().Format(time.DateTime) + " UTC"
+	return addr + " has reverted to its data of " + at.UTC().Format(time.DateTime) + " UTC"
 }
 
 // rewindLocked starts a new scan of memory and a new comparison with Valkey, which together resend

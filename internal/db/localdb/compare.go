@@ -72,7 +72,7 @@ func (c *Set) CompareContent(ctx context.Context, v *cache.RegionVerdict) {
 		v.Verdict, v.Why = cache.Unknown, append(v.Why, "the content could not be compared: "+err.Error())
 	case len(result.Differing) > 0:
 		v.Verdict = cache.Different
-		v.Why = append(v.Why, fmt.Sprintf("the content on %s differs from that on %s, and is being replaced; verify again when all hosts are current",
+		v.Why = append(v.Why, fmt.Sprintf("the content on %s differs from that on %s, and is being replaced; verify again when all hosts are in sync",
 			strings.Join(result.Differing, ", "), strings.Join(result.Equal, ", ")))
 	case max(len(result.Equal), 1) < c.dataHosts():
 		v.Why = append(v.Why, fmt.Sprintf("the content was compared on %d of %d hosts, and only versions on the others", len(result.Equal), c.dataHosts()))

@@ -19,7 +19,7 @@ func (c *Set) Admit(size int) error {
 	if fits {
 		return nil
 	}
-	return fmt.Errorf("%w: a write needs %d MiB, which this host does not have free", cache.ErrMemory, size>>20)
+	return fmt.Errorf("%w: a write needs %d MiB, which is more than this host has free", cache.ErrMemory, size>>20)
 }
 
 // EffectCost returns the bytes that applying a patch or a copy would allocate, which may far exceed

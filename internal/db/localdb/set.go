@@ -135,7 +135,7 @@ func (c *Set) SaveBacklog() {
 		return
 	}
 	if err := vfs.WriteFile(c.Process.FS, c.backlogPath(), c.Replicator.WriteBacklog); err != nil {
-		c.Process.Log.Warn("the end of the log is not kept, so an absent host will be refilled", "error", err)
+		c.Process.Log.Warn("the end of the log cannot be saved, so a host that is down will need a full sync", "error", err)
 	}
 }
 
@@ -162,9 +162,9 @@ func (c *Set) LeaveReplication() error {
 	switch {
 	case c.Files != nil || c.Net.Config.Light || keys == 0 || c.Process.Life.Err() != nil:
 	case lacking != "":
-		return fmt.Errorf("%w: %s has not got its copy of the databases, with %d keys", cache.ErrNotReplicated, textfmt.Host(lacking), keys)
+		return fmt.Errorf("%w: %s has not finished syncing the databases, with %d keys", cache.ErrNotReplicated, textfmt.Host(lacking), keys)
 	case c.Replicator.IsActivePrimary():
-		c.Process.Log.Warn("this is the last host with the databases: their keys in memory end with it; Persist=true or --persist would keep them", "elements", keys)
+		c.Process.Log.Warn("this is the last host with the databases: the keys in memory will be lost; Persist=true or --persist would keep them", "elements", keys)
 	}
 	return nil
 }

@@ -117,7 +117,7 @@ func (c *Set) SetAside(f replication.SplitBrain) error {
 	id := fmt.Sprintf("%016x", xxh3.HashString(fmt.Sprint(p.Loser, loss.Since, loss.Newest)))
 	p.Files, err = c.saveLoss(loss, id, regions)
 	if err != nil {
-		return fmt.Errorf("what this host has written apart from %s cannot be saved: %w", f.With, err)
+		return fmt.Errorf("the writes that this host accepted while partitioned from %s cannot be saved: %w", f.With, err)
 	}
 	record := splitbrain.Record{ID: id, Partition: p}
 	c.SplitBrains.pending.Store(&discardedHistory{loss, record, f.Revoke && !c.SplitBrains.Incomplete.Load()})
@@ -134,7 +134,7 @@ func (c *Set) saveLoss(loss *splitbrain.Loss, id string, regions []splitbrain.Re
 
 func (c *Set) recordSplitBrain(r splitbrain.Record) {
 	if err := c.SplitBrains.Records.Add(r); err != nil {
-		c.Process.Log.Warn("cannot keep the record of a partition on disk", "error", err)
+		c.Process.Log.Warn("cannot save the record of a partition on disk", "error", err)
 	}
 }
 
@@ -157,7 +157,7 @@ func (c *Set) settleSplitBrain(ctx context.Context) {
 		return // Leave the split brain pending for the next full sync.
 	}
 	if err != nil {
-		c.Process.Log.Error("keys that this host has deleted during the partition may be back", "error", err)
+		c.Process.Log.Error("keys that this host deleted during the partition may have reappeared", "error", err)
 	}
 	c.SplitBrains.pending.CompareAndSwap(lost, nil)
 }

@@ -96,10 +96,10 @@ var (
 	// no handler for the service.
 	ErrUnsuited = errors.New("the primary cannot run this request; give its database the same mode on all hosts")
 
-	errOutcomeLost = fmt.Errorf("%w: the link with the primary ended before it had answered", cache.ErrInDoubt)
+	errOutcomeLost = fmt.Errorf("%w: the link with the primary closed before the reply arrived", cache.ErrInDoubt)
 	// errLogSkipped accompanies the reply to a barrier if this host did not wait until it had
 	// applied the log up to the barrier; see abandonBarriers.
-	errLogSkipped = errors.New("the copy is being refilled")
+	errLogSkipped = errors.New("the replica is doing a full sync")
 )
 
 // Submit queues a request for the primary, which will run it at most once. The request is sent by

@@ -78,7 +78,7 @@ func (e *Executor) Leave() {
 // Host.TakeoverAfter, so that commands survive a takeover.
 const maxNoPrimaryWait = 40 * time.Second
 
-var errNoPrimary = fmt.Errorf("%w: no host has become the primary within %v", cache.ErrLoading, maxNoPrimaryWait)
+var errNoPrimary = fmt.Errorf("%w: no host became the primary within %v", cache.ErrLoading, maxNoPrimaryWait)
 
 func (l *Lead) beginTerm() {
 	t := &Term{lead: l, epochNumber: l.core.state.EpochNumber, epoch: l.core.View().Epoch(), dataDiscards: l.core.dataDiscards.Load()}
@@ -216,7 +216,7 @@ func (t *Term) await(ctx context.Context, noTimeout bool) error {
 	case err := <-result:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: stored here and on its way: %w", cache.ErrNotReplicated, context.Cause(ctx))
+		return fmt.Errorf("%w: stored locally and being replicated: %w", cache.ErrNotReplicated, context.Cause(ctx))
 	}
 }
 

@@ -236,7 +236,7 @@ func (c *Comparisons) compareSums(region string, own Sum, asked []comparedReplic
 		result.Equal = []string{c.core.host.Name}
 	} else {
 		// Setting outvoted clears view.Input.Preferred, which leads to the handover.
-		c.core.config.Logger.Error("the content of this host differs from that of most others; it hands over, and is refilled", "region", database)
+		c.core.config.Logger.Error("the content of this host differs from that of most other hosts; it steps down, and does a full sync", "region", database)
 		result.Differing, c.outvoted = []string{c.core.host.Name}, region
 		c.core.wake()
 	}
@@ -247,7 +247,7 @@ func (c *Comparisons) compareSums(region string, own Sum, asked []comparedReplic
 			continue
 		}
 		result.Differing = append(result.Differing, name)
-		c.core.config.Logger.Error("the content of a host differs, as by a fault of its memory", "host", name, "region", database, "keys", sum.Keys, "expected_keys", right.Keys)
+		c.core.config.Logger.Error("the content of a host differs, possibly because of faulty memory", "host", name, "region", database, "keys", sum.Keys, "expected_keys", right.Keys)
 		c.lead.requireFullSync(f, fmt.Errorf("its content of database %s differs", database))
 	}
 	slices.Sort(result.Equal)

@@ -221,9 +221,9 @@ func (c *core) Replicas() (n int) {
 
 // ErrNoReplicas rejects a write because there are too few in-sync replicas. The write has had no
 // effect.
-var ErrNoReplicas = fmt.Errorf("%w: fewer hosts are current than min-replicas-to-write demands", cache.ErrNoMajority)
+var ErrNoReplicas = fmt.Errorf("%w: fewer replicas are in sync than min-replicas-to-write requires", cache.ErrNoMajority)
 
-var errReplicasLost = fmt.Errorf("%w: fewer hosts have it than min-replicas-to-write demands", cache.ErrInDoubt)
+var errReplicasLost = fmt.Errorf("%w: fewer replicas have the write than min-replicas-to-write requires", cache.ErrInDoubt)
 
 // SetMinReplicas sets how many in-sync replicas are required for the writes that originate or run
 // on this host.

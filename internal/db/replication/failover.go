@@ -39,10 +39,10 @@ func (fo *Failovers) Failover(ctx context.Context, to view.HostID) (view.HostID,
 	defer fo.core.update(func() { fo.request = view.Failover{} })
 	moved := func() bool { return fo.core.View().Epoch() != request.From && fo.memberList.primaryName() != "" }
 	if err := fo.core.awaitView(ctx, fo.core.config.LinkTimeout, moved); err != nil {
-		return 0, fmt.Errorf("the handover has not ended in time; lateral status shows the primary: %w", err)
+		return 0, fmt.Errorf("the failover did not finish in time; lateral status shows the primary: %w", err)
 	}
 	if v := fo.core.View(); v.Primary != request.To {
-		return 0, fmt.Errorf("the hosts have chosen %s instead", textfmt.Host(v.Host(v.Primary).Name))
+		return 0, fmt.Errorf("the hosts have elected %s instead", textfmt.Host(v.Host(v.Primary).Name))
 	}
 	return request.To, nil
 }
@@ -55,13 +55,13 @@ func (fo *Failovers) begin(to view.HostID) (request view.Failover, err error) {
 	v := fo.core.View()
 	switch {
 	case fo.request != request:
-		return request, errors.New("a failover is under way")
+		return request, errors.New("a failover is in progress")
 	case fo.memberList.primaryName() == "":
 		return request, ErrNoPrimary
 	case to == v.Primary:
 		return request, nil
 	case v.Host(fo.core.self).Process != fo.core.config.Node:
-		return request, errors.New("this host is still joining; use another")
+		return request, errors.New("this host is still joining; use another host")
 	case to == 0:
 		to, err = fo.fastestSuccessor()
 	default:

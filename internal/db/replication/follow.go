@@ -330,7 +330,7 @@ const (
 // refuse announces why this host cannot hold the data, and delays the next subscription.
 func (f *Following) refuse(why error, pause time.Duration) {
 	if f.core.state.Refused == "" {
-		f.core.config.Logger.Error("this host cannot take a copy of the data", "because", why)
+		f.core.config.Logger.Error("this host cannot hold the data", "because", why)
 	}
 	f.core.state.Refused, f.retryAt = why.Error(), time.Now().Add(pause)
 }

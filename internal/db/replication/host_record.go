@@ -129,7 +129,7 @@ func (r *recordWriter) await(maxWait time.Duration) {
 	defer timeout.Stop()
 	select {
 	case <-timeout.C:
-		r.problem.Store(new("the disk does not keep up"))
+		r.problem.Store(new("the disk is too slow"))
 	case err := <-r.result:
 		r.finish(err)
 	}

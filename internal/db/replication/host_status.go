@@ -91,9 +91,9 @@ func (v *Views) Hosts() (list []HostState) {
 // These errors reject an operator's request.
 var (
 	ErrLastInSyncHost = errors.New("no other host has the latest writes")
-	ErrNoPrimary      = errors.New("this host reaches no primary that has the votes")
+	ErrNoPrimary      = errors.New("this host cannot reach a primary that has a quorum")
 	ErrHasPrimary     = errors.New("this host has a primary")
-	ErrNoCopy         = errors.New("this host has no whole copy in memory; if its refill has broken off, a restart brings back the earlier one")
+	ErrNoCopy         = errors.New("this host has no complete data in memory; if a full sync was interrupted, a restart brings back the previous data")
 )
 
 // Remove permanently removes a host from the view's host list.
@@ -294,7 +294,7 @@ func (o *Replicator) primaryStatus() cache.OrderStatus {
 	}
 	st.Problem = cmp.Or(o.Views.bootstrapBlocker(), st.Problem)
 	if name := o.Scripts.busyMember(); name != "" {
-		st.Problem = "a script on " + name + " has passed busy-reply-threshold, so commands are refused; SCRIPT KILL ends it"
+		st.Problem = "a script on " + name + " has exceeded busy-reply-threshold, so commands are refused; SCRIPT KILL stops it"
 	}
 	return st
 }
@@ -315,26 +315,26 @@ func (o *Replicator) Unready() string {
 	case v == nil:
 		return cmp.Or(o.Views.bootstrapBlocker(), "this host has not reached its cluster yet")
 	case o.IsLight():
-		return "this light host reaches no primary"
+		return "this light host cannot reach a primary"
 	case v.HasRemoved(o.self):
 		return "this host has been removed from its cluster; lateral join --again brings it back"
 	case o.Loading():
-		return "reading the data on its disk"
+		return "loading the data from its disk"
 	case o.Views.out.Apart:
 		return apartText
 	case o.Views.out.AwaitsTakeover:
 		return awaitsTakeoverText
 	case o.state.Refused != "":
-		return "this host cannot take a copy: " + o.state.Refused
+		return "this host cannot hold the data: " + o.state.Refused
 	case o.MemberList.primaryActs() && o.host.Witness && own.Process == o.config.Node:
 		return ""
 	case o.MemberList.primaryActs() && !o.MemberList.primary.state.Tier.admits(o.state.Tier):
-		return "this host has another tier than " + textfmt.Host(o.MemberList.primary.received.Name) +
+		return "this host has a different tier than " + textfmt.Host(o.MemberList.primary.received.Name) +
 			"; remove the tier from its cache.ccf, or give the cluster one with lateral tier on"
 	case o.MemberList.primaryActs() && o.followed.fullSyncPending:
-		return "copying the data from " + textfmt.Host(o.MemberList.primary.received.Name)
+		return "syncing all data from " + textfmt.Host(o.MemberList.primary.received.Name)
 	case o.MemberList.primaryActs() && o.MemberList.isSlow(o.config.Node):
-		return "this host is slow, and passes its commands to " + textfmt.Host(o.MemberList.primary.received.Name)
+		return "this host is slow, and relays its commands to " + textfmt.Host(o.MemberList.primary.received.Name)
 	case o.MemberList.primaryActs():
 		return "catching up with " + textfmt.Host(o.MemberList.primary.received.Name)
 	case !own.Current && !own.Witness:
@@ -345,7 +345,7 @@ func (o *Replicator) Unready() string {
 	for _, h := range v.Hosts {
 		m := o.MemberList.find(func(m *member) bool { return m.link != nil && m.received.ID == h.ID })
 		if m != nil && m.isLoading() {
-			return "waiting for " + o.Views.nameOf(h) + ", which reads the data on its disk"
+			return "waiting for " + o.Views.nameOf(h) + ", which is loading the data from its disk"
 		}
 		if h.ID != own.ID && m == nil {
 			missing = append(missing, o.Views.nameOf(h))
@@ -354,18 +354,18 @@ func (o *Replicator) Unready() string {
 	waiting := "waiting for " + strings.Join(missing, ", ")
 	switch {
 	case len(missing) == 0:
-		return "the hosts are choosing the primary"
+		return "the hosts are electing a primary"
 	case o.Views.out.Refused:
-		return waiting + ", whose address answers but refuses this host, as with another secret"
+		return waiting + ", whose address responds but refuses this host, possibly because its secret differs"
 	case o.Views.out.LacksWrites:
-		return waiting + ", which may have the writes that the files of this host lack"
+		return waiting + ", which may have writes that are missing from this host's files"
 	}
-	return waiting + ", which may have gone on without this host"
+	return waiting + ", which may have continued without this host"
 }
 
-const awaitsTakeoverText = "only an ephemeral host has the latest writes; lateral takeover goes on with its data"
+const awaitsTakeoverText = "only an ephemeral host has the latest writes; lateral takeover continues with its data"
 
-const apartText = "this host has met a larger cluster of the same name that has other data; lateral join --again joins that one"
+const apartText = "this host has found a larger cluster with the same name but different data; lateral join --again joins that cluster"
 
 // nameOf returns a host's name for a message. It adds the address if the name equals this host's
 // own, as on a cloned machine.

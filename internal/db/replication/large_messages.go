@@ -40,7 +40,7 @@ const (
 type NoMemoryError struct{ Bytes int }
 
 func (e NoMemoryError) Error() string {
-	return fmt.Sprintf("%v: a host has no room for a message of %d MiB", cache.ErrMemory, e.Bytes>>20)
+	return fmt.Sprintf("%v: a host has no free memory for a message of %d MiB", cache.ErrMemory, e.Bytes>>20)
 }
 
 func (NoMemoryError) Unwrap() error { return cache.ErrMemory }
@@ -152,7 +152,7 @@ func (cs *Calls) handleSkippedReply(from *member, id uint64, refusal error, then
 		return
 	}
 	if errors.Is(refusal, cache.ErrInDoubt) {
-		cs.core.config.Logger.Warn("this host has no memory for the reply to a command that may have written, so its client is not answered")
+		cs.core.config.Logger.Warn("this host has no memory for the reply to a command that may have written, so the client gets no reply")
 	}
 	cs.finish(c, nil, refusal, then)
 }

@@ -334,7 +334,7 @@ func (l *Lead) endFullSync(f *replicaState, id uint64, fullSync *replica.FullSyn
 // requireFullSync stops streaming the log to a replica, and marks the replica as needing a full
 // sync.
 func (l *Lead) requireFullSync(f *replicaState, why error) {
-	l.core.config.Logger.Warn("a host cannot be sent the rest of the log, and is refilled", "host", f.member.received.Name, "because", why)
+	l.core.config.Logger.Warn("a host cannot be sent the rest of the log, and gets a full sync", "host", f.member.received.Name, "because", why)
 	f.feed, f.fullSyncFeed = nil, nil
 	f.complete, f.joined, f.needsFullSync = false, false, true
 	l.core.wake()

@@ -128,7 +128,7 @@ func (o *Replicator) stepViews() view.Output {
 		if startsEmpty {
 			// This host was made primary in the middle of a full sync, and partial data cannot be
 			// used.
-			o.config.Logger.Error("all hosts with the data have ended before this one had its copy; the databases start empty")
+			o.config.Logger.Error("all hosts with the data stopped before this host had finished its full sync; the databases start empty")
 			o.Following.clearData()
 			o.log.Reset(view.Position{}, false)
 			o.tasks.Go(func() { o.host.Copy.Filled(o.runCtx) })

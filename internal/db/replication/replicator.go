@@ -101,7 +101,7 @@ func (o *Replicator) Open(h Host) {
 	v := &o.Views
 	stored, err := decodeRecord(h.Record)
 	if err != nil && h.Record != nil {
-		o.config.Logger.Warn("the list of hosts cannot be read, so this host joins as a new one", "error", err)
+		o.config.Logger.Warn("the list of hosts cannot be read, so this host joins as a new host", "error", err)
 	}
 	o.host, o.log, o.marker.files = h, replica.NewLog(h.Records), h.Files
 	// Until Start, the log is marked as partial, because the position of the data is unknown.

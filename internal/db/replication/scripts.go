@@ -91,7 +91,7 @@ func (s *Scripts) KillScript(ctx context.Context) (killed bool, err error) {
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	case <-timeout.C:
-		return false, errors.New(textfmt.Host(k.host) + " has not ended its script yet; send SCRIPT KILL on that host")
+		return false, errors.New(textfmt.Host(k.host) + " has not stopped its script yet; send SCRIPT KILL on that host")
 	}
 }
 

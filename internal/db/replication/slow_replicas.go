@@ -65,7 +65,7 @@ func (l *Lead) reconcilePaces() {
 		m.outpaced = own.slow && len(substitutes) > 0 && (staysOut || outpaced)
 		m.tooSlow = own.slow && mayBeAlone && (m.tooSlow || own.delay > l.lastCopyDelay)
 		if m.isLeftOut() && !was {
-			l.core.config.Logger.Warn("a host is slow, and writes go on without it", "host", m.received.Name, "delay", own.delay.Round(time.Millisecond))
+			l.core.config.Logger.Warn("a host is slow, and writes continue without it", "host", m.received.Name, "delay", own.delay.Round(time.Millisecond))
 		}
 	}
 }

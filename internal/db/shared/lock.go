@@ -31,7 +31,7 @@ const (
 )
 
 var (
-	errConcurrentChange = errors.New("nothing was changed, because another host has changed the same setting meanwhile")
+	errConcurrentChange = errors.New("nothing was changed, because another host has changed the same setting in the meantime")
 	errLockLost         = errors.New("this host was slow or the primary has moved, so a simultaneous change on another host may replace it")
 )
 
@@ -155,7 +155,7 @@ func (l *Lock) Unlock(ctx context.Context) error {
 		err = errLockLost
 	}
 	if err != nil && l.used {
-		return fmt.Errorf("the change is in force on this host, but the primary has not confirmed it: %w", err)
+		return fmt.Errorf("the change is in effect on this host, but the primary has not confirmed it: %w", err)
 	}
 	return nil
 }

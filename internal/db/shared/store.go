@@ -182,13 +182,13 @@ func sizeOf(entries map[string]Entry) (bytes int) {
 // confirm writes the file, and waits until the other hosts have confirmed this host's entries.
 func (s *Store) confirm(ctx context.Context, l *Lock) error {
 	if err := s.Save(); err != nil {
-		return fmt.Errorf("the change is in force, but is not on disk yet: %w", err)
+		return fmt.Errorf("the change is in effect, but is not on disk yet: %w", err)
 	}
 	if s.config.Confirm == nil || l.proposes {
 		return nil
 	}
 	if err := s.config.Confirm(ctx); err != nil {
-		return fmt.Errorf("the change is in force on this host, but not all others have confirmed it: %w", err)
+		return fmt.Errorf("the change is in effect on this host, but not all other hosts have confirmed it: %w", err)
 	}
 	return nil
 }

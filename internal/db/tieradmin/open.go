@@ -73,7 +73,7 @@ func (t *Cluster) connectTier(server backing.Server) (_ *masters.Client, stop fu
 	c, cert, err := t.backingConfig(server)
 	if err != nil {
 		c.Dial = func(context.Context, string) (net.Conn, error) {
-			return nil, fmt.Errorf("%w; mend that, and restart this host", err)
+			return nil, fmt.Errorf("%w; fix that, and restart this host", err)
 		}
 	}
 	client := masters.New(c, func() ([]string, string) { return t.knownTierNodes(server) })

@@ -204,7 +204,7 @@ func (t *Cluster) claimTier(ctx context.Context, c *masters.Client, r backing.Re
 	}
 	if len(regions) > 0 && !r.Replace {
 		return tierRefusal{fmt.Errorf("the server has keys with the prefix %s", r.Server.KeyPrefix),
-			"choose another --prefix; or add --replace to delete those keys, or --merge to make them the cluster's"}
+			"choose another --prefix; or add --replace to delete those keys, or --merge to add them to the cluster"}
 	}
 	if r.Replace || t.state.Load().text != "" {
 		next.Since = t.Process.Clock.Next(t.Process.Now()).UnixMilli() + 1
@@ -219,7 +219,7 @@ func moveTier(_ context.Context, _ *masters.Client, r backing.Request, _ *backin
 		return nil
 	}
 	return tierRefusal{errors.New("the cluster has a tier, and this server lacks its keys"),
-		"run lateral tier off first; or if that tier is lost for good, give up its keys with --force"}
+		"run lateral tier off first; or if that tier is permanently lost, discard its keys with --force"}
 }
 
 func (t *Cluster) ownerOfTier(ctx context.Context, server backing.Server) (owner string, err error) {
@@ -251,7 +251,7 @@ func (t *Cluster) withTierClient(ctx context.Context, server backing.Server, use
 	case masters.Is(err, "NOPERM"):
 		return tierRefusal{err, fmt.Sprintf("give Valkey's user these rules: ~%s:* %s", c.Prefix, masters.Permissions())}
 	case errors.Is(err, remote.ErrDown):
-		return tierRefusal{fmt.Errorf("%s does not reach the server: %w", t.Process.Host, err), "check the address, the password and the firewall; every host needs to reach every master"}
+		return tierRefusal{fmt.Errorf("%s cannot reach the server: %w", t.Process.Host, err), "check the address, the password and the firewall; every host needs to reach every master"}
 	case err != nil:
 		return err
 	}
@@ -303,7 +303,7 @@ func (t *Cluster) settingAfterTurnOff(ctx context.Context, state *tierState, for
 		return backing.Setting{Stage: backing.Off}, nil
 	}
 	if err := t.checkAllCurrent(); err != nil {
-		return next, tierRefusal{err, "start that host, or take it out with lateral remove"}
+		return next, tierRefusal{err, "start that host, or remove it with lateral remove"}
 	}
 	next.Stage, next.Undone, next.Owner = backing.Returning, "", cmp.Or(next.Owner, newTierOwner())
 	err := tierWork{t: t, state: state}.checkFit(ctx)
@@ -318,7 +318,7 @@ func (t *Cluster) settingAfterTurnOff(ctx context.Context, state *tierState, for
 	if force {
 		return next, nil
 	}
-	return next, tierRefusal{err, "bring Valkey back; or if it is lost for good, give up the keys that only it has with lateral tier off --force"}
+	return next, tierRefusal{err, "bring Valkey back; or if it is permanently lost, discard the keys that only Valkey has with lateral tier off --force"}
 }
 
 // smallestRoom returns the bytes available for keys on the smallest host, and that host's name.
@@ -356,7 +356,7 @@ func (w tierWork) checkFit(ctx context.Context) error {
 	w.report(func(p *backing.Progress) { p.Total = total })
 	room, host := w.t.smallestRoom()
 	if room > 0 && needed > room {
-		return tierRefusal{fmt.Errorf("the %d keys need about %d MiB, and %s has room for %d MiB", total, needed>>20+1, host, room>>20),
+		return tierRefusal{fmt.Errorf("the %d keys need about %d MiB, and %s can hold %d MiB", total, needed>>20+1, host, room>>20),
 			"raise maxmemory on every host, or remove keys"}
 	}
 	return nil

@@ -133,7 +133,7 @@ func (t *Cluster) wantedTier(last *tierState) (*tierState, error) {
 		next.client, next.stopClient = t.connectTier(t.withOwnFiles(next.Setting))
 	}
 	if t.FileSetting.Stage != backing.Off && next.Auxiliary == "" {
-		t.Process.Log.Warn("the tier in the cache.ccf has no effect, because lateral tier has changed that of the cluster", "auxiliary", t.FileSetting.Auxiliary)
+		t.Process.Log.Warn("the tier in the cache.ccf has no effect, because lateral tier has changed the cluster's tier", "auxiliary", t.FileSetting.Auxiliary)
 	}
 	next.replaced, next.replace = context.WithCancel(context.Background())
 	return next, nil

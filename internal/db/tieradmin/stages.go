@@ -173,7 +173,7 @@ func (w tierWork) checkHosts() error {
 		case t.Name != w.state.Server.Name() || t.Evicts:
 			return fmt.Errorf("%s has not applied the setting", textfmt.Host(name))
 		case !t.Works && w.state.Stage == backing.Copying:
-			return fmt.Errorf("%s does not reach the tier", textfmt.Host(name))
+			return fmt.Errorf("%s cannot reach the tier", textfmt.Host(name))
 		}
 	}
 	return nil
@@ -212,7 +212,7 @@ func checkKeySizes(databases []*localdb.Database) (err error) {
 		table := m.Keys.Table
 		visit := func(e *store.Entry) {
 			if int(e.Size())-len(e.Key()) > cache.MaxValue {
-				err = fmt.Errorf("key %.100q of %s has more than the 64 MiB that a tier takes", e.Key(), textfmt.Region(m.Keys.Name))
+				err = fmt.Errorf("key %.100q of %s exceeds the tier's limit of 64 MiB", e.Key(), textfmt.Region(m.Keys.Name))
 			}
 		}
 		table.Walk(visit, func() error {
@@ -308,7 +308,7 @@ func (w tierWork) awaitDisks(ctx context.Context) {
 func (t *Cluster) checkAllCurrent() error {
 	for _, h := range t.Databases.Replicator.View().Hosts {
 		if !h.Current && !h.Witness {
-			return fmt.Errorf("%s is no current copy", textfmt.Host(h.Name))
+			return fmt.Errorf("%s is not an in-sync replica", textfmt.Host(h.Name))
 		}
 	}
 	return nil

@@ -299,7 +299,7 @@ func TestPorts(t *testing.T) {
 	o.Ports = []Port{{Addr: netip.MustParseAddr("10.0.7.7"), Port: 1, At: "f:1"}}
 	expect(t, examine(t, o, m), "listener-ports", Failure, "10.0.7.7 is not an address of this machine", "f:1")
 	m.bindShared = func(netip.AddrPort) error { return errors.New("address already in use") }
-	expect(t, examine(t, page, answer(sysinfo.ErrHidden)), "udp-port", Failure, "6780 can't be bound", "another user", "as root", "SO_REUSEADDR")
+	expect(t, examine(t, page, answer(sysinfo.ErrHidden)), "udp-port", Failure, "6780 can't be shared", "another user", "as root", "SO_REUSEADDR")
 }
 
 func TestHostname(t *testing.T) {

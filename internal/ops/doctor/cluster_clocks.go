@@ -58,7 +58,7 @@ func (g *groupView) clockFindings() (all []Finding) {
 			// the iteration with a and b swapped reports the pair.
 			if d > clockSkewWarning && !wrong[a] && !wrong[b] && !told[a.Host+" "+b.Host] {
 				told[a.Host+" "+b.Host] = true
-				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v that of %s", b.Host, health.AheadOf(d), a.Host), "the one that is wrong"))
+				all = append(all, clockFinding(fmt.Sprintf("the clock of %s is %v that of %s", b.Host, health.AheadOf(d), a.Host), "the host whose clock is wrong"))
 			}
 		}
 	}

@@ -43,7 +43,7 @@ func (g *groupView) multicastFindings() []Finding {
 			case i == j || !known:
 			case a.Host == b.Host && len(on) == 0:
 				all = append(all, Finding{Check: checkMulticast, Severity: Warning, Saw: fmt.Sprintf("%s does not hear %s on the same host", memberLabel(b), memberLabel(a)),
-					Why: "services of one host find each other by the same packets as others do; one drops them, or they use different interfaces",
+					Why: "services on one host find each other by multicast too; either the host drops these packets, or the services use different interfaces",
 					Do:  "on " + b.Host + ": lateral doctor; check that both have the same Interface"})
 			case a.Host != b.Host:
 				far = append(far, multicastPath{a, b, len(on) == 0})
@@ -57,7 +57,7 @@ func (g *groupView) multicastFindings() []Finding {
 	if lost > 0 && lost == len(far) && len(far) > 1 {
 		return append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: "no host hears another by multicast in " + g.description,
 			Why: "hosts find each other only where they are listed, or were known before",
-			Do:  "on each host: lateral doctor. If all is well there, the switch or virtual network between them does not pass multicast (IGMP snooping without a querier, a cloud network):\nlist hosts in TcpServers or DnsPeers in its place"})
+			Do:  "on each host: lateral doctor. If all is well there, the switch or virtual network between them does not pass multicast (IGMP snooping without a querier, a cloud network):\nlist hosts in TcpServers or DnsPeers instead"})
 	}
 	// Blame individual members where possible. That needs more than two paths, because with a
 	// single pair of members either one could be at fault.
@@ -95,7 +95,7 @@ func (g *groupView) unheardMembers(far []multicastPath, blamed map[*cache.Survey
 		}
 		blamed[a] = true
 		all = append(all, g.hideIfStopped(Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("no other host hears %s", memberLabel(a)),
-			Why: "its packets do not leave " + a.Host + ": no route, another interface, or its own packet filter; else its switch port drops them",
+			Why: "its packets do not leave " + a.Host + ", because of a missing route, the wrong interface or its packet filter; or its switch port drops them",
 			Do:  "on " + a.Host + ": lateral doctor"}, a))
 	}
 	return all
@@ -119,7 +119,7 @@ func (g *groupView) deafMembers(far []multicastPath, blamed map[*cache.Surveyed]
 		}
 		blamed[b] = true
 		all = append(all, Finding{Check: checkMulticast, Severity: Failure, Saw: fmt.Sprintf("%s hears no other host", memberLabel(b)),
-			Why: "packets come to " + b.Host + " and are dropped there (packet filter, rp_filter), or its switch port does not get them (IGMP snooping)",
+			Why: "packets reach " + b.Host + " and are dropped there (packet filter, rp_filter), or its switch port does not get them (IGMP snooping)",
 			Do:  "on " + b.Host + ": lateral doctor"})
 	}
 	return all
@@ -133,11 +133,11 @@ func (g *groupView) lostPathFinding(p multicastPath, allPaths []multicastPath) F
 		if q.from == p.to && q.to == p.from {
 			back = "the other direction works"
 			if q.lost {
-				back = "nor the other way round"
+				back = "the other direction fails too"
 			}
 		}
 	}
-	why := "both hear and are heard by others, so something between these two drops"
+	why := "both exchange multicast with other hosts, so something between these two drops"
 	if len(allPaths) < 3 { // only these two members were compared
 		why = "something between the two drops"
 	}
@@ -146,7 +146,7 @@ func (g *groupView) lostPathFinding(p multicastPath, allPaths []multicastPath) F
 		Do:  fmt.Sprintf("on %s: lateral doctor; see what drops UDP from there: nft list ruleset; iptables -S", p.to.Host)}
 	if addr, err := netip.ParseAddr(g.addrOf(p.from)); err == nil {
 		group := netip.MustParseAddrPort(g.Group)
-		f.Do += fmt.Sprintf("\nor let it in:\n    %s -I INPUT -s %s -p udp --dport %d -j ACCEPT", iptablesProgram(addr), addr.WithZone(""), group.Port())
+		f.Do += fmt.Sprintf("\nor allow it:\n    %s -I INPUT -s %s -p udp --dport %d -j ACCEPT", iptablesProgram(addr), addr.WithZone(""), group.Port())
 	}
 	return g.hideIfStopped(f, p.from)
 }
@@ -191,8 +191,8 @@ func (g *groupView) tcpFindings() []Finding {
 func (g *groupView) failedDialFinding(a, b *cache.Surveyed, other, d *cache.SurveyedDial) Finding {
 	f := Finding{Check: checkTCP, Severity: Warning, Saw: fmt.Sprintf("%s can't connect to %s at %s: %s", memberLabel(a), memberLabel(b), d.Addr, d.Why)}
 	if other != nil {
-		f.Why = fmt.Sprintf("it can at %s, so there is a link; but the announced address is unusable", other.Addr)
-		f.Do = "on " + b.Host + ": name the interface that peers are to use (attribute Interface), or AdvertiseHost"
+		f.Why = fmt.Sprintf("it can connect at %s, so there is a link, but the announced address is unusable", other.Addr)
+		f.Do = "on " + b.Host + ": set the interface that peers should use (attribute Interface), or AdvertiseHost"
 		return f
 	}
 	// The failure is only a warning while the two members have a link.
@@ -200,15 +200,15 @@ func (g *groupView) failedDialFinding(a, b *cache.Surveyed, other, d *cache.Surv
 	switch {
 	case linked(a, b) && back != nil:
 		f.Saw += "; the other direction works"
-		f.Why = "one direction is enough for a link; but when it breaks, only one side can bring it back"
+		f.Why = "one direction is enough for a link; but when it breaks, only one side can reconnect"
 	case linked(a, b):
-		f.Why = "there is a link now; when it breaks it may not come back"
+		f.Why = "there is a link now, but it may not reconnect if it breaks"
 	default:
 		f.Severity = Failure
 		f.Why = "there is no link, so changes are not delivered between them"
 	}
 	if backDown != nil {
-		f.Saw += "; nor the other way round"
+		f.Saw += "; the other direction fails too"
 	}
 	f.Do = g.dialRemedy(a, b, d)
 	// If TCP fails in both directions but multicast in only one, the multicast result shows whose
@@ -235,14 +235,14 @@ func (g *groupView) hearsAtAll(b, a *cache.Surveyed) bool {
 func (g *groupView) dialRemedy(a, b *cache.Surveyed, d *cache.SurveyedDial) string {
 	switch d.How {
 	case cache.DialRefused:
-		return fmt.Sprintf("nothing listens at %s, or a packet filter on %s refuses: there, lateral doctor, and check that the service runs", d.Addr, b.Host)
+		return fmt.Sprintf("nothing listens at %s, or a packet filter on %s refuses the connection: run lateral doctor there, and check that the service runs", d.Addr, b.Host)
 	case cache.DialUnreachable:
 		return fmt.Sprintf("on %s, see the route: ip route get %s", a.Host, hostOf(d.Addr))
 	}
 	text := fmt.Sprintf("on %s: lateral doctor; see what drops TCP from there: nft list ruleset; iptables -S", b.Host)
 	from, err := netip.ParseAddr(strings.Trim(g.addrOf(a), "[]"))
 	if port := g.portOf(b); err == nil && port != "" {
-		text += fmt.Sprintf("\nor let it in:\n    %s -I INPUT -s %s -p tcp --dport %s -j ACCEPT", iptablesProgram(from), from.WithZone(""), port)
+		text += fmt.Sprintf("\nor allow it:\n    %s -I INPUT -s %s -p tcp --dport %s -j ACCEPT", iptablesProgram(from), from.WithZone(""), port)
 	}
 	return text
 }

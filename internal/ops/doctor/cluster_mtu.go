@@ -53,7 +53,7 @@ func (g *groupView) mtuFindings() (all []Finding) {
 		saw := fmt.Sprintf("%s of %s has an MTU of %d, others in %s have %d", p.name, p.host, p.mtu, g.description, usual)
 		f := Finding{Check: checkMTU, Severity: Warning, Saw: saw,
 			Why: "hosts of one network need the same MTU: larger packets are dropped silently, so links come up and then stall",
-			Do:  fmt.Sprintf("on %s, or give all hosts and switches of this network the other one:\n    ip link set dev %s mtu %d\nlateral doctor there says how to make it permanent", p.host, p.name, usual)}
+			Do:  fmt.Sprintf("on %s, or give all hosts and switches of this network the other MTU:\n    ip link set dev %s mtu %d\nlateral doctor there says how to make it permanent", p.host, p.name, usual)}
 		all = append(all, f)
 	}
 	if len(all) == 0 && len(ports) > 1 {

@@ -52,7 +52,7 @@ func (g *groupView) writeMembers(b *bufio.Writer) {
 		case m.Asked == "":
 			note = "not asked: " + m.Why
 		case m.Asked != "self" && m.Asked != "link":
-			note = "asked by way of " + textfmt.Host(m.Asked)
+			note = "asked through " + textfmt.Host(m.Asked)
 		}
 		fmt.Fprintln(b, strings.TrimRight(fmt.Sprintf("%3d  %s%s  %s  %s", i+1, oneLine(memberLabel(m)), strings.Repeat(" ", width-utf8.RuneCountInString(oneLine(memberLabel(m)))), oneLine(addr), oneLine(note)), " "))
 	}

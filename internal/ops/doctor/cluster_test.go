@@ -102,8 +102,8 @@ func TestCluster(t *testing.T) {
 			deafen(s, 3, 1)
 		}, 2, []string{
 			"multicast h3/s does not hear h1/s by multicast; the other direction works|on h3",
-			"tcp h1/s can't connect to h3/s at 10.0.0.3:57462: silent; nor the other way round|iptables",
-			"tcp h3/s can't connect to h1/s at 10.0.0.1:57462: unreachable; nor the other way round|ip route get 10.0.0.1"}},
+			"tcp h1/s can't connect to h3/s at 10.0.0.3:57462: silent; the other direction fails too|iptables",
+			"tcp h3/s can't connect to h1/s at 10.0.0.1:57462: unreachable; the other direction fails too|ip route get 10.0.0.1"}},
 		{"one address of two", func(s cache.Survey) {
 			s.Members[0].Reached = append(s.Members[0].Reached, cache.SurveyedDial{ID: "2", Addr: "172.17.0.1:57462", How: cache.DialSilent, Why: "silent"})
 		}, 1, []string{"tcp h1/s can't connect to h2/s at 172.17.0.1:57462: silent|attribute Interface"}},
@@ -127,7 +127,7 @@ func TestCluster(t *testing.T) {
 			s.Members[0].Skew, s.Members[1].Skew = map[string]time.Duration{"2": 0}, map[string]time.Duration{"1": 0}
 		}, 1, []string{"clocks the clock of h3 is 2s behind those of 2 other hosts|on h3"}},
 		{"one MTU of three", func(s cache.Survey) { s.Members[1].Interfaces[0].MTU = 4000 }, 1,
-			[]string{"mtu eth0 of h2 has an MTU of 4000, others in 224.0.0.1:6780 have 1500|on h2, or give all hosts and switches of this network the other one:\n    ip link set dev eth0 mtu 1500"}},
+			[]string{"mtu eth0 of h2 has an MTU of 4000, others in 224.0.0.1:6780 have 1500|on h2, or give all hosts and switches of this network the other MTU:\n    ip link set dev eth0 mtu 1500"}},
 		{"a way that loses large packets", func(s cache.Survey) { narrow(s, 1, 2) }, 1,
 			[]string{"mtu from h1 to h2 packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them|on each host of this network:\n    ip link set dev eth0 mtu 1400"}},
 		{"both ways between two", func(s cache.Survey) { narrow(s, 3, 1); narrow(s, 1, 3) }, 1,
@@ -141,7 +141,7 @@ func TestCluster(t *testing.T) {
 		{"a member whose answer was lost", func(s cache.Survey) {
 			narrow(s, 1, 3)
 			m := &s.Members[2]
-			m.Asked, m.Why, m.Heard, m.Reached, m.Interfaces = "", "its link ended while it was asked", nil, nil, nil
+			m.Asked, m.Why, m.Heard, m.Reached, m.Interfaces = "", "its link closed during the request", nil, nil, nil
 		}, 1, []string{"mtu from h1 to h3 packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them|mtu 1400"}},
 		{"a network that loses large packets", func(s cache.Survey) { narrow(s, 1, 2); narrow(s, 3, 2); narrow(s, 1, 3); s.Group = "" }, 1,
 			[]string{"mtu between all hosts packets of 1400 bytes arrive, and none of 1420 or more, though both ends allow them|mtu 1400"}},
@@ -253,7 +253,7 @@ func TestWriteTable(t *testing.T) {
 	const want = `224.0.0.1:6780
 
   1  h1/s      10.0.0.1 port 57462
-  2  h2/s      10.0.0.2 port 57462  asked by way of h3/s.A
+  2  h2/s      10.0.0.2 port 57462  asked through h3/s.A
   3  h3?[2J/s  10.0.0.3 port 57462
 
 multicast: interface on which packets from row arrive at column

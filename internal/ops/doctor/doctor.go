@@ -155,8 +155,8 @@ func awaitFindings(ctx context.Context, result <-chan []Finding) []Finding {
 	case <-late.C:
 		return []Finding{{
 			Severity: Warning,
-			Saw:      fmt.Sprintf("the check did not end in time (%v)", context.Cause(ctx)),
-			Why:      "so nothing is known about it",
+			Saw:      fmt.Sprintf("the check did not finish in time (%v)", context.Cause(ctx)),
+			Why:      "so its result is unknown",
 			Do:       "try again; if it persists, the resolver or a service is not answering",
 		}}
 	}

@@ -160,7 +160,7 @@ func (r Report) WithoutMulticast() Report {
 	for i, f := range findings {
 		ofMulticast := f.Check == checkMulticast || f.Code == codeNoMulticast
 		if ofMulticast && f.Severity != Ok {
-			findings[i] = Finding{Check: f.Check, Saw: f.Saw + "; these hosts link by address, and do not need it"}
+			findings[i] = Finding{Check: f.Check, Saw: f.Saw + "; these hosts connect by address, and do not need it"}
 		}
 	}
 	waived := newReport(nil, findings)

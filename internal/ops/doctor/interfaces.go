@@ -78,7 +78,7 @@ func (s *hostChecker) checkInterface(name string) Finding {
 	switch {
 	case !ok:
 		f.Saw = fmt.Sprintf("there is no interface %s", name)
-		f.Why = "the configuration names it, so discovery waits until it exists"
+		f.Why = "the configuration lists it, so discovery waits until it exists"
 		f.Do = "correct the name; this machine has " + s.interfaceNames()
 		f.Run = s.useMainInterface(name)
 	case !i.Up:
@@ -101,17 +101,17 @@ func (s *hostChecker) checkInterface(name string) Finding {
 	case s.bridgeOf(name) != "":
 		bridge := s.bridgeOf(name)
 		f.Saw = fmt.Sprintf("interface %s is a port of bridge %s", name, bridge)
-		f.Why = "what it sends goes to the one machine or container behind it; the bridge has the network's address"
-		f.Do = "name the bridge in its place: attribute Interface=" + bridge
+		f.Why = "packets sent on a bridge port reach only the machine or container behind it; the bridge has the network's address"
+		f.Do = "use the bridge instead: attribute Interface=" + bridge
 		f.Run = s.replaceInterface(name, bridge)
 	case !s.hasNeededAddrs(i) && s.ipv6Disabled(name) == "1" && s.needsIPv6(name):
 		setting, _ := s.interfaceSysctl("ipv6", name, "disable_ipv6")
 		f.Saw = fmt.Sprintf("IPv6 is switched off on interface %s (%s = 1)", name, setting)
-		f.Why = "its groups are IPv6 ones, and peers dial the address that packets come from"
-		f.Do = "choose an IPv4 group on all hosts; or switch it on, after which every service of this host that listens on IPv6 is reached by it:\n    sysctl -w " + setting + "=0\n" +
+		f.Why = "its groups are IPv6 groups, and peers dial the address that packets come from"
+		f.Do = "choose an IPv4 group on all hosts; or switch it on, after which every service of this host that listens on IPv6 is reachable through it:\n    sysctl -w " + setting + "=0\n" +
 			persistSysctl(setting, "0")
 	case !s.hasNeededAddrs(i) && slices.ContainsFunc(s.groupAddrs(), s.needsMissingIPv4):
-		f.Saw = fmt.Sprintf("interface %s has only IPv6 addresses, and its groups are IPv4 ones", name)
+		f.Saw = fmt.Sprintf("interface %s has only IPv6 addresses, and its groups are IPv4 groups", name)
 		f.Why = "peers dial the address that packets come from"
 		f.Do = fmt.Sprintf("give all hosts of the cluster an IPv6 group: attribute UdpDiscoveryAddr=%s", suggestedIPv6Group)
 		for _, g := range s.groupAddrs() {

@@ -141,7 +141,7 @@ func (j JCS) checkNodes(nodes []JavaNode) []Finding {
 			if n.Ours.IsValid() {
 				w.Do += fmt.Sprintf("; for its lateral auxiliary AUX:\n    jcs.auxiliary.AUX.attributes.TcpServers=%s", n.Ours)
 			}
-			w.Do += "\nif it is listed, that Java process had a connection with a former process at this port, which it never dials again: " +
+			w.Do += "\nif it is listed, the Java process was connected to an earlier process on this port, and never dials the port again: " +
 				"list a second port and have the service use it (docs/jcs/migration.md), or restart the Java process"
 		}
 		all = append(all, w)
@@ -158,9 +158,9 @@ func (n *JavaNode) direction() string {
 	case n.In && n.Out:
 		return "both write"
 	case n.In:
-		return "it writes to the service alone"
+		return "only the node writes to the service"
 	case n.Out:
-		return "the service writes to it alone"
+		return "only the service writes to the node"
 	}
 	return cmp.Or(n.Down, "no connection")
 }
@@ -189,7 +189,7 @@ func (j JCS) checkAddresses(nodes []JavaNode) []Finding {
 			f := Finding{Severity: Failure, About: n.about(),
 				Saw: fmt.Sprintf("%s announces %s, a loopback address", n.name(), n.Host),
 				Why: "JCS 1.3 nodes dial the announced address, that is, themselves: no other host writes to it",
-				Do:  "on that host, let its own name resolve to its network address in /etc/hosts (lateral doctor run there names the line), and restart the Java process"}
+				Do:  "on that host, let its own name resolve to its network address in /etc/hosts (lateral doctor run there shows the line), and restart the Java process"}
 			if j.Has(n.Source) {
 				f.Do = "let this host's own name resolve to its network address (see hostname), and restart the Java process"
 			}

@@ -64,7 +64,7 @@ func duplicateListeners(nodes []JavaNode) (out []Finding, done map[netip.AddrPor
 		f := Finding{Severity: Failure, About: n.about(),
 			Saw: fmt.Sprintf("%d Java processes announce that they listen at %s", len(rivals), n.Dialled),
 			Why: "only one of them can: JCS keeps running without its listener, so the others receive nothing",
-			Do: fmt.Sprintf("on %s: ss -ltnp 'sport = :%d' shows which process has the port\ngive the others a TcpListenerPort of their own in their cache.ccf, and restart them",
+			Do: fmt.Sprintf("on %s: ss -ltnp 'sport = :%d' shows which process has the port\ngive each of the others its own TcpListenerPort in its cache.ccf, and restart them",
 				n.Dialled.Addr(), n.Dialled.Port())}
 		for _, r := range rivals {
 			f.Details = append(f.Details, fmt.Sprintf("%s, id %s, regions %s, last heard %s", r.Generation, r.ID, shortList(r.Regions), r.Last.Format(time.TimeOnly)))
@@ -117,8 +117,8 @@ func (j JCS) checkListener(n JavaNode) Finding {
 		return Finding{Saw: "it listens"} // also assumed if the lookup failed, for example without root
 	}
 	return Finding{Severity: Failure, About: n.about(),
-		Saw: fmt.Sprintf("%s announces port %d of this host, which %s holds, and that takes no part in discovery (UDP port %d)", n.name(), n.Dialled.Port(), commaList(owners), group.Port()),
+		Saw: fmt.Sprintf("%s announces port %d of this host, but the port is held by %s, which takes no part in discovery (UDP port %d)", n.name(), n.Dialled.Port(), commaList(owners), group.Port()),
 		Why: "its port was taken when it started: JCS keeps running without a listener, and changes meant for it go to that process",
-		Do: "give the Java process another TcpListenerPort, and restart the Java process; or, if what holds the port is not needed, stop that before" +
+		Do: "give the Java process another TcpListenerPort, and restart the Java process; or, if the process that holds the port is not needed, stop it first" +
 			asTextLines(stopCommands(owners, func(path string) string { text, _ := readSmallFile(path); return text }))}
 }

@@ -56,7 +56,7 @@ func TestJavaTraps(t *testing.T) {
 			"jcs-address", Warning, []string{"announces 172.17.0.1, and its datagrams come from 10.0.2.12", "nc -vz 172.17.0.1 1110"}},
 		"JCS 3 may write any host": {nodes: []JavaNode{with(good, func(n *JavaNode) { n.Generation, n.Host = "jcs-3", "127.0.0.1" })}},
 		"the port is another's": {[]JavaNode{with(good, func(n *JavaNode) { n.Port, n.Dialled = 1111, netip.MustParseAddrPort("10.0.2.11:1111") })},
-			"jcs-listener", Failure, []string{"announces port 1111 of this host, which 8/nginx holds", "JCS keeps running", "TcpListenerPort"}},
+			"jcs-listener", Failure, []string{"announces port 1111 of this host, but the port is held by 8/nginx", "JCS keeps running", "TcpListenerPort"}},
 		"nothing listens": {[]JavaNode{with(good, func(n *JavaNode) { n.Port, n.Dialled = 1112, netip.MustParseAddrPort("10.0.2.11:1112") })},
 			"jcs-listener", Failure, []string{"port 1112 of this host, where nothing listens", "LateralTCPListener"}},
 		"nobody listens elsewhere": {[]JavaNode{with(other, func(n *JavaNode) { n.Down = "dial tcp 10.0.2.12:1110: connect: connection refused" })},
@@ -116,7 +116,7 @@ func TestJavaNodesAreListed(t *testing.T) {
 	r := lookAt(n, javaAt("10.0.2.13:1110", "c"))
 	f := r.Findings[0]
 	text := f.Saw + strings.Join(f.Details, "\n")
-	for _, part := range []string{"2 Java nodes", "no versions", "no authentication", "10.0.2.12 port 1110, jcs-1.3, regions User, Context; web: it writes to the service alone"} {
+	for _, part := range []string{"2 Java nodes", "no versions", "no authentication", "10.0.2.12 port 1110, jcs-1.3, regions User, Context; web: only the node writes to the service"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("it does not say %q:\n%s", part, text)
 		}

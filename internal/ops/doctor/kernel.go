@@ -84,8 +84,8 @@ func (s *hostChecker) checkSharedInterfaces(context.Context) []Finding {
 			}
 			f := Finding{Severity: Warning, About: []string{a.Addr.Addr().String()},
 				Saw: fmt.Sprintf("%s uses %s for %s, and %s of this host %s", a.Service, strings.Join(da, ", "), a.Addr, b.Service, strings.Join(db, ", ")),
-				Why: "they don't hear each other: what is sent on an interface comes back on that one only",
-				Do:  "give both the same Interface, or name both: Interface=" + strings.Join(distinct(slices.Concat(db, da)), ",") + inParens(a.At)}
+				Why: "they don't hear each other, because multicast loops back only on the interface that sent it",
+				Do:  "give both the same Interface, or list both: Interface=" + strings.Join(distinct(slices.Concat(db, da)), ",") + inParens(a.At)}
 			if a.Set != nil && len(db) == 1 {
 				if c := a.Set("Interface", db[0]); c != "" {
 					f.Run = []string{c}
@@ -158,7 +158,7 @@ func (s *hostChecker) checkMembershipLimit(g netip.Addr, used []string) (f Findi
 		Saw: fmt.Sprintf("%s is to be joined on %d interfaces, and a socket can join on %d (%s)", g, len(used), most, name),
 		Why: fmt.Sprintf("peers are not heard on %d of %s", len(used)-most, strings.Join(used, ", ")),
 		Run: []string{"sysctl -w " + name + "=" + more},
-		Do:  "or set Interface to those that lead to peers, in place of *\n" + persistSysctl(name, more)}, true
+		Do:  "or set Interface to the interfaces that lead to peers, instead of *\n" + persistSysctl(name, more)}, true
 }
 
 // checkMembership checks the group g on the interface dev. users is the number of sockets that have
@@ -182,7 +182,7 @@ func (s *hostChecker) checkMembership(g netip.Addr, dev string, users int) Findi
 	case users == 0 && len(s.OwnPIDs) > 0 && s.running(g):
 		f.Severity = Failure
 		f.Saw = fmt.Sprintf("a service runs, but no socket has joined %s on %s", g, dev)
-		f.Why = "so its interface, and the switch, may throw the group's packets away"
+		f.Why = "so its interface, and the switch, may drop the group's packets"
 		f.Do = "look into the service's log for why it can't join; then restart it"
 	case users == 0:
 		f.Saw = fmt.Sprintf("%s is not joined on %s yet: no service runs here", g, dev)

@@ -86,7 +86,7 @@ func TestKeep(t *testing.T) {
 			}
 		}
 	}
-	for manager, want := range map[string]string{"firewalld": "--permanent", "ufw": "ufw keeps it", "": "iptables-save"} {
+	for manager, want := range map[string]string{"firewalld": "--permanent", "ufw": "ufw keeps the rule", "": "iptables-save"} {
 		if got := (packetFilters{manager: manager}).persistRules([]string{"x"}); !strings.Contains(got, want) {
 			t.Errorf("%s: %q", manager, got)
 		}

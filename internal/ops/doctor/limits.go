@@ -14,7 +14,7 @@ import (
 // enoughFiles is the number of file descriptors needed for a mesh of 300 links plus clients.
 const enoughFiles = 1024
 
-const whyFiles = "every link and client needs one; below %d a large cluster or a busy service runs out"
+const whyFiles = "every link and client needs a file descriptor; below %d, a large cluster or a busy service runs out"
 
 // checkFileLimits checks the open-file limit of each running service. If none is running, it checks
 // the limit that a service started from here would inherit. Only the hard limit matters, because
@@ -82,16 +82,16 @@ func (s *hostChecker) checkDiskSpace(context.Context) []Finding {
 		switch {
 		case err != nil:
 			f.Severity, f.Saw = Warning, err.Error()
-			f.Why, f.Do = "so it is not known whether there is room for "+p.For, "check with: df -h "+p.Path
+			f.Why, f.Do = "so it is not known whether there is free space for "+p.For, "check with: df -h "+p.Path
 		case d.readOnly:
 			f.Severity, f.Saw = Failure, what+" is read-only"
-			f.Why, f.Do = "nothing can be written there", "find out why it was mounted so (dmesg shows errors of the disk), or name another directory"
+			f.Why, f.Do = "nothing can be written there", "find out why it is mounted read-only (dmesg shows disk errors), or choose another directory"
 			f.Run = []string{"mount -o remount,rw " + d.mount}
 		case d.free < p.Need, d.countsInodes && d.freeInodes < enoughInodes:
 			f.Severity = Failure
 			f.Saw = fmt.Sprintf("%s has %s free", what, bytesText(d.free))
 			if d.free >= p.Need {
-				f.Saw = fmt.Sprintf("%s has room for %d files", what, d.freeInodes)
+				f.Saw = fmt.Sprintf("%s has space for %d more files", what, d.freeInodes)
 			}
 			f.Why = "services cannot start without free space, and files there may be truncated"
 			f.Do = "see what fills it: du -xah " + d.mount + " | sort -h | tail"

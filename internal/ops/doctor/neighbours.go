@@ -37,7 +37,7 @@ func (s *hostChecker) checkNeighbours(ctx context.Context) []Finding {
 			all = append(all, Finding{Severity: Warning, About: []string{n.Name},
 				Saw: fmt.Sprintf("%s announces %s, a loopback address%s", n.Name, n.Addr, describeSource(n)),
 				Why: "peers that dial it reach themselves; JCS 1.3 announces it when the hostname resolves to 127.x",
-				Do:  "on that host, correct AdvertiseHost; of a Java node, let the name of its host resolve to its network address in /etc/hosts"})
+				Do:  "on that host, correct AdvertiseHost; for a Java node, let its hostname resolve to its network address in /etc/hosts"})
 		}
 	}
 	f := Finding{Saw: fmt.Sprintf("heard %s on other hosts and %d on this one", textfmt.Count(far, "peer"), near)}
@@ -66,9 +66,9 @@ func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near in
 	f.Why = "if there are others, their packets don't arrive here"
 	f.Do = "run lateral doctor on the other hosts too; check that they run, use the same group and port,\nand that the switch or virtual network between the hosts passes multicast" + listenLonger
 	if how := s.inContainer(); how != "" && !slices.ContainsFunc(heard, func(n Neighbour) bool { return n.Cluster != "" }) {
-		f.Saw += "; this is a container (" + how + ") in a network of its own"
+		f.Saw += "; this is a container (" + how + ") in its own network"
 		f.Why = "multicast does not leave a container's bridge"
-		f.Do = "run it in its host's network (docker run --network host; Kubernetes: hostNetwork: true),\nor find peers by name in place of multicast (attribute DnsPeers)" + s.dnsPeersRemedy() + listenLonger
+		f.Do = "run it in its host's network (docker run --network host; Kubernetes: hostNetwork: true),\nor find peers by name instead of multicast (attribute DnsPeers)" + s.dnsPeersRemedy() + listenLonger
 	}
 	// If nodes of another cluster were heard, multicast works, and the cluster name is the likely
 	// problem.
@@ -90,7 +90,7 @@ func (s *hostChecker) explainNoNeighbours(f *Finding, heard []Neighbour, near in
 		f.Do = "only if they are meant to be one cluster"
 	default:
 		f.Run = nil
-		f.Why = "peers of one cluster have one name (attribute ClusterName)"
+		f.Why = "all peers of a cluster have the same name (attribute ClusterName)"
 		f.Do = "if one of them is meant, set ClusterName to it: " + strings.Join(clusters, ", ")
 	}
 }

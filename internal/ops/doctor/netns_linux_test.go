@@ -184,7 +184,7 @@ func TestPortTaken(t *testing.T) {
 	tcp, udp := held(t, "tcp4 :57462"), held(t, "udp4 :6780")
 	r := run(t, "224.0.0.1:6780")
 	expect(t, r, "listener-ports", Failure, fmt.Sprintf("taken by %d/", tcp), "groupware/cache.ccf:210")
-	expect(t, r, "udp-port", Failure, "can't be bound", fmt.Sprintf("used by %d/", udp))
+	expect(t, r, "udp-port", Failure, "can't be shared", fmt.Sprintf("used by %d/", udp))
 }
 
 // Two that share the port do not hinder each other, and the check neither.

@@ -13,7 +13,7 @@ import (
 
 // whyPathMTU explains the effect of a path that drops large packets. The host check and the cluster
 // check both use it.
-const whyPathMTU = "a switch or tunnel silently drops larger packets: links come up, then end after LinkTimeout whenever much data is sent"
+const whyPathMTU = "a switch or tunnel silently drops larger packets: links come up, then time out after LinkTimeout whenever much data is sent"
 
 // checkPathMTU detects a device, such as a switch, that drops full-size packets between this host
 // and a member in the same network. The MTUs of both hosts agree and connections succeed, but a

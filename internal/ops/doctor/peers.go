@@ -60,7 +60,7 @@ func (s *hostChecker) checkPeerName(ctx context.Context, p Peer) Finding {
 		f.Do = fmt.Sprintf("correct the name, or its DNS record, or add to %s, with its address:\n    ADDRESS %s", sysinfo.HostsFile, p.Host)
 	case loops && p.Host != "localhost":
 		f.Saw = fmt.Sprintf("the name %s resolves to %s%s", p.Host, commaList(addrs), inParens(p.At))
-		f.Why = "this host would dial itself in place of the peer"
+		f.Why = "this host would dial itself instead of the peer"
 		f.Do = fmt.Sprintf("in %s, give the name the peer's network address:\n    ADDRESS %s", sysinfo.HostsFile, p.Host)
 	default:
 		return Finding{About: f.About, Saw: fmt.Sprintf("%s resolves to %s", p.Host, commaList(addrs))}
@@ -152,7 +152,7 @@ func (s *hostChecker) checkDial(ctx context.Context, d dialTarget) Finding {
 	case timeout, errors.Is(err, os.ErrPermission):
 		f.Saw = fmt.Sprintf("%s does not answer TCP from this host%s", what, inParens(d.at))
 		f.Run = s.allowOutbound(d)
-		f.Do = "on that host, let TCP in: lateral doctor there prints the command; lateral doctor --cluster, with services running, tells in which direction it fails"
+		f.Do = "on that host, allow TCP: lateral doctor there prints the command; lateral doctor --cluster, with services running, shows which direction fails"
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
 		f.Saw = fmt.Sprintf("%s can't be reached: %v%s", what, rootCause(err), inParens(d.at))
 		f.Do = "check that the host is up, and the route to it: ip route get " + hostOf(d.addr)
@@ -164,7 +164,7 @@ func (s *hostChecker) checkDial(ctx context.Context, d dialTarget) Finding {
 	// address is the likely cause.
 	if a, err := netip.ParseAddrPort(d.addr); err == nil && d.from.IsValid() && d.from != a.Addr() {
 		f.Why = fmt.Sprintf("it announces that address, but its packets come from %s: it cannot be dialled, so it has only the links that it opens itself", d.from)
-		f.Run, f.Do = nil, "on that host: correct AdvertiseHost, or leave it out (lateral doctor there names the line), or check that the address leads there"
+		f.Run, f.Do = nil, "on that host: correct AdvertiseHost, or leave it out (lateral doctor there shows the line), or check that the address leads there"
 	}
 	return f
 }

@@ -164,7 +164,7 @@ func TestDisks(t *testing.T) {
 		{diskInfo{free: 5 << 20, size: 1 << 30, mount: "/run"}, nil, Ok, []string{"/run/lateral (sockets) on /run has 5120 KiB free"}},
 		{diskInfo{free: 1000, size: 1 << 20, mount: "/run", inMemory: true}, nil, Failure, []string{"has 1000 B free", "mount -o remount,size=18M /run", "du -xah /run"}},
 		{diskInfo{free: 1000, size: 1 << 20, mount: "/"}, nil, Failure, []string{"du -xah /"}},
-		{diskInfo{free: 1 << 40, countsInodes: true, freeInodes: 3, mount: "/run", inMemory: true}, nil, Failure, []string{"has room for 3 files", "nr_inodes"}},
+		{diskInfo{free: 1 << 40, countsInodes: true, freeInodes: 3, mount: "/run", inMemory: true}, nil, Failure, []string{"has space for 3 more files", "nr_inodes"}},
 		{diskInfo{free: 1 << 40, readOnly: true, mount: "/"}, nil, Failure, []string{"is read-only", "mount -o remount,rw /"}},
 		{diskInfo{}, fs.ErrPermission, Warning, []string{"df -h /run/lateral"}},
 	} {

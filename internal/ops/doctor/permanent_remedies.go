@@ -99,9 +99,9 @@ func (f packetFilters) persistRules(commands []string) string {
 	nft := slices.ContainsFunc(commands, func(c string) bool { return strings.HasPrefix(c, "nft ") })
 	switch {
 	case f.manager == "firewalld":
-		return "the command with --permanent keeps it"
+		return "repeat the command with --permanent to keep the rule"
 	case f.manager == "ufw":
-		return "ufw keeps it"
+		return "ufw keeps the rule"
 	case nft:
 		return "to make it permanent, write the same rule into /etc/nftables.conf, before the one that drops"
 	}

@@ -62,14 +62,14 @@ func (s *hostChecker) checkPort(p Port) Finding {
 	default:
 		f.Severity = Failure
 		f.Why = "the service can't listen there and refuses to start"
-		f.Do = "stop what holds it, or give one of the two another port" + inParens(p.At)
+		f.Do = "stop the process that holds it, or give one of the two another port" + inParens(p.At)
 		if len(others) > 0 {
 			f.Saw = fmt.Sprintf("%s is taken by %s%s", what, commaList(others), inParens(p.At))
 			f.Do = "give one of the two another port" + inParens(p.At) + "; or, if it is not needed, stop it" + asTextLines(s.stopCommands(others))
 			break
 		}
 		f.Saw = fmt.Sprintf("%s is taken by a process of another user%s", what, inParens(p.At))
-		f.Do += "\nas root, lateral doctor tells which process it is"
+		f.Do += "\nas root, lateral doctor shows which process it is"
 	}
 	return f
 }
@@ -138,12 +138,12 @@ func (s *hostChecker) checkUDPPort(g Group) Finding {
 		return f
 	}
 	f.Severity = Failure
-	f.Saw = fmt.Sprintf("UDP port %d can't be bound beside the others (%s): %v%s", port, who, err, inParens(g.At))
+	f.Saw = fmt.Sprintf("UDP port %d can't be shared with the other sockets (%s): %v%s", port, who, err, inParens(g.At))
 	f.Why = "all services of this host use this port for discovery, but its holder does not share it (SO_REUSEADDR)"
-	f.Do = "choose another UdpDiscoveryPort on all hosts; or, if what holds it is not needed, stop it" +
+	f.Do = "choose another UdpDiscoveryPort on all hosts; or, if the process that holds it is not needed, stop it" +
 		asTextLines(s.stopCommands(slices.DeleteFunc(slices.Clone(owners), func(o sysinfo.Process) bool { return slices.Contains(s.OwnPIDs, o.PID) })))
 	if errors.Is(ownErr, sysinfo.ErrHidden) {
-		f.Do += "\nas root, lateral doctor tells which process it is"
+		f.Do += "\nas root, lateral doctor shows which process it is"
 	}
 	return f
 }

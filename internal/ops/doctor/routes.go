@@ -57,7 +57,7 @@ func (s *hostChecker) checkKernelRoute(g netip.Addr) Finding {
 	case err != nil:
 		f.Severity, f.Saw = Warning, err.Error()
 		f.Why = "so it is not known where discovery's packets go"
-		f.Do = "name the interface in the configuration (attribute Interface)"
+		f.Do = "set the interface in the configuration (attribute Interface)"
 		return f
 	}
 	f.About = append(f.About, rt.Interface)
@@ -70,21 +70,21 @@ func (s *hostChecker) checkKernelRoute(g netip.Addr) Finding {
 		f.Severity = Warning
 		f.Why = "only services of this host find each other this way"
 		f.Run, f.Do = s.routeRemedy(g, s.likelyOrPlaceholder(g))
-		f.Do = "if there are no other hosts, name the interface in the configuration: attribute Interface=lo\n" + f.Do
+		f.Do = "if there are no other hosts, set the interface in the configuration: attribute Interface=lo\n" + f.Do
 	case isVirtualInterface(rt.Interface) && s.mainInterface() != rt.Interface && !isVirtualInterface(s.mainInterface()) && s.mainInterface() != "":
 		f.Severity = Warning
 		f.Saw += ", which looks like a network of containers or a VPN on this host"
 		f.Why = "peers on other hosts are not in it"
 		f.Run, f.Do = s.routeRemedy(g, s.mainInterface())
-		f.Do += fmt.Sprintf("\nor, if it is meant, name it in the configuration: attribute Interface=%s", rt.Interface)
+		f.Do += fmt.Sprintf("\nor, if this is intended, set it in the configuration: attribute Interface=%s", rt.Interface)
 	case rt.LinkDown:
 		f.Severity = Warning
 		f.Why = "that interface has no carrier"
-		f.Do = "look at its cable, or at the route if another interface was meant"
+		f.Do = "check its cable, or check the route if another interface was intended"
 	case linkLocalMulticastNet.Contains(g) && s.ttl(g) > 1:
 		f.Severity = Warning
 		f.Saw += fmt.Sprintf("; UdpTTL is %d, but routers never forward %s (RFC 5771, section 4)", s.ttl(g), g)
-		f.Why = "peers behind a router are not found, though the setting looks as if they were"
+		f.Why = "peers behind a router are not found, though the setting suggests otherwise"
 		f.Run = s.setCommands(g, "UdpTTL", "1")
 		f.Do = "if all hosts are on one network segment; else choose a group such as 239.1.2.3 on all hosts, or list hosts in TcpServers"
 	case linkLocalMulticastNet.Contains(g):
@@ -127,7 +127,7 @@ func (s *hostChecker) checkConfiguredRoute(g netip.Addr, dev string) Finding {
 		f.Severity = Failure
 		f.Saw = fmt.Sprintf("the kernel sends nothing to %s through %s: %v", g, dev, err)
 		f.Why = "discovery can't announce this host there"
-		f.Do = "bring the interface up and give it an address; or name another one" + inParens(s.configLocations(g))
+		f.Do = "bring the interface up and give it an address; or choose another interface" + inParens(s.configLocations(g))
 		return f
 	}
 	f.Saw = fmt.Sprintf("%s leaves by %s from %s, as configured", g, dev, s.sourceAddr(g, via))
@@ -166,7 +166,7 @@ func (s *hostChecker) missingRouteFinding(g netip.Addr) Finding {
 			f.Saw += fmt.Sprintf("; %q does not cover it", r)
 		}
 	}
-	f.Do += fmt.Sprintf("\nor name the interface in the configuration: attribute Interface=%s", dev)
+	f.Do += fmt.Sprintf("\nor set the interface in the configuration: attribute Interface=%s", dev)
 	return f
 }
 
@@ -205,7 +205,7 @@ func (s *hostChecker) routeRemedy(g netip.Addr, dev string) (run []string, keep 
 		}
 		return append(run, addRoute(p, dev)), s.persistRoute(p, dev)
 	}
-	return s.setCommands(g, "Interface", dev), fmt.Sprintf("the route for this address alone may serve other programs: name the interface in the configuration, attribute Interface=%s", dev)
+	return s.setCommands(g, "Interface", dev), fmt.Sprintf("the route for this address alone may serve other programs: set the interface in the configuration, attribute Interface=%s", dev)
 }
 
 // narrowerPrefix returns a prefix for g that is more specific than every route that matches g: the

@@ -34,7 +34,7 @@ func (r *Report) AllowChange() {
 		}
 	}
 	r.Complete, r.changing = true, true
-	r.Notes = append(r.Notes, "a service here has just started, so --wait takes the different settings for a change under way; lateral mesh without --wait fails until all hosts agree")
+	r.Notes = append(r.Notes, "a service here has just started, so --wait assumes that the differing settings are being changed; lateral mesh without --wait fails until all hosts agree")
 }
 
 func (r *Report) modesDiffer(region string) bool {

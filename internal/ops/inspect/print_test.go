@@ -20,7 +20,7 @@ func TestPrint(t *testing.T) {
 	r := &Report{Replicated: []Replicated{{Name: "a", Stable: cache.StableStatus{Holder: "x", Linked: true}}, {Name: "b", Stable: cache.StableStatus{Holder: "y"}}, {Name: "c"}}}
 	r.Nodes, r.Expected, r.Present = 2, 1, 0
 	Print(s, r)
-	for _, line := range []string{"c: no peer is waited for\n", "b: waiting for the first progress report of y", "to find the cause, run lateral doctor", "mesh incomplete: 0 of 1 links, 2 nodes\n"} {
+	for _, line := range []string{"c: not waiting for any peer\n", "b: waiting for the first progress report of y", "to find the cause, run lateral doctor", "mesh incomplete: 0 of 1 links, 2 nodes\n"} {
 		if !strings.Contains(b.String(), line) {
 			t.Errorf("no %q in\n%s", line, &b)
 		}

@@ -70,11 +70,11 @@ func (p *Locator) Services(name string) ([]*web.Client, error) {
 			return []*web.Client{c}, nil
 		}
 	}
-	do := StartAdvice(name) + ", or name its directory with --runtime-dir"
+	do := StartAdvice(name) + ", or specify its directory with --runtime-dir"
 	if len(all) > 0 {
 		do += "\nrunning: " + Names(all)
 	}
-	return nil, &console.Problem{Saw: fmt.Sprintf("service %s does not run: there is no live socket for it in %s", name, p.Dir()), Do: do, Err: ErrNoService}
+	return nil, &console.Problem{Saw: fmt.Sprintf("service %s is not running: there is no live socket for it in %s", name, p.Dir()), Do: do, Err: ErrNoService}
 }
 
 // packagedFlags is a file that exists only if Lateral was installed from the system package.
@@ -84,17 +84,17 @@ const packagedFlags = "/usr/share/lateral/flags"
 // directory of system services. If that directory exists, but the search covered only the user's
 // own default directory, the error advises running the command as root.
 func (p *Locator) NoService(system string) error {
-	out := &console.Problem{Saw: "no service runs: there is no live socket in " + p.Dir(), Err: ErrNoService,
+	out := &console.Problem{Saw: "no service is running: there is no live socket in " + p.Dir(), Err: ErrNoService,
 		Why: "commands reach a service through its socket there, as the service's user or root",
-		Do:  "start one with lateral run, or name its directory with --runtime-dir"}
+		Do:  "start one with lateral run, or specify its directory with --runtime-dir"}
 	if _, err := os.Stat(packagedFlags); err == nil && p.Dir() == system {
-		out.Do = "start it with sudo lateral start; journalctl -u lateral says why it has ended"
+		out.Do = "start it with sudo lateral start; journalctl -u lateral shows why it exited"
 	}
 	if p.IsExplicit() || p.Dir() == system {
 		return out
 	}
 	if st, err := os.Stat(system); err == nil && st.IsDir() {
-		out.Saw = "no service of this user runs: there is no live socket in " + p.Dir()
+		out.Saw = "no service of this user is running: there is no live socket in " + p.Dir()
 		out.Why = "system services have their sockets in " + system + ", which only root and the services' user may open"
 		out.Do = "ask as root (sudo lateral …), or start a service of your own with lateral run"
 	}
@@ -103,7 +103,7 @@ func (p *Locator) NoService(system string) error {
 
 // ErrNoService is wrapped by the error that is returned if the requested service is not running, or
 // if no service is.
-var ErrNoService = errors.New("no such service runs")
+var ErrNoService = errors.New("no such service is running")
 
 // Names returns the names of the services, separated by commas.
 func Names(cs []*web.Client) string {
@@ -184,7 +184,7 @@ func (o *Selector) Pick(ctx context.Context, name string) (Answer, string, error
 	}
 	nouns := health.NounsOf(Statuses(answers)...)
 	return Answer{}, "", &console.Problem{Saw: fmt.Sprintf("%s %s is in several services: %s", nouns.Region(), name, Names(has)),
-		Why: "each holds keys of its own", Do: "choose one with --service"}
+		Why: "each service holds its own keys", Do: "choose one with --service"}
 }
 
 // RegionOf resolves name, which is a region's name or a database number, to a region's name. If it
@@ -202,14 +202,14 @@ func RegionOf(st *cache.Status, name string) (region string, found bool) {
 func (o *Selector) PickExisting(ctx context.Context, name string) (Answer, string, error) {
 	a, region, err := o.Pick(ctx, name)
 	if _, exists := RegionOf(&a.Status, region); err == nil && region != name && !exists {
-		return a, region, &console.Problem{Saw: "database " + name + " has never been used", Do: "lateral status lists those in use"}
+		return a, region, &console.Problem{Saw: "database " + name + " has never been used", Do: "lateral status lists the databases in use"}
 	}
 	return a, region, err
 }
 
 func noRegion(name string, nodes []cache.Status, cs []*web.Client) error {
 	if health.NounsOf(nodes...) == textfmt.Redis && len(nodes[0].Databases) > 0 {
-		return &console.Problem{Saw: "there is no database " + name, Do: fmt.Sprintf("name one by its number, from 0 to %d", len(nodes[0].Databases)-1)}
+		return &console.Problem{Saw: "there is no database " + name, Do: fmt.Sprintf("specify a database by its number, from 0 to %d", len(nodes[0].Databases)-1)}
 	}
 	var regions []string
 	for _, n := range nodes {
@@ -224,7 +224,7 @@ func noRegion(name string, nodes []cache.Status, cs []*web.Client) error {
 		saw += "; did you mean " + near + "?"
 	}
 	return &console.Problem{Saw: saw, Why: "there are: " + strings.Join(regions, ", "),
-		Do: "check the spelling, or name the service that should create it from jcs.default with --service (" + Names(cs) + ")"}
+		Do: "check the spelling, or specify the service that should create it from jcs.default with --service (" + Names(cs) + ")"}
 }
 
 // Statuses returns the status of each service that answered.
@@ -248,11 +248,11 @@ func (o *Selector) PickHost(ctx context.Context) (Answer, error) {
 	switch len(hosts) {
 	case 0:
 		return Answer{}, &console.Problem{Saw: "there is no list of hosts in " + Names(running), Why: "only ordered regions have one",
-			Do: "a node of other regions leaves by stopping, and lateral forget removes a dead one"}
+			Do: "with other regions, a node leaves when it stops, and lateral forget removes a dead node"}
 	case 1:
 		return hosts[0], hosts[0].Err
 	}
-	return Answer{}, &console.Problem{Saw: "several services run: " + Names(running), Do: "choose one with --service"}
+	return Answer{}, &console.Problem{Saw: "several services are running: " + Names(running), Do: "choose one with --service"}
 }
 
 // Do runs c on the service that holds c's region.

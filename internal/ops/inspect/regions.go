@@ -76,7 +76,7 @@ func RemoteEvents(d cache.RemoteStatus) (parts []string) {
 	// initial connection, which is counted too.
 	gaps := max(d.Gaps, 1) - 1
 	return append(parts, describeCounters([]eventCounter{{d.Lost, "values not written"}, {d.Wiped, "times cleared on the server by a queue overflow"},
-		{d.Odd, "odd answers"}, {gaps, "gaps"}})...)
+		{d.Odd, "invalid replies"}, {gaps, "gaps"}})...)
 }
 
 // RemoteTrouble describes the faults and error counters of all of a region's remote tiers.

@@ -153,7 +153,7 @@ func (r *Report) hint() string {
 	case r.Complete && r.oneHost:
 		return "this host only: no peer on another host is known. If there should be one: lateral doctor"
 	case slices.ContainsFunc(r.Faults, func(f cache.Fault) bool { return f.Kind == health.HostMissing }):
-		return "start the missing host, or run lateral doctor here and there. If it is gone for good: lateral remove HOST"
+		return "start the missing host, or run lateral doctor here and there. If it is permanently gone: lateral remove HOST"
 	case r.Complete, r.linksComplete:
 		return ""
 	}

@@ -33,7 +33,7 @@ func (o *Selector) DialRESP(ctx context.Context) (net.Conn, error) {
 	})
 	if len(serving) == 0 {
 		return nil, &console.Problem{Saw: "no Redis databases are served by " + Names(running),
-			Why: "an RDB file has databases, which a service has with --resp", Do: "start the service with --resp, or restart it after an upgrade"}
+			Why: "an RDB file holds Redis databases, which a service has only with --resp", Do: "start the service with --resp, or restart it after an upgrade"}
 	}
 	if len(serving) > 1 {
 		return nil, &console.Problem{Saw: "several services have Redis databases: " + Names(serving), Do: "choose one with --service"}

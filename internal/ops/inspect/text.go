@@ -30,11 +30,11 @@ func LagText(l cache.Lag) string {
 func StableText(s cache.StableStatus) string {
 	switch {
 	case s.Holder == "":
-		return "no peer is waited for"
+		return "not waiting for any peer"
 	case !s.Known:
 		return "waiting for the first progress report of " + s.Holder + " (normal just after start)"
 	case !s.Linked:
-		return fmt.Sprintf("tombstones of the last %s are kept for %s, which is unreachable (gone for good? lateral forget)", msText(s.Millis), s.Holder)
+		return fmt.Sprintf("tombstones of the last %s are kept for %s, which is unreachable (if it is permanently gone: lateral forget)", msText(s.Millis), s.Holder)
 	}
 	return fmt.Sprintf("replicated to all peers up to %s ago (slowest: %s)", msText(s.Millis), s.Holder)
 }

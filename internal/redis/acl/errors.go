@@ -20,7 +20,7 @@ const (
 	errAfterAllChannels     ruleFault = "Adding a pattern after the * pattern has no effect; use 'resetchannels' to start with an empty list of channels"
 	errUnmatched            ruleFault = "Unmatched parenthesis in acl selector"
 	errName                 ruleFault = "Usernames can't contain spaces or null characters"
-	errTooLarge             ruleFault = "The rules of a user may have 64 KiB and 64 selectors"
+	errTooLarge             ruleFault = "The rules of a user are limited to 64 KiB and 64 selectors"
 )
 
 // A RuleError identifies the rule that was rejected. Its message does not quote the rule, which may

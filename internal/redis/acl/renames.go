@@ -38,7 +38,7 @@ func (c *Catalog) Rename(r Renames, oldName, newName string) error {
 	case name == "":
 		return errors.New("there is no such command")
 	case newName != oldName && meaning(newName) != "":
-		return errors.New("a command has the new name already")
+		return errors.New("another command already has the new name")
 	case len(newName) > maxRename:
 		return fmt.Errorf("the new name has more than %d bytes", maxRename)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // ErrDown is the reply while no host can be offered. Clients then ask another node.
-const ErrDown = wire.Error("CLUSTERDOWN this host knows no host that serves; ask another host")
+const ErrDown = wire.Error("CLUSTERDOWN this host knows no host that can serve clients; ask another host")
 
 const (
 	lastSlot = masters.Slots - 1

@@ -15,31 +15,31 @@ import (
 
 var serviceCommands = []Command{
 	{Name: "PING", Arity: -1, Flags: Subscriber | Probe, Control: runPing,
-		Usage: "[message]", Summary: "PONG"},
+		Usage: "[message]", Summary: "replies with PONG"},
 	{Name: "ECHO", Arity: 2, Run: runEcho,
-		Usage: "message", Summary: "the message"},
+		Usage: "message", Summary: "returns the message"},
 	{Name: "SELECT", Arity: 2, Flags: Selects, Run: runSelect,
-		Usage: "database", Summary: "chooses a database"},
+		Usage: "database", Summary: "selects a database"},
 	{Name: "TIME", Arity: 1, Run: runTime,
-		Summary: "the clock of this host"},
+		Summary: "returns the time of this host's clock"},
 	{Name: "WAIT", Arity: 3, Control: runWait,
-		Usage: "numreplicas timeout", Summary: "how many peers hold what this client has written"},
+		Usage: "numreplicas timeout", Summary: "waits for this client's writes to be replicated, and returns the number of other hosts that have them"},
 	{Name: "WAITAOF", Arity: 4, Control: runWaitAOF,
-		Usage: "numlocal numreplicas timeout", Summary: "how many hosts have synced it to disk"},
+		Usage: "numlocal numreplicas timeout", Summary: "waits for this client's writes to be synced to disk, and returns the number of hosts that have synced them"},
 }
 
 var watchCommands = []Command{
 	{Name: "WATCH", Arity: -2, Flags: Watches | NoQueue | NoScript, Keys: allKeys, Control: runWatch,
-		Usage: "key [key …]", Summary: "lets EXEC fail if a key changes, by a peer too"},
+		Usage: "key [key …]", Summary: "makes EXEC fail if a key is changed on any host"},
 	{Name: "UNWATCH", Arity: 1, Flags: NoScript, Control: runUnwatch,
-		Summary: "forgets what is watched"},
+		Summary: "stops watching all keys"},
 }
 
 var publishCommands = []Command{
 	{Name: "PUBLISH", Arity: 3, Flags: MayReplicate, Control: publish{}.run,
-		Usage: "channel message", Summary: "sends a message to the subscribers of all hosts, and counts them"},
+		Usage: "channel message", Summary: "sends a message to the subscribers on all hosts, and returns their number"},
 	{Name: "SPUBLISH", Arity: 3, Flags: MayReplicate, Keys: oneKey, Control: publish{shard: true}.run,
-		Usage: "channel message", Summary: "PUBLISH on a shard channel"},
+		Usage: "channel message", Summary: "sends a message to a shard channel"},
 }
 
 func runPing(r *Runner, w *wire.Writer, args [][]byte) error {

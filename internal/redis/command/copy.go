@@ -9,11 +9,11 @@ import (
 
 var copyCommands = []Command{
 	{Name: "RENAME", Arity: 3, Flags: Write | Atomic, Keys: twoKeys, Run: runRename,
-		Usage: "key new", Summary: "moves a value; peers receive a write and a removal"},
+		Usage: "key new", Summary: "renames a key"},
 	{Name: "RENAMENX", Arity: 3, Flags: Write | Atomic, Keys: twoKeys, Run: runRenameNX,
-		Usage: "key new", Summary: "the same if nothing is there"},
+		Usage: "key new", Summary: "renames a key if the new name does not exist"},
 	{Name: "COPY", Arity: -3, Flags: Write | DenyOOM | Atomic | OtherDatabases, Keys: twoKeys, Run: runCopy, Destination: copyDestination,
-		Usage: "source destination [DB n] [REPLACE]", Summary: "copies a value with its lifetime"},
+		Usage: "source destination [DB n] [REPLACE]", Summary: "copies a key with its TTL"},
 	{Name: "MOVE", Arity: 3, Flags: Write | Atomic | OtherDatabases, Keys: oneKey, Run: runMove, Destination: moveDestination,
 		Usage: "key database", Summary: "moves a key to another database"},
 }

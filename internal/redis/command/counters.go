@@ -14,15 +14,15 @@ import (
 
 var counterCommands = []Command{
 	{Name: "INCR", Arity: 2, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncr,
-		Usage: "key", Summary: "adds one; see Counters"},
+		Usage: "key", Summary: "increments an integer by one"},
 	{Name: "DECR", Arity: 2, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runDecr,
-		Usage: "key", Summary: "subtracts one"},
+		Usage: "key", Summary: "decrements an integer by one"},
 	{Name: "INCRBY", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncrBy,
-		Usage: "key n", Summary: "adds"},
+		Usage: "key n", Summary: "increments an integer by a number"},
 	{Name: "DECRBY", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runDecrBy,
-		Usage: "key n", Summary: "subtracts"},
+		Usage: "key n", Summary: "decrements an integer by a number"},
 	{Name: "INCRBYFLOAT", Arity: 3, Flags: Write | DenyOOM | Accumulates, Keys: oneKey, Run: runIncrByFloat,
-		Usage: "key x", Summary: "adds a number with a point"},
+		Usage: "key x", Summary: "increments a value by a floating-point number"},
 }
 
 func runIncr(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

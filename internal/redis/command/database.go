@@ -12,17 +12,17 @@ import (
 
 var databaseCommands = []Command{
 	{Name: "KEYS", Arity: 2, Flags: ReadOnly | Slow, Run: runKeys,
-		Usage: "pattern", Summary: "the keys that this node holds, in memory or on disk"},
+		Usage: "pattern", Summary: "returns the matching keys, whether in memory or on disk"},
 	{Name: "SCAN", Arity: -2, Flags: ReadOnly, Run: runScan, SlowIf: scansManyKeys,
-		Usage: "cursor [MATCH pattern] [COUNT n] [TYPE type]", Summary: "the same in pieces"},
+		Usage: "cursor [MATCH pattern] [COUNT n] [TYPE type]", Summary: "iterates over the matching keys"},
 	{Name: "RANDOMKEY", Arity: 1, Flags: ReadOnly, Run: runRandomKey,
-		Summary: "any key"},
+		Summary: "returns a random key"},
 	{Name: "DBSIZE", Arity: 1, Flags: ReadOnly | Slow, Run: runDBSize,
-		Summary: "how many keys this node holds in memory"},
+		Summary: "returns the number of keys in the database"},
 	{Name: "FLUSHDB", Arity: -1, Flags: Write | Atomic | Slow | Flushes, Run: flush((*keyspace.Session).ClearDatabase),
-		Usage: "[ASYNC|SYNC]", Summary: "clears the region that the database is mapped to, everywhere; keys with a mapped prefix stay"},
+		Usage: "[ASYNC|SYNC]", Summary: "removes all keys of the database on all hosts, except keys with a mapped prefix"},
 	{Name: "FLUSHALL", Arity: -1, Flags: Write | Atomic | Slow | OtherDatabases | Flushes, Run: flush((*keyspace.Session).ClearAll),
-		Usage: "[ASYNC|SYNC]", Summary: "clears all mapped regions, everywhere"},
+		Usage: "[ASYNC|SYNC]", Summary: "removes all keys of all databases and mapped regions on all hosts"},
 }
 
 // maxKeys limits how many keys KEYS returns, because the whole result is collected in memory.
@@ -41,7 +41,7 @@ func runKeys(ks *keyspace.Session, w *wire.Writer, args [][]byte) (err error) {
 		return matches
 	})
 	if err != nil {
-		return wire.LimitError("OOM more keys match than this host has room to list: use SCAN")
+		return wire.LimitError("OOM this host does not have enough free memory to list all matching keys: use SCAN")
 	}
 	writeImmutableStrings(w, keys)
 	return nil

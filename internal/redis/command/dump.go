@@ -14,12 +14,12 @@ import (
 
 var dumpCommands = []Command{
 	{Name: "DUMP", Arity: 2, Flags: ReadOnly, Keys: oneKey, Category: "keyspace", Run: runDump,
-		Usage: "key", Summary: "a value in Redis's format, of the lowest version that holds it"},
+		Usage: "key", Summary: "serializes a value in the lowest version of Redis's format that can hold it"},
 	{Name: "RESTORE", Arity: -4, Flags: Write | DenyOOM, Keys: oneKey, Category: "keyspace", Run: runRestore, SlowIf: hasLargePayload,
 		Usage:   "key milliseconds payload [REPLACE] [ABSTTL] [IDLETIME s] [FREQ n]",
-		Summary: "stores what DUMP of Redis, Valkey or Lateral has returned; IDLETIME and FREQ have no effect"},
+		Summary: "creates a key from a DUMP of Redis, Valkey or Lateral; IDLETIME and FREQ have no effect"},
 	{Name: "LATERAL.CHANGED", Arity: 2, Flags: ReadOnly | Linearizable, Keys: oneKey, Category: "keyspace", Run: runChanged,
-		Usage: "key", Summary: "16 hexadecimal digits that grow with each committed change of a key or its lifetime; it serves lateral import"},
+		Usage: "key", Summary: "returns 16 hexadecimal digits that increase with each committed change of a key or its TTL; used by lateral import"},
 }
 
 const (
@@ -133,7 +133,7 @@ func parseRestoreRequest(ks *keyspace.Session, r keyspace.RegionAt, args [][]byt
 		if room < most {
 			return it, wire.NoWorkingMemory(stringCopies * room)
 		}
-		return it, wire.OverLimit("the value is too large: there is room for %d MiB", room>>20)
+		return it, wire.OverLimit("the value is too large: the limit is %d MiB", room>>20)
 	case err == nil && it.value.Kind == rdb.String:
 		err = ks.ReserveToStore(it.value.Size(0), it.value.Size(0))
 	case err == nil:

@@ -17,23 +17,23 @@ const (
 
 var expireCommands = []Command{
 	{Name: "EXPIRE", Arity: -3, Flags: Write, Keys: oneKey, Run: expire{unit: seconds}.run,
-		Usage: "key seconds [NX|XX|GT|LT]", Summary: "gives a key a lifetime"},
+		Usage: "key seconds [NX|XX|GT|LT]", Summary: "sets a key's TTL in seconds"},
 	{Name: "PEXPIRE", Arity: -3, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds}.run,
-		Usage: "key milliseconds [NX|XX|GT|LT]", Summary: "the same in milliseconds"},
+		Usage: "key milliseconds [NX|XX|GT|LT]", Summary: "sets a key's TTL in milliseconds"},
 	{Name: "EXPIREAT", Arity: -3, Flags: Write, Keys: oneKey, Run: expire{unit: seconds, absolute: true}.run,
-		Usage: "key unix-seconds [NX|XX|GT|LT]", Summary: "the same up to a time"},
+		Usage: "key unix-seconds [NX|XX|GT|LT]", Summary: "sets a key's expiry as a Unix time in seconds"},
 	{Name: "PEXPIREAT", Arity: -3, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.run,
-		Usage: "key unix-milliseconds [NX|XX|GT|LT]", Summary: "the same in milliseconds"},
+		Usage: "key unix-milliseconds [NX|XX|GT|LT]", Summary: "sets a key's expiry as a Unix time in milliseconds"},
 	{Name: "TTL", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: seconds}.report,
-		Usage: "key", Summary: "seconds until a key expires; -1: never, -2: not there"},
+		Usage: "key", Summary: "returns a key's TTL in seconds; -1 if it has none, -2 if the key does not exist"},
 	{Name: "PTTL", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds}.report,
-		Usage: "key", Summary: "the same in milliseconds"},
+		Usage: "key", Summary: "returns a key's TTL in milliseconds"},
 	{Name: "EXPIRETIME", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: seconds, absolute: true}.report,
-		Usage: "key", Summary: "when it expires"},
+		Usage: "key", Summary: "returns a key's expiry as a Unix time in seconds"},
 	{Name: "PEXPIRETIME", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.report,
-		Usage: "key", Summary: "the same in milliseconds"},
+		Usage: "key", Summary: "returns a key's expiry as a Unix time in milliseconds"},
 	{Name: "PERSIST", Arity: 2, Flags: Write, Keys: oneKey, Run: runPersist,
-		Usage: "key", Summary: "takes a lifetime back; the region's own remains"},
+		Usage: "key", Summary: "removes a key's TTL; a TTL configured for the region still applies"},
 }
 
 // deadlineOf converts a client's expiry argument n to Unix milliseconds on the region's clock. unit

@@ -24,9 +24,9 @@ const (
 
 var geoSearchCommands = []Command{
 	{Name: "GEOSEARCH", Arity: -7, Flags: ReadOnly, Keys: oneKey, Run: geoSearch{form: areaInOptions}.run,
-		Usage: areaUsage + geoReplyUsage, Summary: "the places in a circle or a box"},
+		Usage: areaUsage + geoReplyUsage, Summary: "returns the members in a circle or a box"},
 	{Name: "GEOSEARCHSTORE", Arity: -8, Flags: Write | DenyOOM | Atomic, Keys: twoKeys, Run: runGeoSearchStore,
-		Usage: "destination " + areaUsage + geoOrderUsage + " [STOREDIST]", Summary: "stores the places in a circle or a box"},
+		Usage: "destination " + areaUsage + geoOrderUsage + " [STOREDIST]", Summary: "stores the members in a circle or a box"},
 	{Name: "GEORADIUS", Arity: -6, Flags: Write | DenyOOM | Atomic, Keys: radiusKeys(6),
 		Run:   geoSearch{form: aroundPoint, mayStore: true}.run,
 		Usage: "key longitude latitude" + radiusUsage + geoStoreUsage, Summary: "GEOSEARCH with FROMLONLAT and BYRADIUS"},

@@ -17,23 +17,23 @@ const fieldsUsage = "FIELDS n field [field …]"
 
 var fieldTTLCommands = []Command{
 	{Name: "HEXPIRE", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: seconds}.runOnFields,
-		Usage: "key seconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "gives fields a lifetime"},
+		Usage: "key seconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "sets the TTL of fields in seconds"},
 	{Name: "HPEXPIRE", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds}.runOnFields,
-		Usage: "key milliseconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "the same in milliseconds"},
+		Usage: "key milliseconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "sets the TTL of fields in milliseconds"},
 	{Name: "HEXPIREAT", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: seconds, absolute: true}.runOnFields,
-		Usage: "key unix-seconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "the same up to a time"},
+		Usage: "key unix-seconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "sets the expiry of fields as a Unix time in seconds"},
 	{Name: "HPEXPIREAT", Arity: -6, Flags: Write, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.runOnFields,
-		Usage: "key unix-milliseconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "the same in milliseconds"},
+		Usage: "key unix-milliseconds [NX|XX|GT|LT] " + fieldsUsage, Summary: "sets the expiry of fields as a Unix time in milliseconds"},
 	{Name: "HTTL", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: seconds}.reportFields,
-		Usage: "key " + fieldsUsage, Summary: "seconds until each field expires; -1: never, -2: not there"},
+		Usage: "key " + fieldsUsage, Summary: "returns the TTL of fields in seconds; -1 if a field has none, -2 if it does not exist"},
 	{Name: "HPTTL", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds}.reportFields,
-		Usage: "key " + fieldsUsage, Summary: "the same in milliseconds"},
+		Usage: "key " + fieldsUsage, Summary: "returns the TTL of fields in milliseconds"},
 	{Name: "HEXPIRETIME", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: seconds, absolute: true}.reportFields,
-		Usage: "key " + fieldsUsage, Summary: "when each field expires"},
+		Usage: "key " + fieldsUsage, Summary: "returns the expiry of fields as a Unix time in seconds"},
 	{Name: "HPEXPIRETIME", Arity: -5, Flags: ReadOnly, Keys: oneKey, Run: expire{unit: milliseconds, absolute: true}.reportFields,
-		Usage: "key " + fieldsUsage, Summary: "the same in milliseconds"},
+		Usage: "key " + fieldsUsage, Summary: "returns the expiry of fields as a Unix time in milliseconds"},
 	{Name: "HPERSIST", Arity: -5, Flags: Write | Series, Keys: oneKey, Run: runHPersist, Member: firstCountedField,
-		Usage: "key " + fieldsUsage, Summary: "takes the lifetimes of fields back"},
+		Usage: "key " + fieldsUsage, Summary: "removes the TTL of fields"},
 }
 
 // firstCountedField returns the first field of a request of the form "command key FIELDS n field

@@ -17,11 +17,11 @@ import (
 var fieldAccessCommands = []Command{
 	{Name: "HSETEX", Arity: -6, Flags: Write | DenyOOM, Keys: oneKey, Run: runHSetEx,
 		Usage:   "key [NX|XX] [FNX|FXX] [EX s|PX ms|EXAT t|PXAT t|KEEPTTL] FIELDS n field value [field value …]",
-		Summary: "writes fields with a lifetime"},
+		Summary: "sets fields with a TTL"},
 	{Name: "HGETEX", Arity: -5, Flags: Write, Keys: oneKey, Run: runHGetEx,
-		Usage: "key [EX s|PX ms|EXAT t|PXAT t|PERSIST] " + fieldsUsage, Summary: "the values of fields, which get another lifetime"},
+		Usage: "key [EX s|PX ms|EXAT t|PXAT t|PERSIST] " + fieldsUsage, Summary: "returns the values of fields, and changes their TTL"},
 	{Name: "HGETDEL", Arity: -5, Flags: Write | Series, Keys: oneKey, Run: runHGetDel, Member: firstCountedField,
-		Usage: "key " + fieldsUsage, Summary: "the values of fields, which are removed"},
+		Usage: "key " + fieldsUsage, Summary: "returns the values of fields, and removes the fields"},
 }
 
 // A fieldRequest holds the parsed arguments of HSETEX or HGETEX that follow the key.

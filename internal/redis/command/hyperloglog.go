@@ -19,7 +19,7 @@ var hyperLogLogCommands = []Command{
 	{Name: "PFCOUNT", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: runPFCount,
 		Usage: "key [key …]", Summary: "estimates the number of distinct elements"},
 	{Name: "PFMERGE", Arity: -2, Flags: Write | DenyOOM | Atomic, Keys: allKeys, Run: runPFMerge,
-		Usage: "destination [key …]", Summary: "adds the elements of HyperLogLogs to another"},
+		Usage: "destination [key …]", Summary: "merges HyperLogLogs into one"},
 }
 
 // sketchError converts an error of package hll to Redis's error reply. It returns other errors

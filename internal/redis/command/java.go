@@ -16,11 +16,11 @@ import (
 // its type, and LATERAL.SET can write any type.
 var javaCommands = []Command{
 	{Name: "LATERAL.SET", Arity: -4, Flags: Write, Keys: oneKey, Run: runJavaSet,
-		Usage: "key type value " + setUsage, Summary: "stores a value of a type; see Java values"},
+		Usage: "key type value " + setUsage, Summary: "stores a value with a Java type"},
 	{Name: "LATERAL.TYPE", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runJavaType,
-		Usage: "key", Summary: "the type of a value, or the name of its class"},
+		Usage: "key", Summary: "returns the type of a value, or the name of its Java class"},
 	{Name: "LATERAL.TREE", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runJavaTree,
-		Usage: "key", Summary: "any value, for people"},
+		Usage: "key", Summary: "returns any value in a human-readable form"},
 }
 
 func runJavaSet(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -16,20 +16,20 @@ var keyCommands = []Command{
 	{Name: "DEL", Arity: -2, Flags: Write, Keys: allKeys, Run: runDel,
 		Usage: "key [key …]", Summary: "removes keys"},
 	{Name: "UNLINK", Arity: -2, Flags: Write, Keys: allKeys, Run: runDel,
-		Usage: "key [key …]", Summary: "the same"},
+		Usage: "key [key …]", Summary: "removes keys, like DEL"},
 	{Name: "EXISTS", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: runExists,
-		Usage: "key [key …]", Summary: "how many of the keys are there"},
+		Usage: "key [key …]", Summary: "returns how many of the keys exist"},
 	{Name: "TOUCH", Arity: -2, Flags: ReadOnly, Keys: allKeys, Run: runExists,
-		Usage: "key [key …]", Summary: "the same; what is there has been used"},
+		Usage: "key [key …]", Summary: "marks keys as used, and returns how many of them exist"},
 	{Name: "TYPE", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runType,
-		Usage: "key", Summary: "the type of a value"},
+		Usage: "key", Summary: "returns the type of a value"},
 	{Name: "OBJECT", Arity: -2, Flags: ReadOnly | Container, Keys: keyOfSubcommand, Run: runObject,
-		Usage: "ENCODING|IDLETIME|REFCOUNT|FREQ key", Summary: "how a value is held"},
+		Usage: "ENCODING|IDLETIME|REFCOUNT|FREQ key", Summary: "describes how a value is stored"},
 }
 
 var memoryCommands = []Command{
 	{Name: "MEMORY", Arity: -2, Flags: ReadOnly | Container, Keys: keyOfSubcommand, Run: runMemory,
-		Usage: "USAGE|STATS|DOCTOR|MALLOC-STATS|PURGE …", Summary: "the bytes of a key and its encoded value, or the memory of the node"},
+		Usage: "USAGE|STATS|DOCTOR|MALLOC-STATS|PURGE …", Summary: "reports the memory used by a key or by this host"},
 }
 
 func runDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -12,7 +12,7 @@ import (
 
 var lcsCommands = []Command{
 	{Name: "LCS", Arity: -3, Flags: ReadOnly | Slow, Keys: twoKeys, Run: runLCS,
-		Usage: "key key [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN]", Summary: "the longest common subsequence of two texts"},
+		Usage: "key key [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN]", Summary: "returns the longest common subsequence of two strings"},
 }
 
 // maxLCS limits the product of the two string lengths in LCS, which determines its time and memory.

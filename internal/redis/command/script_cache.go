@@ -189,7 +189,7 @@ func (s *Scripts) store(sum string, sc *storedScript, how ScriptChange, limit in
 		s.cached.evictFor(sc.bytes)
 		s.cached.add(sum, sc)
 	case s.loaded.bytes+sc.bytes > limit:
-		return false, wire.OverLimit("the loaded scripts may take %d MiB; SCRIPT FLUSH removes them", limit>>20)
+		return false, wire.OverLimit("loaded scripts are limited to %d MiB; SCRIPT FLUSH removes them", limit>>20)
 	default:
 		s.cached.remove(sum)
 		s.loaded.add(sum, sc)

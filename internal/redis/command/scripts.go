@@ -17,19 +17,19 @@ const runsScript = Atomic | Script | NoScript
 var scriptCommands = []Command{
 	{Name: "EVAL", Arity: -3, Flags: Write | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
 		Control: eval{}.runText, ForForwarding: rememberScript,
-		Usage: "script numkeys [key …] [arg …]", Summary: "runs a script; see Scripts"},
+		Usage: "script numkeys [key …] [arg …]", Summary: "runs a Lua script"},
 	{Name: "EVAL_RO", Arity: -3, Flags: ReadOnly | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
 		Control: eval{readOnly: true}.runText, ForForwarding: rememberScript,
-		Usage: "script numkeys [key …] [arg …]", Summary: "the same, where it writes nothing"},
+		Usage: "script numkeys [key …] [arg …]", Summary: "runs a read-only Lua script"},
 	{Name: "EVALSHA", Arity: -3, Flags: Write | ByHash | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
 		Control: eval{}.runStored, ForForwarding: withScriptText("EVAL"),
-		Usage: "sha1 numkeys [key …] [arg …]", Summary: "runs a script that was sent before"},
+		Usage: "sha1 numkeys [key …] [arg …]", Summary: "runs a loaded script by its SHA1 digest"},
 	{Name: "EVALSHA_RO", Arity: -3, Flags: ReadOnly | ByHash | runsScript, Keys: Keys{NumKeys: 2}, Category: "scripting",
 		Control: eval{readOnly: true}.runStored, ForForwarding: withScriptText("EVAL_RO"),
-		Usage: "sha1 numkeys [key …] [arg …]", Summary: "the same, where it writes nothing"},
+		Usage: "sha1 numkeys [key …] [arg …]", Summary: "runs a loaded read-only script by its SHA1 digest"},
 	{Name: "SCRIPT", Arity: -2, Flags: Container | NoScript | Connection, Category: "scripting", Control: runScript,
 		ForForwarding: rememberLoaded,
-		Usage:         "LOAD|EXISTS|FLUSH|KILL …", Summary: "remembers scripts, and ends the one that runs"},
+		Usage:         "LOAD|EXISTS|FLUSH|KILL …", Summary: "manages loaded scripts, and kills the running script"},
 }
 
 // rememberScript caches the script of an EVAL that is being forwarded, so that a later EVALSHA on

@@ -15,9 +15,9 @@ import (
 var streamClaimCommands = []Command{
 	{Name: "XCLAIM", Arity: -6, Flags: Write, Keys: oneKey, Run: runXClaim,
 		Usage:   "key group consumer min-idle id [id …] [IDLE ms] [TIME ms] [RETRYCOUNT n] [FORCE] [JUSTID] [LASTID id]",
-		Summary: "gives pending entries to a consumer"},
+		Summary: "transfers pending entries to a consumer"},
 	{Name: "XAUTOCLAIM", Arity: -6, Flags: Write, Keys: oneKey, Run: runXAutoClaim,
-		Usage: "key group consumer min-idle start [COUNT n] [JUSTID]", Summary: "gives idle pending entries to a consumer"},
+		Usage: "key group consumer min-idle start [COUNT n] [JUSTID]", Summary: "transfers idle pending entries to a consumer"},
 }
 
 // A claim holds the options and results that XCLAIM and XAUTOCLAIM share.

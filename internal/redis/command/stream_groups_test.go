@@ -23,7 +23,7 @@ func TestDeliveryWithTooLongAReplyTakesNothing(t *testing.T) {
 			c.Do(append(resptest.Words("XADD "+key+" 1-* f"), make([]byte, 400<<10)))
 		}
 	}
-	const refused = "-ERR the answer would have more than 1 MiB…"
+	const refused = "-ERR the reply would exceed 1 MiB…"
 	expectReply(t, c, "XREADGROUP GROUP g c STREAMS s >", refused)
 	expectReply(t, c, "XCLAIM s g c 0 1-0 1-1 1-2 FORCE", refused)
 	expectReply(t, c, "XPENDING s g", "[0 nil nil nil]")
@@ -43,7 +43,7 @@ func TestFullStreamCanBeDrained(t *testing.T) {
 			reply = c.Do(append(resptest.Words("XADD s 1-* f"), make([]byte, size)))
 		}
 	}
-	if want := "-ERR a stream with consumer groups may have 60 MiB: trim it"; reply != want {
+	if want := "-ERR a stream with consumer groups is limited to 60 MiB: trim it"; reply != want {
 		t.Errorf("XADD: %s, want %s", reply, want)
 	}
 	expectReply(t, c, "XAUTOCLAIM s g c 0 0", `["0-0" [] []]`)

@@ -14,7 +14,7 @@ import (
 
 var streamInfoCommands = []Command{
 	{Name: "XPENDING", Arity: -3, Flags: ReadOnly, Keys: oneKey, Run: runXPending,
-		Usage: "key group [[IDLE ms] start end count [consumer]]", Summary: "the entries that are delivered and not acknowledged"},
+		Usage: "key group [[IDLE ms] start end count [consumer]]", Summary: "returns the entries that were delivered but not acknowledged"},
 	{Name: "XINFO", Arity: -2, Flags: ReadOnly | Container, Keys: keyOfSubcommand, Run: runXInfo,
 		Usage: "STREAM|GROUPS|CONSUMERS key [group] [FULL [COUNT n]]", Summary: "describes a stream, its groups or their consumers"},
 }

@@ -14,7 +14,7 @@ var streamDeliveryCommands = []Command{
 	{Name: "XREADGROUP", Arity: -7, Flags: blockingPop, Keys: Keys{Find: findGroupStreams}, Run: runXReadGroup,
 		ParseWait: waitOfXReadGroup,
 		Usage:     "GROUP group consumer [COUNT n] [BLOCK ms] [NOACK] STREAMS key [key …] >|id [>|id …]",
-		Summary:   "entries that no consumer of a group has got, or the consumer's pending ones"},
+		Summary:   "returns new entries for a consumer group, or the consumer's pending entries"},
 }
 
 // findGroupStreams returns the positions of the keys of XREADGROUP. It skips the arguments of

@@ -15,13 +15,13 @@ import (
 
 var streamReadCommands = []Command{
 	{Name: "XLEN", Arity: 2, Flags: ReadOnly, Keys: oneKey, Run: runXLen,
-		Usage: "key", Summary: "the number of entries"},
+		Usage: "key", Summary: "returns the number of entries"},
 	{Name: "XRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: xrange{}.run,
-		Usage: "key start end [COUNT n]", Summary: "a range of entries"},
+		Usage: "key start end [COUNT n]", Summary: "returns a range of entries"},
 	{Name: "XREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: xrange{reverse: true}.run,
-		Usage: "key end start [COUNT n]", Summary: "a range of entries, the newest first"},
+		Usage: "key end start [COUNT n]", Summary: "returns a range of entries, newest first"},
 	{Name: "XREAD", Arity: -4, Flags: ReadOnly | Atomic | Blocking, Keys: Keys{Find: findStreams}, Run: runXRead, ParseWait: waitOfXRead,
-		Usage: "[COUNT n] [BLOCK ms] STREAMS key [key …] id [id …]", Summary: "the entries after an ID, or waits for them"},
+		Usage: "[COUNT n] [BLOCK ms] STREAMS key [key …] id [id …]", Summary: "returns the entries after an ID, or waits for them"},
 }
 
 func runXLen(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

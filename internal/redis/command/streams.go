@@ -233,7 +233,7 @@ func checkGroupReserve(e *collection.Edit) error {
 	if e.FreeBytes() >= groupReserve || e.Freed() >= 0 || !e.Base().HasGroups() {
 		return nil
 	}
-	return wire.OverLimit("a stream with consumer groups may have %d MiB: trim it", (collection.MaxBytes-groupReserve+1<<19)>>20)
+	return wire.OverLimit("a stream with consumer groups is limited to %d MiB: trim it", (collection.MaxBytes-groupReserve+1<<19)>>20)
 }
 
 func runXDel(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -13,10 +13,10 @@ import (
 // These commands are newer than Redis 7.4, but current client libraries offer them.
 var conditionalCommands = []Command{
 	{Name: "DELIFEQ", Arity: 3, Flags: Write, Keys: oneKey, Run: runDelIfEq,
-		Usage: "key value", Summary: "removes a key if it holds this text"},
+		Usage: "key value", Summary: "removes a key if it has the given value"},
 	{Name: "MSETEX", Arity: -4, Flags: Write | DenyOOM | Atomic | Stores, Keys: Keys{NumKeys: 1, Pairs: true}, Run: runMSetEX,
 		Overwrites: msetIgnoresOldValues,
-		Usage:      "numkeys key value [key value …] [NX|XX] " + ttlUsage, Summary: "stores several texts with one lifetime"},
+		Usage:      "numkeys key value [key value …] [NX|XX] " + ttlUsage, Summary: "sets several keys with the same TTL"},
 }
 
 func runDelIfEq(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {

@@ -34,7 +34,7 @@ func dataGroups() []Group {
 		{"Lists", "list", slices.Concat(listCommands, listPopCommands, sortCommands)},
 		{"Bitmaps", "bitmap", slices.Concat(bitmapCommands, bitfieldCommands)},
 		{"HyperLogLog", "hyperloglog", hyperLogLogCommands},
-		{"Places", "geo", slices.Concat(geoCommands, geoSearchCommands)},
+		{"Geospatial", "geo", slices.Concat(geoCommands, geoSearchCommands)},
 		{"Streams", "stream", slices.Concat(streamCommands, streamReadCommands)},
 		{"Consumer groups", "stream", slices.Concat(streamGroupCommands, streamDeliveryCommands, streamClaimCommands, streamInfoCommands)},
 		{GroupBackup, "", dumpCommands},

@@ -30,7 +30,7 @@ var Refusals = []Refusal{
 	// Keep this text short: a Redis replica reads 255 bytes of the error, and treats the rest as
 	// the next reply.
 	{"psync",
-		"there are no replicas; `lateral backup` copies the keys out"},
+		"Redis replicas cannot connect to Lateral; `lateral backup` copies the keys out"},
 	{"shutdown",
 		"stop the service with `lateral stop`, systemctl or SIGTERM; it hands its data over first"},
 	{"bgrewriteaof",

@@ -13,11 +13,11 @@ import (
 
 var rangeCommands = []Command{
 	{Name: "ZCOUNT", Arity: 4, Flags: ReadOnly, Keys: oneKey, Run: unitScore.runCount,
-		Usage: "key min max", Summary: "counts a range of scores"},
+		Usage: "key min max", Summary: "counts the members in a range of scores"},
 	{Name: "ZLEXCOUNT", Arity: 4, Flags: ReadOnly, Keys: oneKey, Run: unitName.runCount,
-		Usage: "key min max", Summary: "counts a range of names"},
+		Usage: "key min max", Summary: "counts the members in a lexicographical range"},
 	{Name: "ZRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{general: true}.run,
-		Usage: "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", Summary: "a range of members"},
+		Usage: "key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count] [WITHSCORES]", Summary: "returns a range of members"},
 	{Name: "ZRANGESTORE", Arity: -5, Flags: Write | DenyOOM | Atomic, Keys: twoKeys, Run: runZRangeStore,
 		Usage: "destination key start stop [BYSCORE|BYLEX] [REV] [LIMIT offset count]", Summary: "stores a range of members"},
 	{Name: "ZREVRANGE", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{reverse: true}.run,
@@ -31,11 +31,11 @@ var rangeCommands = []Command{
 	{Name: "ZREVRANGEBYLEX", Arity: -4, Flags: ReadOnly, Keys: oneKey, Run: zrange{unit: unitName, reverse: true}.run,
 		Usage: "key max min [LIMIT offset count]", Summary: "ZRANGE with BYLEX and REV"},
 	{Name: "ZREMRANGEBYRANK", Arity: 4, Flags: Write, Keys: oneKey, Run: unitRank.removeRange("zremrangebyrank"),
-		Usage: "key start stop", Summary: "removes a range of ranks"},
+		Usage: "key start stop", Summary: "removes the members in a range of ranks"},
 	{Name: "ZREMRANGEBYSCORE", Arity: 4, Flags: Write, Keys: oneKey, Run: unitScore.removeRange("zremrangebyscore"),
-		Usage: "key min max", Summary: "removes a range of scores"},
+		Usage: "key min max", Summary: "removes the members in a range of scores"},
 	{Name: "ZREMRANGEBYLEX", Arity: 4, Flags: Write, Keys: oneKey, Run: unitName.removeRange("zremrangebylex"),
-		Usage: "key min max", Summary: "removes a range of names"},
+		Usage: "key min max", Summary: "removes the members in a lexicographical range"},
 }
 
 // A rangeUnit says whether the bounds of a sorted set range are ranks, scores or member names.

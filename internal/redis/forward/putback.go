@@ -29,7 +29,7 @@ func (s *Sender) putBack(target Target, push [][]byte) {
 	request, slow := s.encode(target, []Unit{{Commands: [][][]byte{push}}}, newBuffer)
 	reply, err := target.Repeat(ctx, ctx, request, slow)
 	if answer := firstOutcome(reply).reply; !strings.HasPrefix(answer, ":") {
-		s.runner.Logger.Warn("an item that was popped for a client that has gone could not be put back",
+		s.runner.Logger.Warn("an item that was popped for a disconnected client could not be put back",
 			"key", wire.Excerpt(string(push[1])), "reply", answer, "error", err)
 	}
 }

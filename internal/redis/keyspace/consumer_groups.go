@@ -26,7 +26,7 @@ func (r *Region) CheckOrder() error {
 	if r.OrdersWrites() {
 		return nil
 	}
-	return wire.Error("ERR consumer groups need one order of writes, and region " + r.Name() + " has Mode=" + r.Mode() +
+	return wire.Error("ERR consumer groups need ordered writes, but region " + r.Name() + " has Mode=" + r.Mode() +
 		": use a region with Mode=ordered or Mode=exact (see docs/jcs/modes.md)")
 }
 

@@ -141,7 +141,7 @@ func (x *Export) Encode() (b []byte, err error) {
 			return nil, err
 		}
 		if limit := space.config.FetchLimit(); len(b) > limit {
-			return nil, wire.OverLimit("its keys outside ordered regions have more than %d MiB, which the primary would need", limit>>20)
+			return nil, wire.OverLimit("its keys outside ordered regions exceed the %d MiB that can be sent to the primary", limit>>20)
 		}
 	}
 	return b, nil

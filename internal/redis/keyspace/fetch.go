@@ -97,7 +97,7 @@ func (f *Fetch) read(ctx context.Context, k Key, mu *sync.Mutex) {
 }
 
 func overFetchLimit(limit int) error {
-	return wire.OverLimit("what this reads from other hosts has more than %d MiB: ask for less at once", limit>>20)
+	return wire.OverLimit("this request reads more than %d MiB from other hosts: ask for less at once", limit>>20)
 }
 
 func (f *Fetch) fail(k Key, err error) {

@@ -84,7 +84,7 @@ func (s *Session) Reserve(bytes int) error {
 	return nil
 }
 
-const errCannotStore = wire.LimitError("OOM the command would store more than 'maxmemory' has room for: store less, delete keys, or raise maxmemory")
+const errCannotStore = wire.LimitError("OOM the command would store more than 'maxmemory' allows: store less, delete keys, or raise maxmemory")
 
 // ReserveToStore reserves workBytes of working memory for a command that will add storedBytes to
 // the data. It also fails if maxmemory does not allow that much more data.

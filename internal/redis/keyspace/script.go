@@ -82,7 +82,7 @@ const (
 // ErrPreempted cancels a script that has run for Session.Preempt.
 var ErrPreempted = errors.New("the script is slow, and starts again where it holds up less")
 
-var errStopping = errors.New("the script was ended because the host stops")
+var errStopping = errors.New("the script was aborted because the host is stopping")
 
 // Run calls run, which executes the script, as part of the session's transaction. It returns an
 // error if the script was killed. A SELECT in the script is undone when Run returns.
@@ -147,7 +147,7 @@ func (sc *Script) Poll(took time.Duration) (held int) {
 		sc.hold = k.beginHold(func() bool { return k.script.kill(number) })
 	}
 	if threshold := k.BusyThreshold(); threshold > 0 && took >= threshold && !sc.hold.Busy() {
-		k.config.Logger.Warn("a script has passed busy-reply-threshold; other clients get BUSY until it ends, or SCRIPT KILL ends it",
+		k.config.Logger.Warn("a script has exceeded busy-reply-threshold; other clients get BUSY until it finishes, or SCRIPT KILL stops it",
 			"client", s.Client(), "threshold", threshold)
 		sc.hold.SetBusy()
 		k.holdChanged()

@@ -181,7 +181,7 @@ func (s *Session) Select(number int64) error {
 
 // ErrCrossRegion is returned for a request that needs both an exact region and another region.
 var ErrCrossRegion = errors.New("a command, transaction or script that uses an exact region " +
-	"must have all its keys in that region, and a script must name one in KEYS")
+	"must have all its keys in that region, and a script must list one in KEYS")
 
 // KeyIn resolves a key in a database that need not be the selected one.
 func (s *Session) KeyIn(number int64, arg []byte) (Key, error) {

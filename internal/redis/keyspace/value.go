@@ -168,7 +168,7 @@ func (v *Value) ofSameType(text string) (cache.Value, error) {
 	if !v.found || v.element.Value.Form == cache.FormBytes {
 		return cache.Value{Bytes: text}, nil
 	}
-	const instead = "; SET replaces it by a text, LATERAL.SET by any type"
+	const instead = "; SET replaces it with a string, LATERAL.SET with any type"
 	kind := jcs.TypeOf(v.element.Value)
 	container := kind == "list" || kind == "set" || kind == "map"
 	if container || !slices.Contains(jcs.Types, kind) {

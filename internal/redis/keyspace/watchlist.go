@@ -95,7 +95,7 @@ func versionOf(k Key) (v watchedVersion) {
 // Add watches the given keys. Keys that are already watched keep their earlier version.
 func (l *Watchlist) Add(s *Session, keys [][]byte) error {
 	if len(l.keys)+len(keys) > maxWatched || l.bytes+wire.Size(keys) > maxWatchedBytes {
-		return wire.OverLimit("a client may watch %d keys of %d MiB together", maxWatched, maxWatchedBytes>>20)
+		return wire.OverLimit("a client may watch at most %d keys, with %d MiB in total", maxWatched, maxWatchedBytes>>20)
 	}
 	for _, key := range keys {
 		EnsureFetched(s, s.Key(key))

@@ -205,7 +205,7 @@ const MaxTries = 1000
 const optimisticTries = 4
 
 // ErrBusy is returned when a command still conflicts after MaxTries attempts.
-var ErrBusy = errors.New("the key is being written by others all the time; try again")
+var ErrBusy = errors.New("the key has too many concurrent writes; try again")
 
 // Update reads a key, calls decide with it, and makes the change that decide returns. If the key was
 // written in between, on this node or elsewhere, it starts again. So decide may be called several

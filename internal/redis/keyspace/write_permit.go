@@ -28,7 +28,7 @@ type WritePermit struct {
 
 // errNoWritePermit is returned when a command unexpectedly writes to an ordered region without the
 // write permit.
-var errNoWritePermit = errors.New("this host is not the primary, so it cannot write a key of a database that the command does not name")
+var errNoWritePermit = errors.New("this host is not the primary, so it cannot write a key of a database that the command does not declare")
 
 // Take acquires the write permit if this host is the primary, and reports whether the session holds
 // it.

@@ -121,7 +121,7 @@ func runSetUser(c *client, name string, rules []string) error {
 		if err != nil {
 			return nil, wire.Error("ERR " + err.Error())
 		}
-		c.server.log.Info("a client changes a user", "user", name, "client", c.String())
+		c.server.log.Info("a client changed a user", "user", name, "client", c.String())
 		return t.entriesChangedBy(rules, u), nil
 	})
 }
@@ -156,7 +156,7 @@ func runDeleteUsers(c *client, names []string) error {
 		for _, name := range slices.Compact(names) {
 			if t.named(name) != nil {
 				known++
-				c.server.log.Info("a client deletes a user", "user", name, "client", c.String())
+				c.server.log.Info("a client deleted a user", "user", name, "client", c.String())
 			}
 			// Record the deletion even for an unknown user, since another host's files may define
 			// it.
@@ -292,7 +292,7 @@ func runLoadUsers(c *client) error {
 	if err != nil {
 		return fmt.Errorf("%w; no user was changed", err)
 	}
-	c.server.log.Info("a client loads the users", "file", path, "client", c.String())
+	c.server.log.Info("a client reloaded the users", "file", path, "client", c.String())
 	c.out.OK()
 	return c.editUsers(func(t *userTable) ([]shared.Entry, error) { return t.entriesForLoad(loaded), nil })
 }

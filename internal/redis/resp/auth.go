@@ -17,8 +17,8 @@ import (
 
 const (
 	errPassword  = wire.Error("WRONGPASS invalid username-password pair or user is disabled.")
-	errLockedOut = wire.Error("WRONGPASS too many wrong passwords from this address; the right one is looked at again in a minute")
-	errProtected = wire.Error("DENIED The user default has no password, so it serves only this machine. Set one there, with CONFIG SET requirepass.")
+	errLockedOut = wire.Error("WRONGPASS too many wrong passwords from this address; try again in a minute")
+	errProtected = wire.Error("DENIED The user default has no password, so it accepts only clients on this machine. Set a password there, with CONFIG SET requirepass.")
 )
 
 // A login is the identity of a client. It is immutable.

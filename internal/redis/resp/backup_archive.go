@@ -97,7 +97,7 @@ var errNoAnswer = errors.New("the host has not answered")
 
 func (s *Server) noAnswerError() error {
 	if s.checkRole() != nil {
-		return errors.New("it gives its backups only to hosts with a copy; run the command on one of those")
+		return errors.New("it sends its backups only to hosts with all keys; run the command on such a host")
 	}
 	return errNoAnswer
 }

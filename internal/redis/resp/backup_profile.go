@@ -47,7 +47,7 @@ func isInProfile(name string) bool {
 // import uses it to check settings before loading any keys.
 func (s *Server) checkProfileSetting(name, value string) error {
 	if !isInProfile(name) {
-		return errors.New("it is no setting of the cluster")
+		return errors.New("it is not a cluster setting")
 	}
 	_, err := s.parseAssignment(name, value)
 	return err

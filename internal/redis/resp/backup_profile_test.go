@@ -114,7 +114,7 @@ func TestOpenSourceRemovesNoPassword(t *testing.T) {
 		c.Client(1).Run("CONFIG SET requirepass main")
 		open := profile.Profile{Users: map[string][]string{"default": {"on", "nopass", "~*", "&*", "+@all", "-keys"}}}
 		differences, err := importWithSettings(c, fileWith(open))
-		if err != nil || !strings.Contains(differences, "needs no password in the source, and has a password here; that stays") {
+		if err != nil || !strings.Contains(differences, "needs no password in the source, and has a password here; the password here is kept") {
 			t.Errorf("%s, %v", differences, err)
 		}
 		dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", "KEYS * -> -NOPERM")

@@ -27,7 +27,7 @@ type syncOptions struct {
 	replica bool
 }
 
-const errReplica = wire.Error("ERR lateral has no replicas, since the hosts of a mesh copy each other: " +
+const errReplica = wire.Error("ERR Redis replicas cannot connect to Lateral, whose hosts replicate among themselves: " +
 	"take a snapshot with lateral backup or redis-cli --rdb (see docs/guide/backup.md)")
 
 func runReplicaConfig(c *client, args [][]byte) error {

@@ -177,7 +177,7 @@ func TestSave(t *testing.T) {
 	if info := c.Words("INFO persistence"); !strings.Contains(info, "rdb_last_bgsave_status:err") {
 		t.Error(info)
 	}
-	dialogue(c, "REPLCONF listening-port 1 -> -ERR lateral has no replicas", "SYNC -> -ERR lateral has no replicas")
+	dialogue(c, "REPLCONF listening-port 1 -> -ERR Redis replicas cannot connect", "SYNC -> -ERR Redis replicas cannot connect")
 }
 
 func TestMigrate(t *testing.T) {
@@ -192,7 +192,7 @@ func TestMigrate(t *testing.T) {
 		there+" taken 0 60000 -> -ERR Target instance replied with error: BUSYKEY", "GET taken -> new",
 		there+" taken 77 60000 -> -ERR Target instance replied with error: ERR DB index",
 		there+" taken 0 60000 KEYS l -> -ERR When using MIGRATE KEYS", there+" taken 0 60000 AUTH -> -ERR syntax",
-		migrate(from.ports[0])+" taken 2 60000 REPLACE -> -ERR the key is being written", "GET taken -> new",
+		migrate(from.ports[0])+" taken 2 60000 REPLACE -> -ERR the key has too many concurrent writes", "GET taken -> new",
 		"EVAL return_redis.call('MIGRATE','',1,'k',0,1) 0 -> -ERR")
 	a.Expect("OK", append(strings.Fields(there), "", "0", "60000", "REPLACE", "KEYS", "none", "taken", "l")...)
 	dialogue(a, "DBSIZE -> #0")

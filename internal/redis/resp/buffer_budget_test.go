@@ -111,7 +111,7 @@ func TestLongReplyThatIsBuiltWholeIsRefused(t *testing.T) {
 		c.Do("SET", "k", strings.Repeat("v", 50_000))
 		for _, line := range []string{"LRANGE list 0 -1", "HGETALL hash", "HVALS hash", "SMEMBERS set", "ZRANGE zset 0 -1", "XRANGE stream - +"} {
 			c.Run("MULTI", line)
-			if got := c.Do("EXEC"); !strings.Contains(got, "no room") {
+			if got := c.Do("EXEC"); !strings.Contains(got, "working memory") {
 				t.Errorf("%s in a transaction: %.100q", line, got)
 			}
 		}
@@ -119,7 +119,7 @@ func TestLongReplyThatIsBuiltWholeIsRefused(t *testing.T) {
 			"LPOP list 60", "SPOP set 60", "ZPOPMIN zset 60", "LMPOP 1 list LEFT COUNT 60"} {
 			expectError(c, "split it into smaller", strings.Fields(line)...)
 		}
-		expectError(c, "no room", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
+		expectError(c, "working memory", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
 
 		c.Expect("#60", "LLEN", "list")
 		c.Expect("#60", "SCARD", "set")
@@ -274,7 +274,7 @@ func TestFetchesFollowMaxMemory(t *testing.T) {
 		all = append(all, fmt.Sprint("k", i))
 		c.Until("OK", "SET", all[i+1], strings.Repeat("v", share/5))
 	}
-	expectError(c, "what this reads from other hosts has more than 2 MiB", all...)
+	expectError(c, "this request reads more than 2 MiB", all...)
 	c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
 	if got := c.Do(all...); len(got) < share {
 		t.Errorf("without a limit: %.100s", got)

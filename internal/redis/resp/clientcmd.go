@@ -177,7 +177,7 @@ const (
 func runClientReply(c *client, args [][]byte) error {
 	switch mode := args[0]; {
 	case c.session.Transaction().Active():
-		return wire.Error("ERR CLIENT REPLY is not possible within a transaction: each of its commands has an answer")
+		return wire.Error("ERR CLIENT REPLY is not possible within a transaction: each of its commands needs a reply")
 	case wire.IsWord(mode, "on"):
 		c.replyMode = replyOn
 		c.out.OK()

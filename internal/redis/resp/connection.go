@@ -15,23 +15,23 @@ func connectionCommands() []command.Command {
 	const container = connectionFlags | command.Container
 	return []command.Command{
 		{Name: "HELLO", Arity: -1, Flags: connectionFlags | command.Negotiates | command.NoAuth, Control: onClient(runHello),
-			Usage: "[2|3 [AUTH user password] [SETNAME name]]", Summary: "chooses the protocol"},
+			Usage: "[2|3 [AUTH user password] [SETNAME name]]", Summary: "selects the protocol version"},
 		{Name: "AUTH", Arity: -2, Flags: connectionFlags | command.NoAuth, Control: onClient(runAuth),
-			Usage: "[user] password", Summary: "logs in, by default as the user default"},
+			Usage: "[user] password", Summary: "authenticates the connection; without a user name, as the user default"},
 		{Name: "QUIT", Arity: -1, Flags: anyTime, Control: onClient(runQuit),
-			Summary: "ends the connection"},
+			Summary: "closes the connection"},
 		{Name: "RESET", Arity: 1, Flags: anyTime, Control: onClient(runReset),
-			Summary: "makes the connection as new"},
+			Summary: "resets the connection's state"},
 		{Name: "CLIENT", Arity: -2, Flags: container | command.NoPause, Control: onClient(runClient),
 			Usage: "ID|INFO|LIST|KILL|SETNAME|GETNAME|SETINFO|TRACKING|CACHING|TRACKINGINFO|GETREDIR|" +
 				"REPLY|PAUSE|UNPAUSE|UNBLOCK|NO-EVICT|NO-TOUCH …",
-			Summary: "about connections; see Client-side caching. PAUSE has clients of this node wait"},
+			Summary: "manages client connections and client-side caching"},
 		{Name: "COMMAND", Arity: -1, Flags: serverFlags | command.Container, Control: command.Describe,
-			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "this table"},
+			Usage: "[COUNT|LIST|INFO|DOCS|GETKEYS|GETKEYSANDFLAGS …]", Summary: "describes the commands"},
 		{Name: "CONFIG", Arity: -2, Flags: container | command.Configures, Control: onClient(runConfig),
 			Usage: "GET|SET|REWRITE|RESETSTAT …", Summary: "reads settings, and changes them for all hosts"},
 		{Name: "INFO", Arity: -1, Flags: serverFlags, Control: onServer(runInfo),
-			Usage: "[section …]", Summary: "server, clients, stats, keyspace"},
+			Usage: "[section …]", Summary: "returns information and statistics about the server"},
 	}
 }
 

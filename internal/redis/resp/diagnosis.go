@@ -20,23 +20,23 @@ func diagnosisCommands() []command.Command {
 	const container = connectionFlags | command.Container
 	return []command.Command{
 		{Name: "MONITOR", Arity: 1, Flags: connectionFlags | command.NoMulti, Control: onClient(runMonitor),
-			Summary: "shows the commands of this node's clients as they arrive"},
+			Summary: "shows the commands of this host's clients as they arrive"},
 		{Name: "SLOWLOG", Arity: -2, Flags: serverFlags | command.Container, Control: onServer(runSlowLog),
-			Usage: "GET|LEN|RESET …", Summary: "the latest slow commands of this node's clients"},
+			Usage: "GET|LEN|RESET …", Summary: "returns the latest slow commands of this host's clients"},
 		{Name: "LATENCY", Arity: -2, Flags: container, Control: onClient(runLatency),
-			Usage: "LATEST|HISTORY|GRAPH|HISTOGRAM|DOCTOR|RESET …", Summary: "how long commands take"},
+			Usage: "LATEST|HISTORY|GRAPH|HISTOGRAM|DOCTOR|RESET …", Summary: "reports the latency of commands"},
 		{Name: "ROLE", Arity: 1, Flags: connectionFlags, Control: onClient(runRole),
-			Summary: "master, as every node takes writes"},
+			Summary: "returns master, because every host accepts writes"},
 		{Name: "FAILOVER", Arity: -1, Flags: connectionFlags | command.NoMulti, Control: onClient(runFailover),
-			Usage: "[TO host port] [TIMEOUT milliseconds] | ABORT", Summary: "moves the primary as lateral failover does, and answers when that is done"},
+			Usage: "[TO host port] [TIMEOUT milliseconds] | ABORT", Summary: "makes another host the primary, like lateral failover, and replies when that is done"},
 		{Name: "READONLY", Arity: 1, Flags: serverFlags, Control: onServer(replyOK),
-			Summary: "has no effect: every node answers reads"},
+			Summary: "has no effect: every host accepts reads"},
 		{Name: "READWRITE", Arity: 1, Flags: serverFlags, Control: onServer(replyOK),
-			Summary: "has no effect: every node takes writes"},
+			Summary: "has no effect: every host accepts writes"},
 		{Name: "ACL", Arity: -2, Flags: container | command.Configures, Control: onClient(runACL),
-			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "the users of the cluster, and what they may do"},
+			Usage: "WHOAMI|USERS|LIST|GETUSER|SETUSER|DELUSER|DRYRUN|CAT|GENPASS|LOG|LOAD|SAVE …", Summary: "manages the cluster's users and their permissions"},
 		{Name: "MODULE", Arity: -2, Flags: container, Control: onClient(runModule),
-			Usage: "LIST", Summary: "an empty list"},
+			Usage: "LIST", Summary: "returns an empty list, because modules are not supported"},
 		// the subcommands without a key; see Command.Keyless
 		{Name: "MEMORY", Flags: serverFlags | command.Container, Control: runMemoryOfNode},
 	}
@@ -141,7 +141,7 @@ func memoryReport(m *cache.MemoryStatus) string {
 	if m.Limit == 0 {
 		b.WriteString(", and there is no limit.\n")
 	} else {
-		fmt.Fprintf(&b, " of the %s that maxmemory leaves for it.\n", megabytes(uint64(m.DataLimit)))
+		fmt.Fprintf(&b, " of the %s that maxmemory allows for data.\n", megabytes(uint64(m.DataLimit)))
 	}
 	switch {
 	case m.Peer != "":

@@ -118,7 +118,7 @@ func (c *client) checkRequest(cmd *command.Command, args [][]byte) error {
 	}
 	switch {
 	case cmd.Reserved != nil && !c.trusted && cmd.Reserved(args) != "":
-		return wire.Error("ERR only " + cmd.Reserved(args) + " sends this, on the host of the service")
+		return wire.Error("ERR only " + cmd.Reserved(args) + " may send this command, on the host of the service")
 	case c.session.SelectErr() != nil && cmd.TouchesData():
 		return c.session.SelectErr()
 	case c.tx.open && cmd.Has(command.NoMulti):

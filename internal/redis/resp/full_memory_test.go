@@ -124,7 +124,7 @@ func TestRefusedCommandEvictsNothing(t *testing.T) {
 			expectNoEviction(c, func() {
 				expectError(client, "that maxmemory allows", "SET", "k", strings.Repeat("v", fullLimit/3))
 				expectError(client, "would store more", "SETRANGE", "k", fmt.Sprint(fullLimit/100*55), "v")
-				expectError(client, "no room", strings.Fields("MGET"+strings.Repeat(" page300", 900))...)
+				expectError(client, "working memory", strings.Fields("MGET"+strings.Repeat(" page300", 900))...)
 				expectError(client, "nothing was written", "EVAL", "for i = 1, 1e9 do redis.call('setex', i, 900, ARGV[1]) end", "0", largeValue[:500])
 			})
 		}
@@ -191,7 +191,7 @@ func TestForwardedReadIsMeasuredFirst(t *testing.T) {
 			})
 			return reply, evicted
 		}
-		if reply, evicted := read(500); !strings.Contains(reply, "no room") || evicted > 0 {
+		if reply, evicted := read(500); !strings.Contains(reply, "working memory") || evicted > 0 {
 			t.Errorf("too long a reply: %.200s, with %d MiB evicted", reply, evicted)
 		}
 		if reply, evicted := read(30); len(reply) < 30*pageBytes || evicted > 0 {

@@ -20,7 +20,7 @@ import (
 func TestGroupsAreRefusedWithoutOneOrder(t *testing.T) {
 	s := newSite(t, 1)
 	for db, mode := range map[string]string{"1": "Inv has Mode=invalidate", "2": "Rep has Mode=replicate"} {
-		refused := " -> -ERR consumer groups need one order of writes, and region " + mode + ": use a region with Mode=ordered"
+		refused := " -> -ERR consumer groups need ordered writes, but region " + mode + ": use a region with Mode=ordered"
 		c := s.client(0, db)
 		dialogue(c, "XADD s 1 f v -> 1-0")
 		for _, request := range splitShapes(`XGROUP CREATE s g 0|XREADGROUP GROUP g c STREAMS s >|XACK s g 1|XPENDING s g

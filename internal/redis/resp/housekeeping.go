@@ -58,7 +58,7 @@ func (s *Server) closeIfOverdue(c *client, now int64) {
 		s.log.Warn("RESP client closed: client-output-buffer-limit reached", "client", c.String())
 	case c.isHogging(now, unread):
 		s.counts.slow.Add(1)
-		s.log.Warn("RESP client closed: it neither reads nor sends, and others wait for the memory that it holds", "client", c.String())
+		s.log.Warn("RESP client closed: it neither reads nor sends, and other clients are waiting for the memory that it holds", "client", c.String())
 	case s.isIdle(c, now):
 	default:
 		return

@@ -95,7 +95,7 @@ func runImport(c *client, args [][]byte) error {
 	is := func(word string, words int) bool { return len(args) == words && wire.IsWord(args[1], word) }
 	switch {
 	case c.server.config.Bulk == nil:
-		return wire.Error("ERR this listener takes no imports")
+		return wire.Error("ERR this listener does not accept imports")
 	case c.server.isLight():
 		return cache.ErrLight
 	case is("abandon", 2):

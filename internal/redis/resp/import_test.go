@@ -265,7 +265,7 @@ func TestCrashOfTheImportingHost(t *testing.T) {
 				c.Start(2)
 				c.AwaitPrimary()
 				expectGeneration(c, "-LOADING")
-				if why := c.Nodes[1].Status().Regions[0].Unwritable; !strings.Contains(why, "an import was cut off") {
+				if why := c.Nodes[1].Status().Regions[0].Unwritable; !strings.Contains(why, "an interrupted import") {
 					c.T.Errorf("the status says %q", why)
 				}
 				switch remedy {

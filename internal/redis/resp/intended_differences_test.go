@@ -30,14 +30,14 @@ var intended = []struct {
 	what string
 	is   func(args []string, theirs, ours string) bool
 }{
-	{"keys, members of sets, and fields of hashes that are large or in a region that merges come in another order", func(args []string, theirs, ours string) bool {
+	{"keys and set members are returned in a different order. So are the fields of a large hash, and of any hash in a cache region", func(args []string, theirs, ours string) bool {
 		switch args[0] {
 		case "HGETALL", "HKEYS", "HVALS", "HSCAN", "HRANDFIELD", "KEYS", "SCAN", "SMEMBERS", "SSCAN", "SPOP", "SRANDMEMBER", "SUNION", "SINTER", "SDIFF", "ZRANDMEMBER":
 			return sorted(theirs) == sorted(ours)
 		}
 		return false
 	}},
-	{"remaining TTLs differ by timing", func(args []string, theirs, ours string) bool {
+	{"remaining TTLs can differ slightly because of timing", func(args []string, theirs, ours string) bool {
 		switch args[0] {
 		case "TTL", "PTTL", "EXPIRETIME", "PEXPIRETIME":
 			var a, b int
@@ -54,15 +54,15 @@ var intended = []struct {
 		n, _ := fmt.Sscanf(theirs+" "+ours, "%g %g", &a, &b)
 		return n == 2 && max(a-b, b-a) <= 1e-9*max(1, a, -a)
 	}},
-	{"`RANDOMKEY` and `HRANDFIELD` choose differently", func(args []string, theirs, ours string) bool {
+	{"`RANDOMKEY` and `HRANDFIELD` make different random choices", func(args []string, theirs, ours string) bool {
 		return (args[0] == "RANDOMKEY" || args[0] == "HRANDFIELD" && len(args) == 2) && !strings.HasPrefix(theirs, "-") && !strings.HasPrefix(ours, "-") && theirs != "nil" && ours != "nil"
 	}},
-	{"`DBSIZE` may count expired keys and omits keys that are only on disk; with a disk, `SCAN` may repeat keys", func(args []string, theirs, ours string) bool {
+	{"`DBSIZE` may count expired keys, and does not count keys that are only in a disk tier. With a disk tier, `SCAN` may return a key more than once", func(args []string, theirs, ours string) bool {
 		var a, b int
 		n, _ := fmt.Sscanf(theirs+" "+ours, "#%d #%d", &a, &b)
 		return args[0] == "DBSIZE" && n == 2 && b <= a
 	}},
-	{"`HELLO` reports another version and connection ID", func(args []string, theirs, ours string) bool {
+	{"`HELLO` reports a different version and connection ID", func(args []string, theirs, ours string) bool {
 		return args[0] == "HELLO" && strings.Contains(theirs, "server redis") && strings.Contains(ours, "server redis")
 	}},
 	{"the error for an unknown command suggests an alternative", func(args []string, theirs, ours string) bool {
@@ -83,7 +83,7 @@ var intended = []struct {
 		return args[0] == "CLIENT" && (args[1] == "INFO" || args[1] == "LIST") && namesIn(clientName, ours, theirs) &&
 			strings.Count(ours, "\n") == strings.Count(theirs, "\n") && told(ours) == told(theirs)
 	}},
-	{"`TIME` and `CLIENT ID` return other values", func(args []string, theirs, ours string) bool {
+	{"`TIME` and `CLIENT ID` return different values", func(args []string, theirs, ours string) bool {
 		var a, b, x int
 		switch strings.Join(args, " ") {
 		case "TIME":
@@ -95,10 +95,10 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"`READONLY` and `READWRITE` answer `OK`, as in Valkey", func(args []string, theirs, ours string) bool {
+	{"`READONLY` and `READWRITE` return `OK`, as in Valkey", func(args []string, theirs, ours string) bool {
 		return strings.HasPrefix(args[0], "READ") && strings.Contains(theirs, "cluster support disabled") && ours == "a reads OK\n"
 	}},
-	{"`COMMAND` reports no tips, versions or complexities, fewer flags, and no `HELP` among the subcommands", func(args []string, theirs, ours string) bool {
+	{"`COMMAND` omits tips, versions, complexities, some flags, and the subcommand `HELP`", func(args []string, theirs, ours string) bool {
 		if args[0] != "COMMAND" || len(args) == 1 {
 			return false
 		}
@@ -124,10 +124,10 @@ var intended = []struct {
 		}
 		return false
 	}},
-	{"a transaction cannot subscribe", func(args []string, theirs, ours string) bool {
+	{"a client cannot subscribe within a transaction", func(args []string, theirs, ours string) bool {
 		return strings.HasSuffix(args[0], "SUBSCRIBE") && theirs == "QUEUED" && ours == "-ERR Command not allowed inside a transaction"
 	}},
-	{"a subscriber receives its own messages after the replies of the same batch; channel lists are in another order", func(args []string, theirs, ours string) bool {
+	{"a subscriber receives the messages that it publishes itself after the replies to the same pipeline. Channel lists are in a different order", func(args []string, theirs, ours string) bool {
 		switch args[0] {
 		case "PUBLISH", "SPUBLISH", "SUNSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE", "PUBSUB":
 			return sorted(theirs) == sorted(ours)

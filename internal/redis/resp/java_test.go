@@ -43,13 +43,13 @@ func TestJavaValues(t *testing.T) {
 	c.Expect("double", "LATERAL.TYPE", "k-double")
 	c.Expect("#3", "APPEND", "k-int", "7")
 	c.Expect("int", "LATERAL.TYPE", "k-int")
-	const not = "; SET replaces it by a text, LATERAL.SET by any type"
+	const not = "; SET replaces it with a string, LATERAL.SET with any type"
 	c.Expect("-ERR the value is a Java int, which 2147483648 is not"+not, "INCRBY", "k-int", "2147483211")
 	c.Expect("-ERR the value is a Java int, which 437.5 is not"+not, "INCRBYFLOAT", "k-int", "0.5")
 	c.Expect("437", "GET", "k-int")
 	c.Expect("-ERR value is not an integer or out of range", "INCR", "k-boolean")
 	c.Expect("-ERR value is not an integer or out of range", "INCR", "k-list")
-	c.Expect("-ERR the value is a Java list, which cannot be changed in part; SET replaces it by a text, LATERAL.SET by any type", "APPEND", "k-list", "x")
+	c.Expect("-ERR the value is a Java list, which cannot be changed in part; SET replaces it with a string, LATERAL.SET with any type", "APPEND", "k-list", "x")
 	c.Expect("#3", "APPEND", "k-bytes", "x")
 	c.Expect("bytes", "LATERAL.TYPE", "k-bytes")
 
@@ -67,8 +67,8 @@ func TestJavaValues(t *testing.T) {
 	expectTTL(c, "k-int", 100, began)
 	c.Expect("#9", "INCR", "k-int")
 	expectTTL(c, "k-int", 100, began)
-	c.Expect("-ERR not the text of such a value: \"x\" is no int (invalid syntax)", "LATERAL.SET", "k-int", "int", "x")
-	if got := c.Do("LATERAL.SET", "k-int", "person", "Ann"); !strings.HasPrefix(got, `-ERR not the text of such a value: there is no type "person"`) {
+	c.Expect("-ERR not a valid value of this type: \"x\" is no int (invalid syntax)", "LATERAL.SET", "k-int", "int", "x")
+	if got := c.Do("LATERAL.SET", "k-int", "person", "Ann"); !strings.HasPrefix(got, `-ERR not a valid value of this type: there is no type "person"`) {
 		t.Error(got)
 	}
 	c.Expect("-ERR syntax error", "LATERAL.SET", "k-int", "int", "1", "BAD")
@@ -96,6 +96,6 @@ func TestJavaObjects(t *testing.T) {
 	if got := c.Do("LATERAL.TREE", "p"); !strings.Contains(got, `name = "Ann"`) {
 		t.Error(got)
 	}
-	c.Expect("-ERR the value is a Java com.example.Person, which cannot be changed in part; SET replaces it by a text, LATERAL.SET by any type", "APPEND", "p", "x")
+	c.Expect("-ERR the value is a Java com.example.Person, which cannot be changed in part; SET replaces it with a string, LATERAL.SET with any type", "APPEND", "p", "x")
 	c.Expect("com.example.Person", "LATERAL.TYPE", "p")
 }

@@ -150,7 +150,7 @@ func TestLargeKeysAreImportedInParts(t *testing.T) {
 				t.Errorf("%s ends at %s, want %d", e.Key, ends, e.Expires)
 			}
 		}
-		expectNoLine(c, "cannot take a copy")
+		expectNoLine(c, "cannot hold the data")
 	})
 }
 

@@ -158,7 +158,7 @@ func (s *latencyMonitor) report() string {
 		n := int64(len(series.samples))
 		fmt.Fprintf(&b, "%s: %d latency spikes, of %d ms on average and %d ms at most.\n", name, n, sum/n, series.worst)
 	}
-	b.WriteString("SLOWLOG GET names the commands. If fast ones are slow, the host is short of CPU, " +
+	b.WriteString("SLOWLOG GET lists the commands. If simple commands are slow, the host is short of CPU, " +
 		"or they wait for a peer or a storage tier: run lateral doctor.\n")
 	return b.String()
 }

@@ -129,7 +129,7 @@ func TestSilentLightHostFailsTheRequestOfAnother(t *testing.T) {
 		expectMessage(subscriber, "first")
 		c.Delay(4, 1, slowHop) // the request has to reach the primary before the end of the link does
 		c.PowerFail(4)
-		if reply := c.Client(3).Do("CLIENT", "LIST"); !strings.Contains(reply, "the link with h4 has ended") {
+		if reply := c.Client(3).Do("CLIENT", "LIST"); !strings.Contains(reply, "the link with h4 has closed") {
 			t.Errorf("CLIENT LIST: %s", reply)
 		}
 		time.Sleep(10 * time.Second)

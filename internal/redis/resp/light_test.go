@@ -304,10 +304,10 @@ func TestLightHostServesOtherCommands(t *testing.T) {
 		if want := "[[q job] [message news hello] [message __keyevent@0__:expired brief]]"; fmt.Sprint(got) != want {
 			t.Errorf("%s, not %s", got, want)
 		}
-		if reply := light.Do("SAVE"); !strings.Contains(reply, "this host is light") {
+		if reply := light.Do("SAVE"); !strings.Contains(reply, "this is a light host") {
 			t.Errorf("SAVE: %s", reply)
 		}
-		if reply := light.Do("LATERAL.IMPORT", "ABANDON"); !strings.Contains(reply, "this host is light") {
+		if reply := light.Do("LATERAL.IMPORT", "ABANDON"); !strings.Contains(reply, "this is a light host") {
 			t.Errorf("an import: %s", reply)
 		}
 		c.Kill(1)

@@ -196,7 +196,7 @@ func (s *Server) logFewerClients() {
 	switch {
 	case int64(fitted) == wanted:
 	case fitted == s.config.ClientCeiling:
-		s.log.Warn("maxclients is lowered to fit the limit of open files; raise that with LimitNOFILE or ulimit -n",
+		s.log.Warn("maxclients is lowered to fit the open file limit; raise the limit with LimitNOFILE or ulimit -n",
 			"maxclients", fitted, "wanted", wanted)
 	default:
 		s.log.Info("maxclients is lowered to fit maxmemory", "maxclients", fitted, "wanted", wanted)
@@ -210,7 +210,7 @@ func (c *client) closeForMemory(held int64) {
 	s.counts.slow.Add(1)
 	allowed := s.memoryLog.allow(time.Second)
 	if allowed {
-		s.log.Warn("RESP client closed: the clients' share of maxmemory is used up, and it held most",
+		s.log.Warn("RESP client closed: the clients' share of maxmemory is used up, and this client held the most",
 			"client", c.String(), "held", held, "share", s.budget.share.Load())
 	}
 	closeAtOnce(c.conn)

@@ -43,7 +43,7 @@ func ListenUnix(path string, access Access) (net.Listener, error) {
 		return nil, fmt.Errorf("RESP socket %s: another process listens on it", path)
 	}
 	if st, err := os.Lstat(path); err == nil && st.Mode()&fs.ModeSocket == 0 {
-		return nil, fmt.Errorf("RESP socket %s: the file exists and is no socket", path)
+		return nil, fmt.Errorf("RESP socket %s: the file exists and is not a socket", path)
 	}
 	ln, err := bindUnix(path, access)
 	if err != nil {
@@ -89,7 +89,7 @@ func (a Access) apply(path string) error {
 		// Ignore a failure if the group is the process's own. A sandbox may forbid chown, but a new
 		// file has that group already.
 		if err != nil && a.Group != os.Getegid() {
-			return fmt.Errorf("it cannot get the group %d, which the user of the service must be in: %w", a.Group, errors.Unwrap(err))
+			return fmt.Errorf("its group cannot be set to %d; the service's user must be in that group: %w", a.Group, errors.Unwrap(err))
 		}
 	}
 	return os.Chmod(path, a.Mode)

@@ -15,11 +15,11 @@ import (
 func transactionCommands() []command.Command {
 	return []command.Command{
 		{Name: "MULTI", Arity: 1, Flags: connectionFlags | command.NoQueue | command.Queues, Control: onClient(runMulti),
-			Summary: "begins a transaction"},
+			Summary: "starts a transaction"},
 		{Name: "EXEC", Arity: 1, Flags: connectionFlags | command.NoQueue | command.Executes, Control: onClient(runExec),
-			Summary: "carries it out while no other client of this node touches data"},
+			Summary: "runs the queued commands of a transaction"},
 		{Name: "DISCARD", Arity: 1, Flags: connectionFlags | command.NoQueue, Control: onClient(runDiscard),
-			Summary: "ends it"},
+			Summary: "discards a transaction"},
 	}
 }
 
@@ -112,7 +112,7 @@ func (c *client) queue(cmd *command.Command, args [][]byte) {
 		most = min(most+c.server.extraRequest(), max(most, maxQueuedBytes))
 	}
 	if size > most {
-		c.refuse(cmd, args, wire.LimitError(fmt.Sprintf("OOM the transaction has more than the %d MiB that are allowed for one: %s", most>>20, wire.Remedy)))
+		c.refuse(cmd, args, wire.LimitError(fmt.Sprintf("OOM the transaction exceeds the limit of %d MiB: %s", most>>20, wire.Remedy)))
 		return
 	}
 	granted := c.awaitReserved(queuedCommands, size)

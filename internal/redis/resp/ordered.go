@@ -160,7 +160,7 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 	}
 }
 
-var errNotPrimary = errors.New("this host is not the primary, so a script beside commands of the connection must name its keys of databases in KEYS")
+var errNotPrimary = errors.New("this host is not the primary, so the script must list its database keys in KEYS")
 
 // admitToDatabase is called before each command of a script that declared no database key, and so
 // runs without permission to write to databases. If the command writes to one, admitToDatabase

@@ -117,7 +117,7 @@ func TestStopEndsAForwardedScript(t *testing.T) {
 		runs.Send("EVAL", endless, "0")
 		time.Sleep(8 * time.Second)
 		c.Stop(1)
-		expectPrefix(t, runs.Receive(), "-ERR the script was ended because the host stops")
+		expectPrefix(t, runs.Receive(), "-ERR the script was aborted because the host is stopping")
 		runs.Expect("#1", "INCR", "n")
 	})
 }

@@ -295,7 +295,7 @@ func TestCopyStaysCurrentWhileItsDiskTakesALongWrite(t *testing.T) {
 			t.Errorf("the write is answered after %v, before the disk can have it", took)
 		}
 		behind.Wait()
-		if logged := c.Nodes[primary].Log(); strings.Contains(logged, "writes go on without") {
+		if logged := c.Nodes[primary].Log(); strings.Contains(logged, "writes continue without") {
 			t.Error(logged)
 		}
 		c.Kill(1)

@@ -23,7 +23,7 @@ func pubsubCommands() []command.Command {
 		{Name: "UNSUBSCRIBE", Arity: -1, Flags: flags, Control: onClient(byChannel.unsubscribe),
 			Usage: "[channel …]", Summary: "unsubscribes from channels"},
 		{Name: "PSUBSCRIBE", Arity: -2, Flags: flags, Control: onClient(byPattern.subscribe),
-			Usage: "pattern [pattern …]", Summary: "subscribes to all channels that match"},
+			Usage: "pattern [pattern …]", Summary: "subscribes to channels that match a pattern"},
 		{Name: "PUNSUBSCRIBE", Arity: -1, Flags: flags, Control: onClient(byPattern.unsubscribe),
 			Usage: "[pattern …]", Summary: "unsubscribes from patterns"},
 		{Name: "SSUBSCRIBE", Arity: -2, Flags: flags, Keys: channels, Control: onClient(byShardChannel.subscribe),
@@ -31,7 +31,7 @@ func pubsubCommands() []command.Command {
 		{Name: "SUNSUBSCRIBE", Arity: -1, Flags: flags, Keys: channels, Control: onClient(byShardChannel.unsubscribe),
 			Usage: "[channel …]", Summary: "unsubscribes from shard channels"},
 		{Name: "PUBSUB", Arity: -2, Flags: serverFlags | command.Container, Control: runPubSub,
-			Usage: "CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB …", Summary: "the subscriptions on all linked nodes"},
+			Usage: "CHANNELS|NUMSUB|NUMPAT|SHARDCHANNELS|SHARDNUMSUB …", Summary: "reports the subscriptions on all connected hosts"},
 	}
 }
 
@@ -76,7 +76,7 @@ func (kind subscriptionKind) subscribe(c *client, args [][]byte) error {
 	}
 	own, names := &c.subscriptions, args[1:]
 	if own.count+len(names) > maxSubscriptions || own.bytes+wire.Size(names) > maxSubscriptionBytes {
-		return wire.OverLimit("a client may listen to %d channels and patterns with names of %d MiB together",
+		return wire.OverLimit("a client may subscribe to at most %d channels and patterns, with %d MiB of names in total",
 			maxSubscriptions, maxSubscriptionBytes>>20)
 	}
 	if own.names[kind] == nil {

@@ -58,7 +58,7 @@ func (b *broker) publish(ks *keyspace.Session, args [][]byte, shard bool, sent f
 		topic.Kind = bus.ShardChannel
 	}
 	if strings.HasPrefix(topic.Name, bus.Reserved) {
-		return 0, wire.Error("ERR channels that begin with " + bus.Reserved[1:] + " are those of the hosts")
+		return 0, wire.Error("ERR channels that begin with " + bus.Reserved[1:] + " are reserved for the hosts")
 	}
 	if err := s.config.Bus.CheckSize(topic, len(args[2])); err != nil {
 		return 0, err

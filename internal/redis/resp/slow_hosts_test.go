@@ -210,7 +210,7 @@ func TestPrimaryWithLongPausesLeavesTheOtherReady(t *testing.T) {
 			var unready []error
 			for range 300 {
 				time.Sleep(50 * time.Millisecond)
-				if err := c.Nodes[2].Ready(); err != nil && !strings.Contains(err.Error(), "choosing the primary") {
+				if err := c.Nodes[2].Ready(); err != nil && !strings.Contains(err.Error(), "electing a primary") {
 					unready = append(unready, err)
 				}
 			}

@@ -159,7 +159,7 @@ func (s *trackState) checkChange(next *trackState) error {
 
 func checkPrefixes(existing, added []string) error {
 	if len(existing)+len(added) > maxPrefixes || totalLength(existing)+totalLength(added) > maxPrefixBytes {
-		return wire.OverLimit("a client may have %d prefixes of %d MiB together", maxPrefixes, maxPrefixBytes>>20)
+		return wire.OverLimit("a client may have at most %d prefixes, with %d MiB in total", maxPrefixes, maxPrefixBytes>>20)
 	}
 	const overlaps = "ERR Prefix '%.64s' overlaps with %s prefix '%.64s'. Prefixes for a single client must not overlap."
 	for i, p := range added {

@@ -261,7 +261,7 @@ func (t *userTable) combineLocked(settings map[string]string) acl.Users {
 func (t *userTable) decode(name, value string) *acl.User {
 	u, err := acl.Parser{Catalog: Catalog()}.New(name, acl.Decode(strings.TrimPrefix(value, readerFilePrefix))...)
 	if err != nil {
-		t.server.log.Error("a user is disabled on this host, which does not know one of its rules; upgrade the host", "user", name, "error", err)
+		t.server.log.Error("a user is disabled on this host, which does not support one of the user's rules; upgrade the host", "user", name, "error", err)
 		return Catalog().Disabled(name)
 	}
 	return u
@@ -287,7 +287,7 @@ func (t *userTable) logOverridden() {
 	for _, own := range t.own.users().Sorted() {
 		u := t.named(own.Name)
 		if own != builtIn().unrestricted && (u == nil || u.String() != own.String()) {
-			t.server.log.Warn("a user differs from this host's flags and files, because it was changed for the cluster; ACL LIST shows what counts", "user", own.Name)
+			t.server.log.Warn("a user differs from this host's flags and files, because it was changed for the cluster; ACL LIST shows the rules in effect", "user", own.Name)
 		}
 	}
 }

@@ -71,7 +71,7 @@ func TestOneCallStaysWithinMemory(t *testing.T) {
 		{`return #struct.pack(('s'):rep(60), unpack(many))`, short, 64},
 		{`return #s:gsub('.+', ('%0'):rep(60))`, short, 64},
 		{`local t = {} for i = 1, 15 do t[s:sub(i)] = 1 end return #cjson.encode(t)`, short, 64},
-		{`local t = {} for i = 1, 20000 do t[i] = t end t.set = {[t] = 1} t.map = t return t`, "within itself", 4},
+		{`local t = {} for i = 1, 20000 do t[i] = t end t.set = {[t] = 1} t.map = t return t`, "that contains itself", 4},
 		{`local t = {} for i = 1, 1e9 do t[i] = i end`, short, 32},
 	} {
 		got, allocated := runCounted(t, 19<<20, setup+c.text)

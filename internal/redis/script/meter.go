@@ -20,7 +20,7 @@ var (
 	ErrMemory = error(wire.LimitError("OOM there is not enough memory for the script: " + wire.Remedy))
 
 	errTooLarge = errors.New("resulting string too large")
-	errResult   = errors.New("the script returned too much, or a table within itself")
+	errResult   = errors.New("the script's result is too large, or has a table that contains itself")
 )
 
 const (

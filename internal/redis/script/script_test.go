@@ -55,7 +55,7 @@ func TestLimits(t *testing.T) {
 		`local t = {} while true do t[#t + 1] = {} end`:                                    "not enough memory",
 		`local t = {} while true do t[#t + 1] = tostring(#t) end`:                          "not enough memory",
 		`return {unpack({}, 1, 1e8)}`:                                                      "overflow|too many",
-		`local t = {} t[1] = t return t`:                                                   "within itself",
+		`local t = {} t[1] = t return t`:                                                   "that contains itself",
 		`return ` + strings.Repeat("(", 5000) + "1" + strings.Repeat(")", 5000):            ":1|too many syntax levels|Error compiling",
 		`return ` + strings.Repeat("{", 5000) + strings.Repeat("}", 5000):                  "too many syntax levels|Error compiling",
 		strings.Repeat("do ", 5000) + strings.Repeat("end ", 5000):                         "too many syntax levels",

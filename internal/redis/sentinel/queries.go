@@ -14,7 +14,7 @@ import (
 
 // errNoMaster makes a client ask the next Sentinel. A null reply would do that for most clients, but
 // Predis moves on only after this error code.
-const errNoMaster = wire.Error("IDONTKNOW this host knows no host that serves; ask another Sentinel")
+const errNoMaster = wire.Error("IDONTKNOW this host knows no host that can serve clients; ask another Sentinel")
 
 // An answer is what this Sentinel tells one client at one moment.
 type answer struct {

@@ -39,7 +39,7 @@ const (
 	// errDown refuses a handshake. Lettuce asks only the first Sentinel that completes its handshake,
 	// so a Sentinel without an answer must not complete it. The code is LOADING because redis-py moves
 	// on to the next Sentinel after that error, and after no other.
-	errDown = wire.Error("LOADING this host knows no host that serves; ask another Sentinel")
+	errDown = wire.Error("LOADING this host knows no host that can serve clients; ask another Sentinel")
 )
 
 // run answers requests until the connection ends or breaks a limit.

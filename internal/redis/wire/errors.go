@@ -32,9 +32,9 @@ const ErrNoBufferMemory = LimitError("OOM other clients hold the share of 'maxme
 // NoWorkingMemory returns the error for a command that needs more working memory than a host can
 // provide.
 func NoWorkingMemory(bytes int) error {
-	return LimitError(fmt.Sprintf("OOM the command needs at least %d MiB to work in, for which a host has no room: %s", max(bytes>>20, 1), Remedy))
+	return LimitError(fmt.Sprintf("OOM the command needs at least %d MiB of working memory, which a host does not have free: %s", max(bytes>>20, 1), Remedy))
 }
 
 // Remedy is the advice at the end of errors about insufficient working memory. The cause may be
 // maxmemory or the system's memory limit.
-const Remedy = "split it into smaller ones, or raise maxmemory and leave memory free beside it"
+const Remedy = "split it into smaller ones, or raise maxmemory and leave additional memory free"

@@ -82,7 +82,7 @@ func TestReplyIsRefusedBeforeItGrows(t *testing.T) {
 		want         string
 	}{
 		"within the limit":      {1000, 1000, true, 2 * limit, "<nil>"},
-		"beyond it":             {9000, 1000, true, 2 * limit, "ERR the answer would have more than 1 MiB"},
+		"beyond it":             {9000, 1000, true, 2 * limit, "ERR the reply would exceed 1 MiB"},
 		"one value beyond it":   {1, 2 * limit, true, 3 * limit, "<nil>"},
 		"without room":          {1000, 1000, true, limit / 2, "OOM"},
 		"of a write, beyond it": {9000, 1000, false, 0, "<nil>"},

@@ -362,7 +362,7 @@ func (p *Reader) readArgument() (ok bool, err error) {
 		p.bulk, p.pos = n, used
 		fits := p.withinLimit(max(used+n, p.count*argumentCost))
 		if !fits {
-			p.refuse(LimitError(fmt.Sprintf("OOM the request has more than the %d KiB that maxmemory allows for one: %s", (p.Limit+p.extra)>>10, Remedy)))
+			p.refuse(LimitError(fmt.Sprintf("OOM the request exceeds the %d KiB that maxmemory allows per request: %s", (p.Limit+p.extra)>>10, Remedy)))
 			return false, p.skip()
 		}
 	}

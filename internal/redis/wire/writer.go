@@ -146,7 +146,7 @@ const ReplyCopies = 2
 
 // TooLong returns the error for a reply that exceeds a fixed limit.
 func TooLong(limit int) error {
-	return OverLimit("the answer would have more than %d MiB: ask for less at once", limit>>20)
+	return OverLimit("the reply would exceed %d MiB: ask for less at once", limit>>20)
 }
 
 // bulkFraming is an upper bound on the protocol bytes around a bulk string.

@@ -44,7 +44,7 @@ func (m *Region) dropForgotten(forgot uint64) {
 	}
 	n := m.Region.DropIf(func(s cache.Stamp) bool { return s.Node != own || s.Time <= was.Acked })
 	m.WipeDisks()
-	m.Process.Log.Info("keys are fetched again: they may have been removed while peers took this host for dead", "region", m.Region.Name(), "dropped", n)
+	m.Process.Log.Info("keys are fetched again: they may have been removed while peers considered this host dead", "region", m.Region.Name(), "dropped", n)
 }
 
 // Linking must be called before a new link is used. It drops data that may be stale, given the

@@ -117,7 +117,7 @@ func replicaReasons(x *cache.Explanation) (why []string) {
 	}
 	why = append(why, fmt.Sprintf("%s is the newest known version: %d of %d hosts have it", newest, holders, len(x.Held)))
 	if lack != "" {
-		why = append(why, "not (yet) on:"+lack+" (in transit, or missing: lateral verify tells)")
+		why = append(why, "not (yet) on:"+lack+" (in transit, or missing: lateral verify shows which)")
 	}
 	own := &x.Held[0].Known
 	if newest.Time <= own.Stable {
@@ -156,9 +156,9 @@ func (m *Region) DiskReasons(key string) (why []string) {
 	for _, d := range m.Disks {
 		switch e, state := d.Look(key); state {
 		case cache.KnownLive:
-			why = append(why, fmt.Sprintf("disk %s has the value of %s (%d bytes): a get that finds nothing in memory is answered with it, unless a removal is newer", d.name, e.Stamp, e.Value.Size()))
+			why = append(why, fmt.Sprintf("disk %s has the value of %s (%d bytes): a get that finds nothing in memory returns it, unless a removal is newer", d.name, e.Stamp, e.Value.Size()))
 		case cache.KnownExpired:
-			why = append(why, fmt.Sprintf("disk %s has a value of %s that is over its lifetime: it is not served", d.name, e.Stamp))
+			why = append(why, fmt.Sprintf("disk %s has a value of %s that has expired: it is not served", d.name, e.Stamp))
 		case cache.KnownTombstone:
 			why = append(why, fmt.Sprintf("disk %s has a removal at %s", d.name, e.Stamp))
 		default:
@@ -215,15 +215,15 @@ func TierReasons(tiers []cache.TierHolding) (why []string) {
 		h := &tiers[i]
 		where := fmt.Sprintf("remote tier %s (%s)", h.Name, h.Servers)
 		if h.Waiting {
-			where = fmt.Sprintf("the queue for %s, which has not got it yet,", where)
+			where = fmt.Sprintf("the queue for %s, which has not received it yet,", where)
 		}
 		switch {
 		case h.Err != "":
 			why = append(why, fmt.Sprintf("%s could not be asked: %s", where, h.Err))
 		case h.State == cache.KnownLive:
-			why = append(why, fmt.Sprintf("%s has the value of %s (%d bytes): a get that finds nothing before is answered with it, unless a removal is newer", where, h.Stamp, h.Bytes))
+			why = append(why, fmt.Sprintf("%s has the value of %s (%d bytes): a get that finds nothing in the earlier tiers returns it, unless a removal is newer", where, h.Stamp, h.Bytes))
 		case h.State == cache.KnownExpired:
-			why = append(why, fmt.Sprintf("%s has a value of %s that is over its lifetime: it is not served", where, h.Stamp))
+			why = append(why, fmt.Sprintf("%s has a value of %s that has expired: it is not served", where, h.Stamp))
 		case h.State == cache.KnownTombstone:
 			why = append(why, fmt.Sprintf("%s has a removal at %s or later: its value is not served", where, h.Stamp))
 		default:

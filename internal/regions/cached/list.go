@@ -106,7 +106,7 @@ func compareDated(a, b disk.KeyTime) int {
 // maxMatched limits the total size of the values that one GetMatching reads from disk into memory.
 const maxMatched = 64 << 20
 
-var errMatched = fmt.Errorf("more than %d MB of values on disk match, which are not read into memory at once; name fewer keys, or list them and get one by one", maxMatched>>20)
+var errMatched = fmt.Errorf("more than %d MB of values on disk match, which are not read into memory at once; match fewer keys, or list them and get them one by one", maxMatched>>20)
 
 // List answers Keys and GetMatching from memory and disks.
 func (m *Region) List(now int64, c *cache.Command) (cache.Reply, error) {

@@ -249,9 +249,9 @@ func (m *Region) CurrentAt(ctx context.Context, key string, t cache.Token) (cach
 	}
 	have := "nothing"
 	if known {
-		have = "something older, of " + newest.Stamp.String()
+		have = "an older version, " + newest.Stamp.String()
 	}
-	return cache.Element{}, false, fmt.Errorf("%w: region %s, key %q: a write of %s is to be seen; this node and its peers have %s, %d peers did not answer",
+	return cache.Element{}, false, fmt.Errorf("%w: region %s, key %q: the write %s was requested; this node and its peers have %s, %d peers did not answer",
 		cache.ErrNotCurrent, m.Region.Name(), key, t.Stamp, have, silent)
 }
 

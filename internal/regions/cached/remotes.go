@@ -121,7 +121,7 @@ func (t *regionTier) flushInTime(ctx context.Context) error {
 
 func (m *Region) explainUnwritten(t *regionTier, err error) error {
 	if err != nil {
-		return fmt.Errorf("region %s: %w: the remote tier %s has not got it: %w", m.Region.Name(), cache.ErrNotReplicated, t.name, err)
+		return fmt.Errorf("region %s: %w: the remote tier %s has not received it: %w", m.Region.Name(), cache.ErrNotReplicated, t.name, err)
 	}
 	return nil
 }

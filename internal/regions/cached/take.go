@@ -213,7 +213,7 @@ func (m *Region) takeByMajority(caller context.Context, c *cache.Command, e cach
 		err = m.Owner.Await(caller, cache.Remove, cache.LinkedAcks, m.Process.Now())
 	}
 	if err != nil {
-		return false, fmt.Errorf("region %s, key %q is removed, and this node does not have it: %w", m.Region.Name(), c.Key, err)
+		return false, fmt.Errorf("region %s, key %q was removed, and this node does not have it: %w", m.Region.Name(), c.Key, err)
 	}
 	// Tell the voters that this attempt has won.
 	ballot.Version = removal
@@ -258,7 +258,7 @@ func tallyError(m *Region, key string, t *lease.Tally) error {
 	case t.Taken:
 		return nil
 	}
-	return fmt.Errorf("%w: region %s, key %q is not taken: of %d members that hold the region %d are needed to agree and %d did, the others cannot be reached or did not answer",
+	return fmt.Errorf("%w: region %s, key %q was not taken: of the %d members that hold the region, %d must agree and %d did; the others are unreachable or did not respond",
 		cache.ErrNotReplicated, m.Region.Name(), key, t.Members, t.Need(), t.Granted)
 }
 

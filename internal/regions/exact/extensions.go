@@ -98,7 +98,7 @@ func (tx *Tx) checkExtension(e, old *cache.Element) error {
 	if !isExtended(e) || isExtended(old) || tx.r.Outdated() == "" {
 		return nil
 	}
-	return fmt.Errorf("%w: lifetimes of hash fields and consumer groups need mesh protocol 8 on every node, and %s runs an earlier release",
+	return fmt.Errorf("%w: TTLs of hash fields and consumer groups need mesh protocol 8 on every node, and %s runs an earlier release",
 		errors.ErrUnsupported, tx.r.Outdated())
 }
 

@@ -89,7 +89,7 @@ func appendKind(request []byte, kind byte, slow bool) []byte {
 
 // ErrNoHandler reports that the leader has no Handler. The request was not executed and can be
 // retried, which Call does.
-var ErrNoHandler = errors.New("the leader does not serve RESP; one that does takes over")
+var ErrNoHandler = errors.New("the leader does not serve RESP; a member that does will take over")
 
 func (b txBatch) Execute(request []byte) (reply []byte, wrote bool) {
 	before, err := len(b.effects), errEncoding

@@ -180,7 +180,7 @@ func (tx *Tx) Do(c cache.Command) (rep cache.Reply, err error) {
 	return rep, err
 }
 
-var errTooLarge = fmt.Errorf("%w: a command, transaction or script in an exact region may send and write %d MiB", cache.ErrTooLarge, MaxWrite>>20)
+var errTooLarge = fmt.Errorf("%w: a command, transaction or script in an exact region may send and write at most %d MiB", cache.ErrTooLarge, MaxWrite>>20)
 
 // write executes a command that changes a single key. old is the key's live element, or nil.
 func (tx *Tx) write(c *cache.Command, old *cache.Element) (rep cache.Reply, err error) {

@@ -94,7 +94,7 @@ func (s *Leases) Settle(ctx context.Context) error {
 	last, granted := s.fence, s.grantedLocked()
 	s.mu.Unlock()
 	if err := s.waitForMembers(ctx, granted, func(_ cache.NodeID, p *mesh.Member) bool { return p.Acked() >= last }); err != nil {
-		return fmt.Errorf("%w: done here and on its way, but %w", cache.ErrUnsettled, err)
+		return fmt.Errorf("%w: applied locally and being replicated, but %w", cache.ErrUnsettled, err)
 	}
 	return nil
 }

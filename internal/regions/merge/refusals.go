@@ -56,9 +56,9 @@ func (f *Refusals) Last(hash uint64) *cache.Refused {
 
 // The reasons for rejecting a peer's change.
 const (
-	reasonSkewed         = "its clock is further ahead than MaxAhead: following it would make its writes win for as long"
+	reasonSkewed         = "its clock is ahead by more than MaxAhead: accepting the change would let its writes win for that long"
 	reasonOlder          = "a newer version is stored here"
-	reasonRangeTombstone = "a newer removal of many means it"
+	reasonRangeTombstone = "a newer bulk removal covers the key"
 	reasonResurrects     = "it was removed here, and its tombstone was dropped over the limit while a member was unreachable"
 )
 

@@ -71,7 +71,7 @@ func (rp *Repairer) waitReason(region string, d *regionLoad, since, now time.Tim
 		return ""
 	}
 	if percent, donors, ok := rp.bootstraps.percent(region); ok {
-		return fmt.Sprintf("filling %d %%, by %d peers", percent, donors)
+		return fmt.Sprintf("syncing %d %%, from %d peers", percent, donors)
 	}
 	donated := func(p *peer) bool { return p.Member.SyncedWithFullCopy(region) }
 	if d.copied.IsZero() && slices.ContainsFunc(rp.peers(rp.memberList.All()), donated) {
@@ -154,7 +154,7 @@ func (rp *Repairer) awaitDonor(region string, d *regionLoad, now time.Time) stri
 	if member, known := rp.c.Directory.Peer(d.donor.ID()); known && !rp.dialer.RefusesDials(member) {
 		maxWait = readyTimeout
 	}
-	why := "the copy from " + textfmt.Host(d.donor.Name()) + " broke off, and no other peer has a full one"
+	why := "the sync from " + textfmt.Host(d.donor.Name()) + " was interrupted, and no other peer has all the data"
 	if now.Sub(d.donorLost) < maxWait {
 		return why
 	}

@@ -35,7 +35,7 @@ func TestReadyWhenFilled(t *testing.T) {
 			}
 			return why == ""
 		})
-		if !said["no"] || !said["filling"] || !said["comparing"] {
+		if !said["no"] || !said["syncing"] || !said["comparing"] {
 			t.Errorf("said %v", said)
 		}
 		if j.Supervisor().Unready(j.User) != "" {

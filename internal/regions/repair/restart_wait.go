@@ -393,7 +393,7 @@ func (rp *Repairer) markMissingLocked(names []string) {
 	for _, name := range names {
 		if member := rp.restartWait.members[name]; member != nil && !member.Missing {
 			member.Missing = true
-			rp.c.Logger.Warn("going on without a host that has not started", "node", name, "effect", member.Effect())
+			rp.c.Logger.Warn("continuing without a host that has not started", "node", name, "effect", member.Effect())
 		}
 	}
 }

@@ -120,7 +120,7 @@ func (rp *Repairer) dropUnreplicated(l *link, region string, theirs *peerCoverag
 		// Remove the discarded changes from the files too. A damaged log is read only up to the damage, which
 		// could restore them without the later records that discard them.
 		r.CompactFiles()
-		rp.c.Logger.Info("changes that had not reached the running cluster are dropped", "region", region, "keys", dropped)
+		rp.c.Logger.Info("changes that had not reached the running cluster are discarded", "region", region, "keys", dropped)
 	}
 }
 

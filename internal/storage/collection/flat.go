@@ -218,4 +218,4 @@ func IsOversized(v *cache.Value) bool {
 }
 
 // ErrOversized is returned when an oversized value (see IsOversized) would have to be encoded.
-var ErrOversized = fmt.Errorf("%w: the value has more than %d MiB; use a Redis client", cache.ErrTooLarge, cache.MaxValue>>20)
+var ErrOversized = fmt.Errorf("%w: the value exceeds %d MiB; use a Redis client", cache.ErrTooLarge, cache.MaxValue>>20)

@@ -33,7 +33,7 @@ func (d *Disk) backdate(s *boltStore, o *storeIndex) error {
 	now := d.c.Now().UnixMilli()
 	by, limit := latest-now, now+maxAhead.Milliseconds()
 	d.until = 0 // the previous run's end time came from a clock that was ahead
-	d.c.Log.Warn("disk: elements ahead of the clock dated back", "region", d.c.Region, "file", d.file(""),
+	d.c.Log.Warn("disk: timestamps that were ahead of the clock were moved back", "region", d.c.Region, "file", d.file(""),
 		"by", time.Duration(by)*time.Millisecond)
 	shift := func(s *cache.Stamp) bool {
 		if s.UnixMilli() <= limit {

@@ -45,7 +45,7 @@ func (d *Disk) unblock() {
 	}
 	d.write()
 	if !d.isBlocked() {
-		d.c.Log.Info("disk: works again", "region", d.c.Region, "dir", d.c.Dir)
+		d.c.Log.Info("disk: recovered", "region", d.c.Region, "dir", d.c.Dir)
 		d.write()
 	}
 }

@@ -40,7 +40,7 @@ func (d *Disk) Tick(interval time.Duration) {
 	case why != "" && !wasStalled:
 		d.c.Log.Error("disk: "+why, "region", d.c.Region, "dir", d.c.Dir)
 	case why == "" && wasStalled:
-		d.c.Log.Info("disk: the writer continues", "region", d.c.Region, "dir", d.c.Dir)
+		d.c.Log.Info("disk: the writer has resumed", "region", d.c.Region, "dir", d.c.Dir)
 	}
 }
 
@@ -72,7 +72,7 @@ func (d *Disk) Abandon() {
 	if !open {
 		return
 	}
-	d.c.Log.Error("disk: the writer has not ended in time", "region", d.c.Region, "dir", d.c.Dir)
+	d.c.Log.Error("disk: the writer has not finished in time", "region", d.c.Region, "dir", d.c.Dir)
 	if !unwritten {
 		return
 	}
@@ -88,5 +88,5 @@ func (d *Disk) Abandon() {
 		d.c.Log.Error("disk: outdated file cannot be renamed; delete it before the next start", "file", d.file(""), "error", err)
 		return
 	}
-	d.c.Log.Warn("disk: file set aside, as it lacks changes", "region", d.c.Region, "file", d.file(unproven))
+	d.c.Log.Warn("disk: outdated file renamed, as it lacks changes", "region", d.c.Region, "file", d.file(unproven))
 }

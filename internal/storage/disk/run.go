@@ -224,7 +224,7 @@ func (d *Disk) reopen() {
 	d.mu.Lock()
 	d.restarts++
 	d.mu.Unlock()
-	d.c.Log.Info("disk: works again", "region", d.c.Region, "dir", d.c.Dir)
+	d.c.Log.Info("disk: recovered", "region", d.c.Region, "dir", d.c.Dir)
 }
 
 // Flush waits until all earlier changes are synced to disk. It returns an error if ctx is canceled
@@ -270,7 +270,7 @@ func (d *Disk) shutdown() {
 	d.files.Lock()
 	d.mu.Lock()
 	s := d.store
-	d.store, d.downReason = nil, "the node has ended"
+	d.store, d.downReason = nil, "the node has stopped"
 	d.settleLocked(d.seq)
 	d.mu.Unlock()
 	d.files.Unlock()

@@ -199,11 +199,11 @@ func (s *Store) Status() Status {
 	case s.failure != nil, failure != nil && st.Behind > MaxBehind:
 		st.Problem = fmt.Sprintf("the data cannot be written: %v"+effect, failure, behind)
 	case dropped, st.Behind > MaxBehind:
-		st.Problem = fmt.Sprintf("the disk of %s does not keep up"+effect, s.c.Dir, behind)
+		st.Problem = fmt.Sprintf("the disk of %s is too slow"+effect, s.c.Dir, behind)
 	case failure != nil:
 		st.Problem = fmt.Sprintf("the log keeps growing, because no snapshot can be written: %v", failure)
 	case s.tailFailure != nil:
-		st.Problem = fmt.Sprintf("changes are answered before they are in a file: %v", s.tailFailure)
+		st.Problem = fmt.Sprintf("changes are acknowledged before they are written to a file: %v", s.tailFailure)
 	}
 	return st
 }

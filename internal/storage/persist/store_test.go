@@ -344,7 +344,7 @@ func TestSlowDiskIsReportedAndCatchesUp(t *testing.T) {
 		if took := time.Since(began); took != 5*time.Second {
 			t.Errorf("the writes have waited: %v", took)
 		}
-		if st := g.Status(); !strings.Contains(st.Problem, "does not keep up") || g.queue.bytes > 3*g.c.MaxQueue {
+		if st := g.Status(); !strings.Contains(st.Problem, "is too slow") || g.queue.bytes > 3*g.c.MaxQueue {
 			t.Errorf("%+v with %d bytes queued", st, g.queue.bytes)
 		}
 		g.disk.SetDelay(0)

@@ -126,7 +126,7 @@ func (s *Spool) Flush() error {
 	// count as used memory, so this check stops it at half of the memory that would otherwise be
 	// free.
 	if s.budget.Limited() && s.inMemory >= s.budget.Unused() {
-		return fmt.Errorf("neither memory nor a temporary file has room for a copy of the keys: %w", s.failure)
+		return fmt.Errorf("neither memory nor a temporary file has space for a copy of the keys: %w", s.failure)
 	}
 	s.blocks = append(s.blocks, spooledBlock{records: string(records)})
 	s.inMemory += int64(len(records))
@@ -157,7 +157,7 @@ func (s *Spool) write(records []byte) (err error) {
 	case err := <-done:
 		return err
 	case <-time.After(spoolTimeout):
-		return fmt.Errorf("the disk has taken nothing for %v", spoolTimeout)
+		return fmt.Errorf("the disk has accepted no data for %v", spoolTimeout)
 	}
 }
 

@@ -57,7 +57,7 @@ func TestStatusOfBackups(t *testing.T) {
 		expect("", false, 1)
 		data.Store(vfs.Unlimited)
 		time.Sleep(2 * time.Minute)
-		expect("no room", false, 1)
+		expect("enough free space", false, 1)
 		a.SetBackups(retention.Backups{})
 		expect("", false, 1)
 	})

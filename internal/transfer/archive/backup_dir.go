@@ -46,7 +46,7 @@ func (a *Archive) prepareBackupDir() error {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("backup-dir %s does not exist", a.c.BackupDir)
 	case errors.Is(err, syscall.EROFS):
-		return fmt.Errorf("backup-dir %s is read-only for the service; under systemd, name it in ReadWritePaths", a.c.BackupDir)
+		return fmt.Errorf("backup-dir %s is read-only for the service; under systemd, add it to ReadWritePaths", a.c.BackupDir)
 	}
 	return fmt.Errorf("backup-dir: %w", err)
 }

@@ -169,7 +169,7 @@ func (a *Archive) backUpIfDue(ctx context.Context) {
 	case err == nil && after.Every > 0:
 		a.pruneBackups(made.Name, after.Keep)
 	case err != nil && before.failure == nil:
-		a.c.Log.Error("the regular backup has failed; it is tried again", "error", err)
+		a.c.Log.Error("the scheduled backup failed, and will be retried", "error", err)
 	}
 }
 
@@ -268,7 +268,7 @@ func (w *diskReserveWriter) check(more int64) error {
 	}
 	free, err := vfs.OS{}.Free(w.dir)
 	if err == nil && free-more < w.reserve {
-		return fmt.Errorf("the disk of %s has no room for it beside the %s that stay free for the data", w.dir, textfmt.Bytes(w.reserve))
+		return fmt.Errorf("the disk of %s does not have enough free space for it, in addition to the %s reserved for the data", w.dir, textfmt.Bytes(w.reserve))
 	}
 	return err
 }

@@ -285,7 +285,7 @@ func (s *Snapshot) Plan(ctx context.Context, o Options) (Summary, error) {
 			plan.Notes = append(plan.Notes, fmt.Sprintf("%s: %d", what, n))
 		}
 	}
-	note(t.unreachable, true, "keys that no Redis client can name are left out")
+	note(t.unreachable, true, "keys that Redis clients cannot address are left out")
 	note(t.prefixed, true, fmt.Sprintf("keys with a mapped prefix are in database %d", o.PrefixDatabase))
 	note(t.java, true, "Java values are written as the strings that GET returns")
 	note(t.timed, o.DropFieldLifetimes, "hashes are written without the TTLs of their fields")

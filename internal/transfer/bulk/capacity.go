@@ -84,7 +84,7 @@ func (p *Plan) checkBounds(r *Report, region string, growth Size) error {
 		return capacityError("raise its MaxObjects", "on %s, %s has MaxObjects=%d, and would get %d keys", textfmt.Host(r.Name), textfmt.Region(region), u.MaxKeys, growth.Keys)
 	case tooMany:
 		return capacityError("raise its MaxObjects, or use --flush",
-			"on %s, %s has MaxObjects=%d, and would get %d more beside its %d keys", textfmt.Host(r.Name), textfmt.Region(region), u.MaxKeys, growth.Keys, u.Keys)
+			"on %s, %s has MaxObjects=%d, and would get %d more in addition to its %d keys", textfmt.Host(r.Name), textfmt.Region(region), u.MaxKeys, growth.Keys, u.Keys)
 	case u.MaxBytes > 0 && u.Bytes+growth.Bytes > u.MaxBytes:
 		return capacityError("raise its MaxBytes", "on %s, %s has MaxBytes=%d, and would have %d bytes", textfmt.Host(r.Name), textfmt.Region(region), u.MaxBytes, u.Bytes+growth.Bytes)
 	}
@@ -113,7 +113,7 @@ func (p *Plan) checkOwnLimit(r *Report, region string) error {
 	if counted <= u.Limit || (replaced && counted <= u.Limit+p.allowedOvershoot(u.Limit)) {
 		return nil
 	}
-	return capacityError("raise its maxmemory-dbN, or add --evict to give up keys",
+	return capacityError("raise its maxmemory-dbN, or add --evict to evict keys",
 		"%s would have %.1f MiB, and its own limit is %.1f MiB", textfmt.Region(region), mebibytes(counted), mebibytes(u.Limit))
 }
 
@@ -166,7 +166,7 @@ func (p *Plan) checkMemory(r *Report) error {
 		if p.Evicts || after.Evictable <= 0 {
 			return nil
 		}
-		remedy += ", or add --evict to give up keys that have a TTL"
+		remedy += ", or add --evict to evict keys that have a TTL"
 	}
 	return capacityError(remedy, "the data needs %.1f MiB, and the maxmemory of %s leaves %.1f MiB for data", mebibytes(after.Memory), textfmt.Host(r.Name), mebibytes(limit))
 }

@@ -107,7 +107,7 @@ func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
 			return true, removed[2].Err()
 		}
 	}
-	return true, errors.New("the key is being written all the time; the target has an older copy of it")
+	return true, errors.New("the key has too many concurrent writes; the target has an older copy of it")
 }
 
 func (m *mover) send(ctx context.Context, key string, ttl int64, payload string, replace bool) error {
@@ -199,7 +199,7 @@ func (m *mover) convert(payload string) (string, error) {
 	}
 	converted, err := rdb.AppendPayload(make([]byte, 0, len(payload)+len(payload)/16), &value, m.version)
 	if err != nil {
-		return "", targetError{errors.New("the target's hash fields have no lifetimes")}
+		return "", targetError{errors.New("the target does not support TTLs on hash fields")}
 	}
 	return borrow.String(converted), nil
 }

@@ -94,14 +94,14 @@ func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
 	}
 	difference := fmt.Sprintf("%.64s is %.200q in the source, and %q here", name, there, here.Value)
 	if isSetLocally(here) {
-		p.differs("%s; that stays, because %s sets it", difference, here.Where)
+		p.differs("%s; the value here is kept, because %s sets it", difference, here.Where)
 		return nil
 	}
 	p.differs("%s", difference)
 	p.settings = append(p.settings, name, there)
 	_, err := p.cluster.Conn.Do("LATERAL.CONFIG", "check", name, there)
 	if _, refused := errors.AsType[respclient.Error](err); refused {
-		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not take the source's %.64s: %s", name, refusalText(err)))
+		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not support the source's %.64s: %s", name, refusalText(err)))
 		return nil
 	}
 	return err
@@ -126,7 +126,7 @@ func comparedForm(name, value string) string {
 func (p *Plan) compareUser(name string, rules []string, clusterUser *acl.User, passwordIsOwn bool) {
 	sourceUser, err := acl.Parser{Catalog: p.cluster.Catalog}.New(name, rules...)
 	if err != nil {
-		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not take the source's user %.64s: %v", name, err))
+		p.Obstacles = append(p.Obstacles, fmt.Sprintf("Lateral does not support the source's user %.64s: %v", name, err))
 		return
 	}
 	if clusterUser == nil {
@@ -153,9 +153,9 @@ func (p *Plan) compareLogins(sourceUser, clusterUser *acl.User, passwordIsOwn bo
 	}
 	switch {
 	case sourceUser.NeedsNoPassword():
-		p.differs("%s; that stays, so give the applications a password of this cluster", difference)
+		p.differs("%s; the password here is kept, so give the applications a password of this cluster", difference)
 	case clusterUser.Name == acl.Default && len(clusterUser.Passwords) > 0 && passwordIsOwn:
-		p.differs("%s; the password here stays, because this host's flags or files set it", difference)
+		p.differs("%s; the password here is kept, because this host's flags or files set it", difference)
 	default:
 		p.differs("%s", difference)
 		return slices.Concat([]string{"resetpass"}, sourceUser.Flags(), sourceUser.Hashes("#"))

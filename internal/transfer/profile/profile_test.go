@@ -36,7 +36,7 @@ func TestFileKeepsAnyBytes(t *testing.T) {
 
 func TestBadFilesAreRefused(t *testing.T) {
 	large := Profile{Settings: map[string]string{"timeout": strings.Repeat("1", maxFileBytes)}}
-	for cause, file := range map[string][]byte{"ends early": fileOf(example)[:40], "more than 16 MiB": fileOf(large)} {
+	for cause, file := range map[string][]byte{"is truncated": fileOf(example)[:40], "more than 16 MiB": fileOf(large)} {
 		if _, err := ReadFile(bytes.NewReader(file)); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%v, want %q", err, cause)
 		}

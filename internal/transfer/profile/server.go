@@ -109,7 +109,7 @@ func (p Profile) addUsers(list respclient.Reply) error {
 		words := slices.DeleteFunc(strings.Split(line, " "), func(word string) bool { return word == "" })
 		if len(words) < 2 || words[0] != "user" {
 			// do not quote the line, which may contain a password hash
-			return fmt.Errorf("%w: a line is no user", respclient.ErrProtocol)
+			return fmt.Errorf("%w: a line is not a user definition", respclient.ErrProtocol)
 		}
 		p.Users[words[1]] = words[2:]
 	}

@@ -110,7 +110,7 @@ func (b *valueBuilder) add(m Member) {
 	}
 	b.in.charge(len(m.Name) + len(m.Value))
 	if math.IsNaN(m.Score) || m.Expires < 0 {
-		b.in.damaged("member %.64q has no valid score or lifetime", m.Name)
+		b.in.damaged("member %.64q has no valid score or TTL", m.Name)
 	}
 	b.Members = append(b.Members, m)
 }
@@ -163,7 +163,7 @@ func (b *valueBuilder) memberOf(words []string) Member {
 	if len(words) == 3 {
 		at, err := strconv.ParseInt(words[2], 10, 64)
 		if err != nil {
-			b.in.damaged("field %.64q has no valid lifetime", m.Name)
+			b.in.damaged("field %.64q has no valid TTL", m.Name)
 		}
 		m.Expires = at
 	}

@@ -66,7 +66,7 @@ func (in *decoder) charge(bytes int) {
 // fill reads until at least n unread bytes are buffered. n must not exceed bufferSize.
 func (in *decoder) fill(n int) {
 	if in.from == nil {
-		in.damaged("it ends early")
+		in.damaged("it is truncated")
 		return
 	}
 	in.sum = updateSum(in.sum, in.buf[:in.at])
@@ -75,7 +75,7 @@ func (in *decoder) fill(n int) {
 	got, err := io.ReadAtLeast(in.from, in.buf[kept:cap(in.buf)], n-kept)
 	in.buf, in.at = in.buf[:kept+got], 0
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		in.damaged("it ends early")
+		in.damaged("it is truncated")
 	} else if err != nil {
 		in.fail(err)
 	}

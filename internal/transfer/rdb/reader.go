@@ -119,7 +119,7 @@ func (r *Reader) header() {
 	n, err := strconv.ParseUint(digits, 10, 16)
 	in.version = Version(n)
 	if err != nil || ofValkey == ofRedis {
-		in.damaged("it does not begin as an RDB file does")
+		in.damaged("it does not start with an RDB header")
 	} else if !in.version.known() || in.version.ofValkey() != ofValkey {
 		in.unsupported("the format %s", header)
 	}

@@ -163,10 +163,10 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 		return err
 	}
 	if n := j.hold.First.Outdated; n > 0 {
-		j.note("hosts of an earlier build, whose room is not checked and whose clients see the keys arrive: %d", n)
+		j.note("hosts of an earlier build, whose free memory is not checked and whose clients see the keys arrive: %d", n)
 	}
 	if err := j.save(ctx); err != nil {
-		return fmt.Errorf("the present keys cannot be saved: %w", err)
+		return fmt.Errorf("the existing keys cannot be saved: %w", err)
 	}
 	return j.replace(ctx, file)
 }
@@ -224,7 +224,7 @@ func (j *Job) awaitOtherImport(ctx context.Context) {
 // NotEmpty returns the error for an import into a region that already has keys.
 func NotEmpty(region string, keys int64) *bulk.CapacityError {
 	return &bulk.CapacityError{Text: fmt.Sprintf("%s is not empty; it has keys: %d", textfmt.Region(region), keys),
-		Remedy: "add --merge to keep those that the source lacks, or --flush to clear all databases first"}
+		Remedy: "add --merge to keep the keys that the source lacks, or --flush to clear all databases first"}
 }
 
 func (j *Job) check(reports []bulk.Report) error {
@@ -232,7 +232,7 @@ func (j *Job) check(reports []bulk.Report) error {
 		if keys := reports[0].Regions[region].Keys; keys > 0 && !j.options.Merge && !j.options.Flush {
 			refusal := NotEmpty(region, keys)
 			if j.options.Scope != nil {
-				refusal.Remedy = "add --merge to keep the present keys, or --replace to remove them; both can be undone"
+				refusal.Remedy = "add --merge to keep the existing keys, or --replace to remove them; both can be undone"
 			}
 			return refusal
 		}
@@ -312,7 +312,7 @@ func (j *Job) replace(ctx context.Context, file io.ReaderAt) (err error) {
 	}
 	// The first change follows, so ignore cancellation from here on.
 	ctx = context.WithoutCancel(ctx)
-	j.config.Logger.Info("import begins; clients wait", "regions", j.plan.Regions(), "flush", j.options.Flush)
+	j.config.Logger.Info("import started; clients wait", "regions", j.plan.Regions(), "flush", j.options.Flush)
 	j.enter(Loading)
 	j.update(func(s *Status) { s.Changed = true })
 	err = j.load(ctx, file, &j.plan, j.verify)

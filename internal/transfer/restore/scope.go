@@ -82,8 +82,8 @@ func (j *Job) checkUndo() error {
 	if lacking == 0 || present == 0 {
 		return nil
 	}
-	return &bulk.CapacityError{Text: fmt.Sprintf("the restore could not be undone: the disk lacks %d MiB to keep the present keys", lacking>>20+1),
-		Remedy: "make room, or restore on another host; to give up the present keys, add --force"}
+	return &bulk.CapacityError{Text: fmt.Sprintf("the restore could not be undone: the disk needs %d MiB more to save the existing keys", lacking>>20+1),
+		Remedy: "free some disk space, or restore on another host; to discard the existing keys, add --force"}
 }
 
 // confirmUndo clears Status.Undo if the restore point has not survived pruning, so that the command
@@ -96,7 +96,7 @@ func (j *Job) confirmUndo() {
 	kept := j.config.Archive.CanUndo(name)
 	if !kept {
 		j.update(func(s *Status) { s.Undo = "" })
-		j.note("this cannot be undone, because the disk has no room to keep the previous keys")
+		j.note("this cannot be undone, because the disk has no space for the previous keys")
 	}
 }
 
@@ -121,7 +121,7 @@ func (j *Job) keepPrevious() (discard func(), err error) {
 	name, discard, err := j.config.Archive.KeepReplaced(kind, j.replaced())
 	switch {
 	case err != nil && kind == archive.BeforeRestore:
-		return nil, fmt.Errorf("the present keys cannot be saved: %w", err)
+		return nil, fmt.Errorf("the existing keys cannot be saved: %w", err)
 	case err != nil:
 		j.note("the import cannot be undone: %v", err)
 		return func() {}, nil

@@ -27,7 +27,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) (err error) {
 	var page *os.File
 	if c.HTML != "" {
 		if page, err = os.Create(c.HTML); err != nil {
-			return &console.Problem{Saw: "--html: " + err.Error(), Do: "name a file in an existing directory", Err: err}
+			return &console.Problem{Saw: "--html: " + err.Error(), Do: "choose a file in an existing directory", Err: err}
 		}
 		defer func() { err = errors.Join(err, page.Close()) }()
 	}
@@ -76,7 +76,7 @@ func (b *measurement) runParts(ctx context.Context) error {
 		err := runs[part](ctx)
 		if ctx.Err() != nil {
 			b.report.Interrupted, b.report.OK = true, false
-			b.report.Left = append(b.report.Left, "what follows "+part+", and the rest of it: interrupted")
+			b.report.Left = append(b.report.Left, "the rest of "+part+" and all later parts: interrupted")
 			return nil
 		}
 		if err != nil {

@@ -63,7 +63,7 @@ func TestBenchInterrupted(t *testing.T) {
 	}
 	var text strings.Builder
 	printReport((&console.Screen{Writer: &text}), r)
-	for _, want := range []string{"puts returned", "left out: what follows throughput, and the rest of it: interrupted"} {
+	for _, want := range []string{"puts returned", "left out: the rest of throughput and all later parts: interrupted"} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("no %q in\n%s", want, text.String())
 		}

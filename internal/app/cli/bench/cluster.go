@@ -72,7 +72,7 @@ func (c *Cmd) attachToRunning(ctx context.Context) (*cluster, error) {
 		return nil, &console.Problem{Saw: "no service has a region " + c.Region, Do: "lateral stats lists the regions; without --region a cluster is started"}
 	}
 	if c.Service != "" && b.members[0].Service != c.Service {
-		return nil, &console.Problem{Saw: fmt.Sprintf("service %s has no region %s, or does not run", c.Service, c.Region), Do: "choose one of: " + inspect.Names(b.members)}
+		return nil, &console.Problem{Saw: fmt.Sprintf("service %s has no region %s, or is not running", c.Service, c.Region), Do: "choose one of: " + inspect.Names(b.members)}
 	}
 	return b, nil
 }
@@ -170,7 +170,7 @@ func (b *cluster) awaitComplete(ctx context.Context) error {
 func (b *cluster) describeExited() string {
 	for _, p := range b.procs {
 		if p.Cmd != nil && !p.Running() {
-			return p.Name() + " has ended:\n" + p.Tail()
+			return p.Name() + " has exited:\n" + p.Tail()
 		}
 	}
 	return ""

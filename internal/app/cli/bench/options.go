@@ -14,16 +14,16 @@ import (
 
 // Cmd is the command lateral bench. Its fields are the flags.
 type Cmd struct {
-	Part     []string      `arg:"" optional:"" help:"throughput, propagation, recovery, failover; default all that are possible."`
+	Part     []string      `arg:"" optional:"" help:"throughput, propagation, recovery or failover; by default all that can run."`
 	Region   string        `placeholder:"REGION" help:"Measure this region of the running local services instead of starting a cluster."`
-	Service  string        `placeholder:"NAME" help:"With --region: the service that writes; default the first that has it."`
+	Service  string        `placeholder:"NAME" help:"With --region: the service that writes; by default the first that has the region."`
 	Nodes    int           `default:"3" help:"Number of services to start, 2 to 16."`
 	Duration time.Duration `default:"5s" help:"Time for each part."`
 	Size     int           `default:"100" help:"Value size in bytes."`
-	Keys     int           `default:"10000" help:"Different keys."`
+	Keys     int           `default:"10000" help:"Number of distinct keys."`
 	Writers  int           `default:"4" help:"Concurrent writers, for throughput and failover."`
 	Rate     int           `default:"200" help:"Puts per second for propagation and recovery."`
-	HTML     string        `name:"html" placeholder:"FILE" help:"Write a page with plots, too."`
+	HTML     string        `name:"html" placeholder:"FILE" help:"Also write an HTML page with plots."`
 	JSON     bool          `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
@@ -62,7 +62,7 @@ func (c *Cmd) check() error {
 			return &console.Problem{Saw: "there is no part " + p, Do: "choose one of: " + strings.Join(parts, ", ")}
 		}
 		if c.Region != "" && killsService(p) {
-			return &console.Problem{Saw: p + " kills a service, and --region names one that runs", Why: "others may depend on it",
+			return &console.Problem{Saw: p + " kills a service, and --region uses running services", Why: "others may depend on it",
 				Do: "omit --region to measure a temporary cluster"}
 		}
 	}

@@ -145,7 +145,7 @@ func (r *report) rows() (rows []resultRow) {
 		}
 	}
 	for _, t := range r.Failover {
-		must := "; it may lose some"
+		must := "; losses are allowed"
 		if t.MustBeNone {
 			must = ""
 		}
@@ -157,7 +157,7 @@ func (r *report) rows() (rows []resultRow) {
 func (r *report) headerLines() []string {
 	whose := "running services"
 	if r.Own {
-		whose = "a cluster of its own on loopback"
+		whose = "a temporary cluster on loopback"
 	}
 	return []string{"machine: " + r.Machine + ", " + r.Began.Format("2006-01-02 15:04 UTC"),
 		fmt.Sprintf("cluster: %s: %s; region %s (%s), values of %d bytes, %d keys, %d writers at %s", whose, strings.Join(r.Services, ", "), r.Region, r.Mode, r.Size, r.Keys, r.Writers, r.Services[0])}
@@ -222,14 +222,14 @@ table{border-collapse:collapse;width:100%}td,th{padding:.3rem .6rem;border-botto
 // plots returns an SVG chart for each part that ran.
 func (r *report) plots() (out []string) {
 	if t := r.Throughput; t != nil {
-		c := plot.Lines{Title: "Puts per second while it was measured", X: "s", Y: "puts/s", Series: []plot.Series{{Name: "returned at " + r.Services[0]}}}
+		c := plot.Lines{Title: "Puts per second during the measurement", X: "s", Y: "puts/s", Series: []plot.Series{{Name: "returned at " + r.Services[0]}}}
 		for i, v := range t.PerSlice {
 			c.Series[0].Points = append(c.Series[0].Points, plot.Point{X: (float64(i) + 0.5) * t.SliceTime, Y: v})
 		}
 		out = append(out, c.SVG())
 	}
 	if t := r.Propagation; t != nil {
-		c := plot.Lines{Title: "Propagation of one put", X: "percent of the puts are there within", Y: "ms, logarithmic", Log: true}
+		c := plot.Lines{Title: "Propagation of one put", X: "percent of the puts arrive within", Y: "ms, logarithmic", Log: true}
 		for _, x := range []struct {
 			name string
 			p    percentiles
@@ -243,12 +243,12 @@ func (r *report) plots() (out []string) {
 		out = append(out, c.SVG())
 	}
 	if t := r.Recovery; t != nil {
-		out = append(out, (&plot.Bars{Title: "Kill and return of a service", Unit: "ms", Log: true, Bars: []plot.Bar{
+		out = append(out, (&plot.Bars{Title: "Kill and restart of a service", Unit: "ms", Log: true, Bars: []plot.Bar{
 			{Label: "kill noticed", Value: 1000 * t.Noticed, Ours: true}, {Label: "mesh complete", Value: 1000 * t.Complete, Ours: true},
 			{Label: "holds everything", Value: 1000 * t.Whole, Ours: true}}}).SVG())
 	}
 	if len(r.Failover) > 0 {
-		c := plot.Bars{Title: "Acknowledged puts that a kill -9 lost", Unit: "puts"}
+		c := plot.Bars{Title: "Acknowledged puts lost by a kill -9", Unit: "puts"}
 		for _, t := range r.Failover {
 			c.Bars = append(c.Bars, plot.Bar{Label: "acks " + t.Acks, Value: float64(t.Lost), Note: fmt.Sprintf("%d of %d", t.Lost, t.Acknowledged), Ours: t.MustBeNone})
 		}

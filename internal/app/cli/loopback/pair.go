@@ -27,7 +27,7 @@ func NewPair(keep bool, port int) (*Site, error) {
 	// The addresses depend on the PID, so that concurrent demos do not collide.
 	address := func(n int) string { return fmt.Sprintf("127.%d.%d.%d", 192+pid/256%63, pid%256, n) }
 	if !assignable(address(1)) {
-		return nil, &console.Problem{Saw: "this system has one loopback address", Why: "the cable between the hosts needs four, as Linux has",
+		return nil, &console.Problem{Saw: "this system has one loopback address", Why: "the simulated network between the hosts needs four, which Linux provides",
 			Do: "run lateral demo without --redis"}
 	}
 	dir, err := os.MkdirTemp(ShortTemp(), "lateral-demo-")

@@ -101,7 +101,7 @@ func (s *Site) choosePorts() error {
 		}
 		return nil
 	}
-	return &console.Problem{Saw: "no free TCP ports for two hosts on loopback", Why: "57461, 57462 and 58849 are taken, and so are thirty others of each",
+	return &console.Problem{Saw: "no free TCP ports for two hosts on loopback", Why: "57461, 57462 and 58849 are taken, and so are thirty alternatives for each",
 		Do: "ss -tlnp shows which processes use them"}
 }
 

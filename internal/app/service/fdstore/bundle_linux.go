@@ -111,7 +111,7 @@ func acceptWaiting(listener *os.File) (*net.UnixConn, error) {
 	local, ok := conn.(*net.UnixConn)
 	if !ok {
 		conn.Close()
-		return nil, errors.New("it is no unix socket")
+		return nil, errors.New("it is not a unix socket")
 	}
 	return local, nil
 }
@@ -131,7 +131,7 @@ func receive(conn *net.UnixConn) (files []*os.File, err error) {
 		}
 	}
 	if flags&unix.MSG_CTRUNC != 0 {
-		return files, errors.New("the process may not open so many files")
+		return files, errors.New("the process may not open that many files")
 	}
 	return files, err
 }

@@ -57,7 +57,7 @@ func (b *Bus) CheckSize(t Topic, size int) error {
 		return nil
 	}
 	if name := b.LegacyPeer(); name != "" {
-		return fmt.Errorf("%w: a channel and its message have at most 1 MiB together while %s runs an earlier release", cache.ErrTooLarge, name)
+		return fmt.Errorf("%w: a channel and its message are limited to 1 MiB together while %s runs an earlier release", cache.ErrTooLarge, name)
 	}
 	return nil
 }

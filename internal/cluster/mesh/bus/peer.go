@@ -194,7 +194,7 @@ func (b *Bus) linkEnding(l *link) {
 	// Replies are not resent after a reconnect, so fail the requests that wait for this peer.
 	for _, q := range b.requests {
 		if q.awaited[p.node] {
-			q.err = fmt.Errorf("the link with %s has ended", p.host)
+			q.err = fmt.Errorf("the link with %s has closed", p.host)
 			b.stopAwaiting(q, p.node)
 		}
 	}

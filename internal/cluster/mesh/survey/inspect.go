@@ -144,7 +144,7 @@ type KeyInspector interface {
 }
 
 var (
-	errGone   = errors.New("its link ended while it was asked")
+	errGone   = errors.New("its link closed during the request")
 	errSilent = errors.New("it did not answer in time")
 )
 

@@ -41,7 +41,7 @@ func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*
 	case r == nil:
 		return nil, fmt.Errorf("it has no %.107s", textfmt.Region(q.Region))
 	case !knows:
-		return nil, fmt.Errorf("its region %.100s cannot tell", q.Region)
+		return nil, fmt.Errorf("its region %.100s does not support this request", q.Region)
 	case q.Kind == kindKeys:
 		return in.answerKeys(k, q.Keys)
 	case !r.Mode().Replicated():
@@ -119,7 +119,7 @@ func (in *Inspector) awaitLogged(ctx context.Context) error {
 	for in.c.Clock.Settled(in.c.Now().UnixMilli()) < after {
 		sleep.For(ctx, time.Millisecond)
 		if ctx.Err() != nil {
-			return fmt.Errorf("writers on %s do not end: %w", textfmt.Host(in.mesh.Name()), ctx.Err())
+			return fmt.Errorf("writes on %s do not finish: %w", textfmt.Host(in.mesh.Name()), ctx.Err())
 		}
 	}
 	return nil
@@ -165,7 +165,7 @@ func refuseRequest(l *mesh.Link, s *mesh.Payload) error {
 }
 
 func refuse(l *mesh.Link, number uint64) {
-	l.Out.QueueRefusal(numberedJSONFrame(frameSaw, number, response{Error: fmt.Sprintf("it does not answer that to %v", l.Role())}))
+	l.Out.QueueRefusal(numberedJSONFrame(frameSaw, number, response{Error: fmt.Sprintf("it does not answer this request from %v", l.Role())}))
 }
 
 // answerSurvey returns a member's survey result. If target is 0 or this endpoint, it runs the probe

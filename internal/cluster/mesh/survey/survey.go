@@ -16,7 +16,7 @@ import (
 // maxSurveyed bounds each list in a peer's survey.
 const maxSurveyed = 4096
 
-var errNoSurvey = errors.New("it takes part in no survey")
+var errNoSurvey = errors.New("it does not support surveys")
 
 // Survey makes every member run its network probe (Config.Probe) at the same time, and returns the
 // results. Members without a link to this node are asked through a peer that has one. Survey takes

@@ -147,7 +147,7 @@ func (v *verification) collectMembers() {
 	}
 	v.Members = append(v.Members, v.silentMembers(known)...)
 	for _, x := range missing {
-		v.addReason("%s is not linked: what it holds is unknown", textfmt.Host(x.Name))
+		v.addReason("%s is not linked, so its contents are unknown", textfmt.Host(x.Name))
 	}
 	v.Members = append(v.Members, missing...)
 }
@@ -160,8 +160,8 @@ func (v *verification) silentMembers(known map[cache.NodeID]bool) (out []cache.V
 		if known[s.ID] || s.Standing != converge.Counting || !s.Receives || v.in.isNonReplica(s.ID, v.Region) {
 			continue
 		}
-		x := cache.VerifyMember{Name: v.in.memberList.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and not known to have ended"}
-		v.addReason("%s is unreachable, and not known to have ended", textfmt.Host(x.Name))
+		x := cache.VerifyMember{Name: v.in.memberList.NameOf(s.ID), ID: s.ID.String(), Why: "it is unreachable, and may still be running"}
+		v.addReason("%s is unreachable, and may still be running", textfmt.Host(x.Name))
 		out = append(out, x)
 	}
 	return out
@@ -187,7 +187,7 @@ func (v *verification) addUnlinkedHosts() {
 	for _, h := range v.hosts {
 		linked := slices.ContainsFunc(v.in.memberList.Linked(), func(p *mesh.Member) bool { return p.Node() == h.Process })
 		if !linked && !h.Witness && h.Process != v.in.c.Node {
-			v.addReason("%s is not linked: what it holds is unknown", textfmt.Host(h.Name))
+			v.addReason("%s is not linked, so its contents are unknown", textfmt.Host(h.Name))
 			v.Members = append(v.Members, cache.VerifyMember{Name: h.Name, ID: h.Process.String(), Why: "it is not linked"})
 		}
 	}
@@ -291,7 +291,7 @@ func (v *verification) setVerdict() {
 	case len(v.Why) > 0:
 	case v.More:
 		v.again = true
-		v.addReason("too much is being written at the moment: ask again when there is less traffic")
+		v.addReason("there are too many writes at the moment: try again when there is less traffic")
 	default:
 		v.Verdict = cache.Equal
 		if len(v.Members) == 1 {

@@ -98,7 +98,7 @@ func (v *verification) awaitReplication(ctx context.Context) (why []string) {
 	all.Wait()
 	for i, err := range errs {
 		if err != nil {
-			why = append(why, "not all that "+v.Members[i].Name+" wrote has arrived everywhere: "+err.Error())
+			why = append(why, "not all writes of "+v.Members[i].Name+" have reached every node: "+err.Error())
 		}
 	}
 	return why

@@ -152,11 +152,11 @@ func (c *Client) recordAttempt(addr string, began time.Time, err error) {
 	last := c.failures[addr]
 	c.failures[addr] = last.After(began, err)
 	if err != nil && last.Err == nil {
-		c.Log.Warn("a master of the tier fails", "error", err)
+		c.Log.Warn("a master of the tier is failing", "error", err)
 		c.Refresh()
 	}
 	if err == nil && last.Err != nil {
-		c.Log.Info("a master of the tier works again", "master", addr)
+		c.Log.Info("a master of the tier has recovered", "master", addr)
 		c.gaps++
 	}
 }

@@ -134,7 +134,7 @@ func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 		// Accept a full master, since "lateral tier on --replace" may free memory. Also accept a
 		// redirection, which means that the test key's slot has just moved.
 		if err != nil && !IsFull(err) && !Is(err, "MOVED", "ASK") {
-			return "", fmt.Errorf("a master takes no write: %w", err)
+			return "", fmt.Errorf("a master refuses writes: %w", err)
 		}
 		if info.Field("aof_enabled") == "0" {
 			volatile = append(volatile, addr)
@@ -155,7 +155,7 @@ func (c *Client) Examine(ctx context.Context) (warning string, _ error) {
 // describes. A Cluster node that is down cannot be checked, and is accepted.
 func (c *Client) checkBelongs(ctx context.Context, addr string, layout *Layout) error {
 	if addr != c.Addrs[0] && layout.Mode == "standalone" {
-		return errors.New("the addresses are several servers, and no Cluster; name only the master, by an address that follows its failovers")
+		return errors.New("the addresses are several servers that do not form a Cluster; list only the master, by an address that follows its failovers")
 	}
 	if layout.Mode != "cluster" {
 		return nil
@@ -165,7 +165,7 @@ func (c *Client) checkBelongs(ctx context.Context, addr string, layout *Layout) 
 		return nil
 	}
 	if err != nil || !slices.ContainsFunc(own.Nodes, func(node string) bool { return slices.Contains(layout.Nodes, node) }) {
-		return fmt.Errorf("%s is not in the Cluster of %s; name the nodes of one Cluster", addr, layout.Masters[0])
+		return fmt.Errorf("%s is not in the Cluster of %s; list the nodes of one Cluster", addr, layout.Masters[0])
 	}
 	return nil
 }

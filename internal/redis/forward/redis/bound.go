@@ -40,7 +40,7 @@ type BoundRequest struct {
 // keys.
 const maxRounds = 100
 
-var errRounds = errors.New("the script keeps finding further keys outside ordered regions; name them in KEYS (nothing was written)")
+var errRounds = errors.New("the script keeps finding more keys outside ordered regions; list them in KEYS (nothing was written)")
 
 // An annexTarget is a Target that adds the extra data of a BoundRequest (the annex) to each
 // request.

@@ -113,7 +113,7 @@ var (
 	errParked   = errors.New("the command waits for an item")
 	errNoScript = errors.New("the primary lacks the script")
 	errUnloaded = errors.New("the data is being loaded")
-	errBound    = errors.New("the script uses a key of a region that is not ordered, and has not named it in KEYS")
+	errBound    = errors.New("the script uses a key of a region that is not ordered, and does not list it in KEYS")
 )
 
 // finish answers, postpones or defers the current request, depending on the executor's results.
@@ -313,7 +313,7 @@ const maxRelayed = 8 << 20
 
 // errLongReply sends a relayed read back because its reply exceeds maxRelayed. The sender then
 // requests such long replies one at a time.
-var errLongReply = errors.New("the reply is too long to be fetched beside others")
+var errLongReply = errors.New("the reply is too long to be relayed together with other replies")
 
 // runRelayed runs a read-only unit for an origin that is not an in-sync replica, with the reply
 // limited to maxRelayed.

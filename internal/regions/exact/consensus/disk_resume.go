@@ -108,7 +108,7 @@ func (m *member) open() error {
 	case state.Note == nil:
 	case n.Witness != m.Witness:
 		m.store.setAside = true
-		m.notify(slog.LevelWarn, "exact region starts as a new member, as Witness was changed; its files in %s will be set aside", m.Disk.Dir)
+		m.notify(slog.LevelWarn, "exact region starts as a new member, as Witness was changed; its files in %s will be renamed with the suffix .old", m.Disk.Dir)
 	default:
 		loader.Commit()
 		m.resume(&n, state)

@@ -367,7 +367,7 @@ func (m *member) diskProblem() string {
 // if there is none. The disk is either this member's own, or belongs to a voter without which there
 // is no majority.
 func (m *member) diskObstacle() string {
-	const advice = "; no acknowledged write is lost, and the region goes on when the disk works"
+	const advice = "; no acknowledged write is lost, and the region resumes when the disk works again"
 	if m.store != nil && m.store.err != nil {
 		return "this member acknowledges nothing, as " + m.diskProblem() + advice
 	}

@@ -88,7 +88,7 @@ func TestFirstToStopWaitsForTheLast(t *testing.T) {
 	}
 	w.start(0)
 	w.run(time.Minute)
-	w.refuses(t, 0, "waits for h1/s1, where later writes may be")
+	w.refuses(t, 0, "waits for h1/s1, which may have later writes")
 	if risk, err := w.procs[0].recoverable(); err != nil || !strings.Contains(risk, "only h1/s1 received") {
 		t.Errorf("%q, %v", risk, err)
 	}

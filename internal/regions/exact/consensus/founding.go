@@ -90,11 +90,11 @@ func (m *member) foundingObstacle(all []*peer) (why, advice string) {
 	tooFew := len(all) < need
 	switch {
 	case tooFew:
-		return fmt.Sprintf("%d of the %d processes that found the group are linked; start the others, or set Founders to the number that you run", len(all), need), cache.AdviceOther
+		return fmt.Sprintf("%d of the %d processes needed to form the group are linked; start the others, or set Founders to the number that you run", len(all), need), cache.AdviceOther
 	case m.Founders == 0 && len(absent) > 0:
-		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they have ended for good, recover the region", strings.Join(absent, ", ")), cache.AdviceRecover
+		return fmt.Sprintf("waiting for %s, where the group from before the restart may still work; if they are permanently gone, recover the region", strings.Join(absent, ", ")), cache.AdviceRecover
 	case m.unlinked != "":
-		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is no member, remove it from the list of peers or set Founders, and if it has ended, recover the region", m.unlinked), cache.AdviceRecover
+		return fmt.Sprintf("waiting for a link to %s, where a group may exist; if it is not a member, remove it from the list of peers or set Founders, and if it is permanently gone, recover the region", m.unlinked), cache.AdviceRecover
 	case needsCompany && len(all) < minVoters && !twoHosts:
 		return "no other host with the region is linked; start one, or set Founders to the number of processes if this host is the only one", cache.AdviceOther
 	case !slices.ContainsFunc(all, func(p *peer) bool { return !p.Witness }):

@@ -77,7 +77,7 @@ func TestRestartsBehindAPartitionFoundNothing(t *testing.T) {
 	w.records[6] = nil
 	w.start(6)
 	w.run(time.Minute)
-	w.refuses(t, 6, "cannot found the group: waiting for h0/s0")
+	w.refuses(t, 6, "cannot form the group: waiting for h0/s0")
 	w.expect(t, 0, opIncr, 2)
 	w.isolate()
 	w.run(time.Second)

@@ -98,7 +98,7 @@ func (g *Group) Close() {
 	g.stepMu.Lock()
 	defer g.stepMu.Unlock()
 	if err := g.m.closeStore(); err != nil {
-		g.log.Warn("exact region could not write its last changes, of which none was acknowledged", "error", err)
+		g.log.Warn("exact region could not write its last changes, none of which was acknowledged", "error", err)
 	}
 }
 
@@ -227,7 +227,7 @@ func (g *Group) logLosses() {
 		return
 	}
 	if m.founder && logged.existed {
-		g.log.Warn("exact region is founded anew and is empty: all members with a copy had ended, and its keys, locks and queues with them")
+		g.log.Warn("exact region was formed again and is empty: all members with its data had stopped, so its keys, locks and queues are lost")
 	}
 	logged.group, logged.existed = m.group, true
 }

@@ -318,7 +318,7 @@ func (m *member) tick() {
 	case m.shouldAbandonGroup(), m.witnessOutlivedGroup():
 		m.reset()
 	case m.survivesPartner():
-		m.notify(slog.LevelInfo, "exact region goes on without %s, which has ended; no acknowledged write is lost", m.missingVoters())
+		m.notify(slog.LevelInfo, "exact region continues without %s, which has exited; no acknowledged write is lost", m.missingVoters())
 		m.recover()
 	case m.idClaim != nil:
 		m.tickClaim()

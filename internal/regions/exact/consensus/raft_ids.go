@@ -150,11 +150,11 @@ func (m *member) guardRaftID() {
 	leadsWithoutRaftIDs := func(p *peer) bool { return p.group == m.group && p.Leader == p.id && !m.bothSupport(p, versionRaftIDs) }
 	if twin := m.findPeer(m.yieldsTo); twin != nil {
 		m.store.setAside = m.idClaim == nil
-		m.giveUpRaftID(slog.LevelWarn, "its state directory is a copy of that of "+twin.name()+", which runs too")
+		m.giveUpRaftID(slog.LevelWarn, "its state directory is a copy of that of "+twin.name()+", which is also running")
 	} else if p := m.findPeer(refuses); p != nil && m.leader == 0 {
-		m.giveUpRaftID(slog.LevelWarn, "its files are older than "+p.name()+" has seen them: a copy, a backup, or cut short")
+		m.giveUpRaftID(slog.LevelWarn, "its files are older than "+p.name()+" has seen them: they are a copy, a backup, or truncated")
 	} else if m.resumed && m.findPeer(leadsWithoutRaftIDs) != nil {
-		m.giveUpRaftID(slog.LevelInfo, "the leader is of an earlier release")
+		m.giveUpRaftID(slog.LevelInfo, "the leader runs an earlier release")
 	}
 }
 
@@ -185,7 +185,7 @@ func (m *member) yieldsTo(p *peer) bool {
 // files stay until it has received a snapshot from the group.
 func (m *member) giveUpRaftID(level slog.Level, why string) {
 	if m.store.setAside {
-		why += "; its files in " + m.Disk.Dir + " will be set aside"
+		why += "; its files in " + m.Disk.Dir + " will be renamed with the suffix .old"
 	}
 	m.notify(level, "exact region joins as a new member, as %s", why)
 	m.Ended = m.id
@@ -222,9 +222,9 @@ func (m *member) tickClaim() {
 		}
 	case c.released && successor != nil:
 		s.setAside = true
-		m.giveUpRaftID(slog.LevelWarn, "it had left its group, and "+successor.name()+" serves another")
+		m.giveUpRaftID(slog.LevelWarn, "it had left its group, and "+successor.name()+" serves another group")
 	case c.led > 0 && m.oldPeer() != nil:
-		m.giveUpRaftID(slog.LevelInfo, "a member is of an earlier release")
+		m.giveUpRaftID(slog.LevelInfo, "a member runs an earlier release")
 	case m.claimObstacle() == "":
 		// The claim is accepted. Write the next generation, which makes other copies of the files
 		// outdated.
@@ -266,13 +266,13 @@ func (m *member) diagnoseClaim() (why, advice string) {
 	case alone:
 		return "", ""
 	case m.findPeer(accepts) == nil:
-		return fmt.Sprintf("this member has restarted, and waits for %s, where later writes may be; "+
-			"if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
+		return fmt.Sprintf("this member has restarted, and waits for %s, which may have later writes; "+
+			"if they stay down, recover the region", m.missingVoters()), cache.AdviceRecover
 	case unsure >= len(voters)/2 && !m.samePlace():
 		// The files may be a copy, and the original could still form a majority with the voters
 		// that have not accepted.
 		return fmt.Sprintf("this member's files were written under another name, path or address, so it waits for %s, "+
-			"with which their first owner may still work; if they stay off, recover the region", m.missingVoters()), cache.AdviceRecover
+			"with which the files' original owner may still be working; if they stay down, recover the region", m.missingVoters()), cache.AdviceRecover
 	}
 	return "", ""
 }

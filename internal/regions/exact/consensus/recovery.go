@@ -92,13 +92,13 @@ func (m *member) recoverable() (risk string, err error) {
 		return "", ErrWitness
 	}
 	if p := m.rivalPeer(); p != nil {
-		return fmt.Sprintf("everything in the group of %s is lost, its locks too", p.name()), nil
+		return fmt.Sprintf("everything in the group of %s is lost, including its locks", p.name()), nil
 	}
 	if m.executor() != 0 || m.findPeer(func(p *peer) bool { return p.Leader != 0 }) != nil {
 		return "", errors.New("the group has a leader; there is nothing to recover")
 	}
 	if m.ticks-m.served <= timeoutTicks {
-		return "", errors.New("an election may be under way; try again in two seconds")
+		return "", errors.New("an election may be in progress; try again in two seconds")
 	}
 	// Refuse if a reachable peer has better data to recover from.
 	term, index := m.lastEntry()
@@ -110,22 +110,22 @@ func (m *member) recoverable() (risk string, err error) {
 	}); p != nil {
 		return "", fmt.Errorf("%s has newer data than this member; recover there", p.name())
 	}
-	const split = "; if unreachable members still run and have a majority, both sides grant the same locks until they meet, and then their side is discarded"
+	const split = "; if unreachable members still run and have a majority, both sides grant the same locks until they reconnect, and then the side of those members is discarded"
 	// If a witness has a longer log, clients may have been acknowledged writes that this member
 	// lacks.
 	if p := m.witnessAhead(); p != nil {
 		if up, _ := m.reachableVoters(); up > len(m.conf.GetVoters())/2 && p.FirstIndex <= m.applied+1 {
-			return "", fmt.Errorf("the witness %s is passing on newer writes; the region goes on by itself", p.name())
+			return "", fmt.Errorf("the witness %s is passing on newer writes; the region will resume by itself", p.name())
 		}
-		return fmt.Sprintf("the acknowledged writes after log entry %d are lost, locks too: the witness %s has reached entry %d and cannot pass them on%s", index, p.name(), p.LastIndex, split), nil
+		return fmt.Sprintf("the acknowledged writes after log entry %d are lost, including locks: the witness %s has reached entry %d and cannot pass them on%s", index, p.name(), p.LastIndex, split), nil
 	}
 	if m.failure != nil && m.hasData {
-		return fmt.Sprintf("%v; a part of it and all later writes are lost, locks too%s", m.failure.err, split), nil
+		return fmt.Sprintf("%v; part of the data and all later writes are lost, including locks%s", m.failure.err, split), nil
 	}
 	if !m.hasData {
 		return "the region starts empty" + split, nil
 	}
-	return fmt.Sprintf("writes after log entry %d that only %s received are lost, locks too%s", index, m.missingVoters(), split), nil
+	return fmt.Sprintf("writes after log entry %d that only %s received are lost, including locks%s", index, m.missingVoters(), split), nil
 }
 
 // recover founds a new group that has this member's data, and this member as its only voter.

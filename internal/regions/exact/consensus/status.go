@@ -26,7 +26,7 @@ func (m *member) diagnose() (why, advice string) {
 	// Report the most specific cause. Start with problems of this member, and conflicts between
 	// groups.
 	if m.failure != nil {
-		return fmt.Sprintf("%v; this member waits for a copy from another; if no member works, recover the region", m.failure.err), cache.AdviceRecover
+		return fmt.Sprintf("%v; this member waits for a copy from another member; if no member works, recover the region", m.failure.err), cache.AdviceRecover
 	}
 	if p := m.newerLeader(); p != nil {
 		return fmt.Sprintf("the leader %s writes version %d of the log, and this program reads version %d; upgrade it", p.name(), p.Needs, m.version), cache.AdviceOther
@@ -39,10 +39,10 @@ func (m *member) diagnose() (why, advice string) {
 		if m.store != nil {
 			how += " without " + m.Disk.Dir
 		}
-		return fmt.Sprintf("two groups were founded apart, and only that of %s has a leader; %s to join it, "+
+		return fmt.Sprintf("two groups were formed separately, and only that of %s has a leader; %s to join it, "+
 			"or recover the region here to replace it", p.name(), how), cache.AdviceRecover
 	} else if p != nil {
-		return fmt.Sprintf("two groups were founded apart, and %s is in the other; recover the region on the side that is to stay", p.name()), cache.AdviceRecover
+		return fmt.Sprintf("two groups were formed separately, and %s is in the other; recover the region on the side that you want to keep", p.name()), cache.AdviceRecover
 	}
 	if m.idClaim != nil {
 		why, advice = m.diagnoseClaim()
@@ -50,7 +50,7 @@ func (m *member) diagnose() (why, advice string) {
 	}
 	// Then check whether a leader exists but cannot be used yet, or a majority is missing.
 	if m.isWitness(m.leader) {
-		return fmt.Sprintf("the witness %s leads, and no member with a copy has caught up with it; if that lasts and %s ended, recover the region", m.nameOf(m.leader), m.missingVoters()), cache.AdviceRecover
+		return fmt.Sprintf("the witness %s is the leader, and no member with data has caught up with it; if this persists and %s exited, recover the region", m.nameOf(m.leader), m.missingVoters()), cache.AdviceRecover
 	}
 	if m.arrival.loader != nil && m.catchingUp() {
 		return "this member is receiving a copy of the region", cache.AdviceOther
@@ -75,17 +75,17 @@ func (m *member) diagnose() (why, advice string) {
 	case m.catchingUp():
 		return "this member is joining a group and waits for its leader", cache.AdviceOther
 	case p != nil:
-		return fmt.Sprintf("the group of %s has no leader; if most of its voters have ended, recover the region there", p.name()), cache.AdviceRecover
+		return fmt.Sprintf("the group of %s has no leader; if most of its voters have exited, recover the region there", p.name()), cache.AdviceRecover
 	case m.raft == nil && m.findPeer(func(p *peer) bool { return p.Witness && p.group != 0 }) != nil:
-		return "a witness knows of a group whose copies are unreachable; if their processes have ended, start them or recover the region", cache.AdviceRecover
+		return "a witness knows of a group whose members with data are unreachable; if their processes have exited, start them or recover the region", cache.AdviceRecover
 	}
 	if why, advice := m.foundingObstacle(m.candidates()); why != "" {
 		return why, advice
 	}
 	if p := m.findPeer(func(p *peer) bool { return p.Obstacle != "" }); p != nil {
-		return fmt.Sprintf("%s cannot found the group: %.500s", p.name(), p.Obstacle), "" // announcements carry no advice
+		return fmt.Sprintf("%s cannot form the group: %.500s", p.name(), p.Obstacle), "" // announcements carry no advice
 	}
-	return "the group is founded when all its processes are linked with each other", cache.AdviceOther
+	return "the group is formed when all its processes are linked with each other", cache.AdviceOther
 }
 
 func (m *member) nameOf(id uint64) string {
@@ -106,9 +106,9 @@ func (m *member) knownName(id uint64) (string, bool) {
 // remedy returns advice on how to restore a lost majority.
 func (m *member) remedy() string {
 	if m.store != nil || (len(m.conf.GetVoters()) == 2 && m.Enter != nil) {
-		return "start them, or if they have ended for good, recover the region"
+		return "start them, or if they are permanently gone, recover the region"
 	}
-	return "if their processes have ended, recover the region"
+	return "if their processes have exited, recover the region"
 }
 
 func (m *member) missingVoters() string {
@@ -154,21 +154,21 @@ func (m *member) status() cache.ExactStatus {
 	}
 	// Warn about setups that work but are fragile or inconsistent.
 	if st.Problem == "" && st.SurvivesHosts == 0 {
-		st.Warnings = append(st.Warnings, "the loss of one host can stop the region; it takes running processes on three hosts to survive that, of which one may have Witness=true and no data")
+		st.Warnings = append(st.Warnings, "the loss of one host can stop the region; surviving it requires running processes on three hosts, one of which may have Witness=true and no data")
 	}
 	if n, need := len(m.linked)+1, cmp.Or(m.Founders, minVoters); n > need && (m.Founders != 0 || m.Remember == nil) {
-		st.Warnings = append(st.Warnings, fmt.Sprintf("%d of the %d processes would found a second group if they restarted cut off from the others; Founders=%d rules that out, as does a state directory without Founders", need, n, n))
+		st.Warnings = append(st.Warnings, fmt.Sprintf("%d of the %d processes would form a second group if they restarted while partitioned from the others; Founders=%d rules that out, as does a state directory without Founders", need, n, n))
 	}
 	if p := m.findPeer(func(p *peer) bool { return p.HasData && p.group != m.group }); p != nil && st.Problem == "" {
 		how := "restart it"
 		if p.Durable {
 			how += " without its files of the region"
 		}
-		st.Warnings = append(st.Warnings, p.name()+" has the data of another group, which has no leader; "+how+" to drop that")
+		st.Warnings = append(st.Warnings, p.name()+" has the data of another group, which has no leader; "+how+" to discard that data")
 	}
 	m.describeDisks(&st)
 	if p := m.findPeer(func(p *peer) bool { return p.Founders != m.Founders }); p != nil {
-		st.Warnings = append(st.Warnings, fmt.Sprintf("Founders is %d here and %d at %s; the larger counts", m.Founders, p.Founders, p.name()))
+		st.Warnings = append(st.Warnings, fmt.Sprintf("Founders is %d here and %d at %s; the larger value applies", m.Founders, p.Founders, p.name()))
 	}
 	return st
 }

@@ -48,7 +48,7 @@ func (s *Set) setUnusedExactAside() {
 func (s *Set) setExactAside(dir string) {
 	found, err := raftlog.SetAside(s.Process.FS, dir)
 	if err != nil {
-		s.Process.Log.Warn("cannot set the unused files of an exact region aside; remove them", "dir", dir, "error", err)
+		s.Process.Log.Warn("cannot rename the unused files of an exact region; remove them", "dir", dir, "error", err)
 	} else if found {
 		s.Process.Log.Warn("a region has lost Persist=true or Mode=exact; its files are not read, and are kept with the suffix .old", "dir", dir)
 	}

@@ -151,11 +151,11 @@ func (x *Region) leave(log *slog.Logger) error {
 		return nil
 	}
 	missing := slices.ContainsFunc(x.Group.Status().Members, func(m cache.ExactMember) bool { return !m.Reachable && !m.Witness })
-	why := "as no other is there to take it over"
+	why := "as no other node can take it over"
 	if missing {
-		why = "unless an unreachable one still runs"
+		why = "unless an unreachable node is still running"
 	}
-	log.Warn("exact region ends with this node, "+why+": its keys, locks and queues are lost; Persist=true would keep them", "keys", keys)
+	log.Warn("exact region stops with this node, "+why+": its keys, locks and queues are lost; Persist=true would keep them", "keys", keys)
 	return nil
 }
 

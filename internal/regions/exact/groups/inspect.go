@@ -56,7 +56,7 @@ const catchUpTime = 3 * time.Second
 // caveat, since that is when a backup is needed most.
 func (x *Region) NewSnapshot(ctx context.Context) (_ snapshots.Snapshot, caveat string, err error) {
 	if x.witness {
-		return nil, "", errors.New("this node is a witness, and holds no keys; use another")
+		return nil, "", errors.New("this node is a witness, and holds no keys; use another node")
 	}
 	ctx, cancel := context.WithTimeout(ctx, catchUpTime)
 	defer cancel()

@@ -338,10 +338,10 @@ func (x *Region) memberListWarning(members int) string {
 		return ""
 	}
 	if err := r.problem(); err != nil {
-		return "a restart behind a partition could found a second group, as the members cannot be recorded: " + err.Error()
+		return "a restart behind a partition could form a second group, as the members cannot be recorded: " + err.Error()
 	}
 	if r.volatile && members > 2 {
-		return "hosts that reboot behind a partition could found a second group, as " + r.path +
+		return "hosts that reboot behind a partition could form a second group, as " + r.path +
 			" is in memory; choose a state directory on a disk, or set Founders"
 	}
 	return ""

@@ -31,7 +31,7 @@ func Open(fsys vfs.FS, dir string, add func(piece []byte) error) (*Log, *State, 
 	s := &State{}
 	err = l.load(s, names, add)
 	if i := slices.IndexFunc(names, func(n fileName) bool { return n.suffix == suffixDamaged }); err == nil && i >= 0 {
-		err = &damageError{l.path(names[i]), "it was set aside earlier"}
+		err = &damageError{l.path(names[i]), "it was quarantined earlier"}
 	}
 	if err == nil {
 		l.removeBefore(names[0].number, false)

@@ -76,7 +76,7 @@ const maxJavaNodes = 512
 func Open(e *endpoints.Endpoint, regions Regions, a ccf.Auxiliary, id cache.NodeID, port int) *Side {
 	ser, err := jcs.NewSerializer(a.Serializer, a.Key, a.Cipher)
 	if err != nil {
-		e.Process.Log.Error("Java nodes are not spoken to: "+err.Error(), "endpoint", e.Name, "at", a.Where.String())
+		e.Process.Log.Error("communication with Java nodes is disabled: "+err.Error(), "endpoint", e.Name, "at", a.Where.String())
 		return nil
 	}
 	j := &Side{e: e, regions: regions, ser: ser, regionless: map[int64]*regionlessNode{}, seen: map[int64]*cache.JavaNode{}, port: port}

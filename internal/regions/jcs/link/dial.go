@@ -174,7 +174,7 @@ type inFlightChange struct {
 
 var (
 	errLateral = errors.New("a Lateral node listens there")
-	errHungUp  = errors.New("the Java node closed the connection: its process has ended, or it did not understand the messages")
+	errHungUp  = errors.New("the Java node closed the connection: its process has exited, or it did not understand the messages")
 )
 
 // wrongGenerationTime is how long a JCS 1.3 node may take to close a connection after receiving JCS

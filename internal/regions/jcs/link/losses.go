@@ -42,7 +42,7 @@ func (b *lossLedger) note(c lossCause, n int64, key string, now time.Time) {
 		// When the ledger is full, count the loss in a catch-all entry. Three entries are reserved
 		// for this, one per kind of loss (LossUntold, LossRefused and LossClass).
 		if len(b.losses) >= cache.MaxJavaLosses-3 {
-			c = lossCause{kind: c.kind, why: "others, of which there are too many to tell apart"}
+			c = lossCause{kind: c.kind, why: "other causes, too many to list"}
 			loss = b.losses[c]
 		}
 		if loss == nil {
@@ -95,17 +95,17 @@ func classifyLoss(err error) (text, class string) {
 	case errors.As(err, &denied):
 		return "JCS refuses the class", denied.Class
 	case errors.Is(err, errNoTags):
-		return "a tag was removed, and JCS has none: Java nodes keep the tagged elements", ""
+		return "a tag was removed, but JCS has no tags: Java nodes keep the tagged elements", ""
 	case errors.Is(err, jcs.ErrForm):
-		return "a hash of Redis's fields, which Java has not", ""
+		return "a Redis hash, which has no equivalent in Java", ""
 	case errors.Is(err, jcs.ErrKey):
 		return "a key that is not UTF-8", ""
 	case errors.Is(err, cache.ErrTooLarge), errors.Is(err, javaser.ErrLimit):
-		return "larger, or deeper, than a message may be", ""
+		return "too large or too deeply nested for a message", ""
 	case errors.Is(err, javaser.ErrForgotten):
 		return "it refers to an object that is no longer kept from a JCS 2 stream, which is never reset", ""
 	case errors.Is(err, jcs.ErrProtocol), errors.Is(err, javaser.ErrFormat):
-		return "no message that JCS sends", ""
+		return "not a message that JCS sends", ""
 	}
 	return unknownCause, ""
 }

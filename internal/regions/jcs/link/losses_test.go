@@ -71,9 +71,9 @@ func TestUntoldIsNamed(t *testing.T) {
 	}
 	r.loses("untold|lateral → jcs-3|alpha|"+gadget+"|JCS refuses the class|2|gadget2",
 		"untold|lateral → jcs-1.3|alpha|"+gadget+"|JCS refuses the class|1|gadget1",
-		"untold|lateral → jcs-3|alpha||a hash of Redis's fields, which Java has|1|hash",
+		"untold|lateral → jcs-3|alpha||a Redis hash, which has no equivalent in|1|hash",
 		"untold|lateral → jcs-3|alpha||a key that is not UTF-8|1|"+cache.KeyText("bad \xff"),
-		"untold|lateral → jcs-3|alpha||a tag was removed, and JCS has none: Jav|1|tag")
+		"untold|lateral → jcs-3|alpha||a tag was removed, but JCS has no tags: |1|tag")
 	if n := r.Counters()["jcs_untold"]; n != 6 {
 		t.Errorf("%d", n)
 	}

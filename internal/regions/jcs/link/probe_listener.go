@@ -70,7 +70,7 @@ var ErrJava = errors.New("a Java node listens there: it uses the JCS protocol, w
 // ErrJavaNotEnabled reports that a Java node may listen at an address, and that this endpoint is
 // not configured to talk to it. It is returned by Prober.Probe, and may be returned by Config.Dial.
 var ErrJavaNotEnabled = errors.New("a Java node listens there, or a process that does not answer: the mesh does not speak to it. " +
-	"Java nodes are dialled where TcpServers names them or discovery finds them; with a cluster secret also AllowUnauthenticatedJCS=true and AllowJCSFrom are needed")
+	"Java nodes are dialled where TcpServers lists them or discovery finds them; with a cluster secret also AllowUnauthenticatedJCS=true and AllowJCSFrom are needed")
 
 type dialFunc func(ctx context.Context, addr string) (net.Conn, error)
 
@@ -111,7 +111,7 @@ func detectFraming(ctx context.Context, conn net.Conn) (is bool, err error) {
 	defer conn.Close()
 	half, ok := conn.(interface{ CloseWrite() error })
 	if !ok {
-		return false, errors.New("this network has no half-closed connections, by which generations of JCS are told apart")
+		return false, errors.New("this network has no half-closed connections, which are needed to detect the JCS generation")
 	}
 	defer context.AfterFunc(ctx, func() { conn.SetDeadline(time.Unix(1, 0)) })()
 	conn.SetDeadline(time.Now().Add(halfCloseTimeout))
@@ -348,8 +348,8 @@ func otherStream(g *jcs.Generation) *jcs.Generation {
 // errStream is returned if JCS 3 or 4 is configured but the node behaves like JCS 1.3 or 2. Lateral
 // does not fall back to the older format. A paused JCS 3 node behaves in the same way, and the
 // older format's stream header would kill its listener.
-var errStream = errors.New("it does not accept messages of JCS 3 or 4, whose classes this node's configuration names: " +
-	"it is a JCS 1.3 or 2 node, or its process is paused; name the classes of its generation (jcs.auxiliary.NAME)")
+var errStream = errors.New("it does not accept messages of JCS 3 or 4, whose classes this node's configuration uses: " +
+	"it is a JCS 1.3 or 2 node, or its process is paused; use the classes of its generation (jcs.auxiliary.NAME)")
 
 // freshTime is how long an announcement, or a late reply to a probe, is trusted to identify the
 // listener at an address. No other JVM can start at that address in so short a time.

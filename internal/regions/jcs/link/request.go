@@ -22,7 +22,7 @@ const (
 )
 
 // errBusy is returned when a node already has maxConcurrentRequests requests in progress.
-var errBusy = fmt.Errorf("%d questions wait for its answers already", maxConcurrentRequests)
+var errBusy = fmt.Errorf("%d requests are already waiting for its replies", maxConcurrentRequests)
 
 // Fetch requests an element in parallel from all connected Java nodes that share the region, and
 // returns the first one found. JCS 2 to 4 do not reply to a miss, so with such nodes a miss takes

@@ -107,7 +107,7 @@ func (p *peer) fetchHeld(ctx context.Context, c *cache.Command, match func(strin
 	v, err := p.request(ctx, g, m)
 	switch {
 	case errors.Is(err, errNoReply) && g == jcs.JCS133:
-		return errors.New("it has not answered: JCS before 1.3.3 does not know the question, and in its connections looks like 1.3.3")
+		return errors.New("it has not answered: JCS before 1.3.3 does not support the request, but its connections look like those of 1.3.3")
 	case err != nil:
 		return err
 	case m.Op == jcs.GetKeySet:
@@ -130,7 +130,7 @@ func listingRequest(g *jcs.Generation, c *cache.Command) (m jcs.Message, err err
 	m.Element.Region = c.Region
 	switch {
 	case g == jcs.JCS13:
-		return m, errors.New("JCS 1.3 has no question for the keys or elements that a node holds; 1.3.3 has")
+		return m, errors.New("JCS 1.3 cannot be asked for its keys or elements; this needs 1.3.3")
 	case c.Op == cache.Keys && g != jcs.JCS133:
 		m.Op = jcs.GetKeySet
 		return m, nil

@@ -229,7 +229,7 @@ func TestHeld(t *testing.T) {
 				group := cache.GroupKey("user", "x")
 				switch {
 				case g == jcs.JCS13:
-					if !strings.Contains(h.Err, "no question") {
+					if !strings.Contains(h.Err, "cannot be asked") {
 						t.Errorf("%+v", h)
 					}
 				case op == cache.GetMatching:

@@ -64,7 +64,7 @@ func (l *Links) Serve(ctx context.Context, conn net.Conn, head []byte) {
 	err := in.run(head)
 	switch {
 	case errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
-		l.c.Logger.Info("jcs: a Java node's connection has ended", "from", conn.RemoteAddr().String(), "generation", in.family())
+		l.c.Logger.Info("jcs: a Java node's connection has closed", "from", conn.RemoteAddr().String(), "generation", in.family())
 	default:
 		l.counters.refused.Add(1)
 		l.countRefused(in.family(), "", "", err)
@@ -189,7 +189,7 @@ func (p *messageTimeoutReader) Read(b []byte) (int, error) {
 		p.began = time.Now()
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
-		err = fmt.Errorf("a message has not arrived whole within %v of its first byte", p.timeout)
+		err = fmt.Errorf("a message has not arrived completely within %v of its first byte", p.timeout)
 	}
 	return n, err
 }

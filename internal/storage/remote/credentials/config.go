@@ -80,7 +80,7 @@ func Authorities(pem []byte) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	found := pool.AppendCertsFromPEM(pem)
 	if !found {
-		return nil, errors.New("no certificate (PEM) in it, so no server can be verified; name the CA's certificate")
+		return nil, errors.New("no certificate (PEM) in it, so no server can be verified; specify the CA's certificate")
 	}
 	return pool, nil
 }
@@ -92,7 +92,7 @@ func KeepCertificate(ctx context.Context, cert *secret.Certificate, log *slog.Lo
 		return
 	}
 	if err := cert.Run(ctx, log); err != nil && ctx.Err() == nil {
-		log.Error("the certificate is not read again", "error", err)
+		log.Error("the certificate cannot be reloaded", "error", err)
 	}
 }
 

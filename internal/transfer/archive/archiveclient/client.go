@@ -80,7 +80,7 @@ func (c *Client) List() (entries []Entry, notes []string, err error) {
 	copies := map[string][]hostCopy{}
 	for i, l := range listings {
 		if l.Error != "" {
-			notes = append(notes, "what "+l.Host+" has is not listed: "+l.Error)
+			notes = append(notes, "the restore points of "+l.Host+" are not listed: "+l.Error)
 		}
 		if l.Note != "" {
 			notes = append(notes, l.Host+" "+l.Note)

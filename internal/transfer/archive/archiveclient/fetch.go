@@ -28,7 +28,7 @@ const tempPrefix = "lateral-restore"
 func (c *Client) Open(ctx context.Context, e *Entry) (f *os.File, err error) {
 	for i, h := range e.copies {
 		if i > 0 {
-			c.Note(err.Error() + "; that of " + h.host.Host + " is used")
+			c.Note(err.Error() + "; using the copy on " + h.host.Host + " instead")
 		}
 		f, err = c.openCopy(ctx, &h)
 		if err == nil || ctx.Err() != nil {
@@ -91,7 +91,7 @@ func (c *Client) writeDirectory(ctx context.Context, h *hostCopy, to io.Writer) 
 	defer vfs.RemoveAll(vfs.OS{}, dir)
 	for name := range h.Files {
 		if !persist.IsDataFile(name) {
-			return fmt.Errorf("%.80q is no file of a data directory", name)
+			return fmt.Errorf("%.80q is not a file of a data directory", name)
 		}
 		err := vfs.WriteFile(vfs.OS{}, filepath.Join(dir, name), func(w io.Writer) error { return c.fetch(ctx, h, name, w) })
 		if err != nil {

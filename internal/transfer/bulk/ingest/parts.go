@@ -64,7 +64,7 @@ func (w *Writer) preparePart(r Region, c *cache.Command, p *bulk.Part) (due bool
 	}
 	d, now := r.Database(), w.Process.Now()
 	if d == nil || !d.HasAllKeys() {
-		return false, errors.New("the primary has a tier or a peer that merges; import on its host")
+		return false, errors.New("the primary has a tier or a peer that merges; run the import on the primary")
 	}
 	if part.Kind == rdb.String && p.Later {
 		return false, d.Extend(now, c.Key, p.Length, p.Offset, part.Text)

@@ -83,13 +83,13 @@ func (w *Writer) Marked(name string) bool {
 func (w *Writer) CheckWritable(name string) error {
 	r := w.Region(name)
 	if why := r.Unwritable(); why != "" {
-		return fmt.Errorf("%s takes no writes: %s", textfmt.Region(name), why)
+		return fmt.Errorf("%s refuses writes: %s", textfmt.Region(name), why)
 	}
 	if w.isOrdered(name) && w.Replicator.LacksReplicas() {
-		return fmt.Errorf("%s takes no writes: %w", textfmt.Region(name), replication.ErrNoReplicas)
+		return fmt.Errorf("%s refuses writes: %w", textfmt.Region(name), replication.ErrNoReplicas)
 	}
 	if settings, _ := w.Process.CCF.Region(name); settings.Witness {
-		return fmt.Errorf("this host is a witness of %s; import on another", textfmt.Region(name))
+		return fmt.Errorf("this host is a witness of %s; import on another host", textfmt.Region(name))
 	}
 	return r.Validate(cache.Command{Op: cache.RemoveAll})
 }
