@@ -33,7 +33,7 @@ func TestSettingsOfAServerAreShownAndTakenOver(t *testing.T) {
 				t.Errorf("without the flag: %q", users)
 			}
 
-			hosts[0].run("import", server.Addr(), "--once", "--flush", "--settings").expect(0, "are taken over")
+			hosts[0].run("import", server.Addr(), "--once", "--flush", "--settings").expect(0, "have been copied")
 			other.script("AUTH shop secret; GET shop:1; PUBLISH news 1")
 			for _, line := range []string{"GET other", "PUBLISH other 1", "FLUSHALL"} {
 				if _, err := other.Do(strings.Fields(line)...); err == nil {

@@ -10,7 +10,9 @@ import (
 
 	"lateral/cache"
 	"lateral/internal/app/console"
+	"lateral/internal/db/shared"
 	"lateral/internal/ops/inspect"
+	"lateral/internal/redis/guard"
 	"lateral/internal/redis/setting"
 	"lateral/internal/transfer/respclient"
 )
@@ -21,10 +23,14 @@ type runningService struct {
 	Service string `placeholder:"NAME" help:"The service to ask, if this host has several."`
 }
 
+func (r *runningService) selector() *inspect.Selector {
+	return &inspect.Selector{Locator: r.Locator, Service: r.Service}
+}
+
 // sendConfig sends LATERAL.CONFIG with the given arguments, and returns the settings in effect
 // afterwards.
 func (r *runningService) sendConfig(ctx context.Context, words ...string) (settings map[string]cache.Setting, err error) {
-	raw, err := (&inspect.Selector{Locator: r.Locator, Service: r.Service}).DialRESP(ctx)
+	raw, err := r.selector().DialRESP(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -42,8 +48,53 @@ func (r *runningService) sendConfig(ctx context.Context, words ...string) (setti
 	return settings, err
 }
 
-// change sets or unsets a setting, depending on verb, and prints the value in effect afterwards.
-func (r *runningService) change(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
+// A settingChange holds the flags that config set and config unset share.
+type settingChange struct {
+	keyGuard
+	runningService
+}
+
+// change sets or unsets a setting, depending on verb, under the rule for destructive commands.
+func (c *settingChange) change(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
+	current := setting.CurrentName(strings.ToLower(name))
+	if !guard.Watches(current) {
+		return c.send(ctx, s, verb, name, value...)
+	}
+	before, err := c.sendConfig(ctx, "show")
+	if err != nil {
+		return err
+	}
+	step := guard.Request{Unset: []string{current}}
+	if verb == "set" {
+		step = guard.Request{Set: map[string]string{current: value[0]}}
+	}
+	outcome, err := c.protect(ctx, s, c.selector(), step)
+	if err != nil {
+		return err
+	}
+	// A plain "set" saves the endangered keys too, so use "store" if protect has dealt with them.
+	if verb == "set" && (outcome.Point != "" || (c.Force && outcome.NotKept != "" && outcome.NotKept != earlierService)) {
+		verb = "store"
+	}
+	err = c.send(ctx, s, verb, name, value...)
+	if err != nil || len(outcome.Effects) == 0 {
+		return err
+	}
+	undo := []string{commandLine(c.selector(), "config", "unset", current)}
+	old := before[current]
+	if setting.Lookup(current).Scope == setting.Host || old.Where == shared.Source || old.Where == shared.ProposedSource {
+		undo[0] = commandLine(c.selector(), "config", "set", current, old.Value)
+	}
+	// The database may have been full under its old limit too, so the restore must be allowed to evict.
+	if outcome.Point != "" {
+		undo = append(undo, commandLine(c.selector(), "restore", outcome.Point, "--evict"))
+	}
+	printUndo(s.Err, undo...)
+	return nil
+}
+
+// send sends a change of a setting to the service, and prints the value in effect afterwards.
+func (r *runningService) send(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
 	settings, err := r.sendConfig(ctx, append([]string{verb, name}, value...)...)
 	if err != nil {
 		return err
@@ -55,24 +106,37 @@ func (r *runningService) change(ctx context.Context, s *console.Streams, verb, n
 		}
 		return nil
 	}
+	if verb != "unset" {
+		verb = "set"
+	}
 	s.Out.Printf("%s is %s on all hosts\n", name, verb)
 	return nil
 }
 
 type setCmd struct {
-	Name  string `arg:"" help:"As for CONFIG SET."`
-	Value string `arg:"" help:"The value; - asks for it, or reads it from standard input, where other users cannot see it."`
-	runningService
+	Name  string `arg:"" help:"The name of the setting, as for CONFIG SET."`
+	Value string `arg:"" help:"The new value. With -, it is read from the terminal or standard input, where other users cannot see it."`
+	settingChange
 }
 
 func (*setCmd) Help() string {
-	return `Does what CONFIG SET does, and needs no password. The value counts on all hosts,
-in place of their flags, and is kept. Only maxmemory and maxclients belong to this
-host, and last until it restarts.
+	return `Changes a setting as CONFIG SET does, but needs no password. The value applies to all
+hosts, overrides their flags, and survives restarts. The exceptions are maxmemory and
+maxclients, which apply only to this host, and only until it restarts.
+
+Settings such as bind, port and appendonly are read at startup. Set them as variables
+in /etc/lateral/flags, for example LATERAL_BIND=10.0.0.1, and restart the host.
+
+At a terminal, the command asks before a change that evicts keys, deletes backups or
+locks clients out. It saves the keys that may be evicted, and prints how to undo the
+change.
+
+Exit status: 0 changed; 1 not confirmed; 2 refused.
 
 Examples:
 
   lateral config set maxmemory-policy allkeys-lru
+  lateral config set maxmemory-db1 512mb
   lateral config set requirepass -
   lateral config set -- slowlog-log-slower-than -1`
 }
@@ -110,12 +174,12 @@ func (c *setCmd) value(ctx context.Context, s *console.Streams) (string, error) 
 }
 
 type unsetCmd struct {
-	Name string `arg:"" help:"A setting, or users for what ACL commands have changed, except the password of default."`
-	runningService
+	Name string `arg:"" help:"The name of a setting. The name users undoes all changes made by ACL commands, except the password of the user default."`
+	settingChange
 }
 
 func (*unsetCmd) Help() string {
-	return `Removes the cluster's value, so that each host's flags count again, or the default.
+	return `Removes the cluster-wide value. Each host then uses its own flag or the default.
 
 Examples:
 

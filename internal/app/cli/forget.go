@@ -16,20 +16,21 @@ import (
 )
 
 type forgetCmd struct {
-	Member  string `arg:"" optional:"" name:"peer" help:"HOST, HOST/SERVICE, HOST/SERVICE.ENDPOINT or an id from the list."`
-	Service string `placeholder:"NAME" help:"This service only; default all on this host."`
+	Member  string `arg:"" optional:"" name:"peer" help:"HOST, HOST/SERVICE, HOST/SERVICE.ENDPOINT or an ID from the list."`
+	Service string `placeholder:"NAME" help:"Ask only this service. The default is all services on this host."`
 	JSON    bool   `name:"json" help:"Print JSON."`
 	inspect.Locator
 }
 
 func (*forgetCmd) Help() string {
-	return `An unreachable peer may still be running behind a partition, so tombstones
-are kept for it and strict regions bypass memory. Without PEER, lists the
-unreachable peers. With PEER, declares to the whole cluster that this node
-has ended. If it is in fact alive, it rejoins as a new node.
+	return `An unreachable peer may still be running behind a partition, so tombstones are
+kept for it, and strict regions bypass memory. Without PEER, the command lists
+the unreachable peers. With PEER, it tells the whole cluster that this node has
+stopped permanently. If the node is in fact running, it rejoins as a new node.
 
-A host of ordered regions, such as Redis databases, is listed also after a clean
-shutdown. It is forgotten as by lateral remove, and so stays out.
+A host with Redis databases or other ordered regions is listed even after a clean
+shutdown. Forgetting such a host has the effect of lateral remove, so it does not
+rejoin by itself.
 
 Exit status: 0 done or none is unreachable, 1 some are unreachable, 2 error.
 
@@ -52,6 +53,11 @@ func (c *forgetCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	err = s.Out.Result(c.JSON, list, func() { c.show(s.Out, list) })
+	for _, peer := range list {
+		if peer.Listed && c.Member != "" {
+			printRejoin(s.Err, textfmt.Host(peer.Name))
+		}
+	}
 	return cmp.Or(err, console.NoUnless(c.Member != "" || len(list) == 0))
 }
 

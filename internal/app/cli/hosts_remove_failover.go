@@ -5,23 +5,33 @@ package cli
 import (
 	"cmp"
 	"context"
+	"slices"
+	"strings"
 
+	"lateral/cache"
 	"lateral/internal/app/console"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/db/membership"
 	"lateral/internal/ops/inspect"
+	"lateral/web"
 )
 
 type removeCmd struct {
-	Host string `arg:"" help:"Its name or address, as in lateral status; or its id, as in lateral mesh."`
+	Host string `arg:"" help:"The host's name, address or ID, as lateral status shows it."`
+	confirmation
 	inspect.Selector
 }
 
 func (*removeCmd) Help() string {
-	return `Run it on any host that is ready. The removed host is no longer missed, and has no
-vote. If it runs or returns, it serves nothing until lateral join --again is run
-there. It still has the cluster's secret, which lateral rotate replaces.
+	return `Removes a dead host from the list of hosts. Run it on any host that is ready. The
+removed host is no longer reported as missing, and has no vote. If it is still
+running or returns, it serves no clients until you run lateral join --again there.
+It still has the cluster's secret, which lateral rotate replaces.
 
-Keys are removed with lateral rm.
+At a terminal, the command asks before it removes a running host. To retire a
+running host, use lateral leave on that host. To remove keys, use lateral rm.
+
+Exit status: 0 removed; 1 not confirmed; 2 refused.
 
 Examples:
 
@@ -30,35 +40,73 @@ Examples:
 }
 
 func (c *removeCmd) Run(ctx context.Context, s *console.Streams) error {
-	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
-	defer cancel()
 	node, err := c.PickHost(ctx)
 	if err != nil {
 		return err
 	}
 	defer node.Client.Close()
-	host, err := node.Client.RemoveHost(ctx, c.Host)
+	// If the name is unknown or ambiguous, the service reports that below. Otherwise pass it the ID,
+	// so that it removes exactly the host that the operator has confirmed.
+	order, name := node.Status.Order, c.Host
+	matches := slices.DeleteFunc(slices.Clone(order.Hosts), func(h cache.HostStatus) bool { return !membership.Identifies(c.Host, h, order.Endpoint) })
+	if len(matches) == 1 {
+		name = matches[0].ID
+		if err := c.confirm(ctx, s, departureEffects(order, matches[0])...); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+	defer cancel()
+	host, err := node.Client.RemoveHost(ctx, name)
 	if err != nil {
 		return err
 	}
-	if c.JSON {
-		return s.Out.JSON(host)
+	err = s.Out.Result(c.JSON, host, func() { s.Out.Printf("removed %s\n", console.Escape(textfmt.Host(host.Name))) })
+	printRejoin(s.Err, textfmt.Host(host.Name))
+	return err
+}
+
+// departureEffects describes what the cluster loses if a host is removed or leaves. It returns
+// nothing for a host that is not working anyway.
+func departureEffects(order *cache.OrderStatus, leaving cache.HostStatus) []string {
+	if leaving.State == cache.HostMissing || leaving.State == cache.HostRefused {
+		return nil
 	}
-	s.Out.Printf("removed %s\n", console.Escape(textfmt.Host(host.Name)))
-	return nil
+	var withKeys, missing []string
+	for _, h := range order.Hosts {
+		switch {
+		case h.ID == leaving.ID:
+		case h.State == cache.HostMissing:
+			missing = append(missing, textfmt.Host(h.Name))
+		case h.State == cache.HostCurrent && !h.Witness:
+			withKeys = append(withKeys, textfmt.Host(h.Name))
+		}
+	}
+	name := textfmt.Host(leaving.Name)
+	effects := []string{name + " is running, and stops serving its clients."}
+	if leaving.Witness {
+		effects = []string{name + " is a running witness, and the cluster loses its vote."}
+	}
+	if len(withKeys) > 0 && !leaving.Witness {
+		effects = append(effects, "Afterwards, the keys are only on "+strings.Join(withKeys, ", ")+".")
+	}
+	if len(missing) > 0 {
+		effects = append(effects, "The cluster is still missing "+strings.Join(missing, ", ")+".")
+	}
+	return effects
 }
 
 type failoverCmd struct {
-	Host string `arg:"" optional:"" help:"The new primary: its name, address or id. The default is the fastest other copy."`
+	Host string `arg:"" optional:"" help:"The new primary: its name, address or ID. The default is the fastest replica."`
 	inspect.Selector
 }
 
 func (*failoverCmd) Help() string {
-	return `Run it on any host but a light one. The primary finishes its writes and hands over,
-so no write is lost, and clients only wait for a moment. A primary that lacks CPU,
-or that is stopped, does this by itself.
+	return `Run it on any host except a light host. The primary finishes its writes and hands
+its role over, so no write is lost, and clients wait only briefly. A primary does
+this automatically when it is stopped, or when it is short of CPU.
 
-Without a running primary, see lateral takeover.
+If no primary is running, see lateral takeover.
 
 Examples:
 
@@ -86,19 +134,21 @@ func (c *failoverCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 type takeoverCmd struct {
-	Force bool `help:"Take over; without it, only say what may be lost."`
+	Force bool `help:"Take over. Without this flag, the command only shows what may be lost."`
+	confirmation
 	inspect.Selector
 }
 
 func (*takeoverCmd) Help() string {
-	return `Makes this host the primary with the data that it has. Run it on one host, and only
-when the missing hosts have ended: if they are merely cut off, there are two
-primaries, and the writes of one are set aside when they meet.
+	return `Makes this host the primary, with the data that it has. Run it on only one host, and
+only if the missing hosts are really down. If they are just partitioned, the cluster
+gets two primaries, and the writes of one primary are discarded when they reconnect.
 
-It is needed after two of three hosts have crashed, and on one of two that starts
-while the other is off for good. On a host without data it begins an empty cluster.
+A takeover is needed after two of three hosts have crashed, or if one of two hosts
+starts while the other is permanently gone. On a host without data, it starts an
+empty cluster.
 
-Exit status: 0 done; 1 --force is needed; 2 refused.
+Exit status: 0 done; 1 --force or a confirmation is needed; 2 refused.
 
 Examples:
 
@@ -107,14 +157,23 @@ Examples:
 }
 
 func (c *takeoverCmd) Run(ctx context.Context, s *console.Streams) error {
-	ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
-	defer cancel()
 	node, err := c.PickHost(ctx)
 	if err != nil {
 		return err
 	}
 	defer node.Client.Close()
-	t, err := node.Client.Takeover(ctx, c.Force)
+	takeOver := func(force bool) (web.Takeover, error) {
+		ctx, cancel := context.WithTimeout(ctx, inspect.MembersTimeout)
+		defer cancel()
+		return node.Client.Takeover(ctx, force)
+	}
+	t, err := takeOver(false)
+	if err == nil && c.Force {
+		if err := c.confirm(ctx, s, "If this host takes over: "+t.Risk+"."); err != nil {
+			return err
+		}
+		t, err = takeOver(true)
+	}
 	switch {
 	case err != nil:
 	case c.JSON:

@@ -30,39 +30,46 @@ import (
 )
 
 type importCmd struct {
-	Source       string `arg:"" help:"An RDB file, - for standard input, a data directory that was set aside, HOST:PORT, or redis://[USER@]HOST[:PORT]; rediss:// for TLS."`
-	Once         bool   `help:"Copy a snapshot of the server, and do not follow it."`
-	Merge        bool   `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
-	Flush        bool   `xor:"existing" help:"Clear all databases of the cluster first."`
-	Evict        bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
-	Settings     bool   `help:"Take over the source's eviction policy, notifications, timeouts and users, and the memory limit of a cache."`
-	PasswordFile string `placeholder:"FILE" help:"File whose first line is the server's password; default $$REDISCLI_AUTH."`
-	CA           string `name:"ca" placeholder:"FILE" help:"Authorities (PEM) of the server's certificate; default the system's."`
-	Cert         string `placeholder:"FILE" help:"Client certificate (PEM), if the server asks for one."`
-	Key          string `placeholder:"FILE" help:"Its key; default the file of --cert."`
-	TempDir      string `placeholder:"DIR" help:"Where a snapshot and the writes after it wait; default $$TMPDIR if that is on a disk, else the state directory."`
+	Source       string   `arg:"" help:"An RDB file, - for standard input, a data directory that a host has saved, HOST:PORT, or redis://[USER@]HOST[:PORT]; rediss:// for TLS."`
+	Once         bool     `help:"Copy a snapshot of the server, and do not follow it."`
+	Merge        bool     `xor:"existing" help:"Keep the keys that the service has, unless the source has them too."`
+	Flush        bool     `xor:"existing" help:"Clear all databases of the cluster first. With --map-db, clear only the databases that get keys."`
+	MapDB        []string `name:"map-db" xor:"settings" placeholder:"FROM:TO" help:"Load the source's database FROM as database TO. May be repeated."`
+	Evict        bool     `help:"Evict keys if the data does not fit into memory."`
+	Settings     bool     `xor:"settings" help:"Copy the source's eviction policy, notifications, timeouts and users, and the memory limit of a cache."`
+	PasswordFile string   `placeholder:"FILE" help:"File whose first line is the server's password; default $$REDISCLI_AUTH."`
+	CA           string   `name:"ca" placeholder:"FILE" help:"Certificate authorities (PEM) of the server; default those of the system."`
+	Cert         string   `placeholder:"FILE" help:"Client certificate (PEM), if the server asks for one."`
+	Key          string   `placeholder:"FILE" help:"The key of the client certificate; default the file of --cert."`
+	TempDir      string   `placeholder:"DIR" help:"Where a snapshot and the writes after it are stored temporarily; default $$TMPDIR if that is on a disk, else the state directory."`
+	confirmation
 	inspect.Selector
 }
 
 func (*importCmd) Help() string {
-	return `The whole source is checked first: damage, a module's type, an append-only file
-or too little room on any host leave the cluster as it is. Databases that are
-not empty need --merge or --flush. Their clients wait while the keys are stored,
-and so see the old data or the new.
+	return `The whole source is checked first. The cluster stays unchanged if the source is
+damaged, has a module's data type, is an append-only file, or does not fit on every
+host. Clients wait while the keys are stored, so they see either the old or the new
+data.
 
-The command first shows how the source's settings and users differ. They are
-copied only with --settings.
+If the databases are not empty, add --merge or --flush. At a terminal, the command
+then asks before it changes or removes keys. To keep the keys of two servers apart,
+load the second server into other databases with --map-db.
 
-A server is then followed as by a replica. When the command says "caught up",
-move the applications to Lateral, and then press Ctrl-C: it applies the server's
-last writes and ends.
+The command first shows how the source's settings and users differ. It copies them
+only with --settings, which cannot be combined with --map-db.
 
-Exit status: 0 all was copied; 2 not, and the message says why.
+If the source is a server, the command then follows its writes as a replica would.
+When it prints "caught up", move the applications to Lateral, and then press Ctrl-C.
+The command applies the server's last writes and exits.
+
+Exit status: 0 everything was copied; 1 not confirmed; 2 error.
 
 Examples:
 
   lateral import dump.rdb
   lateral import redis://10.0.0.5:6379 --settings
+  lateral import redis://10.0.0.6:6379 --map-db 0:1
   lateral import rediss://admin@cache.example --password-file password --once`
 }
 
@@ -73,6 +80,10 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	view := &importView{progressMeter: newProgressMeter(s.Err)}
 	result, err := c.run(ctx, s, view)
 	view.End()
+	// Explain the undo last, and also after an error, because the keys may have been loaded by then.
+	if result.Undo != "" {
+		defer printUndo(s.Err, commandLine(&c.Selector, "restore", result.Undo))
+	}
 	if err != nil {
 		return importProblem(err, result.Changed)
 	}
@@ -90,14 +101,19 @@ func (c *importCmd) Run(ctx context.Context, s *console.Streams) error {
 	// A recent write suggests that applications still use the source, and would lose their later
 	// writes.
 	if since := time.Since(result.LastWrite); since < 5*time.Second {
-		s.Err.Printf("note: the source was written to %v ago; what it takes from now on is not copied\n", since.Round(100*time.Millisecond))
+		s.Err.Printf("note: the source was written to %v ago; its writes from now on are not copied\n", since.Round(100*time.Millisecond))
 	}
 	return nil
 }
 
 func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importView) (r importer.Result, err error) {
 	c.TempDir = spoolDir(ctx, c.TempDir, &c.Selector)
-	config := importer.Config{Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir, Progress: view.show, Note: view.note}
+	config := importer.Config{Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir, Progress: view.show, Note: view.note,
+		Confirm: view.confirmer(ctx, s, &c.confirmation)}
+	config.Databases, err = importer.ParseDatabaseMap(c.MapDB)
+	if err != nil {
+		return r, fmt.Errorf("--map-db: %w", err)
+	}
 	if c.Merge {
 		config.Existing = importer.Merge
 	} else if c.Flush {
@@ -269,14 +285,17 @@ func (c *importCmd) tlsConfig() (*tls.Config, error) {
 // importProblem adds the consequence and a remedy to an import error. The second argument says
 // whether the import had already modified the cluster's data.
 func importProblem(err error, changed bool) error {
+	if errors.Is(err, console.No) { // the operator has declined
+		return err
+	}
 	if p, ok := errors.AsType[*console.Problem](err); ok {
 		return p
 	}
 	p := &console.Problem{Saw: err.Error(), Why: "nothing was changed", Err: err}
 	if errors.Is(err, importer.ErrSettings) {
-		p.Why = "the cluster may have only a part of them"
+		p.Why = "the cluster may have only some of the settings and users"
 	} else if changed {
-		p.Why = "the import has ended, and the service may lack keys or writes of the source"
+		p.Why = "the import has stopped, and the service may lack keys or writes of the source"
 	}
 	if advised, ok := errors.AsType[*importer.Error](err); ok {
 		p.Do = advised.Do
@@ -302,6 +321,16 @@ var phaseAnnouncements = map[importer.Phase]string{
 }
 
 func (v *importView) note(text string) { v.printPermanent("note: " + text) }
+
+// confirmer returns the function for importer.Config.Confirm. It clears the progress line before it
+// asks.
+func (v *importView) confirmer(ctx context.Context, s *console.Streams, c *confirmation) func(effect string) error {
+	return func(effect string) error {
+		v.End()
+		v.Progress = console.Progress{Screen: v.Screen}
+		return c.confirm(ctx, s, effect)
+	}
+}
 
 func (v *importView) show(p importer.Progress) {
 	if text := phaseAnnouncements[p.Phase]; text != "" && p.Phase != v.phase {
@@ -334,7 +363,7 @@ func progressText(p importer.Progress) string {
 	case importer.Saving:
 		return "saving the present keys"
 	case importer.Undoing:
-		return fmt.Sprintf("putting the previous keys back: %d", p.Done)
+		return fmt.Sprintf("restoring the previous keys: %d", p.Done)
 	case importer.Loading:
 		return fmt.Sprintf("loading: %d of %d keys", p.Done, p.Total)
 	case importer.CatchingUp, importer.Draining:

@@ -21,25 +21,25 @@ import (
 type keysCmd struct {
 	Region  string `arg:"" name:"database" help:"Number of a database, or name of a region."`
 	Pattern string `placeholder:"RE" help:"Regular expression that the whole key must match."`
-	Group   string `placeholder:"GROUP" help:"Only keys of this group, without its name." xor:"what"`
+	Group   string `placeholder:"GROUP" help:"List only the keys of this group, without the group's name." xor:"what"`
 	Java    bool   `help:"Also query every Java node, and show which nodes hold each key." xor:"what"`
 	Removed bool   `help:"Show the latest removals that Java nodes have sent, oldest first." xor:"what"`
-	Values  bool   `help:"With --java: the values, too."`
+	Values  bool   `help:"With --java, also show the values."`
 	Raw     bool   `help:"Do not escape control characters on a terminal."`
 	inspect.Selector
 }
 
 func (*keysCmd) Help() string {
-	return `Prints the keys that this service has in memory or on disk, sorted, one per line;
-keys of a group as group/key, and Java objects by their class and fields. A pattern
-without a literal prefix reads the whole disk file.
+	return `Prints the keys that this service has in memory or on disk, sorted, one per line.
+Keys of a group are shown as group/key, and Java objects by their class and fields.
+A pattern without a literal prefix reads the whole disk file.
 
 In an invalidated region, such as Open-Xchange's User, Java nodes send no values.
 --removed shows the keys that they invalidate.
 
 --java also queries the Java nodes that share the region. Their answers are not
-cached; with --values the query counts as an access there. If a node does not
-answer, it is named and the exit status is 2. JCS before 1.3.3 cannot list keys.
+cached. With --values, the query counts as an access on those nodes. If a node does
+not answer, the command reports it and exits with 2. JCS before 1.3.3 cannot list keys.
 
 Examples:
 
@@ -55,7 +55,7 @@ func (c *keysCmd) Run(ctx context.Context, s *console.Streams) error {
 		return c.listWithJavaNodes(ctx, s)
 	}
 	if c.Values {
-		return &console.Problem{Saw: "--values without --java", Do: "lateral get REGION KEY prints the value of one key; of Java nodes: lateral keys REGION --java --values"}
+		return &console.Problem{Saw: "--values without --java", Do: "lateral get REGION KEY prints the value of one key; for the values on Java nodes, run lateral keys REGION --java --values"}
 	}
 	if c.Removed {
 		return c.listJavaRemovals(ctx, s)

@@ -18,18 +18,24 @@ import (
 )
 
 type leaveCmd struct {
-	Force   bool   `help:"Leave even if the other hosts cannot agree to it; they then need lateral remove."`
+	Force   bool   `help:"Leave even if the other hosts have no quorum. You must then run lateral remove on one of them."`
 	Service string `placeholder:"NAME" help:"The service that leaves, if several run on this host."`
+	confirmation
 	inspect.Locator
 }
 
 func (*leaveCmd) Help() string {
-	return `The running server hands its role over, and is taken off the list of hosts. Then the
-cluster's lines go from its cache.ccf, cluster.secret is deleted, and the server is
-stopped. If it starts again, it sets its copy of the data aside, and serves nothing
-until lateral join, invite or takeover is run. The last host keeps and serves its data.
+	return `Retires this host. The running server hands its role over, and is removed from the
+list of hosts. The command then removes the cluster's settings from cache.ccf,
+deletes cluster.secret, and stops the server. At a terminal, it asks first.
 
-A server without such a file, as in a container, runs on and serves nothing.
+If the server starts again, it moves its old keys to a backup directory, and serves
+no clients until you run lateral join, invite or takeover. The last host of a cluster
+keeps its data and serves it.
+
+A server without a cache.ccf, as in a container, keeps running but serves no clients.
+
+Exit status: 0 left; 1 not confirmed; 2 refused.
 
 Examples:
 
@@ -41,7 +47,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	selector := inspect.Selector{Locator: c.Locator, Service: c.Service}
 	node, err := selector.PickHost(ctx)
 	if errors.Is(err, inspect.ErrNoService) {
-		return &console.Problem{Saw: "the server of this host does not run, or is another user's", Why: "it has to tell the other hosts", Err: err,
+		return &console.Problem{Saw: "the server of this host is not running, or belongs to another user", Why: "it must notify the other hosts", Err: err,
 			Do: "start it, or use sudo; or run lateral remove on another host"}
 	}
 	if err != nil {
@@ -49,18 +55,18 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	defer node.Client.Close()
 	if inspect.AllStandalone([]cache.Status{node.Status}) {
-		return &console.Problem{Saw: "this host is in no cluster", Do: "lateral stop ends its server"}
+		return &console.Problem{Saw: "this host is in no cluster", Do: "lateral stop stops its server"}
 	}
 	// Refuse to leave if data would be lost. The last host is exempt, because it keeps its data.
 	last := len(node.Status.Order.Hosts) == 1 && node.Status.Order.IsPrimary
 	if !last && hasOnlyCopy(node.Status.Order) {
-		return &console.Problem{Saw: "no other host in reach has the latest writes", Why: "they would leave with this one; nothing was changed",
-			Do: "start another host and wait until it is ready; or run lateral remove for all others, and this one keeps the data"}
+		return &console.Problem{Saw: "no other reachable host has the latest writes", Why: "the cluster would lose those writes; nothing was changed",
+			Do: "start another host and wait until it is ready; or run lateral remove for all other hosts, so that this host keeps the data"}
 	}
 	if region := exactRegionNeeding(&node.Status); region != "" && !last && !c.Force {
 		return &console.Problem{Saw: "exact region " + console.Escape(region) + " cannot be handed over to the other hosts",
-			Why: "it lacks a majority or another copy, and its data would leave with this host; nothing was changed",
-			Do:  "start its other hosts, and wait until lateral status shows them; to leave all the same, add --force"}
+			Why: "it has no quorum or no other replica, so the cluster would lose its data; nothing was changed",
+			Do:  "start its other hosts, and wait until lateral status shows them; to leave anyway, add --force"}
 	}
 	// Prepare the new files in memory first, to know before leaving whether they can be changed.
 	files, unfit := c.standaloneFiles(node)
@@ -70,16 +76,41 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 	// With --force, the host leaves without the cluster's agreement, and only its changed files
 	// keep it from rejoining. So ignore the flag if the files cannot be changed.
 	c.Force = c.Force && unfit == nil
+	if err := c.confirm(ctx, s, leaveEffects(node.Status.Order)...); err != nil {
+		return err
+	}
 	if !last {
 		if err := c.leave(ctx, s, node); err != nil {
 			return err
 		}
 	}
 	if unfit != nil {
-		s.Err.Printf("The server runs on and serves nothing, because %v. Stop it; without the cluster's settings it starts empty.\n", unfit)
+		s.Err.Printf("The server keeps running but serves no clients, because %v. Stop it; without the cluster's settings it starts empty.\n", unfit)
+		printRejoin(s.Err, node.Status.Host)
 		return nil
 	}
-	return removeClusterFilesAndStop(ctx, s, files, last)
+	if err := removeClusterFilesAndStop(ctx, s, files, last); err != nil {
+		return err
+	}
+	if last {
+		printUndo(s.Err, "lateral invite")
+	} else {
+		s.Err.Printf("to undo this, run lateral invite on another host, and its output on this host\n")
+	}
+	return nil
+}
+
+// leaveEffects describes what is lost if this host leaves its cluster.
+func leaveEffects(order *cache.OrderStatus) []string {
+	hosts := slices.Concat(order.Hosts, order.LightHosts)
+	self := slices.IndexFunc(hosts, func(h cache.HostStatus) bool { return h.Self })
+	switch {
+	case self < 0, order.Obstacle == cache.ObstacleRemoved:
+		return nil
+	case hosts[self].Light: // the cluster loses no replica
+		order = &cache.OrderStatus{}
+	}
+	return departureEffects(order, hosts[self])
 }
 
 // hasOnlyCopy reports whether this host is the primary and has no in-sync replica.
@@ -114,7 +145,7 @@ func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.A
 	case !refused:
 		return err
 	case c.Force:
-		s.Err.Printf("The other hosts still list this one. On one of them, run: lateral remove %s\n", shellWord(node.Status.Host))
+		s.Err.Printf("The other hosts still list this host. On one of them, run: lateral remove %s\n", shellWord(node.Status.Host))
 	default:
 		return &console.Problem{Saw: failure.Saw, Do: "lateral status shows the hosts; to leave without their agreement, add --force", Err: err}
 	}
@@ -125,7 +156,7 @@ func (c *leaveCmd) leave(ctx context.Context, s *console.Streams, node inspect.A
 // explains why the files cannot be changed.
 func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*localMember, error) {
 	if len(node.Status.Files) == 0 {
-		return nil, errors.New("its cluster is named by a flag or a variable")
+		return nil, errors.New("its cluster is set by a flag or a variable")
 	}
 	files, err := filesOf(node)
 	if err != nil {
@@ -144,7 +175,7 @@ func (c *leaveCmd) standaloneFiles(node inspect.Answer) (*localMember, error) {
 	}
 	m.node, m.status = node.Client, node.Status
 	if hasSecret(&m.status) && !m.endpoint.Lateral.Secured() {
-		return nil, errors.New("its cluster is named by a flag or a variable")
+		return nil, errors.New("its cluster is set by a flag or a variable")
 	}
 	return m, m.makeStandalone()
 }
@@ -170,11 +201,11 @@ func removeClusterFilesAndStop(ctx context.Context, s *console.Streams, m *local
 			return err
 		}
 	}
-	future := "If the server starts again, it serves nothing until lateral join, invite or takeover is run here."
+	future := "If the server starts again, it serves no clients until you run lateral join, invite or takeover here."
 	if last {
 		future = "The server starts standalone from now on, with its keys."
 	}
-	s.Err.Printf("Took the cluster out of %s. %s\n", m.path, future)
+	s.Err.Printf("Removed the cluster's settings from %s. %s\n", m.path, future)
 	if name := m.unitName(ctx); name != "" {
 		unit, socket := name+".service", name+".socket"
 		s.Err.Printf("Stopping %s and %s; they stay off after a reboot.\n", unit, socket)

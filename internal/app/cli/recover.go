@@ -8,20 +8,23 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/ops/inspect"
+	"lateral/web"
 )
 
 type recoverCmd struct {
 	Region string `arg:"" help:"Region with Mode=exact."`
-	Force  bool   `help:"Recover; without it, only say what may be lost."`
+	Force  bool   `help:"Recover. Without this flag, the command only shows what may be lost."`
+	confirmation
 	inspect.Selector
 }
 
 func (*recoverCmd) Help() string {
-	return `Founds a new group with this service's copy of the region. All other members
-drop theirs and join. Run it on one host, and only when the missing voters have
-ended: if they are merely cut off, both sides grant the same locks.
+	return `Starts a new group with this service's replica of the region. All other members
+discard their replicas and join that group. Run it on only one host, and only if
+the missing voters are really down. If they are just partitioned, both sides
+grant the same locks.
 
-Exit status: 0 recovered; 1 --force is needed; 2 refused.
+Exit status: 0 recovered; 1 --force or a confirmation is needed; 2 refused.
 
 Examples:
 
@@ -30,8 +33,6 @@ Examples:
 }
 
 func (c *recoverCmd) Run(ctx context.Context, s *console.Streams) error {
-	ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
-	defer cancel()
 	node, region, err := c.PickExisting(ctx, c.Region)
 	if err != nil {
 		return err
@@ -39,7 +40,18 @@ func (c *recoverCmd) Run(ctx context.Context, s *console.Streams) error {
 	client := node.Client
 	defer client.Close()
 	c.Region = region
-	r, err := client.Recover(ctx, c.Region, c.Force)
+	recoverRegion := func(force bool) (web.Recovery, error) {
+		ctx, cancel := context.WithTimeout(ctx, inspect.Timeout)
+		defer cancel()
+		return client.Recover(ctx, c.Region, force)
+	}
+	r, err := recoverRegion(false)
+	if err == nil && c.Force {
+		if err := c.confirm(ctx, s, "If "+c.Region+" is recovered here: "+r.Risk+"."); err != nil {
+			return err
+		}
+		r, err = recoverRegion(true)
+	}
 	switch {
 	case err != nil:
 	case c.JSON:

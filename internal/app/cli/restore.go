@@ -30,36 +30,45 @@ import (
 )
 
 type restoreCmd struct {
-	Name     string `arg:"" optional:"" help:"A name from the list, or its beginning; an RDB file; or - for standard input."`
+	Name     string `arg:"" optional:"" help:"A name from the list or a prefix of it, an RDB file, or - for standard input."`
 	DB       []int  `name:"db" placeholder:"N" help:"Change only this database. May be repeated."`
 	Merge    bool   `xor:"action" help:"Keep the present keys, unless the restored data has them too."`
-	Replace  bool   `xor:"action" help:"Remove the present keys, also for data that was set aside."`
-	Evict    bool   `help:"Give up keys that have a TTL if the memory does not hold all."`
-	Settings bool   `help:"Take over the settings and users of a backup too."`
-	Force    bool   `help:"Restore even if the disk has no room to keep the present keys."`
+	Replace  bool   `xor:"action" help:"Remove the present keys. This is the default for backups and flushes."`
+	Evict    bool   `help:"Evict keys if the data does not fit into memory."`
+	Settings bool   `help:"Also restore the backup's settings and users."`
+	Force    bool   `help:"Restore even if there is too little disk space to save the present keys."`
 	To       string `xor:"action" placeholder:"FILE" help:"Write an RDB file, and change nothing."`
-	Delete   bool   `xor:"action" help:"Delete it on all hosts."`
+	Delete   bool   `xor:"action" help:"Delete the named data on all hosts."`
 	TempDir  string `placeholder:"DIR" help:"Where the data is prepared; default $$TMPDIR if that is on a disk, else the state directory."`
+	confirmation
 	inspect.Selector
 }
 
 func (*restoreCmd) Help() string {
-	return `Without a name it lists what all hosts have:
+	return `Without a name, the command lists the data that all hosts have saved:
 
-  flush            the databases before a FLUSHALL or FLUSHDB
+  flush            the databases before a FLUSHALL, FLUSHDB or lateral clear
   backup           a regular backup
-  manual, save     one of lateral backup without a file, or of SAVE
-  before-restore   what a restore has replaced; before-import likewise
-  partition        writes that were given up after a partition; they are merged
-  before-join      data that was set aside; outdated, damaged and unused likewise
+  manual, save     the result of lateral backup without a file, or of SAVE
+  before-restore   the keys that a restore has replaced; before-import is similar
+  before-limit     the databases before a lower limit evicted keys; it is merged
+  before-rm        the keys with a prefix that lateral rm removed; it is merged
+  partition        the writes that were discarded after a partition; it is merged
+  before-join      data that a host moved to a backup directory, as are outdated,
+                   damaged and unused
 
-With a name it puts that in place of the listed databases, on all hosts. Their
-clients wait meanwhile, and see the old data or the new. TTLs have gone on
-counting. The command prints how to undo it. A backup also has the cluster's
-settings and users: the command shows how they differ, and --settings takes them.
+With a name, the command replaces the listed databases with that data, on all hosts.
+Clients wait meanwhile, so they see either the old or the new data. Keys that have
+expired are not restored. At a terminal, the command asks before it changes or
+removes keys. It then prints how to undo the restore.
 
-Two settings say what is kept. Both are flags of lateral run too, and take off.
-backup-every is off by default and keeps 7; keep-flushed is 6h.
+A backup also has the cluster's settings and users. The command shows how they
+differ, and restores them with --settings.
+
+The settings backup-every and keep-flushed control what is saved. backup-every is
+off by default, and keeps 7 backups. keep-flushed is 6h by default, and can be off.
+
+Exit status: 0 done; 1 not confirmed; 2 error.
 
 Examples:
 
@@ -114,9 +123,9 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 		return &console.Problem{Saw: "there is nothing to restore by the name " + c.Name, Why: strings.Join(notes, "\n"), Do: "lateral restore lists what there is"}
 	case len(matches) > 1:
 		printPoints(s.Err, matches)
-		return &console.Problem{Saw: fmt.Sprintf("%d names begin with %s", len(matches), c.Name), Why: "nothing was changed", Do: "name one of them"}
+		return &console.Problem{Saw: fmt.Sprintf("%d names begin with %s", len(matches), c.Name), Why: "nothing was changed", Do: "give one of those names"}
 	case c.Delete:
-		return c.delete(s, client, &matches[0])
+		return c.delete(ctx, s, client, &matches[0])
 	}
 	// Only a prefix matched, so the user may have meant another restore point that is missing from
 	// the list. Print the list's notes, which say what may be missing.
@@ -132,10 +141,10 @@ func (c *restoreCmd) Run(ctx context.Context, s *console.Streams) error {
 // os.Stat.
 func fileProblem(path string, err error) error {
 	if err == nil {
-		return &console.Problem{Saw: path + " is not a regular file", Do: "name an RDB file; lateral import loads a data directory"}
+		return &console.Problem{Saw: path + " is not a regular file", Do: "give an RDB file; lateral import loads a data directory"}
 	}
 	return &console.Problem{Saw: fmt.Sprintf("%s: %v", path, errors.Unwrap(err)), Err: err,
-		Do: "name an RDB file that this user can read, or what lateral restore lists"}
+		Do: "give an RDB file that this user can read, or a name that lateral restore lists"}
 }
 
 // changesData reports whether the command loads data into the cluster, as opposed to --delete and
@@ -168,7 +177,10 @@ func (c *restoreCmd) newClient(conn net.Conn, view *importView) *archiveclient.C
 	}
 }
 
-func (c *restoreCmd) delete(s *console.Streams, client *archiveclient.Client, e *archiveclient.Entry) error {
+func (c *restoreCmd) delete(ctx context.Context, s *console.Streams, client *archiveclient.Client, e *archiveclient.Entry) error {
+	if err := c.confirm(ctx, s, "This deletes "+e.Name+" on "+strings.Join(e.Hosts, ", ")+". "+irreversible("")); err != nil {
+		return err
+	}
 	if err := client.Delete(e); err != nil {
 		return err
 	}
@@ -184,8 +196,8 @@ func (c *restoreCmd) report(s *console.Streams, e *archiveclient.Entry, text str
 }
 
 func (c *restoreCmd) checkPoint(e *archiveclient.Entry) error {
-	if c.Replace && e.Kind == archive.Partition {
-		return &console.Problem{Saw: e.Name + " has only the keys that were changed during the partition", Do: "leave out --replace"}
+	if c.Replace && e.Kind.IsPartial() {
+		return &console.Problem{Saw: e.Name + " has only some keys of its databases", Do: "leave out --replace"}
 	}
 	for _, index := range c.DB {
 		if e.Databases != nil && !slices.Contains(e.Databases, index) {
@@ -236,7 +248,7 @@ func loadAdvice(e *archiveclient.Entry) string {
 	for _, index := range e.Databases {
 		flags += fmt.Sprint(" --db ", index)
 	}
-	if e.Kind == archive.Partition {
+	if e.Kind.IsPartial() {
 		flags = " --merge"
 	}
 	if flags == "" {
@@ -251,7 +263,7 @@ func openProblem(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		err = errors.New("interrupted")
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EROFS), errors.Is(err, fs.ErrNotExist):
-		err = &importer.Error{Err: err, Do: "name a directory with room for the data with --temp-dir"}
+		err = &importer.Error{Err: err, Do: "choose a directory with enough free space with --temp-dir"}
 	}
 	return importProblem(err, false)
 }
@@ -274,11 +286,12 @@ func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *
 		return err
 	}
 	policy := importer.Flush
-	// The file may hold the writes that were discarded after a network partition, since lateral
-	// status shows those paths. Such a file has only the keys changed during the partition, and
-	// must be merged.
-	if strings.HasPrefix(filepath.Base(c.Name), string(archive.Partition)+"-") {
-		policy = importer.Merge
+	// The file may be a restore point that has only some keys, and must be merged. For example,
+	// lateral status shows the path of the writes that were discarded after a network partition.
+	for _, kind := range []archive.Kind{archive.Partition, archive.BeforeRemoval} {
+		if strings.HasPrefix(filepath.Base(c.Name), string(kind)+"-") {
+			policy = importer.Merge
+		}
 	}
 	return c.load(ctx, s, view, file, policy, nil)
 }
@@ -296,7 +309,7 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 		return err
 	}
 	result, err := importer.File(ctx, importer.Config{Target: target, Existing: policy, Evict: c.Evict, Settings: service.ImportSettings(c.Settings), TempDir: c.TempDir,
-		Scope: &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force}, Progress: view.show, Note: view.note}, file)
+		Scope: &restore.Scope{Regions: regions, Databases: c.DB, Force: c.Force}, Progress: view.show, Note: view.note, Confirm: view.confirmer(ctx, s, &c.confirmation)}, file)
 	view.End()
 	switch {
 	case errors.Is(err, importer.ErrSettings):
@@ -315,7 +328,7 @@ func (c *restoreCmd) load(ctx context.Context, s *console.Streams, view *importV
 	}
 	s.Out.Printf("\n")
 	if result.Undo != "" {
-		s.Out.Printf("to undo this: lateral restore %s\n", console.Escape(result.Undo))
+		printUndo(s.Out, commandLine(&c.Selector, "restore", result.Undo))
 	}
 	return nil
 }

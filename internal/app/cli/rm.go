@@ -14,17 +14,22 @@ import (
 
 type clearCmd struct {
 	Region string  `arg:"" name:"database" help:"Number of a database, or name of a region."`
-	Tag    *string `placeholder:"TAG" help:"Only the elements that have this tag (lateral put --tag)."`
-	Local  bool    `help:"Clear it in this service only."`
+	Tag    *string `placeholder:"TAG" help:"Remove only the keys that have this tag (lateral put --tag)."`
+	Local  bool    `help:"Remove the keys only from this service."`
+	keyGuard
 	inspect.Selector
 }
 
 func (*clearCmd) Help() string {
-	return `Removes every element of the region, or every one that has a tag, here and at
-the peers.
+	return `Removes all keys of a database or region, or all keys that have a tag, on all hosts.
+At a terminal, the command asks first. For a Redis database it prints how to undo
+the removal with lateral restore.
+
+Exit status: 0 removed; 1 not confirmed; 2 error.
 
 Examples:
 
+  lateral clear 1
   lateral clear OXFolderCache --service groupware
   lateral clear User --service admindaemon --local
   lateral clear Pages --tag author:3`
@@ -35,41 +40,45 @@ func (c *clearCmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.Tag != nil {
 		// Reject an empty tag, which must not be taken as a request to clear the whole region.
 		if err := cache.CheckTag(*c.Tag); err != nil {
-			return &console.Problem{Saw: "--tag: " + err.Error(), Do: "name the tag", Err: err}
+			return &console.Problem{Saw: "--tag: " + err.Error(), Do: "give the name of the tag", Err: err}
 		}
 		cmd.Op, cmd.Key = cache.RemoveTag, *c.Tag
 	}
-	return remove(&c.Selector, ctx, s, cmd)
+	return c.remove(ctx, s, &c.Selector, cmd)
 }
 
 type rmCmd struct {
 	Region string `arg:"" name:"database" help:"Number of a database, or name of a region."`
-	Key    string `arg:"" optional:"" help:"Key; one that ends in ':' removes every key that starts with it."`
-	Group  string `placeholder:"GROUP" help:"Group of the key; without a key the whole group."`
-	Local  bool   `help:"Remove it from this service only."`
-	Acks   string `placeholder:"K" help:"How many peers must have it before the command returns: 0, a number, all, or linked. Overrides the region's Acks."`
+	Key    string `arg:"" optional:"" help:"The key. If it ends in ':', every key with that prefix is removed."`
+	Group  string `placeholder:"GROUP" help:"The group of the key. Without a key, the whole group is removed."`
+	Local  bool   `help:"Remove the key only from this service."`
+	Acks   string `placeholder:"K" help:"How many peers must acknowledge the removal before the command returns: 0, a number, all, or linked. Overrides the region's Acks."`
+	keyGuard
 	inspect.Selector
 }
 
 func (*rmCmd) Help() string {
-	return `The removal is sent to peers even if this service does not have the key.
-A key that is a Java object is named as lateral keys lists it, in single quotes.
-Open-Xchange's keys can also be written as CONTEXT:ID, even if this service has
-never seen them. This also removes the related keys that Open-Xchange would
-remove. '[CONTEXT,ID,...]' is exactly one such key, with any number of IDs.
+	return `At a terminal, the command asks before it removes a prefix or a group. In a Redis
+database it first saves the keys with the prefix, and prints how to restore them.
 A prefix matches only keys that are text.
 
-Exit status: 0 removed or sent; 1 the removal cannot match in Java, or the form
-of the region's keys is unknown; 2 error.
+The removal is sent to peers even if this service does not have the key.
+Write a key that is a Java object as lateral keys lists it, in single quotes.
+Open-Xchange's keys can also be written as CONTEXT:ID, even if this service has
+never seen them. That form also removes the related keys that Open-Xchange would
+remove. '[CONTEXT,ID,...]' is exactly one such key, with any number of IDs.
+
+Exit status: 0 removed or sent; 1 not confirmed, or the removal cannot match in
+Java, or the form of the region's keys is unknown; 2 error.
 
 Examples:
 
+  lateral rm 0 session:                          every key of database 0 with that prefix
   lateral rm User 424242:3                       user 3 of context 424242
   lateral rm MailAccount 424242:0:3              mail account 0 of that user
   lateral rm UserConfiguration '[424242,3]'      exactly this key
   lateral rm Context 424242                      the context's own record
-  lateral rm GlobalFolderCache --group 424242    the folders of the context
-  lateral rm Pages news:                         every key that starts with news:`
+  lateral rm GlobalFolderCache --group 424242    the folders of the context`
 }
 
 func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
@@ -86,11 +95,17 @@ func (c *rmCmd) Run(ctx context.Context, s *console.Streams) error {
 	case c.Key == "":
 		cmd.Op, cmd.Key = cache.RemoveGroup, c.Group
 	}
-	return remove(&c.Selector, ctx, s, cmd)
+	return c.remove(ctx, s, &c.Selector, cmd)
 }
 
 // remove sends a removal command, and prints the number of elements removed.
-func remove(o *inspect.Selector, ctx context.Context, s *console.Streams, cmd cache.Command) error {
+func (g *keyGuard) remove(ctx context.Context, s *console.Streams, o *inspect.Selector, cmd cache.Command) error {
+	explainUndo, err := g.confirmRemoval(ctx, s, o, cmd)
+	if err != nil {
+		return err
+	}
+	// Also explain the undo after an error, because the keys may have been removed all the same.
+	defer explainUndo()
 	done, err := inspect.Send(ctx, o, cmd, (*web.Client).Change)
 	if err != nil {
 		return err

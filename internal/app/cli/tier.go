@@ -20,37 +20,40 @@ import (
 )
 
 type tierCmd struct {
-	Action  string   `arg:"" optional:"" enum:",on,off" default:"" help:"on or off. Without it the command shows the tier."`
+	Action  string   `arg:"" optional:"" enum:",on,off" default:"" help:"on or off. Without an action, the command shows the state of the tier."`
 	Servers []string `arg:"" optional:"" help:"HOST:PORT of some nodes of a Valkey Cluster, of one server, or of the Sentinels."`
 
-	Prefix  string `placeholder:"TEXT" default:"lateral" help:"Begins the names of the keys in Valkey. Each cluster needs its own."`
-	Merge   bool   `xor:"keys" help:"Make the keys that Valkey has with that prefix the cluster's, as after the loss of all hosts."`
-	Replace bool   `xor:"keys" help:"Delete those keys first."`
-	Force   bool   `xor:"keys" help:"Give up the keys of a tier that is lost, and go on with these servers or without a tier."`
+	Prefix  string `placeholder:"TEXT" default:"lateral" help:"The prefix of the keys in Valkey. Each cluster needs its own prefix."`
+	Merge   bool   `xor:"keys" help:"Adopt the keys that Valkey already has with the prefix, for example after the loss of all hosts."`
+	Replace bool   `xor:"keys" help:"Delete the keys that Valkey already has with the prefix."`
+	Force   bool   `xor:"keys" help:"Discard the keys of a tier that is lost, and continue with the given servers or without a tier."`
 
 	Sentinel             string `placeholder:"NAME" help:"The servers are Sentinels, which monitor the master with this name."`
-	SentinelPasswordFile string `placeholder:"FILE" help:"A file with the Sentinels' password, which all hosts get; - asks for it."`
+	SentinelPasswordFile string `placeholder:"FILE" help:"A file with the Sentinels' password, or - to be asked for it. The password is sent to all hosts."`
 
 	User         string `placeholder:"NAME" help:"Valkey's ACL user."`
-	PasswordFile string `placeholder:"FILE" help:"A file with Valkey's password, which all hosts get; - asks for it."`
+	PasswordFile string `placeholder:"FILE" help:"A file with Valkey's password, or - to be asked for it. The password is sent to all hosts."`
 	TLS          bool   `name:"tls" help:"Connect with TLS; --ca-file and --cert-file imply it."`
-	CAFile       string `name:"ca-file" placeholder:"FILE" help:"The authority of Valkey's certificates, which all hosts get."`
-	CertFile     string `placeholder:"FILE" help:"A client certificate, which every host has at this path."`
-	KeyFile      string `placeholder:"FILE" help:"Its key, likewise."`
+	CAFile       string `name:"ca-file" placeholder:"FILE" help:"The certificate authority of Valkey's certificates. It is sent to all hosts."`
+	CertFile     string `placeholder:"FILE" help:"A client certificate. Every host must have it at this path."`
+	KeyFile      string `placeholder:"FILE" help:"The key of the client certificate. Every host must have it at this path."`
 
+	confirmation
 	inspect.Selector
 }
 
 func (*tierCmd) Help() string {
-	return `With a tier, Valkey holds all keys and the memory of each host is their cache.
-Clients still connect to Lateral, and go on while the keys are copied. The tier
-is a setting of the cluster, so new hosts get it too. Give Valkey replicas,
-persistence and maxmemory-policy noeviction: it has the only copy of most keys.
+	return `With a tier, Valkey holds all keys, and each host's memory is a cache of them.
+Clients still connect to Lateral, and keep working while the keys are copied. The
+tier is a cluster-wide setting, so new hosts use it too. Valkey has the only copy
+of most keys, so give it replicas, persistence and maxmemory-policy noeviction.
 
-lateral tier off brings the keys back if they fit every host, and leaves those
-in Valkey as they are. If Valkey is gone, --force keeps what the primary holds.
-To change the address or the password of a tier, turn it on again. An
-interrupted command goes on in the cluster.
+lateral tier off copies the keys back if they fit on every host, and leaves the keys
+in Valkey unchanged. If Valkey is gone, --force keeps the keys that the primary holds.
+To change the address or the password of a tier, turn the tier on again. If you
+interrupt the command, the cluster continues with the change.
+
+--force and --replace cannot be undone, so at a terminal the command asks first.
 
 Examples:
 
@@ -63,6 +66,9 @@ Examples:
 func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 	request, err := c.request(ctx, s)
 	if err != nil {
+		return err
+	}
+	if err := c.confirm(ctx, s, tierEffects(request)...); err != nil {
 		return err
 	}
 	raw, err := c.DialRESP(ctx)
@@ -82,7 +88,7 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return &console.Problem{Saw: "interrupted; the cluster goes on", Do: "lateral tier shows how far it has come"}
+		return &console.Problem{Saw: "interrupted; the cluster continues with the change", Do: "lateral tier shows the progress"}
 	case err != nil:
 		return err
 	case request.Action == backing.TurnOff && report.Stage != backing.Off:
@@ -93,7 +99,7 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 		return s.Out.JSON(report)
 	}
 	if request.Action == backing.TurnOff && report.Forced {
-		s.Out.Printf("kept %s, from the memory of the primary and, as far as there was room, from the masters that answer; all other keys are given up\n", console.Count(report.Keys, "key"))
+		s.Out.Printf("kept %s, from the memory of the primary and, as far as memory allowed, from the masters that answer; all other keys are discarded\n", console.Count(report.Keys, "key"))
 	}
 	if report.Warning != "" {
 		s.Err.Printf("warning: %s\n", console.Escape(report.Warning))
@@ -105,15 +111,27 @@ func (c *tierCmd) Run(ctx context.Context, s *console.Streams) error {
 	return nil
 }
 
+// tierEffects describes which keys a request discards. They cannot be saved first, because they are
+// either lost already or not the cluster's.
+func tierEffects(r backing.Request) []string {
+	switch {
+	case r.Force:
+		return []string{"This discards all keys that cannot be fetched from the present tier. " + irreversible("")}
+	case r.Replace:
+		return []string{fmt.Sprintf("This deletes all keys with the prefix %q from %s. %s", r.Server.KeyPrefix, strings.Join(r.Server.Servers, ","), irreversible(""))}
+	}
+	return nil
+}
+
 // request validates the flags and builds the LATERAL.TIER request from them.
 func (c *tierCmd) request(ctx context.Context, s *console.Streams) (r backing.Request, err error) {
 	switch {
 	case c.Action == "on" && len(c.Servers) == 0:
-		return r, &console.Problem{Saw: "no server is named", Do: "run lateral tier on HOST:PORT"}
+		return r, &console.Problem{Saw: "no server is given", Do: "run lateral tier on HOST:PORT"}
 	case c.Action != "on" && len(c.Servers) > 0:
 		return r, &console.Problem{Saw: "only lateral tier on takes servers"}
 	case (c.CertFile == "") != (c.KeyFile == ""):
-		return r, &console.Problem{Saw: "--cert-file and --key-file go together", Do: "give both, or neither"}
+		return r, &console.Problem{Saw: "--cert-file and --key-file need each other", Do: "give both, or neither"}
 	case c.SentinelPasswordFile != "" && c.Sentinel == "":
 		return r, &console.Problem{Saw: "--sentinel-password-file needs --sentinel", Do: "add --sentinel with the name of the master"}
 	case c.Action == "":

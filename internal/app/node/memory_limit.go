@@ -78,6 +78,9 @@ func (m *memoryEngine) checkCapacity(c *cache.Command, ofApplication bool) error
 // MaxMemory returns the memory limit, 0 if there is none.
 func (n *Node) MaxMemory() int64 { return n.local.Limiter.Limit.Load() }
 
+// DataLimit returns how many bytes of a memory limit this node could use for keys and values.
+func (n *Node) DataLimit(limit int64) int64 { return n.local.Limiter.DataLimit(limit) }
+
 // SetMaxMemory changes the memory limit. See package lateral.
 func (n *Node) SetMaxMemory(limit int64) {
 	l := &n.local.Limiter

@@ -142,11 +142,16 @@ func hostsUnchangedError(format string, args ...any) error {
 
 var errNoReplicator = hostsUnchangedError("this host has no databases or ordered regions, and so no list of hosts")
 
-// MatchesHost reports whether word identifies h: by its ID, its name with or without service and
-// endpoint, or one of its addresses.
+// MatchesHost reports whether word identifies h. See Identifies.
 func (hl *List) MatchesHost(h replication.HostState, word string) bool {
+	return Identifies(word, h.Status(), hl.Net.Name)
+}
+
+// Identifies reports whether word is the ID of h, its name with or without service and endpoint, or
+// one of its addresses.
+func Identifies(word string, h cache.HostStatus, endpoint string) bool {
 	host, _, _ := strings.Cut(h.Name, "/")
-	names := []string{h.Status().ID, host, h.Name, h.Name + "." + hl.Net.Name}
+	names := []string{h.ID, host, h.Name, h.Name + "." + endpoint}
 	for _, address := range h.Addrs {
 		ip, _, _ := net.SplitHostPort(address)
 		names = append(names, address, ip)

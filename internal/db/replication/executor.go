@@ -55,6 +55,7 @@ const (
 	comparison  // compares the hosts' data; the payload is the name of a region
 	Settings    // the lock of the shared settings; see package shared
 	Tiers       // requests about the backing tier; see package backing
+	Guard       // predicts what a step would destroy, and saves those keys; see package guard
 	services
 )
 

@@ -42,6 +42,7 @@ var serviceNeeds = [services]role.Role{
 	barrier:     role.Witness,
 	emptyWrites: role.Witness,
 	Settings:    role.Witness,
+	Guard:       role.Witness,
 	Commands:    role.Full,
 	RESP:        role.Full,
 	Revocations: role.Full,

@@ -10,7 +10,7 @@ import (
 
 func TestAccessToEveryService(t *testing.T) {
 	for s := range services {
-		changesNoKey := s == barrier || s == emptyWrites || s == Settings
+		changesNoKey := s == barrier || s == emptyWrites || s == Settings || s == Guard
 		if !s.permits(role.Full) {
 			t.Errorf("service %d has no rule in serviceNeeds", s)
 		}

@@ -36,6 +36,8 @@ type clientAccess struct {
 	editsUsers atomic.Bool                     // set while the client stores a change of users; see closeRevoked
 	// held during an EXEC that changes settings; used only by the client's goroutine
 	execLock *shared.Lock
+	// set during such an EXEC if the keys that its CONFIG SET may evict could not be saved
+	execSaveErr error
 }
 
 // currentUser returns the client's user with its current ACL rules.

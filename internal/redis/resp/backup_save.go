@@ -40,6 +40,8 @@ func backupCommands() []command.Command {
 			Usage: "options", Summary: "used by lateral backup"},
 		{Name: "LATERAL.CONFIG", Arity: -2, Flags: alone, Control: onClient(runLateralConfig), Reserved: command.ReservedFor("lateral config"),
 			Usage: "action [argument …]", Summary: "used by lateral config"},
+		{Name: "LATERAL.GUARD", Arity: 2, Flags: alone, Control: onClient(runGuard), Reserved: command.ReservedFor("lateral config"),
+			Usage: "request", Summary: "predicts and saves the keys that a step would drop; used by lateral config, rm and clear"},
 		{Name: "LATERAL.IMPORT", Arity: -2, Flags: alone, Control: onClient(runImport), Reserved: reservedImport,
 			Usage: "step [argument]", Summary: "used by lateral import; ABANDON lets clients use the keys of an interrupted import"},
 		{Name: "LATERAL.TIER", Arity: 2, Flags: alone, Control: onClient(runTier), Reserved: command.ReservedFor("lateral tier"),

@@ -163,6 +163,10 @@ func runLayout(c *client, _ [][]byte) error {
 	}
 	layout := backup.LayoutOf(c.server.space, c.server.config.RegionStatus)
 	layout.LoadsFiles = c.server.config.Bulk != nil
+	layout.Renumbers = layout.LoadsFiles
+	if c.server.archive != nil {
+		layout.NotKept = c.server.archive.WhyNotKept()
+	}
 	// Report only half of the request size limit, because RESTORE makes several copies of its
 	// argument.
 	layout.MaxRequest = min(cmp.Or(c.in.Limit/2, wire.MaxBulk)+c.server.extraRequest()/2, wire.MaxBulk)

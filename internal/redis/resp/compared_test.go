@@ -33,6 +33,7 @@ var notCompared = []struct{ name, why string }{
 	{"CONFIG REWRITE", "there is no file to write"},
 	{"LATERAL.IMPORT", "it is not Redis's"},
 	{"LATERAL.LAYOUT", "it is not Redis's"},
+	{"LATERAL.GUARD", "it is not Redis's"},
 	{"LATERAL.TIER", "it is not Redis's"},
 }
 

@@ -75,6 +75,8 @@ type Config struct {
 	// may be nil. BackupDir is passed to archive.Config.
 	Archive   *archive.Host
 	BackupDir string
+	// DataLimit returns the part of a memory limit that holds keys. It is required with an Archive.
+	DataLimit func(limit int64) int64
 	// Bulk loads imported files. If it is nil, imports are refused.
 	Bulk bulk.Node
 

@@ -19,8 +19,9 @@ var errUnchangeable = errors.New("lateral does not let clients change it")
 
 // equivalents lists Redis options that cannot be set, with a hint on what to do instead.
 var equivalents = []struct{ options, instead string }{
-	{"save appendonly", "Persist in the cache.ccf keeps data on disk, as lateral run does by default; backup-every writes RDB files regularly"},
-	{"dir dbfilename", "start the service with --dir; lateral backup writes an RDB file anywhere"},
+	{"save", "the data is kept on disk by default, and backup-every writes RDB files regularly"},
+	{"appendonly", "the data is kept on disk by default; to change that, " + howToSetAtStart("appendonly")},
+	{"dir dbfilename", "lateral backup writes an RDB file anywhere; to move the data, " + howToSetAtStart("dir")},
 	{"loglevel", "run lateral loglevel"},
 	{"maxmemory-clients", "the limits of clients follow maxmemory"},
 }
@@ -34,9 +35,15 @@ func equivalentOf(name string) string {
 		}
 	}
 	if row := setting.Lookup(name); row != nil && row.Scope == setting.Start {
-		return " (lateral: start the service with the flag of this name)"
+		return " (lateral: it is read only at startup; " + howToSetAtStart(row.Name) + ")"
 	}
 	return ""
+}
+
+// howToSetAtStart says how to change a setting that a host reads only when it starts.
+func howToSetAtStart(name string) string {
+	variable := "LATERAL_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+	return "set " + variable + " in /etc/lateral/flags or the container's environment, and restart the host"
 }
 
 func (s *Server) countDatabases() (databases int) {

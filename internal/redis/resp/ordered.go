@@ -31,6 +31,7 @@ func (s *Server) servePrimary() {
 	s.config.Replicator.Calls.SetReadOnly(replication.RESP, func(request string) bool { return forward.OnlyReads(executor.Table, request) })
 	s.config.Replicator.Executor.Decode(replication.RESP, redis.NewDecoder(executor.Table))
 	s.config.Replicator.Executor.Handle(replication.RESP, redis.NewHandler(executor, config))
+	s.config.Replicator.Executor.Handle(replication.Guard, s.serveGuard)
 }
 
 func (c *client) pendingForPrimary() bool { return c.sender.PendingFor(c.server.primary) }

@@ -181,8 +181,27 @@ func (s *Server) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHos
 	return entries, ofHost, nil
 }
 
-// setOptions implements CONFIG SET. It changes all the options or none.
+// setOptions implements CONFIG SET. It first saves the keys that the new values may evict.
 func (c *client) setOptions(pairs [][]byte) error {
+	if len(pairs)%2 != 0 {
+		return command.ErrSyntax
+	}
+	if _, _, err := c.server.parseAssignments(pairs); err != nil {
+		return err
+	}
+	// For a transaction, execLocked has saved the keys before EXEC.
+	err := c.access.execSaveErr
+	if !c.session.Transaction().Active() {
+		err = c.saveBeforeSet(pairs)
+	}
+	if err != nil {
+		return settingError(settingName(pairs[0]), err)
+	}
+	return c.storeOptions(pairs)
+}
+
+// storeOptions changes all the options or none.
+func (c *client) storeOptions(pairs [][]byte) error {
 	if len(pairs)%2 != 0 {
 		return command.ErrSyntax
 	}

@@ -82,6 +82,8 @@ func (c *client) execLocked(cmd *command.Command, args [][]byte) {
 	if c.sender != nil {
 		c.sender.Flush()
 	}
+	c.access.execSaveErr = c.saveBeforeSet(c.tx.queuedSettings())
+	defer func() { c.access.execSaveErr = nil }()
 	lock := c.lockSettings()
 	if lock != nil {
 		defer func() { go c.server.unlockSettings(lock) }()

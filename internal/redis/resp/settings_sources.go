@@ -114,6 +114,8 @@ func runLateralConfig(c *client, args [][]byte) (err error) {
 	switch {
 	case wire.IsWord(args[1], "set"):
 		err = c.setOptions(args[2:])
+	case wire.IsWord(args[1], "store"): // the tool has already saved the endangered keys with LATERAL.GUARD
+		err = c.storeOptions(args[2:])
 	case wire.IsWord(args[1], "check") && len(args) == 4:
 		err = c.server.checkProfileSetting(string(args[2]), string(args[3]))
 	case wire.IsWord(args[1], "unset"):

@@ -59,7 +59,9 @@ const ImportDir = "import"
 type Archive struct {
 	c       Config
 	writing chan struct{} // semaphore: only one backup is written at a time
-	undoMu  sync.Mutex    // guards the undo directory and hasUndo
+	// semaphore: only one droppedFile is written at a time
+	savingDropped chan struct{}
+	undoMu        sync.Mutex // guards the undo directory and hasUndo
 	// hasUndo is false if the undo directory is known to be empty, so that pruning can skip it.
 	hasUndo       bool
 	lastReadPoint atomic.Pointer[Point]
@@ -70,13 +72,17 @@ type Archive struct {
 
 // New returns an Archive. Regular backups are off until SetBackups is called.
 func New(c Config) *Archive {
-	return &Archive{c: c, writing: make(chan struct{}, 1), hasUndo: true}
+	return &Archive{c: c, writing: make(chan struct{}, 1), savingDropped: make(chan struct{}, 1), hasUndo: true}
 }
 
 // Run makes the regular backups and deletes expired undo points, until ctx is canceled.
 func (a *Archive) Run(ctx context.Context) {
 	a.Refresh()
 	a.c.Attach(a)
+	// Clients may already be saving keys, so take the semaphore before removing what a crash has left.
+	a.savingDropped <- struct{}{}
+	a.removeDroppedFile()
+	<-a.savingDropped
 	var pruning sync.WaitGroup
 	pruning.Go(func() { sleep.Every(ctx, time.Second, a.pruneUndo) })
 	sleep.Every(ctx, time.Second, func() { a.backUpIfDue(ctx) })

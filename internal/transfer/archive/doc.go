@@ -5,7 +5,8 @@
 //
 //	SERVICE.dump/backups/NAME.rdb       regular and manual backups (backups.go)
 //	BACKUP-DIR/HOST-SERVICE/NAME.rdb    regular and manual backups, if backup-dir is set
-//	SERVICE.dump/undo/NAME.rdb          the data that a restore or import replaced (undo.go)
+//	SERVICE.dump/undo/NAME.rdb          the data that a restore or import replaced (undo.go),
+//	                                    or that a lower limit or lateral rm dropped (dropped.go)
 //	SERVICE.dump/dump.rdb               the file written by SAVE
 //	SERVICE.data/flushed/               the data before each flush (package flushed)
 //	SERVICE.data/partition-ID.rdb       the writes discarded after a split brain
@@ -22,12 +23,13 @@
 //
 // # Retention
 //
-// A host keeps the data of at most 32 flushes, and of 8 restores or imports (the oldest and the
-// seven latest). Each is kept for the time set by keep-flushed, except that the data from before an
-// unfinished load does not expire. Flushes have priority within the size limit of keep-flushed.
+// A host keeps the data of at most 32 flushes, 8 restores or imports, 8 changes of a limit, and 8
+// removals of a prefix. Of each 8, these are the oldest and the seven latest. Each is kept for the
+// time set by keep-flushed, except that the data from before an unfinished load does not expire.
+// Flushes have priority within the size limit of keep-flushed.
 //
 // Twice the size of the data plus 128 MiB is kept free on the disk. To maintain this reserve, these
 // restore points are deleted early, and regular backups fail. The data from before the latest
-// restore is exempt for an hour, unless the free space falls below the size of the data plus 32
-// MiB.
+// restore, change of a limit and removal is exempt for an hour, unless the free space falls below
+// the size of the data plus 32 MiB.
 package archive

@@ -24,7 +24,7 @@ const (
 
 // ownFile matches the names of the files that an Archive writes. Other files in the same
 // directories are left alone.
-var ownFile = regexp.MustCompile(`^((backup|manual|before-restore|before-import)-(\d{8}-\d{6})-[0-9a-f]{4})(\.rdb|\.json)(~?)$`)
+var ownFile = regexp.MustCompile(`^((backup|manual|before-restore|before-import|before-limit|before-rm)-(\d{8}-\d{6})-[0-9a-f]{4})(\.rdb|\.json)(~?)$`)
 
 var errNoDir = errors.New("there is no state directory; set --state-dir")
 

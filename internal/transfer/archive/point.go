@@ -24,6 +24,8 @@ const (
 	Saved         Kind = "save"
 	BeforeRestore Kind = "before-restore"
 	BeforeImport  Kind = "before-import"
+	BeforeLimit   Kind = "before-limit" // the databases before a memory limit or eviction policy changed
+	BeforeRemoval Kind = "before-rm"    // the keys with a prefix, before they were removed
 	Partition     Kind = "partition"
 	BeforeJoin    Kind = "before-join"
 	Outdated      Kind = "outdated"
@@ -36,6 +38,10 @@ const (
 func (k Kind) IsDataDirectory() bool {
 	return slices.Contains([]Kind{BeforeJoin, Outdated, Damaged, Unused}, k)
 }
+
+// IsPartial reports whether a restore point of this kind has only some keys of its databases, so
+// that it must be merged with the present keys.
+func (k Kind) IsPartial() bool { return k == Partition || k == BeforeRemoval }
 
 // A Summary is the part of a Point that is shown to the user.
 type Summary struct {

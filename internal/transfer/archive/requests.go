@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"lateral/cache"
@@ -35,6 +36,9 @@ type Request struct {
 	File   string       `json:"file,omitempty"`
 	Offset int64        `json:"offset,omitempty"`
 	Record Record       `json:"record,omitzero"`
+	// WithRemovals includes the points of kind BeforeRemoval in a Listing. Release 86bf055d does not
+	// set it, and must not see these points, because it would replace a whole database with one.
+	WithRemovals bool `json:"with_removals,omitempty"`
 }
 
 // A Listing holds the restore points of one host.
@@ -59,14 +63,14 @@ const (
 func (a *Archive) Answer(ctx context.Context, r Request) ([]byte, error) {
 	switch r.Action {
 	case List:
-		return json.Marshal(a.listing(ctx))
+		return json.Marshal(a.listing(ctx, r))
 	case Delete:
 		if p, found := a.find(r.Name); found {
 			if err := a.delete(&p); err != nil {
 				return nil, err
 			}
 		}
-		return json.Marshal(a.listing(ctx))
+		return json.Marshal(a.listing(ctx, r))
 	case Read:
 		return a.read(r)
 	case BackUp:
@@ -81,7 +85,7 @@ func (a *Archive) Answer(ctx context.Context, r Request) ([]byte, error) {
 	return nil, fmt.Errorf("unknown action %.40q", r.Action)
 }
 
-func (a *Archive) listing(ctx context.Context) Listing {
+func (a *Archive) listing(ctx context.Context, r Request) Listing {
 	l := Listing{Host: a.c.Name, Node: a.c.Node, Ahead: a.c.Ahead()}
 	switch {
 	case a.c.Flushes == nil:
@@ -97,7 +101,7 @@ func (a *Archive) listing(ctx context.Context) Listing {
 			l.Note = "does not list the last flush yet, because its disk is behind"
 		}
 	}
-	l.Points = a.points()
+	l.Points = slices.DeleteFunc(a.points(), func(p Point) bool { return p.Kind == BeforeRemoval && !r.WithRemovals })
 	return l
 }
 

@@ -21,7 +21,7 @@ const (
 	minUndoRetention = time.Hour
 )
 
-// Replaced describes the data that a restore or import is about to replace.
+// Replaced describes the data that a step such as a restore or import is about to replace or drop.
 type Replaced struct {
 	// an RDB file that contains at least Regions, and is never modified again
 	File      string
@@ -135,20 +135,22 @@ func (a *Archive) pruneUndo() {
 	}
 	data := a.c.Bytes()
 	room := min(retention.AllowedSpace(free, data), a.leftByFlushes())
-	for i, p := range rankUndo(points) {
-		expired := i >= maxUndo || !a.c.Now().Before(p.Expires)
+	spare := free - retention.MinReserve(data)
+	for _, p := range rankUndo(points) {
+		expired := p.rank >= maxUndo || !a.c.Now().Before(p.Expires)
 		limit := room
-		// A recent restore may use more of the disk, down to the minimum reserve.
-		if i == 0 && p.Kind == BeforeRestore && a.c.Now().Sub(p.Time) < minUndoRetention {
-			limit = free - retention.MinReserve(data)
+		// The point of a recent step may use more of the disk, down to the minimum reserve, because
+		// the command has promised that the step can be undone. An import makes no such promise.
+		if p.rank == 0 && p.Kind != BeforeImport && a.c.Now().Sub(p.Time) < minUndoRetention {
+			limit = spare
 		}
 		if !expired && p.Bytes <= limit {
-			room -= p.Bytes
+			room, spare = room-p.Bytes, spare-p.Bytes
 			continue
 		}
 		err := p.removeFile() // after an error, the next call tries again
 		if err == nil && !expired {
-			a.c.Log.Warn("a restore or import can no longer be undone, for lack of room on the disk or within keep-flushed", "name", p.Name, "bytes", p.Bytes, "room", max(limit, 0))
+			a.c.Log.Warn("a step can no longer be undone, because the free disk space or keep-flushed is too small", "name", p.Name, "bytes", p.Bytes, "room", max(limit, 0))
 		}
 	}
 }
@@ -176,14 +178,31 @@ func (a *Archive) leftByFlushes() int64 {
 	return left
 }
 
-// rankUndo orders undo points, given newest first, by value. The oldest point moves up to second
-// place. If an operator tries several backups in turn, only the oldest point has the original data.
-func rankUndo(points []Point) []Point {
-	last := len(points) - 1
-	if last < 2 {
-		return points
+// A rankedPoint is an undo point with its place among the points of similar steps. The most
+// valuable point has rank 0.
+type rankedPoint struct {
+	Point
+	rank int
+}
+
+// rankUndo orders undo points, given newest first, by value.
+//
+// Loads, changes of a limit and removals are ranked separately, so that a script that removes a
+// prefix every minute does not push out the point of a restore. Within each group, the oldest point
+// moves up to second place. If an operator tries several backups in turn, only the oldest point has
+// the original data.
+func rankUndo(points []Point) (ranked []rankedPoint) {
+	for _, kinds := range [][]Kind{{BeforeRestore, BeforeImport}, {BeforeLimit}, {BeforeRemoval}} {
+		group := slices.DeleteFunc(slices.Clone(points), func(p Point) bool { return !slices.Contains(kinds, p.Kind) })
+		if last := len(group) - 1; last >= 2 {
+			group = slices.Concat(group[:1], group[last:], group[1:last])
+		}
+		for rank, p := range group {
+			ranked = append(ranked, rankedPoint{p, rank})
+		}
 	}
-	return slices.Concat(points[:1], points[last:], points[1:last])
+	slices.SortStableFunc(ranked, func(a, b rankedPoint) int { return a.rank - b.rank })
+	return ranked
 }
 
 // isUnfinished reports whether p is the undo point of a load that is still running or was

@@ -16,7 +16,10 @@ type Layout struct {
 	Regions   map[string]Region `json:"regions"`
 
 	LoadsFiles bool `json:"loads_files"` // the node supports LATERAL.IMPORT and LATERAL.CHANGED
+	Renumbers  bool `json:"renumbers"`   // LATERAL.IMPORT can load a database under another number
 	MaxRequest int  `json:"max_request"` // the current size limit of a request in bytes; 0 if unknown
+	// NotKept says why an import cannot be undone on this node, or is "" if it can.
+	NotKept string `json:"not_kept,omitempty"`
 }
 
 // A Prefix maps the keys that start with Text to a region, in every database.

@@ -3,6 +3,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -35,6 +36,13 @@ type sentUnit struct {
 // ends at the offset where keys that were copied again must be stored. It also ends before a
 // command that needs special handling, such as FLUSHDB.
 func (f *streamApplier) applyUnits(ctx context.Context, units []streamUnit) error {
+	for _, u := range units {
+		for i := range u.writes {
+			if err := f.config.Databases.renumber(&u.writes[i]); err != nil {
+				return err
+			}
+		}
+	}
 	for len(units) > 0 {
 		// Store the repaired keys at exactly the offset at which they were read.
 		if f.stale.dueBefore(units[0].end) {
@@ -103,8 +111,8 @@ func (f *streamApplier) mayFlush(w *streamWrite) error {
 	if f.caughtUp {
 		return errorWithRemedy(startOverRemedy, "the source has run %s, which is not applied: applications may have moved to Lateral", w.name)
 	}
-	if f.config.Existing == Merge {
-		return errorWithRemedy("import again", "the source has run %s, which would also remove the keys that --merge has kept", w.name)
+	if f.keepsOtherKeys() {
+		return errorWithRemedy("import again", "the source has run %s, which could also remove the keys that --merge or --map-db has kept", w.name)
 	}
 	return nil
 }
@@ -205,7 +213,7 @@ func (f *streamApplier) prepare(ctx context.Context, w *streamWrite) (s sentWrit
 	for i := 0; i < len(s.keys) && err == nil; i++ {
 		err = f.target.ensureDB(s.keys[i].database)
 		if err == nil {
-			err = f.origins.claim(f.target, s.keys[i])
+			err = cmp.Or(f.checkUnoccupied(s.keys[i]), f.origins.claim(f.target, s.keys[i]))
 		}
 	}
 	return s, err

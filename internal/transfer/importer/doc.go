@@ -17,6 +17,8 @@
 //
 //   - importer.go: the entry points and their configuration
 //   - load.go: how a snapshot is checked and loaded
+//   - existing.go: what a load does to the keys that the target already has
+//   - renumber.go: how a database is loaded under another number
 //   - stream.go: how the replication stream is received and parsed
 //   - follow.go: the loop that keeps the target up to date
 //   - apply.go: how a batch of writes is applied
@@ -37,8 +39,8 @@
 // # After catching up
 //
 // Once the target has caught up, applications may start writing to it, so the importer no longer
-// clears it. A FLUSHDB or FLUSHALL on the source then fails the import. With --merge this applies
-// from the start.
+// clears it. A FLUSHDB or FLUSHALL on the source then fails the import. With --merge or --map-db
+// this applies from the start.
 //
 // When the source expires or evicts a key that an application has renewed on the target, the key is
 // kept (removals.go). The key's version shows whether it was renewed (versions.go). A client's DEL

@@ -76,10 +76,10 @@ func (f *streamApplier) run(ctx context.Context, l *replicationLink, existing Po
 		return nil, err
 	}
 	// If the source has overrun its backlog, the target must be cleared and copied again. That is
-	// safe only if it holds no other keys: none kept by --merge, and none that applications wrote
-	// after it caught up.
+	// safe only if it holds no other keys: none kept by --merge or --map-db, and none that
+	// applications wrote after it caught up.
 	_, overrun := errors.AsType[resync](err)
-	if overrun && f.config.Existing != Merge && !f.caughtUp && ctx.Err() == nil {
+	if overrun && !f.keepsOtherKeys() && !f.caughtUp && ctx.Err() == nil {
 		f.note("the source has overrun its backlog (repl-backlog-size), so everything is copied again")
 		return next, nil
 	}

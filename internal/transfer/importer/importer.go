@@ -25,22 +25,26 @@ type Policy uint8
 const (
 	Refuse Policy = iota // the databases that get keys must be empty
 	Merge                // keys of the same name are replaced
-	Flush                // all databases, or those in Config.Scope, are cleared first
+	Flush                // the databases are cleared first; Config.Scope and Config.Databases limit which
 )
 
 // Config configures an import.
 type Config struct {
-	Target   net.Conn // to the service; the import closes it
-	Existing Policy
-	Evict    bool           // allows evicting keys that have a TTL if memory is short
-	Scope    *restore.Scope // limits a restore to some regions; nil for an ordinary import
-	Settings *Settings      // nil skips the comparison of settings and users
-	TempDir  string         // "" means the system's temporary directory
+	Target    net.Conn // to the service; the import closes it
+	Existing  Policy
+	Evict     bool           // allows evicting keys that have a TTL if memory is short
+	Scope     *restore.Scope // limits a restore to some regions; nil for an ordinary import
+	Databases DatabaseMap    // may be empty; must not be combined with Scope
+	Settings  *Settings      // nil skips the comparison of settings and users
+	TempDir   string         // "" means the system's temporary directory
 
 	// Progress is called several times a second. Note is called once for each message that the
 	// operator should see. The two are never called concurrently.
 	Progress func(Progress)
 	Note     func(text string)
+	// Confirm is called before a load removes or overwrites keys of the target, with a sentence that
+	// says so. An error cancels the import. Confirm may be nil.
+	Confirm func(effect string) error
 }
 
 // A Phase is what an import is doing.
@@ -105,8 +109,10 @@ type importJob struct {
 	deadlines *deadlines  // nil except in Follow
 	origins   partOrigins // nil except in Follow
 	versions  versions
-	source    sourceState
-	settings  *profile.Plan // the settings changes still to be applied, or nil
+	// the regions that have other keys, to which a followed source must not write; see checkUnoccupied
+	occupied map[string]bool
+	source   sourceState
+	settings *profile.Plan // the settings changes still to be applied, or nil
 	// caughtUp is true once the CaughtUp phase has been reported. Applications may be writing to
 	// the target from then on.
 	caughtUp bool
@@ -121,6 +127,9 @@ func run(c Config, work func(*importJob) error) (Result, error) {
 	j.target.mayEvict = c.Evict
 	defer j.target.conn.Close()
 	err := j.target.readLayout()
+	if err == nil {
+		err = j.prepareMap()
+	}
 	if err == nil {
 		err = work(j)
 	}
@@ -179,7 +188,7 @@ func (j *importJob) newTempFile() (tempFile, error) { return newTempFileIn(j.con
 func newTempFileIn(dir string) (tempFile, error) {
 	f, err := os.CreateTemp(dir, "lateral-import")
 	if err != nil {
-		return tempFile{}, &Error{err, "name a directory with room for the data with --temp-dir"}
+		return tempFile{}, &Error{err, "choose a directory with enough free space with --temp-dir"}
 	}
 	os.Remove(f.Name())
 	return tempFile{f}, nil

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
-	"maps"
 	"os"
-	"slices"
 	"time"
 
 	"lateral/cache"
@@ -17,7 +15,6 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/regions/exact"
 	"lateral/internal/transfer/rdb"
-	"lateral/internal/transfer/restore"
 )
 
 // load checks a whole RDB file, and then stores its keys on the target.
@@ -31,24 +28,30 @@ func (j *importJob) load(ctx context.Context, f *os.File, existing Policy) error
 	c := fileCensus{job: j, keys: map[string]int{}, shared: map[uint64]sharedKey{}}
 	err = j.eachEntry(ctx, io.NewSectionReader(f, 0, size), func(e *rdb.Entry, offset int64) error {
 		j.report(Checking, offset, size)
-		j.deadlines.learn(e)
-		return c.add(e)
+		// Work on a copy, because the reader still needs the source's number for the key's next part.
+		entry := *e
+		var err error
+		entry.Database, err = j.config.Databases.targetOf(e.Database)
+		if err != nil {
+			return err
+		}
+		j.deadlines.learn(&entry)
+		return c.add(&entry)
 	})
 	if err == nil {
 		err = j.target.readLayout()
 	}
-	// For a restore, leave the check for existing keys to the service, which knows the regions in
-	// scope.
-	if err == nil && existing == Refuse && j.config.Scope == nil {
-		err = c.checkEmpty()
-	}
 	if err != nil {
+		return err
+	}
+	affected := c.affectedRegions(existing)
+	if err := c.checkExisting(existing, affected); err != nil {
 		return err
 	}
 	if !j.target.layout.LoadsFiles {
 		err = j.storeEach(ctx, io.NewSectionReader(f, 0, size), existing, &c)
 	} else {
-		err = j.upload(ctx, io.NewSectionReader(f, 0, size), existing, c.total)
+		err = j.upload(ctx, io.NewSectionReader(f, 0, size), j.loadOptions(existing, affected), c.total)
 	}
 	if err != nil {
 		return err
@@ -192,20 +195,6 @@ func (c *fileCensus) checkFits(e *rdb.Entry, region string) error {
 	}
 	if e.Expires == 0 && r.TTLMillis > 0 {
 		c.job.note("keys without a TTL get that of %s, %v", textfmt.Region(region), time.Duration(r.TTLMillis)*time.Millisecond)
-	}
-	return nil
-}
-
-func (c *fileCensus) checkEmpty() error {
-	regions := c.job.target.layout.Regions
-	// With Follow all regions must be empty, because the source may later write to any database, or
-	// flush them all.
-	follows := c.job.deadlines != nil
-	for _, name := range slices.Sorted(maps.Keys(regions)) {
-		if keys := regions[name].Keys; keys > 0 && (c.keys[name] > 0 || follows) {
-			refusal := restore.NotEmpty(name, int64(keys))
-			return &Error{refusal, refusal.Remedy}
-		}
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/respclient"
+	"lateral/internal/transfer/restore"
 )
 
 // staleKeys tracks the keys that may differ between source and target. They are repaired in rounds,
@@ -102,7 +103,7 @@ func (f *streamApplier) fetch(ctx context.Context) error {
 	// Use one transaction, so that the values correspond exactly to the offset in INFO.
 	requests := [][]string{{"MULTI"}, {"INFO", "replication"}, {"TIME"}}
 	for _, p := range keys {
-		requests = append(requests, []string{"SELECT", strconv.Itoa(p.database)}, []string{"DUMP", p.key}, []string{"PTTL", p.key})
+		requests = append(requests, []string{"SELECT", strconv.Itoa(f.config.Databases.sourceOf(p.database))}, []string{"DUMP", p.key}, []string{"PTTL", p.key})
 	}
 	replies, err := f.control.pipeline(ctx, append(requests, []string{"EXEC"})...)
 	if err == nil {
@@ -181,6 +182,6 @@ func (f *streamApplier) storeAgain(e *rdb.Entry) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.sendFile(context.Background(), io.NewSectionReader(file, 0, size), Merge, 1)
+	_, err = f.sendFile(context.Background(), io.NewSectionReader(file, 0, size), restore.Options{Merge: true, Evict: f.config.Evict}, 1)
 	return err
 }

@@ -54,7 +54,7 @@ func (j *importJob) compareFile(file io.Reader) error {
 
 func (j *importJob) compareSettings(source profile.Profile) error {
 	take := j.config.Settings.Take
-	source.Partial = source.Partial || j.config.Existing == Merge
+	source.Partial = source.Partial || j.keepsOtherKeys()
 	plan, err := profile.Cluster{Conn: j.target.conn, Catalog: j.config.Settings.Catalog}.Compare(source)
 	// an older service cannot compare, but can still load the keys
 	if _, refused := errors.AsType[respclient.Error](err); refused && !take {
@@ -75,8 +75,8 @@ func (j *importJob) compareSettings(source profile.Profile) error {
 	case !plan.Changes():
 	case take:
 		j.settings = plan
-	case len(plan.Obstacles) == 0:
-		j.note("only the keys are copied; --settings takes over the settings and users too")
+	case len(plan.Obstacles) == 0 && len(j.config.Databases) == 0:
+		j.note("only the keys are copied; --settings copies the settings and users too")
 	}
 	return nil
 }
@@ -92,10 +92,10 @@ func (j *importJob) takeSettings() error {
 	if err := plan.Apply(); err != nil {
 		return errorWithRemedy("see lateral status, and repeat the command", "%w: %w", ErrSettings, err)
 	}
-	j.note("the settings and users of the source are taken over")
+	j.note("the settings and users of the source have been copied")
 	return nil
 }
 
 // ErrSettings is wrapped by the error of an import that has loaded the keys but failed to apply the
 // settings.
-var ErrSettings = errors.New("the keys are loaded, but not all settings and users are taken over")
+var ErrSettings = errors.New("the keys are loaded, but not all settings and users have been copied")

@@ -181,7 +181,7 @@ func (t *target) awaitReplies() error {
 		}
 		refusal := reply.Err()
 		if respclient.Is(refusal, "OOM") {
-			return errorWithRemedy(raiseLimitsRemedy, "the service has no room for %v: %w", p, refusal)
+			return errorWithRemedy(raiseLimitsRemedy, "the service has no free memory for %v: %w", p, refusal)
 		}
 		if refusal != nil {
 			return fmt.Errorf("the service refuses %v: %w", p, refusal)

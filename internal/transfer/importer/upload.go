@@ -18,8 +18,8 @@ const minPart, maxPart = 64 << 10, 1 << 20
 
 // upload sends an RDB file to the service, waits for the service to load it, and records the
 // result.
-func (j *importJob) upload(ctx context.Context, file *io.SectionReader, existing Policy, keys int) error {
-	status, err := j.sendFile(ctx, file, existing, keys)
+func (j *importJob) upload(ctx context.Context, file *io.SectionReader, o restore.Options, keys int) error {
+	status, err := j.sendFile(ctx, file, o, keys)
 	if err != nil {
 		return err
 	}
@@ -34,7 +34,7 @@ func (j *importJob) upload(ctx context.Context, file *io.SectionReader, existing
 	return j.target.readLayout()
 }
 
-func (j *importJob) sendFile(ctx context.Context, file *io.SectionReader, existing Policy, keys int) (status restore.Status, err error) {
+func (j *importJob) sendFile(ctx context.Context, file *io.SectionReader, o restore.Options, keys int) (status restore.Status, err error) {
 	partSize := int64(min(max(j.target.layout.MaxRequest/64, minPart), maxPart))
 	part := make([]byte, partSize)
 	for sent := int64(0); sent < file.Size(); {
@@ -52,7 +52,7 @@ func (j *importJob) sendFile(ctx context.Context, file *io.SectionReader, existi
 		sent += int64(n)
 	}
 	// All parts have arrived. Have the service load the file, and poll until it has finished.
-	options, _ := json.Marshal(restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope})
+	options, _ := json.Marshal(o)
 	status, err = j.awaitLoad(ctx, string(options), keys)
 	if err != nil {
 		j.target.changed = true

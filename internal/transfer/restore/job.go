@@ -51,6 +51,9 @@ type Options struct {
 	Flush bool `json:"flush"`
 	Evict bool `json:"evict"` // allows evicting keys that have a TTL
 
+	// Renumber maps numbers of databases in the file to the numbers under which they are loaded.
+	Renumber map[int]int `json:"renumber,omitempty"`
+
 	Scope *Scope `json:"scope,omitempty"`
 }
 
@@ -348,6 +351,7 @@ func (j *Job) noteEvictions() {
 
 func (j *Job) undo(ctx context.Context) error {
 	j.enter(Undoing)
+	j.options.Renumber = nil // the saved file has the cluster's own numbers
 	file := EmptyFile()
 	if j.needsSave() {
 		saved, err := os.Open(j.previousFile())

@@ -45,7 +45,7 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) er
 	in := rdb.NewReader(io.NewSectionReader(file, 0, math.MaxInt64))
 	// Only a database without a tier can take a key in parts.
 	whole := func(e *rdb.Entry) bool {
-		key, err := j.config.Space.Resolve(e.Database, e.Key)
+		key, err := j.config.Space.Resolve(j.databaseOf(e), e.Key)
 		return err == nil && !key.Region.HasAllKeysInEngine()
 	}
 	var r fileRecord
@@ -54,6 +54,7 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) er
 		failure = context.Cause(ctx)
 		for rest, more := *e, true; more && failure == nil; {
 			r.entry, more = cutMembers(&rest)
+			r.entry.Database = j.databaseOf(e)
 			failure = j.handleRecord(&r, f)
 		}
 		return failure
@@ -69,6 +70,14 @@ func (j *Job) each(ctx context.Context, file io.ReaderAt, f func(*fileRecord) er
 		take(&last)
 	}
 	return failure
+}
+
+// databaseOf returns the database into which an entry of the file is loaded.
+func (j *Job) databaseOf(e *rdb.Entry) int {
+	if number, renumbered := j.options.Renumber[e.Database]; renumbered {
+		return number
+	}
+	return e.Database
 }
 
 // cutMembers splits a limited number of members off one part of a large key, and leaves the others

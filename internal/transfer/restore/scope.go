@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"lateral/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
@@ -50,18 +49,11 @@ func (j *Job) affects(r *keyspace.Region) bool {
 // changes, because clients are waiting. Half-loaded regions are not saved.
 func (j *Job) snapshot(ctx context.Context, region string) (backup.DatabaseSnapshot, string, error) {
 	savesAll := j.options.Scope == nil && !j.anyRegionHad(isMarked)
-	if savesAll || slices.Contains(j.intactRegions(), region) {
+	if savesAll {
 		return j.config.Snapshot(ctx, region)
 	}
-	return emptySnapshot{}, "", nil
+	return backup.Subset(j.config.Snapshot, j.intactRegions(), "")(ctx, region)
 }
-
-type emptySnapshot struct{}
-
-func (emptySnapshot) Take()                                       {}
-func (emptySnapshot) Detach() error                               { return nil }
-func (emptySnapshot) Each(int64, func(*cache.Element) bool) error { return nil }
-func (emptySnapshot) Close()                                      {}
 
 // checkUndo rejects a restore if its undo point would be deleted for lack of disk space as soon as
 // the restore finished.

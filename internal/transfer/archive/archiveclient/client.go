@@ -76,7 +76,7 @@ func (c *Client) askAll(r archive.Request) (listings []archive.Listing, err erro
 // List returns the restore points of all hosts, newest first. The notes explain what may be
 // missing.
 func (c *Client) List() (entries []Entry, notes []string, err error) {
-	listings, err := c.askAll(archive.Request{Action: archive.List})
+	listings, err := c.askAll(archive.Request{Action: archive.List, WithRemovals: true})
 	copies := map[string][]hostCopy{}
 	for i, l := range listings {
 		if l.Error != "" {
@@ -148,7 +148,9 @@ func (c *Client) Delete(e *Entry) error {
 // Policy returns the default treatment of the cluster's existing keys when this point is restored.
 func (e *Entry) Policy() importer.Policy {
 	switch {
-	case e.Kind == archive.Partition: // contains only the keys that were changed
+	case e.Kind.IsPartial():
+		return importer.Merge
+	case e.Kind == archive.BeforeLimit: // keep the keys that clients have added since
 		return importer.Merge
 	case e.Kind.IsDataDirectory(): // the data may never have belonged to this cluster
 		return importer.Refuse

@@ -1,0 +1,85 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"lateral/internal/app/console"
+	"lateral/internal/ops/inspect"
+)
+
+// This file implements the one rule for commands that can drop keys, take a working host out of
+// service or reduce redundancy. docs/guide/mistakes.md lists these commands. Each of them:
+//
+//  1. works out the harm that it would do, and passes that to confirm;
+//  2. saves the keys that it would drop (confirm_keys.go);
+//  3. acts, and passes the commands that undo the step to printUndo.
+//
+// All of these messages go to standard error, because scripts parse standard output.
+
+// A confirmation holds the flag of a destructive command.
+type confirmation struct {
+	Yes bool `help:"Do not ask for confirmation at a terminal."`
+}
+
+// confirm prints the effects of a step, and asks the operator whether to continue. It returns
+// console.No if the operator declines. A step without effects needs no confirmation.
+//
+// In a script, and with --yes, confirm prints the effects as warnings and does not ask. Neither does
+// it ask if standard error is redirected, because the question would be invisible.
+func (c *confirmation) confirm(ctx context.Context, s *console.Streams, effects ...string) error {
+	asks := len(effects) > 0 && !c.Yes && s.Interactive() && s.Err.Terminal
+	for _, effect := range effects {
+		if !asks {
+			effect = "warning: " + effect
+		}
+		s.Err.Printf("%s\n", console.Escape(effect))
+	}
+	if !asks {
+		return nil
+	}
+	// An empty line, the end of the input and Ctrl-C all decline.
+	answer, err := s.ReadLine(ctx, "Continue? [y/N]")
+	if err == nil && slices.Contains([]string{"y", "yes"}, strings.ToLower(answer)) {
+		return nil
+	}
+	s.Err.Printf("nothing was changed\n")
+	return console.No
+}
+
+// irreversible is the effect of a step that cannot be undone. why may be empty.
+func irreversible(why string) string {
+	if why == "" {
+		return "This cannot be undone."
+	}
+	return "This cannot be undone, because " + why + "."
+}
+
+// printUndo prints how to undo the step that the command has carried out. The steps are shell
+// commands that must run in order.
+func printUndo(out *console.Screen, steps ...string) {
+	out.Printf("to undo this: %s\n", console.Escape(strings.Join(steps, " && ")))
+}
+
+// printRejoin prints how to bring back a host that has been removed from the cluster.
+func printRejoin(out *console.Screen, host string) {
+	out.Printf("to undo this, on %s: lateral join --again\n", console.Escape(host))
+}
+
+// commandLine returns a lateral command that addresses the same service as o does.
+func commandLine(o *inspect.Selector, words ...string) string {
+	if o.Service != "" {
+		words = append(words, "--service", o.Service)
+	}
+	if o.RuntimeDir != "" {
+		words = append(words, "--runtime-dir", o.RuntimeDir)
+	}
+	line := "lateral"
+	for _, word := range words {
+		line += " " + shellWord(word)
+	}
+	return line
+}

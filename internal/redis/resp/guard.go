@@ -1,0 +1,357 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package resp
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+
+	"lateral/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/db/replication"
+	"lateral/internal/redis/command"
+	"lateral/internal/redis/guard"
+	"lateral/internal/redis/keyspace"
+	"lateral/internal/redis/setting"
+	"lateral/internal/redis/wire"
+	"lateral/internal/storage/eviction"
+	"lateral/internal/transfer/archive"
+	"lateral/internal/transfer/backup"
+)
+
+// This file connects package guard to the server. It predicts what a step would destroy, and saves
+// the keys that the step may drop before the step is carried out.
+
+// runGuard implements LATERAL.GUARD, which takes a guard.Request and returns a guard.Outcome.
+func runGuard(c *client, args [][]byte) error {
+	var r guard.Request
+	malformed := json.Unmarshal(args[1], &r)
+	switch {
+	case c.server.archive == nil:
+		return errNoBackups
+	case malformed != nil:
+		return command.ErrSyntax
+	}
+	defer beginLongCommand(c)()
+	text, _ := json.Marshal(c.server.guardStep(c.server.stopped, r)) // cannot fail for strings
+	c.out.Bytes(text)
+	return nil
+}
+
+// serveGuard is the handler of replication.Guard.
+func (s *Server) serveGuard(request *replication.Request) {
+	var r guard.Request
+	err := json.Unmarshal(request.Payload, &r)
+	if err != nil || s.archive == nil {
+		request.Decline()
+		return
+	}
+	request.AnswerAfter(func() []byte {
+		text, _ := json.Marshal(s.guardStepHere(s.stopped, r)) // cannot fail for strings
+		return text
+	})
+}
+
+// saveBeforeSet saves the keys that a CONFIG SET with these names and values may evict. If the keys
+// should be saved but cannot be, it returns the error for that CONFIG SET. The client must not be
+// running a transaction, because a snapshot needs the command lock.
+func (c *client) saveBeforeSet(pairs [][]byte) error {
+	s, r := c.server, guard.Request{Set: map[string]string{}, Save: true}
+	for i := 0; i+1 < len(pairs); i += 2 {
+		name := settingName(pairs[i])
+		if !guard.MayEvict(name) {
+			continue
+		}
+		// Applications repeat their CONFIG SET at every start, which should cost nothing.
+		a, err := s.parseAssignment(name, string(pairs[i+1]))
+		if err == nil && (a.row == setting.MaxMemory || a.value.Text != s.evictionSettings()[name].Value) {
+			r.Set[name] = string(pairs[i+1])
+		}
+	}
+	if len(r.Set) == 0 || s.archive == nil {
+		return nil
+	}
+	c.beginWait()
+	defer c.endWait()
+	outcome := s.guardStep(c.session.Context(), r)
+	switch {
+	case outcome.Failure != "":
+		return fmt.Errorf("the keys that it may evict cannot be saved: %s (lateral config set --force does not save them)", outcome.Failure)
+	case outcome.NotKept != "":
+		s.log.Warn("CONFIG SET may evict keys, which cannot be restored", "client", c.String(), "why", outcome.NotKept)
+	}
+	return nil
+}
+
+// queuedSettings returns the names and values of all CONFIG SET commands in a transaction.
+func (tx *transaction) queuedSettings() (pairs [][]byte) {
+	for _, q := range tx.queued {
+		if q.Command.Has(command.Configures) && wire.IsWord(q.Args[1], "set") && len(q.Args)%2 == 0 {
+			pairs = append(pairs, q.Args[2:]...)
+		}
+	}
+	return pairs
+}
+
+// guardStep answers a request on this host if the host has all keys, and otherwise asks the
+// primary.
+func (s *Server) guardStep(ctx context.Context, r guard.Request) guard.Outcome {
+	o := s.config.Replicator
+	if o == nil || !o.HasView() || (o.Reads.HasLease() && !s.isLight() && !s.isWitness()) {
+		return s.guardStepHere(ctx, r)
+	}
+	// The primary must not mistake this host's settings, such as maxmemory, for its own.
+	ofCluster := r
+	ofCluster.Set = maps.Clone(r.Set)
+	maps.DeleteFunc(ofCluster.Set, func(name, _ string) bool {
+		return setting.Lookup(name) == setting.MaxMemory || name == setting.MaxClients.Name
+	})
+	if len(ofCluster.Set)+len(r.Unset) == 0 && r.Removal == nil {
+		return s.guardStepHere(ctx, r)
+	}
+	outcome, err := s.guardStepOnPrimary(ctx, ofCluster)
+	switch {
+	case errors.Is(err, replication.ErrUnsuited):
+		return guard.Outcome{Effects: []string{"The primary cannot tell whether this drops keys."},
+			NotKept: "the primary runs an earlier release, or serves no Redis clients"}
+	case err != nil:
+		return guard.Outcome{Failure: "the primary has not answered: " + err.Error()}
+	}
+	return outcome
+}
+
+func (s *Server) guardStepOnPrimary(ctx context.Context, r guard.Request) (outcome guard.Outcome, err error) {
+	// Limit the wait for a primary, but not the time that the primary takes to save the keys.
+	calls := &s.config.Replicator.Calls
+	reachCtx, cancel := context.WithTimeout(ctx, editTimeout)
+	defer cancel()
+	if err := calls.Reach(reachCtx); err != nil {
+		return outcome, err
+	}
+	request, _ := json.Marshal(r) // cannot fail for strings
+	reply, err := calls.Do(ctx, replication.Guard, request)
+	if err == nil {
+		err = json.Unmarshal(reply, &outcome)
+	}
+	return outcome, err
+}
+
+func (s *Server) guardStepHere(ctx context.Context, r guard.Request) (outcome guard.Outcome) {
+	var err error
+	if r.Removal != nil {
+		outcome, err = s.guardRemoval(ctx, r.Removal, r.Save)
+	} else {
+		outcome, err = s.guardSettings(ctx, r)
+	}
+	if err != nil {
+		outcome.Failure = err.Error()
+	} else if outcome.Point != "" {
+		s.log.Warn("keys are about to be dropped; lateral restore can bring them back", "name", outcome.Point, "effects", outcome.Effects)
+	}
+	return outcome
+}
+
+func (s *Server) guardSettings(ctx context.Context, r guard.Request) (outcome guard.Outcome, err error) {
+	changes := s.valuesAfter(r)
+	host, err := s.describeForGuard(ctx, changes)
+	if err != nil {
+		return outcome, err
+	}
+	impact := guard.Assess(host, changes)
+	outcome.Effects = impact.Effects
+	if len(impact.Regions) == 0 {
+		return outcome, nil
+	}
+	outcome.NotKept = s.archive.WhyNotKept()
+	if !r.Save || outcome.NotKept != "" {
+		return outcome, nil
+	}
+	snapshot, err := backup.Take(ctx, s.space, backup.Subset(s.config.Snapshot, impact.Regions, ""))
+	if err != nil {
+		return outcome, err
+	}
+	defer snapshot.Close()
+	plan, err := snapshot.Plan(ctx, backup.Options{})
+	if err == nil {
+		outcome.Point, err = s.keepSnapshot(ctx, archive.BeforeLimit, impact.Regions, snapshot, plan)
+	}
+	return outcome, err
+}
+
+// valuesAfter returns the values that the settings in r would get, as CONFIG GET shows them. It
+// leaves out invalid values, because the step itself will reject them.
+func (s *Server) valuesAfter(r guard.Request) map[string]string {
+	values := map[string]string{}
+	for name, text := range r.Set {
+		a, err := s.parseAssignment(name, text)
+		switch {
+		case err != nil:
+		case a.row == setting.MaxMemory:
+			values[name] = strconv.FormatInt(a.value.Number, 10)
+		default:
+			values[name] = a.value.Text
+		}
+	}
+	for _, name := range r.Unset {
+		row := setting.Lookup(name)
+		if row == nil || row.Scope != setting.Cluster {
+			continue
+		}
+		values[name] = row.Default
+		if own, hasFlag := s.config.Directives[name]; hasFlag {
+			values[name] = own.Value
+		}
+	}
+	return values
+}
+
+// describeForGuard returns the state that guard.Assess needs to assess the given changes.
+func (s *Server) describeForGuard(ctx context.Context, changes map[string]string) (guard.Host, error) {
+	status := s.nodeStatus()
+	h := guard.Host{Now: s.config.Archive.Now(), Settings: s.reportedOptions(), UsedMemory: status.Memory.Used(), DataLimit: s.config.DataLimit,
+		Clients: len(s.allClients()) - 1} // the client that asks does not count
+	// Without a memory limit, CONFIG GET reports noeviction, although a database's own limit evicts.
+	h.Settings[eviction.PolicyName] = s.evictionSettings()[eviction.PolicyName].Value
+	h.Settings[setting.MaxMemory.Name] = strconv.FormatInt(status.Memory.Limit, 10)
+	if order := status.Order; order != nil {
+		h.IsReplica = len(order.Hosts) > 1 && !order.IsPrimary
+		for _, listed := range order.Hosts {
+			if listed.State == cache.HostCurrent && !listed.Primary && !listed.Witness {
+				h.InSyncReplicas++
+			}
+		}
+	}
+	// A light host's keys are only a cache, and a witness has none.
+	if s.isLight() || s.isWitness() {
+		return h, nil
+	}
+	h.Points = s.archive.Summaries()
+	s.space.OpenUsed()
+	// Collect the databases that the changes name. Those that have never been used are empty.
+	var named []int
+	for name := range changes {
+		number, ofDatabase := eviction.DatabaseOf(name)
+		if !ofDatabase || slices.Contains(named, number) {
+			continue
+		}
+		named = append(named, number)
+		if s.space.Databases()[number] == nil {
+			h.Databases = append(h.Databases, guard.Database{Region: s.config.OnDemand[number], Numbers: []int{number}})
+		}
+	}
+	for _, region := range s.space.Regions() {
+		regionStatus := s.config.RegionStatus(region.Name())
+		d := guard.Database{Region: region.Name(), Numbers: s.numbersOf(region.Name()), Keys: int64(regionStatus.Elements), Bytes: regionStatus.Bytes,
+			Backed: s.isBacked(region.Name())}
+		// Counting the keys of a tier is slow, so do it only for a database that is being changed.
+		isNamed := slices.ContainsFunc(d.Numbers, func(number int) bool { return slices.Contains(named, number) })
+		if d.Backed && isNamed {
+			if err := estimateTier(ctx, region, &d); err != nil {
+				return h, err
+			}
+		}
+		h.Databases = append(h.Databases, d)
+	}
+	return h, nil
+}
+
+// estimateTier replaces the size of the keys in memory with an estimate for all keys in the backing
+// tier. It assumes that the keys in memory are of average size.
+func estimateTier(ctx context.Context, region *keyspace.Region, d *guard.Database) error {
+	keys, counted, err := region.CountBacked(ctx)
+	if err != nil || !counted {
+		return err
+	}
+	meanBytes := int64(16 << 10) // a generous guess, for a database with no key in memory
+	if d.Keys > 0 {
+		meanBytes = d.Bytes / d.Keys
+	}
+	d.Keys, d.Bytes = int64(keys), int64(keys)*meanBytes
+	return nil
+}
+
+func (s *Server) isBacked(region string) bool {
+	if s.config.Backing == nil || s.config.Backing(region) == nil {
+		return false
+	}
+	backed, _ := s.config.Backing(region).State()
+	return backed
+}
+
+// numbersOf returns the numbers of the open databases that are stored in a region, in ascending
+// order.
+func (s *Server) numbersOf(region string) (numbers []int) {
+	for number, d := range s.space.Databases() {
+		if d.Base.Name() == region {
+			numbers = append(numbers, number)
+		}
+	}
+	slices.Sort(numbers)
+	return numbers
+}
+
+func (s *Server) guardRemoval(ctx context.Context, r *guard.Removal, save bool) (outcome guard.Outcome, err error) {
+	region := s.space.RegionNamed(r.Region)
+	if region == nil {
+		return outcome, fmt.Errorf("%s is not served to Redis clients", textfmt.Region(r.Region))
+	}
+	loadCtx, cancel := context.WithTimeout(ctx, editTimeout)
+	defer cancel()
+	if err := region.AwaitLoaded(loadCtx); err != nil {
+		return outcome, err
+	}
+	if len(r.Prefix) == 0 {
+		return s.guardFlush(r.Region), nil
+	}
+	// Count the keys in a snapshot, which includes the keys that only a tier holds.
+	regions := []string{r.Region}
+	snapshot, err := backup.Take(ctx, s.space, backup.Subset(s.config.Snapshot, regions, string(r.Prefix)))
+	if err != nil {
+		return outcome, err
+	}
+	defer snapshot.Close()
+	plan, err := snapshot.Plan(ctx, backup.Options{})
+	if err != nil || plan.Keys == 0 {
+		return outcome, err
+	}
+	outcome.Effects = []string{fmt.Sprintf("This removes %s with the prefix %.100q from %s.", textfmt.Count(plan.Keys, "key"), r.Prefix, textfmt.Region(r.Region))}
+	outcome.NotKept = s.archive.WhyNotKept()
+	if save && outcome.NotKept == "" {
+		outcome.Point, err = s.keepSnapshot(ctx, archive.BeforeRemoval, regions, snapshot, plan)
+	}
+	return outcome, err
+}
+
+func (s *Server) guardFlush(region string) (outcome guard.Outcome) {
+	status := s.config.RegionStatus(region)
+	switch {
+	case s.isBacked(region), len(status.Disks)+len(status.Remotes) > 0:
+		return guard.Outcome{Effects: []string{"This removes all keys from " + textfmt.Region(region) + " and its tier."},
+			NotKept: "a flush saves nothing for a database with a tier"}
+	case status.Elements == 0:
+		return outcome
+	case status.Exact != nil:
+		outcome.NotKept = "a flush saves nothing for an exact region"
+	default:
+		outcome.NotKept = s.archive.WhyNotKept()
+	}
+	outcome.Effects = []string{fmt.Sprintf("This empties %s, which has %s.", textfmt.Region(region), textfmt.Count(status.Elements, "key"))}
+	return outcome
+}
+
+// keepSnapshot stores a snapshot of the given regions as a restore point, and returns the name of
+// the point.
+func (s *Server) keepSnapshot(ctx context.Context, kind archive.Kind, regions []string, snapshot *backup.Snapshot, plan backup.Summary) (string, error) {
+	dropped := archive.Replaced{Keys: &plan.Keys, Regions: regions}
+	for _, region := range regions {
+		dropped.Databases = append(dropped.Databases, s.numbersOf(region)...)
+	}
+	slices.Sort(dropped.Databases)
+	return s.archive.KeepDropped(ctx, kind, dropped, func(to io.Writer) error { return snapshot.Write(ctx, to, backup.Options{}, plan) })
+}

@@ -1,0 +1,98 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package importer
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"lateral/internal/base/textfmt"
+	"lateral/internal/transfer/restore"
+)
+
+// This file decides what a load does to the keys that the target already has.
+
+// affectedRegions returns the sorted names of the regions that a load with the given policy may
+// change.
+func (c *fileCensus) affectedRegions(existing Policy) []string {
+	j := c.job
+	layout, databases := &j.target.layout, j.config.Databases
+	// A followed source may later write to any database, or flush them all.
+	follows := j.deadlines != nil
+	affectsAll := len(databases) == 0 && (existing == Flush || follows)
+	var affected []string
+	for _, name := range slices.Sorted(maps.Keys(layout.Regions)) {
+		holds := func(number int) bool { return layout.Databases[number] == name }
+		inScope := true
+		if scope := j.config.Scope; scope != nil {
+			named := len(scope.Regions) == 0 || slices.Contains(scope.Regions, name)
+			inScope = named && (len(scope.Databases) == 0 || slices.ContainsFunc(scope.Databases, holds))
+		}
+		isMapped := slices.ContainsFunc(slices.Collect(maps.Values(databases)), holds)
+		if inScope && (affectsAll || isMapped || c.keys[name] > 0) {
+			affected = append(affected, name)
+		}
+	}
+	return affected
+}
+
+// checkExisting applies the policy to the keys in the affected regions. It refuses the load, or has
+// the operator confirm it.
+func (c *fileCensus) checkExisting(existing Policy, affected []string) error {
+	j := c.job
+	regions := j.target.layout.Regions
+	j.occupied = map[string]bool{}
+	var names []string
+	present := 0
+	for _, name := range slices.Sorted(maps.Keys(regions)) {
+		keys := regions[name].Keys
+		switch {
+		case keys == 0:
+		case !slices.Contains(affected, name):
+			j.occupied[name] = existing != Merge
+		case existing != Refuse:
+			names, present = append(names, textfmt.Region(name)), present+keys
+		// For a restore, the service refuses the load, with a remedy that suits lateral restore.
+		case j.config.Scope == nil:
+			return j.notEmptyError(name, keys)
+		}
+	}
+	// A further snapshot of a followed source replaces only the keys that the import has loaded.
+	if present == 0 || j.config.Confirm == nil || j.target.changed {
+		return nil
+	}
+	loaded, place := 0, strings.Join(names, ", ")
+	for _, name := range affected {
+		loaded += c.keys[name]
+	}
+	effect := fmt.Sprintf("This removes %s from %s, and loads %s.", textfmt.Count(present, "key"), place, textfmt.Count(loaded, "key"))
+	if existing == Merge {
+		effect = fmt.Sprintf("This loads %s, and overwrites keys of the same name among the %d in %s.", textfmt.Count(loaded, "key"), present, place)
+	}
+	// A load with a scope is a restore, which always saves the present keys.
+	if why := j.target.layout.NotKept; why != "" && j.loadOptions(existing, affected).Scope == nil {
+		effect += " This cannot be undone, because " + why + "."
+	}
+	return j.config.Confirm(effect)
+}
+
+func (j *importJob) notEmptyError(region string, keys int) error {
+	refusal := restore.NotEmpty(region, int64(keys))
+	if len(j.config.Databases) > 0 {
+		return &Error{refusal, "choose another database with --map-db, or add --merge to keep its keys, or --flush to clear the databases that get keys"}
+	}
+	return &Error{refusal, refusal.Remedy + "; --map-db loads a database under another number"}
+}
+
+// loadOptions returns the options for loading a snapshot of the source.
+func (j *importJob) loadOptions(existing Policy, affected []string) restore.Options {
+	o := restore.Options{Merge: existing == Merge, Flush: existing == Flush, Evict: j.config.Evict, Scope: j.config.Scope, Renumber: j.config.Databases}
+	// Clear only the databases that get keys. Force makes the load proceed even if it cannot be
+	// undone, as every import does.
+	if o.Flush && len(o.Renumber) > 0 {
+		o.Scope = &restore.Scope{Regions: affected, Force: true}
+	}
+	return o
+}
