@@ -51,13 +51,23 @@ func (s *Store) BeginFullSync() {
 
 // EndFullSync writes a snapshot of the databases after a full sync, and waits until it is
 // committed. The databases may change meanwhile. If the disk fails or stalls, EndFullSync returns
-// an error, but the Store keeps trying. If ctx is already done, EndFullSync does nothing.
+// an error. The Store then keeps trying, and its Status reports that the files lag until it has
+// succeeded. If ctx is already done, EndFullSync does nothing.
 func (s *Store) EndFullSync(ctx context.Context) error {
-	saved := s.queue.endFullSync(ctx)
+	saved, began := s.queue.endFullSync(ctx), time.Now()
 	if saved == nil {
 		return ctx.Err()
 	}
 	sleep.Wake(s.queue.wake)
+	err := s.awaitSaved(ctx, saved)
+	if err != nil && ctx.Err() == nil {
+		s.queue.noteUnsavedFullSync(began)
+	}
+	return err
+}
+
+// awaitSaved waits until saved is closed, or until the disk fails or stalls.
+func (s *Store) awaitSaved(ctx context.Context, saved <-chan struct{}) error {
 	tick := time.NewTicker(writeEvery)
 	defer tick.Stop()
 	// A large snapshot may take a long time, so time out only if the disk stops making progress.
@@ -100,6 +110,24 @@ func (q *queue) endFullSync(ctx context.Context) (saved <-chan struct{}) {
 	return q.saved
 }
 
+// noteUnsavedFullSync records that the host continues although the result of a full sync is not on
+// disk. The queue's other fields cannot show that, because the records are discarded or provisional.
+func (q *queue) noteUnsavedFullSync(since time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.fullSync != noFullSync {
+		q.unsavedSince = cmp.Or(q.unsavedSince, since)
+	}
+}
+
+// unsavedFullSync returns the time that noteUnsavedFullSync has recorded, or the zero time once the
+// full sync is on disk.
+func (q *queue) unsavedFullSync() time.Time {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.unsavedSince
+}
+
 func (q *queue) stage() fullSyncStage {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -138,7 +166,7 @@ func (q *queue) endSaving() {
 	q.end.events++
 	q.fullSync, q.end.provisional, q.barrier = noFullSync, false, q.end.events
 	close(q.saved)
-	q.saved = nil
+	q.saved, q.unsavedSince = nil, time.Time{}
 }
 
 // noticeFullSync aborts the current snapshot if a full sync has begun, because the snapshot may

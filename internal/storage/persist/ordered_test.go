@@ -221,6 +221,29 @@ func TestFullSyncReplacesTheFilesAtOnce(t *testing.T) {
 	}
 }
 
+// A host whose disk hangs during a full sync serves from memory, and must not claim to have its data on disk.
+func TestUnsavedFullSyncCountsAsLag(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := open(t, memfs.New())
+		defer func() { g.abandon() }()
+		g.write(0)
+		time.Sleep(MaxBehind)
+		g.disk.Hang()
+		g.fullSync()
+		if g.EndFullSync(t.Context()) == nil {
+			t.Error("the full sync was saved on a hanging disk")
+		}
+		if st := g.Status(); !st.Lagging || st.Behind < fullSyncTimeout || st.Problem == "" {
+			t.Errorf("with a hanging disk, the status is %+v", st)
+		}
+		g.disk.Repair()
+		time.Sleep(5 * MaxBehind)
+		if st := g.Status(); st.Lagging || st.Problem != "" {
+			t.Errorf("after the repair, the status is %+v", st)
+		}
+	})
+}
+
 func TestCloseDuringFullSyncKeepsTheOldCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := open(t, memfs.New())

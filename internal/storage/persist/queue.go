@@ -80,6 +80,8 @@ type queue struct {
 	fullSync fullSyncStage
 	// closed when the result of a full sync is on disk; nil outside a full sync
 	saved chan struct{}
+	// when a full sync ended whose result the disk has failed to store since; otherwise zero
+	unsavedSince time.Time
 	// number of records and marks that must be synced before the next log may be created
 	barrier uint64
 }

@@ -186,11 +186,14 @@ func (s *Store) Progress() uint64 { return s.progress.Load() }
 // Status returns the current state of the Store, without waiting for the disk.
 func (s *Store) Status() Status {
 	queued, dropped := s.queue.oldest()
+	unsaved := s.queue.unsavedFullSync()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st := s.status
-	if oldest := cmp.Or(s.unsynced, queued); !oldest.IsZero() {
-		st.Behind = time.Since(oldest)
+	for _, oldest := range []time.Time{s.unsynced, queued, unsaved} {
+		if !oldest.IsZero() {
+			st.Behind = max(st.Behind, time.Since(oldest))
+		}
 	}
 	st.Lagging = s.failure != nil || dropped || st.Behind > MaxBehind
 	const effect = "; the changes of the last %v are in memory only"
