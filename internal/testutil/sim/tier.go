@@ -303,6 +303,21 @@ func (c *cluster) noteTierLoss() {
 	c.tier.lostAt, c.tier.brokenBefore = c.now(), len(c.broken)
 }
 
+// hidesNewMaster reports whether a step is a lag that keeps the hosts from reaching a new master
+// within the tier's timeout. The old master refuses writes for that long, so the hosts refuse them
+// too.
+func (p *Plan) hidesNewMaster(s Step) bool {
+	const trips = 4 // ask for the new master, connect to it, check its role, and check its owner
+	timeout := tierOnRequest(p).Server.GetTimeout
+	if s.Args[0] != "lag" || timeout == 0 || trips*2*s.time(2) < timeout { // no lag comes near the default timeout
+		return false
+	}
+	return slices.ContainsFunc(p.Steps, func(other Step) bool {
+		replacesMaster := other.Verb == "tier" && (other.Args[0] == "failover" || other.Args[0] == "promote")
+		return replacesMaster && s.At-tierAftermath < other.At && other.At < s.At+s.time(3)
+	})
+}
+
 func (c *cluster) strikeTier(s Step) {
 	struck := c.dataNodes()
 	if role := s.Args[1]; role != "all" {
@@ -310,7 +325,7 @@ func (c *cluster) strikeTier(s Step) {
 		struck = slices.DeleteFunc(struck, func(other *incarnation) bool { return other != l })
 	}
 	harm := refusesAll
-	if s.Args[0] != "cut" {
+	if s.Args[0] != "cut" && !c.p.hidesNewMaster(s) {
 		harm = delays
 	}
 	defer c.beginTierFault(harm)()
