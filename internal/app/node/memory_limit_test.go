@@ -344,7 +344,7 @@ func TestJoinerTooSmallForAnExactRegion(t *testing.T) {
 		joiner.SetMaxMemory(smallLimit)
 		time.Sleep(time.Minute)
 		err := joiner.Ready()
-		if m := joiner.Memory(); err == nil || !strings.Contains(err.Error(), "too little memory") || m.Data > 0 {
+		if m := joiner.Memory(); err == nil || !strings.Contains(err.Error(), "too small") || m.Data > 0 {
 			c.T.Fatalf("%d bytes of data, unready: %v", m.Data, err)
 		}
 		c.storeMany("1", "X", "meanwhile", 1, forEver)

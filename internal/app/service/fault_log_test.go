@@ -25,7 +25,7 @@ func TestFaultsAreLoggedOnce(t *testing.T) {
 		{1, nil, ""},
 		{2, []cache.Fault{limit, replicas}, `WARN msg="settings differ" difference="1 or 2"`},
 		{4, []cache.Fault{limit, replicas}, ""},
-		{5, []cache.Fault{limit, replicas}, `ERROR msg="region takes no writes" region=R because="too few replicas"`},
+		{5, []cache.Fault{limit, replicas}, `ERROR msg="region refuses writes" region=R because="too few replicas"`},
 		{60, []cache.Fault{limit, replicas}, ""},
 		{61, []cache.Fault{limit}, "region accepts writes again"},
 		{62, nil, "key=MaxObjects"},
