@@ -57,7 +57,7 @@ func TestHostBehindBlackHoleTurnsUnready(t *testing.T) {
 	}
 	lab.Eventually(t, lab.MaxWait, func() error {
 		out, err := sick.Command(binary, "ready", "--runtime-dir", sick.Path("run")).CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "does not keep up") {
+		if err == nil || !strings.Contains(string(out), "is too slow") {
 			return errors.New(string(out))
 		}
 		return nil
