@@ -114,6 +114,13 @@ func TestWatchersEnd(t *testing.T) {
 			want    store.Interest
 			notes   bool
 		}{
+			{"HELLO 3", store.None, false},
+			{"CONFIG SET notify-keyspace-events KEA", store.PromptExpiry, false},
+			{"PSUBSCRIBE news.*", store.PromptExpiry, false},
+			{"SSUBSCRIBE __keyspace@0__:k", store.PromptExpiry, false},
+			{"PSUBSCRIBE *:k", store.Keys, true},
+			{"PUNSUBSCRIBE *:k", store.PromptExpiry, false},
+			{"SUBSCRIBE __keyevent@0__:expired", store.Keys, true},
 			{"CONFIG SET notify-keyspace-events Ex", store.Losses, false},
 			{"CLIENT TRACKING ON", store.Keys, false},
 			{"CLIENT TRACKING ON NOLOOP", store.Keys, true},
@@ -124,7 +131,7 @@ func TestWatchersEnd(t *testing.T) {
 			{"QUIT", store.None, false},
 		} {
 			client.Run(step.request)
-			time.Sleep(time.Second)
+			time.Sleep(2 * time.Second)
 			watchers := database0(c, replica).DirectMemory().Watchers()
 			if !watchers.Want(step.want) || watchers.Want(step.want+1) {
 				t.Errorf("after %s the interest is not %d", step.request, step.want)

@@ -69,7 +69,7 @@ func (m *memoryEngine) Housekeep(now time.Time) {
 // reportsExpiry reports whether a watcher, or a client of a light host, may be waiting to be told
 // that a key has expired.
 func (m *memoryEngine) reportsExpiry() bool {
-	return m.Region.Watchers().Want(store.Losses) || (m.replicator != nil && m.replicator.Grants.HasGrants())
+	return m.Region.Watchers().Want(store.PromptExpiry) || (m.replicator != nil && m.replicator.Grants.HasGrants())
 }
 
 // logFlush logs the latest flush of the region, so that it appears in the log of every node. For a

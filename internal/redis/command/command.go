@@ -71,6 +71,9 @@ type Command struct {
 	Keyless   *Command
 	lowerName string // the name as it appears in errors and in COMMAND
 	admin     bool   // the command is listed in adminCommands
+	// reports whether a write request may leave its keys unchanged; nil if the command nearly always
+	// writes
+	isConditional func(args [][]byte) bool
 	// the command that this subcommand belongs to; nil for a top-level command
 	parent *Command
 }

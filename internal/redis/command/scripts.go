@@ -167,6 +167,11 @@ func (e eval) checkFlags(ks *keyspace.Session, flags script.Flags) error {
 	if flags.AllowOOM {
 		return nil
 	}
+	// The script has asked to be refused at the memory limit, and the primary's limit may be lower
+	// than this replica's.
+	if attempt := ks.Attempt(); attempt.Active() {
+		return attempt.Abandon()
+	}
 	return ks.CheckMemory()
 }
 
@@ -223,7 +228,11 @@ func (h *scriptHost) release() {
 const logNotice = 2
 
 func (h *scriptHost) Log(level int, text string) {
-	if level >= logNotice {
+	switch attempt := h.runner.Session.Attempt(); {
+	case level < logNotice:
+	case attempt.Active(): // The line would be logged twice if the script wrote afterwards.
+		attempt.Abandon()
+	default:
 		h.runner.Logger.Info("RESP script", "client", h.runner.Session.Client(), "text", wire.Excerpt(text))
 	}
 }

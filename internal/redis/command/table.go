@@ -70,6 +70,7 @@ func NewTable(ofServer map[string][]Command) *Table {
 			cmd.Category = cmp.Or(cmd.Category, g.Category)
 			cmd.lowerName = strings.ToLower(cmd.Name)
 			cmd.admin = adminCommands.has(cmd.lowerName)
+			cmd.isConditional = conditionOf(cmd.lowerName)
 			if fast[cmd.lowerName] {
 				cmd.Flags |= Fast
 			}

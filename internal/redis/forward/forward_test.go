@@ -88,6 +88,7 @@ func (o *origin) Failed([]byte)                      {}
 func (o *origin) Resumed(*command.Command, [][]byte) {}
 func (o *origin) NotePublished(cache.NodeID)         {}
 func (o *origin) AwaitPublished()                    {}
+func (o *origin) Muted() bool                        { return false }
 func (o *origin) SendReplies()                       {}
 func (o *origin) Abandoned() bool                    { return false }
 func (o *origin) Returned(forward.Unit)              {}

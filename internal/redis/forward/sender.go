@@ -43,6 +43,9 @@ type Client interface {
 	AwaitPublished()
 	// SendReplies sends what has been written so far.
 	SendReplies()
+	// Muted reports whether the client has turned replies off. The result must not change while
+	// commands are pending, and SendReplies must do nothing while it is true.
+	Muted() bool
 
 	// Closing reports whether the connection is about to close. Nothing more is sent after that.
 	Closing() bool
@@ -322,7 +325,7 @@ func (s *Sender) callOne(target Target, args [][]byte) (reply []byte, err error)
 func (s *Sender) send(target Target, units []Unit) {
 	for len(units) > 0 && !s.client.Closing() {
 		if s.Refuses(target) {
-			s.answerFailure(target, units, cache.ErrLoading)
+			s.answer(target, units, nil, cache.ErrLoading)
 			return
 		}
 		reply, err := s.call(target, units)
@@ -333,6 +336,7 @@ func (s *Sender) send(target Target, units []Unit) {
 // answer writes the replies from the result of a call. It returns the units that were not executed
 // and must be sent again.
 func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (rest []Unit) {
+	defer s.dropIfMuted(len(s.out.B))
 	if _, tooLarge := err.(wire.LimitError); tooLarge && len(units) > 1 {
 		// None of the units has had an effect. Send them one by one, so that only the oversized
 		// unit fails.
@@ -372,6 +376,14 @@ func (s *Sender) answer(target Target, units []Unit, reply []byte, err error) (r
 		s.client.SendReplies()
 	}
 	return units
+}
+
+// dropIfMuted discards the replies that were written from the given offset on, if the client has
+// turned replies off.
+func (s *Sender) dropIfMuted(from int) {
+	if s.client.Muted() {
+		s.out.Truncate(from)
+	}
 }
 
 // answerFailure answers units with the error of their call. It returns the units that must be sent

@@ -46,6 +46,7 @@ func (s *Sender) TryAnswer(reply []byte) (answered bool) {
 	if count != len(s.units) {
 		return false
 	}
+	defer s.dropIfMuted(len(s.out.B))
 	outcomes := valuecodec.Reader{Rest: borrow.String(reply)} // Decoding the outcomes again is cheaper than storing them.
 	for i := range s.units {
 		o := readOutcome(&outcomes)

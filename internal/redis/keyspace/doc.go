@@ -43,6 +43,8 @@
 //   - A transaction (transaction.go). MULTI and scripts write to an ordered region in place, with
 //     an undo list. Their writes to cache regions and to regions with a tier go to a private write
 //     buffer, and take the paths above at commit.
+//   - An Attempt (attempt.go). A replica runs a request that may write, and leaves it to the primary
+//     only if it would change something.
 //   - A Tx (exact_tx.go). A command that was forwarded to the leader of an exact region runs in a Tx, as
 //     cache.Commands. A command that was forwarded to the primary takes the paths above.
 //

@@ -106,6 +106,9 @@ func (s *Session) EditSlowly(key []byte, kind collection.Kind, event string, f f
 // edit implements Edit and EditSlowly. If f turns out to change many members, the edit is computed
 // outside the command lock; see edit_large.go.
 func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) error {
+	if s.attempt.active {
+		return s.Attempt().edit(k, kind, event, quick, f)
+	}
 	if !s.mayLeaveCommandLock() {
 		return s.editUnderCommandLock(k, kind, event, quick, f)
 	}
@@ -125,15 +128,17 @@ func (s *Session) edit(k Key, kind collection.Kind, event string, quick bool, f 
 	return s.editUnderCommandLock(k, kind, event, quick, f)
 }
 
+// maxScannedUnderLock is the most members that an edit may scan while others wait for it. It is
+// enough for a queue's list of active jobs.
+const maxScannedUnderLock = 128
+
 // editUnderCommandLock edits in place through the storage engine if possible, and otherwise with a
 // read followed by a conditional write. If quick is false, only small collections are edited in
 // place.
 func (s *Session) editUnderCommandLock(k Key, kind collection.Kind, event string, quick bool, f func(*collection.Edit) error) (err error) {
-	// small enough to scan under the lock, like a queue's list of active jobs
-	const fewMembers = 128
 	if w := s.beginWrite(k, Event{classOf(kind), event}); w != nil {
 		done, changed := w.Edit(kind, func(e *collection.Edit) bool {
-			if !quick && e.Len() > fewMembers {
+			if !quick && e.Len() > maxScannedUnderLock {
 				return false
 			}
 			err = f(e)

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"lateral/cache"
+	"lateral/internal/db/cmdlock"
 	"lateral/internal/storage/store"
 )
 
@@ -56,6 +57,9 @@ func (k *Keyspace) WatchingEvents() bool { return k.watchers.writes.Load() }
 
 // An Interest says which events the clients of a server depend on.
 type Interest struct {
+	// PromptExpiry asks for no events, but has expired keys removed as promptly as with Losses.
+	PromptExpiry bool
+
 	Losses  bool // keys that expire or are evicted
 	Writes  bool // writes and removals, in addition to expiries and evictions
 	Names   bool // event names, for Keyspace.Events
@@ -68,11 +72,15 @@ func (k *Keyspace) WatchEvents(i Interest) error {
 	home := k.home
 	home.opening.Lock()
 	defer home.opening.Unlock()
-	k.watchers.wanted = store.None
-	if i.Writes {
+	switch {
+	case i.Writes:
 		k.watchers.wanted = store.Keys
-	} else if i.Losses {
+	case i.Losses:
 		k.watchers.wanted = store.Losses
+	case i.PromptExpiry:
+		k.watchers.wanted = store.PromptExpiry
+	default:
+		k.watchers.wanted = store.None
 	}
 	k.events.enabled.Store(i.Names)
 	// By default, writes from the primary do not say which command or client made them. Registering
@@ -174,6 +182,20 @@ func (k *Keyspace) Run(ctx context.Context) {
 func (k *Keyspace) Settle(r *Region) {
 	if all := k.watchers.all.Load(); all != nil {
 		k.handleEvents((*all)[r.Number])
+	}
+}
+
+// SettleAll waits for the commands that are running, except a slow script, and then until the events
+// of all regions have been handled. The caller must not hold the command lock.
+func (k *Keyspace) SettleAll() {
+	hold := k.commandLock.Acquire(cmdlock.Exclusive)
+	if hold == nil {
+		k.commandLock.Unlock()
+	}
+	if all := k.watchers.all.Load(); all != nil {
+		for _, w := range *all {
+			k.handleEvents(w)
+		}
 	}
 }
 

@@ -100,6 +100,9 @@ func (t *TxSession) End() { t.tx = nil }
 // CheckMemory returns an error if a command that needs memory must be refused, because this host or
 // the client's host has none left.
 func (s *Session) CheckMemory() error {
+	if s.attempt.active {
+		return s.Attempt().checkMemory()
+	}
 	if s.OriginHost != nil && s.OriginHost.LacksRoom {
 		return cache.ErrMemory
 	}

@@ -19,6 +19,9 @@ func (s *Session) memoryOf(r *Region) *Memory {
 	if s.buffersWrites(r) || s.guard != nil {
 		return nil
 	}
+	if s.attempt.active { // An Attempt checks every key that it reads, in Lookup.
+		return nil
+	}
 	if len(s.fetched) > 0 { // A key that is not in memory may be among the fetched keys.
 		return nil
 	}

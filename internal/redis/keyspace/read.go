@@ -15,6 +15,9 @@ func (s *Session) Get(key []byte) Value { return s.Lookup(s.Key(key)) }
 // Lookup reads a resolved key from the write buffer, from memory, from a tier, or from the values
 // that Session.Fetch has loaded.
 func (s *Session) Lookup(k Key) (v Value) {
+	if s.attempt.active {
+		return s.Attempt().lookup(k)
+	}
 	v.region, v.now = k.Region, s.NowIn(k.Region)
 	if s.writeBuffer != nil {
 		if e, written := s.writeBuffer.lookup(k); written {

@@ -30,7 +30,7 @@ type Script struct {
 // the next run.
 type runningScript struct {
 	mu          sync.Mutex  // guards the fields below; no lock is taken under it
-	interpreter Interpreter // nil unless a script runs
+	interpreter Interpreter // nil unless a script runs that may be killed
 	number      uint64      // counts the runs
 	killed      bool
 }
@@ -89,7 +89,13 @@ var errStopping = errors.New("the script was aborted because the host is stoppin
 func (sc *Script) Run(s *Session, interpreter Interpreter, run func()) (err error) {
 	*sc = Script{session: s, interpreter: interpreter, began: s.selected}
 	s.script = sc
-	sc.number = s.space.script.begin(interpreter)
+	// SCRIPT KILL must not hit an Attempt, which is about to finish anyway. It is meant for a slow
+	// script on the primary.
+	killable := interpreter
+	if s.attempt.active {
+		killable = nil
+	}
+	sc.number = s.space.script.begin(killable)
 	defer func() { err = sc.end() }()
 	run()
 	return nil

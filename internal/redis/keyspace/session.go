@@ -73,6 +73,7 @@ type Session struct {
 	guard        *writeCondition
 	script       *Script // the running script, or nil
 	cancellation error   // why the script was stopped and must restart; see Transaction.Cancel
+	attempt      attemptState
 	reservation  memoryReservation
 	series       editSeries   // state of the running RunSeries call
 	prepared     preparedCopy // the copy that PrepareCopy built in advance

@@ -21,6 +21,9 @@ func (s *Session) doWrite(k Key, cmd cache.Command) (reply cache.Reply, err erro
 	if s.readErr != nil {
 		return reply, s.readErr
 	}
+	if s.attempt.active {
+		return reply, s.Attempt().Abandon()
+	}
 	d := s.databaseOf(k.Region)
 	inPlace := d != nil && d.HasAllKeys()
 	// Only the storage engine can store an edit in the compact form that collection.Edit.Fold
@@ -340,6 +343,9 @@ func (s *Session) UpdateInt(key []byte, next func(old string, found bool) (int64
 
 // Delete removes a key and reports whether it existed.
 func (s *Session) Delete(key []byte) (found bool, err error) {
+	if s.attempt.active {
+		return false, s.Attempt().remove(s.Key(key))
+	}
 	k := s.Key(key).Clone()
 	elsewhere := s.fetched[k].found && !k.Region.Ordered
 	if s.buffersWrites(k.Region) {

@@ -41,6 +41,7 @@ type client struct {
 	bound   boundPath
 	relay   relayPath
 	partial partialPath
+	attempt attemptPath
 	commit  commitWait
 
 	// Other goroutines read these fields while the client runs.
@@ -152,7 +153,7 @@ func newClient(ctx context.Context, s *Server, id uint64, conn net.Conn) *client
 	c.access.markAuthenticated(c.access.logInAsDefault())
 	c.stopwatch.c = c
 	c.waits.skip = drawSkip(&s.config)
-	c.partial.client = c
+	c.partial.client, c.attempt.client = c, c
 	c.bound, c.relay, c.commit = boundPath{c}, relayPath{c}, commitWait{c}
 	c.pushes.init(c)
 	c.output.init(c)

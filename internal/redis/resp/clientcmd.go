@@ -192,13 +192,19 @@ func runClientReply(c *client, args [][]byte) error {
 }
 
 // dispatchMuted executes a request under CLIENT REPLY OFF or SKIP, and drops its reply.
-// Confirmations of subscriptions are still sent.
+// Confirmations of subscriptions are still sent. If the request is left pending for another host,
+// c.sender drops the reply when it arrives.
 func (c *client) dispatchMuted(args [][]byte) {
 	from := len(c.out.B)
 	if c.replyMode == replySkipNext {
 		c.replyMode = replySkipping
 	}
 	c.dispatch(args)
+	// The reply mode must not change while commands are pending, and SKIP ends with this request.
+	if c.replyMode == replySkipping {
+		c.sender.Flush()
+		c.stopwatch.answered()
+	}
 	cmd := c.counters.command
 	confirmation := cmd != nil && cmd.Has(command.IgnoresReplyMode)
 	if c.replyMode != replyOn && !confirmation {

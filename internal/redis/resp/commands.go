@@ -54,6 +54,9 @@ func serverOf(r *command.Runner) *Server { return r.Table.Server.(*Server) }
 type commandHost struct{ c *client }
 
 func (h commandHost) Failed(err error) {
+	if h.c.session.Attempt().Active() { // The error abandons the attempt, and reaches no client.
+		return
+	}
 	_, overLimit := err.(wire.LimitError)
 	if overLimit || errors.Is(err, cache.ErrTooLarge) {
 		h.c.server.counts.over.Add(1)
@@ -65,6 +68,12 @@ func (h commandHost) Failed(err error) {
 
 func (h commandHost) AdmitFromScript(cmd *command.Command, args [][]byte) error {
 	c := h.c
+	if attempt := c.session.Attempt(); attempt.Active() {
+		if !cmd.RunsInAttempt(args) {
+			return attempt.Abandon()
+		}
+		return nil
+	}
 	if c.sender != nil && c.server.router.Forwards() && forward.ReachOf(c.session, cmd, args).Forwarded() {
 		return keyspace.ErrCrossRegion
 	}

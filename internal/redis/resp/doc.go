@@ -38,6 +38,7 @@
 //
 //   - The request may be refused, queued for EXEC, or passed to package forward, which sends it to
 //     the leader of an exact region (forwarding.go) or to the primary on another host (ordered.go).
+//     A replica first tries whether the request changes anything (ordered_attempt.go).
 //   - Otherwise it waits until any CLIENT PAUSE is over and its regions are loaded (loading.go).
 //   - Keys that are not in memory are fetched from tiers or peers, if the region's settings allow
 //     it.

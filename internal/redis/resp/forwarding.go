@@ -56,11 +56,6 @@ func (c *client) forwardToLeader(reach forward.Reach, cmd *command.Command, args
 	if !cmd.Has(command.NoQueue) {
 		c.sender.Send(reach, cmd, args)
 		c.track.afterCommand()
-		// Under CLIENT REPLY OFF or SKIP, wait for the reply now, so that dispatchMuted can drop
-		// it.
-		if c.replyMode != replyOn {
-			c.sender.Flush()
-		}
 		return
 	}
 	c.sender.Flush()
@@ -113,6 +108,7 @@ type forwardClient struct{ c *client }
 func (f forwardClient) Track(cmd *command.Command, args [][]byte) { f.c.trackReads(cmd, args) }
 func (f forwardClient) SendReplies()                              { f.c.flushBeforeWait() }
 func (f forwardClient) Closing() bool                             { return f.c.closing }
+func (f forwardClient) Muted() bool                               { return f.c.replyMode != replyOn }
 func (f forwardClient) GiveUp(cause error)                        { f.c.answerUnblocked(cause) }
 func (f forwardClient) Returned(u forward.Unit)                   { f.c.bound.sendReturned(u) }
 func (f forwardClient) Unlocked(wait func())                      { f.c.withoutLock(wait) }

@@ -22,6 +22,7 @@ func (s *Server) housekeeper() func() {
 		s.rates.update(&s.counts, s.uptime())
 		s.budget.reconcile()
 		s.users.sweepAgain()
+		s.demand.dropIfUnused()
 		s.space.OpenUsed()
 		s.infoCache.renew(s)
 		for _, r := range s.space.Regions() {

@@ -71,7 +71,7 @@ func runMulti(c *client, _ [][]byte) error {
 // round trip. It returns false for any other request.
 func (c *client) tryQueueBehindPending(cmd *command.Command, args [][]byte) (taken bool) {
 	switch {
-	case !c.pendingForPrimary() || c.replyMode != replyOn:
+	case !c.pendingForPrimary():
 		return false
 	case c.tx.open && !cmd.Has(command.NoQueue):
 		c.queue(cmd, args)

@@ -20,7 +20,7 @@ import (
 // light hosts.
 func (s *Server) notify(r *keyspace.Region, changes []cache.Event) {
 	classes := *s.classes.Load()
-	if !strings.ContainsAny(classes, "KE") {
+	if !strings.ContainsAny(classes, "KE") || !s.demand.wanted.Load() {
 		return
 	}
 	lights := r.Ordered && s.config.Replicator.IsActivePrimary() && s.config.Bus.HasLightHosts()
@@ -107,6 +107,12 @@ func (s *Server) openNotified(channel string) {
 	}
 }
 
+// needsEventNames reports whether a value of notify-keyspace-events asks for the events of commands,
+// and not only for expiries and evictions.
+func needsEventNames(classes string) bool {
+	return strings.ContainsAny(classes, "KE") && strings.Trim(classes, "KExe") != ""
+}
+
 // reconcileEvents subscribes to exactly those region events that keyspace notifications and client
 // tracking currently need.
 func (s *Server) reconcileEvents() error {
@@ -114,8 +120,11 @@ func (s *Server) reconcileEvents() error {
 	defer s.reconciling.Unlock()
 	classes := *s.classes.Load()
 	var i keyspace.Interest
-	i.Losses = strings.ContainsAny(classes, "KE")
-	i.Names = i.Losses && strings.Trim(classes, "KExe") != ""
+	// Remove expired keys promptly even without a subscriber. Otherwise the next subscriber would be
+	// told of keys that expired long before it subscribed.
+	i.PromptExpiry = strings.ContainsAny(classes, "KE")
+	i.Losses = i.PromptExpiry && s.demand.wanted.Load()
+	i.Names = i.Losses && needsEventNames(classes)
 	i.Writes, i.Callers = s.tracking.interest()
 	i.Writes = i.Writes || i.Names
 	return s.space.WatchEvents(i)

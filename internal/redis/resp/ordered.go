@@ -17,7 +17,7 @@ import (
 
 // This file routes a client's requests for databases (ordered regions). On the primary, writes run
 // locally and their replies wait for one commit. On any other host, writes are forwarded to the
-// primary.
+// primary, unless a replica finds that they change nothing (ordered_attempt.go).
 
 // servePrimary registers the handlers that run other hosts' forwarded commands while this host is
 // the primary.
@@ -84,6 +84,11 @@ func (c *client) runOrForwardToPrimary(cmd *command.Command, args [][]byte) (tak
 	}
 	admitted := !c.closing && c.admitFor(cmd, args, localOrPrimary)
 	if !admitted {
+		return true
+	}
+	// A request that changes nothing is a read, which a replica can answer itself.
+	answered := place == redis.OnPrimary && c.attempt.try(cmd, args)
+	if answered {
 		return true
 	}
 	// Run the request here if this host is the primary. Even the primary takes the forwarding path
@@ -154,10 +159,6 @@ func (c *client) forwardToPrimary(cmd *command.Command, args [][]byte) {
 	} else {
 		c.sender.Add(c.server.primary, cmd, args)
 		c.track.afterCommand()
-	}
-	// Under CLIENT REPLY OFF or SKIP, wait for the reply now, so that dispatchMuted can drop it.
-	if c.replyMode != replyOn {
-		c.sender.Flush()
 	}
 }
 

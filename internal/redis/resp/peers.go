@@ -54,6 +54,12 @@ func (s peerServer) Skipped(t bus.Topic, peer string) {
 	s.Server.disconnectIf(peer, func(name string) bool { return name == t.Name || command.MatchGlob(name, t.Name) })
 }
 
+func (s peerServer) LightHostSubscribed(t bus.Topic) {
+	if mayMatchNotification(t) {
+		s.Server.demand.addOfLightHost()
+	}
+}
+
 // Greet sends a newly connected peer the active CLIENT PAUSE, if any, and the loaded scripts.
 func (s peerServer) Greet(send func(verb, text string)) {
 	if p := s.Server.paused.Load(); p != nil && time.Now().Before(p.until) {

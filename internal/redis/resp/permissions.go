@@ -86,6 +86,9 @@ func (g scriptGuard) Admit(cmd *command.Command, args [][]byte) error {
 	if d == nil {
 		return nil
 	}
+	if attempt := g.c.session.Attempt(); attempt.Active() { // The primary reports the denial.
+		return attempt.Abandon()
+	}
 	g.c.access.logDenial(d, "lua")
 	return d.ScriptReply()
 }

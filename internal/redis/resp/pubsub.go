@@ -89,6 +89,7 @@ func (kind subscriptionKind) subscribe(c *client, args [][]byte) error {
 			own.count++
 			own.bytes += len(name)
 			c.server.openNotified(name)
+			c.server.demand.add(c, kind.topic(name))
 			c.server.subscribers.add(c, kind, name)
 		}
 		kind.confirm(c, "subscribe", name, true)
@@ -201,6 +202,7 @@ func (s *subscribers) remove(c *client, kind subscriptionKind, name string) {
 	defer s.mu.Unlock()
 	byName := s.names[kind]
 	delete(byName[name], c)
+	c.server.demand.remove(kind.topic(name))
 	// Clone the name, since it may point into a request buffer.
 	c.peers.note(kind.announce(c, strings.Clone(name), len(byName[name])))
 	if len(byName[name]) == 0 {
@@ -229,7 +231,11 @@ func (s *subscribers) count() (channels, patterns int) {
 
 // announce tells the other nodes that a channel or pattern has n subscribers on this node.
 func (kind subscriptionKind) announce(c *client, name string, n int) bus.Receipt {
-	return c.server.config.Bus.SetSubscribers(bus.Topic{Kind: bus.Kind(kind), Name: name}, n)
+	return c.server.config.Bus.SetSubscribers(kind.topic(name), n)
+}
+
+func (kind subscriptionKind) topic(name string) bus.Topic {
+	return bus.Topic{Kind: bus.Kind(kind), Name: name}
 }
 
 // disconnectSubscribers closes the subscribers that may have missed messages from host; RESP has no

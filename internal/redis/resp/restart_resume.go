@@ -281,15 +281,11 @@ func (s *subscriptions) receives(t bus.Topic) bool {
 }
 
 func (s *subscriptions) mayReceiveNotifications() bool {
-	for name := range s.names[byChannel] {
-		if isNotification(name) {
-			return true
-		}
-	}
-	for pattern := range s.names[byPattern] {
-		literal := pattern[:strings.IndexAny(pattern+"*", `*?[\`)]
-		if overlap(literal, notificationPrefix) {
-			return true
+	for kind, names := range s.names {
+		for name := range names {
+			if mayMatchNotification(subscriptionKind(kind).topic(name)) {
+				return true
+			}
 		}
 	}
 	return false

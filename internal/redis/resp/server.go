@@ -42,6 +42,7 @@ type Server struct {
 	// on a light host, the number of primary changes that reconcileNotifier has handled
 	primaryChanges atomic.Uint64
 	longReply      chan struct{} // a semaphore: one relayed read at a time may fetch a long reply
+	attempts       attemptHistories
 	loops          *eventloop.Group
 
 	served  sync.WaitGroup  // the goroutines of clients that were not added to an event loop
@@ -73,6 +74,7 @@ type Server struct {
 
 	paused      atomic.Pointer[pause] // the active CLIENT PAUSE, or nil
 	subscribers subscribers
+	demand      notificationDemand
 	users       userTable
 	tracking    tracking
 	reconciling sync.Mutex // held by reconcileEvents; may be taken under the command lock
@@ -156,6 +158,7 @@ func New(c Config) (*Server, error) {
 	s.counts.init(s.table)
 	s.countError = s.counts.noteError
 	s.subscribers.init()
+	s.demand.server = s
 	s.broker.server, s.table.Server, s.lastID = s, s, firstClientID(c.Bus)
 	s.users.init(s)
 	s.tracking.init(s)
@@ -170,6 +173,10 @@ func New(c Config) (*Server, error) {
 		s.servePrimary()
 	}
 	c.Bus.Serve(peerServer{s})
+	// Light hosts may have reported subscribers before the bus had a server to tell.
+	if c.Bus.LightHostsMayWant(mayMatchNotification) {
+		s.demand.addOfLightHost()
+	}
 	return s, nil
 }
 

@@ -68,6 +68,8 @@ type Table struct {
 	watchers           Watchers
 	forgot             HighWater // stamp time of the newest removal that has no tombstone
 	removals, received atomic.Uint64
+	// the reads that CountTentativeReads has counted; the shards count all other reads
+	tentativeHits, tentativeMisses atomic.Uint64
 
 	// These counters are updated under the lock of the affected entry's shard.
 	elements  atomic.Int64 // live entries
@@ -495,6 +497,8 @@ func (t *Table) AddStats(st *cache.Stats) {
 		st.Misses += s.misses.Load()
 		st.Expired += s.expired.Load()
 	}
+	st.Hits += t.tentativeHits.Load()
+	st.Misses += t.tentativeMisses.Load()
 	st.Evictions, st.Removes, st.Received = t.evictions.Load(), t.removals.Load(), t.received.Load()
 }
 

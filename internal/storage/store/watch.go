@@ -19,9 +19,11 @@ type Interest uint32
 
 // The interests.
 const (
-	None   Interest = iota
-	Losses          // keys that expire or are evicted
-	Keys            // every change, but a written value may be reduced to its type
+	None Interest = iota
+	// no events, but the node removes expired keys as promptly as if they were reported
+	PromptExpiry
+	Losses // keys that expire or are evicted
+	Keys   // every change, but a written value may be reduced to its type
 	// every change with its value, which a later write then cannot modify in place
 	Values
 )

@@ -113,6 +113,8 @@
 //     value and TTL on every host, both when the write is acknowledged and at the end of the run.
 //   - In a full cache, a page may be evicted, but then on all hosts, and no earlier value reappears
 //     (default_pages.go).
+//   - Commands and scripts that mostly change nothing, which replicas answer themselves, are
+//     linearizable together with all other calls (default_polls.go).
 //   - A client that times out disconnects and retries. A command that it abandoned while there was
 //     no primary never runs.
 //

@@ -131,7 +131,7 @@ type application struct {
 func (c *cluster) startClients(l *incarnation) {
 	jobs := []func(*application){(*application).write, (*application).write, (*application).read, (*application).consume}
 	if c.p.isDefault() {
-		jobs = []func(*application){(*application).write, (*application).work, (*application).useTTL, (*application).inspect, (*application).takeJob}
+		jobs = []func(*application){(*application).write, (*application).work, (*application).useTTL, (*application).inspect, (*application).takeJob, (*application).poll}
 	}
 	if c.p.isLight(l.host) {
 		jobs = append(jobs, (*application).read, (*application).inspect)

@@ -20,6 +20,9 @@ type Server interface {
 	Missed(peer string)
 	// Skipped is called for a message that this node had no memory for.
 	Skipped(t Topic, peer string)
+	// LightHostSubscribed is called when a light host reports subscribers of a topic. The light host
+	// confirms a subscription to its client only after this call has returned.
+	LightHostSubscribed(t Topic)
 	// Handle carries out a request. reply may be called later, by any goroutine.
 	Handle(verb, text string, reply func(text string))
 	// Greet is called when a peer's Server has started or has reconnected. It may use send to send

@@ -21,6 +21,29 @@ func (b *Bus) HasLightHosts() bool {
 	return false
 }
 
+// LightHostsMayWant reports whether a light host may have a subscriber of a topic for which matches
+// returns true. That includes a light host whose subscribers are unknown because it is reconnecting.
+func (b *Bus) LightHostsMayWant(matches func(Topic) bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, p := range b.peers {
+		if !p.light || p.isExcluded() {
+			continue
+		}
+		if !p.complete && (p.linked() || p.absence != nil) {
+			return true
+		}
+		for kind, names := range p.subscribers.names {
+			for name := range names {
+				if matches(Topic{Kind(kind), name}) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
 // Notify publishes a keyspace notification to the light hosts that may have a subscriber for it. A
 // host that falls behind is sent one loss notice, and then no notifications until it catches up.
 func (b *Bus) Notify(t Topic, text string, matches Matcher) {

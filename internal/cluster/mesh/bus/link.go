@@ -139,6 +139,10 @@ func (l *link) handle(r *record) error {
 	switch id := r.number; r.kind {
 	case openRecord:
 		server.Missed(l.peer.host)
+	case subscribersRecord:
+		if l.peer.light && r.number > 0 {
+			server.LightHostSubscribed(topic)
+		}
 	case servingRecord:
 		server.Greet(func(verb, text string) { l.send(record{kind: requestRecord, name: verb, body: text}) })
 	case messageRecord:

@@ -82,6 +82,7 @@ func (o *origin) Watch() (context.Context, func()) { return context.Background()
 func (o *origin) Returned(forward.Unit)            { o.returned++ }
 func (o *origin) NotePublished(cache.NodeID)       {}
 func (o *origin) AwaitPublished()                  {}
+func (o *origin) Muted() bool                      { return false }
 func (o *origin) SendReplies()                     {}
 func (o *origin) Closing() bool                    { return o.closing }
 func (o *origin) CloseInDoubt(error)               { o.closing = true }
