@@ -30,6 +30,7 @@ func scenarios() []harness.Scenario {
 		{Name: "degraded", About: "the latency of a write while the replica is down, and while it is up", Dir: disk, Job: new(degradedJob)},
 		{Name: "light", About: "pages on a light host, and what light hosts cost the primary", Dir: disk, Job: new(lightJob)},
 		{Name: "features", About: "CPU time of writes with notifications, tracking, MULTI and scripts", Dir: disk, Job: new(featuresJob)},
+		{Name: "notifications", About: "CPU time of writes with notifications on and no subscriber", Dir: disk, Job: new(notificationsJob)},
 		{Name: "passes", About: "CPU time of KEYS and of a whole SCAN among a million keys", Dir: disk, Job: new(passesJob)},
 		{Name: "growth", About: "how the time of each command grows with its data", Dir: disk, Job: new(growthJob)},
 		{Name: "capacity", About: "what fits under maxmemory, and the peaks of a full host", Dir: disk, Job: new(capacityJob)},

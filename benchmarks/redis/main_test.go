@@ -48,6 +48,14 @@ func TestFeaturesRun(t *testing.T) {
 	execute(t, new(featuresJob), "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "2")
 }
 
+func TestNotificationsRun(t *testing.T) {
+	job := new(notificationsJob)
+	execute(t, job, "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "2")
+	if len(job.ratios) != 2 || !(job.ratios[0] > 0 && job.ratios[1] > 0) {
+		t.Errorf("the ratios of Lateral and the server are %v", job.ratios)
+	}
+}
+
 func TestDegradedRuns(t *testing.T) {
 	job := new(degradedJob)
 	execute(t, job, "-servers", redistest.Valkey9.Program(t), "-rounds", "1", "-time", "1ms", "-clients", "1,4")

@@ -18,6 +18,7 @@ import (
 //
 //	go run ./benchmarks/redis requests -write              all rows, into the manual
 //	go run ./benchmarks/redis requests -rows SET -hosts 3  some rows
+//	go run ./benchmarks/redis requests -rows finds         the requests that change nothing
 //
 // One client with a password uses a follower, and the server's master. There each write is followed by WAIT.
 type requestsJob struct {

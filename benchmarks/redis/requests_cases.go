@@ -24,7 +24,8 @@ const (
 	sitePassword = "benchmark"
 	siteKeys     = 4000
 
-	// These do what the scripts of Laravel's rate limiter and of phpredis's lock do.
+	// These do what the scripts of Laravel's rate limiter and queue, and of phpredis's lock, do.
+	pollScript   = `local job = redis.call('LPOP', KEYS[1]) if job then redis.call('ZADD', KEYS[2], ARGV[1], job) end return job`
 	addScript    = `if redis.call('EXISTS', KEYS[1]) == 0 then return redis.call('SETEX', KEYS[1], 60, ARGV[1]) end`
 	unlockScript = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1])`
 )
@@ -89,7 +90,11 @@ var loneRequests = []loneRequest{
 		c.send("SET", "lock", "owner", "NX").expectWritten("+OK")
 		c.send("EVALSHA", unlockDigest, "1", "lock", "owner").expectWritten(":1")
 	}},
-	{title: "EVAL that finds its key", senders: "Laravel", exchange: func(c *client) { c.send("EVAL", addScript, "1", key(1), "0").expectWritten("$-1") }},
+	{title: "EVAL that finds its key", senders: "Laravel", exchange: func(c *client) { c.send("EVAL", addScript, "1", key(1), "0").expect("$-1") }},
+	{title: "EVAL that finds its queue empty", senders: "Laravel", exchange: func(c *client) { c.send("EVAL", pollScript, "2", "idle", "reserved", "0").expect("$-1") }},
+	{title: "SET NX that finds its key", senders: "PHP sessions", exchange: func(c *client) { c.send("SET", key(1), "owner", "NX").expect("$-1") }},
+	{title: "EXPIRE that finds no key", senders: "PHP sessions, Django", exchange: func(c *client) { c.send("EXPIRE", "missing", "1440").expect(":0") }},
+	{title: "DEL that finds no key", senders: "WordPress, Django", exchange: func(c *client) { c.send("DEL", "missing").expect(":0") }},
 	{title: "INCRBY", senders: "Laravel", exchange: func(c *client) { c.send("INCRBY", "hits", "1").expectWritten(":") }},
 	{title: "SADD with LPUSH, then BRPOP", senders: "Sidekiq", exchange: func(c *client) {
 		c.send("SADD", "queues", "default").send("LPUSH", "queue", value(0)).expectWritten(":", ":1")
