@@ -341,3 +341,14 @@ func (in *installation) checkOptions(witness *statefulPod) {
 		in.t.Errorf("metrics: %.300s", metrics)
 	}
 }
+
+func TestChartAcceptsANumericTag(t *testing.T) {
+	needHelm(t)
+	// --set-json yields a float, as a values file does.
+	for flag, want := range map[string]string{"--set image.tag=1": "1", "--set-json image.tag=20270102": "20270102", "--set image.tag=1.10": "1.10"} {
+		rendered := shell(t, ".", "helm template shop ../contrib/helm/lateral --kube-version 1.30.0 --set image.repository=lateral "+flag)
+		if !strings.Contains(rendered, `image: "lateral:`+want+`"`) {
+			t.Errorf("%s:\n%s", flag, rendered)
+		}
+	}
+}

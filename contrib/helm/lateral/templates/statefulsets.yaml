@@ -66,7 +66,10 @@ spec:
             matchLabels: {{- include "lateral.selector" $ | nindent 14 }}
       containers:
         - name: lateral
-          image: {{ printf "%s:%s" $repository ($values.image.tag | default $.Chart.AppVersion) | quote }}
+          {{- /* Helm reads a number in a values file as a float, which would be printed as 2.0270102e+07. */}}
+          {{- $tag := $values.image.tag }}
+          {{- if or (kindIs "float64" $tag) (kindIs "int64" $tag) }}{{ $tag = $tag | int64 | toString }}{{ end }}
+          image: {{ printf "%s:%s" $repository ($tag | default $.Chart.AppVersion) | quote }}
           imagePullPolicy: {{ $values.image.pullPolicy }}
           args: [run]
           env:
