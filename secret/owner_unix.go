@@ -64,7 +64,28 @@ func (u User) checkPrivate(path string, st fs.FileInfo) error {
 	case owner == 0:
 		return u.explainOpenError(path, &fs.PathError{Op: "open", Path: path, Err: fs.ErrPermission})
 	}
-	return fmt.Errorf("%s: %w: it belongs to user %d, this process runs as %d. Its owner can read and change it; run: %s", path, ErrLoose, owner, u, u.fixCommand(path, owner, ""))
+	return fmt.Errorf("%s: %w: it belongs to user %d, this process runs as %d. %s", path, ErrLoose, owner, u, u.adviseOnForeignFile(path, owner, owner.name()))
+}
+
+// packageUser is the account under which the package's systemd unit runs Lateral.
+const packageUser = "lateral"
+
+// adviseOnForeignFile says what to do if u needs a secret file that belongs to another user. If root
+// tries to use the packaged service's file, the operator most likely wants to start that service.
+func (u User) adviseOnForeignFile(path string, owner User, ownerName string) string {
+	if u == 0 && ownerName == packageUser {
+		return "The file belongs to the packaged service, which does not run as root; to start that service, run: lateral start"
+	}
+	return "Its owner can read and change it; run: " + u.fixCommand(path, owner, "")
+}
+
+// name returns the user's login name, or "" if it is unknown.
+func (u User) name() string {
+	account, err := user.LookupId(strconv.Itoa(int(u)))
+	if err != nil {
+		return ""
+	}
+	return account.Username
 }
 
 // readsByGroup reports whether the file belongs to root and is read-only for one of u's groups.

@@ -127,3 +127,14 @@ func TestSecretOfKubernetes(t *testing.T) {
 		}
 	}
 }
+
+func TestRootIsAdvisedToStartThePackagedService(t *testing.T) {
+	for _, x := range []struct {
+		user        User
+		owner, want string
+	}{{0, packageUser, "run: lateral start"}, {0, "anna", "run: install "}, {1000, packageUser, "run: install "}} {
+		if got := x.user.adviseOnForeignFile("cluster.secret", 999, x.owner); !strings.Contains(got, x.want) {
+			t.Errorf("%+v: %s", x, got)
+		}
+	}
+}
