@@ -21,6 +21,7 @@ type packetFilters struct {
 	iptablesDrops bool       // iptables, with either back end, lists a rule or policy that drops
 	nftRuleset    string     // the output of nft -j list ruleset
 	iptablesList  string     // the output of iptables -S
+	ip6tablesList string     // the output of ip6tables -S
 	unreadable    bool       // neither program could list its rules, which needs root
 }
 
@@ -44,6 +45,7 @@ func findFilters(ctx context.Context, root string) (packetFilters, bool) {
 	rules, errNft := commandOutput(ctx, "nft", "-j", "list", "ruleset")
 	list, errTables := commandOutput(ctx, "iptables", "-S")
 	f.nftRuleset, f.iptablesList = rules, list
+	f.ip6tablesList, _ = commandOutput(ctx, "ip6tables", "-S") // a machine without IPv6 may lack the program
 	f.unreadable = errNft != nil && errTables != nil && !(errors.Is(errNft, exec.ErrNotFound) && errors.Is(errTables, exec.ErrNotFound))
 	if _, err := os.Stat(at("run/firewalld.pid")); err == nil {
 		f.manager = "firewalld"
@@ -56,8 +58,22 @@ func findFilters(ctx context.Context, root string) (packetFilters, bool) {
 	f.chains = droppingChains(rules)
 	// Check iptables too. If it uses the nftables back end, its rules also appear in the nft
 	// ruleset, as "ip filter INPUT"; allowCommands avoids changing that chain twice.
-	f.iptablesDrops = errTables == nil && (strings.Contains(list, "-j DROP") || strings.Contains(list, "-j REJECT") || strings.Contains(list, "PUT DROP"))
+	f.iptablesDrops = errTables == nil && hasDropRule(list)
 	return f, !f.unreadable
+}
+
+// hasDropRule reports whether the output of iptables -S or ip6tables -S has a rule or policy that drops.
+func hasDropRule(list string) bool {
+	return strings.Contains(list, "-j DROP") || strings.Contains(list, "-j REJECT") || strings.Contains(list, "PUT DROP")
+}
+
+// forFamily returns the filters as they apply to packets of one IP version. For IPv6, the rules of
+// ip6tables take the place of those of iptables.
+func (f packetFilters) forFamily(ipv6 bool) packetFilters {
+	if ipv6 {
+		f.iptablesList, f.iptablesDrops = f.ip6tablesList, hasDropRule(f.ip6tablesList)
+	}
+	return f
 }
 
 // mayBlock reports whether a filter may drop packets at hook, which is "input" or "output".
@@ -124,6 +140,7 @@ func (f packetFilters) allowCommands(t allowRule) (commands []string) {
 		}
 		return []string{strings.Join(append(words, fmt.Sprintf("to %s port %d proto %s", to, t.port, t.proto)), " ")}
 	}
+	f = f.forFamily(t.isIPv6())
 	// Without a front end, every chain that may drop the packet needs its own rule.
 	for _, c := range f.chains {
 		// Skip a chain that iptables maintains through its nftables back end. It gets an iptables

@@ -25,7 +25,8 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 		}
 		// Evaluate the rules for a simulated new connection to the port.
 		dev := s.inboundInterface(p.Service)
-		where, v := fs.evaluate(probePacket{dev: dev, proto: "tcp", port: p.Port})
+		sources := s.peerSources(ctx, p.Service)
+		where, v, blocked := fs.evaluateForPeers(probePacket{dev: dev, proto: "tcp", port: p.Port}, p.Addr, sources)
 		f := Finding{About: []string{fmt.Sprintf("tcp/%d", p.Port)}, Saw: fmt.Sprintf("no packet filter rule is known to block TCP port %d", p.Port)}
 		switch v {
 		case verdictUnknown:
@@ -35,7 +36,7 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 			f.Saw = fmt.Sprintf("the packet filter (%s) blocks other hosts from TCP port %d%s", where, p.Port, inParens(p.At))
 			f.Why = "peers can't connect to this host; a link comes up only where this host can connect to them"
 			// Open the port only to the networks that peers connect from.
-			for _, from := range s.peerSources(ctx, p.Service) {
+			for _, from := range blocked {
 				f.Run = append(f.Run, fs.allowCommands(allowRule{dev: from.dev, from: from.net, proto: "tcp", port: p.Port})...)
 			}
 			f.Do = "allow TCP from the peers only; lateral ports lists the ports"
@@ -46,6 +47,33 @@ func (s *hostChecker) checkPacketFilter(ctx context.Context) []Finding {
 		out = append(out, f)
 	}
 	return out
+}
+
+// evaluateForPeers predicts the fate of the packet k for each IP version that peers use, and returns
+// the worst verdict. The versions are those of the peers' networks, or else that of the listening
+// address. blocked lists the networks whose packets are certainly dropped.
+func (f packetFilters) evaluateForPeers(k probePacket, listen netip.Addr, sources []peerSource) (where string, v filterVerdict, blocked []peerSource) {
+	v = verdictAccept
+	for _, k.ipv6 = range []bool{false, true} {
+		ofVersion := slices.DeleteFunc(slices.Clone(sources), func(s peerSource) bool { return s.net.Addr().Is6() != k.ipv6 })
+		listensOnIPv6 := listen.Is6() && !listen.IsUnspecified()
+		if len(ofVersion) == 0 && (len(sources) > 0 || listensOnIPv6 != k.ipv6) {
+			continue
+		}
+		chain, verdict := f.evaluate(k)
+		if verdict == verdictDrop {
+			blocked = append(blocked, ofVersion...)
+		}
+		if verdict.isWorseThan(v) {
+			where, v = chain, verdict
+		}
+	}
+	return where, v, blocked
+}
+
+// isWorseThan orders the final verdicts: verdictAccept, then verdictUnknown, then verdictDrop.
+func (v filterVerdict) isWorseThan(other filterVerdict) bool {
+	return v != other && (v == verdictDrop || other == verdictAccept)
 }
 
 // A peerSource is a network from which the peers of a service connect.
@@ -112,19 +140,23 @@ func (s *hostChecker) inboundInterface(service string) string {
 	return ""
 }
 
-// evaluate predicts what the IPv4 input chains of nftables and iptables do with the packet k. The
+// evaluate predicts what the input chains of nftables and iptables or ip6tables do with the packet k. The
 // verdict is verdictDrop if any chain certainly drops the packet, otherwise verdictUnknown if any
 // chain might, and otherwise verdictAccept. where describes the chain that is responsible.
 func (f packetFilters) evaluate(k probePacket) (where string, v filterVerdict) {
 	v = verdictAccept
 	take := func(name string, of filterVerdict) {
-		if of == verdictDrop && v != verdictDrop || of == verdictUnknown && v == verdictAccept {
+		if of.isWorseThan(v) {
 			where, v = name, of
 		}
 	}
+	ownFamily, program := "ip", "iptables"
+	if k.ipv6 {
+		ownFamily, program = "ip6", "ip6tables"
+	}
 	tables := nftRules(f.nftRuleset)
 	for _, name := range slices.Sorted(maps.Keys(tables)) {
-		if family, _, _ := strings.Cut(name, " "); family != "inet" && family != "ip" {
+		if family, _, _ := strings.Cut(name, " "); family != "inet" && family != ownFamily {
 			continue
 		}
 		for _, c := range tables[name].base {
@@ -133,7 +165,7 @@ func (f packetFilters) evaluate(k probePacket) (where string, v filterVerdict) {
 			}
 		}
 	}
-	t, policy := iptablesRules(f.iptablesList)
-	take("iptables, chain INPUT", t.evaluate("INPUT", policy, k))
+	t, policy := iptablesRules(f.forFamily(k.ipv6).iptablesList)
+	take(program+", chain INPUT", t.evaluate("INPUT", policy, k))
 	return where, v
 }

@@ -38,6 +38,7 @@ type probePacket struct {
 	dev   string // the incoming interface; "" if unknown
 	proto string // tcp, udp
 	port  uint16
+	ipv6  bool
 }
 
 // A filterRule is one rule of a chain: a condition, and the action to take if a packet matches.

@@ -3,6 +3,8 @@
 package doctor
 
 import (
+	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -96,4 +98,26 @@ func FuzzVerdict(f *testing.F) {
 	f.Fuzz(func(t *testing.T, list, nft string) {
 		packetFilters{iptablesList: list, nftRuleset: nft}.evaluate(probePacket{dev: "eth0", proto: "tcp", port: 1})
 	})
+}
+
+func TestFiltersOfThePeersIPVersionApply(t *testing.T) {
+	const nft6 = `{"nftables": [{"chain": {"family": "ip6", "table": "fw", "name": "in", "hook": "input", "type": "filter", "policy": "drop"}}]}`
+	v4, v6 := peerSource{net: netip.MustParsePrefix("10.0.0.2/32")}, peerSource{net: netip.MustParsePrefix("fd00::2/128")}
+	drops4, drops6 := packetFilters{iptablesList: "-P INPUT DROP"}, packetFilters{ip6tablesList: "-P INPUT DROP"}
+	for name, c := range map[string]struct {
+		filters        packetFilters
+		peers, blocked []peerSource
+		where          string
+	}{
+		"ip6tables":          {drops6, []peerSource{v4, v6}, []peerSource{v6}, "ip6tables, chain INPUT"},
+		"nftables":           {packetFilters{nftRuleset: nft6}, []peerSource{v6}, []peerSource{v6}, "nftables, chain in of table ip6 fw"},
+		"only IPv4 peers":    {filters: drops6, peers: []peerSource{v4}},
+		"only IPv6 peers":    {filters: drops4, peers: []peerSource{v6}},
+		"no peers are known": {filters: drops4, where: "iptables, chain INPUT"},
+	} {
+		where, _, blocked := c.filters.evaluateForPeers(probePacket{proto: "tcp", port: 7462}, netip.Addr{}, c.peers)
+		if where != c.where || !slices.Equal(blocked, c.blocked) {
+			t.Errorf("%s: %q blocks %v", name, where, blocked)
+		}
+	}
 }

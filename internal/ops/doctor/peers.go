@@ -174,7 +174,7 @@ func (s *hostChecker) checkDial(ctx context.Context, d dialTarget) Finding {
 func (s *hostChecker) allowOutbound(d dialTarget) []string {
 	fs, _ := s.filters()
 	a, err := netip.ParseAddrPort(d.addr)
-	if err != nil || !fs.mayBlock("output") {
+	if err != nil || !fs.forFamily(a.Addr().Is6()).mayBlock("output") {
 		return nil
 	}
 	return fs.allowCommands(allowRule{to: a.Addr(), proto: "tcp", port: a.Port(), out: true})
