@@ -31,13 +31,13 @@ func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t
 		case err == nil:
 			// The address led to another member. Keep that link, and try the next address.
 			d.m.serveLink(l)
-			err = wrongMemberError{a, l.peer.Name()}
+			err = d.wrongMember(a, id, l.peer.Name())
 		case errors.Is(err, cache.ErrClosed), id == 0 && errors.Is(err, errSelf):
 			return nil, err
 		case errors.Is(err, errSelf):
-			err = wrongMemberError{a, "this host itself"}
+			err = d.wrongMember(a, id, d.m.Name())
 		case errors.As(err, &linked) && id != 0 && linked.id != 0 && linked.id != id:
-			err = wrongMemberError{a, d.memberList.ensure(linked.id).Name()}
+			err = d.wrongMember(a, id, d.memberList.ensure(linked.id).Name())
 		case errors.Is(err, errDuplicate):
 			// The peer is already linked, so other addresses need not be tried.
 			return nil, err
@@ -51,10 +51,31 @@ func (d *Dialer) dialAny(ctx context.Context, addrs []string, id cache.NodeID, t
 }
 
 // A wrongMemberError reports that an address led to a different member than the one being dialled.
-type wrongMemberError struct{ addr, member string }
+type wrongMemberError struct {
+	addr, member string
+	// restarted means that the member that answered has the name of the one that was dialled. It is
+	// then a new process of the same host, and nothing is wrong with the network.
+	restarted bool
+}
+
+// wrongMember returns the error for a dial of the member wanted, which the named member answered.
+func (d *Dialer) wrongMember(addr string, wanted cache.NodeID, answered string) wrongMemberError {
+	name := d.memberList.ensure(wanted).knownName()
+	if p, found := d.c.Directory.Peer(wanted); found && name == "" {
+		name = fmt.Sprintf("%.64s/%.64s.%.64s", p.Host, p.Service, p.Endpoint)
+	}
+	e := wrongMemberError{addr: addr, member: textfmt.Host(answered), restarted: name == answered}
+	if answered == d.m.Name() && !e.restarted {
+		e.member = "this host itself"
+	}
+	return e
+}
 
 func (e wrongMemberError) Error() string {
-	return e.addr + " leads to " + textfmt.Host(e.member) + ": if the host that is missing is behind the same address, or behind NAT, set AdvertiseHost there to an address of its own"
+	if e.restarted {
+		return e.member + " has restarted, and its new process answers at " + e.addr
+	}
+	return e.addr + " leads to " + e.member + ": if the missing host is behind the same address, or behind NAT, set AdvertiseHost on that host to an address of its own"
 }
 
 // dial connects to addr, exchanges hellos and adopts the link. The caller must then serve the link.

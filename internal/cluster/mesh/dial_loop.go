@@ -216,6 +216,9 @@ const maxWarnings = 4
 // entry expires.
 func (d *Dialer) noteFailure(k string, err error) {
 	d.setFailure(k, err.Error())
+	if wrong, ok := errors.AsType[wrongMemberError](err); ok && wrong.restarted {
+		return
+	}
 	kind := err.Error()
 	if errors.As(err, new(unreachableError)) {
 		kind = ""

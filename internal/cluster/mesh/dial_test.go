@@ -4,7 +4,9 @@ package mesh
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,6 +66,32 @@ func TestLedToLinked(t *testing.T) {
 			}
 			t.Run(fmt.Sprint(ids, what), func(t *testing.T) { synctest.Test(t, inBubble) })
 		}
+	}
+}
+
+// An address that leads to a new process of the same host is no sign of NAT.
+func TestRestartedPeerCausesNoAdvice(t *testing.T) {
+	for _, sameHost := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
+			n := memnet.New()
+			a := newStation(t, n, 1, 1, func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+			b := newStation(t, n, 2, 2)
+			former := Peer{ID: 77, Host: "other", Service: b.c.Service, Endpoint: b.c.Endpoint, Addrs: []string{b.addr}, Receive: true}
+			if sameHost {
+				former.Host = b.c.Host
+			}
+			a.book.peers[former.ID] = former
+			a.run()
+			b.run()
+			time.Sleep(5 * time.Second)
+			a.close()
+			b.close()
+			synctest.Wait()
+			if strings.Contains(log.String(), "AdvertiseHost") == sameHost || strings.Contains(log.String(), "has restarted") {
+				t.Errorf("same host: %t:\n%s", sameHost, &log)
+			}
+		})
 	}
 }
 
