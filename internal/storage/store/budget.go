@@ -43,15 +43,16 @@ type Budget struct {
 	pins              atomic.Int32             // number of Pin calls without a matching Unpin
 	// paced is true while writers are slowed down for the garbage collector (see pace). It is set
 	// when usage passes half of the limit, and while reads are reported to peers.
-	paced          atomic.Bool
-	heap           Heap         // may be nil
-	tolerance      atomic.Int64 // bytes allowed above the limit; see reconcileTolerance
-	_              [64]byte
-	used           atomic.Int64
-	stored         atomic.Int64 // total bytes that writes have added since startup
-	unpaced        atomic.Int64 // bytes of garbage since pace last called Heap.Throttle
-	replicatedUsed atomic.Int64 // the part of used that belongs to tables with a Config.Order
-	_              [64]byte
+	paced            atomic.Bool
+	heap             Heap         // may be nil
+	tolerance        atomic.Int64 // bytes allowed above the limit; see reconcileTolerance
+	primaryEvictable atomic.Int64 // bytes that only the primary may evict, as of reconcileTolerance
+	_                [64]byte
+	used             atomic.Int64
+	stored           atomic.Int64 // total bytes that writes have added since startup
+	unpaced          atomic.Int64 // bytes of garbage since pace last called Heap.Throttle
+	replicatedUsed   atomic.Int64 // the part of used that belongs to tables with a Config.Order
+	_                [64]byte
 
 	now      func() int64
 	changed  chan struct{} // signalled when Pressure may have risen; capacity 1
@@ -321,7 +322,7 @@ const (
 // Pressure returns the current memory pressure.
 func (b *Budget) Pressure() Pressure {
 	used, limit := b.used.Load(), b.limit.Load()
-	stuck := b.noVictim.Load()
+	stuck := b.noVictim.Load() && !b.awaitsPrimaryEvictions()
 	switch {
 	case limit == 0 || used <= limit/2:
 		return Relaxed

@@ -68,3 +68,27 @@ func TestEvictOlderWaitsForThaw(t *testing.T) {
 		t.Errorf("%d elements during the freeze, %d after it, %d spared", frozen, g.Len(), spared)
 	}
 }
+
+// replicaOrder is the Order of a replica, which leaves eviction to the primary.
+type replicaOrder struct{}
+
+func (replicaOrder) Role() Role  { return Replica }
+func (replicaOrder) Enter() bool { return false }
+func (replicaOrder) Leave()      {}
+
+func TestReplicaIsStuckOnlyIfThePrimaryCannotEvict(t *testing.T) {
+	for _, x := range []struct {
+		attr *cache.Attributes
+		want Pressure
+	}{{forAnHour, Full}, {&cache.Attributes{Eternal: true}, Overfull}} {
+		b := NewBudget(func() int64 { return base })
+		g := open(t, Config{Policy: ByStamp, MaxObjects: -1, Budget: b, Order: replicaOrder{}})
+		b.SetLimit(1 << 20)
+		g.putMany("small", 90, 10_000, x.attr)
+		g.putMany("large", 1, 500_000, x.attr)
+		b.Reconcile()
+		if got := b.Pressure(); got != x.want {
+			t.Errorf("%+v: the pressure is %d at %d bytes, want %d", x.attr, got, b.Used(), x.want)
+		}
+	}
+}

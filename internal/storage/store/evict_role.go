@@ -134,7 +134,17 @@ func (b *Budget) reconcileTolerance() {
 			evictable += t.evictableBytes()
 		}
 	}
+	b.primaryEvictable.Store(evictable)
 	b.tolerance.Store(min(evictable, Tolerance(b.limit.Load())))
+}
+
+// awaitsPrimaryEvictions reports whether the primary's evictions will bring this replica back to its
+// limit. After a large write, a replica is over its limit and cannot evict anything itself until those
+// evictions arrive. No write is refused meanwhile, so the replica must not report that it is stuck.
+func (b *Budget) awaitsPrimaryEvictions() bool {
+	limit := b.limit.Load()
+	due := min(b.primaryEvictable.Load(), b.replicatedUsed.Load()-b.ReplicatedCapacity())
+	return due > 0 && b.used.Load()-due <= limit+slack(limit)
 }
 
 // expireReplicas frees memory by removing expired elements from tables with the Replica role. The
